@@ -2,37 +2,23 @@
  * From the modules in `build` to the package in `dist`: one file for each thing that can be imported or run, and chunks that they share. A start
  * that opened each module and those of the dependencies by itself took twice as long.
  */
-import { existsSync, readdirSync, readFileSync } from "node:fs";
-import { basename, join } from "node:path";
+import { readFileSync } from "node:fs";
+import { basename } from "node:path";
 import { fileURLToPath } from "node:url";
+import { deflateSync } from "node:zlib";
 import { defineConfig } from "rolldown";
+import { declarations } from "./scripts/bundle/declarations.mjs";
+import { functionScope } from "./scripts/bundle/function-scope.mjs";
+import { luaBinary } from "./scripts/bundle/lua-binary.mjs";
+import { thirdParty } from "./scripts/bundle/third-party.mjs";
 
 const manifest = JSON.parse(readFileSync(new URL("package.json", import.meta.url), "utf8"));
-const entries = [
-  ...Object.values(manifest.exports).flatMap((of) => of.default ?? []),
-  ...Object.values(manifest.bin),
-].map((file) => file.replace(/^(\.\/)?dist\//, "").replace(/\.js$/, ""));
-
-/** What is in the bundle comes with its licence. */
-const licences = {
-  name: "licences",
-  generateBundle(_, bundle) {
-    const folders = new Set();
-    for (const { moduleIds = [] } of Object.values(bundle)) {
-      for (const id of moduleIds) {
-        const folder = /^.*\/node_modules\/(?:@[^/]+\/)?[^/]+(?=\/)/.exec(id.replaceAll("\\", "/"))?.[0];
-        if (folder !== undefined && existsSync(join(folder, "package.json"))) folders.add(folder);
-      }
-    }
-    const texts = [...folders].sort().map((folder) => {
-      const { name, version, license } = JSON.parse(readFileSync(join(folder, "package.json"), "utf8"));
-      const file = readdirSync(folder).find((entry) => /^licen[cs]e/i.test(entry));
-      const text = file === undefined ? "" : `\n\n${readFileSync(join(folder, file), "utf8").trim()}`;
-      return `${name} ${version} (${license})${text}\n`;
-    });
-    this.emitFile({ type: "asset", fileName: "LICENCES.txt", source: texts.join(`\n${"-".repeat(80)}\n\n`) });
-  },
-};
+/** @param {string} file */
+const moduleName = (file) => file.replace(/^(\.\/)?dist\//, "").replace(/\.js$/, "");
+const libraryEntries = Object.values(manifest.exports)
+  .flatMap((entry) => entry.default?.default ?? [])
+  .map(moduleName);
+const entries = [...libraryEntries, ...Object.values(manifest.bin).map(moduleName)];
 
 /** prom-client can add traces to its metrics, and loads OpenTelemetry's API for it at once. Here it isn't asked to. */
 const withoutExemplars = {
@@ -60,6 +46,12 @@ const requireAnywhere = {
   renderChunk: (code) => code.replace("createRequire(import.meta.url)", "process.getBuiltinModule"),
 };
 
+/** The bundler declares classes with `var`. V8 optimizes `new` and `instanceof` better if the binding is constant. */
+const constantClasses = {
+  name: "constant-classes",
+  renderChunk: (code) => code.replace(/^var (\w+ = class\b)/gm, "const $1"),
+};
+
 /** One character beyond Latin-1 makes V8 keep all of a file with two bytes for each, and take longer to compile it. */
 const onlyAscii = {
   name: "only-ascii",
@@ -72,11 +64,21 @@ const onlyAscii = {
 };
 
 /** The known bugs are for the simulator's tests, which run the sources: here each is off, and what it would do is left out. */
-const withoutPlantedBugs = {
-  name: "without-planted-bugs",
+const withoutMutants = {
+  name: "without-mutants",
   transform: {
-    filter: { id: /[\\/]build[\\/]/, code: /\bplanted\./ },
-    handler: (code) => code.replace(/(?<!\/)\bplanted\.\w+/g, "false"),
+    filter: { id: /[\\/]build[\\/]/, code: /\bmutants\./ },
+    handler: (code) => code.replace(/(?<!\/)\bmutants\.\w+/g, "false"),
+  },
+};
+
+/** Embedded rather than read from a file, because the first script needs it synchronously, even without free descriptors. */
+const embeddedLua = {
+  name: "embedded-lua",
+  load: {
+    filter: { id: /lua-binary\.mjs$/ },
+    handler: () => `export const luaBinary = () => process.getBuiltinModule("node:zlib")
+      .inflateSync(Buffer.from("${deflateSync(luaBinary()).toString("base64")}", "base64"));`,
   },
 };
 
@@ -102,21 +104,39 @@ function chunkOf(id, context) {
   const isIn = (name) => closureOf(name, context).has(id);
   if (isIn("cli/run")) return isIn("index") ? "base" : "command-line";
   const { dynamicallyImportedIds } = context.getModuleInfo(moduleAt("cli/run"));
-  const commands = dynamicallyImportedIds.map((command) => `cli/${basename(command, ".js")}`);
+  const commands = dynamicallyImportedIds.map((command) => `cli/commands/${basename(command, ".js")}`);
   const runsNode = (name) => closureOf(name, context).has(moduleAt("ring/ring"));
   const light = [...entries, ...commands].filter((name) => !runsNode(name));
   if (light.some(isIn)) return null;
   if (isIn("ring/index")) return "ring";
-  if (isIn("cli/start")) return isIn("index") ? "node" : "start-up";
-  return isIn("redis/server") ? "redis-door" : null;
+  if (isIn("cli/commands/start")) return isIn("index") ? "node" : "start-up";
+  return isIn("redis/server/server") ? "redis-door" : null;
 }
 
-export default defineConfig({
-  input: Object.fromEntries(entries.map((name) => [name, `build/${name}.js`])),
+/** @param {string[]} names */
+const inputOf = (names) => Object.fromEntries(names.map((name) => [name, `build/${name}.js`]));
+
+const common = defineConfig({
   platform: "node",
   preserveEntrySignatures: "allow-extension",
   external: (id, importer) => id === "@opentelemetry/api" && !importer?.includes("prom-client"),
-  plugins: [onlyWhatIsUsed, withoutExemplars, requireAnywhere, withoutPlantedBugs, onlyAscii, licences],
+});
+
+const esm = defineConfig({
+  ...common,
+  input: inputOf(entries),
+  plugins: [
+    embeddedLua,
+    onlyWhatIsUsed,
+    constantClasses,
+    withoutExemplars,
+    requireAnywhere,
+    functionScope,
+    withoutMutants,
+    onlyAscii,
+    thirdParty,
+    declarations(libraryEntries),
+  ],
   output: {
     dir: "dist",
     format: "esm",
@@ -133,3 +153,25 @@ export default defineConfig({
     minifyInternalExports: false,
   },
 });
+
+/**
+ * For loaders whose `require` cannot load ES modules: Jest, and Node before 20.19 and 22.12. The `module-sync` and
+ * `module` export conditions give all others the ESM build, so that they load one copy.
+ */
+const commonjs = defineConfig({
+  ...common,
+  input: inputOf(libraryEntries),
+  plugins: [withoutExemplars, withoutMutants, onlyAscii],
+  output: {
+    dir: "dist",
+    format: "cjs",
+    strict: true,
+    exports: "named",
+    entryFileNames: "[name].cjs",
+    chunkFileNames: "commonjs/[name].cjs",
+    // Jest supports `import()` only with an experimental flag.
+    dynamicImportInCjs: false,
+  },
+});
+
+export default [esm, commonjs];

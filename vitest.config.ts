@@ -1,28 +1,60 @@
-import { defineConfig } from "vitest/config";
+/** The projects of both test tiers. `scripts/test.mjs` says which tier runs which, and in what order. */
+import { configDefaults, defineConfig, type Plugin, type TestUserConfig } from "vitest/config";
+import { bundleSimulator } from "./scripts/bundle-simulator.mjs";
 
-const isQuick = process.env.npm_lifecycle_event === "test:quick";
+/** Split between the tiers by `casesOfTier`. */
+const sampled = ["tests/simulation/{cluster,mutants,transaction-world}.test.ts"];
+const longSimulations = ["tests/simulation/{large,outage,disk-world}.test.ts"];
+/** Run in both tiers: `npm test` skips those whose program is missing. */
+const withOptionalPrograms = [
+  "src/{cli/main,cli/run,http/entries,peers/tls,tls/certificates}.test.ts",
+  "tests/integration/walkthrough.test.ts",
+];
+const withNodeOnly = [
+  "tests/*.test.ts",
+  "tests/{compatibility,fuzz,simulation,storage}/*.test.ts",
+  "tests/{chaos/judge,contract/disk}.test.ts",
+];
+
+function nativeSimulator(): Plugin {
+  let bundle: Promise<string> | undefined;
+  return {
+    name: "native-simulator",
+    enforce: "pre",
+    resolveId(id) {
+      if (id !== "./simulator.ts") return undefined;
+      bundle ??= bundleSimulator("simulator");
+      return bundle;
+    },
+  };
+}
+
+function project(name: string, include: string[], { exclude = [], ...options }: TestUserConfig = {}) {
+  return {
+    extends: true as const,
+    test: { name, include, exclude: [...configDefaults.exclude, ...exclude], ...options },
+  };
+}
 
 export default defineConfig({
+  plugins: [nativeSimulator()],
   test: {
-    // Real processes share two cores: one file at a time keeps their clocks honest.
-    maxWorkers: 2,
-    // Tells what hangs from what shares the machine with others: a page in a browser then takes half a minute.
-    testTimeout: 90_000,
-    hookTimeout: 120_000,
-    // A page on two busy cores may take its time.
+    maxConcurrency: 2,
+    // Deadlines detect a hang. They are far above what a busy machine needs.
+    testTimeout: 180_000,
+    hookTimeout: 180_000,
     expect: { poll: { timeout: 30_000 } },
+    setupFiles: ["tests/support/seed.ts"],
+    server: { deps: { external: [/\.artefacts\/simulation\//] } },
     projects: [
-      // Many files share a process, as its start costs more than most of them: a test leaves nothing of its own behind in it.
-      {
-        extends: true,
-        test: {
-          name: "unit",
-          include: ["src/**/*.test.ts"],
-          isolate: false,
-          setupFiles: isQuick ? ["tests/support/quick.ts"] : [],
-        },
-      },
-      { extends: true, test: { name: "system", include: ["tests/**/*.test.ts"] } },
+      // Files share a process, because starting one costs more than most of them: tests must clean up.
+      project("unit", ["src/**/*.test.ts"], { exclude: withOptionalPrograms, isolate: false }),
+      project("standalone", withNodeOnly, { exclude: longSimulations, env: { TEST_SAMPLE: "1" } }),
+      project("optional", withOptionalPrograms),
+      project("simulation", [...sampled, ...longSimulations], { isolate: false, testTimeout: 1_200_000 }),
+      project("system", ["tests/**/*.test.ts"], { exclude: [...withNodeOnly, ...withOptionalPrograms] }),
+      project("scenarios", ["tests/chaos/*.chaos.ts", "tests/upgrade/*.upgrade.ts"]),
+      project("edges", ["tests/edges/*.edges.ts"]),
     ],
   },
 });

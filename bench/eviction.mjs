@@ -3,15 +3,11 @@
  * generated requests, where the cache holds 1, 10 or 30 % of all that is asked for. A request is a get, and on a miss a set.
  * Nothing is timed: the same requests give the same figures.
  */
-import { existsSync } from "node:fs";
-import { fileURLToPath } from "node:url";
 import { Fifo, Lru, S3Fifo } from "./support/eviction-references.mjs";
 import { Store } from "./support/eviction-store.mjs";
 import { readTrace, zipf, zipfWithScans } from "./support/eviction-workloads.mjs";
 import { say, step } from "./support/progress.mjs";
 
-const traces = ["web07", "sprite", "multi3", "loop", "requests-sized"];
-const tracesFolder = fileURLToPath(new URL("../../shared/traces/", import.meta.url));
 const percents = [1, 10, 30];
 /** How far the store may be below the best of the references, in percentage points. */
 const below = 1;
@@ -32,10 +28,10 @@ const generated = [
     }),
 ];
 
-/** `files`: traces to use instead of all others. */
+/** `files`: traces to use instead of the generated workloads. */
 export async function run({ files }) {
   const results = [];
-  const loads = files.length > 0 ? files.map((file) => () => readTrace(file)) : everyWorkload();
+  const loads = files.length > 0 ? files.map((file) => () => readTrace(file)) : generated;
   for (const load of loads) {
     const workload = load();
     const { name, keys, distinct } = workload;
@@ -46,15 +42,6 @@ export async function run({ files }) {
     }
   }
   return results;
-}
-
-function everyWorkload() {
-  const known = existsSync(tracesFolder);
-  if (!known) say("eviction: ../shared/traces isn't there: without the real traces");
-  return [
-    ...(known ? traces.map((name) => () => readTrace(`${tracesFolder}${name}.csv.gz`)) : []),
-    ...generated,
-  ];
 }
 
 function measure(workload, percent) {

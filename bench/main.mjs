@@ -14,28 +14,27 @@ import { clear } from "./support/progress.mjs";
 import { printJson, printTable } from "./support/report.mjs";
 
 const benches = {
-  start: "how soon a node serves, what it takes when idle, and how large the package is",
-  application: "what the library costs an application, against cache-manager, bentocache and lru-cache",
-  near: "near copies: reads against lru-cache, cache-manager and bentocache; what they cost writes and failovers",
-  "routed-rpc": "a routed get between two node processes, against NATS request/reply",
-  routing: "what a node pays for keys of others, among 3 nodes and among 30",
-  replication: "set with one backup against none, the gap when a node is killed, the rebuild of its copies",
-  moves: "a second node gets 500 MB, or half of it, against the full sync of a replica of redis-server",
-  storage:
-    "the store alone: its speed, memory and pauses, against lru-cache, Map, Redis, memcached and Olric",
-  http: "GET /get of a local and of a remote key, against a bare node:http server",
-  redis: "GET, SET, INCR and MSET over the Redis protocol, by redis-benchmark, against redis-server",
-  tls: "the doors over TLS, against redis-server over TLS; links between nodes with TLS against without",
-  types: "hashes, sets and sorted sets over the Redis protocol, by redis-benchmark, against redis-server",
-  persistence:
-    "writes that are kept on the disk, against redis-server; a start with a million entries; a node that is back",
-  metrics: "CPU time of an operation over HTTP and over the Redis protocol, with metrics against without",
-  scale: "what a cluster's size costs: messages at rest, joins and deaths of real nodes, large tables",
-  revisions: "this tree against another revision of it: all doors, calls between nodes, writes with a backup",
-  eviction:
-    "hit ratios of the store against LRU, FIFO and S3-FIFO; FILE...: traces of time,key,size to use instead",
-  "full-memory":
-    "nodes whose memory is full, for minutes: RSS, failed requests and hit ratio stay as they are",
+  cluster: "three nodes with one replica, three applications and one node, against Redis and Valkey",
+  start: "startup time, idle cost and package size",
+  application: "library calls, against cache-manager, bentocache and lru-cache",
+  near: "near-cache reads against the same, and the cost to writes and failover",
+  "routed-rpc": "a routed get between two nodes, against NATS request/reply",
+  routing: "CPU time per routed key, with 3 and with 30 nodes",
+  replication: "the cost of a replica, failover time and replica sync",
+  moves: "moving 500 MB to a new node, against a Redis full sync",
+  storage: "speed, memory and pauses of the store, against lru-cache, Map, Redis, memcached and Olric",
+  http: "GET /get of local and remote keys, against a bare node:http server",
+  redis: "one node without replicas, against redis-server and a bare node:net server",
+  tls: "the cost of TLS for clients and between nodes",
+  types: "small hashes, sets and sorted sets, against redis-server",
+  lua: "a rate limiter's Lua script, by redis-benchmark, against redis-server",
+  persistence: "durable writes and restart time, against redis-server",
+  import: "`ringcache import` of a million 100-byte entries into three nodes",
+  metrics: "CPU time per operation with and without metrics",
+  scale: "NATS traffic and planning time as the cluster grows",
+  revisions: "this tree against another revision",
+  eviction: "hit ratios against LRU, FIFO and S3-FIFO; FILE...: traces of time,key,size",
+  "full-memory": "RSS, errors and hit ratio of nodes that evict for minutes",
 };
 
 function usage() {
@@ -51,9 +50,11 @@ function usage() {
     "  --json       one line of JSON per comparison",
     "  --rounds N   rounds in which all take turns, 1 to 100 (5)",
     "  --seconds S  how long each takes in a round, 0.1 to 60 (2)",
+    "  --only RE    of cluster and moves: only the cases whose names match",
     "  --base R     of revisions: a commit, a branch or a tag to compare with",
     "  --minutes M  of full-memory: from when all nodes are full, 0.5 to 600 (3)",
     "  --entries N  of storage, may be given more than once: 1,000 to 16,000,000 (1000000 and 10000000)",
+    "               import uses the first",
   ].join("\n");
 }
 
@@ -69,12 +70,15 @@ function commandLine() {
     seconds: { type: "string", default: "2" },
     entries: { type: "string", multiple: true, default: ["1000000", "10000000"] },
     minutes: { type: "string", default: "3" },
+    only: { type: "string", default: "" },
     base: { type: "string" },
     help: { type: "boolean", default: false },
   };
   let parsed;
+  let only;
   try {
     parsed = parseArgs({ options, allowPositionals: true });
+    only = new RegExp(parsed.values.only);
   } catch (error) {
     refuse(error.message);
   }
@@ -103,7 +107,7 @@ function commandLine() {
   return {
     name,
     json: values.json,
-    plan: { rounds, seconds, warmUpSeconds: seconds, files, entries, minutes, base: values.base },
+    plan: { rounds, seconds, warmUpSeconds: seconds, files, entries, minutes, only, base: values.base },
   };
 }
 

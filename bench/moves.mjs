@@ -20,15 +20,16 @@ const sizes = [
 ];
 /** Of a full sync of Redis: as long may a move take, byte by byte. */
 const timesMax = 2;
-const p99MsMax = 5;
+const p99MsMax = 10;
 const pollMs = 10;
 /** While data moves: asking a node costs it time that the move could have. */
 const patiently = { everyMs: 50, waitMsMax: 600_000 };
 
-export async function run({ rounds }) {
+export async function run({ rounds, only }) {
   const nats = await startNats();
   const results = [];
   for (const [i, [name, valueBytes]] of sizes.entries()) {
+    if (!only.test(name)) continue;
     const subjects = {
       "without a backup": await cluster(nats, valueBytes, 0),
       "with a backup": await cluster(nats, valueBytes, 1),

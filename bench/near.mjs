@@ -48,7 +48,8 @@ async function reads(plan) {
   const manager = createManager();
   const bento = new BentoCache({
     default: "memory",
-    stores: { memory: bentostore().useL1Layer(memoryDriver({ serialize: true })) },
+    // Like the near cache, it returns a shared object instead of a copy.
+    stores: { memory: bentostore().useL1Layer(memoryDriver({ serialize: false })) },
   });
   const lru = new LRUCache({ max: 2 * keyCount, fetchMethod: () => value });
   for (const key of keys) {

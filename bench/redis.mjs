@@ -13,6 +13,7 @@
 import { spawn } from "node:child_process";
 import { connect, createServer } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
+import { programPath } from "../scripts/programs.mjs";
 import { compare, measure } from "./support/compare.mjs";
 import { cpuMicrosOf } from "./support/cpu.mjs";
 import { startNats, startProgram, startServer, startWorker } from "./support/processes.mjs";
@@ -172,7 +173,10 @@ export async function load(server, { seconds, requests, ...what }) {
 }
 
 /** Runs `redis-benchmark` once; resolves with `{ operations, perSecond }`. */
-export async function benchmark({ port, cluster, tls = [] }, { test, command, pipeline, requests }) {
+export async function benchmark(
+  { port, cluster, tls = [] },
+  { test, command, pipeline, requests, keys = keyCount },
+) {
   const args = [
     "-h",
     "127.0.0.1",
@@ -184,7 +188,7 @@ export async function benchmark({ port, cluster, tls = [] }, { test, command, pi
     "-c",
     String(connections),
   ];
-  args.push("-P", String(pipeline), "-d", String(valueBytes), "-r", String(keyCount));
+  args.push("-P", String(pipeline), "-d", String(valueBytes), "-r", String(keys));
   args.push(...tls);
   if (cluster) args.push("--cluster");
   args.push(...(command ?? ["-t", test.toLowerCase()]));
@@ -209,14 +213,22 @@ export async function info(port, field) {
 }
 
 /** In memory only, unless `more` of the settings says otherwise. */
-export async function startRedisServer(...more) {
+export function startRedisServer(...more) {
+  return startRedisProgram("redis-server", more);
+}
+
+/**
+ * @param {string} name `redis-server`, or a compatible program.
+ * @param {string[]} more
+ */
+export async function startRedisProgram(name, more) {
   const port = await freePort();
   const settings = ["--port", String(port), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no"];
-  const server = startProgram("redis-server", (folder) => [...settings, "--dir", folder, ...more]);
+  const server = startProgram(programPath(name), (folder) => [...settings, "--dir", folder, ...more]);
   const giveUpAt = performance.now() + 10_000;
   while (!(await answersPing(port))) {
     if (server.failure() !== undefined || performance.now() > giveUpAt) {
-      throw new Error(`redis-server didn't start: ${server.failure() ?? "no answer"}`);
+      throw new Error(`${name} didn't start: ${server.failure() ?? "no answer"}`);
     }
     await sleep(20);
   }

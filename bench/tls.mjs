@@ -7,7 +7,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { makeCertificate } from "../build/cli/cert.js";
+import { makeCertificate } from "../build/cli/commands/cert.js";
 import { freePort, load, pair, startRedisServer } from "./redis.mjs";
 import { compare, measure } from "./support/compare.mjs";
 import { startNats, startServer, startWorker } from "./support/processes.mjs";

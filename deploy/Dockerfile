@@ -4,7 +4,7 @@ WORKDIR /ringcache
 COPY package.json package-lock.json tsconfig.json rolldown.config.mjs ./
 COPY scripts scripts
 COPY src src
-# Installs what is needed to build, and builds.
+# Installs the build dependencies and builds.
 RUN node scripts/setup.mjs
 
 FROM node:22-bookworm-slim
@@ -13,16 +13,16 @@ LABEL org.opencontainers.image.title="ringcache" \
       org.opencontainers.image.licenses="Apache-2.0"
 WORKDIR /ringcache
 ENV NODE_ENV=production
-# All that a node needs is in the bundle.
+# The bundle includes all runtime dependencies.
 COPY package.json ./
 COPY --from=build /ringcache/dist dist
 RUN ln -s /ringcache/dist/cli/main.js /usr/local/bin/ringcache
-# For --data: a volume that is mounted here is the node's to write to.
+# For --data: makes a volume mounted here writable by the node.
 RUN mkdir /data && chown node:node /data
 USER node
-# HTTP, clients of Redis and of Redis Cluster (with --redis), other nodes (with --peer-port).
+# HTTP, Redis and Redis Cluster (--redis), and peers (--peer-port).
 EXPOSE 8080 6379 16379 7400
-# Run it with an init (docker run --init), which buries processes that health checks may leave behind.
-# Without a shell in between: SIGTERM reaches the node, which hands over what it has.
+# Use `docker run --init` to reap processes left by health checks.
+# Exec form, so that SIGTERM reaches the node and it shuts down gracefully.
 ENTRYPOINT ["node", "/ringcache/dist/cli/main.js"]
 CMD ["start"]

@@ -2,22 +2,22 @@
 #
 #     docker compose -f deploy/compose.yaml up --build
 #
-# Nodes at http://localhost:8081 to 8083, and for clients of Redis at 6381 to 6383; Prometheus at :9090, Grafana at :3000.
-# Their entries are kept in volumes: `down` and `up` bring them back, `down --volumes` forgets them. Without RINGCACHE_DATA they are in memory only.
+# Ports on localhost: HTTP 8081-8083, Redis 6381-6383, Prometheus 9090, Grafana 3000.
+# Entries persist in volumes until `down --volumes`. Remove RINGCACHE_DATA to keep them in memory only.
 name: ringcache
 
 x-node: &node
+  # No `image`: parallel builds of one tag conflict. The three images share their layers.
   build:
     context: ..
     dockerfile: deploy/Dockerfile
-  image: ringcache
   depends_on:
     - nats
   restart: on-failure
   init: true
-  # The limit that the default --max-memory, half of it, is counted from.
+  # --max-memory defaults to half of this limit.
   mem_limit: 512m
-  # Longer than --drain-timeout (1 min) and what closing takes beside it.
+  # Covers --drain-timeout (1 min) plus shutdown.
   stop_grace_period: 100s
   healthcheck:
     test:
@@ -37,14 +37,14 @@ x-environment: &environment
   RINGCACHE_REDIS_CLUSTER: ":16379"
   RINGCACHE_PEER_PORT: ":7400"
   RINGCACHE_DATA: /data
-  # The ports below are open to this machine only, and what comes in through them has the address of Docker's bridge.
+  # The ports are published on localhost only, but connections arrive from the address of Docker's bridge.
   RINGCACHE_INSECURE: "true"
   RINGCACHE_LOG_FORMAT: json
 
 services:
   nats:
     image: nats:2.12
-    # Its data survives a restart of the container; nodes also put back what it has lost.
+    # NATS data survives a container restart. If it is lost, the nodes recreate it.
     command: ["-js", "-sd", "/data"]
     volumes:
       - nats:/data

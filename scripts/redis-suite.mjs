@@ -11,13 +11,14 @@ import { fail, root, setup } from "./setup.mjs";
 
 const units = [
   ...["type/hash", "type/list", "type/set", "type/zset", "expire", "scan", "keyspace"],
-  ...["pubsub", "pubsubshard", "introspection", "introspection-2", "multi"],
+  ...["pubsub", "pubsubshard", "introspection", "introspection-2", "multi", "scripting"],
 ];
 /** A test that waits longer for a reply won't get it. */
 const silentMsMax = 600_000;
 
 /** Tests of what is another way here, as docs/redis.md says, and why. */
 const differences = [
+  [/cmsgpack pack\/unpack smoke test/, "it exceeds a script's step limit"],
   [/last access time/, "entries know how often they were used, not when"],
   [/^CLIENT (LIST|INFO)$/, "`qbuf` is without the request that is being carried out"],
   [/^CONFIG GET (hidden configs|multiple args)$/, "CONFIG GET knows what clients ask for"],

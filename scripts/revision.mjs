@@ -1,7 +1,11 @@
-/** Builds another revision of this project beside the present one, to compare with it or to run nodes of both. */
+/**
+ * Builds another revision of this project, for benchmarks and upgrade tests.
+ * `node scripts/revision.mjs REVISION` prints the folder of the build.
+ */
 import { execFileSync } from "node:child_process";
-import { existsSync, mkdirSync, renameSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { fileURLToPath } from "node:url";
 import { fail, root } from "./setup.mjs";
 
 const git = (...args) =>
@@ -23,7 +27,7 @@ export function commitOf(revision) {
 export function buildRevision(revision) {
   const commit = commitOf(revision);
   if (commit === undefined) {
-    fail(`there is no revision "${revision}" in this clone (fetched without its history?).`);
+    fail(`there is no revision "${revision}" in this clone (\`git fetch --unshallow\` fetches the history).`);
   }
   const folder = join(root, ".artefacts", "revisions", commit);
   if (existsSync(folder)) return folder;
@@ -32,11 +36,38 @@ export function buildRevision(revision) {
   mkdirSync(draft, { recursive: true });
   try {
     execFileSync("tar", ["-x", "-C", draft], { input: git("archive", commit) });
+    shareDependencies(draft);
     execFileSync(process.execPath, [join(draft, "scripts", "setup.mjs")], { stdio: ["ignore", 2, 2] });
     renameSync(draft, folder);
   } catch (error) {
     rmSync(draft, { recursive: true, force: true });
-    throw error;
+    // A concurrent build of the same revision may have finished first.
+    if (!existsSync(folder)) throw error;
   }
   return folder;
 }
+
+/**
+ * Links this checkout's `node_modules` into `folder` if it has all direct dependencies in the same versions.
+ * Installing them takes much longer than the build.
+ * @param {string} folder
+ */
+function shareDependencies(folder) {
+  const ours = dependenciesOf(root);
+  if (!existsSync(join(root, "node_modules", ".package-lock.json"))) return;
+  if (Object.entries(dependenciesOf(folder)).some(([name, version]) => ours[name] !== version)) return;
+  symlinkSync(join(root, "node_modules"), join(folder, "node_modules"), "junction");
+  // An empty lock file keeps the revision's setup from running `npm ci` through the link.
+  writeFileSync(join(folder, "package-lock.json"), JSON.stringify({ packages: {} }));
+}
+
+/**
+ * @param {string} folder
+ * @returns {Record<string, string>} versions by package name
+ */
+function dependenciesOf(folder) {
+  const { dependencies, devDependencies } = JSON.parse(readFileSync(join(folder, "package.json"), "utf8"));
+  return { ...dependencies, ...devDependencies };
+}
+
+if (process.argv[1] === fileURLToPath(import.meta.url)) console.log(buildRevision(process.argv[2]));

@@ -19,6 +19,7 @@ import {
 import { basename, dirname, join, relative, sep } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
+import { pageLibraries } from "./bundle/third-party.mjs";
 
 export const root = dirname(dirname(fileURLToPath(import.meta.url)));
 
@@ -76,7 +77,10 @@ function dependenciesInstalled(folder) {
 export function ensureDependencies(folder) {
   if (dependenciesInstalled(folder)) return;
   console.error("Installing dependencies ...");
-  run("npm ci", "npm", ["ci", "--include=dev", "--no-audit", "--no-fund", "--loglevel=error"], {
+  // Without --ignore-scripts, `prepare` would start a second set-up that waits for this one's lock.
+  const args = ["ci", "--ignore-scripts", "--include=dev", "--no-audit", "--no-fund", "--loglevel=error"];
+  // As `prepare`, this script inherits the flags of the outer npm command through the environment.
+  run("npm ci", "npm", [...args, "--global=false", "--dry-run=false"], {
     cwd: folder,
     // On Windows npm is a script that only a shell can start.
     shell: process.platform === "win32",
@@ -91,6 +95,7 @@ function built() {
 function fingerprint() {
   const inputs = [
     ...filesUnder(join(root, "src")),
+    ...filesUnder(join(root, "scripts", "bundle")),
     join(root, "tsconfig.json"),
     join(root, "rolldown.config.mjs"),
     join(root, "package.json"),
@@ -112,13 +117,12 @@ function build() {
   rmSync(stampFile, { force: true });
   rmSync(modules, { recursive: true, force: true });
   // What doesn't compile isn't written: the last build that did stays in place.
-  const types = ["--declaration", "--declarationDir", dist];
   run("The build", process.execPath, [
     binOf("typescript", "tsc"),
     "-p",
     "tsconfig.json",
     "--noEmitOnError",
-    ...types,
+    "--declaration",
   ]);
   // It lists on stdout what it has written.
   run("The bundle", process.execPath, [binOf("rolldown", "rolldown"), "-c"], {
@@ -130,13 +134,6 @@ function build() {
   chmodSync(join(dist, "cli", "main.js"), 0o755);
   writeFileSync(stampFile, stamp);
 }
-
-/** What the page loads beside its own files: served as published, each with its licence. */
-const pageLibraries = {
-  preact: ["dist/preact.mjs"],
-  htm: ["dist/htm.mjs"],
-  uplot: ["dist/uPlot.esm.js", "dist/uPlot.min.css"],
-};
 
 /** The dashboard's page has no build step of its own: browsers run its files as they are. */
 function copyDashboard() {
@@ -161,9 +158,7 @@ function removeStale(startedAtMs) {
     const name = relative(dist, file);
     const isStale = file.startsWith(page)
       ? !existsSync(join(root, "src", name)) && !file.startsWith(join(page, "libraries"))
-      : name.endsWith(".d.ts")
-        ? !existsSync(join(root, "src", name.replace(/\.d\.ts$/, ".ts")))
-        : statSync(file).mtimeMs < startedAtMs;
+      : statSync(file).mtimeMs < startedAtMs;
     if (isStale) rmSync(file, { force: true });
   }
 }

@@ -3,7 +3,6 @@
  */
 import { execFileSync, spawnSync } from "node:child_process";
 import { dirname } from "node:path";
-import { ensureNatsServer } from "./programs.mjs";
 import { binOf, fail, root, setup } from "./setup.mjs";
 
 const [version, ...files] = process.argv.slice(2);
@@ -19,7 +18,6 @@ try {
 const env = {
   ...process.env,
   PATH: `${dirname(node)}:${process.env.PATH}`,
-  NATS_SERVER: ensureNatsServer().path,
 };
 const wanted = files.length > 0 ? files : ["src", "tests/integration"];
 const { status } = spawnSync(node, [binOf("vitest", "vitest"), "run", ...wanted], {

@@ -1,90 +1,92 @@
-/** Everything that `npm test` does, step by step; arguments are passed on to Vitest. Ends at the first step that fails. */
-import { spawnSync } from "node:child_process";
-import { existsSync, mkdirSync, readFileSync, rmSync } from "node:fs";
+// @ts-check
+/** `npm test`, and with `--full` first, `npm run test:full`. Other arguments go to Vitest. */
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { existsSync, readFileSync, rmSync } from "node:fs";
+import { constants, setPriority } from "node:os";
 import { join } from "node:path";
 import { binOf, fail, root, setup } from "./setup.mjs";
+import { summarize } from "./test-summary.mjs";
 
-const args = process.argv.slice(2);
+/** @typedef {import("./test-summary.mjs").TestResult} TestResult */
 
-function step(heading) {
+const tier = process.argv[2] === "--full" ? "full" : "quick";
+const vitestArgs = process.argv.slice(tier === "full" ? 3 : 2);
+
+/**
+ * @param {string} heading
+ * @param {string[]} args A script and its arguments.
+ * @param {{ env?: NodeJS.ProcessEnv, background?: boolean }} [options] `background`: at the lowest CPU priority.
+ * @returns {Promise<boolean>} Whether it succeeded.
+ */
+async function run(heading, args, { env, background } = {}) {
   console.log(`\n== ${heading}`);
-}
-
-function tool(packageName, command, args, env = {}) {
-  return spawnSync(process.execPath, [binOf(packageName, command), ...args], {
+  const child = spawn(process.execPath, args, {
     cwd: root,
     stdio: "inherit",
     env: { ...process.env, ...env },
-  }).status;
+  });
+  if (background && child.pid !== undefined) setPriority(child.pid, constants.priority.PRIORITY_LOW);
+  const [code] = await once(child, "exit");
+  return code === 0;
 }
 
-function check(heading, packageName, command, args) {
-  step(heading);
-  if (tool(packageName, command, args) !== 0) fail(`the step "${heading}" failed.`);
-}
-
-step("Dependencies and build");
-await setup();
-check("Types of the tests", "typescript", "tsc", ["-p", "tsconfig.test.json"]);
-check("Types of the dashboard's page", "typescript", "tsc", ["-p", "src/dashboard/page/tsconfig.json"]);
-check("Lint and format", "@biomejs/biome", "biome", ["check"]);
-check("Package", "publint", "publint", ["--strict"]);
-
-step("Programs that the tests run");
-const programs = await import("./programs.mjs");
-let found;
-try {
-  found = {
-    NATS_SERVER: programs.ensureNatsServer(),
-    REDIS_SERVER: programs.ensureRedisServer(),
-    PROMETHEUS: programs.ensurePrometheus(),
-    PROMTOOL: programs.ensurePromtool(),
-    CHROMIUM: programs.ensureChromium(),
-  };
-} catch (error) {
-  fail(error.message);
-}
-for (const { path, version } of Object.values(found)) console.log(`${path}, version ${version}`);
-
-const counts = { passed: 0, failed: 0, skipped: 0 };
-
-/** Runs Vitest by means of `run`, which gets arguments for it and returns its exit code; ends with it if that isn't 0. */
-function tests(heading, run) {
-  step(heading);
-  const resultFile = join(root, ".artefacts", "vitest.json");
-  mkdirSync(join(root, ".artefacts"), { recursive: true });
-  rmSync(resultFile, { force: true });
-  const status = run(["--reporter=default", "--reporter=json", `--outputFile.json=${resultFile}`, ...args]);
-  if (existsSync(resultFile)) {
-    const result = JSON.parse(readFileSync(resultFile, "utf8"));
-    // A file that can't even be loaded holds no tests that could fail: it counts as one.
-    const broken = result.testResults.filter(
-      (file) => file.status === "failed" && file.assertionResults.length === 0,
-    );
-    counts.passed += result.numPassedTests;
-    counts.failed += result.numFailedTests + broken.length;
-    counts.skipped += result.numPendingTests;
+/**
+ * @param {string[]} projects Of `vitest.config.ts`.
+ * @param {{ workers: number, background?: boolean }} options
+ * @returns {Promise<TestResult[]>}
+ */
+async function runProjects(projects, { workers, background }) {
+  const project = projects.join(", ");
+  const file = join(root, ".artefacts", `results-${process.pid}-${projects[0]}.json`);
+  const args = [
+    ...[binOf("vitest", "vitest"), "run", "--passWithNoTests", `--maxWorkers=${workers}`],
+    ...["--reporter=default", "--reporter=./scripts/test-reporter.mjs"],
+    ...projects.map((name) => `--project=${name}`),
+    ...vitestArgs,
+  ];
+  const ok = await run(`Tests: ${project}`, args, { env: { TEST_RESULTS: file }, background });
+  /** @type {TestResult[]} */
+  const results = existsSync(file) ? JSON.parse(readFileSync(file, "utf8")) : [];
+  rmSync(file, { force: true });
+  if (!ok && !results.some(({ state }) => state === "failed")) {
+    results.push({ name: `an error outside any test (${project})`, project, state: "failed" });
   }
-  if (status !== 0) end(status ?? 1);
+  return results;
 }
 
-function end(status) {
-  const { passed, failed, skipped } = counts;
-  console.log(`\n${passed} passed, ${failed} failed${skipped > 0 ? `, ${skipped} skipped` : ""}`);
-  process.exit(status);
-}
-
-const env = Object.fromEntries(Object.entries(found).map(([name, { path }]) => [name, path]));
-tests("Tests", (reporting) => tool("vitest", "vitest", ["run", ...reporting], env));
-// Named files are of the tests above: see `npm run test:chaos`, `test:upgrade` and `test:edges` for those below.
-if (args.length === 0) {
-  const scenarios = (folder) => (reporting) => {
-    const script = join(root, "scripts", "scenarios.mjs");
-    const options = { cwd: root, stdio: "inherit", env: { ...process.env, ...env } };
-    return spawnSync(process.execPath, [script, folder, ...reporting], options).status;
+/** @returns {Promise<TestResult[]>} */
+async function quickTier() {
+  const tsc = binOf("typescript", "tsc");
+  const checks = {
+    Types: [tsc, "-p", "tsconfig.test.json"],
+    "Dashboard types": [tsc, "-p", "src/dashboard/page/tsconfig.json"],
+    "Lint and format": [binOf("@biomejs/biome", "biome"), "check"],
+    Package: [binOf("publint", "publint"), "--strict"],
   };
-  tests("Failures of real processes", scenarios("chaos"));
-  tests("Hostile requests to a real cluster", scenarios("edges"));
-  tests("The release before and this one in one cluster", scenarios("upgrade"));
+  for (const [heading, args] of Object.entries(checks)) {
+    if (!(await run(heading, args))) fail(`the step "${heading}" failed.`);
+  }
+  return runProjects(["unit", "standalone", "optional"], { workers: 2 });
 }
-end(0);
+
+/** @returns {Promise<TestResult[]>} */
+async function fullTier() {
+  // Simulations run on a virtual clock, so they can use the CPU time that real clusters leave idle.
+  const simulations = runProjects(["simulation"], { workers: 1, background: true });
+  return [
+    ...(await runProjects(["system", "optional"], { workers: 4 })),
+    ...(await runProjects(["scenarios"], { workers: 3 })),
+    ...(await runProjects(["edges"], { workers: 2 })),
+    ...(await simulations),
+  ];
+}
+
+await setup();
+const results = await (tier === "full" ? fullTier() : quickTier());
+const isCi = !["", "0", "false"].includes(process.env.CI ?? "");
+const { lines, ok } = summarize(results, { tier, isCi });
+if (results.length === 0)
+  console.log(`\nNo test of the ${tier} tier matches. docs/testing.md lists both tiers.`);
+console.log(`\n${lines.join("\n")}`);
+process.exitCode = ok ? 0 : 1;

@@ -9,20 +9,41 @@ const docs = (...names: string[]): string[] => names.map((name) => `docs/${name}
 
 /** The menu: files of the repository, by group. */
 export const menu: Readonly<Record<string, readonly string[]>> = {
-  "Use it": ["README.md", ...docs("recipes", "library", "api", "http", "redis")],
-  "Run it": docs(
+  Usage: ["README.md", ...docs("library", "recipes", "redis", "migrating", "http")],
+  Operations: docs(
     "operations",
-    "options",
+    "deployment",
+    "nats",
     "security",
-    "failures",
     "memory",
     "scaling",
-    "errors",
-    "logs",
+    "persistence",
+    "backups",
+    "upgrades",
+    "monitoring",
     "traces",
+    "failures",
+    "recovery",
   ),
-  "Know it": docs("architecture", "benchmarks", "testing", "dependencies"),
-  "Change it": ["CONTRIBUTING.md", "CHANGELOG.md", "SECURITY.md", "CODE_OF_CONDUCT.md"],
+  Reference: docs("api", "options", "errors", "logs", "metrics", "benchmarks"),
+  Internals: docs(
+    "architecture",
+    "internals/ring",
+    "internals/requests",
+    "internals/transactions",
+    "internals/scripts",
+    "internals/replication",
+    "internals/storage",
+    "internals/persistence",
+    "internals/protocols",
+  ),
+  Project: [
+    "CONTRIBUTING.md",
+    ...docs("testing", "dependencies"),
+    "CHANGELOG.md",
+    "SECURITY.md",
+    "CODE_OF_CONDUCT.md",
+  ],
 };
 
 export const files: readonly string[] = Object.values(menu).flat();

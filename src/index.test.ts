@@ -2,11 +2,11 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
+import { machineMemoryBytes } from "./base/machine.ts";
 import type { ClusterReport } from "./cache/reports/report.ts";
 import { type Cache, type CreateCacheOptions, createCache, Embedded } from "./index.ts";
-import type { Log } from "./log.ts";
-import { machineMemoryBytes } from "./machine.ts";
 import { joinRing } from "./ring/index.ts";
+import type { Log } from "./telemetry/log.ts";
 
 const opened: Cache[] = [];
 afterEach(async () => {
@@ -23,32 +23,26 @@ async function open(options: CreateCacheOptions<unknown> = {}): Promise<Cache> {
 const anything = (value: unknown): never => value as never;
 
 test.each<[unknown, RegExp]>([
-  [null, /^the options of createCache are an object such as .*, not null$/],
   ["nats://h", /not "nats:\/\/h"$/],
   [[], /not an array$/],
   [new Date(), /not a Date$/],
-  [{ nodes: "a" }, /^createCache has no option "nodes"; did you mean "node"\?$/],
-  [{ maxmemory: 1 }, /did you mean "maxMemory"\?$/],
-  [{ maxMemoryBytes: 1e9 }, /did you mean "maxMemory"\?$/],
-  [{ colour: "red" }, /^createCache has no option "colour"; it has node, /],
   [{ node: 5 }, /^node must be a string, not 5$/],
   [{ nats: 4222 }, /^nats must be a URL or an Embedded, not 4222$/],
   [{ partitions: "64" }, /^partitions must be a whole number from 1 to 16384, not "64"$/],
   [{ onOwn: true }, /^onOwn must be a function, not true$/],
   [{ serializer: {} }, /^serializer.encode must be a function, not undefined$/],
-  [{ log: { info() {} } }, /^log must have the methods .*; it has no debug$/],
+  [{ log: {} }, /^log must have the methods .*; it has no debug, info, warn, error$/],
   [{ eviction: "lfu" }, /^eviction must be one of .*, not "lfu"$/],
   [{ maxMemory: "lots" }, /^maxMemory must be .*, not "lots"$/],
   [{ maxMemory: 1024 }, /^maxMemory must be .*, not 1024$/],
   [{ maxBuffers: "1mb" }, /^maxBuffers must be .*, at least 32 MiB, not "1mb"$/],
-  [{ maxBuffers: null }, /^maxBuffers must be .*, not null$/],
-  [{ near: true }, /^the options of near are an object such as { maxMemory: .*, not true$/],
+  [{ near: true }, /^the options of near must be an object such as { maxMemory: .*, not true$/],
   [{ near: { maxMemory: "1kb" } }, /^near.maxMemory must be .*, at least 1 MiB, not "1kb"$/],
   [
     { near: { maxMemory: "1mb", consistency: "weak" } },
     /^near.consistency must be one of linearizable, .*"weak"$/,
   ],
-  [{ data: "/tmp" }, /^the options of data are an object such as { dir: .*, not "\/tmp"$/],
+  [{ data: "/tmp" }, /^the options of data must be an object such as { dir: .*, not "\/tmp"$/],
   [{ data: { dir: "" } }, /^data.dir must be the path of a folder, not ""$/],
   [
     { data: { dir: "x", fsync: "often" } },
@@ -62,18 +56,16 @@ test.each<[unknown, RegExp]>([
   });
 });
 
-test.each<[unknown, RegExp]>([
-  [null, /^the options of joinRing are an object/],
-  [{ onown() {} }, /^joinRing has no option "onown"; did you mean "onOwn"\?$/],
-  [{ maxMemory: "1gb" }, /^joinRing has no option "maxMemory"; it has /],
-  [{ onRelease: "later" }, /^onRelease must be a function, not "later"$/],
-])("joinRing refuses %j in one sentence", async (options, message) => {
-  const refused = joinRing(anything(options));
-  await expect(refused).rejects.toMatchObject({
-    code: "OPTION_INVALID",
-    message: expect.stringMatching(message),
-  });
-});
+test.each<[unknown, RegExp]>([[{ onRelease: "later" }, /^onRelease must be a function, not "later"$/]])(
+  "joinRing refuses %j in one sentence",
+  async (options, message) => {
+    const refused = joinRing(anything(options));
+    await expect(refused).rejects.toMatchObject({
+      code: "OPTION_INVALID",
+      message: expect.stringMatching(message),
+    });
+  },
+);
 
 test("nodes may be called as the fields that every object has", async () => {
   const ids = ["__proto__", "constructor", "toString"];
@@ -114,31 +106,28 @@ test.each<[CreateCacheOptions<unknown>, number]>([
   expect(cache.node.snapshot().buffersMaxBytes).toBe(mib * 1024 ** 2);
 });
 
-test("what isn't a ttl in seconds, or isn't an object of options, is refused, and nothing is stored", async () => {
+test("what isn't a ttl in seconds is refused, and nothing is stored", async () => {
   const cache = await open();
-  for (const ttl of ["60", new Date(), 60n, Number.NaN, Number.POSITIVE_INFINITY, -1, null, true, {}]) {
+  for (const ttl of [
+    "soon",
+    "",
+    "-1",
+    new Date(),
+    60n,
+    Number.NaN,
+    Number.POSITIVE_INFINITY,
+    -1,
+    null,
+    true,
+    {},
+  ]) {
     const options = anything({ ttl });
     const error = {
       code: "TTL_INVALID",
-      message: expect.stringMatching(/^a ttl is a number of seconds from 0/),
+      message: expect.stringMatching(/^ttl must be a non-negative number of seconds/),
     };
     await expect(cache.set("k", "v", options)).rejects.toMatchObject(error);
     await expect(cache.compareAndSet("k", undefined, "v", options)).rejects.toMatchObject(error);
-  }
-  for (const options of [
-    60,
-    "60",
-    60n,
-    null,
-    new Date(),
-    [60],
-    { tll: 60 },
-    { TTL: 60 },
-    { expiresIn: 60 },
-  ]) {
-    const error = { code: "OPTION_INVALID" };
-    await expect(cache.set("k", "v", anything(options))).rejects.toMatchObject(error);
-    await expect(cache.compareAndSet("k", undefined, "v", anything(options))).rejects.toMatchObject(error);
   }
   expect(await cache.has("k")).toBe(false);
   await cache.set("k", "v", {});
@@ -181,9 +170,9 @@ test("a logger that throws, or whose promise fails, doesn't hurt the node: the p
     expect(await one.get("k")).toBe(1);
     expect(lines).toBeGreaterThan(0);
     while (warnings.length === 0) await new Promise(setImmediate);
-    const ours = warnings.filter(({ message }) => message.includes("logger given to ringcache"));
+    const ours = warnings.filter(({ message }) => message.includes("logger passed to ringcache"));
     expect(ours.map(({ message }) => message)).toEqual(
-      ours.map(() => "the logger given to ringcache fails: the disk is full"),
+      ours.map(() => "the logger passed to ringcache threw: the disk is full"),
     );
     expect(ours.length).toBeLessThanOrEqual(2);
   } finally {

@@ -13,7 +13,7 @@ test("what a test cache has lives as long as the test says", async () => {
   expect(await cache.entry("a")).toMatchObject({ value: "x", isStale: true });
   cache.advance("1h");
   expect(await cache.entry("a")).toBeUndefined();
-  expect(() => cache.advance(-1)).toThrow(/^advance is a number of seconds/);
+  expect(() => cache.advance(-1)).toThrow(/^advance must be a number of seconds/);
   await expect(createTestCache({ ttl: 5 } as never)).rejects.toThrow(/^createTestCache has no option "ttl"/);
   await cache.close();
 });

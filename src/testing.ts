@@ -1,5 +1,5 @@
 /**
- * A cache for tests: one node in memory, without ports or NATS, that doesn't keep the process alive. Its clock stands still until the test moves it.
+ * A cache for tests: one node in memory, without ports or NATS, that keeps the process alive only while a call is pending. Its clock stands still until the test moves it.
  *
  * ```ts
  * import { createTestCache } from "ringcache/testing";
@@ -9,19 +9,20 @@
  * await cache.get("user:1"); // undefined
  * ```
  */
+
+import { keepAlive, type Runtime, systemRuntime } from "./base/runtime.ts";
 import { CacheNode } from "./cache/node.ts";
-import { defaultNodeConfig } from "./config.ts";
+import { defaultNodeConfig } from "./config/config.ts";
+import { requireOptions } from "./config/options.ts";
 import { MemoryCoordination, MemoryStore } from "./coordination/memory.ts";
 import { Cache } from "./library/cache.ts";
-import { Codec } from "./library/codec.ts";
-import { type Duration, requireDuration } from "./library/durations.ts";
-import { checkDefaults } from "./library/load-options.ts";
+import { Codec } from "./library/encoding/codec.ts";
 import { type NamespaceOptions, namespaceOptionNames } from "./library/namespaces.ts";
+import { type Duration, requireDuration } from "./library/options/durations.ts";
+import { checkDefaults } from "./library/options/load-options.ts";
 import { Host } from "./library/scope.ts";
-import { silentLog } from "./log.ts";
-import { requireOptions } from "./options.ts";
 import { MemoryTransport } from "./peers/memory-transport.ts";
-import { keepAlive, type Runtime, systemRuntime } from "./runtime.ts";
+import { silentLog } from "./telemetry/log.ts";
 
 export type TestCacheOptions<V> = NamespaceOptions<V>;
 
@@ -35,6 +36,7 @@ class TestClock implements Runtime {
   readonly soon = systemRuntime.soon;
   readonly randomBytes = systemRuntime.randomBytes;
   readonly random = systemRuntime.random;
+  readonly keepAlive = keepAlive;
   #nowMs = systemRuntime.wallMs();
 
   readonly wallMs = (): number => this.#nowMs;
@@ -51,10 +53,6 @@ export class TestCache<V = unknown> extends Cache<V> {
     const host = new Host({ node, runtime: clock, release: async () => {} });
     super(host, { codec: new Codec(options), defaults: options.defaults });
     this.#clock = clock;
-  }
-
-  override async close(): Promise<void> {
-    await whileAlive(super.close());
   }
 
   /** Lets so much time pass at once: whatever ends in it has ended then. Throws OPTION_INVALID. */
@@ -82,15 +80,5 @@ export async function createTestCache<V = unknown>(options: TestCacheOptions<V> 
     transport: new MemoryTransport(clock),
     log: silentLog,
   });
-  return new TestCache(await whileAlive(start), clock, options);
-}
-
-/** An open cache doesn't keep the process alive, but whoever waits for its start or its end does. */
-async function whileAlive<T>(work: Promise<T>): Promise<T> {
-  const letGo = keepAlive();
-  try {
-    return await work;
-  } finally {
-    letGo();
-  }
+  return new TestCache(await start, clock, options);
 }

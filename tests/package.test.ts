@@ -7,7 +7,7 @@ import { expect, test } from "vitest";
 
 const root = fileURLToPath(new URL("..", import.meta.url));
 
-test("the package has at most 10 MB, and no source maps, pictures or planted bugs in it", () => {
+test("the package has at most 10 MB, and no source maps, pictures or mutants in it", () => {
   const args = ["pack", "--dry-run", "--json", "--ignore-scripts"];
   const told = execFileSync("npm", args, { cwd: root, encoding: "utf8", maxBuffer: 2 ** 26 });
   const [packed] = JSON.parse(told) as [{ unpackedSize: number; files: { path: string }[] }];
@@ -18,9 +18,9 @@ test("the package has at most 10 MB, and no source maps, pictures or planted bug
   expect(paths.filter((path) => /\.(png|jpe?g|gif|webp|svg)$/.test(path))).toEqual([
     "dist/dashboard/page/icon.svg",
   ]);
-  expect(paths.filter((path) => /\.map$|planted/.test(path))).toEqual([]);
-  const code = paths.filter((path) => path.endsWith(".js"));
-  const mentions = code.filter((path) => /\bplanted\.\w/.test(readFileSync(join(root, path), "utf8")));
+  expect(paths.filter((path) => /\.map$|mutants/.test(path))).toEqual([]);
+  const code = paths.filter((path) => /\.c?js$/.test(path));
+  const mentions = code.filter((path) => /\bmutants\.\w/.test(readFileSync(join(root, path), "utf8")));
   expect(mentions).toEqual([]);
 });
 

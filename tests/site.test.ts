@@ -19,7 +19,9 @@ function anchorsIn(file: string): string[] {
 }
 
 test("every page of the documentation is in the site's menu", () => {
-  const pages = readdirSync(join(root, "docs")).filter((name) => name.endsWith(".md"));
+  const pages = readdirSync(join(root, "docs"), { recursive: true, encoding: "utf8" }).filter((name) =>
+    name.endsWith(".md"),
+  );
   expect(files.filter((file) => file.startsWith("docs/")).sort()).toEqual(
     pages.map((name) => `docs/${name}`).sort(),
   );
@@ -43,7 +45,7 @@ test("every link in the documentation leads to a file and a heading that are the
 });
 
 test("on the site a link leads to the page, or to GitHub for what is no page", () => {
-  expect(siteLink("docs/http.md", "../README.md#the-dashboard", {})).toBe("/#the-dashboard");
+  expect(siteLink("docs/http.md", "../README.md#limits", {})).toBe("/#limits");
   expect(siteLink("README.md", "docs/http.md", {})).toBe("/http.md");
   expect(siteLink("docs/http.md", "#ready", {})).toBe("#ready");
   expect(siteLink("docs/http.md", "https://nats.io/", {})).toBe("https://nats.io/");

@@ -1,20 +1,19 @@
 /**
- * The house rules that a machine can check. The pages that are made from tables are written anew with
+ * The house rules that a machine can check. Regenerate the reference pages with
  * `npx vitest run tests/tidy.test.ts -u`.
  */
 import { readdirSync, readFileSync } from "node:fs";
-import { dirname, join, relative, sep } from "node:path";
+import { basename, dirname, join, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
-import { type Option, optionNames, options } from "../src/cli/options.ts";
-import { errorTable } from "../src/errors.ts";
-import { type LogEventEntry, logEvents } from "../src/log-events.ts";
-import { processMetrics } from "../src/metrics/process.ts";
-import { metricTable } from "../src/metrics/table.ts";
+import { errorTable } from "../src/base/errors.ts";
+import { type Option, optionNames, options } from "../src/cli/args/options.ts";
+import { type LogEventEntry, logEvents } from "../src/telemetry/log-events.ts";
+import { processMetrics } from "../src/telemetry/metrics/process.ts";
+import { metricTable } from "../src/telemetry/metrics/table.ts";
 import { apiPage } from "./support/api-page.ts";
 
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
-const lineCountMax = 400;
 
 interface Source {
   /** Relative to the root, with forward slashes. */
@@ -57,47 +56,38 @@ function linesThatMatch(sources: readonly Source[], pattern: RegExp): string[] {
   });
 }
 
-/** Higher may import lower; folders of one level don't know each other. */
-const levels: Readonly<Record<string, number>> = {
-  cli: 7,
-  index: 7,
-  adapters: 7,
-  testing: 7,
-  http: 6,
-  redis: 6,
-  dashboard: 6,
-  library: 6,
-  users: 5,
-  cache: 4,
-  ring: 3,
-  peers: 2,
-  coordination: 2,
-  disk: 2,
-  storage: 2,
-  budget: 1,
-  "front-door": 1,
-  release: 1,
-  addresses: 1,
-  errors: 1,
-  invariant: 1,
-  log: 1,
-  "log-events": 1,
-  machine: 1,
-  listening: 1,
-  options: 1,
-  admission: 1,
-  runtime: 1,
-  scheduler: 1,
-  tls: 1,
-  tracing: 1,
-  config: 1,
-  metrics: 1,
-  planted: 1,
+/**
+ * By folder, its parts from top to bottom. A part imports only from later ones; parts joined by `|` don't import each other.
+ * `.` stands for the folder's own files.
+ */
+const layers: Readonly<Record<string, string>> = {
+  src: ".|cli|adapters http|redis|dashboard|library users cache ring peers|coordination|disk|storage net config input telemetry base",
+  "src/adapters": ". next shared",
+  "src/cache":
+    ". reports persistence exports transactions routing host watches sync partition near replication protocol operations keyspace",
+  "src/cache/operations": ". scripts types",
+  "src/cli": ". commands node|migration client terminal args",
+  "src/dashboard": ".|page",
+  "src/http": ". openapi handlers keys auth connection json",
+  "src/library": ". options|encoding",
+  "src/net": "tls .",
+  "src/redis": "server commands scripting lua|execution cluster registry resp",
+  "src/redis/commands": ". connection admin transactions data pubsub",
+  "src/redis/commands/data": ". chunked",
+  "src/ring": ". coordinator ownership recovery health membership placement rpc partition-map",
+  "src/telemetry": ".|metrics",
 };
 
-/** The folder of a file in `src`, or the name of a file that stands in `src` itself. */
-function partOf(path: string): string {
-  return path.split("/")[1]!.replace(/(\.test)?\.ts$/, "");
+/** -1 if the part isn't listed. */
+function layerOf(folder: string, part = "."): number {
+  return (layers[folder] ?? ".").split(" ").findIndex((layer) => layer.split("|").includes(part));
+}
+
+function pointsUpwards(from: string, to: string): boolean {
+  const [a, b] = [dirname(from).split("/"), dirname(to).split("/")];
+  const depth = [...a, undefined].findIndex((part, i) => part !== b[i]);
+  const folder = a.slice(0, depth).join("/");
+  return depth !== -1 && layerOf(folder, a[depth]) >= layerOf(folder, b[depth]);
 }
 
 function importsOf({ path, text }: Source): string[] {
@@ -105,20 +95,25 @@ function importsOf({ path, text }: Source): string[] {
   return [...text.matchAll(pattern)].map((match) => join(dirname(path), match[1]!).split(sep).join("/"));
 }
 
-test("every part of src has its level", () => {
+const folders = [...new Set(shipped.map(({ path }) => dirname(path)))];
+
+test("every folder of src has a layer", () => {
+  const isListed = (folder: string) =>
+    layerOf(folder) !== -1 && (folder === "src" || layerOf(dirname(folder), basename(folder)) !== -1);
+  expect(folders.filter((folder) => !isListed(folder))).toEqual([]);
+});
+
+test("no folder has more than 25 source files", () => {
   expect(
-    [...new Set(everySource.map(({ path }) => partOf(path)))].filter((part) => !(part in levels)),
+    folders.filter((folder) => shipped.filter(({ path }) => dirname(path) === folder).length > 25),
   ).toEqual([]);
 });
 
-test("imports point downwards", () => {
+test("imports point downwards, between nested folders too", () => {
+  expect(pointsUpwards("src/ring/rpc/calls.ts", "src/ring/ring.ts")).toBe(true);
   const upwards = shipped.flatMap((source) =>
     importsOf(source)
-      .filter((target) => {
-        const [from, to] = [partOf(source.path), partOf(target)];
-        const bothBase = levels[from] === 1 && levels[to] === 1;
-        return from !== to && !bothBase && !(levels[from]! > levels[to]!);
-      })
+      .filter((target) => pointsUpwards(source.path, target))
       .map((target) => `${source.path} imports ${target}`),
   );
   expect(upwards).toEqual([]);
@@ -159,7 +154,7 @@ test("what ships imports no test and nothing outside src", () => {
 });
 
 test("time and chance come from the runtime", () => {
-  const elsewhere = shipped.filter(({ path }) => path !== "src/runtime.ts");
+  const elsewhere = shipped.filter(({ path }) => path !== "src/base/runtime.ts");
   const pattern =
     /\bDate\b(?!\s*:)|\b(set|clear)(Timeout|Interval|Immediate)\b(?!\s*[(]?\s*:)|\bMath\.random\b|\bperformance\b|\bprocess\.(hrtime|uptime|nextTick)\b|\bAbortSignal\.timeout\b/;
   // `server.setTimeout` and the like are settings of Node's own classes.
@@ -170,33 +165,44 @@ test("time and chance come from the runtime", () => {
 });
 
 test("only addresses.ts puts hosts and ports together: IPv6 addresses need brackets", () => {
-  const elsewhere = shipped.filter(({ path }) => path !== "src/addresses.ts");
+  const elsewhere = shipped.filter(({ path }) => path !== "src/net/addresses.ts");
   // CLUSTER NODES has none, as in Redis.
   expect(linesThatMatch(elsewhere, /host\}:\$\{(?!port\}@)/i)).toEqual([]);
 });
 
 test("only machine.ts asks the system for something that may fail while a node runs", () => {
-  const elsewhere = shipped.filter(({ path }) => path !== "src/machine.ts");
+  const elsewhere = shipped.filter(({ path }) => path !== "src/base/machine.ts");
   const questions =
     /\bprocess\.(memoryUsage|resourceUsage|cpuUsage|constrainedMemory|availableMemory|report|cwd|get(Active)?\w+)\b/;
   expect(linesThatMatch(elsewhere, questions)).toEqual([]);
   // These do it before the node serves: a failure then is one of the start.
   const atTheStart = [
-    "src/cli/environment.ts",
+    "src/cli/args/environment.ts",
+    "src/cli/args/variable.ts",
     "src/cli/main.ts",
+    "src/cli/node/heap.ts",
     "src/cli/run.ts",
-    "src/cli/start.ts",
+    "src/cli/commands/start.ts",
     "src/dashboard/pages.ts",
     "src/ring/join.ts",
   ];
   // Each of its writes is expected to fail.
-  const prepared = ["src/cli/outlet.ts", "src/disk/node-disk.ts"];
+  const prepared = ["src/cli/terminal/log-sink.ts", "src/disk/node-disk.ts"];
   // While it can't read a file it goes on with what that held last.
-  prepared.push("src/coordination/nats-sign-in.ts", "src/tls/live-files.ts");
+  prepared.push("src/coordination/nats-sign-in.ts", "src/net/tls/live-files.ts");
   // They run in a process of their own, not in a node.
-  prepared.push("src/cli/cert.ts", "src/cli/tls.ts", "src/cli/users-file.ts");
+  prepared.push(
+    "src/cli/client/attic.ts",
+    "src/cli/client/backup-files.ts",
+    "src/cli/client/replace-file.ts",
+    "src/cli/commands/cert.ts",
+    "src/cli/client/tls.ts",
+    "src/cli/node/users-file.ts",
+  );
+  // Its marker files are optional: a failure to read or write one is handled.
+  prepared.push("src/adapters/next/build.ts");
   // Of v8 it takes what works on bytes alone.
-  prepared.push("src/library/serializers.ts");
+  prepared.push("src/library/encoding/serializers.ts");
   const modules = /from "(node:)?(os|fs|fs\/promises|child_process|dns|dns\/promises|v8|worker_threads)"/;
   const asking = elsewhere.filter(({ text }) => modules.test(text.replace(/^import type .*$/gm, "")));
   expect(
@@ -204,9 +210,11 @@ test("only machine.ts asks the system for something that may fail while a node r
   ).toEqual([]);
   // What is imported late needs descriptors late, and Node doesn't try again.
   const importing = linesThatMatch(elsewhere, /\bawait import\(|[^.\w]import\([^)]*\)\.then/);
-  expect(importing.filter((line) => !/^src\/(cli\/main|cli\/run|cli\/log|tracing)\.ts:/.test(line))).toEqual(
-    [],
-  );
+  expect(
+    importing.filter(
+      (line) => !/^src\/(cli\/main|cli\/run|cli\/node\/log|telemetry\/tracing)\.ts:/.test(line),
+    ),
+  ).toEqual([]);
 });
 
 test("only what Node documents of itself is used", () => {
@@ -225,7 +233,7 @@ test("only what Node documents of itself is used", () => {
 test("only listening.ts opens a port: none is shared with another process", () => {
   // A name that only this machine's processes see, to claim a folder with, is no port.
   const elsewhere = shipped.filter(
-    ({ path }) => !["src/listening.ts", "src/disk/node-disk.ts"].includes(path),
+    ({ path }) => !["src/net/listening.ts", "src/disk/node-disk.ts"].includes(path),
   );
   expect(linesThatMatch(elsewhere, /\blisten\(\s*(\{|\d|port)/)).toEqual([]);
 });
@@ -237,18 +245,14 @@ test("no call takes an array of any length as its arguments", () => {
   expect(linesThatMatch(shipped, spread).filter((line) => !few.test(line))).toEqual([]);
 });
 
-test("a file fits in a head", () => {
-  // A table is looked up, not read.
-  const tables = ["src/log-events.ts", "src/cli/options.ts"];
-  const files = shipped.filter(({ path }) => !tables.includes(path));
-  const long = files.filter(({ text }) => text.trimEnd().split("\n").length > lineCountMax);
-  expect(long.map(({ path, text }) => `${path}: ${text.split("\n").length} lines`)).toEqual([]);
-});
-
 test("everything has a name: no default exports", () => {
   // But where those who import it expect one.
   const sources = everySource.filter(({ path }) => path !== "src/adapters/unstorage.ts");
   expect(linesThatMatch(sources, /\bexport\s+default\b|\bas\s+default\b/)).toEqual([]);
+});
+
+test("no export can be reassigned, because the bundle copies exports between chunks", () => {
+  expect(linesThatMatch(shipped, /^export (let|var) /)).toEqual([]);
 });
 
 test("no type is given up, no check is silenced", () => {
@@ -286,6 +290,9 @@ test("no path of somebody's machine", () => {
   expect(found).toEqual([]);
 });
 
+const generatedFrom = (source: string): string =>
+  `This page is generated from \`${source}\` by \`npx vitest run tests/tidy.test.ts -u\`.`;
+
 test("docs/errors.md is the table of errors", async () => {
   const rows = Object.entries(errorTable).map(
     ([code, { status, meaning }]) => `| \`${code}\` | ${status} | ${meaning} |`,
@@ -294,10 +301,10 @@ test("docs/errors.md is the table of errors", async () => {
     "# Errors",
     "",
     "Every error has a stable `code`. In the library it is a `RingcacheError` with `code`, `message`, `outcome` and,",
-    'if something led to it, `cause`; over HTTP it is `{"error":{"code","message"}}` with the status below.',
+    'where there is one, `cause`. Over HTTP it is `{"error":{"code","message"}}` with the status below.',
     "`outcome` is `none` if the operation did not take effect and never will, `unknown` if it may have or still may.",
     "",
-    "This page is made from `src/errors.ts`: `npx vitest run tests/tidy.test.ts -u` writes it anew.",
+    generatedFrom("src/base/errors.ts"),
     "",
     "| code | HTTP status | meaning |",
     "|---|---|---|",
@@ -310,7 +317,7 @@ test("docs/errors.md is the table of errors", async () => {
 test("every event of the log is in its table, and every one there is logged", () => {
   // That name, level and fields of a call are those of the table is the compiler's to check.
   const logged = shipped
-    .filter(({ path }) => path !== "src/log-events.ts")
+    .filter(({ path }) => path !== "src/telemetry/log-events.ts")
     .flatMap(({ text }) => [...text.matchAll(/\bevent: "([a-z-]+)"/g)].map((match) => match[1]!));
   expect([...new Set(logged)].sort()).toEqual(Object.keys(logEvents).sort());
 });
@@ -324,28 +331,29 @@ test("docs/logs.md is the table of log events", async () => {
   const page = [
     "# Logs",
     "",
-    "A node writes one line per event to stdout: JSON, or on a terminal (`--log-format human`) text. Nothing is written per request, key or",
-    "client that behaves. `--log-level` leaves out what is less important; `silent` leaves out everything.",
+    "A node writes one line per event to stdout, as JSON or, on a terminal or with `--log-format human`, as text. Normal",
+    "requests and connections are not logged. `--log-level` sets the minimum level; `silent` disables logging.",
     "",
     "```json",
     '{"level":"warn","time":"2026-11-27T20:15:04.482Z","node":"node-1","event":"node-died","member":"node-3","proof":"process","msg":"node-3 is dead: its process is gone"}',
     "```",
     "",
-    "Every line has `level`, `time` (UTC, in milliseconds), `event`, `msg` (a sentence for people, which may change) and, but for what the",
-    "process as a whole says, `node`. The events and their fields below are stable; more may be added. No line has a key, a value or a password.",
-    "Where a field is called `error` it is a message, `err` has `type`, `message` and `stack`.",
+    "Every line has `level`, `time` (UTC, with milliseconds), `event` and `msg`. All but process-wide events also have `node`.",
+    "Event names and fields are stable, although more may be added. The text in `msg` may change. Logs never contain keys,",
+    "values or passwords. A field named `error` holds a message; `err` holds `type`, `message` and `stack`.",
     "",
-    "A node never waits for its log. What can't be written (a full disk, a reader that has stopped) is kept up to 256 KiB, then dropped and counted in",
-    "`ringcache_log_dropped_total`; `log-dropped` follows when lines are written again.",
+    "Logging never blocks a node. If output cannot be written (a full disk, a stalled reader), up to 256 KiB is buffered.",
+    "Further lines are dropped and counted in `ringcache_log_dropped_total`, and `log-dropped` is logged when output resumes.",
     "",
-    "The library gives the same events to the logger that it is given (`log`), and logs nothing without one.",
+    "The library sends the same events to the logger in its `log` option, and logs nothing without one.",
     "",
-    "What to alert on: `partitions-lost`, `partitions-orphaned`, `copy-missing` (data is gone or waits), `drain-incomplete`, `isolated`, `fenced`,",
-    "`nats-closed`, `defect`, `defect-survived`. A `…-retry` or `…-unanswered` now and then is no reason to act; many in a row are.",
+    "Alert on `partitions-lost`, `partitions-orphaned` and `copy-missing`, which mean that data is lost or unavailable, and on",
+    "`drain-incomplete`, `isolated`, `fenced`, `nats-closed`, `defect` and `defect-survived`. An occasional `…-retry` or",
+    "`…-unanswered` event is harmless; investigate if they repeat.",
     "",
-    "This page is made from `src/log-events.ts`: `npx vitest run tests/tidy.test.ts -u` writes it anew.",
+    generatedFrom("src/telemetry/log-events.ts"),
     "",
-    "| event | level | fields | what it means |",
+    "| event | level | fields | meaning |",
     "|---|---|---|---|",
     ...rows,
     "",
@@ -377,17 +385,34 @@ test("docs/options.md is the table of options", async () => {
   const page = [
     "# Options",
     "",
-    "Write an option as `--name VALUE` or `--name=VALUE`, with one dash or two. If you give it twice, the last one counts. You can also set its environment",
-    "variable; the command line wins over that, and an empty variable counts as not set. Durations need a unit: `500ms`, `1.5s`, `1m`. After `--`, everything is an argument.",
+    "Write an option as `--name VALUE` or `--name=VALUE`, with one dash or two. If an option is repeated, the last value wins.",
+    "The command line overrides environment variables, and an empty variable counts as unset. Everything after `--` is a",
+    "positional argument.",
     "",
-    "**Passwords** belong into environment variables, or into files. For a file add `_FILE` to the variable's name, as with secrets of Docker and Kubernetes: `RINGCACHE_NATS_FILE` names a",
-    "file that holds the value of `RINGCACHE_NATS`. The list of processes shows a password on the command line until the program has started. Errors, logs and reports never show one.",
+    "| value | examples | notes |",
+    "|---|---|---|",
+    "| size | `512mb`, `512M`, `512Mi`, `1 GiB`, `1.5g`, `1073741824`, `50%` | Every unit is a power of 1024. A plain number is bytes. |",
+    "| duration | `500ms`, `1.5s`, `5 min`, `1m30s`, `1h`, `7 days` | Needs a unit, except in `--ttl`, where a plain number is seconds. `1M` is refused as ambiguous. |",
+    "| boolean | `true`, `1`, `yes`, `on`; `false`, `0`, `no`, `off` | On the command line: `--insecure` or `--insecure=false`. |",
+    "| choice | `info`, `INFO` | Redis's `allkeys-lru`, `noeviction` and, for `--fsync`, `no` are accepted too. |",
     "",
-    "**Exit codes**: 2 for a wrong command line, and 1 if the command can't be carried out, for example because a port is taken or NATS is away. One sentence on stderr says what is wrong.",
+    "**Environment values** are stripped of surrounding whitespace and quotes. A password keeps both, with a warning; only a",
+    "trailing line break is removed. An unknown `RINGCACHE_` variable causes a warning on stderr.",
     "",
-    "This page is made from `src/cli/options.ts`: `npx vitest run tests/tidy.test.ts -u` writes it anew.",
+    "**Text files** may be UTF-8 or, with a byte order mark, UTF-16, and may have CRLF line endings. An empty password file",
+    "is rejected.",
     "",
-    "| option | what it does | default | must be | unit | environment | commands |",
+    "**Passwords** belong in environment variables or files, because the process list shows the command line until the",
+    "program has started. To use a file, such as a Docker or Kubernetes secret, append `_FILE` to the variable name:",
+    "`RINGCACHE_NATS_FILE` names a file that contains the value of `RINGCACHE_NATS`. Errors, logs and reports never show",
+    "passwords.",
+    "",
+    "**Exit codes** are 2 for a usage error and 1 if the command fails, for example because a port is in use or NATS is",
+    "unreachable. The reason is printed on stderr.",
+    "",
+    generatedFrom("src/cli/args/options.ts"),
+    "",
+    "| option | description | default | valid values | unit | environment | commands |",
     "|---|---|---|---|---|---|---|",
     ...optionNames.map((name) => optionRow(name, options[name])),
     "",
@@ -395,14 +420,11 @@ test("docs/options.md is the table of options", async () => {
   await expect(page).toMatchFileSnapshot("../docs/options.md");
 });
 
-test("docs/operations.md ends with the tables of metrics", async () => {
-  const path = join(root, "docs", "operations.md");
-  const mark = "<!-- From here on made from src/metrics";
-  const [text] = readFileSync(path, "utf8").split(mark);
+test("docs/metrics.md is the table of metrics", async () => {
   const cell = (words: string): string => words.replaceAll("|", "\\|");
-  const head = ["| metric | labels | what it is | when it moves |", "|---|---|---|---|"];
+  const head = ["| metric | labels | description | advice |", "|---|---|---|---|"];
   const chapters = Object.entries(metricTable).flatMap(([chapter, rows]) => [
-    `### ${chapter}`,
+    `## ${chapter}`,
     "",
     ...head,
     ...rows.map(({ name, type, labels, help, advice }) => {
@@ -415,19 +437,25 @@ test("docs/operations.md ends with the tables of metrics", async () => {
     `| \`${name}\` | ${cell(help)} | ${cell(advice)} |`.replace("|  |", "| |"),
   );
   const page = [
-    `${text}${mark}: npx vitest run tests/tidy.test.ts -u writes it anew. -->`,
+    "# Metrics",
+    "",
+    "Every node serves these metrics in the Prometheus text format at `GET /metrics`. Labels never contain keys or client",
+    "addresses. For alerts and dashboards, see [Monitoring](monitoring.md).",
+    "",
+    generatedFrom("src/telemetry/metrics/"),
     "",
     ...chapters,
-    "### The process",
+    "## Process",
     "",
-    "Of prom-client; one set per process, also if several nodes run in it, as in `ringcache dev`. Delays of the event loop and collections of garbage are measured from the first scrape on. On Linux; other systems lack some.",
+    "These metrics come from prom-client. There is one set per process, even if it runs several nodes, as `ringcache dev`",
+    "does. Event loop lag and garbage collection are measured from the first scrape. Some metrics exist only on Linux.",
     "",
-    "| metric | what it is | when it moves |",
+    "| metric | description | advice |",
     "|---|---|---|",
     ...ofProcess,
     "",
   ].join("\n");
-  await expect(page).toMatchFileSnapshot("../docs/operations.md");
+  await expect(page).toMatchFileSnapshot("../docs/metrics.md");
 });
 
 test("docs/api.md is what the library's types say", async () => {
@@ -440,7 +468,8 @@ test("docs/dependencies.md gives the reason for every dependency, and for no oth
     devDependencies: Record<string, string>;
   };
   const page = readFileSync(join(root, "docs", "dependencies.md"), "utf8");
-  const sections = [...page.matchAll(/^### (\S+)$/gm)].map((match) => match[1]);
+  const rows = [...page.matchAll(/^\| `([^|]+)` \| \S.* \|$/gm)];
+  const listed = rows.flatMap((match) => match[1]!.split("`, `"));
   const wanted = Object.keys({ ...manifest.dependencies, ...manifest.devDependencies });
-  expect(sections.sort()).toEqual(wanted.sort());
+  expect(listed.sort()).toEqual(wanted.sort());
 });

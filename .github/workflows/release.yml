@@ -9,7 +9,22 @@ permissions:
   contents: read
 
 jobs:
+  test:
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-node@v6
+        with:
+          node-version: 20
+      # Some tests need root. In a job of their own, they run without the permission to publish.
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
+
   publish:
+    needs: test
     runs-on: ubuntu-latest
     timeout-minutes: 60
     environment: npm
@@ -21,7 +36,6 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          fetch-depth: 0
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
@@ -29,9 +43,10 @@ jobs:
           registry-url: https://registry.npmjs.org
       - name: The tag names the version
         run: test "v$(node -p 'require("./package.json").version')" = "$GITHUB_REF_NAME"
-      - run: npm test
-      - run: npm sbom --omit=dev --sbom-format=cyclonedx > sbom.json
+      - name: Set the repository that provenance is checked against
+        run: npm pkg set repository.type=git "repository.url=git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
+      - run: npm run build
       - run: npm publish --provenance --access public
-      - run: gh release create "$GITHUB_REF_NAME" sbom.json --verify-tag --notes "See [CHANGELOG.md](https://github.com/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/CHANGELOG.md)."
+      - run: gh release create "$GITHUB_REF_NAME" dist/sbom.cdx.json --verify-tag --notes "See [CHANGELOG.md](https://github.com/$GITHUB_REPOSITORY/blob/$GITHUB_REF_NAME/CHANGELOG.md)."
         env:
           GH_TOKEN: ${{ github.token }}

@@ -27,7 +27,8 @@ jobs:
         with:
           node-version: 20
           cache: npm
-      - run: npm test
+      # The network and disk fault tests need root, and CI doesn't allow them to be skipped.
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/run
 
   node:
     name: Node ${{ matrix.node }}, ${{ matrix.os }}
@@ -48,4 +49,7 @@ jobs:
         with:
           node-version: ${{ matrix.node }}
           cache: npm
-      - run: npm test -- src tests/integration
+      - run: npm test
+      - run: npm run setup:tools -- nats-server redis-server prometheus promtool
+      # Tests that need root on Linux are skipped here; the job above runs them.
+      - run: CI=false npm run test:full -- tests/integration

@@ -9,7 +9,7 @@ import { step } from "./progress.mjs";
  * `servers` are the processes whose CPU time counts as the server's, `processes` all that take part. Resolves with
  * one list per subject, one measurement a round: `{ perSecond, serverCpuMicros, cpuMicros }`, CPU time per operation.
  */
-export async function measure(subjects, { rounds, seconds, warmUpSeconds }) {
+export async function measure(subjects, { rounds, seconds, warmUpSeconds, countsAllocations = false }) {
   const names = Object.keys(subjects);
   const results = Object.fromEntries(names.map((name) => [name, []]));
   let done = 0;
@@ -22,18 +22,29 @@ export async function measure(subjects, { rounds, seconds, warmUpSeconds }) {
     // Every other round backwards: none is always the first.
     for (const name of round % 2 === 0 ? names : names.toReversed()) {
       next(name);
-      results[name].push(await measureOnce(subjects[name], seconds));
+      results[name].push(await measureOnce(subjects[name], seconds, countsAllocations));
     }
   }
   return results;
 }
 
-async function measureOnce({ run, servers, processes }, seconds) {
+async function measureOnce({ run, servers, processes }, seconds, countsAllocations) {
+  const workers = countsAllocations ? processes.filter((process) => "call" in process) : [];
+  await Promise.all(workers.map((worker) => worker.call("watchAllocations")));
   const before = await cpuOf(processes);
   const { operations, perSecond } = await run(seconds);
   const after = await cpuOf(processes);
   const used = (process) => (after.get(process) - before.get(process)) / operations;
-  return { perSecond, serverCpuMicros: sum(servers.map(used)), cpuMicros: sum(processes.map(used)) };
+  const allocatedBytes =
+    sum(await Promise.all(workers.map((worker) => worker.call("takeAllocatedBytes")))) / operations;
+  const serverCpuMicros = sum(servers.map(used));
+  return {
+    perSecond,
+    serverCpuMicros,
+    perCpuSecond: 1e6 / serverCpuMicros,
+    cpuMicros: sum(processes.map(used)),
+    allocatedBytes,
+  };
 }
 
 async function cpuOf(processes) {

@@ -86,7 +86,7 @@ function generated(name, count, next) {
   return workload(name, keys, new Float64Array(count).fill(1));
 }
 
-function zipfKeys(exponent, keyCount, seed) {
+export function zipfKeys(exponent, keyCount, seed) {
   const cumulative = new Float64Array(keyCount);
   let sum = 0;
   for (let k = 0; k < keyCount; k++) {

@@ -9,7 +9,7 @@ import { constants, tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { ensureNatsServer } from "../../scripts/programs.mjs";
+import { programPath } from "../../scripts/programs.mjs";
 import { root } from "../../scripts/setup.mjs";
 import { cpuMicrosOf } from "./cpu.mjs";
 import { getJson } from "./settle.mjs";
@@ -208,7 +208,7 @@ export function startProgram(path, argsIn) {
 export async function startNats() {
   const port = await freePort();
   const monitorPort = await freePort();
-  const { path } = await ensureNatsServer();
+  const path = programPath("nats-server");
   const server = startProgram(path, (folder) => [
     ...["-a", "127.0.0.1", "-p", String(port), "-m", String(monitorPort)],
     ...["-js", "-sd", folder],

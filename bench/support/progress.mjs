@@ -1,6 +1,7 @@
 /** How far a benchmark is, on stderr: stdout has its figures. The build makes what this imports. */
-import { Progress } from "../../build/cli/progress.js";
-import { systemRuntime } from "../../build/runtime.js";
+
+import { systemRuntime } from "../../build/base/runtime.js";
+import { Progress } from "../../build/cli/terminal/progress.js";
 
 const progress = new Progress({ stream: process.stderr, runtime: systemRuntime, env: process.env });
 

@@ -1,7 +1,7 @@
 /** Figures for people, and for programs. */
 
 export function printJson(bench, comparisons) {
-  for (const { case: name, unit, value, baseline, ratio, target, reached } of comparisons) {
+  for (const { case: name, unit, value, baseline, ratio, target, reached, allocatedBytes } of comparisons) {
     const line = {
       bench,
       case: name,
@@ -11,6 +11,7 @@ export function printJson(bench, comparisons) {
       ratio: rounded(ratio),
       target,
       reached,
+      allocatedBytes: allocatedBytes && rounded(allocatedBytes),
     };
     console.log(JSON.stringify(line));
   }
@@ -18,9 +19,21 @@ export function printJson(bench, comparisons) {
 
 export function printTable(comparisons) {
   const rows = [
-    ["case", "value", "baseline", "unit", "ratio", "min..max", "target", ""],
+    ["case", "value", "baseline", "unit", "ratio", "min..max", "target", "", ""],
     ...comparisons.map(
-      ({ case: name, unit, value, baseline, ratio, ratioMin, ratioMax, target, atMost, reached }) => [
+      ({
+        case: name,
+        unit,
+        value,
+        baseline,
+        ratio,
+        ratioMin,
+        ratioMax,
+        target,
+        atMost,
+        reached,
+        allocatedBytes,
+      }) => [
         name,
         figure(value),
         figure(baseline),
@@ -29,6 +42,7 @@ export function printTable(comparisons) {
         `${ratioMin.toFixed(2)}..${ratioMax.toFixed(2)}`,
         target === null ? "" : `${atMost ? "<=" : ">="} ${target}`,
         reached === null ? "" : reached ? "reached" : "MISSED",
+        allocatedBytes === undefined ? "" : `${figure(allocatedBytes)} B allocated`,
       ],
     ),
   ];

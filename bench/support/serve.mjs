@@ -2,6 +2,10 @@
  * A worker's side of the channel to the benchmark: serves its calls, and ends when the benchmark does. Also preloaded
  * into processes that know nothing of benchmarks, so that they report their CPU time, memory and the like.
  */
+import { GCProfiler, getHeapStatistics } from "node:v8";
+
+const collections = new GCProfiler();
+let heapBytesAtStart = 0;
 
 /** When each delay of the event loop began, in milliseconds since 1970, and how long it was; undefined: nobody watches. */
 let delays;
@@ -23,6 +27,18 @@ const methods = {
   rssBytes: () => process.memoryUsage.rss(),
   /** What the process has had written to disks so far. */
   writtenBytes: () => process.resourceUsage().fsWrite * 512,
+  watchAllocations() {
+    collections.start();
+    heapBytesAtStart = getHeapStatistics().used_heap_size;
+  },
+  /** On V8's heap, since {@link watchAllocations}: its growth, plus what was collected. */
+  takeAllocatedBytes() {
+    let bytes = getHeapStatistics().used_heap_size - heapBytesAtStart;
+    for (const { beforeGC, afterGC } of collections.stop().statistics) {
+      bytes += beforeGC.heapStatistics.usedHeapSize - afterGC.heapStatistics.usedHeapSize;
+    }
+    return bytes;
+  },
   watchDelays() {
     delays = [];
     watchLoop();

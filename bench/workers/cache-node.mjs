@@ -1,9 +1,10 @@
 /** A node of the cache in a process of its own, called the way its front doors call it. */
-import { Code, ofKey, setOf } from "../../build/cache/operations/operation.js";
+
+import { systemRuntime as runtime } from "../../build/base/runtime.js";
+import { Code, ofKey, setOf } from "../../build/cache/keyspace/operation.js";
 import { bytesSerializer, createCache } from "../../build/index.js";
-import { silentLog as log } from "../../build/log.js";
-import { startRedis } from "../../build/redis/server.js";
-import { systemRuntime as runtime } from "../../build/runtime.js";
+import { startRedis } from "../../build/redis/server/server.js";
+import { silentLog as log } from "../../build/telemetry/log.js";
 import { closedLoop } from "../support/closed-loop.mjs";
 import { serve } from "../support/serve.mjs";
 

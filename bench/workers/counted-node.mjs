@@ -1,12 +1,13 @@
 /** Two nodes in one process, one that counts and one that doesn't, asked as their doors ask them. */
+
+import { systemRuntime as runtime } from "../../build/base/runtime.js";
+import { Code, ofKey, setOf } from "../../build/cache/keyspace/operation.js";
 import { CacheNode } from "../../build/cache/node.js";
-import { Code, ofKey, setOf } from "../../build/cache/operations/operation.js";
-import { defaultNodeConfig } from "../../build/config.js";
+import { defaultNodeConfig } from "../../build/config/config.js";
 import { MemoryCoordination, MemoryStore } from "../../build/coordination/memory.js";
-import { silentLog as log } from "../../build/log.js";
-import { OperationCounters } from "../../build/metrics/operations.js";
 import { tcpTransport as transport } from "../../build/peers/tcp.js";
-import { systemRuntime as runtime } from "../../build/runtime.js";
+import { silentLog as log } from "../../build/telemetry/log.js";
+import { OperationCounters } from "../../build/telemetry/metrics/operations.js";
 import { serve } from "../support/serve.mjs";
 
 const redis = 1;

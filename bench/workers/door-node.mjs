@@ -1,14 +1,15 @@
 /** One node with its HTTP and its Redis door in a process of its own, with or without metrics. */
+
+import { systemRuntime as runtime } from "../../build/base/runtime.js";
 import { CacheNode } from "../../build/cache/node.js";
-import { slotsOf } from "../../build/cli/door-slot.js";
-import { defaultNodeConfig } from "../../build/config.js";
+import { slotsOf } from "../../build/cli/node/service-slot.js";
+import { defaultNodeConfig } from "../../build/config/config.js";
 import { MemoryCoordination, MemoryStore } from "../../build/coordination/memory.js";
 import { startHttp } from "../../build/http/server.js";
-import { silentLog as log } from "../../build/log.js";
-import { ProcessExposition } from "../../build/metrics/process.js";
 import { tcpTransport } from "../../build/peers/tcp.js";
-import { startRedis } from "../../build/redis/server.js";
-import { systemRuntime as runtime } from "../../build/runtime.js";
+import { startRedis } from "../../build/redis/server/server.js";
+import { silentLog as log } from "../../build/telemetry/log.js";
+import { ProcessExposition } from "../../build/telemetry/metrics/process.js";
 import { serve } from "../support/serve.mjs";
 
 const address = { host: "127.0.0.1", port: 0 };

@@ -1,12 +1,13 @@
 /** Plans, encodes, decodes and takes over tables of clusters that are too large to be started. */
+
+import { systemRuntime as runtime } from "../../build/base/runtime.js";
 import { MemoryCoordination, MemoryStore } from "../../build/coordination/memory.js";
-import { silentLog as log } from "../../build/log.js";
-import { Ownership } from "../../build/ring/ownership.js";
-import { plan } from "../../build/ring/plan.js";
-import { emptyTable } from "../../build/ring/table.js";
-import { TableStore } from "../../build/ring/table-store.js";
-import { decodeTable, encodeTable } from "../../build/ring/table-wire.js";
-import { systemRuntime as runtime } from "../../build/runtime.js";
+import { Ownership } from "../../build/ring/ownership/ownership.js";
+import { MapStore } from "../../build/ring/partition-map/map-store.js";
+import { decodeTable, encodeTable } from "../../build/ring/partition-map/map-wire.js";
+import { emptyTable } from "../../build/ring/partition-map/partition-map.js";
+import { plan } from "../../build/ring/placement/plan.js";
+import { silentLog as log } from "../../build/telemetry/log.js";
 import { median } from "../support/compare.mjs";
 import { serve } from "../support/serve.mjs";
 
@@ -31,7 +32,7 @@ async function withNode(table, use) {
   const bucket = await coordination.openBucket("tables");
   const { revision } = await bucket.create("table", encodeTable(table));
   const partitions = table.rows.length;
-  const tables = new TableStore({ bucket, runtime, log, partitions, writer: "w", history: "h" });
+  const tables = new MapStore({ bucket, runtime, log, partitions, writer: "w", history: "h" });
   const none = () => [];
   const no = () => false;
   const ownership = new Ownership(

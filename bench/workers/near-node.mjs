@@ -22,6 +22,8 @@ serve({
       await sleep(1);
       await cache.get(key);
     }
+    // With fewer hits, the key would count as written too often.
+    for (let i = 0; i < 8; i++) cache.peek(key);
   },
   async readMany(keys) {
     for (const key of keys) await cache.get(key);

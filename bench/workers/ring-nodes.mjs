@@ -2,14 +2,14 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import { jetstreamManager } from "@nats-io/jetstream";
 import { connect } from "@nats-io/transport-node";
+import { systemRuntime } from "../../build/base/runtime.js";
+import { Code, ofKey, setOf } from "../../build/cache/keyspace/operation.js";
 import { CacheNode } from "../../build/cache/node.js";
-import { Code, ofKey, setOf } from "../../build/cache/operations/operation.js";
-import { defaultNodeConfig } from "../../build/config.js";
+import { defaultNodeConfig } from "../../build/config/config.js";
 import { connectNats } from "../../build/coordination/nats.js";
-import { silentLog as log } from "../../build/log.js";
 import { tcpTransport as transport } from "../../build/peers/tcp.js";
-import { isAtRest } from "../../build/ring/table.js";
-import { systemRuntime } from "../../build/runtime.js";
+import { isAtRest } from "../../build/ring/partition-map/partition-map.js";
+import { silentLog as log } from "../../build/telemetry/log.js";
 import { serve } from "../support/serve.mjs";
 
 const mb = 1024 * 1024;

@@ -3,7 +3,7 @@
  * them is how long they wait, and how long nothing is acknowledged in a partition.
  */
 import { Agent, request } from "node:http";
-import { partitionOf, slotOf } from "../../build/ring/slots.js";
+import { partitionOf, slotOf } from "../../build/ring/partition-map/slots.js";
 import { serve } from "../support/serve.mjs";
 
 const partitions = 64;

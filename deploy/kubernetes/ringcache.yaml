@@ -1,5 +1,5 @@
-# A cluster of ringcache: kubectl apply -f deploy/kubernetes/ringcache.yaml
-# First the users, as pods without them serve nobody else: `ringcache user add app write --users users` for each, then
+# A ringcache cluster: kubectl apply -f deploy/kubernetes/ringcache.yaml
+# Pods need users to serve remote clients. Run `ringcache user add app write --users users` for each, then
 # `kubectl create secret generic ringcache-users --from-file=users`.
 # It needs an image (deploy/Dockerfile) under the name below, and NATS with JetStream at nats://nats:4222, such as the Helm chart
 # of https://github.com/nats-io/k8s with three replicas of 2.12.3 or newer.
@@ -14,7 +14,7 @@ spec:
   ports:
     - { name: http, port: 8080 }
     - { name: redis, port: 6379 }
-    # From here clients of Redis Cluster go to the pods by themselves.
+    # Redis Cluster clients discover the pods here, then connect to them directly.
     - { name: redis-cluster, port: 16379 }
 ---
 apiVersion: v1
@@ -23,7 +23,7 @@ metadata:
   name: ringcache-nodes
   labels: { app: ringcache, nodes: all }
 spec:
-  # Names each pod, also while it isn't ready: for `ringcache status --url http://ringcache-0.ringcache-nodes:8080`.
+  # DNS names for all pods, ready or not: `ringcache status --url http://ringcache-0.ringcache-nodes:8080`.
   clusterIP: None
   publishNotReadyAddresses: true
   selector: { app: ringcache }
@@ -36,7 +36,7 @@ kind: PodDisruptionBudget
 metadata:
   name: ringcache
 spec:
-  # As many as there are backups may be away at once.
+  # Must not exceed --backups.
   maxUnavailable: 1
   selector:
     matchLabels: { app: ringcache }
@@ -50,12 +50,12 @@ spec:
     matchLabels: { app: ringcache }
   policyTypes: [Ingress]
   ingress:
-    # Nodes among themselves.
+    # Peer traffic.
     - from:
         - podSelector:
             matchLabels: { app: ringcache }
       ports: [{ port: peers }]
-    # Clients: the pods of this namespace. Name those of others here, Prometheus for instance.
+    # Clients in this namespace. Add other namespaces here, such as that of Prometheus.
     - from:
         - podSelector: {}
       ports: [{ port: http }, { port: redis }, { port: redis-cluster }]
@@ -67,8 +67,9 @@ metadata:
   labels: { app: ringcache }
 spec:
   serviceName: ringcache-nodes
+  # Reduce with scale-in.sh first: stopping several pods at once can make partitions unavailable.
   replicas: 3
-  # They may come together; updates go one by one all the same.
+  # Pods start in parallel. Updates still replace one at a time.
   podManagementPolicy: Parallel
   selector:
     matchLabels: { app: ringcache }
@@ -81,9 +82,9 @@ spec:
         prometheus.io/port: "8080"
         prometheus.io/path: /metrics
     spec:
-      # A node with a volume leaves within seconds. Should its disk fail it hands everything over first, which may take --drain-timeout (1 min) and some more.
+      # A node with a volume stops within seconds. After a disk failure it drains first, for up to --drain-timeout (1 min).
       terminationGracePeriodSeconds: 120
-      # The node asks nothing of Kubernetes.
+      # The node doesn't use the Kubernetes API.
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
@@ -91,15 +92,21 @@ spec:
         runAsUser: 1000
         runAsGroup: 1000
         seccompProfile: { type: RuntimeDefault }
-        # The volume is its to write to.
+        # Makes the volume writable by the node.
         fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
       topologySpreadConstraints:
-        # Two copies on one machine are lost together. With fewer machines than nodes, each takes its share.
+        # Spread pods evenly, because an owner and its replica on one machine fail together.
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: DoNotSchedule
           nodeTaintsPolicy: Honor
+          labelSelector:
+            matchLabels: { app: ringcache }
+        # Replicas need pods in at least two zones.
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: { app: ringcache }
       containers:
@@ -115,7 +122,11 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: RINGCACHE_ADVERTISE
               valueFrom: { fieldRef: { fieldPath: status.podIP } }
-            # Kubernetes tells it from 1.35 on; before, no node has a zone.
+            # Without zones, replicas prefer a pod on another machine.
+            - name: RINGCACHE_MACHINE
+              valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
+            # Available from Kubernetes 1.35. On older versions, nodes have no zone.
+            # Remove this in a single-zone cluster: with all pods in one zone there are no replicas.
             - name: RINGCACHE_ZONE
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
             - { name: RINGCACHE_NATS, value: "nats://nats:4222" }
@@ -129,7 +140,7 @@ spec:
             - { name: RINGCACHE_DATA, value: /data }
             - { name: RINGCACHE_LOG_FORMAT, value: json }
             - { name: RINGCACHE_USERS, value: /etc/ringcache/users }
-            # The container's limit is at least 1.1 times as much, a quarter of it for buffers, and 200 MB.
+            # The container needs at least 1.1 times this, plus a quarter of it for buffers, plus 200 MB.
             - { name: RINGCACHE_MAX_MEMORY, value: 1gb }
           ports:
             - { name: http, containerPort: 8080 }
@@ -138,9 +149,9 @@ spec:
             - { name: peers, containerPort: 7400 }
           volumeMounts:
             - { name: data, mountPath: /data }
-            # Node.js keeps what it has compiled for the next start.
+            # For the Node.js compile cache.
             - { name: tmp, mountPath: /tmp }
-            # As a folder: a change of the secret gets to the nodes by itself.
+            # Mounted as a directory, so that updates to the Secret reach running nodes.
             - { name: users, mountPath: /etc/ringcache, readOnly: true }
           resources:
             requests: { cpu: "1", memory: 1600Mi }
@@ -153,13 +164,13 @@ spec:
             httpGet: { path: /health, port: http }
             periodSeconds: 1
             failureThreshold: 60
-          # Only a process that answers nothing at all is ended: one that waits for NATS serves what it can.
+          # Restart only unresponsive processes. A node without NATS can still serve requests.
           livenessProbe:
             httpGet: { path: /health, port: http }
             periodSeconds: 10
             failureThreshold: 6
           lifecycle:
-            # For a moment the service still sends clients here.
+            # Wait until the Service stops routing clients to this pod.
             preStop: { sleep: { seconds: 5 } }
       volumes:
         - name: tmp
@@ -171,5 +182,5 @@ spec:
         name: data
       spec:
         accessModes: [ReadWriteOnce]
-        # 2.2 times --max-memory, and half a gigabyte; more does no harm.
+        # At least 2.2 times --max-memory plus 0.5 GB.
         resources: { requests: { storage: 4Gi } }

@@ -1,4 +1,4 @@
-# For deploy/compose.yaml. Elsewhere take the job from here, and ringcache.rules.yml as it is.
+# Used by deploy/compose.yaml. For other setups, copy the job and use ringcache.rules.yml unchanged.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

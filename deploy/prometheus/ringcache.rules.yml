@@ -1,19 +1,19 @@
-# Alerts for a cluster of ringcache; docs/operations.md says what to do about each.
+# Alerting rules for ringcache. docs/monitoring.md describes the response to each.
 # They expect the nodes to be scraped as the job "ringcache", and one cluster per value of the label `cluster`, if you set one.
 groups:
   - name: ringcache
     rules:
-      # Entries are gone, or operations can't be carried out: somebody should look now.
+      # Critical: entries are lost or operations fail.
       - alert: RingcachePartitionsLost
-        # A node may have lost some before it was scraped for the first time: that is no increase.
+        # increase() alone misses losses before a node's first scrape.
         expr: >-
           increase(ringcache_partitions_lost_total[15m]) > 0
           or (ringcache_partitions_lost_total unless ringcache_partitions_lost_total offset 15m) > 0
         labels:
           severity: critical
         annotations:
-          summary: "Partitions came to {{ $labels.instance }} without their entries"
-          description: "About {{ $value | humanize }} partitions began anew, empty: more nodes died at once than there are backups."
+          summary: "{{ $labels.instance }} took over partitions without their entries"
+          description: "About {{ $value | humanize }} partitions restarted empty: more nodes failed at once than there are replicas."
 
       - alert: RingcachePartitionsUnowned
         expr: max by (cluster) (ringcache_cluster_unowned_partitions) > 0
@@ -21,7 +21,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $value }} partitions have no living owner"
+          summary: "{{ $value }} partitions have no live owner"
           description: "Operations on their keys wait and fail at their deadline. A failover needs NATS and a coordinator."
 
       - alert: RingcacheNodeDown
@@ -30,11 +30,11 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} doesn't answer"
+          summary: "{{ $labels.instance }} is not responding"
           description: "The node is down, hangs, or can't be reached by Prometheus."
 
       - alert: RingcacheNotReady
-        # While partitions move or lack copies a new node isn't ready yet, and other alerts say if that takes too long.
+        # A new node isn't ready while partitions move or lack replicas. Other alerts cover those cases.
         expr: >-
           ringcache_ready == 0
           unless on (instance) (ringcache_cluster_moving_partitions > 0 or ringcache_cluster_under_replicated_partitions > 0)
@@ -43,7 +43,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} isn't serving"
-          description: "It is starting or leaving for two minutes, or neither its lease nor its backups' grants hold."
+          description: "It has been starting or leaving for two minutes, or its NATS lease and peer leases have expired."
 
       - alert: RingcacheOperationsFail
         expr: >-
@@ -63,7 +63,7 @@ groups:
           severity: critical
         annotations:
           summary: "The disk of {{ $labels.instance }} is full"
-          description: "Whatever adds something is refused with DISK_FULL; reads and deletes go on. It recovers by itself once there is room."
+          description: "Writes that add data fail with DISK_FULL until space is freed. Reads and deletes continue."
 
       - alert: RingcacheDiskFailed
         expr: ringcache_disk_failed == 1
@@ -71,17 +71,17 @@ groups:
           severity: critical
         annotations:
           summary: "The disk of {{ $labels.instance }} has failed"
-          description: "The node keeps nothing any more. With --disk-error stop it hands over and ends, else it serves on from memory."
+          description: "Persistence has stopped. With --disk-error stop the node drains and exits; otherwise it serves from memory."
 
-      # One more failure could become one of the above.
+      # Warning: one more failure could be critical.
       - alert: RingcacheCoordinationLost
         expr: ringcache_coordination_connected == 0
         for: 30s
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} doesn't reach NATS"
-          description: "Partitions with a backup are served on; nothing can move, join or be taken over. Without backups the node stops serving with its lease."
+          summary: "{{ $labels.instance }} can't reach NATS"
+          description: "Replicated partitions stay available; others stop when the lease expires. Moves, joins and failovers are blocked."
 
       - alert: RingcacheStoresNothing
         expr: ringcache_coordination_storing == 0
@@ -89,8 +89,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "NATS stores nothing of what {{ $labels.instance }} writes"
-          description: "It is connected: no room, or a permission or a limit. ringcache status says what to change."
+          summary: "NATS rejects writes from {{ $labels.instance }}"
+          description: "The cause is a full disk, a permission or a limit. See ringcache status."
 
       - alert: RingcacheSettingsDiffer
         expr: max by (cluster, setting) (ringcache_settings_differ) > 0
@@ -107,7 +107,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The lease of {{ $labels.instance }} has lapsed"
+          summary: "The lease of {{ $labels.instance }} has expired"
           description: "Last renewed {{ $value | humanizeDuration }} ago: the other nodes may declare it dead."
 
       - alert: RingcacheUnderReplicated
@@ -116,8 +116,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} partitions have fewer copies than they are to have"
-          description: "For five minutes. Another failure may lose their entries."
+          summary: "{{ $value }} partitions are under-replicated"
+          description: "Replicas have been missing for five minutes. Another failure may lose entries."
 
       - alert: RingcacheCoordinators
         expr: sum by (cluster) (ringcache_coordinator) != 1
@@ -125,8 +125,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} nodes say that they are the coordinator"
-          description: "None: the last one is gone, and nobody plans joins, leaves and failovers. Several: harmless for moments, else there are two clusters in this job; set the label `cluster`."
+          summary: "{{ $value }} nodes claim to be the coordinator"
+          description: "With none, joins, leaves and failovers are blocked. With several, this job may cover two clusters; set the label `cluster`."
 
       - alert: RingcacheTablesDiffer
         expr: max by (cluster) (ringcache_table_epoch) - min by (cluster) (ringcache_table_epoch) > 0
@@ -134,8 +134,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Not all nodes know the newest table"
-          description: "Some node is {{ $value }} epochs behind: it doesn't hear from NATS."
+          summary: "A node has an outdated partition map"
+          description: "It is {{ $value }} epochs behind. Check its NATS connection."
 
       - alert: RingcacheMovesStuck
         expr: max by (cluster) (ringcache_cluster_moving_partitions) > 0
@@ -143,18 +143,18 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $value }} partitions have been about to move for 15 minutes"
-          description: "The log of their owners says why (handover-retry, fill-retry)."
+          summary: "{{ $value }} partitions are still moving after 15 minutes"
+          description: "See handover-retry and fill-retry in the owners' logs."
 
       - alert: RingcacheClockWrong
-        # All others agree that it is off: the clocks of two of them may be right.
+        # Requires all other nodes to agree, because one pair can't tell whose clock is wrong.
         expr: min by (cluster, peer) (abs(ringcache_clock_skew_seconds)) > 1
         for: 1m
         labels:
           severity: warning
         annotations:
           summary: "The clock of {{ $labels.peer }} is off by {{ $value | humanizeDuration }}"
-          description: "As seen from every other node. Expiries that clients name as a time come early or late."
+          description: "All other nodes see this offset. Absolute expiry times such as EXPIREAT are affected."
 
       - alert: RingcacheAddressSuspected
         expr: ringcache_suspected_addresses > 0
@@ -162,8 +162,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} can't reach {{ $value }} living node(s) at the address that they advertise"
-          description: "--advertise is wrong there, or a firewall rejects. GET /status of {{ $labels.instance }} says whose, and what to do."
+          summary: "{{ $labels.instance }} can't reach {{ $value }} live node(s) at their advertised address"
+          description: "Check --advertise and the firewall. GET /status on {{ $labels.instance }} names the nodes."
 
       - alert: RingcachePeerUnreachable
         expr: ringcache_peer_up == 0
@@ -171,7 +171,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} doesn't reach the node {{ $labels.peer }}"
+          summary: "{{ $labels.instance }} can't reach the node {{ $labels.peer }}"
           description: "If that node is up, the network between the two is broken."
 
       - alert: RingcacheMemoryFull
@@ -180,8 +180,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Writes through {{ $labels.instance }} are refused for want of memory"
-          description: "With --eviction none nothing makes room: delete, give more --max-memory, or add nodes."
+          summary: "Writes through {{ $labels.instance }} are rejected because memory is full"
+          description: "Eviction is disabled. Delete entries, raise --max-memory or add nodes."
 
       - alert: RingcacheDiskNearlyFull
         # A new checkpoint needs room beside the old one, and the journal grows meanwhile.
@@ -195,17 +195,26 @@ groups:
           summary: "The disk of {{ $labels.instance }} has {{ $value | humanize1024 }}B left"
           description: "Once it is full, writes are refused. Make room, or give the node a larger disk."
 
+      - alert: RingcacheAtticNotEmpty
+        expr: ringcache_disk_attic_bytes > 0
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The attic of {{ $labels.instance }} holds data that the cluster no longer serves"
+          description: "Run ringcache inspect on the data folder, restore what you need, then delete the files in attic/."
+
       - alert: RingcacheDiskSlow
         expr: ringcache_disk_lag_seconds > 5
         for: 30s
         labels:
           severity: warning
         annotations:
-          summary: "The disk of {{ $labels.instance }} lacks what was written in the last {{ $value | humanizeDuration }}"
-          description: "Writes wait for it. A loss of power would take that time back."
+          summary: "Disk syncs on {{ $labels.instance }} lag by {{ $value | humanizeDuration }}"
+          description: "Writes wait for the disk. A power failure would lose the unsynced ones."
 
       - alert: RingcacheCheckpointsOld
-        # The journal is meant to have 0.75 times what the checkpoints have, or 128 MiB, and is cut in files of 64 MiB.
+        # The journal's target size is 0.75 times the checkpoints, at least 128 MiB, in 64 MiB segments.
         expr: >-
           ringcache_disk_used_bytes{kind="journal"}
           > ignoring (kind) 2 * (ringcache_disk_used_bytes{kind="checkpoints"} + 256 * 1024 * 1024)
@@ -214,7 +223,7 @@ groups:
           severity: warning
         annotations:
           summary: "The checkpoints of {{ $labels.instance }} are too old: its journal has grown to {{ $value | humanize1024 }}B"
-          description: "The disk is too slow for new ones. A start takes longer, and the disk may fill."
+          description: "The disk is too slow for checkpointing. Restarts take longer, and the disk may run out of space."
 
       - alert: RingcacheOnOneDisk
         expr: max by (cluster) (ringcache_cluster_on_one_disk_partitions) > 0
@@ -231,8 +240,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} closes clients that hold too much of its memory"
-          description: "They don't read their answers, or ask for very much at once. The log has buffers-full; --max-buffers gives more."
+          summary: "{{ $labels.instance }} disconnects clients that use too much buffer memory"
+          description: "They don't read their replies, or request too much at once. See buffers-full in the log, or raise --max-buffers."
 
       - alert: RingcacheSlow
         expr: >-
@@ -241,8 +250,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Every hundredth operation of {{ $labels.instance }} takes {{ $value | humanizeDuration }} or more"
-          description: "By path: local is this process, replicated its slowest backup, routed the owners and the network."
+          summary: "p99 latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+          description: "Compare the paths: local measures this process, replicated its slowest replica, and routed the owners and the network."
 
       - alert: RingcacheEventLoopBlocked
         expr: nodejs_eventloop_lag_p99_seconds{job="ringcache"} > 0.25
@@ -250,8 +259,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The event loop of {{ $labels.instance }} is late by {{ $value | humanizeDuration }}"
-          description: "Too little CPU, swapping, or very large values. At the length of a lease the node is taken for dead."
+          summary: "Event loop delay on {{ $labels.instance }} is {{ $value | humanizeDuration }}"
+          description: "Check CPU, swap and very large values. If the delay reaches the lease, the node is declared dead."
 
       - alert: RingcacheWrongPasswords
         expr: increase(ringcache_auth_failures_total[5m]) > 20
@@ -259,8 +268,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "Somebody gives {{ $labels.instance }} wrong passwords at its {{ $labels.door }} door"
-          description: "A client with an old password, or one who guesses: auth-failed in the log has the address."
+          summary: "Repeated {{ $labels.door }} authentication failures on {{ $labels.instance }}"
+          description: "A client has an old password or is guessing. auth-failed in the log has its address."
 
       - alert: RingcacheConnectionsRefused
         expr: increase(ringcache_connections_refused_total[5m]) > 0
@@ -268,7 +277,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "The {{ $labels.door }} door of {{ $labels.instance }} is full and refuses clients"
+          summary: "The {{ $labels.door }} server of {{ $labels.instance }} has reached its connection limit"
           description: "Raise ulimit -n, or look for clients that don't close their connections."
 
       - alert: RingcacheDefects
@@ -276,8 +285,8 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} has met a defect of ringcache"
-          description: "It cost one request, link or partition. Please report it, with the line `defect-survived` of the log."
+          summary: "Internal error on {{ $labels.instance }}"
+          description: "It affected one request, link or partition. Please report it with the `defect-survived` log line."
 
       - alert: RingcacheLogDropped
         expr: increase(ringcache_log_dropped_total[5m]) > 0
@@ -286,9 +295,9 @@ groups:
           severity: warning
         annotations:
           summary: "{{ $labels.instance }} can't write its log"
-          description: "The node isn't affected. The disk is full, or whoever reads its stdout has stopped."
+          description: "Requests are unaffected. The disk is full, or the reader of stdout has stalled."
 
-      # Nothing to do at once, but good to know when something else is strange.
+      # Info: context for other alerts.
       - alert: RingcacheFailover
         expr: increase(ringcache_failovers_total[10m]) > 0
         labels:
@@ -303,5 +312,5 @@ groups:
         labels:
           severity: info
         annotations:
-          summary: "The table changes again and again"
-          description: "Nodes come and go: look for restarts, and for nodes whose leases lapse."
+          summary: "The partition map keeps changing"
+          description: "Membership is unstable. Look for restarts and expired leases."

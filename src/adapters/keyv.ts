@@ -6,8 +6,11 @@
  * const keyv = new Keyv({ store: new KeyvRingcache(cache), namespace: "users" });
  * ```
  */
+import { isUtf8 } from "node:buffer";
+import { RingcacheError } from "../base/errors.ts";
+import { requireOptions } from "../config/options.ts";
 import type { Cache } from "../library/cache.ts";
-import type { Serializer } from "../library/serializers.ts";
+import { type Serializer, structuredSerializer } from "../library/encoding/serializers.ts";
 
 export interface KeyvStoreEntry {
   readonly key: string;
@@ -16,61 +19,115 @@ export interface KeyvStoreEntry {
   readonly ttl?: number | undefined;
 }
 
-/** Keyv has made a text of every value. */
-const text: Serializer<string> = {
-  encode: (value) => Buffer.from(value),
-  decode: (bytes) => bytes.toString("utf8"),
+export interface KeyvRingcacheOptions {
+  /** Between namespace and key with Keyv 6. Default `"::"`, as in its own stores; `":"` shares the keys of Keyv 5. */
+  readonly namespaceSeparator?: "::" | ":";
+}
+
+/** Longer TTLs, such as `Infinity`, mean no expiry. */
+const ttlMsMax = 100 * 365 * 86_400_000;
+
+/** Keyv passes text, or objects if its serialization is off. The structured form is never valid UTF-8. */
+const serializer: Serializer<string> = {
+  encode: (value) =>
+    typeof value === "string" || Buffer.isBuffer(value)
+      ? Buffer.from(value)
+      : structuredSerializer.encode(value),
+  decode: (bytes) =>
+    isUtf8(bytes) ? bytes.toString("utf8") : (structuredSerializer.decode(bytes) as string),
 };
 
+/**
+ * Key `1` of namespace `users` is stored as:
+ *
+ * - `users::1` with Keyv 6, which leaves the prefix to the store.
+ * - `users:1` with Keyv 5, which adds the prefix itself.
+ * - `:users:1` with Keyv 5 and `useKeyPrefix: false`. A store cannot see that option, so keys that arrive without the
+ *   prefix get a distinct one: `1` and `users:1` stay different keys, and the iterator returns each as it arrived.
+ */
 export class KeyvRingcache {
-  /** Keyv iterates over stores of the dialects that it knows. This one finds keys by their beginning, as Redis does. */
+  /** Keyv 5 iterates only over stores of the dialects that it knows. */
   readonly opts = { dialect: "redis", url: "" } as const;
-  /** Set by Keyv, which puts it in front of every key. */
-  namespace: string | undefined;
   readonly #cache: Cache<string>;
+  readonly #separator: string;
+  /** The prefixes of Keyv instances that were given this store before the current one. */
+  readonly #earlierPrefixes: string[] = [];
+  #namespace: string | undefined;
+  #isKeyv6 = false;
 
   /** The application closes the cache: several may share it. */
-  constructor(cache: Cache<never> | Cache) {
-    this.#cache = (cache as Cache).namespace<string>("keyv", { serializer: text });
+  constructor(cache: Cache<never> | Cache, options: KeyvRingcacheOptions = {}) {
+    requireOptions(options, ["namespaceSeparator"], "KeyvRingcache", '{ namespaceSeparator: ":" }');
+    this.#cache = (cache as Cache).namespace<string>("keyv", { serializer });
+    this.#separator = options.namespaceSeparator ?? "::";
+    if (this.#separator !== "::" && this.#separator !== ":") {
+      throw new RingcacheError("OPTION_INVALID", 'namespaceSeparator must be "::" or ":"');
+    }
   }
 
-  /** Errors reject what was asked for; there are no others. */
+  /** Keyv 6 reads this when it is given the store, which is the only sign of its version. Undefined requests relative TTLs. */
+  get capabilities(): undefined {
+    this.#isKeyv6 = true;
+    return undefined;
+  }
+
+  /** Set by Keyv. */
+  get namespace(): string | undefined {
+    return this.#namespace;
+  }
+
+  set namespace(namespace: string | undefined) {
+    if (namespace !== this.#namespace && this.#earlierPrefixes[0] === `${this.#namespace}:`) {
+      process.emitWarning(
+        `ringcache/keyv: the namespaces "${this.#namespace}" and "${namespace}" share a store and are not isolated. Create one KeyvRingcache per Keyv.`,
+      );
+    }
+    this.#namespace = namespace;
+  }
+
+  /** Each Keyv subscribes before it sets its namespace. No event is emitted: errors reject the call. */
   on(): this {
+    const prefix = `${this.#namespace}:`;
+    if (this.#namespace && !this.#earlierPrefixes.includes(prefix)) this.#earlierPrefixes.push(prefix);
     return this;
   }
 
-  get(key: string): Promise<string | undefined> {
-    return this.#cache.get(key);
+  async get(key: string): Promise<string | undefined> {
+    return await this.#cache.get(this.#storedKey(key));
   }
 
+  /** `ttl` is in milliseconds; a negative one has already expired. */
   async set(key: string, value: string, ttl?: number): Promise<boolean> {
-    await this.#cache.set(key, value, lifeOf(ttl));
+    const stored = this.#storedKey(key);
+    if (!ttl) await this.#cache.set(stored, value);
+    else if (ttl < 0) await this.#cache.delete(stored);
+    else await this.#cache.set(stored, value, { ttl: ttl > ttlMsMax ? 0 : ttl / 1_000 });
     return true;
   }
 
   async getMany(keys: string[]): Promise<(string | undefined)[]> {
-    const found = await this.#cache.getMany(keys);
+    const stored = keys.map((key) => this.#storedKey(key));
+    const found = await this.#cache.getMany(stored);
     throwFirst(found.errors);
-    return keys.map((key) => found.get(key));
+    return stored.map((key) => found.get(key));
   }
 
   async setMany(entries: KeyvStoreEntry[]): Promise<boolean[]> {
     return await Promise.all(entries.map(({ key, value, ttl }) => this.set(key, value, ttl)));
   }
 
-  delete(key: string): Promise<boolean> {
-    return this.#cache.delete(key);
+  async delete(key: string): Promise<boolean> {
+    return await this.#cache.delete(this.#storedKey(key));
   }
 
-  /** Whether all of them were there. */
-  async deleteMany(keys: string[]): Promise<boolean> {
-    const deleted = await this.#cache.deleteMany(keys);
-    throwFirst(deleted.errors);
-    return keys.every((key) => deleted.get(key) === true);
+  /** Whether all keys existed; with Keyv 6, whether each did. */
+  async deleteMany<Result extends boolean | boolean[] = boolean>(keys: string[]): Promise<Result> {
+    const existed = await Promise.all(keys.map((key) => this.delete(key)));
+    return (this.#isKeyv6 ? existed : existed.every(Boolean)) as Result;
   }
 
-  has(key: string): Promise<boolean> {
-    return this.#cache.has(key);
+  async has(key: string): Promise<boolean> {
+    return await this.#cache.has(this.#storedKey(key));
   }
 
   async hasMany(keys: string[]): Promise<boolean[]> {
@@ -78,25 +135,38 @@ export class KeyvRingcache {
   }
 
   /** Removes what is in this namespace; without one, all that Keyv has stored. */
-  clear(): Promise<void> {
-    const { namespace } = this;
-    return (namespace ? this.#cache.namespace(namespace) : this.#cache).clear();
+  async clear(): Promise<void> {
+    const namespace = this.#namespace;
+    if (!namespace) return await this.#cache.clear();
+    // A cache namespace appends the last colon itself.
+    await this.#cache.namespace(this.#addedPrefix(namespace).slice(0, -1)).clear();
+    if (!this.#isKeyv6) await this.#cache.namespace(namespace).clear();
   }
 
-  iterator(namespace?: string): AsyncGenerator<[string, string], void> {
-    return this.#cache.entries({ prefix: prefixOf(namespace) });
+  async *iterator(namespace?: string): AsyncGenerator<[string, string], void> {
+    if (!namespace) return yield* this.#cache.entries();
+    const prefix = this.#addedPrefix(namespace);
+    for await (const [key, value] of this.#cache.entries({ prefix })) yield [key.slice(prefix.length), value];
+    if (!this.#isKeyv6) yield* this.#cache.entries({ prefix: `${namespace}:` });
   }
 
   /** Keyv may be given up while others still use the cache. */
   async disconnect(): Promise<void> {}
-}
 
-function prefixOf(namespace: string | undefined): string {
-  return namespace === undefined || namespace === "" ? "" : `${namespace}:`;
-}
+  #storedKey(given: string): string {
+    // Keyv passes numbers through.
+    const key = String(given);
+    const namespace = this.#namespace;
+    if (!namespace) return key;
+    const isPrefixed =
+      !this.#isKeyv6 &&
+      (key.startsWith(`${namespace}:`) || this.#earlierPrefixes.some((prefix) => key.startsWith(prefix)));
+    return isPrefixed ? key : this.#addedPrefix(namespace) + key;
+  }
 
-function lifeOf(ttlMs: number | undefined): { ttl: number } | undefined {
-  return ttlMs === undefined || ttlMs <= 0 ? undefined : { ttl: ttlMs / 1_000 };
+  #addedPrefix(namespace: string): string {
+    return this.#isKeyv6 ? namespace + this.#separator : `:${encodeURIComponent(namespace)}:`;
+  }
 }
 
 function throwFirst(errors: ReadonlyMap<string, Error>): void {

@@ -78,7 +78,7 @@ test("without the cache, requests are made all the same, and the process says so
     const { body } = await request(`${origin}/closed`, { dispatcher });
     expect(await body.text()).toMatch(/^\d+ $/);
   }
-  await expect.poll(() => warnings).toEqual([expect.stringMatching(/^ringcache\/undici goes on without/)]);
+  await expect.poll(() => warnings).toEqual([expect.stringMatching(/^ringcache\/undici continues without/)]);
   process.off("warning", note);
   await dispatcher.close();
 });

@@ -8,11 +8,19 @@
  */
 import { randomUUID } from "node:crypto";
 import { Writable } from "node:stream";
+import { systemRuntime } from "../base/runtime.ts";
 import type { Cache } from "../library/cache.ts";
-import { Warnings } from "./warnings.ts";
+import { PendingWrites, withTimeout } from "./shared/pending-writes.ts";
+import { Warnings } from "./shared/warnings.ts";
 
-/** A response that has to be waited for longer is asked for anew. */
-const patience = { timeout: "2s" } as const;
+/** Distinct `Vary` headers per URL. */
+const groupsMax = 8;
+/** Attempts to update an index that other processes are changing. */
+const attemptsMax = 8;
+/** An index outlives its variants by this much, so that most new variants need not extend it. */
+const indexSlackMs = 10_000;
+/** An origin can send any `max-age`. */
+const ttlMsMax = 10 * 365 * 86_400_000;
 /** Longer responses aren't stored. */
 const bodyBytesMax = 8 * 1024 * 1024;
 /** An unsafe request to a URL removes what these have got from it. */
@@ -43,18 +51,32 @@ export interface CachedResponse {
 
 export interface FoundResponse extends CachedResponse {
   readonly cacheControlDirectives: object;
-  readonly body: Buffer;
+  /** Chunks: after a 304, undici iterates over the body to store it again. */
+  readonly body: Buffer[];
 }
 
-/** What lies under a URL: the response, or which headers tell its variants apart. These lie under keys that begin with `id`. */
-type Found = { readonly response: CachedResponse; readonly body: Uint8Array } | Variants;
-interface Variants {
+interface StoredResponse {
+  readonly response: CachedResponse;
+  readonly body: Uint8Array;
+}
+
+/** The variants that depend on the request headers `names`. Their keys begin with `id`. */
+interface Group {
   readonly names: readonly string[];
   readonly id: string;
 }
 
+/** The groups of a URL, oldest first. 0.2.0 reads and writes only the first. */
+interface Index extends Group {
+  readonly more?: readonly Group[];
+}
+
+/** A URL's key holds its only response, or the index of its variants. */
+type Found = StoredResponse | Index;
+
 export class UndiciRingcache {
   readonly #cache: Cache<Found>;
+  readonly #writes = new PendingWrites();
   readonly #warnings = new Warnings("ringcache/undici");
 
   /** The application closes the cache. */
@@ -65,13 +87,12 @@ export class UndiciRingcache {
   /** Undefined also if the cache can't be reached: the request is made then. */
   async get(request: RequestKey): Promise<FoundResponse | undefined> {
     try {
-      const first = await this.#cache.get(keyOf(request), patience);
-      const found = first !== undefined && "id" in first ? await this.#variant(first, request) : first;
-      if (found === undefined || "id" in found) return undefined;
+      const found = await withTimeout(this.#find(request));
+      if (found === undefined) return undefined;
       const { body, response } = found;
       const { cacheControlDirectives = {} } = response;
       const bytes = Buffer.from(body.buffer, body.byteOffset, body.length);
-      return { ...response, cacheControlDirectives, body: bytes };
+      return { ...response, cacheControlDirectives, body: bytes.length > 0 ? [bytes] : [] };
     } catch (error) {
       this.#warnings.add(error);
       return undefined;
@@ -82,55 +103,98 @@ export class UndiciRingcache {
     const chunks: Buffer[] = [];
     let sizeBytes = 0;
     return new Writable({
-      write: (chunk: Buffer, _encoding, written) => {
+      write(chunk: Buffer, _encoding, written) {
         sizeBytes += chunk.length;
-        chunks.push(chunk);
-        written(sizeBytes > bodyBytesMax ? new Error("the response is too long to be stored") : null);
+        // An error would make undici delete the URL's other responses.
+        if (sizeBytes > bodyBytesMax) this.destroy();
+        else chunks.push(chunk);
+        written();
       },
       final: (ended) => {
-        // Whether it is stored is nobody's concern who waits for the response.
-        this.#store(request, response, Buffer.concat(chunks)).then(
-          () => ended(),
-          (error) => {
-            this.#warnings.add(error);
-            ended();
-          },
-        );
+        const stored = { response, body: Buffer.concat(chunks) };
+        void this.#write(request, () => this.#store(request, stored)).then(() => ended());
       },
     });
   }
 
-  async delete(request: RequestKey): Promise<void> {
-    const { errors } = await this.#cache.deleteMany(methods.map((method) => keyOf({ ...request, method })));
-    for (const error of errors.values()) throw error;
+  /** Never rejects, because undici does not always handle the promise. A failure is reported as a process warning. */
+  delete(request: RequestKey): Promise<void> {
+    return this.#write(request, async () => {
+      const keys = [...methods, request.method].map((method) => keyOf({ ...request, method }));
+      const { errors } = await this.#cache.deleteMany(new Set(keys));
+      for (const error of errors.values()) throw error;
+    });
   }
 
-  #variant({ names, id }: Variants, { headers }: RequestKey): Promise<Found | undefined> {
-    return this.#cache.get(variantKey(id, names, headers ?? {}), patience);
+  #write(request: RequestKey, write: () => Promise<void>): Promise<void> {
+    return this.#writes.add(urlOf(request), write).catch((error) => this.#warnings.add(error));
   }
 
-  async #store(request: RequestKey, response: CachedResponse, body: Uint8Array): Promise<void> {
+  async #find(request: RequestKey): Promise<StoredResponse | undefined> {
+    await this.#writes.settled(urlOf(request));
+    const found = await this.#cache.get(keyOf(request));
+    if (isUsable(found)) return found;
+    for (const group of groupsOf(found)) {
+      const variant = await this.#cache.get(variantKey(group, request.headers));
+      if (isUsable(variant)) return variant;
+    }
+    return undefined;
+  }
+
+  async #store(request: RequestKey, stored: StoredResponse): Promise<void> {
     const key = keyOf(request);
-    const life = { ttl: Math.max(response.deleteAt - response.cachedAt, 1) / 1_000 };
-    const { vary } = response;
-    if (vary === undefined || vary === null) {
-      await this.#cache.set(key, { response, body }, life);
+    const { deleteAt } = stored.response;
+    const vary = stored.response.vary ?? {};
+    const names = Object.keys(vary).sort();
+    for (let attempt = 0; attempt < attemptsMax; attempt++) {
+      const entry = await this.#cache.entry(key);
+      const groups = groupsOf(entry?.value);
+      if (names.length === 0 && groups.length === 0)
+        return await this.#cache.set(key, stored, until(deleteAt));
+      const known = groups.find((group) => group.names.join() === names.join());
+      // A new id hides the variants that were stored before the URL was deleted.
+      const group = known ?? { names, id: randomUUID() };
+      // The index must live as long as its longest-lived variant.
+      const indexDeleteAt = groups.length > 0 ? (entry?.expiresAt ?? 0) : 0;
+      if (known === undefined || entry?.isStale || indexDeleteAt < deleteAt) {
+        const [first, ...more] = known === undefined ? [...groups, group].slice(-groupsMax) : groups;
+        const condition = entry === undefined ? "absent" : { version: entry.version };
+        const options = {
+          ...until(Math.max(indexDeleteAt, deleteAt + indexSlackMs)),
+          if: condition,
+        } as const;
+        if (!(await this.#cache.set(key, { ...first!, more }, options)).stored) continue;
+      }
+      await this.#cache.set(variantKey(group, vary), stored, until(deleteAt));
+      const replaced = groups.filter((other) => other !== group);
+      await Promise.all(replaced.map((other) => this.#cache.delete(variantKey(other, request.headers))));
       return;
     }
-    const names = Object.keys(vary).sort();
-    const before = await this.#cache.get(key);
-    const isSame = before !== undefined && "id" in before && before.names.join() === names.join();
-    // With another id, no variant is found that was stored before the URL was deleted.
-    const id = isSame ? before.id : randomUUID();
-    await this.#cache.set(variantKey(id, names, vary), { response, body }, life);
-    await this.#cache.set(key, { names, id }, life);
   }
 }
 
-function keyOf({ method, origin, path }: RequestKey): string {
-  return `${method} ${origin}${path}`;
+function isUsable(found: Found | undefined): found is StoredResponse {
+  return found !== undefined && "response" in found && found.response.deleteAt > systemRuntime.wallMs();
 }
 
-function variantKey(id: string, names: readonly string[], headers: Record<string, unknown>): string {
+function groupsOf(found: Found | undefined): Group[] {
+  if (found === undefined || "response" in found) return [];
+  const { more = [], ...first } = found;
+  return [first, ...more];
+}
+
+function until(deleteAtMs: number): { ttl: number } {
+  return { ttl: Math.min(Math.max(deleteAtMs - systemRuntime.wallMs(), 1), ttlMsMax) / 1_000 };
+}
+
+function urlOf({ origin, path }: RequestKey): string {
+  return origin + path;
+}
+
+function keyOf(request: RequestKey): string {
+  return `${request.method} ${urlOf(request)}`;
+}
+
+function variantKey({ id, names }: Group, headers: Record<string, unknown> = {}): string {
   return `${id} ${JSON.stringify(names.map((name) => headers[name] ?? null))}`;
 }

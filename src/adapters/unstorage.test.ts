@@ -75,11 +75,44 @@ test("while the cache can't be opened, callers are told so and don't wait for it
   const driver = ringcache({ nats: `nats://127.0.0.1:${port}`, startTimeoutMs: 10_000 });
   const code = (): Promise<string> => driver.getItem("key").then(String, (error) => error.code);
   expect(await code()).toBe("NOT_READY");
-  const fromMs = performance.now();
-  // Together, as the attempt itself ends soon after.
+  // A call that waited for the connection attempt would fail with the attempt's error instead.
   const codes = await Promise.all(Array.from({ length: 100 }, code));
   expect(new Set(codes)).toEqual(new Set(["NOT_READY"]));
-  expect(performance.now() - fromMs).toBeLessThan(3_000);
   silent.close();
   await expect.poll(code).toBe("COORDINATION_UNAVAILABLE");
+});
+
+test.each([
+  ["equal options", {}, {}],
+  ["the same node id", { node: "web-1" }, { node: "web-1" }],
+  ["different options", { maxMemory: "8mb" }, { maxMemory: "16mb" }],
+])("two mounts with %s work in one process, and one outlives the other", async (_, first, second) => {
+  const nats = new Embedded();
+  const storage = createStorage()
+    .mount("a", ringcache({ nats, base: "a", ...first }))
+    .mount("b", ringcache({ nats, base: "b", ...second }));
+  await Promise.all([storage.setItem("a:key", 1), storage.setItem("b:key", 2)]);
+  await storage.clear("a");
+  await storage.unmount("a");
+  expect(await storage.getItem("b:key")).toBe(2);
+  await storage.dispose();
+  await expect(storage.getItem("b:key")).rejects.toMatchObject({ code: "CLOSED" });
+});
+
+test("mounts of different embedded clusters share nothing", async () => {
+  const [one, other] = [ringcache({ nats: new Embedded() }), ringcache({ nats: new Embedded() })];
+  await one.setItem("key", "value");
+  expect(await other.getItem("key")).toBeNull();
+  await Promise.all([one.dispose(), other.dispose()]);
+});
+
+test.each([
+  [Uint8Array.of(65, 66).buffer, "AB"],
+  [Uint16Array.of(0, 0x4141).subarray(1), "AA"],
+  [5, "5"],
+  [{ a: 1 }, '{"a":1}'],
+])("the raw value %o is stored as %s", async (value, text) => {
+  const driver = ringcache({ cache });
+  await driver.setItemRaw("raw", value);
+  expect(await driver.getItemRaw("raw")).toEqual(Buffer.from(text));
 });

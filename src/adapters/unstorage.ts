@@ -6,10 +6,14 @@
  * const storage = createStorage({ driver: ringcache({ cache }) });
  * ```
  */
+import { isAnyArrayBuffer } from "node:util/types";
 import type { Cache } from "../library/cache.ts";
-import { type AdapterOptions, LazyCache } from "./lazy-cache.ts";
+import { jsonSerializer } from "../library/encoding/serializers.ts";
+import { type AdapterOptions, LazyCache } from "./shared/lazy-cache.ts";
 
 export interface RingcacheDriverOptions extends AdapterOptions {
+  /** A key prefix that separates this mount from others. A mount without one sees, and clears, the keys of all. */
+  readonly base?: string;
   /** How long items live that are stored without a ttl, in seconds; absent or 0: for ever. */
   readonly ttl?: number;
 }
@@ -28,7 +32,7 @@ export interface RingcacheDriver {
   getItems(items: { readonly key: string }[]): Promise<{ key: string; value: string | null }[]>;
   getItemRaw(key: string): Promise<Uint8Array | null>;
   setItem(key: string, value: string, options?: ItemOptions): Promise<void>;
-  setItemRaw(key: string, value: string | Uint8Array, options?: ItemOptions): Promise<void>;
+  setItemRaw(key: string, value: unknown, options?: ItemOptions): Promise<void>;
   removeItem(key: string): Promise<void>;
   /** `base`: the beginning of their keys; absent: all. */
   getKeys(base?: string): Promise<string[]>;
@@ -38,14 +42,14 @@ export interface RingcacheDriver {
 
 /** The default export, as Nitro imports drivers so. unstorage calls the methods without their object. */
 export default function ringcacheDriver(options: RingcacheDriverOptions = {}): RingcacheDriver {
-  const { ttl, ...rest } = options;
+  // A Nitro mount also names its `driver` among the options.
+  const { base: mountBase, ttl, driver: _, ...rest }: RingcacheDriverOptions & { driver?: string } = options;
   const lazy = new LazyCache(rest);
-  const open = async (): Promise<Cache<Uint8Array>> =>
-    (await lazy.open()).namespace("unstorage", { serializer: "bytes" });
+  const open = async (base?: string): Promise<Cache<Uint8Array>> =>
+    (await lazy.open()).namespace(joinKeys(["unstorage", mountBase, base]), { serializer: "bytes" });
   const setItemRaw: RingcacheDriver["setItemRaw"] = async (key, value, given) => {
     const seconds = given?.ttl ?? ttl;
-    const bytes = typeof value === "string" ? Buffer.from(value) : value;
-    await (await open()).set(key, bytes, seconds ? { ttl: seconds } : undefined);
+    await (await open()).set(key, bytesOf(value), seconds || seconds === 0 ? { ttl: seconds } : undefined);
   };
   return {
     name: "ringcache",
@@ -68,13 +72,25 @@ export default function ringcacheDriver(options: RingcacheDriverOptions = {}): R
       for await (const key of (await open()).keys({ prefix: base })) keys.push(key);
       return keys;
     },
-    clear: async (base = "") => {
-      let part = await open();
-      for (const name of base.split(":")) if (name !== "") part = part.namespace(name);
-      await part.clear();
-    },
+    clear: async (base) => await (await open(base)).clear(),
     dispose: () => lazy.close(),
   };
+}
+
+/** unstorage treats slashes as colons. */
+function joinKeys(parts: readonly (string | undefined)[]): string {
+  return parts
+    .join(":")
+    .split(/[:/\\]/)
+    .filter(Boolean)
+    .join(":");
+}
+
+/** A raw value can be anything. Like unstorage's Redis driver, this stores JSON unless it is text or binary. */
+function bytesOf(value: unknown): Uint8Array {
+  if (typeof value === "string") return Buffer.from(value);
+  if (ArrayBuffer.isView(value)) return Buffer.from(value.buffer, value.byteOffset, value.byteLength);
+  return isAnyArrayBuffer(value) ? Buffer.from(value) : jsonSerializer.encode(value);
 }
 
 function textOf(value: Uint8Array | undefined): string | null {

@@ -1,25 +1,31 @@
 /** Puts a node together: the parts that it has beside the ring, and who of them tells whom. */
-import { BufferBudget, buffersBytesOf } from "../budget.ts";
-import { Namespaces } from "../metrics/namespaces.ts";
-import { OperationCounters } from "../metrics/operations.ts";
-import { type NearConsistency, thisRelease } from "../release.ts";
+
+import { type NearConsistency, thisRelease } from "../config/release.ts";
+import { BufferBudget, buffersBytesOf } from "../net/buffer-budget.ts";
 import { Ring } from "../ring/ring.ts";
 import type { RingOptions } from "../ring/ring-options.ts";
+import { PeerKind } from "../ring/rpc/calls.ts";
+import { precheckStart } from "../ring/start-gate.ts";
+import { Startup } from "../ring/startup.ts";
 import { keyOf } from "../storage/span.ts";
-import type { Spans } from "../tracing.ts";
+import { Namespaces } from "../telemetry/metrics/namespaces.ts";
+import { OperationCounters } from "../telemetry/metrics/operations.ts";
+import type { Spans } from "../telemetry/tracing.ts";
+import { CacheHost } from "./host/cache-host.ts";
 import { NearReader } from "./near/near-reader.ts";
 import { Readers } from "./near/readers.ts";
+import { Partitions } from "./partition/partitions.ts";
+import { Stores } from "./partition/stores.ts";
 import { type DataOptions, Persistence } from "./persistence/persistence.ts";
-import { CacheKeeper } from "./replication/cache-keeper.ts";
-import { Partitions } from "./replication/partitions.ts";
-import { Stores } from "./replication/stores.ts";
+import { readSavedState } from "./persistence/saved-state.ts";
+import type { WriteAnswer } from "./protocol/wire.ts";
 import { TablesSeen } from "./reports/cluster-view.ts";
 import type { CountedParts } from "./reports/snapshot.ts";
-import { Batch } from "./requests/batch.ts";
-import { Router } from "./requests/router.ts";
-import { serveReads } from "./requests/served-reads.ts";
-import { OperationTraces } from "./requests/traces.ts";
-import type { WriteAnswer } from "./requests/wire.ts";
+import { Batch } from "./routing/batch.ts";
+import { Router } from "./routing/router.ts";
+import { serveReads } from "./routing/served-reads.ts";
+import { ServedWrites } from "./routing/served-writes.ts";
+import { OperationTraces } from "./routing/traces.ts";
 import { Watches } from "./watches/watches.ts";
 
 /** What a ring is joined with; the cache brings the keeper of the data itself. */
@@ -55,6 +61,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
   const sizeBytesMax = buffersBytesOf(config.maxBuffersBytes, stores.memory.limitBytes);
   const { budget = new BufferBudget({ sizeBytesMax, runtime, log }) } = options;
   const parts: { current: Parts | undefined } = { current: undefined };
+  const { startup = new Startup({ runtime, log, timeoutMs: config.startTimeoutMs }) } = options;
   let persistence: Persistence | undefined;
   /** What may rest on a disk that has failed waits until the cluster knows. */
   const forsakeDisk = (): void =>
@@ -65,20 +72,28 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
         forsakeDisk();
         options.data!.failed(error);
       };
-      const opening = Persistence.open({ ...config, ...options.data, failed, runtime, log, stores });
-      persistence = await (options.startup?.untimed(opening) ?? opening);
+      const saved = await startup.untimed(readSavedState(options.data.disk, config));
+      await precheckStart({ ...options, startup, saved });
+      const featureLevel = (): number | undefined => parts.current?.router.ring.table.featureLevel;
+      persistence = await startup.untimed(
+        Persistence.open({ ...config, ...options.data, failed, runtime, log, stores, featureLevel }),
+      );
     }
     const disk = await persistence?.found();
     const ring = await Ring.join({
       ...options,
+      startup,
       ...(disk !== undefined && { disk }),
       ...(options.near && { about: { ...(options.about ?? thisRelease), near: options.near } }),
       keeper: (joining) => {
         const router = new Router(joining, runtime, partitions, counters, traces, budget.sizeBytesMax / 2);
         if (persistence !== undefined) router.save = () => persistence?.flush() !== false;
         serveReads(joining, new Batch(router, undefined));
+        const writes = new ServedWrites(router);
+        joining.peers.handle(PeerKind.writes, (request) => writes.serve(request));
         const wake = (partition: number): void => router.room.wake(partition);
-        const completed = (sequence: number, answer: WriteAnswer): void => router.completed(sequence, answer);
+        const completed = (sequence: number, answer: WriteAnswer): void =>
+          router.unanswered.completed(sequence, answer);
         const readers = new Readers({
           ring: joining,
           runtime,
@@ -88,7 +103,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
           options.near && new NearReader({ ring: joining, runtime, isEventual: options.near === "eventual" });
         readers.local = near;
         const watches = new Watches(joining, runtime, partitions);
-        const keeper = new CacheKeeper({
+        const keeper = new CacheHost({
           readers,
           feeds: watches.feeds,
           ring: joining,
@@ -107,7 +122,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
         });
         joining.on("clients", () => partitions.reviewFlights(joining.departed()));
         joining.on("fenced", () => {
-          keeper.forgetCopies();
+          keeper.fenced();
           readers.reset();
           near?.reset();
         });
@@ -122,6 +137,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
               queuedBytes +
               receivingBytes +
               stores.answers.sizeBytes +
+              stores.undo.sizeBytes +
               watches.feeds.heldBytes
             );
           },
@@ -147,16 +163,20 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
         return keeper;
       },
     });
-    await persistence?.joined(ring.table.history?.id ?? "");
+    await persistence?.commit(ring.table);
     return { ring, parts: parts.current! };
   } catch (error) {
+    startup.close();
+    // Before the copies leave memory: a checkpoint that missed one would drop it from the disk.
+    const closed = persistence?.close();
     parts.current?.router.room.close();
     parts.current?.keeper.close();
     parts.current?.readers.close();
     parts.current?.near?.close();
     parts.current?.watches.close();
     partitions.close();
-    await persistence?.close();
+    await parts.current?.router.ring.stop();
+    await closed;
     throw error;
   }
 }

@@ -1,18 +1,18 @@
 /** Nodes whose wall clocks differ by hours: an entry lives as long as its client said, whoever is asked and wherever it moves. */
 import { afterEach, expect, test } from "vitest";
 import { ask } from "../../tests/support/ask.ts";
-import { defaultNodeConfig } from "../config.ts";
+import { systemRuntime } from "../base/runtime.ts";
+import { defaultNodeConfig } from "../config/config.ts";
 import { MemoryCoordination, MemoryStore } from "../coordination/memory.ts";
 import { Cache } from "../library/cache.ts";
-import { Codec } from "../library/codec.ts";
+import { Codec } from "../library/encoding/codec.ts";
+import { jsonSerializer } from "../library/encoding/serializers.ts";
 import { Host } from "../library/scope.ts";
-import { jsonSerializer } from "../library/serializers.ts";
-import { silentLog } from "../log.ts";
 import { MemoryTransport } from "../peers/memory-transport.ts";
-import { systemRuntime } from "../runtime.ts";
-import { fromNow } from "./expiry.ts";
+import { silentLog } from "../telemetry/log.ts";
+import { fromNow } from "./keyspace/expiry.ts";
+import { Code, ofKey, operation, runOf, setOf } from "./keyspace/operation.ts";
 import { CacheNode } from "./node.ts";
-import { Code, ofKey, operation, runOf, setOf } from "./operations/operation.ts";
 
 const store = new MemoryStore(systemRuntime);
 const transport = new MemoryTransport(systemRuntime);

@@ -1,16 +1,16 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { ask } from "../../tests/support/ask.ts";
 import { until } from "../../tests/support/recorder.ts";
-import { defaultNodeConfig } from "../config.ts";
+import type { RingcacheError } from "../base/errors.ts";
+import { systemRuntime as runtime } from "../base/runtime.ts";
+import { defaultNodeConfig } from "../config/config.ts";
+import { type About, firstReleases, thisRelease } from "../config/release.ts";
 import { MemoryCoordination, MemoryStore } from "../coordination/memory.ts";
-import type { RingcacheError } from "../errors.ts";
-import { silentLog } from "../log.ts";
 import { MemoryTransport } from "../peers/memory-transport.ts";
-import { type About, firstReleases, thisRelease } from "../release.ts";
-import type { PartitionsHook } from "../ring/ownership.ts";
-import { systemRuntime as runtime } from "../runtime.ts";
+import type { PartitionsHook } from "../ring/ownership/ownership.ts";
+import { silentLog } from "../telemetry/log.ts";
+import { Code, ofKey, operation, runOf, setOf } from "./keyspace/operation.ts";
 import { CacheNode } from "./node.ts";
-import { Code, ofKey, operation, runOf, setOf } from "./operations/operation.ts";
 
 let store: MemoryStore;
 let transport: MemoryTransport;
@@ -141,7 +141,7 @@ test("an operation that came with this release waits for the upgrade's end, wher
   await expect(start("old", { about: firstReleases })).rejects.toMatchObject({
     code: "RELEASE_REFUSED",
     message: expect.stringMatching(
-      /^old can't join the cluster: it runs ringcache 0\.1\.0, .* ringcache 0\.2\.0 /,
+      /^old can't join the cluster: it runs ringcache 0\.1\.0, .* ringcache 0\.3\.0 /,
     ),
   });
 });

@@ -1,22 +1,24 @@
-import type { NodeConfig } from "../config.ts";
-import { RingcacheError } from "../errors.ts";
-import { expositionOf } from "../metrics/exposition.ts";
-import type { Namespaces } from "../metrics/namespaces.ts";
-import { Via } from "../metrics/operations.ts";
-import type { NodeSnapshot } from "../metrics/snapshot.ts";
+import { RingcacheError } from "../base/errors.ts";
+import { keptAlive, type Runtime, settledWithin, type Timer } from "../base/runtime.ts";
+import { defaultSlowLogThresholdMs, type NodeConfig } from "../config/config.ts";
+import { incompletePartitions } from "../ring/partition-map/partition-map.ts";
 import type { Ring } from "../ring/ring.ts";
-import { incompletePartitions } from "../ring/table.ts";
-import { type Runtime, settledWithin, type Timer } from "../runtime.ts";
+import { expositionOf } from "../telemetry/metrics/exposition.ts";
+import type { Namespaces } from "../telemetry/metrics/namespaces.ts";
+import { Via } from "../telemetry/metrics/operations.ts";
+import type { NodeSnapshot } from "../telemetry/metrics/snapshot.ts";
+import { SlowLog } from "../telemetry/slow-log.ts";
 import { assemble, type CacheNodeOptions, type Parts } from "./assembly.ts";
-import type { Door, LookedUp } from "./door.ts";
+import type { CacheService, LookedUp, ScriptSetup } from "./cache-service.ts";
 import { Exports } from "./exports/exports.ts";
+import type { CopyState } from "./host/cache-host.ts";
+import type { Request } from "./keyspace/operation.ts";
+import { lookUp } from "./look-up.ts";
 import type { NearReader } from "./near/near-reader.ts";
 import { kindOf } from "./operations/execute.ts";
-import type { Request } from "./operations/operation.ts";
 import type { Persistence } from "./persistence/persistence.ts";
-import type { CopyState } from "./replication/cache-keeper.ts";
+import type { Done } from "./protocol/answers.ts";
 import { ClusterView } from "./reports/cluster-view.ts";
-import { lookUp } from "./reports/look-up.ts";
 import { measuresOf, standingOf } from "./reports/measures.ts";
 import { type Queue, queuesOf } from "./reports/queues.ts";
 import { Readiness } from "./reports/readiness.ts";
@@ -27,11 +29,15 @@ import type {
   StatsReport,
   StatusReport,
 } from "./reports/report.ts";
+import { collectSlowLogs, type SlowLogReport, serveSlowLog } from "./reports/slow-log-report.ts";
+import { slowOperationOf } from "./reports/slow-operations.ts";
 import { snapshotOf } from "./reports/snapshot.ts";
 import { statsReport, statusReport } from "./reports/status-report.ts";
-import type { Done } from "./requests/answers.ts";
-import { Batch } from "./requests/batch.ts";
-import { OwnReads } from "./requests/own-reads.ts";
+import { type StorageState, storageStateOf } from "./reports/storage-state.ts";
+import { Batch } from "./routing/batch.ts";
+import { InFlight } from "./routing/in-flight.ts";
+import { OwnReads } from "./routing/own-reads.ts";
+import { Transactions } from "./transactions/transactions.ts";
 import type { Filter } from "./watches/change.ts";
 import type { Watcher } from "./watches/watcher.ts";
 
@@ -39,20 +45,25 @@ import type { Watcher } from "./watches/watcher.ts";
 const settleMs = 1_000;
 const reviewEveryMs = 60_000;
 
-export class CacheNode implements Door {
+export class CacheNode implements CacheService {
   readonly ring: Ring;
+  /** Slot locks for the Redis server. */
+  readonly transactions: Transactions;
+  /** The latest operations of this node's clients that took at least `slowLogThresholdMs`. */
+  readonly slowLog: SlowLog;
   readonly #config: NodeConfig;
   readonly #parts: Parts;
   readonly #runtime: Runtime;
   readonly #view: ClusterView;
   readonly #readiness: Readiness;
   readonly #exports: Exports;
+  #inFlight = new InFlight();
   #closed = false;
   #review: Timer;
 
   /** Joins the ring; resolves when this node is a member. Throws what {@link Ring.join} throws. */
   static async start(options: CacheNodeOptions): Promise<CacheNode> {
-    const { ring, parts } = await assemble(options);
+    const { ring, parts } = await keptAlive(options.runtime, assemble(options));
     return new CacheNode(ring, options, parts);
   }
 
@@ -61,6 +72,9 @@ export class CacheNode implements Door {
     this.ring = ring;
     this.#config = config;
     this.#parts = parts;
+    this.transactions = new Transactions(parts.router);
+    this.slowLog = new SlowLog(runtime, config.slowLogThresholdMs ?? defaultSlowLogThresholdMs);
+    serveSlowLog(ring, this.slowLog);
     this.#runtime = runtime;
     this.#view = new ClusterView({
       ring,
@@ -118,12 +132,24 @@ export class CacheNode implements Door {
       return;
     }
     const { router, traces } = this.#parts;
-    if (traces === undefined) {
-      router.execute(request, done, deadlineMs, via);
-      return;
-    }
-    const traced = traces.begin(request, router.partitionOf(request), via, done);
-    router.execute(request, traced?.done ?? done, deadlineMs, via, traced);
+    // The Redis server times whole commands instead.
+    const timed = via === Via.redis ? done : this.#tracked(request, via, deadlineMs, done);
+    const traced = traces?.begin(request, router.partitionOf(request), via, timed);
+    router.execute(request, traced?.done ?? timed, deadlineMs, via, traced);
+  }
+
+  #tracked(request: Request, via: Via, deadlineMs: number, done: Done): Done {
+    // Waits for locks and loads have their own deadline, and probes have no key. Neither should delay a shutdown.
+    const isAwaited = deadlineMs === this.#config.requestDeadlineMs && request.keys.length > 0;
+    const inFlight = isAwaited ? this.#inFlight : undefined;
+    if (inFlight !== undefined) inFlight.count++;
+    const startedMs = this.#runtime.monotonicMs();
+    return (error, result, node) => {
+      const durationMs = this.#runtime.monotonicMs() - startedMs;
+      if (durationMs >= this.slowLog.thresholdMs) this.slowLog.add(slowOperationOf(request, via), durationMs);
+      inFlight?.ended();
+      done(error, result, node);
+    };
   }
 
   batch(via: Via = Via.library): Batch | undefined {
@@ -149,6 +175,10 @@ export class CacheNode implements Door {
     return traces === undefined ? new OwnReads(router, Via.library) : undefined;
   }
 
+  serveScripts(setup: ScriptSetup): void {
+    this.#parts.keeper.serveScripts(setup(this.ring));
+  }
+
   owner(key: Buffer): OwnerReport {
     const partition = this.ring.partitionFor(key);
     const owner = this.ring.nodeForPartition(partition);
@@ -171,6 +201,11 @@ export class CacheNode implements Door {
     });
   }
 
+  /** For the Redis server. */
+  storageState(): StorageState {
+    return storageStateOf(this.#parts, this.#config.eviction);
+  }
+
   status(): StatusReport {
     const { table, coordinator, clients } = this.ring;
     const { about } = this.ring.inside();
@@ -185,11 +220,15 @@ export class CacheNode implements Door {
   }
 
   cluster(): Promise<ClusterReport> {
-    return this.#view.report();
+    return keptAlive(this.#runtime, this.#view.report());
+  }
+
+  slowOperations(): Promise<SlowLogReport> {
+    return keptAlive(this.#runtime, collectSlowLogs(this.ring, this.slowLog));
   }
 
   watch(watcher: ClusterWatcher): Promise<void> {
-    return this.#view.watch(watcher);
+    return keptAlive(this.#runtime, this.#view.watch(watcher));
   }
 
   unwatch(watcher: ClusterWatcher): void {
@@ -205,11 +244,12 @@ export class CacheNode implements Door {
   }
 
   exportPartition(partition: number, id: string | undefined): Promise<Buffer> {
-    return this.#exports.read(partition, id);
+    return keptAlive(this.#runtime, this.#exports.read(partition, id));
   }
 
   lookUp(key: Buffer, done: LookedUp): void {
-    const execute: Door["execute"] = (request, ended) => this.execute(request, ended, undefined, Via.http);
+    const execute: CacheService["execute"] = (request, ended) =>
+      this.execute(request, ended, undefined, Via.http);
     lookUp({ ring: this.ring, execute }, key, done);
   }
 
@@ -250,10 +290,15 @@ export class CacheNode implements Door {
     await this.ring.drain();
   }
 
-  /** Drains and leaves the ring; nothing acknowledged is lost. Then as {@link close}. */
+  /** Finishes the operations in flight, drains and leaves the ring; nothing acknowledged is lost. Then as {@link close}. */
   async leave(): Promise<void> {
     if (this.#closed) return;
     const { near, persistence } = this.#parts;
+    const earlier = this.#inFlight;
+    this.#inFlight = new InFlight();
+    if (earlier.count > 0) await this.#briefly(earlier.idle(), this.#config.requestDeadlineMs);
+    if (this.#closed) return;
+    if (!this.transactions.isIdle) await this.#briefly(this.transactions.finished());
     // Nobody who comes to own a partition asks whom the table doesn't name.
     near?.close();
     if (persistence?.isOn === true && this.ring.state === "open") await this.#withdraw(persistence);
@@ -278,13 +323,15 @@ export class CacheNode implements Door {
     keeper.close();
     readers.close();
     await this.ring.stop();
-    await saved;
+    if (saved !== undefined) await keptAlive(this.#runtime, saved);
     partitions.close();
   }
 
   async #withdraw(persistence: Persistence): Promise<void> {
     const { keeper, partitions } = this.#parts;
-    await this.ring.withdraw(async () => {
+    const drainLocks = (): Promise<void> =>
+      this.#briefly(Promise.all([...partitions.all()].map((owned) => owned.drainLocks())));
+    await this.ring.withdraw(drainLocks, async () => {
       const settled = Promise.all([...partitions.all()].map((owned) => owned.until(() => owned.isSettled)));
       await settledWithin(this.#runtime, settled, settleMs);
       // From here on this node confirms nothing that its disk doesn't have.
@@ -293,13 +340,17 @@ export class CacheNode implements Door {
     });
   }
 
+  async #briefly(work: Promise<unknown>, waitMs = settleMs): Promise<void> {
+    await keptAlive(this.#runtime, settledWithin(this.#runtime, work, waitMs));
+  }
+
   #notReady(): string | undefined {
     const { state, mayServe, table } = this.ring;
     if (this.#closed || state !== "open") return "This node is leaving.";
-    if (!mayServe) return "This node isn't serving: neither its lease nor its backups' grants hold.";
+    if (!mayServe) return "This node isn't serving: its NATS lease and peer leases have expired.";
     if (this.#readiness.isComplete) return undefined;
     const partitions = incompletePartitions(table).length;
-    return `This node serves, but ${partitions} partitions of the cluster still move or lack a copy.`;
+    return `This node is serving, but ${partitions} partitions are still moving or under-replicated.`;
   }
 
   #scheduleReview(): Timer {

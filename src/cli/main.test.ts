@@ -5,10 +5,11 @@ import { existsSync, readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { PseudoTerminal } from "../../tests/support/pseudo-terminal.ts";
+import { needsPrograms } from "../../tests/support/requirements.ts";
 import { StoreDoor } from "../../tests/support/store-door.ts";
-import { type HttpDoor, startHttp } from "../http/server.ts";
-import { silentLog } from "../log.ts";
-import { systemRuntime } from "../runtime.ts";
+import { systemRuntime } from "../base/runtime.ts";
+import { type HttpApi, startHttp } from "../http/server.ts";
+import { silentLog } from "../telemetry/log.ts";
 
 const program = fileURLToPath(new URL("../../dist/cli/main.js", import.meta.url));
 
@@ -43,7 +44,7 @@ async function run(
   return { code, ...output };
 }
 
-let http: HttpDoor;
+let http: HttpApi;
 let env: NodeJS.ProcessEnv;
 
 beforeAll(async () => {
@@ -78,7 +79,8 @@ test("a value of any bytes goes in through the standard input and comes out as i
   expect((await run(["get", "bytes", "--raw"], env)).stdout).toBe(value.toString("latin1"));
 });
 
-test("on a terminal a value can't command it; --raw and a pipe get the bytes", async () => {
+test("on a terminal a value can't command it; --raw and a pipe get the bytes", async (context) => {
+  needsPrograms(context, "script");
   const value = "\x1b]0;owned\x07\tline\nnext\u009b2J\u202e";
   expect((await run(["set", "evil", value], env)).code).toBe(0);
   const url = ["--url", `http://127.0.0.1:${http.port}`];

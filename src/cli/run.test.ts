@@ -8,30 +8,16 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { PassThrough } from "node:stream";
-import { text } from "node:stream/consumers";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { ask } from "../../tests/support/command.ts";
+import { needsPrograms } from "../../tests/support/requirements.ts";
 import { StoreDoor } from "../../tests/support/store-door.ts";
-import { type HttpDoor, startHttp } from "../http/server.ts";
-import { silentLog } from "../log.ts";
-import { systemRuntime } from "../runtime.ts";
-import type { Terminal } from "./client.ts";
-import { commands } from "./options.ts";
+import { systemRuntime } from "../base/runtime.ts";
+import { type HttpApi, startHttp } from "../http/server.ts";
+import { silentLog } from "../telemetry/log.ts";
+import { commands } from "./args/options.ts";
 import { run } from "./run.ts";
-
-/** What a process with these arguments would write, and its exit code. */
-async function ask(
-  args: readonly string[],
-  env: Terminal["env"] = {},
-): Promise<{ readonly code: number; readonly stdout: string; readonly stderr: string }> {
-  const [stdin, stdout, stderr] = [new PassThrough(), new PassThrough(), new PassThrough()];
-  const written = Promise.all([text(stdout), text(stderr)]);
-  const terminal = { stdin, stdout, stderr, env } as unknown as Terminal;
-  const code = await run(args, terminal, (line) => void stderr.write(line));
-  stdout.end();
-  stderr.end();
-  const [out, err] = await written;
-  return { code, stdout: out, stderr: err };
-}
+import type { Terminal } from "./terminal/terminal.ts";
 
 describe("without a cluster", () => {
   test("--help lists every command", async () => {
@@ -53,15 +39,19 @@ describe("without a cluster", () => {
     expect(lines.join("")).toContain('not "a b"');
   });
 
-  test.each(["bash", "zsh", "fish"])("completion %s names every command and option", async (shell) => {
-    const { code, stdout } = await ask(["completion", shell]);
-    expect(code).toBe(0);
-    for (const name of Object.keys(commands)) expect(stdout).toContain(name);
-    if (shell !== "bash") return;
-    const typed = `COMP_WORDS=(ringcache status --wat); COMP_CWORD=2; _ringcache; printf %s "\${COMPREPLY[*]}"`;
-    const found = spawnSync("bash", ["-c", `${stdout}\n${typed}`], { encoding: "utf8" });
-    expect({ found: found.stdout, stderr: found.stderr }).toEqual({ found: "--watch", stderr: "" });
-  });
+  test.for(["bash", "zsh", "fish"])(
+    "completion %s names every command and option",
+    async (shell, context) => {
+      const { code, stdout } = await ask(["completion", shell]);
+      expect(code).toBe(0);
+      for (const name of Object.keys(commands)) expect(stdout).toContain(name);
+      if (shell !== "bash") return;
+      needsPrograms(context, "bash");
+      const typed = `COMP_WORDS=(ringcache status --wat); COMP_CWORD=2; _ringcache; printf %s "\${COMPREPLY[*]}"`;
+      const found = spawnSync("bash", ["-c", `${stdout}\n${typed}`], { encoding: "utf8" });
+      expect({ found: found.stdout, stderr: found.stderr }).toEqual({ found: "--watch", stderr: "" });
+    },
+  );
 
   test.each(Object.keys(commands))("%s --help", async (command) => {
     const { code, stdout, stderr } = await ask([command, "--help"]);
@@ -119,7 +109,7 @@ test("cert makes certificates that one authority signs, for what is named", asyn
   expect((await stat(join(dir, "node-1-key.pem"))).mode & 0o077).toBe(0);
   expect(await ask(["cert", "--dir", dir, "a, IP:1.2.3.4"])).toMatchObject({
     code: 2,
-    stderr: 'ringcache: "a, IP:1.2.3.4" is no host name, address or node id.\n',
+    stderr: 'ringcache: "a, IP:1.2.3.4" is not a valid host name, address or node id.\n',
   });
   await rm(dir, { recursive: true });
 });
@@ -159,7 +149,7 @@ test("whoever answers at the address can't command the terminal", async () => {
 });
 
 describe("against an HTTP door", () => {
-  let http: HttpDoor;
+  let http: HttpApi;
   let env: Terminal["env"];
 
   beforeAll(async () => {
@@ -178,8 +168,8 @@ describe("against an HTTP door", () => {
       });
       expect(await ask(["get", key], env)).toEqual({ code: 0, stdout: "v ü\n\tw\n", stderr: "" });
       expect(await ask(["del", key], env)).toMatchObject({ code: 0, stdout: "deleted on node-1\n" });
-      expect(await ask(["del", key], env)).toMatchObject({ code: 0, stdout: "not there\n" });
-      const stderr = `There is no entry under ${JSON.stringify(key)}.\n`;
+      expect(await ask(["del", key], env)).toMatchObject({ code: 0, stdout: "not found\n" });
+      const stderr = `Key ${JSON.stringify(key)} not found.\n`;
       expect(await ask(["get", key], env)).toEqual({ code: 1, stdout: "", stderr });
     },
   );

@@ -1,15 +1,18 @@
 /** From the command line to an exit code: 0 done, 1 could not be done, 2 wrong command line. */
-import { messageOf } from "../errors.ts";
-import { thisRelease } from "../release.ts";
-import { systemRuntime } from "../runtime.ts";
-import type { ClientContext, Terminal } from "./client.ts";
-import { CommandError } from "./command-error.ts";
-import { withFiles } from "./environment.ts";
-import { commandHelp, generalHelp } from "./help.ts";
-import type { CommandName } from "./options.ts";
-import { Outlet } from "./outlet.ts";
-import { type CommandLine, parse } from "./parse.ts";
-import { askPassword } from "./password.ts";
+import { messageOf } from "../base/errors.ts";
+import { systemRuntime } from "../base/runtime.ts";
+import { thisRelease } from "../config/release.ts";
+import { CommandError } from "./args/command-error.ts";
+import { withFiles } from "./args/environment.ts";
+import { commandHelp, generalHelp } from "./args/help.ts";
+import { inputWarnings } from "./args/input-warnings.ts";
+import type { CommandName } from "./args/options.ts";
+import { type CommandLine, parse } from "./args/parse.ts";
+import type { ClientContext } from "./client/client.ts";
+import { commandsThatFindDev, urlOrDev } from "./client/find-dev.ts";
+import { askPassword } from "./client/password.ts";
+import { LogSink } from "./terminal/log-sink.ts";
+import type { Terminal } from "./terminal/terminal.ts";
 
 function writerTo(stream: NodeJS.WriteStream): (text: string | Buffer) => Promise<void> {
   // A reader that went away, as in `ringcache get k | head -1`, is no error.
@@ -19,7 +22,7 @@ function writerTo(stream: NodeJS.WriteStream): (text: string | Buffer) => Promis
 
 /** Why it couldn't be done. Whoever reads it may have stopped: the process ends all the same. */
 function complainOf(line: string): void {
-  new Outlet(2, systemRuntime).write(line);
+  new LogSink(2, systemRuntime).write(line);
 }
 
 /** Asks for the password of `--user` if it isn't given. */
@@ -31,12 +34,12 @@ async function withPassword(user: string, terminal: Terminal): Promise<string> {
       2,
     );
   }
-  return `${user}:${await askPassword(terminal, `Password of ${user}: `)}`;
+  return `${user}:${await askPassword(terminal, `Password for ${user}: `)}`;
 }
 
 /** Each command is loaded when it is asked for: `get` needs neither NATS nor the logger. */
 async function load(
-  { command, operands, values }: CommandLine,
+  { command, operands, values, flags }: CommandLine,
   terminal: Terminal,
 ): Promise<() => Promise<number>> {
   const output = { out: writerTo(terminal.stdout), err: writerTo(terminal.stderr) };
@@ -45,36 +48,45 @@ async function load(
     (run: (context: ClientContext) => Promise<number>): (() => Promise<number>) =>
     async () => {
       const user = await withPassword(values.user, terminal);
-      return await run({ ...context, values: { ...values, user } });
+      const signedIn = { ...context, values: { ...values, user } };
+      const hasUrl = flags.has("url") || terminal.env.RINGCACHE_URL || terminal.env.RINGCACHE_URL_FILE;
+      if (!hasUrl && commandsThatFindDev.includes(command)) signedIn.values.url = await urlOrDev(signedIn);
+      return await run(signedIn);
     };
   const commands: Record<CommandName, () => Promise<() => Promise<number>>> = {
     start: async () => {
-      const { start } = await import("./start.ts");
+      const { start } = await import("./commands/start.ts");
       return () => start(values, systemRuntime);
     },
     dev: async () => {
-      const { dev } = await import("./dev.ts");
+      const { dev } = await import("./commands/dev.ts");
       return () => dev(values, systemRuntime);
     },
-    status: async () => client((await import("./status.ts")).status),
-    top: async () => client((await import("./status.ts")).top),
-    drain: async () => client((await import("./drain.ts")).drain),
-    rebalance: async () => client((await import("./rebalance.ts")).rebalance),
-    recover: async () => client((await import("./recover.ts")).recover),
-    upgrade: async () => client((await import("./upgrade.ts")).upgrade),
-    backup: async () => client((await import("./backup.ts")).backup),
-    restore: async () => client((await import("./restore.ts")).restore),
+    status: async () => client((await import("./commands/status.ts")).status),
+    top: async () => client((await import("./commands/status.ts")).top),
+    drain: async () => client((await import("./commands/drain.ts")).drain),
+    rebalance: async () => client((await import("./commands/rebalance.ts")).rebalance),
+    recover: async () =>
+      values.cluster === ""
+        ? client((await import("./commands/recover.ts")).recover)
+        : client((await import("./commands/recover-cluster.ts")).recoverCluster),
+    upgrade: async () => client((await import("./commands/upgrade.ts")).upgrade),
+    backup: async () => client((await import("./commands/backup.ts")).backup),
+    restore: async () => client((await import("./commands/restore.ts")).restore),
+    import: async () => client((await import("./commands/migrate.ts")).importKeys),
+    export: async () => client((await import("./commands/migrate.ts")).exportKeys),
     user: async () => {
-      const { user } = await import("./user.ts");
+      const { user } = await import("./commands/user.ts");
       return () => user(context);
     },
-    inspect: async () => client((await import("./inspect.ts")).inspect),
-    get: async () => client((await import("./get.ts")).get),
-    set: async () => client((await import("./set.ts")).set),
-    del: async () => client((await import("./del.ts")).del),
-    owner: async () => client((await import("./owner.ts")).owner),
-    completion: async () => client((await import("./completion.ts")).completion),
-    cert: async () => client((await import("./cert.ts")).cert),
+    inspect: async () => client((await import("./commands/inspect.ts")).inspect),
+    get: async () => client((await import("./commands/get.ts")).get),
+    set: async () => client((await import("./commands/set.ts")).set),
+    del: async () => client((await import("./commands/del.ts")).del),
+    keys: async () => client((await import("./commands/keys.ts")).keys),
+    owner: async () => client((await import("./commands/owner.ts")).owner),
+    completion: async () => client((await import("./commands/completion.ts")).completion),
+    cert: async () => client((await import("./commands/cert.ts")).cert),
   };
   return commands[command]();
 }
@@ -87,7 +99,7 @@ Try it, without installing anything else:
   ringcache get user:1 --url http://localhost:8082
   ringcache top --url http://localhost:8081
 
-A node of a real cluster, beside a running nats-server:
+Start a node of a real cluster, with a running nats-server:
   ringcache start --node node-1
 
 \`ringcache --help\` lists all commands and options.
@@ -112,6 +124,8 @@ export async function run(
     const request = parse(args, withFiles(terminal.env));
     if (request.kind === "run") {
       if (request.title !== undefined) process.title = request.title;
+      for (const warning of inputWarnings(request.values, terminal.env))
+        complain(`ringcache: warning: ${warning}\n`);
       const command = await load(request, terminal);
       return await command();
     }

@@ -119,6 +119,8 @@ export interface Coordination {
   readonly status: CoordinationStatus;
   /** Why watches can't be resumed though the store is connected: this node hears of no changes. Empty if it does. */
   readonly deafness: string;
+  /** Risks that do not affect operation yet, such as too few replicas. Shown by `status`. */
+  readonly warnings?: readonly string[];
   /** Opens the bucket, making it if it isn't there. Names: letters, digits, `-` and `_`. */
   openBucket(name: string, options?: BucketOptions): Promise<Bucket>;
   /**

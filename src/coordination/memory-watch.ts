@@ -1,5 +1,5 @@
 /** What one watch of a bucket in memory has still to deliver. */
-import type { Runtime } from "../runtime.ts";
+import type { Runtime } from "../base/runtime.ts";
 import type { Change, Watch, WatchHandlers } from "./coordination.ts";
 
 export class MemoryWatch implements Watch {

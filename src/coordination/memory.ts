@@ -1,6 +1,6 @@
 /** Coordination inside one process: the embedded cluster's store, and the one that the simulator builds on. */
-import { RingcacheError } from "../errors.ts";
-import type { Runtime, Timer } from "../runtime.ts";
+import { RingcacheError } from "../base/errors.ts";
+import type { Runtime, Timer } from "../base/runtime.ts";
 import {
   type Bucket,
   type BucketOptions,

@@ -1,5 +1,5 @@
 /** The names that every implementation takes, so that what works in memory works on NATS. */
-import { RingcacheError } from "../errors.ts";
+import { RingcacheError } from "../base/errors.ts";
 import { channelMessageBytesMax } from "./coordination.ts";
 
 const bucketNames = /^[A-Za-z0-9_-]{1,200}$/;
@@ -9,7 +9,7 @@ export function requireBucketName(name: string): void {
   if (!bucketNames.test(name)) {
     throw new RingcacheError(
       "INTERNAL",
-      `A bucket's name is 1 to 200 letters, digits, - or _; not ${JSON.stringify(name)}.`,
+      `A bucket name must be 1 to 200 letters, digits, - or _; not ${JSON.stringify(name)}.`,
     );
   }
 }
@@ -18,7 +18,7 @@ export function requireKey(key: string): void {
   if (!keyNames.test(key)) {
     throw new RingcacheError(
       "INTERNAL",
-      `A bucket's key is 1 to 200 letters, digits, -, _ or dots; not ${JSON.stringify(key)}.`,
+      `A bucket key must be 1 to 200 letters, digits, -, _ or dots; not ${JSON.stringify(key)}.`,
     );
   }
 }
@@ -27,7 +27,7 @@ export function requireMessage(message: Uint8Array): void {
   if (message.length > channelMessageBytesMax) {
     throw new RingcacheError(
       "INTERNAL",
-      `A message has at most ${channelMessageBytesMax} bytes; not ${message.length}.`,
+      `A message must be at most ${channelMessageBytesMax} bytes, not ${message.length}.`,
     );
   }
 }
@@ -35,6 +35,22 @@ export function requireMessage(message: Uint8Array): void {
 /** Revision 0 would mean "has no value" to NATS, which is what `create` is for. */
 export function requireRevision(revision: number): void {
   if (!Number.isSafeInteger(revision) || revision < 1) {
-    throw new RingcacheError("INTERNAL", `A revision is a positive integer; not ${revision}.`);
+    throw new RingcacheError("INTERNAL", `A revision must be a positive integer, not ${revision}.`);
   }
 }
+
+export interface Syntax {
+  readonly pattern: RegExp;
+  /** Completes "the option must be …". */
+  readonly bound: string;
+}
+
+export const domainSyntax: Syntax = {
+  pattern: /^[^\s.*>]*$/,
+  bound: "a name without spaces, dots or wildcards",
+};
+
+export const inboxPrefixSyntax: Syntax = {
+  pattern: /^([^\s.*>]+(\.[^\s.*>]+)*)?$/,
+  bound: "a NATS subject without wildcards, such as `_INBOX_cache`",
+};

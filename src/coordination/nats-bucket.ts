@@ -1,6 +1,7 @@
 /** Compare-and-set on a NATS bucket: by the expected last sequence of the key's subject. */
 import { JetStreamApiError, type StoredMsg } from "@nats-io/jetstream";
 import { type MsgHdrs, headers as newHeaders } from "@nats-io/transport-node";
+import { isError } from "../base/errors.ts";
 import type { Bucket, Entry, Watch, WatchHandlers, WriteResult } from "./coordination.ts";
 import { requireKey, requireRevision } from "./names.ts";
 import { isMarker, operationHeader, type StreamLife, streamOf, subjectOf } from "./nats-layout.ts";
@@ -103,10 +104,13 @@ export class NatsBucket implements Bucket {
   ): Promise<WriteResult> {
     // The bytes are sent when there is a connection, which may be later; the caller may reuse its buffer at once.
     const bytes = value.slice();
+    // `$KV.>` doesn't cross a leaf node connection; the domain's server maps this prefix back to it.
+    const { domain } = this.#session;
+    const prefix = domain === undefined ? "" : `$JS.${domain}.API.`;
     const options = { expect: { lastSubjectSequence: expected }, ...(headers && { headers }) };
     try {
       const ack = await this.#session.request(() =>
-        this.#session.jetstream.publish(subjectOf(life, key), bytes, options),
+        this.#session.jetstream.publish(prefix + subjectOf(life, key), bytes, options),
       );
       return { written: true, revision: ack.seq };
     } catch (error) {
@@ -117,7 +121,7 @@ export class NatsBucket implements Bucket {
 }
 
 function isConflict(error: unknown): boolean {
-  const cause = error instanceof Error ? error.cause : undefined;
+  const cause = isError(error) ? error.cause : undefined;
   if (!(cause instanceof JetStreamApiError)) return false;
   return cause.code === wrongLastSequence || cause.code === wrongLastSequenceUnknown;
 }

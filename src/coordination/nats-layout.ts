@@ -12,7 +12,7 @@ import {
   type StreamInfo,
 } from "@nats-io/jetstream";
 import { type MsgHdrs, nanos } from "@nats-io/transport-node";
-import { RingcacheError } from "../errors.ts";
+import { RingcacheError } from "../base/errors.ts";
 import { type BucketOptions, quietPrefix } from "./coordination.ts";
 
 /** A message that a node may have to send: a table of the most partitions, or what a Redis client publishes. */

@@ -4,7 +4,7 @@
  */
 import { connect } from "node:net";
 import { errors as natsErrors } from "@nats-io/transport-node";
-import { RingcacheError } from "../errors.ts";
+import { RingcacheError } from "../base/errors.ts";
 import type { Presence } from "./coordination.ts";
 import { requireBucketName } from "./names.ts";
 import type { NatsSession } from "./nats-session.ts";
@@ -62,7 +62,7 @@ export function hostTowardsNats({ connection, location }: NatsSession): Promise<
     const socket = connect({ host, port: Number(port) });
     const fail = (why: string): void => {
       socket.destroy();
-      const message = `The NATS server at ${location} can't be connected to once more (${why}), to find out this machine's address.`;
+      const message = `Cannot open a second connection to NATS at ${location} to detect the local address (${why}).`;
       reject(new RingcacheError("COORDINATION_UNAVAILABLE", message));
     };
     socket.setTimeout(routeTimeoutMs, () => fail(`no answer within ${routeTimeoutMs} ms`));

@@ -1,7 +1,7 @@
 /** What NATS refuses until somebody changes something: trying again is of no use, so the error says what to change. */
 import { JetStreamApiError } from "@nats-io/jetstream";
 import { errors as natsErrors } from "@nats-io/transport-node";
-import { RingcacheError } from "../errors.ts";
+import { isError, RingcacheError } from "../base/errors.ts";
 import { payloadBytesMin } from "./nats-layout.ts";
 
 const moreRoom = "free disk space, or raise `max_file_store` of the server or `max_file` of the account";
@@ -11,21 +11,21 @@ const remedies: ReadonlyMap<number, string> = new Map([
   [10002, moreRoom],
   [10023, moreRoom],
   [10026, "raise `max_consumers`: each node needs one per stream, and with `--users` two"],
-  [10027, "raise `max_streams` of the account: each platform needs two"],
+  [10027, "raise `max_streams` of the account: each cluster needs two"],
   [10028, moreRoom],
-  [10035, "create the account, or sign in with the user of another one"],
+  [10035, "create the account, or use a user from another account"],
   [10039, "enable JetStream for the account"],
   [10047, moreRoom],
-  [10049, "look into the log of the server"],
-  [10052, "look into the log of the server"],
+  [10049, "check the server log"],
+  [10052, "check the server log"],
   [10053, "raise the limits of the account"],
   [10054, "remove `max_msg_size` from the stream"],
-  [10058, "delete the stream that has the name, or choose another `--platform`"],
-  [10065, "take `$KV.>` out of the subjects of the other stream, or choose another `--platform`"],
-  [10076, "start it with `nats-server -js`; if it had JetStream before, its log says why it has none now"],
+  [10058, "delete the conflicting stream, or choose another `--platform`"],
+  [10065, "remove `$KV.>` from the subjects of the other stream, or choose another `--platform`"],
+  [10076, "start it with `nats-server -js`; if JetStream was enabled, check the server log"],
   [10077, `${moreRoom}, and remove limits from the stream`],
   [10109, "delete the sealed stream, or choose another `--platform`"],
-  [10120, "give the account limits for JetStream"],
+  [10120, "set JetStream limits for the account"],
   [10122, "raise `max_stream_bytes` of the account"],
   [10194, "upgrade the server to the version that made the stream"],
 ]);
@@ -52,7 +52,7 @@ const untrusted = new Set([
 
 /** The error with what to do about it, if `error` or one of its causes is a refusal. */
 export function refusalOf(error: unknown, location: string): RingcacheError | undefined {
-  for (let cause = error; cause instanceof Error; cause = cause.cause) {
+  for (let cause = error; isError(cause); cause = cause.cause) {
     const sentence = sentenceFor(cause, location);
     if (sentence !== undefined) return new RingcacheError("COORDINATION_REFUSED", sentence, { cause: error });
   }
@@ -73,27 +73,26 @@ export function requirePayload(bytesMax: number | undefined, location: string): 
   if (bytesMax === undefined || bytesMax >= payloadBytesMin) return;
   throw new RingcacheError(
     "COORDINATION_REFUSED",
-    `NATS at ${location} takes messages of at most ${bytesMax} bytes, and a node needs ${payloadBytesMin}: set \`max_payload: 1MB\`.`,
+    `NATS at ${location} accepts messages of at most ${bytesMax} bytes, but a node needs ${payloadBytesMin}: set \`max_payload: 1MB\`.`,
   );
 }
 
 function sentenceFor(error: Error, location: string): string | undefined {
   if (error instanceof JetStreamApiError) {
     const remedy = remedies.get(error.code);
-    return remedy && `NATS at ${location} refuses what a node needs (${error.message}): ${remedy}.`;
+    return remedy && `NATS at ${location} rejected a request (${error.message}): ${remedy}.`;
   }
   const said = protocolRemedies.find(([text]) => error.message.toLowerCase().includes(text));
-  if (said !== undefined)
-    return `NATS at ${location} refuses what a node needs (${error.message}): ${said[1]}.`;
+  if (said !== undefined) return `NATS at ${location} rejected a request (${error.message}): ${said[1]}.`;
   if (error instanceof natsErrors.PermissionViolationError) {
     const verb = error.operation === "publish" ? "publish" : "subscribe";
-    return `NATS at ${location} doesn't permit this user to ${verb} to "${error.subject}": permit it; docs/operations.md lists what a node needs.`;
+    return `NATS at ${location} doesn't permit this user to ${verb} to "${error.subject}": see docs/nats.md for the required permissions.`;
   }
   if (
     error instanceof natsErrors.AuthorizationError ||
     error instanceof natsErrors.UserAuthenticationExpiredError
   )
-    return `NATS at ${location} refuses the credentials of this node, or needs some: in the URL, or by --nats-creds or --nats-nkey (${error.message}).`;
+    return `NATS at ${location} rejected this node's credentials, or none were given: set them in the URL, --nats-creds or --nats-nkey (${error.message}).`;
   return tlsSentence(error, location);
 }
 
@@ -101,13 +100,17 @@ function tlsSentence(error: Error, location: string): string | undefined {
   const code = "code" in error ? String(error.code) : "";
   const failed = `The TLS connection to NATS at ${location} failed`;
   if (error instanceof natsErrors.ConnectionError && error.message.includes("support 'tls'"))
-    return `${failed}: the server speaks no TLS; use a URL that begins with nats://.`;
+    return `${failed}: the server doesn't use TLS; use a nats:// URL.`;
   if (untrusted.has(code))
-    return `${failed}: this machine doesn't trust who signed the server's certificate (${code}); name the authority's file with --nats-ca.`;
+    return `${failed}: the server's certificate is not signed by a trusted CA (${code}); set --nats-ca.`;
   if (code === "ERR_TLS_CERT_ALTNAME_INVALID")
-    return `${failed}: the server's certificate is for other names than the one in the URL (${error.message}).`;
+    return `${failed}: the server's certificate doesn't match the host in the URL (${error.message}).`;
   if (code.startsWith("CERT_"))
     return `${failed}: the server's certificate isn't valid (${error.message}); renew it.`;
+  if (code.endsWith("ALERT_CERTIFICATE_REQUIRED"))
+    return `${failed}: the server requires a client certificate; set --nats-cert and --nats-key.`;
+  if (code === "ERR_SSL_WRONG_VERSION_NUMBER")
+    return `${failed}: the server answered in plain text; --nats-tls-first needs \`handshake_first\` on the server.`;
   if (code.startsWith("ERR_SSL_") || code === "EPROTO") return `${failed} (${error.message}).`;
   return undefined;
 }

@@ -1,9 +1,9 @@
 /** The NATS connection as buckets and watches see it: requests with a deadline, errors in this project's words. */
 import { JetStreamApiError, type JetStreamClient, type JetStreamManager } from "@nats-io/jetstream";
 import { type NatsConnection, errors as natsErrors } from "@nats-io/transport-node";
-import { messageOf, RingcacheError } from "../errors.ts";
-import type { Log } from "../log.ts";
-import { type Runtime, unlessLate } from "../runtime.ts";
+import { isError, messageOf, RingcacheError } from "../base/errors.ts";
+import { type Runtime, unlessLate } from "../base/runtime.ts";
+import type { Log } from "../telemetry/log.ts";
 import type { CoordinationStatus } from "./coordination.ts";
 import { isConsumerLimit, isOrdinary, refusalOf } from "./nats-refusal.ts";
 
@@ -11,6 +11,9 @@ import { isConsumerLimit, isOrdinary, refusalOf } from "./nats-refusal.ts";
 export const consumerInactiveMs = 5_000;
 
 export interface NatsSessionParts {
+  /** The JetStream domain, if one was configured. */
+  readonly domain?: string | undefined;
+  readonly inboxPrefix?: string | undefined;
   readonly connection: NatsConnection;
   readonly jetstream: JetStreamClient;
   readonly manager: JetStreamManager;
@@ -23,6 +26,8 @@ export interface NatsSessionParts {
 }
 
 export class NatsSession {
+  readonly domain: string | undefined;
+  readonly inboxPrefix: string | undefined;
   readonly connection: NatsConnection;
   readonly jetstream: JetStreamClient;
   readonly manager: JetStreamManager;
@@ -37,6 +42,8 @@ export class NatsSession {
   #isProbing = false;
 
   constructor(parts: NatsSessionParts) {
+    this.domain = parts.domain;
+    this.inboxPrefix = parts.inboxPrefix;
     this.connection = parts.connection;
     this.jetstream = parts.jetstream;
     this.manager = parts.manager;
@@ -104,7 +111,7 @@ export class NatsSession {
         else if (status === "connected" && !sent) start();
         else if (status === "disconnected" && sent) {
           fail(
-            timeout(`The connection to NATS at ${this.location} broke before the answer came.`, "unknown"),
+            timeout(`The connection to NATS at ${this.location} broke before the reply arrived.`, "unknown"),
           );
         }
       });
@@ -162,7 +169,7 @@ function isAmbiguous(error: unknown): boolean {
   if (error instanceof natsErrors.NoRespondersError) return true;
   if (error instanceof JetStreamApiError) return error.status === 503 || error.status === 408;
   // The client wraps "no responders" once more, in an error class that it doesn't export.
-  return error instanceof Error && error.cause !== undefined && isAmbiguous(error.cause);
+  return isError(error) && error.cause !== undefined && isAmbiguous(error.cause);
 }
 
 function timeout(message: string, outcome: "none" | "unknown", cause?: unknown): RingcacheError {

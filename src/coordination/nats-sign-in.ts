@@ -1,48 +1,50 @@
 /** Files by which a node signs in to NATS. They are read anew for each connection, so a new one is in force from the next on. */
 import { readFileSync } from "node:fs";
-import { type ConnectionOptions, credsAuthenticator, nkeyAuthenticator } from "@nats-io/transport-node";
-import { messageOf, RingcacheError } from "../errors.ts";
+import { type Authenticator, credsAuthenticator, nkeyAuthenticator } from "@nats-io/transport-node";
+import { messageOf, RingcacheError } from "../base/errors.ts";
+import { normalizeLines } from "../input/text-file.ts";
+import type { NatsFiles } from "./nats-files.ts";
 
-/** All are paths; absent or empty: there is none. */
-export interface NatsFiles {
-  /** A user's JWT and seed, as `nsc` writes them. */
-  readonly creds?: string;
-  /** A user's seed. */
-  readonly nkey?: string;
-  /** Certificates of those who may sign the server's, in place of those that the machine trusts. */
+/** Throws OPTION_INVALID for what can't be read, or doesn't go together. */
+export function authenticatorOf({ creds = "", nkey = "" }: NatsFiles): Authenticator | undefined {
+  if (creds !== "" && nkey !== "") refuse("use either a creds file or an nkey for NATS, not both");
+  if (creds === "" && nkey === "") return undefined;
+  const authenticator =
+    creds !== "" ? credsAuthenticator(latest(creds)) : nkeyAuthenticator(seedOf(latest(nkey)));
+  try {
+    // During the handshake, a malformed file would look like an unreachable server.
+    authenticator("nonce");
+  } catch (error) {
+    refuse(
+      `${creds || nkey} is not a valid NATS ${creds === "" ? "nkey" : "creds"} file: ${messageOf(error)}`,
+    );
+  }
+  return authenticator;
+}
+
+export interface NatsCertificates {
   readonly ca?: string;
-  /** This node's certificate and its private key, for a server that wants one. */
   readonly cert?: string;
   readonly key?: string;
 }
 
-export const natsFileNames = ["creds", "nkey", "ca", "cert", "key"] as const satisfies (keyof NatsFiles)[];
-
-/** Throws OPTION_INVALID for what can't be read, or doesn't go together. */
-export function signInWith({
-  creds = "",
-  nkey = "",
-  ca = "",
-  cert = "",
-  key = "",
-}: NatsFiles): Partial<ConnectionOptions> {
-  if (creds !== "" && nkey !== "")
-    refuse("a node signs in to NATS with a creds file or with an nkey, not with both");
+/** The PEM files, as getters that read them again. Undefined if there are none. Throws OPTION_INVALID. */
+export function certificatesOf({ ca = "", cert = "", key = "" }: NatsFiles): NatsCertificates | undefined {
   if ((cert === "") !== (key === ""))
-    refuse("a certificate for NATS needs its private key, and a key its certificate");
-  for (const file of [ca, cert, key]) if (file !== "") read(file);
-  const hasTls = ca !== "" || cert !== "";
-  return {
-    ...(creds !== "" && { authenticator: credsAuthenticator(latest(creds)) }),
-    ...(nkey !== "" && { authenticator: nkeyAuthenticator(seedOf(latest(nkey))) }),
-    ...(hasTls && {
-      tls: { ...(ca !== "" && { caFile: ca }), ...(cert !== "" && { certFile: cert, keyFile: key }) },
-    }),
-  };
+    refuse("the NATS client certificate and its private key must be set together");
+  if (ca === "" && cert === "") return undefined;
+  const certificates = {};
+  for (const [name, file] of Object.entries({ ca, cert, key })) {
+    if (file === "") continue;
+    const content = latest(file);
+    if (!content().includes("-----BEGIN ")) refuse(`${file} is not a PEM file`);
+    Object.defineProperty(certificates, name, { enumerable: true, get: () => content().toString() });
+  }
+  return certificates;
 }
 
 /** What the file holds whenever that is asked; while it can't be read, what it held last. Throws if it can't be read now. */
-function latest(file: string): () => Uint8Array {
+function latest(file: string): () => Buffer {
   let known = read(file);
   return () => {
     try {
@@ -54,18 +56,23 @@ function latest(file: string): () => Uint8Array {
   };
 }
 
-/** The seed alone: files end with a line's end. */
-function seedOf(content: () => Uint8Array): () => Uint8Array {
-  return () => Buffer.from(Buffer.from(content()).toString("latin1").trim(), "latin1");
+/** The file may also hold comments and the public key. */
+function seedOf(content: () => Buffer): () => Buffer {
+  return () => Buffer.from(/^S[A-Z2-7]{57}$/m.exec(content().toString())?.[0] ?? refuse("it has no seed"));
 }
 
 function read(file: string): Buffer {
   try {
-    return readFileSync(file);
+    // The client's creds parser accepts no blank line within a block.
+    return Buffer.from(normalizeLines(readFileSync(file)).toString().replace(/\n+/g, "\n"));
   } catch (cause) {
-    throw new RingcacheError("OPTION_INVALID", `a file for NATS can't be read: ${messageOf(cause)}`, {
-      cause,
-    });
+    throw new RingcacheError(
+      "OPTION_INVALID",
+      `cannot read a NATS credentials or TLS file: ${messageOf(cause)}`,
+      {
+        cause,
+      },
+    );
   }
 }
 

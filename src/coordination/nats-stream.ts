@@ -3,7 +3,7 @@
  * one stands in its place is told to everyone who uses it, in one turn in which nobody can write.
  */
 import { JetStreamApiCodes, JetStreamApiError, type StreamInfo } from "@nats-io/jetstream";
-import { RingcacheError } from "../errors.ts";
+import { isError, RingcacheError } from "../base/errors.ts";
 import type { BucketOptions } from "./coordination.ts";
 import {
   bucketBytesMax,
@@ -13,6 +13,7 @@ import {
   streamConfigOf,
   streamOf,
 } from "./nats-layout.ts";
+import { BucketReplicas, clusterReplicas } from "./nats-replicas.ts";
 import type { NatsSession } from "./nats-session.ts";
 
 const tokenSizeBytes = 6;
@@ -33,6 +34,7 @@ export class NatsStream {
   readonly session: NatsSession;
   readonly bucket: string;
   readonly users = new Set<StreamUser>();
+  readonly replicas: BucketReplicas;
   readonly #options: BucketOptions;
   /** Undefined between two lives. */
   #life: StreamLife | undefined;
@@ -40,14 +42,16 @@ export class NatsStream {
 
   static async open(session: NatsSession, bucket: string, options: BucketOptions): Promise<NatsStream> {
     const info = await session.request(() => openStream(session, bucket, options));
-    return new NatsStream(session, bucket, options, lifeOf(bucket, info));
+    return new NatsStream(session, bucket, options, info);
   }
 
-  private constructor(session: NatsSession, bucket: string, options: BucketOptions, life: StreamLife) {
+  private constructor(session: NatsSession, bucket: string, options: BucketOptions, info: StreamInfo) {
     this.session = session;
     this.bucket = bucket;
     this.#options = options;
-    this.#life = life;
+    this.#life = lifeOf(bucket, info);
+    this.replicas = new BucketReplicas(session, bucket);
+    this.replicas.observe(info);
   }
 
   get life(): StreamLife | undefined {
@@ -57,7 +61,10 @@ export class NatsStream {
   /** True if that is the stream of the present life; if it is one of another life, that begins. */
   isPresent(info: StreamInfo): boolean {
     const life = lifeOf(this.bucket, info);
-    if (life.generation === this.#life?.generation) return true;
+    if (life.generation === this.#life?.generation) {
+      this.replicas.observe(info);
+      return true;
+    }
     // A server that lags behind may still show a stream that is gone.
     if (!this.#past.includes(life.generation)) this.#begin(life);
     return false;
@@ -101,7 +108,7 @@ export class NatsStream {
     for (const user of this.users) user.suspend();
     this.session.log.error(
       { event: "bucket-lost", bucket: this.bucket },
-      "The bucket has lost its data in NATS; it begins anew.",
+      "The bucket has lost its data in NATS and restarts empty.",
     );
     // By then those who wait for an answer of the life before have seen it, and a write can't be based on it any more.
     this.session.runtime.soon(() => {
@@ -125,7 +132,7 @@ export function isGone(error: unknown): boolean {
 
 /** No stream took the message, or there is none of the name. Without JetStream nobody answers either. */
 function isNoSuchStream(error: unknown): boolean {
-  if (!(error instanceof Error)) return false;
+  if (!isError(error)) return false;
   if (error instanceof JetStreamApiError) return error.code === JetStreamApiCodes.StreamNotFound;
   return (
     error.name === "NoRespondersError" || error.name === "JetStreamNotEnabled" || isNoSuchStream(error.cause)
@@ -134,9 +141,6 @@ function isNoSuchStream(error: unknown): boolean {
 
 /** The account asks for a limit of the stream's size. */
 const maxBytesRequired = 10113;
-
-/** On a clustered NATS a bucket outlives the loss of one server. */
-const clusterReplicas = 3;
 
 /** Several nodes do this at once: the bucket is the first one's, as a stream's name is taken only once. */
 async function openStream(
@@ -173,7 +177,7 @@ async function openStream(
   };
   try {
     if (!clustered) return await add(1);
-    // A cluster of fewer than three servers can't place three replicas.
+    // Three replicas need three running servers. `BucketReplicas` reports the fallback and reverts it later.
     return await add(clusterReplicas).catch(() => add(1));
   } catch (error) {
     const made = await find();

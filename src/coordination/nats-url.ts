@@ -1,5 +1,6 @@
 /** NATS addresses: what the client needs of them, and what may be shown to people. */
-import { RingcacheError } from "../errors.ts";
+import { RingcacheError } from "../base/errors.ts";
+import { withHost } from "../input/url.ts";
 
 export interface NatsServers {
   /** `host:port`, or `tls://host:port`. */
@@ -19,7 +20,7 @@ export interface NatsServers {
 export function parseNatsUrls(text: string): NatsServers {
   const urls = text
     .split(",")
-    .map((part) => part.trim())
+    .map((part) => withHost(part.trim()))
     .filter((part) => part !== "")
     .map(parseOne);
   if (urls.length === 0) throw new RingcacheError("OPTION_INVALID", "No NATS URL was given.");
@@ -42,8 +43,8 @@ function parseOne(part: string, index: number, { length: count }: readonly strin
   }
   if (url === undefined || url.hostname === "" || (url.protocol !== "nats:" && url.protocol !== "tls:")) {
     // Any part of it may be one of a password.
-    const which = count === 1 ? "This" : `Number ${index + 1} of these ${count}`;
-    throw new RingcacheError("OPTION_INVALID", `${which} is no NATS URL like nats://127.0.0.1:4222.`);
+    const which = count === 1 ? "This" : `URL ${index + 1} of ${count}`;
+    throw new RingcacheError("OPTION_INVALID", `${which} is not a NATS URL such as nats://127.0.0.1:4222.`);
   }
   return url;
 }
@@ -54,4 +55,9 @@ function decode(text: string): string {
   } catch {
     return text;
   }
+}
+
+/** The host of `host:port`, without the brackets of an IPv6 address. */
+export function hostOf(server: string): string {
+  return server.replace(/:\d+$/, "").replace(/^\[(.*)\]$/, "$1");
 }

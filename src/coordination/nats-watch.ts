@@ -5,8 +5,8 @@
  */
 import { AckPolicy, DeliverPolicy, type StreamInfo } from "@nats-io/jetstream";
 import { createInbox, type Msg, nanos, type Subscription } from "@nats-io/transport-node";
-import { messageOf, RingcacheError } from "../errors.ts";
-import type { Timer } from "../runtime.ts";
+import { messageOf, RingcacheError } from "../base/errors.ts";
+import type { Timer } from "../base/runtime.ts";
 import type { Change, Watch, WatchHandlers } from "./coordination.ts";
 import {
   isMarker,
@@ -232,7 +232,7 @@ export class NatsWatch implements StreamUser {
     if (!this.#stream.isPresent(info) || life === undefined) {
       // If another life begins, that restarts this watch; otherwise the answer was old.
       if (generation !== this.#generation) return;
-      throw new RingcacheError("COORDINATION_TIMEOUT", "an answer about a stream that is gone");
+      throw new RingcacheError("COORDINATION_TIMEOUT", "the reply refers to a deleted stream");
     }
     if (info.state.last_seq < this.#lastRevision) throw wentBackError(this.#bucket);
     this.#gone = 0;
@@ -240,7 +240,7 @@ export class NatsWatch implements StreamUser {
     this.#coveredRevision = 0;
     this.#looked(info);
     this.#heardAtMs = runtime.monotonicMs();
-    const inbox = createInbox();
+    const inbox = createInbox(this.#session.inboxPrefix);
     this.#subscription = connection.subscribe(inbox, {
       callback: (error, message) => {
         if (generation !== this.#generation) return;
@@ -283,7 +283,7 @@ export class NatsWatch implements StreamUser {
     else {
       this.#session.log.debug(
         { event: "watch-retry", bucket: this.#bucket, error: messageOf(error) },
-        "A watch couldn't be resumed; trying again.",
+        "A watch couldn't be resumed; retrying.",
       );
     }
     if (this.#gone >= goneSightings) {
@@ -388,7 +388,7 @@ export class NatsWatch implements StreamUser {
 }
 
 function wentBackError(bucket: string): RingcacheError {
-  const message = `The bucket ${bucket} has forgotten its last revisions.`;
+  const message = `The bucket ${bucket} has lost its latest revisions.`;
   return new RingcacheError("COORDINATION_UNAVAILABLE", message);
 }
 

@@ -1,9 +1,9 @@
 /** Coordination through NATS JetStream. */
 import { jetstream, jetstreamManager } from "@nats-io/jetstream";
 import { connect, type NatsConnection } from "@nats-io/transport-node";
-import { messageOf, RingcacheError } from "../errors.ts";
-import type { Log } from "../log.ts";
-import type { Runtime } from "../runtime.ts";
+import { isError, messageOf, RingcacheError } from "../base/errors.ts";
+import type { Runtime } from "../base/runtime.ts";
+import type { Log } from "../telemetry/log.ts";
 import type {
   Bucket,
   BucketOptions,
@@ -16,11 +16,14 @@ import type {
 import { requireBucketName } from "./names.ts";
 import { NatsBucket } from "./nats-bucket.ts";
 import { openNatsChannel } from "./nats-channel.ts";
+import type { NatsFiles } from "./nats-files.ts";
 import { complaintOf, firstGreeting, type Greeting } from "./nats-greeting.ts";
+import { identityCheck } from "./nats-identity.ts";
 import { answerOverNats, hostTowardsNats, seekOverNats } from "./nats-presence.ts";
 import { refusalOf, requirePayload } from "./nats-refusal.ts";
+import { type BucketReplicas, isUpdateDenied } from "./nats-replicas.ts";
 import { closedError, NatsSession } from "./nats-session.ts";
-import { type NatsFiles, signInWith } from "./nats-sign-in.ts";
+import { authenticatorOf, certificatesOf, type NatsCertificates } from "./nats-sign-in.ts";
 import { NatsStream } from "./nats-stream.ts";
 import { type NatsServers, parseNatsUrls } from "./nats-url.ts";
 import type { NatsWatch } from "./nats-watch.ts";
@@ -30,6 +33,12 @@ export interface NatsOptions {
   readonly url: string;
   /** By which this node signs in, beside what the URL says. */
   readonly files?: NatsFiles | undefined;
+  /** JetStream domain; empty or absent: that of the connected server. */
+  readonly domain?: string | undefined;
+  /** Empty or absent: `_INBOX`. */
+  readonly inboxPrefix?: string | undefined;
+  /** For a server with `handshake_first`. */
+  readonly tlsFirst?: boolean | undefined;
   readonly runtime: Runtime;
   readonly log: Log;
   /** For reaching a server and finding its JetStream, in all. */
@@ -62,10 +71,13 @@ export async function connectNats(options: NatsOptions): Promise<NatsCoordinatio
   const { location } = servers;
   const deadlineMs = runtime.monotonicMs() + connectTimeoutMs;
   const connection = await dial(servers, options, connectTimeoutMs);
+  const domain = options.domain || undefined;
   const session = new NatsSession({
+    domain,
+    inboxPrefix: options.inboxPrefix || undefined,
     connection,
-    jetstream: jetstream(connection, { timeout: requestTimeoutMs }),
-    manager: await jetstreamManager(connection, { timeout: requestTimeoutMs, checkAPI: false }),
+    jetstream: jetstream(connection, { domain, timeout: requestTimeoutMs }),
+    manager: await jetstreamManager(connection, { domain, timeout: requestTimeoutMs, checkAPI: false }),
     runtime,
     log,
     location,
@@ -90,12 +102,11 @@ async function requireJetstream(
   failed: NatsOptions["failed"],
 ): Promise<void> {
   try {
-    await jetstreamManager(session.connection, { timeout });
+    await jetstreamManager(session.connection, { domain: session.domain, timeout });
   } catch (error) {
     const translated = session.translate(error);
     if (translated.code === "COORDINATION_REFUSED") throw translated;
-    if (error instanceof Error && error.name === "JetStreamNotEnabled")
-      throw jetstreamMissing(session.location, error);
+    if (isError(error) && error.name === "JetStreamNotEnabled") throw jetstreamMissing(session, error);
     failed?.(translated);
   }
 }
@@ -106,6 +117,7 @@ export class NatsCoordination implements Coordination {
   readonly serverVersion: string;
   readonly #session: NatsSession;
   readonly #watches = new Set<NatsWatch>();
+  readonly #replicas = new Map<string, BucketReplicas>();
 
   constructor(session: NatsSession) {
     this.#session = session;
@@ -120,6 +132,10 @@ export class NatsCoordination implements Coordination {
     return "";
   }
 
+  get warnings(): readonly string[] {
+    return [...this.#replicas.values()].flatMap(({ warning }) => warning ?? []);
+  }
+
   get status(): CoordinationStatus {
     return this.#session.status;
   }
@@ -127,7 +143,9 @@ export class NatsCoordination implements Coordination {
   /** `ttlMs`: at least 100, or NATS refuses it. A bucket that is there already keeps the options it was made with. */
   async openBucket(name: string, options: BucketOptions = {}): Promise<Bucket> {
     requireBucketName(name);
-    return new NatsBucket(await NatsStream.open(this.#session, name, options), this.#watches);
+    const stream = await NatsStream.open(this.#session, name, options);
+    this.#replicas.set(name, stream.replicas);
+    return new NatsBucket(stream, this.#watches);
   }
 
   onStatus(listener: (status: CoordinationStatus) => void): () => void {
@@ -174,7 +192,7 @@ export class NatsCoordination implements Coordination {
         this.#session.setStatus("connected");
         log.info({ event: "nats-reconnected", location }, "Connected to NATS again.");
         said.clear();
-      } else if (status.type === "error") {
+      } else if (status.type === "error" && !isUpdateDenied(status.error)) {
         this.#session.reported(status.error);
         if (said.has(status.error.message)) continue;
         if (said.size >= saidMax) said.clear();
@@ -198,17 +216,32 @@ export class NatsCoordination implements Coordination {
 }
 
 async function dial(servers: NatsServers, options: NatsOptions, timeoutMs: number): Promise<NatsConnection> {
-  const { files = {}, runtime } = options;
-  const signIn = signInWith(files);
+  const { files = {}, runtime, inboxPrefix } = options;
+  const authenticator = authenticatorOf(files);
+  const certificates = certificatesOf(files);
+  const tlsFirst = options.tlsFirst ? (certificates ?? {}) : undefined;
   const deadlineMs = runtime.monotonicMs() + timeoutMs;
-  const first = await greeted(servers, runtime, timeoutMs, (files.cert ?? "") !== "");
+  const { server: first, requiresTls } = await greeted(
+    servers,
+    runtime,
+    timeoutMs,
+    (files.cert ?? "") !== "",
+    tlsFirst,
+  );
+  let established: NatsConnection | undefined;
+  // Not a spread, which would replace the getters by their current values.
+  const tls = Object.assign(certificates ?? {}, {
+    handshakeFirst: tlsFirst !== undefined,
+    checkServerIdentity: identityCheck(() => (established ? [established.getServer()] : servers.servers)),
+  });
   const leftMs = Math.max(deadlineMs - runtime.monotonicMs(), 250);
   let attempts = 0;
   const connecting = connect({
     servers: [first, ...servers.servers.filter((server) => server !== first)],
     noRandomize: true,
-    ...(servers.tls && { tls: {} }),
-    ...signIn,
+    ...((servers.tls || requiresTls || certificates || tlsFirst) && { tls }),
+    ...(authenticator && { authenticator }),
+    ...(inboxPrefix && { inboxPrefix }),
     ...(servers.user !== undefined && { user: servers.user, pass: servers.password ?? "" }),
     ...(servers.token !== undefined && { token: servers.token }),
     name: options.name ?? "ringcache",
@@ -231,6 +264,7 @@ async function dial(servers: NatsServers, options: NatsOptions, timeoutMs: numbe
   });
   try {
     const connection = await Promise.race([connecting, late]);
+    established = connection;
     void (async () => {
       for await (const status of connection.status()) if (status.type === "reconnect") attempts = 0;
     })();
@@ -239,7 +273,7 @@ async function dial(servers: NatsServers, options: NatsOptions, timeoutMs: numbe
     // If it still comes about, nobody wants it any more.
     connecting.then((connection) => connection.close()).catch(() => {});
     if (refusalOf(error, servers.location) !== undefined) throw unreachable(servers.location, error);
-    throw unreachable(servers.location, (await complaintOf(first, runtime)) ?? error);
+    throw unreachable(servers.location, (await complaintOf(first, runtime, tlsFirst)) ?? error);
   } finally {
     timer?.cancel();
   }
@@ -251,19 +285,20 @@ async function greeted(
   runtime: Runtime,
   timeoutMs: number,
   hasCertificate: boolean,
-): Promise<string> {
+  tlsFirst: NatsCertificates | undefined,
+): Promise<Greeting> {
   let greeting: Greeting;
   try {
-    greeting = await firstGreeting(servers, runtime, timeoutMs);
+    greeting = await firstGreeting(servers, runtime, timeoutMs, tlsFirst);
   } catch (error) {
     // Such a server waits for TLS before it greets, and the client for the greeting before TLS.
-    const hint = tls ? "; if the server has `handshake_first`, set it to `auto`" : "";
+    const hint = tls && !tlsFirst ? "; if the server has `handshake_first`, use --nats-tls-first" : "";
     throw unreachable(location, new Error(`${messageOf(error)}${hint}`, { cause: error }));
   }
-  if (!greeting.wantsCertificate || hasCertificate) return greeting.server;
+  if (!greeting.wantsCertificate || hasCertificate) return greeting;
   throw new RingcacheError(
     "COORDINATION_REFUSED",
-    `The TLS connection to NATS at ${location} failed: the server wants certificates of its clients; name this node's with --nats-cert and --nats-key.`,
+    `The TLS connection to NATS at ${location} failed: the server requires a client certificate; set --nats-cert and --nats-key.`,
   );
 }
 
@@ -278,10 +313,14 @@ function unreachable(location: string, error: unknown): RingcacheError {
   );
 }
 
-function jetstreamMissing(location: string, error: unknown): RingcacheError {
+function jetstreamMissing({ location, domain }: NatsSession, error: unknown): RingcacheError {
+  if (domain !== undefined) {
+    const message = `The NATS server at ${location} can't reach the JetStream domain "${domain}": check --nats-domain and the leaf node's connection.`;
+    return new RingcacheError("COORDINATION_UNAVAILABLE", message, { cause: error });
+  }
   return new RingcacheError(
     "COORDINATION_UNAVAILABLE",
-    `The NATS server at ${location} has no JetStream: start it with \`nats-server -js\`, or use \`ringcache dev\`, which needs none.`,
+    `The NATS server at ${location} has no JetStream: start it with \`nats-server -js\` (behind a leaf node, set --nats-domain), or use \`ringcache dev\`, which needs none.`,
     { cause: error },
   );
 }

@@ -53,15 +53,20 @@ test("one that was cut anywhere, or has a flipped bit anywhere, is never taken f
     const cut = (await read(file.subarray(0, at))).at(-1);
     expect([at, cut]).toEqual([
       at,
-      expect.stringMatching(/^x\.bak (is no backup|was cut off after \d+ bytes: [0-3] of its 3)/),
+      expect.stringMatching(
+        /^x\.bak (is not a ringcache backup|is truncated after \d+ bytes: [0-3] of its 3)/,
+      ),
     ]);
     const flipped = Buffer.from(file);
     flipped[at]! ^= 1;
     const bad = (await read(flipped)).at(-1);
-    expect([at, bad]).toEqual([at, expect.stringMatching(/^x\.bak (is no backup|is damaged|was cut off) ?/)]);
+    expect([at, bad]).toEqual([
+      at,
+      expect.stringMatching(/^x\.bak (is not a ringcache backup|is damaged|is truncated) ?/),
+    ]);
   }
   expect((await read(Buffer.concat([file, Buffer.from("more")]))).at(-1)).toMatch(
-    /^x\.bak was cut off after/,
+    /^x\.bak is truncated after/,
   );
 });
 

@@ -2,7 +2,7 @@
  * A backup: the partitions of a cluster in one file, each a checkpoint that is a state by itself, one behind the other. It is written and read from its beginning to its
  * end, so that it may come from a pipe and go to one. Its first frame says what it is of; its last one how much was in it, so that one that was cut is known.
  */
-import { RingcacheError } from "../errors.ts";
+import { RingcacheError } from "../base/errors.ts";
 import { type CheckpointHeader, CheckpointWriter, readHeader } from "./checkpoint-file.ts";
 import type { DiskFile } from "./disk.ts";
 import { FrameReader } from "./frame-reader.ts";
@@ -12,6 +12,8 @@ import { BodyReader, FrameKind } from "./frames.ts";
 const mark = 0x72696e67;
 /** A later release may have another one. */
 const format = 1;
+/** Far more than the first frame takes. */
+const aboutBytesMax = 16 * 1024;
 
 export interface BackupAbout {
   readonly platform: string;
@@ -57,9 +59,10 @@ export class BackupWriter {
 
 /** Is told what is in a backup, in order; bytes are valid during the call. What it throws ends the reading. */
 export interface BackupVisitor {
-  begin(about: BackupAbout): void;
-  partition(header: CheckpointHeader): void;
-  image(image: Buffer): void;
+  begin?(about: BackupAbout): void;
+  partition?(header: CheckpointHeader): void;
+  image?(image: Buffer): void;
+  partitionEnd?(): void;
 }
 
 export class BackupReader {
@@ -83,20 +86,31 @@ export class BackupReader {
     const end = await reader.follow(0, { position: 0, checksum: 0 }, (frame) => bodies.add(frame));
     const rest = reader.restAt(end);
     if (this.#isWhole && rest === "nothing") return;
-    if (this.#about === undefined) throw corrupt(`${this.#name} is no backup of ringcache.`);
-    const what = rest === "other" ? "is damaged" : "was cut off";
+    if (this.#about === undefined) throw corrupt(`${this.#name} is not a ringcache backup.`);
+    const what = rest === "other" ? "is damaged" : "is truncated";
     const { partitions } = this.#about;
     throw corrupt(
-      `${this.#name} ${what} after ${end} bytes: ${this.#partitions} of its ${partitions} partitions are there.`,
+      `${this.#name} ${what} after ${end} bytes: ${this.#partitions} of its ${partitions} partitions are readable.`,
     );
+  }
+
+  /** Reads only the start of the file, in place of {@link read}. Throws as that does. */
+  async readAbout(file: Pick<DiskFile, "read">): Promise<BackupAbout> {
+    const bodies = new BodyReader((kind, _, body) => this.#visit(kind, body));
+    const reader = new FrameReader(file, aboutBytesMax, mark);
+    await reader.follow(0, { position: 0, checksum: 0 }, (frame) => bodies.add(frame));
+    if (this.#about === undefined) throw corrupt(`${this.#name} is not a ringcache backup.`);
+    return this.#about;
   }
 
   #visit(kind: number, body: Buffer): void {
     if (kind === FrameKind.backup) this.#begin(body);
-    else if (kind === FrameKind.header) this.#visitor.partition(readHeader(body));
-    else if (kind === FrameKind.image) this.#visitor.image(body);
-    else if (kind === FrameKind.footer) this.#partitions++;
-    else if (kind === FrameKind.end) this.#isWhole = body.readUInt32BE() === this.#partitions;
+    else if (kind === FrameKind.header) this.#visitor.partition?.(readHeader(body));
+    else if (kind === FrameKind.image) this.#visitor.image?.(body);
+    else if (kind === FrameKind.footer) {
+      this.#partitions++;
+      this.#visitor.partitionEnd?.();
+    } else if (kind === FrameKind.end) this.#isWhole = body.readUInt32BE() === this.#partitions;
   }
 
   #begin(body: Buffer): void {
@@ -108,7 +122,7 @@ export class BackupReader {
       );
     }
     this.#about = about;
-    this.#visitor.begin(about);
+    this.#visitor.begin?.(about);
   }
 }
 

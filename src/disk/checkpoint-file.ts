@@ -5,6 +5,8 @@
  * The header's body is u16 partition, f64 position at which it was begun, f64 when that was, and what the caller wants to know first. Receipts and
  * images follow. The footer's is f64 position at which it ended, and u8 whether something was written to the partition in between.
  */
+
+import { isRangeError } from "../base/errors.ts";
 import type { Disk, DiskFile } from "./disk.ts";
 import { FrameReader } from "./frame-reader.ts";
 import { BodyReader, type Chain, FrameKind, FrameSlab, putBody } from "./frames.ts";
@@ -128,7 +130,7 @@ export class CheckpointReader {
       const end = await reader.follow(0, { position: 0, checksum: 0 }, (frame) => bodies.add(frame));
       return end === sizeBytes ? this.#span : undefined;
     } catch (error) {
-      if (error instanceof RangeError) return undefined;
+      if (isRangeError(error)) return undefined;
       throw error;
     } finally {
       await file.close();
@@ -136,11 +138,11 @@ export class CheckpointReader {
   }
 
   #visit(kind: number, position: number, body: Buffer): void {
-    if (this.#span !== undefined) throw new RangeError("something follows the footer");
+    if (this.#span !== undefined) throw new RangeError("unexpected data after the footer");
     if (position === 0) {
       const { about, ...header } = readHeader(body);
       if (kind !== FrameKind.header || header.partition !== this.#partition) {
-        throw new RangeError("it is another file's");
+        throw new RangeError("it belongs to a different file");
       }
       this.#header = header;
       this.#visitor.begin(about);

@@ -3,8 +3,8 @@
  * partition whose checkpoint is the oldest is written anew, one at a time, and often enough that the journal stays within a share of what it
  * is there for.
  */
-import { planted } from "../planted.ts";
-import type { Runtime, Timer } from "../runtime.ts";
+import { mutants } from "../base/mutants.ts";
+import type { Runtime, Timer } from "../base/runtime.ts";
 import { CheckpointWriter } from "./checkpoint-file.ts";
 import { type Disk, type DiskFile, isFullError } from "./disk.ts";
 import { FrameKind } from "./frames.ts";
@@ -120,7 +120,7 @@ export class Checkpoints {
   drop(partition: number): void {
     this.#tell(partition, false);
     if (!this.#has(partition)) return;
-    if (!planted.dropUnjournaled) this.#options.journal.add(FrameKind.dropped, partition, noBytes);
+    if (!mutants.dropUnjournaled) this.#options.journal.add(FrameKind.dropped, partition, noBytes);
     this.#replaceLater(partition, -1);
   }
 
@@ -252,7 +252,7 @@ export class Checkpoints {
     const { disk, from, incomplete, sizes, times } = this.#options;
     if (this.#current !== partition) return;
     await disk.rename(path, checkpointPath(partition));
-    if (!planted.removeBeforeFolderSync) await disk.syncFolder(partsFolder);
+    if (!mutants.removeBeforeFolderSync) await disk.syncFolder(partsFolder);
     if (this.#current !== partition) return;
     // Only now: the files of the journal that the one before needed may go.
     from[partition] = written.from;
@@ -288,7 +288,7 @@ export class Checkpoints {
     return from.reduce(
       (needed, position, partition) =>
         position !== -1 && lastFrames[partition]! >= position ? Math.min(needed, position) : needed,
-      planted.removeNewFiles ? Number.POSITIVE_INFINITY : files.written,
+      mutants.removeNewFiles ? Number.POSITIVE_INFINITY : files.written,
     );
   }
 }

@@ -4,6 +4,7 @@ import { calmDisk, SimDisk } from "../../tests/simulation/sim-disk.ts";
 import { DiskNode } from "../../tests/support/disk-node.ts";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
 import type { DataFolderOptions } from "./data-folder.ts";
+import { readTableFile } from "./data-folder.ts";
 import { writeJson } from "./json-file.ts";
 
 /** One machine, on which one process follows the other. */
@@ -141,6 +142,7 @@ test("a checkpoint whose journal somebody has removed gives nothing back, if it 
   expect(machine.disk.names.delete("journal/1.log")).toBe(true);
   node = await machine.start();
   expect([...node.folder.partitions]).toEqual([[1, true]]);
+  expect(machine.disk.names.has("attic/0.ckpt")).toBe(true);
 });
 
 test("what a loss of power has voided never comes back, though the disk has it and damages what came instead", async () => {
@@ -190,7 +192,7 @@ test("a folder is one node's, one process's and one release's", async () => {
   await expect(machine.start()).rejects.toMatchObject({ code: "DATA_DIR_TOO_NEW" });
 });
 
-test("a disk knows its starts since the last one that became a member", async () => {
+test("a disk knows its recent starts, also after one has become a member", async () => {
   const machine = new Machine();
   const boots: string[] = [];
   for (let i = 0; i < 3; i++) boots.push((await machine.start()).folder.identity.boot);
@@ -202,7 +204,7 @@ test("a disk knows its starts since the last one that became a member", async ()
   machine.disk.cutPower(0);
   node = await machine.start();
   expect(node.folder.identity).toMatchObject({ disk, cluster: { history: "h" } });
-  expect(node.folder.identity.boots).toEqual([boot, node.folder.identity.boot]);
+  expect(node.folder.identity.boots).toEqual([...boots, boot, node.folder.identity.boot]);
 });
 
 test("a full disk takes no more, but what makes room goes on; with room all is as before", async () => {
@@ -244,11 +246,11 @@ test("a disk that fails is told of once, and nothing is safe from then on", asyn
 test("the table is there at the next start, or nothing if the disk has damaged it", async () => {
   const machine = new Machine();
   let node = await machine.start();
-  expect(await node.settle(node.folder.table())).toBeUndefined();
+  expect(await node.settle(readTableFile(node.process))).toBeUndefined();
   await node.settle(node.folder.saveTable({ epoch: 7, rows: ["ä"] }));
   machine.disk.cutPower(0);
   node = await machine.start();
-  expect(await node.settle(node.folder.table())).toEqual({ epoch: 7, rows: ["ä"] });
+  expect(await node.settle(readTableFile(node.process))).toEqual({ epoch: 7, rows: ["ä"] });
   machine.damage("table.json");
-  expect(await node.settle(node.folder.table())).toBeUndefined();
+  expect(await node.settle(readTableFile(node.process))).toBeUndefined();
 });

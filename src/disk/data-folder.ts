@@ -8,7 +8,7 @@
  * | `table.json` | what the caller wants to have at the next start |
  * | `journal/N.log` | every write, of all partitions, in frames (`frames.ts`, `journal.ts`) |
  * | `parts/P.ckpt` | the partition P as it was some time ago (`checkpoint-file.ts`, `checkpoints.ts`) |
- * | `attic/` | checkpoints that the disk has damaged, and what is left of partitions whose end is missing |
+ * | `attic/` | damaged checkpoints, and backups of copies that can't be served (`cache/persistence/attic.ts`) |
  * | `reserve`, `lock` | room for when the disk is full; who uses the folder |
  *
  * **A start**: {@link DataFolder.open} gives a {@link PartitionLoader} what the disk has: for each partition `begin`, its receipts and images, and then the
@@ -20,10 +20,10 @@
  * **Partitions** come and go: `Checkpoints.begin` for an empty one, `request` for one that has been filled, `drop` for one that isn't here any more, or
  * is made anew.
  */
-import { RingcacheError } from "../errors.ts";
-import type { Log } from "../log.ts";
-import type { FolderReading } from "../metrics/snapshot.ts";
-import type { Runtime } from "../runtime.ts";
+import { RingcacheError } from "../base/errors.ts";
+import type { Runtime } from "../base/runtime.ts";
+import type { Log } from "../telemetry/log.ts";
+import type { FolderReading } from "../telemetry/metrics/snapshot.ts";
 import { atticFolder, type CheckpointContent, Checkpoints, partsFolder } from "./checkpoints.ts";
 import type { Disk } from "./disk.ts";
 import { DiskWatch } from "./disk-watch.ts";
@@ -145,16 +145,6 @@ export class DataFolder {
     };
   }
 
-  /** What {@link saveTable} was given last; undefined: nothing, or the disk has damaged it. */
-  async table(): Promise<unknown> {
-    try {
-      return await readJson(this.#disk, tableName);
-    } catch (error) {
-      if (error instanceof RingcacheError) return undefined;
-      throw error;
-    }
-  }
-
   /** JSON. One at a time. */
   saveTable(table: unknown): Promise<void> {
     return writeJson(this.#disk, tableName, table);
@@ -170,6 +160,16 @@ export class DataFolder {
       this.#reserve.close();
       await this.#lock.release();
     }
+  }
+}
+
+/** What {@link DataFolder.saveTable} was given last; undefined: nothing, or the disk has damaged it. */
+export async function readTableFile(disk: Disk): Promise<unknown> {
+  try {
+    return await readJson(disk, tableName);
+  } catch (error) {
+    if (error instanceof RingcacheError) return undefined;
+    throw error;
   }
 }
 

@@ -1,5 +1,5 @@
 /** Looks once a second at how far the disk itself is behind what was written, and at how much room it has. */
-import type { Runtime, Timer } from "../runtime.ts";
+import type { Runtime, Timer } from "../base/runtime.ts";
 import type { Disk } from "./disk.ts";
 import type { Journal } from "./journal.ts";
 import type { JournalFiles } from "./journal-files.ts";

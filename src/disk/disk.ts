@@ -9,6 +9,7 @@
  *
  * Paths are relative to the folder, with forward slashes. Failures are Node's errors, with its `code`.
  */
+import { isError } from "../base/errors.ts";
 
 /**
  * `read` and `change`: a file that there is. `write`: a new one, in place of it; `synced`: the same, and what a `write` has written survives a loss of
@@ -66,6 +67,16 @@ export function isFullError(error: unknown): boolean {
 
 /** Node's code of a failure; empty if it has none. */
 export function codeOf(error: unknown): string {
-  const code: unknown = error instanceof Error && "code" in error ? error.code : undefined;
+  const code: unknown = isError(error) && "code" in error ? error.code : undefined;
   return typeof code === "string" ? code : "";
+}
+
+/** As {@link Disk.list}, but a missing folder is empty. */
+export async function listIfPresent(disk: Disk, folder: string): Promise<ListedFile[]> {
+  try {
+    return await disk.list(folder);
+  } catch (error) {
+    if (codeOf(error) === "ENOENT") return [];
+    throw error;
+  }
 }

@@ -1,6 +1,8 @@
 /** Whose disk this is: `identity.json`. */
-import { RingcacheError } from "../errors.ts";
-import type { Runtime } from "../runtime.ts";
+
+import { RingcacheError } from "../base/errors.ts";
+import type { Runtime } from "../base/runtime.ts";
+import { defaultNodeConfig } from "../config/config.ts";
 import type { Disk } from "./disk.ts";
 import { journalFolder } from "./journal-reader.ts";
 import { readJson, writeJson } from "./json-file.ts";
@@ -8,6 +10,8 @@ import { readJson, writeJson } from "./json-file.ts";
 const fileName = "identity.json";
 /** Of all files in the folder. A later release may have another one. */
 const format = 1;
+/** Kept at a join, because an older partition map, restored from another node's disk, knows this disk by an earlier start. */
+const bootsKept = 16;
 
 /** What a disk belongs to, for good. */
 export interface DiskOwner {
@@ -21,7 +25,7 @@ interface Content extends DiskOwner {
   /** 128 random bits, in hex. */
   readonly disk: string;
   /**
-   * One for each start since the last one that became a member of the cluster, in hex. An older image of this disk doesn't know the one by which the
+   * One for each recent start, at least since the last one that became a member, in hex. An older image of this disk doesn't know the one by which the
    * cluster knows it, however often it was started.
    */
   readonly boots: readonly string[];
@@ -41,14 +45,18 @@ export class Identity {
     this.boot = boot;
   }
 
+  /** {@link boots}, without changing the folder; empty if it is new. Throws as {@link open}. */
+  static async readBoots(disk: Disk, owner: DiskOwner): Promise<readonly string[]> {
+    return (await read(disk, owner))?.boots ?? [];
+  }
+
   /** Adds the start that `boot` names, on the disk itself. Throws DATA_DIR_FOREIGN, DATA_DIR_TOO_NEW and DATA_CORRUPT. */
   static async open(disk: Disk, runtime: Runtime, owner: DiskOwner, boot: string): Promise<Identity> {
-    const found = (await readJson(disk, fileName)) as Content | undefined;
-    if (found !== undefined) check(disk, found, owner);
-    else if ((await disk.list(journalFolder)).length > 0) {
+    const found = await read(disk, owner);
+    if (found === undefined && (await disk.list(journalFolder)).length > 0) {
       throw new RingcacheError(
         "DATA_CORRUPT",
-        `${disk.location} has a journal, but no ${fileName}: put that back, or give an empty folder.`,
+        `${disk.location} has a journal, but no ${fileName}: restore that file, or use an empty folder.`,
       );
     }
     const { node, platform, partitions } = owner;
@@ -61,7 +69,7 @@ export class Identity {
       partitions,
     };
     const identity = new Identity(disk, found ?? made, boot);
-    await identity.#change({ boots: [...identity.#content.boots, boot] });
+    await identity.#change({ node, boots: [...identity.#content.boots, boot] });
     return identity;
   }
 
@@ -85,7 +93,11 @@ export class Identity {
 
   /** This start has become a member. `cluster`: what a later start may want to know of it; JSON. */
   joined(cluster: unknown): Promise<void> {
-    return this.#change({ boots: [this.boot], cluster });
+    return this.#change({ boots: this.boots.slice(-bootsKept), cluster });
+  }
+
+  addBoot(boot: string): Promise<void> {
+    return this.#change({ boots: [...this.boots, boot] });
   }
 
   async #change(changes: Partial<Content>): Promise<void> {
@@ -95,17 +107,34 @@ export class Identity {
   }
 }
 
+/** The default id becomes final only with the first join, which may find it taken. */
+function isProvisional({ node, cluster }: Content): boolean {
+  return node === defaultNodeConfig.node && cluster === undefined;
+}
+
+/** The node id that the folder is bound to, if any. Throws DATA_CORRUPT. */
+export async function storedNodeOf(disk: Disk): Promise<string | undefined> {
+  const found = (await readJson(disk, fileName)) as Content | undefined;
+  return found === undefined || isProvisional(found) ? undefined : found.node;
+}
+
+async function read(disk: Disk, owner: DiskOwner): Promise<Content | undefined> {
+  const found = (await readJson(disk, fileName)) as Content | undefined;
+  if (found !== undefined) check(disk, found, owner);
+  return found;
+}
+
 function check({ location }: Disk, found: Content, owner: DiskOwner): void {
   if (found.format > format) {
     throw new RingcacheError(
       "DATA_DIR_TOO_NEW",
-      `${location} was written by a later release of ringcache. Start that one, or give another folder.`,
+      `${location} was written by a later release of ringcache. Run that release, or use another folder.`,
     );
   }
-  const theirs = `node ${found.node} of platform ${found.platform} with ${found.partitions} partitions`;
-  const ours = `node ${owner.node} of platform ${owner.platform} with ${owner.partitions}`;
+  const theirs = `node ${found.node} of cluster ${found.platform} with ${found.partitions} partitions`;
+  const ours = `node ${owner.node} of cluster ${owner.platform} with ${owner.partitions}`;
   if (
-    found.node === owner.node &&
+    (found.node === owner.node || isProvisional(found)) &&
     found.platform === owner.platform &&
     found.partitions === owner.partitions
   ) {

@@ -1,6 +1,7 @@
 /** The files that the journal is written to, one after the other, and what of them is on the disk itself. */
-import { Histogram } from "../metrics/histogram.ts";
-import type { Runtime } from "../runtime.ts";
+
+import type { Runtime } from "../base/runtime.ts";
+import { Histogram } from "../telemetry/metrics/histogram.ts";
 import type { Disk, DiskFile } from "./disk.ts";
 import { type JournalEnd, type JournalFile, journalFolder, journalPath } from "./journal-reader.ts";
 

@@ -4,7 +4,7 @@
  * though the disk may have kept some of what came later. The next process goes on behind all of that, so that no position is ever used twice,
  * and its first frame says where the journal had ended.
  */
-import { planted } from "../planted.ts";
+import { mutants } from "../base/mutants.ts";
 import type { Disk, ListedFile } from "./disk.ts";
 import { FrameReader } from "./frame-reader.ts";
 import { BodyReader, type Chain, type Frame, FrameKind, frameBytesMax } from "./frames.ts";
@@ -154,7 +154,7 @@ export class JournalReader {
           if (isNext) return { index, at: found.at, chain, isNext };
           at = found.at + frame.sizeBytes;
           if (frame.position < position) continue;
-          if (planted.rotIsTornTail) continue;
+          if (mutants.rotIsTornTail) continue;
           first ??= { index, at: found.at, chain, isNext };
           if (frame.durable > position) return first;
         }

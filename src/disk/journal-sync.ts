@@ -1,5 +1,5 @@
 /** Has what was written to the journal put on the disk itself: every second, or when somebody waits for it. */
-import type { Runtime, Timer } from "../runtime.ts";
+import type { Runtime, Timer } from "../base/runtime.ts";
 import type { JournalFiles } from "./journal-files.ts";
 
 /** When a write is as safe as it gets; see `journal.ts`. */

@@ -1,5 +1,5 @@
 /** Puts frames at the journal's end, in the order in which they are given. When the disk is full, it gives the reserve up, or waits. */
-import { type Runtime, sleep } from "../runtime.ts";
+import { type Runtime, sleep } from "../base/runtime.ts";
 import { isFullError } from "./disk.ts";
 import { type Chain, FrameKind, FrameSlab, putBody } from "./frames.ts";
 import type { JournalFiles } from "./journal-files.ts";

@@ -7,8 +7,8 @@
  *   hasn't ended a sync for two seconds, writes wait for it.
  * - `never`: with the kernel.
  */
-import { RingcacheError } from "../errors.ts";
-import type { Runtime } from "../runtime.ts";
+import { RingcacheError } from "../base/errors.ts";
+import type { Runtime } from "../base/runtime.ts";
 import { bodyBytesMax, FrameKind, FrameSlab, frameBytesMax, frameBytesOf } from "./frames.ts";
 import type { JournalFiles } from "./journal-files.ts";
 import type { JournalEnd } from "./journal-reader.ts";

@@ -1,13 +1,13 @@
 /** Small files that are always whole: they are replaced, never changed, and hold a checksum. */
 import { crc32 } from "node:zlib";
-import { RingcacheError } from "../errors.ts";
-import type { Disk } from "./disk.ts";
+import { RingcacheError } from "../base/errors.ts";
+import { type Disk, listIfPresent } from "./disk.ts";
 
 const sizeBytesMax = 64 * 1024 * 1024;
 
 /** Undefined: there is none. Throws DATA_CORRUPT. */
 export async function readJson(disk: Disk, name: string): Promise<unknown> {
-  const found = (await disk.list("")).find((file) => file.name === name);
+  const found = (await listIfPresent(disk, "")).find((file) => file.name === name);
   if (found === undefined) return undefined;
   const file = await disk.open(name, "read");
   const bytes = Buffer.alloc(Math.min(found.sizeBytes, sizeBytesMax));
@@ -20,7 +20,7 @@ export async function readJson(disk: Disk, name: string): Promise<unknown> {
   if (text === undefined || crc32(text) !== Number(checksum)) {
     throw new RingcacheError(
       "DATA_CORRUPT",
-      `${disk.location}/${name} is damaged: put it back, or give an empty folder.`,
+      `${disk.location}/${name} is damaged: restore it, or use an empty folder.`,
     );
   }
   return JSON.parse(text);

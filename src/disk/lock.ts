@@ -2,8 +2,8 @@
  * Keeps a data folder to one process. Processes that see each other's claims exclude each other at once. Containers that share a volume don't: for
  * them there is a file that its holder changes every second.
  */
-import { RingcacheError } from "../errors.ts";
-import { type Runtime, sleep, type Timer } from "../runtime.ts";
+import { RingcacheError } from "../base/errors.ts";
+import { type Runtime, sleep, type Timer } from "../base/runtime.ts";
 import { codeOf, type Disk, type DiskFile } from "./disk.ts";
 
 const fileName = "lock";

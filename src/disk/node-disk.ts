@@ -32,17 +32,23 @@ const syncData = promisify(fdatasync);
 const syncAll = promisify(fsync);
 
 const newFile = constants.O_CREAT | constants.O_TRUNC | constants.O_WRONLY;
-/** Windows has none. */
-const synced: number | undefined = constants.O_DSYNC;
 const flags = {
   read: constants.O_RDONLY,
   change: constants.O_RDWR,
   write: newFile,
-  synced: newFile | (synced ?? 0),
+  synced: newFile | constants.O_DSYNC,
 };
 /** Of what is in the folder: keys and values. */
 const fileMode = 0o600;
 const folderMode = 0o700;
+
+/**
+ * Windows has no `O_DSYNC`, and on macOS it leaves the data in the drive's cache. `fdatasync` flushes that cache,
+ * because libuv implements it with `F_FULLFSYNC` there (`uv__fs_fdatasync` in `src/unix/fs.c`).
+ */
+function hasDurableDsync(): boolean {
+  return constants.O_DSYNC !== undefined && process.platform !== "darwin";
+}
 
 class NodeFile implements DiskFile {
   readonly #fd: number;
@@ -94,8 +100,9 @@ export class NodeDisk implements Disk {
   }
 
   async open(path: string, mode: OpenMode): Promise<DiskFile> {
-    const fd = await openFile(this.#path(path), flags[mode], fileMode);
-    return new NodeFile(fd, mode === "synced" && synced === undefined);
+    const syncsWrites = mode === "synced" && !hasDurableDsync();
+    const fd = await openFile(this.#path(path), flags[syncsWrites ? "write" : mode], fileMode);
+    return new NodeFile(fd, syncsWrites);
   }
 
   async list(folder: string): Promise<ListedFile[]> {
@@ -103,7 +110,12 @@ export class NodeDisk implements Disk {
     const files = entries.filter((entry) => entry.isFile());
     const listed: ListedFile[] = [];
     for (const { name } of files) {
-      listed.push({ name, sizeBytes: (await statFile(join(this.#path(folder), name))).size });
+      try {
+        listed.push({ name, sizeBytes: (await statFile(join(this.#path(folder), name))).size });
+      } catch (error) {
+        // It was renamed or removed meanwhile.
+        if (codeOf(error) !== "ENOENT") throw error;
+      }
     }
     return listed;
   }

@@ -2,7 +2,9 @@
  * What a disk gives back: of each partition its checkpoint, and then, by position, what the journal has of it since that was begun. Either
  * that is a state which the partition once had, or nothing is given back of it.
  */
-import type { Log } from "../log.ts";
+
+import { isRangeError } from "../base/errors.ts";
+import type { Log } from "../telemetry/log.ts";
 import { CheckpointReader } from "./checkpoint-file.ts";
 import { atticFolder, checkpointPath, partsFolder } from "./checkpoints.ts";
 import type { Disk } from "./disk.ts";
@@ -69,6 +71,8 @@ export class Recovery implements JournalVisitor, ReadProgress {
   readonly #held = new Map<number, Held>();
   /** Their checkpoints are void, as the journal says now, but not for ever. */
   readonly #void = new Set<number>();
+  /** Those of them whose checkpoint is void only because the journal lacks what completes it. */
+  readonly #stranded = new Set<number>();
   /** Of the present frame. */
   #position = 0;
 
@@ -112,19 +116,19 @@ export class Recovery implements JournalVisitor, ReadProgress {
 
   begins(start: number): void {
     // Nobody needs what was removed. So if it is missing all the same, somebody else has removed it.
-    for (const [partition, { from, to }] of this.#held) if (from < start && to > 0) this.#drop(partition);
+    for (const [partition, { from, to }] of this.#held) if (from < start && to > 0) this.#strand(partition);
   }
 
   lost(from: number, to: number): void {
     const { log } = this.#options;
     const affected = [...this.#held].filter(([, held]) => held.from < to);
     for (const [partition, held] of affected) {
-      if (held.to > from) this.#drop(partition);
+      if (held.to > from) this.#strand(partition);
       else this.#end(partition, held, to);
     }
     log.error(
       { event: "journal-damaged", from, bytes: to - from, partitions: affected.length },
-      `the disk has lost ${to - from} bytes of the journal: ${affected.length} partitions need another copy`,
+      `${to - from} bytes of the journal are lost: ${affected.length} partitions need another replica`,
     );
   }
 
@@ -134,7 +138,7 @@ export class Recovery implements JournalVisitor, ReadProgress {
     try {
       this.#apply(kind, body);
     } catch (error) {
-      if (!(error instanceof RangeError)) throw error;
+      if (!isRangeError(error)) throw error;
       this.lost(position, position + 1);
     }
   }
@@ -173,11 +177,11 @@ export class Recovery implements JournalVisitor, ReadProgress {
   readonly #broken = (partition: number): void => {
     const held = this.#held.get(partition)!;
     // They may be some that its checkpoint needs.
-    if (held.to > 0) this.#drop(partition);
+    if (held.to > 0) this.#strand(partition);
     else this.#end(partition, held, this.#position);
     this.#options.log.error(
       { event: "writes-missing", partition },
-      `the journal lacks writes of partition ${partition}, which needs another copy`,
+      `the journal is missing writes to partition ${partition}, which needs another replica`,
     );
   };
 
@@ -185,6 +189,11 @@ export class Recovery implements JournalVisitor, ReadProgress {
   #end(partition: number, held: Held, to: number): void {
     held.isWhole = false;
     this.lastFrames[partition] = to;
+  }
+
+  #strand(partition: number): void {
+    this.#stranded.add(partition);
+    this.#drop(partition);
   }
 
   #drop(partition: number): void {
@@ -195,10 +204,21 @@ export class Recovery implements JournalVisitor, ReadProgress {
   async #removeVoid(): Promise<void> {
     const { disk } = this.#options;
     for (const partition of this.#void) {
-      await disk.remove(checkpointPath(partition));
+      if (this.#stranded.has(partition)) await this.#moveToAttic(partition);
+      else await disk.remove(checkpointPath(partition));
       this.sizes.delete(partition);
     }
     await disk.syncFolder(partsFolder);
+  }
+
+  /** Returns the checkpoint's new path. */
+  async #moveToAttic(partition: number): Promise<string> {
+    const { disk, nowMs } = this.#options;
+    const isTaken = (await disk.list(atticFolder)).some(({ name }) => name === `${partition}.ckpt`);
+    const path = `${atticFolder}/${partition}${isTaken ? `-${Math.floor(nowMs)}` : ""}.ckpt`;
+    await disk.rename(checkpointPath(partition), path);
+    await disk.syncFolder(atticFolder);
+    return path;
   }
 
   /** Returns the position up to which the journal was on the disk when the checkpoint got its name; 0 if that isn't known. */
@@ -222,9 +242,7 @@ export class Recovery implements JournalVisitor, ReadProgress {
       return to;
     }
     loader.drop(partition);
-    // In place of one from before: they must not fill the disk.
-    const aside = `${atticFolder}/${partition}.ckpt`;
-    await disk.rename(path, aside);
+    const aside = await this.#moveToAttic(partition);
     log.error(
       { event: "checkpoint-damaged", partition, file: aside },
       `the checkpoint of partition ${partition} is damaged; it is kept as ${aside}`,

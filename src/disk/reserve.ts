@@ -2,7 +2,7 @@
  * Room that is kept for when the disk is full: then deletes and checkpoints, which make room in the end, can go on. From there on nothing may
  * be added, until there is room for the reserve again.
  */
-import type { Runtime, Timer } from "../runtime.ts";
+import type { Runtime, Timer } from "../base/runtime.ts";
 import type { Disk } from "./disk.ts";
 
 const path = "reserve";

@@ -2,16 +2,16 @@ import { readFileSync } from "node:fs";
 import { describe, expect, it } from "vitest";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
 import { StoreDoor } from "../../tests/support/store-door.ts";
+import { type ErrorCode, errorTable } from "../base/errors.ts";
+import { systemRuntime } from "../base/runtime.ts";
 import { eventKinds } from "../cache/reports/report.ts";
 import { type Measures, Sampler } from "../cache/reports/sampler.ts";
-import { type ErrorCode, errorTable } from "../errors.ts";
-import { Histogram } from "../metrics/histogram.ts";
-import { OperationCounters } from "../metrics/operations.ts";
-import { systemRuntime } from "../runtime.ts";
-import { defaultHttpLimits } from "./limits.ts";
+import { Histogram } from "../telemetry/metrics/histogram.ts";
+import { OperationCounters } from "../telemetry/metrics/operations.ts";
+import { defaultHttpLimits } from "./connection/limits.ts";
 
 const measures: Measures = {
-  ...{ entries: 0, backupEntries: 0, memoryBytes: 0, memoryMaxBytes: 0, evicted: 0 },
+  ...{ entries: 0, backupEntries: 0, memoryBytes: 0, memoryMaxBytes: 0, evicted: 0, executed: 0 },
   ...{ incarnation: "a", atMs: 0, hits: 0, misses: 0, coordination: "connected", warnings: [] },
   operations: new OperationCounters(new ManualRuntime()).read(),
   namespaces: [
@@ -26,7 +26,7 @@ const measures: Measures = {
       journalBytes: 0,
       checkpointBytes: 0,
     },
-    ...{ freeBytes: 0, isFull: false, hasFailed: false },
+    ...{ freeBytes: 0, isFull: false, hasFailed: false, atticBytes: 0 },
   },
 };
 
@@ -34,9 +34,11 @@ describe("docs/http.md", () => {
   const page = readFileSync(new URL("../../docs/http.md", import.meta.url), "utf8");
 
   it("gives every error the status that it has", () => {
-    const rows = [...page.matchAll(/^\| (\d{3}) \| `([A-Z_]+)` \|/gm)];
+    const rows = [...page.matchAll(/^\| (\d{3}) \| (.*) \|$/gm)].flatMap(([, status, codes]) =>
+      [...codes!.matchAll(/`([A-Z_]+)`/g)].map(([, code]) => [status, code]),
+    );
     expect(rows.length).toBeGreaterThan(15);
-    for (const [, status, code] of rows) expect(errorTable[code as ErrorCode]?.status).toBe(Number(status));
+    for (const [status, code] of rows) expect(errorTable[code as ErrorCode]?.status).toBe(Number(status));
   });
 
   it("explains every field of /stats and /status", () => {

@@ -1,29 +1,33 @@
 /** Which request does what. A route turns a request into a command or a report and hands its reply back. */
 import type { IncomingMessage, ServerResponse } from "node:http";
-import { clientAddress } from "../addresses.ts";
-import type { Door } from "../cache/door.ts";
-import { Code } from "../cache/operations/operation.ts";
-import { messageOf, RingcacheError } from "../errors.ts";
-import type { Log } from "../log.ts";
+import { messageOf, RingcacheError } from "../base/errors.ts";
+import type { CacheService } from "../cache/cache-service.ts";
+import { Code } from "../cache/keyspace/operation.ts";
+import { clientAddress } from "../net/addresses.ts";
+import type { Log } from "../telemetry/log.ts";
 import type { Role } from "../users/role.ts";
-import { refuseForeignPage } from "./browsers.ts";
-import { type Caller, roleFor } from "./caller.ts";
-import { checkMayDrain, type NodeControl } from "./control.ts";
-import { entriesPath, get, handleEntry, remove, set } from "./entries.ts";
-import type { EventStreams } from "./event-streams.ts";
-import { importEntries, sendPiece } from "./exports.ts";
-import type { HttpAnswer } from "./http-connection.ts";
-import { invalidate } from "./invalidate.ts";
-import { originHeaders } from "./origins.ts";
-import { type Pages, sendPage } from "./pages.ts";
-import { sendError, sendJson, sendMetrics, sendNotAllowed, sendReport } from "./reply.ts";
-import type { Reports } from "./reports.ts";
-import { keyOfPlainTail, keyOfQuery } from "./request.ts";
-import { logIn, logOut, type SignInContext, whoAmI } from "./sign-in.ts";
+import { refuseForeignPage } from "./auth/browsers.ts";
+import { originHeaders } from "./auth/origins.ts";
+import { type Caller, roleFor } from "./connection/caller.ts";
+import type { HttpAnswer } from "./connection/http-connection.ts";
+import { sendError, sendJson, sendMetrics, sendNotAllowed, sendReport } from "./connection/reply.ts";
+import { booleanOfQuery, keyOfPlainTail, keyOfQuery } from "./connection/request.ts";
+import { checkMayDrain, type NodeControl } from "./handlers/control.ts";
+import { entriesPath, failOperation, get, handleEntry, remove, set } from "./handlers/entries.ts";
+import type { EventStreams } from "./handlers/event-streams.ts";
+import { importEntries, sendPiece } from "./handlers/exports.ts";
+import { invalidate } from "./handlers/invalidate.ts";
+import { deleteKey, expireKey, listKeys, showKey } from "./handlers/keys.ts";
+import { type Pages, sendPage } from "./handlers/pages.ts";
+import type { Reports } from "./handlers/reports.ts";
+import { logIn, logOut, type SignInContext, whoAmI } from "./handlers/sign-in.ts";
+import { openApiDocument } from "./openapi/document.ts";
+import type { DescribedPath } from "./openapi/operations.ts";
 
 export interface RouteContext extends SignInContext {
   /** Absent: nobody may ask for anything but operations and reports. */
   readonly control: NodeControl | undefined;
+  readonly isDev: boolean;
   readonly log: Log;
   readonly streams: EventStreams;
   readonly reports: Reports;
@@ -39,16 +43,16 @@ interface Route {
   run(context: RouteContext, req: IncomingMessage, res: HttpAnswer, query: string): void;
 }
 
-const routes: ReadonlyMap<string, Route> = new Map<string, Route>([
+const routes: ReadonlyMap<DescribedPath, Route> = new Map<DescribedPath, Route>([
   ["/get", of("GET", roleFor(Code.get), (context, _req, res, query) => get(context, res, keyOfQuery(query)))],
-  ["/set", of("POST", roleFor(Code.set), (context, req, res) => set(context, req, res))],
+  ["/set", of("POST", roleFor(Code.set), set)],
   [
     "/delete",
     of("DELETE", roleFor(Code.delete), (context, _req, res, query) =>
       remove(context, res, keyOfQuery(query)),
     ),
   ],
-  ["/invalidate", of("POST", roleFor(Code.invalidate), (context, req, res) => invalidate(context, req, res))],
+  ["/invalidate", of("POST", roleFor(Code.invalidate), forDashboard(invalidate))],
   ["/owner", of("GET", "read", ({ door }, _req, res, query) => owner(door, res, keyOfQuery(query)))],
   ["/stats", of("GET", "read", (context, _req, res) => report(context, res, "stats", sendOk))],
   ["/status", of("GET", "read", (context, _req, res) => report(context, res, "status", sendOk))],
@@ -68,10 +72,16 @@ const routes: ReadonlyMap<string, Route> = new Map<string, Route>([
       lookUp(context, req, res, keyOfQuery(query)),
     ),
   ],
+  ["/keys", of("GET", roleFor(Code.scan), json(listKeys))],
+  ["/keys/value", of("GET", roleFor(Code.describe), json(showKey))],
+  ["/keys/delete", of("POST", roleFor(Code.delete), json(deleteKey))],
+  ["/keys/expire", of("POST", roleFor(Code.expire), json(expireKey))],
+  ["/slowlog", of("GET", "admin", json(slowLog))],
+  ["/openapi.json", of("GET", "read", openApi)],
   ["/login", of("POST", "anyone", logIn)],
   ["/logout", of("POST", "anyone", logOut)],
   ["/whoami", of("GET", "anyone", (_context, _req, res) => whoAmI(res))],
-  ["/health", of("GET", "anyone", ({ door }, _req, res) => health(door, res))],
+  ["/health", of("GET", "anyone", (context, _req, res) => health(context, res))],
   ["/ready", of("GET", "anyone", ({ door }, _req, res) => ready(door, res))],
   ["/drain", of("POST", "admin", drain)],
   ["/rebalance", of("POST", "admin", (context, _req, res) => rebalance(context, res))],
@@ -83,6 +93,24 @@ const routes: ReadonlyMap<string, Route> = new Map<string, Route>([
 
 function of(method: Route["method"], role: Route["role"], run: Route["run"]): Route {
   return { method, role, run };
+}
+
+/** Lets the dashboard of another member read the response, including an error. */
+function forDashboard(run: Route["run"]): Route["run"] {
+  return (context, req, res, query) => {
+    for (const [name, value] of Object.entries(originHeaders(context.door, req))) res.setHeader(name, value);
+    run(context, req, res, query);
+  };
+}
+
+function json(
+  respond: (context: RouteContext, caller: Caller, query: string) => Promise<object>,
+): Route["run"] {
+  return forDashboard((context, _req, res, query) => {
+    respond(context, res.caller, query)
+      .then((body) => sendOk(res, JSON.stringify(body)))
+      .catch((thrown: unknown) => failOperation(context, res, thrown));
+  });
 }
 
 const plainGet = "/get?key=";
@@ -127,14 +155,14 @@ function dispatch(context: RouteContext, req: IncomingMessage, res: HttpAnswer, 
     handleEntry(context, req, res, path, query);
     return;
   }
-  const route = routes.get(path) ?? pageRoute(context, path);
+  const route = routes.get(path as DescribedPath) ?? pageRoute(context, path);
   if (route === undefined) {
-    throw new RingcacheError("PATH_UNKNOWN", "There is nothing at this path.");
+    throw new RingcacheError("PATH_UNKNOWN", "No route matches this path.");
   }
   const { method } = route;
   if (req.method !== method && !(req.method === "HEAD" && method === "GET")) {
     const allow = method === "GET" ? "GET, HEAD" : method;
-    const error = new RingcacheError("METHOD_NOT_ALLOWED", `${path} takes ${allow} only.`);
+    const error = new RingcacheError("METHOD_NOT_ALLOWED", `${path} supports only ${allow}.`);
     sendNotAllowed(res, error, allow);
     return;
   }
@@ -166,13 +194,13 @@ export function answerThrown(log: Log, res: ServerResponse, thrown: unknown): vo
   }
   log.error(
     { event: "defect-survived", where: "http", err: thrown },
-    `defect while answering an HTTP request: ${messageOf(thrown)}`,
+    `internal error while handling an HTTP request: ${messageOf(thrown)}`,
   );
   if (res.headersSent) res.destroy();
-  else sendError(res, new RingcacheError("INTERNAL", "A defect of ringcache; its log says more."));
+  else sendError(res, new RingcacheError("INTERNAL", "Internal error; see the node's log."));
 }
 
-function owner(door: Door, res: HttpAnswer, key: Buffer): void {
+function owner(door: CacheService, res: HttpAnswer, key: Buffer): void {
   res.caller.mayUse(key);
   sendJson(res, 200, JSON.stringify({ key: key.toString("utf8"), ...door.owner(key) }));
 }
@@ -194,6 +222,15 @@ function cluster(context: RouteContext, req: IncomingMessage, res: HttpAnswer): 
   report(context, res, "cluster", (_res, text) => sendReport(res, text, originHeaders(context.door, req)));
 }
 
+function slowLog({ door }: RouteContext, caller: Caller): Promise<object> {
+  caller.mayUse(undefined);
+  return door.slowOperations();
+}
+
+function openApi({ doorkeeper }: RouteContext, _req: IncomingMessage, res: HttpAnswer): void {
+  sendOk(res, JSON.stringify(openApiDocument(routes, doorkeeper.hasUsers)));
+}
+
 function sendOk(res: ServerResponse, text: string): void {
   sendJson(res, 200, text);
 }
@@ -207,11 +244,11 @@ function lookUp({ door }: RouteContext, req: IncomingMessage, res: HttpAnswer, k
   });
 }
 
-function health(door: Door, res: ServerResponse): void {
-  sendJson(res, 200, JSON.stringify({ status: "ok", node: door.nodeId }));
+function health({ door, isDev }: RouteContext, res: ServerResponse): void {
+  sendJson(res, 200, JSON.stringify({ status: "ok", node: door.nodeId, ...(isDev && { dev: true }) }));
 }
 
-function ready(door: Door, res: ServerResponse): void {
+function ready(door: CacheService, res: ServerResponse): void {
   door.requireReady();
   sendJson(res, 200, JSON.stringify({ ready: true, node: door.nodeId }));
 }
@@ -225,13 +262,14 @@ function askedBy(req: IncomingMessage, res: HttpAnswer): { user: string; address
 function drain(context: RouteContext, req: IncomingMessage, res: HttpAnswer, query: string): void {
   const { door, control } = context;
   checkMayDrain(control?.drainFrom ?? "nowhere", req, res.caller.user !== "");
-  context.log.info({ event: "drain", ...askedBy(req, res) }, "somebody asks this node to leave");
+  const waits = booleanOfQuery(query, "wait");
+  context.log.info({ event: "drain", ...askedBy(req, res) }, "drain requested");
   const held = (): { partitions: number; backups: number } => {
     const self = door.status().members.find(({ id }) => id === door.nodeId);
     return { partitions: self?.partitions ?? 0, backups: self?.backups ?? 0 };
   };
   const drained = control!.drain();
-  if (query !== "wait=true") {
+  if (!waits) {
     const { drainTimeoutMs: drain_timeout_ms } = control!;
     sendJson(res, 202, JSON.stringify({ draining: true, node: door.nodeId, ...held(), drain_timeout_ms }));
     return;
@@ -249,7 +287,8 @@ function drain(context: RouteContext, req: IncomingMessage, res: HttpAnswer, que
 /** Answered when there is a plan: what it says is carried out afterwards. */
 function rebalance(context: RouteContext, res: ServerResponse): void {
   const { door, control } = context;
-  if (control === undefined) throw new RingcacheError("FORBIDDEN", "Nobody may ask this node for a plan.");
+  if (control === undefined)
+    throw new RingcacheError("FORBIDDEN", "This node doesn't accept rebalance requests.");
   control.plan().then(
     () => sendJson(res, 202, JSON.stringify({ planned: true, node: door.nodeId })),
     (thrown: unknown) => context.fail(res, thrown),
@@ -261,7 +300,7 @@ function forget(context: RouteContext, req: IncomingMessage, res: HttpAnswer, qu
   const { control } = context;
   checkMayDrain(control?.drainFrom ?? "nowhere", req, res.caller.user !== "");
   const node = new URLSearchParams(query).get("node") ?? "";
-  context.log.info({ event: "forget", dead: node, ...askedBy(req, res) }, "somebody gives up a dead node");
+  context.log.info({ event: "forget", dead: node, ...askedBy(req, res) }, "removal of a dead node requested");
   control!.forget(node).then(
     () => sendJson(res, 200, JSON.stringify({ forgotten: true, node })),
     (thrown: unknown) => context.fail(res, thrown),

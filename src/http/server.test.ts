@@ -2,16 +2,16 @@ import { once } from "node:events";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { RawClient, rawRequest } from "../../tests/support/raw-http.ts";
 import { StoreDoor } from "../../tests/support/store-door.ts";
-import { BufferBudget } from "../budget.ts";
-import { setOf } from "../cache/operations/operation.ts";
-import { RingcacheError } from "../errors.ts";
-import { silentLog } from "../log.ts";
-import { systemRuntime } from "../runtime.ts";
-import type { HttpLimits } from "./limits.ts";
-import { type HttpDoor, startHttp } from "./server.ts";
+import { RingcacheError } from "../base/errors.ts";
+import { systemRuntime } from "../base/runtime.ts";
+import { setOf } from "../cache/keyspace/operation.ts";
+import { BufferBudget } from "../net/buffer-budget.ts";
+import { silentLog } from "../telemetry/log.ts";
+import type { HttpLimits } from "./connection/limits.ts";
+import { type HttpApi, startHttp } from "./server.ts";
 
 let door: StoreDoor;
-let http: HttpDoor;
+let http: HttpApi;
 
 async function start(limits: Partial<HttpLimits> = {}, sizeBytesMax = 64 * 1024 * 1024): Promise<void> {
   http = await startHttp({

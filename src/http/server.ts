@@ -2,36 +2,36 @@
 import { type IncomingMessage, Server, type ServerOptions } from "node:http";
 import { Server as HttpsServer } from "node:https";
 import type { Socket } from "node:net";
-import { BufferBudget, defaultBuffersBytesMax } from "../budget.ts";
-import type { Door } from "../cache/door.ts";
-import { RingcacheError } from "../errors.ts";
-import { FrontDoor } from "../front-door.ts";
-import type { Log } from "../log.ts";
-import type { Runtime } from "../runtime.ts";
-import { type DoorTls, securePort, serverOptions as tlsServerOptions } from "../tls/secure-port.ts";
-import type { Spans } from "../tracing.ts";
+import { RingcacheError } from "../base/errors.ts";
+import type { Runtime } from "../base/runtime.ts";
+import type { CacheService } from "../cache/cache-service.ts";
+import { BufferBudget, defaultBuffersBytesMax } from "../net/buffer-budget.ts";
+import { ClientListener } from "../net/client-listener.ts";
+import { type ServerTls, securePort, serverOptions as tlsServerOptions } from "../net/tls/secure-port.ts";
+import type { Log } from "../telemetry/log.ts";
+import type { Spans } from "../telemetry/tracing.ts";
 import type { Users } from "../users/users.ts";
-import { BodyReader } from "./body.ts";
-import { KnownHosts } from "./browsers.ts";
-import { SignedIn } from "./caller.ts";
-import type { NodeControl } from "./control.ts";
-import { Doorkeeper } from "./doorkeeper.ts";
-import { EventStreams } from "./event-streams.ts";
-import { connectionOf, HttpAnswer, HttpConnection } from "./http-connection.ts";
-import { defaultHttpLimits, type HttpLimits } from "./limits.ts";
-import { Outbox } from "./outbox.ts";
-import { noPages, type Pages } from "./pages.ts";
-import { errorOfConnection, refuseBody, refuseConnection } from "./refusal.ts";
-import { Reports } from "./reports.ts";
+import { Authenticator } from "./auth/authenticator.ts";
+import { KnownHosts } from "./auth/browsers.ts";
+import { Tokens } from "./auth/tokens.ts";
+import { BodyReader } from "./connection/body.ts";
+import { SignedIn } from "./connection/caller.ts";
+import { connectionOf, HttpAnswer, HttpConnection } from "./connection/http-connection.ts";
+import { defaultHttpLimits, type HttpLimits } from "./connection/limits.ts";
+import { Outbox } from "./connection/outbox.ts";
+import { errorOfConnection, refuseBody, refuseConnection } from "./connection/refusal.ts";
+import { StallWatch } from "./connection/stalls.ts";
+import type { NodeControl } from "./handlers/control.ts";
+import { EventStreams } from "./handlers/event-streams.ts";
+import { noPages, type Pages } from "./handlers/pages.ts";
+import { Reports } from "./handlers/reports.ts";
 import { answerThrown, handleRequest, type RouteContext } from "./routes.ts";
-import { StallWatch } from "./stalls.ts";
-import { Tokens } from "./tokens.ts";
 
 export interface HttpOptions {
   readonly host: string;
   /** 0: any free port. */
   readonly port: number;
-  readonly door: Door;
+  readonly door: CacheService;
   readonly log: Log;
   readonly runtime: Runtime;
   /** What all doors of a node may hold together; absent: one of this door's own. */
@@ -48,13 +48,15 @@ export interface HttpOptions {
   readonly isInsecure?: boolean;
   /** By which names this node is called, beside those that it knows; `*`: by any. */
   readonly hosts?: readonly string[];
+  /** A node of `ringcache dev`, which `/health` reports. */
+  readonly isDev?: boolean;
   /** Served as they are. */
   readonly pages?: Pages;
   /** Absent: plain HTTP. */
-  readonly tls?: DoorTls | undefined;
+  readonly tls?: ServerTls | undefined;
 }
 
-export interface HttpDoor {
+export interface HttpApi {
   readonly host: string;
   /** The actual port, also when 0 was asked for. */
   readonly port: number;
@@ -71,11 +73,13 @@ export interface HttpDoor {
 }
 
 /** Throws PORT_UNUSABLE. */
-export async function startHttp(options: HttpOptions): Promise<HttpDoor> {
+export async function startHttp(options: HttpOptions): Promise<HttpApi> {
   const server = new HttpServer(options);
   const port = await server.open();
   return {
-    ...{ host: options.host, port, kind: "http" },
+    host: options.host,
+    port,
+    kind: "http",
     get refused() {
       return server.refused;
     },
@@ -93,7 +97,7 @@ class HttpServer {
   readonly #limits: HttpLimits;
   readonly #context: RouteContext;
   readonly #stalls: StallWatch;
-  readonly #front: FrontDoor<Socket>;
+  readonly #front: ClientListener<Socket>;
 
   constructor(options: HttpOptions) {
     const limits = { ...defaultHttpLimits, ...options.limits };
@@ -103,8 +107,12 @@ class HttpServer {
     this.#limits = limits;
     const { door, log, runtime, control } = options;
     const { budget = new BufferBudget({ sizeBytesMax: defaultBuffersBytesMax, runtime, log }) } = options;
-    this.#front = new FrontDoor<Socket>({
-      ...{ ...limits, door: "http", who: "HTTP", runtime, log },
+    this.#front = new ClientListener<Socket>({
+      ...limits,
+      door: "http",
+      who: "HTTP",
+      runtime,
+      log,
       receivedBytes: (socket) => socket.bytesRead,
       isIdle: (socket) => connectionOf(socket).isIdle,
       isBusy: (socket) => !connectionOf(socket).isIdle,
@@ -125,15 +133,22 @@ class HttpServer {
     }
     const tokens = new Tokens(door, runtime);
     this.#context = {
-      ...{ door, runtime, control, log, tokens },
-      doorkeeper: new Doorkeeper({
-        ...{ users, tokens, isInsecure },
+      door,
+      runtime,
+      control,
+      log,
+      tokens,
+      doorkeeper: new Authenticator({
+        users,
+        tokens,
+        isInsecure,
         hosts: new KnownHosts(door, hosts, isInsecure),
       }),
       bodies: new BodyReader({ ...limits, runtime, budget, isTraced: options.spans !== undefined }),
       budget,
       outbox: new Outbox(runtime, log),
       streams,
+      isDev: options.isDev ?? false,
       pages: options.pages ?? noPages,
       reports: new Reports(runtime, door, options.moreMetrics),
       refuse: (req, res, error) => {
@@ -146,13 +161,13 @@ class HttpServer {
     server.on("request", receive);
     server.on("checkContinue", (req, res) => {
       // The client waits to hear whether its body is welcome.
-      if (this.#context.bodies.announcedTooLarge(req) === undefined) res.writeContinue();
+      if (this.#context.bodies.refusalByHeaders(req) === undefined) res.writeContinue();
       receive(req, res);
     });
     // HTTP allows a server to pass over expectations that it doesn't know.
     server.on("checkExpectation", receive);
     server.on("connect", (_req, socket) => {
-      const error = new RingcacheError("PATH_UNKNOWN", "This server is no proxy.");
+      const error = new RingcacheError("PATH_UNKNOWN", "This server is not a proxy.");
       socket.on("error", () => socket.destroy());
       this.#refuseConnection(socket as Socket, error);
     });
@@ -218,7 +233,7 @@ class HttpServer {
 
 function createServer(
   limits: HttpLimits,
-  tls: DoorTls | undefined,
+  tls: ServerTls | undefined,
 ): Server<typeof IncomingMessage, typeof HttpAnswer> {
   const settings = serverOptions(limits);
   // A client may end its side and wait for the answer; `http` sees to that by itself.

@@ -1,16 +1,16 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { ask } from "../../tests/support/ask.ts";
+import { systemRuntime as runtime } from "../base/runtime.ts";
+import { Code, ofKey } from "../cache/keyspace/operation.ts";
 import { CacheNode } from "../cache/node.ts";
-import { Code, ofKey } from "../cache/operations/operation.ts";
-import { defaultNodeConfig } from "../config.ts";
+import { defaultNodeConfig } from "../config/config.ts";
 import { MemoryCoordination, MemoryStore } from "../coordination/memory.ts";
-import { silentLog } from "../log.ts";
 import { MemoryTransport } from "../peers/memory-transport.ts";
-import { systemRuntime as runtime } from "../runtime.ts";
+import { silentLog } from "../telemetry/log.ts";
 import { Cache } from "./cache.ts";
-import { Codec } from "./codec.ts";
+import { Codec } from "./encoding/codec.ts";
+import { bytesSerializer, jsonSerializer, type Serializer } from "./encoding/serializers.ts";
 import { Host } from "./scope.ts";
-import { bytesSerializer, jsonSerializer, type Serializer } from "./serializers.ts";
 
 const nodes: CacheNode[] = [];
 

@@ -1,34 +1,38 @@
 /** The cache as an application sees it: typed values over a node that lives in its process. */
+
+import { RingcacheError } from "../base/errors.ts";
+import { keptAlive } from "../base/runtime.ts";
+import { Code, ofKey, operation, runOf } from "../cache/keyspace/operation.ts";
+import type { Result } from "../cache/keyspace/result.ts";
 import type { CacheNode } from "../cache/node.ts";
-import { Code, ofKey, operation, runOf } from "../cache/operations/operation.ts";
-import type { Result } from "../cache/operations/result.ts";
-import { elsewhere } from "../cache/requests/own-reads.ts";
-import { RingcacheError } from "../errors.ts";
-import { requireFunction } from "../options.ts";
-import type { Span } from "../storage/span.ts";
-import { type CallOptions, checkCall, isOne } from "./calls.ts";
-import type { Duration } from "./durations.ts";
+import { elsewhere } from "../cache/routing/own-reads.ts";
+import { requireFunction } from "../config/options.ts";
+import { requireKey } from "./encoding/keys.ts";
 import {
   compareAndSet,
   conditionOf,
   type Entry,
   entryOf,
   find,
+  get,
   increment,
+  pull,
   type Stored,
   storedAs,
   update,
 } from "./entries.ts";
-import { type Condition, putWith, type SetOptions } from "./entry-options.ts";
 import { clear, type InvalidateOptions, invalidateTag } from "./invalidating.ts";
 import { entriesOf, type IterationOptions, keysOf } from "./iteration.ts";
-import { requireKey } from "./keys.ts";
-import { checkLoad, type LoadOptions } from "./load-options.ts";
 import { type Factory, getOrSet } from "./loading.ts";
 import { getOrSetMany, type ManyFactory } from "./loading-many.ts";
 import { type Lease, type LockOptions, lock } from "./locks.ts";
 import { deleteMany, getMany, type Results, setMany } from "./many.ts";
 import { type NamespaceOptions, namespaceOf } from "./namespaces.ts";
+import { type CallOptions, checkCall, isOne } from "./options/calls.ts";
+import type { Duration } from "./options/durations.ts";
+import { type Condition, putWith, type SetOptions } from "./options/entry-options.ts";
+import { callOptionsOf, setOptionsOf } from "./options/lenient-options.ts";
+import { checkLoad, type LoadOptions } from "./options/load-options.ts";
 import { type Host, Scope, type ScopeOptions } from "./scope.ts";
 import { type Change, type WatchOptions, watch } from "./watching.ts";
 
@@ -40,46 +44,26 @@ export class Cache<V = unknown> implements AsyncDisposable {
     this.#scope = new Scope(host, options);
   }
 
-  /** The node behind it: the ring, its events and its statistics. */
+  /** The underlying node, with its ring, events and statistics. */
   get node(): CacheNode {
     return this.#scope.host.node;
   }
 
   /**
-   * The value, or undefined if there is none. A key has 1 to 65,536 bytes of UTF-8. All operations throw
-   * KEY_MISSING, KEY_INVALID, KEY_TOO_LONG, DEADLINE_EXCEEDED, OVERLOADED, LINK_LOST, ABORTED, CLOSED; the error's `outcome` says whether
-   * it may have been carried out.
+   * Returns the value, or undefined if the key doesn't exist. A key is 1 to 65,536 bytes of UTF-8. All operations can
+   * throw KEY_MISSING, KEY_INVALID, KEY_TOO_LONG, DEADLINE_EXCEEDED, OVERLOADED, LINK_LOST, ABORTED and CLOSED; the
+   * error's `outcome` says whether the operation may have been executed. Here and in `has` and `delete`, a number as
+   * `call` is ignored, so `keys.map(cache.get, cache)` works.
    */
-  get(key: string, call?: CallOptions): Promise<V | undefined> {
-    const { counts, near } = this.#scope;
-    const value = call === undefined ? near?.find(key) : undefined;
-    return value === undefined ? this.#get(key, call) : Promise.resolve(counts.read(value));
+  get(key: string, call?: CallOptions | number): Promise<V | undefined> {
+    try {
+      return get(this.#scope, key, callOptionsOf(call, "get"));
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
-  async #get(key: string, call: CallOptions | undefined): Promise<V | undefined> {
-    const scope = this.#scope;
-    const { near } = scope;
-    if (call !== undefined) checkCall(call, "get");
-    if (near?.isOn === true) return scope.counts.read(near.find(key) ?? (await near.read(scope, key, call)));
-    if (call === undefined) {
-      const value = scope.readOwn(key);
-      if (value !== elsewhere) return scope.counts.read(value);
-    }
-    const { codec } = scope;
-    if (codec.compressAboveBytes !== undefined) {
-      const found = await find(scope, scope.key(key), call);
-      return scope.counts.read(
-        found === undefined || found.isStale ? undefined : await codec.decodeFound(found),
-      );
-    }
-    return await scope.run(
-      ofKey(Code.get, scope.key(key)),
-      (value) => scope.counts.read(value === null ? undefined : codec.decode(value as Span)),
-      call,
-    );
-  }
-
-  /** The value if this process has it in its near cache and it still holds, at once; else undefined. Throws KEY_MISSING and KEY_INVALID. */
+  /** Synchronously returns a valid value from the near cache, or undefined. Throws KEY_MISSING and KEY_INVALID. */
   peek(key: string): V | undefined {
     const value = this.#scope.near?.peek(key);
     if (value === undefined) requireKey(key);
@@ -87,26 +71,29 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * The value; if there is none, the one that `factory` makes, which is stored. However many callers there are in the cluster, one of them has it made and the others
-   * wait, or take a stale value. What was overtaken by a write or an invalidation meanwhile isn't stored. Throws FACTORY_FAILED and FACTORY_TIMEOUT, unless there is a
-   * stale value. `signal` and `timeout` end this caller's wait only.
+   * Returns the value. On a miss, runs `factory` and stores its result. Only one caller in the cluster runs the
+   * factory; the others wait or get a stale value. The result isn't stored if the key was written or invalidated
+   * during the load. Throws FACTORY_FAILED and FACTORY_TIMEOUT unless there is a stale value. `signal` and `timeout`
+   * end only this caller's wait. If the cache is unreachable, `factory` runs without it.
    */
   async getOrSet(key: string, factory: Factory<V>, options?: LoadOptions): Promise<V | undefined> {
     requireFunction(factory, "factory");
     const scope = this.#scope;
     if (options !== undefined) checkLoad(options, "getOrSet");
-    const eager = options?.eager ?? scope.defaults?.eager;
+    if (options?.forceFresh === true) return await this.#keptAlive(getOrSet(scope, key, factory, options));
+    const share = options?.eager ?? scope.defaults?.eager;
+    const eager = share === 0 ? undefined : share;
     if (scope.near !== undefined) {
       const value = scope.near.find(key, eager);
       return value === undefined
-        ? await getOrSet(scope, key, factory, options ?? {})
+        ? await this.#keptAlive(getOrSet(scope, key, factory, options ?? {}))
         : scope.counts.read(value);
     }
     if (eager === undefined) {
       const value = this.#readable(key);
       if (value !== elsewhere && value !== undefined) return scope.counts.read(value);
     }
-    return await getOrSet(scope, key, factory, options ?? {});
+    return await this.#keptAlive(getOrSet(scope, key, factory, options ?? {}));
   }
 
   /** As {@link Scope.readOwn}, but whatever it throws is found again on the longer way. */
@@ -119,42 +106,46 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * As {@link getOrSet} of each key, but `factory` is called once with all the keys that are missing, 256 at most. `errors` has the keys for which it failed: what is there
-   * is there all the same. `timeout` counts for each key, `signal` ends the whole wait.
+   * Like `getOrSet`, but calls `factory` with the missing keys in batches of up to 256. Failed keys are listed in
+   * `errors`; the others are still returned. `timeout` applies per key, and `signal` aborts the whole call.
    */
   getOrSetMany(
     keys: Iterable<string>,
     factory: ManyFactory<V>,
     options: LoadOptions = {},
   ): Promise<Results<V>> {
-    return getOrSetMany(this.#scope, keys, factory, options);
+    return this.#keptAlive(getOrSetMany(this.#scope, keys, factory, options));
   }
 
   /**
-   * Ends all entries with that tag, wherever they are, by one write to each partition. Once it resolves no read anywhere finds them, and they never come back. Rejects
-   * if a partition couldn't be reached; to repeat it is safe.
+   * Invalidates all entries with any of the tags, using one write per tag and partition. Once it resolves, no read
+   * returns those entries again. Rejects if a partition is unreachable; retrying is safe.
    */
-  invalidateTag(tag: string, options?: InvalidateOptions): Promise<void> {
-    return invalidateTag(this.#scope, tag, options);
+  invalidateTag(tag: string | readonly string[], options?: InvalidateOptions): Promise<void> {
+    return this.#keptAlive(invalidateTag(this.#scope, tag, options));
   }
 
-  /** Ends all entries, or those of the namespace, as {@link invalidateTag} does. */
+  /** Removes all entries of the cache or namespace, with the same guarantees as `invalidateTag`. */
   clear(call?: CallOptions): Promise<void> {
     checkCall(call, "clear");
-    return clear(this.#scope, call);
+    return this.#keptAlive(clear(this.#scope, call));
   }
 
-  /** The value with all that the entry has, also if it is stale; undefined if there is none. */
+  /** Returns the value and its metadata, even if it is stale, or undefined if the key doesn't exist. */
   async entry(key: string, call?: CallOptions): Promise<Entry<V> | undefined> {
     checkCall(call, "entry");
     const found = await find(this.#scope, this.#scope.key(key), call);
-    return found && (await entryOf(this.#scope, found));
+    return found && (await entryOf(this.#scope, key, found));
   }
 
-  /** Also throws VALUE_TOO_LARGE (more than 16 MiB), TTL_INVALID and OPTION_INVALID. With `if` it resolves with whether the condition held. */
+  /**
+   * Stores a value. With `if`, the result says whether the condition was met. Also throws VALUE_TOO_LARGE (over 16
+   * MiB), TTL_INVALID and OPTION_INVALID.
+   */
   set(key: string, value: V, options: SetOptions & { readonly if: Condition }): Promise<Stored>;
   set(key: string, value: V, options?: SetOptions): Promise<void>;
-  async set(key: string, value: V, options?: SetOptions & { readonly if?: Condition }): Promise<unknown> {
+  async set(key: string, value: V, given?: SetOptions): Promise<unknown> {
+    const options = setOptionsOf(given, "set");
     const scope = this.#scope;
     const encoded = scope.codec.encode(value);
     const put = scope.put(options, "set");
@@ -165,56 +156,69 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Stores `value` if the key's value is `expected`, or, with `expected` undefined, if the key isn't there; resolves with
-   * whether it did. What is compared are the serialized bytes: a serializer that writes equal values differently (JSON
-   * with another order of fields) makes them different. The ttl is that of the new value: absent or 0, none. Also
-   * throws VALUE_TOO_LARGE (both together more than 16 MiB) and TTL_INVALID.
+   * Stores `value` if the current value equals `expected` (undefined for a missing key), and returns whether it did.
+   * Serialized bytes are compared, so JSON objects with a different field order are not equal. The ttl applies to the
+   * new value; omitted or 0 means no expiry. Also throws VALUE_TOO_LARGE (both values together over 16 MiB) and
+   * TTL_INVALID.
    */
   compareAndSet(key: string, expected: V | undefined, value: V, options?: SetOptions): Promise<boolean> {
-    return compareAndSet(this.#scope, key, expected, value, options);
+    return compareAndSet(this.#scope, key, expected, value, setOptionsOf(options, "compareAndSet"));
   }
 
   /**
-   * Stores what `next` makes of the present value, undefined if there is none, and resolves with it. When somebody else has changed the entry meanwhile,
-   * `next` is called again, with the value of then. If it returns undefined, nothing is changed. Its times and tags stay unless `options` name others.
-   * Throws VERSION_CHANGED after fifty attempts.
+   * Calls `next` with the current value (undefined on a miss), then stores and returns its result. Retries if the
+   * entry changes concurrently, and throws VERSION_CHANGED after 50 attempts. If `next` returns undefined, nothing is
+   * changed. Expiry and tags are kept unless `options` overrides them.
    */
   update(
     key: string,
     next: (value: V | undefined) => V | undefined | Promise<V | undefined>,
     options?: SetOptions,
   ): Promise<V | undefined> {
-    return update(this.#scope, key, next, options);
+    return this.#keptAlive(update(this.#scope, key, next, options));
   }
 
-  /** Adds a whole number to the entry's, which is 0 if there is none, and resolves with the sum. A `ttl` holds from the first increment on. */
+  /**
+   * Adds an integer to a counter and returns the sum. A missing key counts as 0. The `ttl` starts at the first
+   * increment.
+   */
   increment(key: string, by = 1, options?: SetOptions): Promise<number> {
     return increment(this.#scope, key, by, options);
   }
 
-  /** Whether there was an entry. */
-  async delete(key: string, call?: CallOptions): Promise<boolean> {
-    checkCall(call, "delete");
-    return await this.#scope.run(ofKey(Code.delete, this.#scope.key(key)), isOne, call);
+  /** Deletes the entry and returns whether it existed. */
+  async delete(key: string, call?: CallOptions | number): Promise<boolean> {
+    return await this.#scope.run(
+      ofKey(Code.delete, this.#scope.key(key)),
+      isOne,
+      callOptionsOf(call, "delete"),
+    );
   }
 
-  /** Whether there is an entry, without fetching its value. */
-  async has(key: string, call?: CallOptions): Promise<boolean> {
-    checkCall(call, "has");
-    return await this.#scope.run(ofKey(Code.exists, this.#scope.key(key)), isOne, call);
+  /** Atomically reads and deletes the entry: of concurrent callers, only one gets the value. */
+  pull(key: string, call?: CallOptions): Promise<V | undefined> {
+    return pull(this.#scope, key, call);
   }
 
-  /** Ends the entry's life now: what was stored with `stale` is kept as that, anything else is removed. Whether there was one. */
+  /** Checks whether the entry exists, without fetching its value. */
+  async has(key: string, call?: CallOptions | number): Promise<boolean> {
+    return await this.#scope.run(ofKey(Code.exists, this.#scope.key(key)), isOne, callOptionsOf(call, "has"));
+  }
+
+  /**
+   * Expires the entry now and returns whether it existed. An entry stored with `stale` becomes stale; any other is
+   * removed.
+   */
   async expire(key: string, call?: CallOptions): Promise<boolean> {
     checkCall(call, "expire");
     return await this.#scope.run(ofKey(Code.outdate, this.#scope.key(key)), isOne, call);
   }
 
-  /** Gives the entry another `ttl`, from now on; 0: for ever. Whether there is one. */
+  /** Sets a new `ttl`, counted from now, and returns whether the entry exists. 0 means no expiry. */
   async touch(key: string, ttl: Duration, call?: CallOptions): Promise<boolean> {
     checkCall(call, "touch");
     if (ttl === undefined)
-      throw new RingcacheError("TTL_INVALID", "touch takes a ttl, such as 60; 0: for ever");
+      throw new RingcacheError("TTL_INVALID", "touch requires a ttl, such as 60, or 0 for no expiry");
     const { expiry = 0 } = putWith({ ttl }, undefined, "touch", this.#scope.host.runtime);
     const bytes = this.#scope.key(key);
     const expire = operation(Code.expire, [bytes], { numbers: [expiry] });
@@ -222,63 +226,73 @@ export class Cache<V = unknown> implements AsyncDisposable {
     return await this.#scope.run(both, (results) => (results as readonly Result[])[1] === 1, call);
   }
 
-  /** The values of the keys that there are, in one message to each of their owners; and, in `errors`, why others couldn't be read. */
+  /**
+   * Reads several keys with one message per owner. Missing keys are omitted, and failed keys are listed in `errors`.
+   */
   getMany(keys: Iterable<string>, call?: CallOptions): Promise<Results<V>> {
-    return getMany(this.#scope, keys, call);
+    return this.#keptAlive(getMany(this.#scope, keys, call));
   }
 
-  /** Stores each entry for itself: `errors` has the keys for which that failed. */
+  /** Stores each entry independently. Failed keys are listed in `errors`. */
   setMany(entries: Iterable<readonly [string, V]>, options?: SetOptions): Promise<Results<true>> {
-    return setMany(this.#scope, entries, options);
+    return this.#keptAlive(setMany(this.#scope, entries, options));
   }
 
-  /** By key whether there was an entry; `errors` has the keys for which it failed. */
+  /** Deletes several keys and returns whether each existed. Failed keys are listed in `errors`. */
   deleteMany(keys: Iterable<string>, call?: CallOptions): Promise<Results<boolean>> {
-    return deleteMany(this.#scope, keys, call);
+    return this.#keptAlive(deleteMany(this.#scope, keys, call));
   }
 
-  /** All keys of the cluster, each once, in no order. What is stored or removed meanwhile may be among them or not. */
+  /**
+   * Yields every key except locks once, in no particular order. Keys added or removed during iteration may or may not
+   * appear.
+   */
   keys(options: IterationOptions = {}): AsyncGenerator<string, void> {
     return keysOf(this.#scope, options);
   }
 
-  /** As {@link keys}, with their values; no more than a page of them is in memory. */
+  /** Like `keys`, but yields key-value pairs. Holds one page in memory at a time. */
   entries(options: IterationOptions = {}): AsyncGenerator<[string, V], void> {
     return entriesOf(this.#scope, options);
   }
 
   /**
-   * What becomes of entries, one change after the other, wherever they are. It begins with a `gap`, and there is another one whenever changes may have been missed: a partition has
-   * another owner, a node was out of reach, or this loop is too slow. So read what you need at each gap. Ends with the loop, and when the cache is closed. Also throws
-   * OPTION_INVALID and UPGRADE_INCOMPLETE.
+   * Yields changes to entries across the cluster. It emits a `gap` first, and again whenever changes may have been
+   * missed because a partition moved, a node was unreachable or the consumer was too slow. Reload your state at each
+   * gap. Ends when the loop exits or the cache closes. Also throws OPTION_INVALID and UPGRADE_INCOMPLETE.
    */
   watch(options: WatchOptions = {}): AsyncIterableIterator<Change> {
     return watch(this.#scope, options);
   }
 
   /**
-   * Takes the lock of that name, or resolves with undefined if somebody else has it for longer than `wait`. It ends after `ttl`, so that nobody's death holds it
-   * for ever. Locks are entries whose keys begin with `lock:`, and are never evicted.
+   * Acquires a lock, or returns undefined if it is still held after `wait`. The lock expires after `ttl`, so a
+   * crashed holder can't keep it. Locks are entries with the key prefix `lock:` and are never evicted.
    */
   lock(key: string, options: LockOptions): Promise<Lease | undefined> {
-    return lock(this.#scope, key, options);
+    return this.#keptAlive(lock(this.#scope, key, options));
   }
 
-  /**
-   * The entries whose keys begin with `name:`, as a cache of their own, with options of its own. It is made at once, and costs next to nothing. Throws
-   * OPTION_INVALID.
-   */
+  /** Returns a lightweight view of the keys prefixed with `name:`, with its own options. Throws OPTION_INVALID. */
   namespace<W = V>(name: string, options: NamespaceOptions<W> = {}): Cache<W> {
     return new Cache(this.#scope.host, namespaceOf(this.#scope, name, options));
   }
 
-  /** Hands over what this process holds, leaves the ring and closes what `createCache` opened. A namespace closes nothing. */
+  /**
+   * Hands over this process's partitions, leaves the ring and releases the resources that `createCache` opened. Has
+   * no effect on a namespace.
+   */
   async close(): Promise<void> {
     if (this.#scope.prefix === "") await this.#scope.host.close();
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  /** For calls that wait for more than {@link Scope.run}, which keeps the process alive by itself. */
+  #keptAlive<T>(call: Promise<T>): Promise<T> {
+    return keptAlive(this.#scope.host.runtime, call);
   }
 }
 

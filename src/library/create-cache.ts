@@ -1,82 +1,124 @@
 /** Opens a cache in the application's process. */
 import { resolve } from "node:path";
-import { buffersBytesMin } from "../budget.ts";
+import { messageOf, RingcacheError } from "../base/errors.ts";
+import { machineMemoryBytes } from "../base/machine.ts";
+import { keptAlive, systemRuntime } from "../base/runtime.ts";
 import { CacheNode } from "../cache/node.ts";
 import type { DataOptions } from "../cache/persistence/persistence.ts";
-import { type EvictionPolicy, maxMemoryBytesMin, type Role, sizeBytesOf } from "../config.ts";
+import {
+  type AtticPolicy,
+  atticPolicies,
+  type EvictionPolicy,
+  maxMemoryBytesMin,
+  type Role,
+} from "../config/config.ts";
+import {
+  described,
+  requireChoice,
+  requireFunction,
+  requireOptions,
+  withDefaults,
+} from "../config/options.ts";
+import { type NearConsistency, nearConsistencies } from "../config/release.ts";
+import { storedNodeOf } from "../disk/identity.ts";
 import { type Fsync, fsyncPolicies } from "../disk/journal-sync.ts";
 import { NodeDisk } from "../disk/node-disk.ts";
-import { messageOf, RingcacheError } from "../errors.ts";
-import type { Log } from "../log.ts";
-import { machineMemoryBytes } from "../machine.ts";
-import { described, requireFunction, requireOptions } from "../options.ts";
-import { type NearConsistency, nearConsistencies } from "../release.ts";
+import { parseSizeBytes } from "../input/size.ts";
+import { buffersBytesMin } from "../net/buffer-budget.ts";
 import { openMembership } from "../ring/join.ts";
-import { type MemberOptions, memberOptionNames, type StorageConfig } from "../ring/member-options.ts";
-import type { PartitionsHook } from "../ring/ownership.ts";
-import { systemRuntime } from "../runtime.ts";
-import { findSpans } from "../tracing.ts";
+import {
+  type MemberOptions,
+  memberOptionNames,
+  memberOptionsOf,
+  type StorageConfig,
+} from "../ring/member-options.ts";
+import { startWithFreeId } from "../ring/node-id.ts";
+import type { PartitionsHook } from "../ring/ownership/ownership.ts";
+import type { Log } from "../telemetry/log.ts";
+import { findSpans } from "../telemetry/tracing.ts";
 import { Cache } from "./cache.ts";
-import { Codec, type CodecOptions, codecOptionNames } from "./codec.ts";
-import { checkDefaults, type DefaultOptions } from "./load-options.ts";
+import { Codec, type CodecOptions, codecOptionNames } from "./encoding/codec.ts";
+import type { ErrorHandler } from "./options/hidden-errors.ts";
+import { checkDefaults, type DefaultOptions } from "./options/load-options.ts";
 import { Host } from "./scope.ts";
 
 export interface CacheDataOptions {
-  /** A folder for this node alone; it is made if it isn't there. */
+  /** Data folder, exclusive to this node. Created if it doesn't exist. */
   readonly dir: string;
-  /** When a write is on the disk itself: before it is acknowledged, within a second (the default), or when the system likes. */
+  /**
+   * When writes are synced to disk: before they are acknowledged, once a second (the default), or when the OS
+   * decides.
+   */
   readonly fsync?: Fsync;
+  /** Size at which the folder's attic is full, at least 32 MiB. Default: twice `maxMemory`, at least 1 GiB. */
+  readonly atticMax?: number | string;
+  /**
+   * When the attic is full: throw `ATTIC_FULL` at startup (the default), or delete the replicas that would go there.
+   */
+  readonly atticFull?: AtticPolicy;
 }
 
 export interface NearOptions {
-  /** For these values: a number of bytes, or a size as `maxMemory`; at least 1 MiB. */
+  /** Near-cache memory limit, in bytes or as a size such as `"64mb"`. At least 1 MiB. */
   readonly maxMemory: number | string;
   /**
-   * `"linearizable"`, the default: once anybody has seen a change, nobody reads what was before. `"eventual"`: writes wait for nobody, and a near copy may be out of date for as long as a
-   * message takes, half a second at most.
+   * With `"linearizable"` (the default), no read returns an old value once any caller has seen the new one. With
+   * `"eventual"`, writes don't wait for invalidations, and a value may be outdated for one message delay, at most 500
+   * ms.
    */
   readonly consistency?: NearConsistency;
 }
 
 export interface CreateCacheOptions<V> extends MemberOptions, CodecOptions<V> {
-  /** For what an entry isn't given when it is stored. */
+  /** Defaults for options that a call omits. */
   readonly defaults?: DefaultOptions;
+  /** Called with failures that a stale value or the fallback hides, unless `defaults` or the call name another handler. */
+  readonly onError?: ErrorHandler;
   /**
-   * For the entries of this node, those of its backup copies included: a number of bytes, or a size such as `"512mb"` or, of what the machine
-   * or its container has, `"10%"`; at least 4 MiB. Default: 10 %, at most 256 MiB.
+   * Memory limit for this node's entries, including replicas: bytes, a size such as `"512mb"`, or a percentage of
+   * machine or container memory such as `"10%"`. At least 4 MiB. Default: 10%, at most 256 MiB.
    */
   readonly maxMemory?: number | string;
   /**
-   * For everything else that the cache keeps in this process, such as operations that wait and what goes to and comes from other nodes: as
-   * `maxMemory`, at least 32 MiB. Default: a quarter of `maxMemory`, at least 64 MiB.
+   * Memory limit for queued operations and network buffers, in the format of `maxMemory`. At least 32 MiB. Default: a
+   * quarter of `maxMemory`, at least 64 MiB.
    */
   readonly maxBuffers?: number | string;
-  /** Keeps values that this process has read beside it, and is told when they change. Default: none. */
+  /**
+   * Enables a near cache, which keeps values read by this process until their owners invalidate them. Default:
+   * disabled.
+   */
   readonly near?: false | NearOptions;
-  /** What goes when that memory is full: see {@link EvictionPolicy}. Default `"s3-fifo"`. */
+  /** Eviction policy at `maxMemory`; see {@link EvictionPolicy}. Default: `"s3-fifo"`. */
   readonly eviction?: EvictionPolicy;
-  /** Where this process keeps its entries, so that it, or the whole cluster, has them again after a restart. Default: in memory only. */
+  /**
+   * Persists entries on disk, so that they survive a restart of this process or the whole cluster. Default: memory
+   * only.
+   */
   readonly data?: CacheDataOptions;
   /**
-   * Called with partitions that this process now owns, before it serves them. Operations on them wait for it, its own
-   * too: a hook that awaits one waits for itself. One that throws is logged and counts as finished.
+   * Called with newly owned partitions before they are served. Operations on them wait for the hook, so awaiting one
+   * inside it deadlocks. If the hook throws, the error is logged and activation continues.
    */
   readonly onOwn?: PartitionsHook;
   /**
-   * Called with partitions that this process gives up; their new owner's `onOwn` starts only after it has finished.
-   * After this node was declared dead it comes late: the new owners serve already.
+   * Called with partitions that this process releases. The new owner's `onOwn` starts after it finishes, unless this
+   * node was declared dead: in that case the new owners are already serving.
    */
   readonly onRelease?: PartitionsHook;
 }
 
-type StorageOptions = Pick<CreateCacheOptions<unknown>, "maxMemory" | "maxBuffers" | "eviction">;
+type StorageOptions = Pick<
+  CreateCacheOptions<unknown>,
+  "maxMemory" | "maxMemoryBytes" | "maxBuffers" | "eviction"
+>;
 const optionNames = [
   ...memberOptionNames,
   ...codecOptionNames,
   "defaults",
+  "onError",
   "maxMemory",
   "maxBuffers",
-  "eviction",
   "data",
   "near",
 ];
@@ -85,7 +127,9 @@ const nearBytesMin = 1024 * 1024;
 /** An application has other things to keep in memory. */
 const embeddedBytesMax = 256 * 1024 * 1024;
 
-function storageOf({ maxMemory, maxBuffers, eviction }: StorageOptions): Partial<StorageConfig> {
+function storageOf(options: StorageOptions): Partial<StorageConfig> {
+  const { maxMemoryBytes, maxBuffers, eviction } = options;
+  const maxMemory = options.maxMemory ?? (maxMemoryBytes === 0 ? "50%" : maxMemoryBytes);
   const preset = Math.min(machineMemoryBytes() * embeddedShare, embeddedBytesMax);
   return {
     maxMemoryBytes:
@@ -97,33 +141,33 @@ function storageOf({ maxMemory, maxBuffers, eviction }: StorageOptions): Partial
   };
 }
 
-function checkData(data: CacheDataOptions, role: Role | undefined): void {
+function checkedData(data: CacheDataOptions, role: Role | undefined): CacheDataOptions {
   if (role === "client") {
-    throw new RingcacheError("OPTION_INVALID", "a client has no entries to keep: leave data out");
+    throw new RingcacheError("OPTION_INVALID", "a client stores no entries: remove the data option");
   }
-  requireOptions(data, ["dir", "fsync"], "data", '{ dir: "/var/lib/cache" }');
-  const { dir, fsync = "everysec" } = data;
+  requireOptions(data, ["dir", "fsync", "atticMax", "atticFull"], "data", '{ dir: "/var/lib/cache" }');
+  const { dir, fsync = "everysec", atticFull = "refuse" } = data;
   if (typeof dir !== "string" || dir === "") {
     throw new RingcacheError(
       "OPTION_INVALID",
       `data.dir must be the path of a folder, not ${described(dir)}`,
     );
   }
-  if (fsyncPolicies.includes(fsync)) return;
-  const policies = fsyncPolicies.join(", ");
-  throw new RingcacheError(
-    "OPTION_INVALID",
-    `data.fsync must be one of ${policies}, not ${described(fsync)}`,
-  );
+  return {
+    ...data,
+    fsync: requireChoice(fsync, fsyncPolicies, "data.fsync"),
+    atticFull: requireChoice(atticFull, atticPolicies, "data.atticFull"),
+  };
 }
 
 /** The application goes on if its disk fails. */
-function dataOf({ dir, fsync = "everysec" }: CacheDataOptions, log: Log): DataOptions {
+function dataOf({ dir, fsync = "everysec", atticMax, atticFull }: CacheDataOptions, log: Log): DataOptions {
   const failed = (error: unknown): void => {
-    const message = "nothing can be kept on the disk any more: this node serves on from memory";
+    const message = "the disk is no longer writable: this node keeps serving from memory";
     log.error({ event: "disk-failed", error: messageOf(error) }, message);
   };
-  return { disk: new NodeDisk(resolve(dir)), fsync, failed };
+  const atticBytesMax = atticMax === undefined ? 0 : sizeOf("data.atticMax", atticMax, buffersBytesMin);
+  return { disk: new NodeDisk(resolve(dir)), fsync, atticBytesMax, atticFull, failed };
 }
 
 /** Throws OPTION_INVALID. */
@@ -133,17 +177,14 @@ function nearOf(
   if (near === false) return undefined;
   requireOptions(near, ["maxMemory", "consistency"], "near", '{ maxMemory: "64mb" }');
   const { maxMemory, consistency = "linearizable" } = near;
-  if (!nearConsistencies.includes(consistency)) {
-    throw new RingcacheError(
-      "OPTION_INVALID",
-      `near.consistency must be one of ${nearConsistencies.join(", ")}, not ${described(consistency)}`,
-    );
-  }
-  return { sizeBytesMax: sizeOf("near.maxMemory", maxMemory, nearBytesMin), consistency };
+  return {
+    sizeBytesMax: sizeOf("near.maxMemory", maxMemory, nearBytesMin),
+    consistency: requireChoice(consistency, nearConsistencies, "near.consistency"),
+  };
 }
 
 function sizeOf(name: string, given: number | string, bytesMin: number): number {
-  const bytes = typeof given === "string" ? sizeBytesOf(given) : given;
+  const bytes = typeof given === "string" ? parseSizeBytes(given) : given;
   if (Number.isSafeInteger(bytes) && bytes >= bytesMin) return bytes;
   throw new RingcacheError(
     "OPTION_INVALID",
@@ -152,19 +193,36 @@ function sizeOf(name: string, given: number | string, bytesMin: number): number 
 }
 
 /**
- * Joins the ring from inside this process; resolves when it is a member. Call `close` before the process ends: what
- * it holds is lost otherwise. Throws OPTION_INVALID, COORDINATION_UNAVAILABLE, COORDINATION_REFUSED, NODE_ID_IN_USE,
- * PARTITIONS_MISMATCH, PORT_UNUSABLE, and DEADLINE_EXCEEDED if it isn't a member after `startTimeoutMs`; with `data` also DATA_DIR_FOREIGN, DATA_DIR_LOCKED,
- * DATA_DIR_TOO_NEW and DATA_CORRUPT.
+ * Starts a cache node in this process and resolves once it has joined the ring. Call `close` before exiting to hand
+ * over its data. Throws OPTION_INVALID, COORDINATION_UNAVAILABLE, COORDINATION_REFUSED, NODE_ID_IN_USE,
+ * PARTITIONS_MISMATCH, PORT_UNUSABLE, and DEADLINE_EXCEEDED if it hasn't joined within `startTimeoutMs`. With
+ * `data`, also throws DATA_DIR_FOREIGN, DATA_DIR_LOCKED, DATA_DIR_TOO_NEW, DATA_DIR_OUT_OF_SYNC, DATA_CORRUPT and ATTIC_FULL.
  */
-export async function createCache<V = unknown>(options: CreateCacheOptions<V> = {}): Promise<Cache<V>> {
-  requireOptions(options, optionNames, "createCache", '{ node: "web-1" }');
-  const { onOwn, onRelease } = options;
+export function createCache<V = unknown>(options: CreateCacheOptions<V> = {}): Promise<Cache<V>> {
+  return keptAlive(systemRuntime, openCache(options));
+}
+
+async function openCache<V>(options: CreateCacheOptions<V>): Promise<Cache<V>> {
+  options = memberOptionsOf(options, optionNames, "createCache");
+  const { onOwn, onRelease, data } = options;
   if (onOwn !== undefined) requireFunction(onOwn, "onOwn");
   if (onRelease !== undefined) requireFunction(onRelease, "onRelease");
+  if (options.onError !== undefined) requireFunction(options.onError, "onError");
   const codec = new Codec(options);
   if (options.defaults !== undefined) checkDefaults(options.defaults, systemRuntime);
-  if (options.data !== undefined) checkData(options.data, options.role);
+  if (data !== undefined) options = { ...options, data: checkedData(data, options.role) };
+  const node = options.node ?? (data && (await nodeOfFolder(data.dir)));
+  const named = node === undefined ? options : { ...options, node };
+  return await startWithFreeId(named, (attempt) => startCache(attempt, codec));
+}
+
+function nodeOfFolder(dir: string): Promise<string | undefined> {
+  // An unusable folder is reported when the node opens it.
+  return storedNodeOf(new NodeDisk(resolve(dir))).catch(() => undefined);
+}
+
+async function startCache<V>(options: CreateCacheOptions<V>, codec: Codec<V>): Promise<Cache<V>> {
+  const { onOwn, onRelease, onError, defaults } = options;
   const near = nearOf(options.near);
   const membership = await openMembership(options, storageOf(options));
   try {
@@ -179,7 +237,7 @@ export async function createCache<V = unknown>(options: CreateCacheOptions<V> = 
     });
     return new Cache(new Host({ node, spans, nearBytesMax: near?.sizeBytesMax, ...membership }), {
       codec,
-      defaults: options.defaults,
+      defaults: onError === undefined ? defaults : withDefaults<DefaultOptions>({ onError }, defaults),
     });
   } catch (error) {
     await membership.release();

@@ -1,41 +1,84 @@
 /** Single entries with all that they have, and changes that rest on what was there. */
-import { fromNow } from "../cache/expiry.ts";
-import { valueSizeBytesMax } from "../cache/limits.ts";
-import { type Found, foundOf, hasMore, type Put, putOf, storedOf } from "../cache/operations/entries.ts";
-import { ExpireFlag } from "../cache/operations/keys.ts";
-import { Code, ofKey, operation, runOf } from "../cache/operations/operation.ts";
-import { isFailure, type Result } from "../cache/operations/result.ts";
-import { deltaOf } from "../cache/operations/strings.ts";
-import { RingcacheError } from "../errors.ts";
-import { described, requireFunction } from "../options.ts";
-import { sleep } from "../runtime.ts";
-import { Flag } from "../storage/extension.ts";
-import { type CallOptions, isOne } from "./calls.ts";
-import type { Condition, SetOptions } from "./entry-options.ts";
+
+import { RingcacheError } from "../base/errors.ts";
+import { keptAlive, sleep } from "../base/runtime.ts";
+import { fromNow } from "../cache/keyspace/expiry.ts";
+import { valueSizeBytesMax } from "../cache/keyspace/limits.ts";
+import { Code, getOf, ofKey, operation, runOf } from "../cache/keyspace/operation.ts";
+import { isFailure, isWrongType, type Result, wrongTypeError } from "../cache/keyspace/result.ts";
+import {
+  copyOfFound,
+  type Found,
+  foundOf,
+  hasMore,
+  type Put,
+  putOf,
+  storedOf,
+} from "../cache/operations/types/entries.ts";
+import { ExpireFlag } from "../cache/operations/types/keys.ts";
+import { deltaOf } from "../cache/operations/types/strings.ts";
+import { elsewhere } from "../cache/routing/own-reads.ts";
+import { described, requireFunction } from "../config/options.ts";
+import { Flag, opaqueFlags } from "../storage/extension.ts";
+import type { Span } from "../storage/span.ts";
+import { keySpan, requireKey } from "./encoding/keys.ts";
+import { structuredSerializer } from "./encoding/serializers.ts";
+import { versionOf, versionText } from "./encoding/versions.ts";
+import { type CallOptions, checkCall, isOne } from "./options/calls.ts";
+import type { Condition, SetOptions } from "./options/entry-options.ts";
 import type { Scope } from "./scope.ts";
-import { versionOf, versionText } from "./versions.ts";
 
 export interface Entry<V> {
   readonly value: V;
-  /** Greater with every change of the key, over losses and failovers too: for `set` with `if`, or to order what happened. */
+  /**
+   * Increases with every change to the key, even across failovers and data loss. Use it for a conditional `set` or to
+   * order changes.
+   */
   readonly version: string;
-  /** When its life ends, in milliseconds since 1970 by this process's clock; absent: never. Of a stale one: when it is kept no longer. */
+  /**
+   * Expiry time in Unix milliseconds on this process's clock; absent without expiry. For a stale entry, the end of
+   * its stale period.
+   */
   readonly expiresAt?: number;
   readonly tags: readonly string[];
-  /** Its life has ended, and it is kept for those who take stale values. */
+  /** Whether the entry has expired and is in its stale period. */
   readonly isStale: boolean;
 }
 
-/** What a write with a condition has come to. */
+/** The result of a conditional write. */
 export interface Stored {
   readonly stored: boolean;
-  /** Of the entry that is there now; absent if there is none. */
+  /** Version of the current entry, if there is one. */
   readonly version?: string;
 }
 
 const updatesMax = 50;
 /** Doubled with each attempt: of many callers at once few meet again. */
 const pauseMsMax = 250;
+
+/** See `Cache.get`. Not `async`, which would double the promises per read, so it can also throw. */
+export function get<V>(scope: Scope<V>, key: string, call: CallOptions | undefined): Promise<V | undefined> {
+  const { codec, counts, near } = scope;
+  const kept = near?.find(key);
+  if (kept !== undefined) return Promise.resolve(counts.read(kept));
+  if (near?.admits(key) === true)
+    return keptAlive(scope.host.runtime, near.read(scope, key, call)).then((value) => counts.read(value));
+  if (codec.compressAboveBytes !== undefined) return getCompressed(scope, key, call);
+  const own = call === undefined ? scope.readOwn(key) : elsewhere;
+  if (own !== elsewhere) return Promise.resolve(counts.read(own));
+  return scope.run(
+    getOf(keySpan(scope.prefix + requireKey(key))),
+    (value) => counts.read(value === null ? undefined : codec.decode(value as Span, key)),
+    call,
+  );
+}
+
+async function getCompressed<V>(scope: Scope<V>, key: string, call?: CallOptions): Promise<V | undefined> {
+  const found = await find(scope, scope.key(key), call);
+  return scope.counts.read(
+    found === undefined || found.isStale ? undefined : await scope.codec.decodeFound(found, key),
+  );
+}
 
 /** The entry as it is kept. Its bytes are the caller's own. */
 export function find(scope: Scope<unknown>, key: Buffer, call?: CallOptions): Promise<Found | undefined> {
@@ -44,16 +87,16 @@ export function find(scope: Scope<unknown>, key: Buffer, call?: CallOptions): Pr
     (result) => {
       const found = foundOf(result);
       if (found === undefined || (found.flags & Flag.nothing) !== 0) return undefined;
-      return { ...found, value: Buffer.from(found.value), tags: found.tags.map((tag) => Buffer.from(tag)) };
+      return copyOfFound(found);
     },
     call,
   );
 }
 
-export async function entryOf<V>(scope: Scope<V>, found: Found): Promise<Entry<V>> {
+export async function entryOf<V>(scope: Scope<V>, key: string, found: Found): Promise<Entry<V>> {
   const { version, tags, isStale, ttlMs } = found;
   return {
-    value: await scope.codec.decodeFound(found),
+    value: await scope.codec.decodeFound(found, key),
     version: versionText(version),
     tags: tags.map((tag) => tag.toString("utf8")),
     isStale,
@@ -90,7 +133,7 @@ export async function compareAndSet<V>(
   if (sizeBytes > valueSizeBytesMax) {
     throw new RingcacheError(
       "VALUE_TOO_LARGE",
-      `the expected and the new value together have at most ${valueSizeBytesMax} bytes, these have ${sizeBytes}`,
+      `the expected and new values must total at most ${valueSizeBytesMax} bytes, not ${sizeBytes}`,
     );
   }
   const put: Put = {
@@ -99,7 +142,26 @@ export async function compareAndSet<V>(
   };
   const stored = (result: Result): boolean =>
     Array.isArray(result) ? storedOf(result).stored : isOne(result);
-  return await scope.store(scope.key(key), encoded, put, stored, options);
+  if (await scope.store(scope.key(key), encoded, put, stored, options)) return true;
+  if (scope.codec.serializer !== structuredSerializer || !Number.isSafeInteger(expected)) return false;
+  // `increment` stores decimal digits, whatever the serializer.
+  const asCounter = { ...put, if: { value: Buffer.from(`${expected}`) } };
+  return await scope.store(scope.key(key), encoded, asCounter, stored, options);
+}
+
+/** See `Cache.pull`. */
+export async function pull<V>(scope: Scope<V>, name: string, call?: CallOptions): Promise<V | undefined> {
+  checkCall(call, "pull");
+  const key = scope.key(name);
+  // The delete removes a stale value and voids a running load. The guard keeps it from removing a collection.
+  const ifAbsent = operation(Code.guard, [key], { numbers: [0] });
+  const request = runOf([ofKey(Code.getDelete, key), ifAbsent, ofKey(Code.delete, key)]);
+  const decoded = (results: Result): V | undefined => {
+    const [value] = results as readonly [Result];
+    if (isFailure(value)) throw wrongTypeError();
+    return scope.counts.read(value === null ? undefined : scope.codec.decode(value as Span, name));
+  };
+  return await scope.run(request, decoded, call);
 }
 
 /** See `Cache.update`. */
@@ -116,7 +178,7 @@ export async function update<V>(
   for (let round = 1; round <= updatesMax; round++) {
     const found = await find(scope, key, options);
     const isThere = found !== undefined && !found.isStale;
-    const value = await next(isThere ? await scope.codec.decodeFound(found) : undefined);
+    const value = await next(isThere ? await scope.codec.decodeFound(found, name) : undefined);
     if (value === undefined) return undefined;
     const encoded = scope.codec.encode(value);
     const condition = { if: found === undefined ? ("absent" as const) : found.version };
@@ -124,7 +186,10 @@ export async function update<V>(
     if (await scope.store(key, encoded, kept, (result) => storedOf(result).stored, options)) return value;
     await sleep(runtime, runtime.random() * Math.min(2 ** round, pauseMsMax));
   }
-  throw new RingcacheError("VERSION_CHANGED", `others changed the entry ${updatesMax} times in a row`);
+  throw new RingcacheError(
+    "VERSION_CHANGED",
+    `the entry was changed concurrently ${updatesMax} times in a row`,
+  );
 }
 
 /** What isn't told anew stays as it is. */
@@ -146,21 +211,53 @@ export async function increment(
   options: SetOptions | undefined,
 ): Promise<number> {
   if (!Number.isSafeInteger(by)) {
-    throw new RingcacheError("FIELD_INVALID", `increment adds a whole number, not ${described(by)}`);
+    throw new RingcacheError("FIELD_INVALID", `increment requires a whole number, not ${described(by)}`);
   }
   const put = scope.put(options, "increment");
   const { expiry = 0 } = put;
   const bytes = scope.key(key);
   const add = operation(Code.add, [bytes], deltaOf(BigInt(by)));
   const expire = operation(Code.expire, [bytes], { numbers: [expiry], flags: ExpireFlag.ifNone });
-  const sumOf = (sum: Result): number => {
-    if (isFailure(sum)) throw new RingcacheError("FIELD_INVALID", "the entry's value isn't a whole number");
-    return Number(sum);
-  };
   const parts = expiry === 0 ? [add] : [add, expire];
   // It begins with all that it is to have.
   if (hasMore(put)) parts.unshift(putOf(bytes, Buffer.from("0"), { ...put, if: "absent" }));
-  if (parts.length === 1) return await scope.run(add, sumOf, options);
   const at = parts.indexOf(add);
-  return await scope.run(runOf(parts), (results) => sumOf((results as readonly Result[])[at]!), options);
+  const sumOf = (results: Result): number => {
+    const sum = parts.length === 1 ? results : (results as readonly Result[])[at]!;
+    if (isFailure(sum)) throw isWrongType(sum) ? wrongTypeError() : notAnInteger(key);
+    return Number(sum);
+  };
+  for (let round = 1; round <= updatesMax; round++) {
+    try {
+      return await scope.run(parts.length === 1 ? add : runOf(parts), sumOf, options);
+    } catch (error) {
+      if (!(error instanceof RingcacheError && error.code === "WRONG_TYPE")) throw error;
+    }
+    await rewriteAsCounter(scope, key, options);
+  }
+  throw new RingcacheError(
+    "VERSION_CHANGED",
+    `the entry was changed concurrently ${updatesMax} times in a row`,
+  );
+}
+
+/** The owner adds to decimal digits only, so a structured or compressed integer is rewritten as those. Throws WRONG_TYPE for a collection. */
+async function rewriteAsCounter(scope: Scope<unknown>, name: string, call?: CallOptions): Promise<void> {
+  const key = scope.key(name);
+  const found = await find(scope, key, call);
+  if (found === undefined || found.isStale || (found.flags & opaqueFlags) === 0) return;
+  const bytes = await scope.codec.unpack(found);
+  let value: unknown;
+  try {
+    value = structuredSerializer.decode(bytes);
+  } catch {
+    throw notAnInteger(name);
+  }
+  if (!Number.isSafeInteger(value)) throw notAnInteger(name);
+  const put = { ...keptOf(found, {}), if: found.version };
+  await scope.run(putOf(key, Buffer.from(`${value}`), put), storedOf, call);
+}
+
+function notAnInteger(key: string): RingcacheError {
+  return new RingcacheError("FIELD_INVALID", `the value of ${described(key)} isn't a whole number`);
 }

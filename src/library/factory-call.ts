@@ -1,15 +1,16 @@
 /** One call of an application's function that makes a value, and what it says of it. */
 import { AsyncLocalStorage } from "node:async_hooks";
-import { fromNow } from "../cache/expiry.ts";
-import type { Put } from "../cache/operations/entries.ts";
-import { messageOf, RingcacheError } from "../errors.ts";
-import type { Runtime } from "../runtime.ts";
+import { messageOf, RingcacheError } from "../base/errors.ts";
+import type { Runtime } from "../base/runtime.ts";
+import { fromNow } from "../cache/keyspace/expiry.ts";
+import type { Put } from "../cache/operations/types/entries.ts";
 import { Flag } from "../storage/extension.ts";
-import { type Duration, requireDuration } from "./durations.ts";
-import { tagBytes } from "./entry-options.ts";
+import { type Duration, requireDuration } from "./options/durations.ts";
+import { type EntryOptions, putFrom, tagBytes } from "./options/entry-options.ts";
 
 /** A value that is being made. */
 export interface Making {
+  readonly clusterId: string;
   readonly key: Buffer;
   /** When its factory has failed, on the monotonic clock. */
   readonly untilMs: number;
@@ -31,19 +32,19 @@ export function makeWithin<T>(all: readonly Making[], make: () => T): T {
 }
 
 export interface FactoryContext<V> {
-  /** As it was asked for. */
+  /** The requested key. */
   readonly key: string;
   /** Aborted once the factory has taken longer than `hardTimeout`. */
   readonly signal: AbortSignal;
-  /** The value before, if it is still kept. */
+  /** The previous value, if it is still stored. */
   readonly stale?: { readonly value: V; readonly ageMs: number };
-  /** Instead of the ttl that was given. */
+  /** Overrides the ttl of this value. */
   ttl(ttl: Duration): void;
-  /** Beside the tags that were given. */
+  /** Adds tags to those in the options. */
   tags(...tags: string[]): void;
-  /** The value is for the caller only, and isn't kept. */
+  /** Returns the value to the caller without storing it. */
   skip(value?: V): V | undefined;
-  /** The stale value is still the right one. */
+  /** Reuses the stale value, with its tags, as the fresh one. */
   notModified(): V;
 }
 
@@ -53,12 +54,14 @@ export class FactoryCall<V> implements FactoryContext<V> {
   /** Made for those who look at it: few do, and it costs as much as the rest of the call. */
   #abort: AbortController | undefined;
   #late: RingcacheError | undefined;
-  readonly #tags: Buffer[] = [];
-  #ttlMs: number | undefined;
+  readonly #tags = new Set<string>();
+  readonly #staleTags: readonly Buffer[];
+  #ttl: Duration | undefined;
   /** What it makes is for its caller only. */
   isSkipped = false;
 
-  constructor(key: string, stale: FactoryContext<V>["stale"]) {
+  constructor(key: string, stale: FactoryContext<V>["stale"], staleTags: readonly Buffer[] = []) {
+    this.#staleTags = staleTags;
     this.key = key;
     if (stale !== undefined) this.stale = stale;
   }
@@ -71,11 +74,16 @@ export class FactoryCall<V> implements FactoryContext<V> {
 
   // Factories take the context apart.
   readonly ttl = (ttl: Duration): void => {
-    this.#ttlMs = requireDuration(ttl, "ttl", { code: "TTL_INVALID" });
+    requireDuration(ttl, "ttl", { code: "TTL_INVALID" });
+    this.#ttl = ttl;
   };
 
   readonly tags = (...tags: string[]): void => {
-    for (const tag of tags) this.#tags.push(tagBytes(tag));
+    for (const tag of tags) {
+      // Validated here, so that the factory fails.
+      tagBytes(tag);
+      this.#tags.add(tag);
+    }
   };
 
   readonly skip = (value?: V): V | undefined => {
@@ -84,17 +92,22 @@ export class FactoryCall<V> implements FactoryContext<V> {
   };
 
   readonly notModified = (): V => {
+    for (const tag of this.#staleTags) this.#tags.add(tag.toString("utf8"));
     if (this.stale !== undefined) return this.stale.value;
-    throw new RingcacheError("FACTORY_FAILED", `there is no stale value of "${this.key}" to go on with`);
+    throw new RingcacheError("FACTORY_FAILED", `there is no stale value of "${this.key}" to reuse`);
   };
 
-  /** What the value is to be stored with; undefined: it isn't. */
-  putWith(put: Put, negativeTtlMs: number, value: V | undefined): Put | undefined {
+  /** What the value is to be stored with; undefined: it isn't. Throws OPTION_INVALID for too many tags, and TTL_INVALID. */
+  putWith(
+    entry: EntryOptions,
+    negativeTtlMs: number,
+    value: V | undefined,
+    runtime: Runtime,
+  ): Put | undefined {
     if (this.isSkipped || (value === undefined && negativeTtlMs === 0)) return undefined;
-    const tags = [...(put.tags ?? []), ...this.#tags];
-    if (value === undefined) return { tags, flags: Flag.nothing, expiry: fromNow(negativeTtlMs) };
-    const expiry = this.#ttlMs === undefined ? put.expiry : this.#ttlMs === 0 ? 0 : fromNow(this.#ttlMs);
-    return { ...put, tags, ...(expiry !== undefined && { expiry }) };
+    const tags = [...new Set([...(entry.tags ?? []), ...this.#tags])];
+    if (value !== undefined) return putFrom({ ...entry, tags, ttl: this.#ttl ?? entry.ttl ?? 0 }, runtime);
+    return { ...putFrom({ tags }, runtime), flags: Flag.nothing, expiry: fromNow(negativeTtlMs) };
   }
 
   /** Throws FACTORY_FAILED with what it has thrown as the cause, and FACTORY_TIMEOUT. */
@@ -105,7 +118,7 @@ export class FactoryCall<V> implements FactoryContext<V> {
   ): Promise<V | undefined> {
     return new Promise((resolve, reject) => {
       const timer = runtime.after(timeoutMs, () => {
-        const message = `the factory of "${this.key}" took longer than ${timeoutMs} ms`;
+        const message = `the factory for "${this.key}" took longer than ${timeoutMs} ms`;
         this.#late = new RingcacheError("FACTORY_TIMEOUT", message);
         this.#abort?.abort(this.#late);
         reject(this.#late);
@@ -113,13 +126,9 @@ export class FactoryCall<V> implements FactoryContext<V> {
       const failed = (cause: unknown): void => {
         timer.cancel();
         reject(
-          new RingcacheError(
-            "FACTORY_FAILED",
-            `the factory of "${this.key}" has failed: ${messageOf(cause)}`,
-            {
-              cause,
-            },
-          ),
+          new RingcacheError("FACTORY_FAILED", `the factory for "${this.key}" failed: ${messageOf(cause)}`, {
+            cause,
+          }),
         );
       };
       const made = (value: V | undefined): void => {

@@ -1,23 +1,26 @@
 /** What ends many entries at once: one write to each partition, whatever the number of entries. */
-import { noBytes } from "../cache/limits.ts";
-import { Code, type Operation, operation, type Run } from "../cache/operations/operation.ts";
-import { everywhere } from "../cache/requests/everywhere.ts";
-import { RingcacheError } from "../errors.ts";
-import { requireOptions } from "../options.ts";
+
+import { RingcacheError } from "../base/errors.ts";
+import { Code, type Operation, operation, type Run } from "../cache/keyspace/operation.ts";
+import { clearOf } from "../cache/operations/databases.ts";
+import { everywhere } from "../cache/routing/everywhere.ts";
+import { requireOptions } from "../config/options.ts";
 import { Invalidation } from "../storage/invalidations.ts";
-import type { CallOptions } from "./calls.ts";
-import { tagBytes } from "./entry-options.ts";
+import type { CallOptions } from "./options/calls.ts";
+import { tagBytes } from "./options/entry-options.ts";
 import type { Scope } from "./scope.ts";
 
 export interface InvalidateOptions extends CallOptions {
-  /** `delete`, the default, ends the entries; `expire` leaves those that were stored with `stale` as stale ones. */
+  /** `delete` (the default) removes the entries; `expire` keeps those stored with `stale` as stale values. */
   readonly mode?: "delete" | "expire";
 }
+
+const requestsAtOnce = 1_024;
 
 /** See `Cache.invalidateTag`. */
 export async function invalidateTag(
   scope: Scope<unknown>,
-  tag: string,
+  tags: string | readonly string[],
   options: InvalidateOptions = {},
 ): Promise<void> {
   requireOptions(options, ["mode", "signal", "timeout"], "invalidateTag", '{ mode: "expire" }');
@@ -26,13 +29,22 @@ export async function invalidateTag(
     throw new RingcacheError("OPTION_INVALID", 'mode must be "delete" or "expire"');
   }
   const flags = mode === "delete" ? Invalidation.deleteTag : Invalidation.expireTag;
-  await inAll(scope, operation(Code.invalidate, [], { flags, values: [tagBytes(tag)] }), call);
+  const names = [...new Set(Array.isArray(tags) ? tags : [tags])].map(tagBytes);
+  // An invalidation must be the only write of its request.
+  const parts = names.map((name) => operation(Code.invalidate, [], { flags, values: [name] }));
+  const tagsAtOnce = Math.ceil(requestsAtOnce / scope.host.node.partitionCount);
+  for (let from = 0; from < parts.length; from += tagsAtOnce) {
+    await Promise.all(parts.slice(from, from + tagsAtOnce).map((part) => inAll(scope, part, call)));
+  }
 }
 
 /** See `Cache.clear`. */
 export async function clear(scope: Scope<unknown>, call: CallOptions = {}): Promise<void> {
-  const prefix = scope.prefix === "" ? noBytes : Buffer.from(scope.prefix);
-  await inAll(scope, operation(Code.invalidate, [], { flags: Invalidation.clear, values: [prefix] }), call);
+  const part =
+    scope.prefix === ""
+      ? clearOf(0, scope.host.node.ring.featureLevel)
+      : operation(Code.invalidate, [], { flags: Invalidation.clear, values: [Buffer.from(scope.prefix)] });
+  await inAll(scope, part, call);
 }
 
 function inAll(scope: Scope<unknown>, part: Operation, call: CallOptions): Promise<void> {

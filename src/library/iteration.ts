@@ -1,16 +1,18 @@
 /** All entries of the cluster, partition by partition. A partition has its keys in the same order on every node, so each comes once wherever it moves meanwhile. */
 import { isUtf8 } from "node:buffer";
-import { Code, ofKey, operation, runOf } from "../cache/operations/operation.ts";
-import type { Result } from "../cache/operations/result.ts";
-import { RingcacheError } from "../errors.ts";
-import { described, requireOptions } from "../options.ts";
+import { RingcacheError } from "../base/errors.ts";
+import { Code, ofKey, operation, runOf } from "../cache/keyspace/operation.ts";
+import type { Result } from "../cache/keyspace/result.ts";
+import { scanOf } from "../cache/operations/databases.ts";
+import { described, requireOptions } from "../config/options.ts";
 import { cursorEnd } from "../storage/key-index.ts";
 import { Span } from "../storage/span.ts";
-import { type CallOptions, callOptionNames } from "./calls.ts";
+import { withoutLocks } from "./locks.ts";
+import { type CallOptions, callOptionNames } from "./options/calls.ts";
 import type { Scope } from "./scope.ts";
 
 export interface IterationOptions extends CallOptions {
-  /** What the keys begin with. */
+  /** Limits iteration to keys with this prefix. */
   readonly prefix?: string;
 }
 
@@ -65,16 +67,18 @@ async function* pagesOf(
   const partitions = ring.table.rows.length;
   for (let partition = 0; partition < partitions; partition++) {
     for (let cursor = 0; cursor < cursorEnd; ) {
-      const scan = operation(Code.scan, [], { numbers: [cursor, pageEntries], values: [pattern] });
+      const scan = scanOf(0, cursor, pageEntries, pattern);
       const page = (result: Result): Page & { next: number } => {
         const [[next, found]] = result as unknown as [[number, Span[]]];
-        // A key that another door has stored may be no text.
-        const keys = found.map(({ buffer }) => Buffer.from(buffer)).filter((key) => isUtf8(key));
+        // A key that another door has stored may be empty, or no text.
+        const keys = found
+          .map(({ buffer }) => Buffer.from(buffer))
+          .filter((key) => key.length > 0 && isUtf8(key));
         return { partition, keys, next };
       };
       const { keys, next } = await scope.run(runOf([scan], partition), page, options);
       cursor = next;
-      if (keys.length > 0) yield { partition, keys };
+      if (keys.length > 0) yield { partition, keys: await withoutLocks(scope, keys, options) };
     }
   }
 }
@@ -86,8 +90,8 @@ async function valuesOf<V>(
   keys: readonly Buffer[],
   call: CallOptions,
 ): Promise<(V | undefined)[]> {
-  const { decode } = scope.codec;
-  const decoded = (result: Result): V | undefined => (result instanceof Span ? decode(result) : undefined);
+  const decoded = (result: Result, i = 0): V | undefined =>
+    result instanceof Span ? scope.codec.decode(result, keys[i]!.toString("utf8")) : undefined;
   const limit = operation(Code.limit, [], { numbers: [pageBytes] });
   const reads = keys.map((key) => ofKey(Code.get, key));
   const values = await scope.run(
@@ -99,7 +103,7 @@ async function valuesOf<V>(
   return [await scope.run(reads[0]!, decoded, call)];
 }
 
-/** Matches what begins with `prefix`: see `cache/operations/glob.ts`. */
+/** Matches what begins with `prefix`: see `cache/operations/types/glob.ts`. */
 function patternOf(prefix: string): Buffer {
   return Buffer.from(`${prefix.replace(/[*?[\]\\^-]/g, "\\$&")}*`);
 }

@@ -1,24 +1,23 @@
 /** `getOrSetMany`: the values that are there, and those that one call of the factory makes of all that are missing. */
-import { RingcacheError } from "../errors.ts";
-import { described, requireFunction, requireIterable } from "../options.ts";
-import type { Runtime, Timer } from "../runtime.ts";
-import { throwIfAborted, timeoutMsOf } from "./calls.ts";
+import { RingcacheError } from "../base/errors.ts";
+import { type Runtime, type Timer, unlessLate } from "../base/runtime.ts";
+import { described, requireFunction, requireIterable } from "../config/options.ts";
 import { type FactoryContext, type Making, madeHere, makeWithin } from "./factory-call.ts";
-import { checkLoad, type LoadOptions, loadRulesOf } from "./load-options.ts";
-import { Loading, subjectOf, waitAtMost } from "./loading.ts";
+import { Loading, subjectOf } from "./loading.ts";
 import { inParts, Results, readMany } from "./many.ts";
+import { checkLoad, type LoadOptions, type LoadRules, loadRulesOf } from "./options/load-options.ts";
 import type { Scope } from "./scope.ts";
 
 export interface ManyContext<V> {
-  /** Those that have no value, and that nobody else in the cluster makes. */
+  /** The missing keys that no other caller in the cluster is loading. */
   readonly keys: readonly string[];
   /** Aborted once the factory has taken longer than `hardTimeout`. */
   readonly signal: AbortSignal;
-  /** What the factory of that key alone would be given: its stale value, and what to say of the new one. */
+  /** Returns the factory context of one key, to read its stale value or set its ttl and tags. */
   of(key: string): FactoryContext<V>;
 }
 
-/** Makes pairs of keys and values, such as a Map. A key that isn't among them has no value. */
+/** Returns key-value pairs, such as a Map. Omitted keys have no value. */
 export type ManyFactory<V> = (
   context: ManyContext<V>,
 ) => Iterable<readonly [string, V | undefined]> | Promise<Iterable<readonly [string, V | undefined]>>;
@@ -100,6 +99,15 @@ function valuesOf<V>(made: Iterable<readonly [string, V | undefined]>): Readonly
   }
 }
 
+/** Reads the stored values in one batch. It gives up on a slow batch: single loads find them too, and can fall back key by key. */
+async function readHits<V>(scope: Scope<V>, keys: readonly string[], rules: LoadRules): Promise<Results<V>> {
+  const { flights, runtime } = scope.host;
+  const { eager, forceFresh, timeoutMs = Number.POSITIVE_INFINITY } = rules;
+  if (eager !== 0 || forceFresh || flights.breaker.isProbing) return new Results();
+  const waitMs = Math.min(flights.breaker.slowMs, timeoutMs / 2);
+  return await unlessLate(runtime, readMany(scope, keys, undefined), waitMs, () => new Results());
+}
+
 /** See `Cache.getOrSetMany`. */
 export async function getOrSetMany<V>(
   scope: Scope<V>,
@@ -112,32 +120,25 @@ export async function getOrSetMany<V>(
   checkLoad(options, "getOrSetMany");
   const { entry, call, rules } = loadRulesOf(options, scope.defaults);
   const { runtime } = scope.host;
-  const { signal, timeout } = call;
-  const untilMs = timeout === undefined ? undefined : runtime.monotonicMs() + timeoutMsOf(timeout);
-  const left = (): { timeout?: number } =>
-    untilMs === undefined ? {} : { timeout: Math.max(untilMs - runtime.monotonicMs(), 1) / 1_000 };
   scope.put(entry, "getOrSetMany");
   const results = new Results<V>();
-  throwIfAborted(signal);
-  await inParts(new Set(keys), { ...(signal && { signal }) }, async (part) => {
-    const found = rules.eager === 0 ? await readMany(scope, part, left()) : new Results<V>();
+  await inParts(new Set(keys), call, async (part) => {
+    const askedAtMs = runtime.monotonicMs();
+    const found = await readHits(scope, part, rules);
     scope.counts.hits += found.size;
     const missing = part.filter((key) => !found.has(key));
     const gathering = new Gathering(scope.traced(factory), runtime, missing);
     const load = async (key: string): Promise<V | undefined> => {
       try {
         const subject = { ...subjectOf(scope, key), waits: () => gathering.settled(key) };
-        // Each with a jitter of its own.
-        const loading = new Loading(subject, gathering.make, rules, scope.put(entry, "getOrSetMany"));
         const error = found.errors.get(key);
-        return await (error === undefined ? loading.run() : loading.without(error));
+        if (error instanceof RingcacheError && error.code === "WRONG_TYPE") throw error;
+        return await new Loading(subject, gathering.make, rules, entry, askedAtMs).run();
       } finally {
         gathering.settled(key);
       }
     };
-    const loaded = await Promise.allSettled(
-      missing.map((key) => waitAtMost(() => load(key), left(), runtime)),
-    );
+    const loaded = await Promise.allSettled(missing.map(load));
     const outcomes = new Map(missing.map((key, i) => [key, loaded[i]!]));
     for (const key of part) {
       const outcome = outcomes.get(key);

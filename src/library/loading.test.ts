@@ -227,7 +227,7 @@ test("a caller whose wait ends leaves the factory alone", async () => {
   const signal = AbortSignal.timeout(5);
   const first = a().getOrSet("wait", () => made.factory(), { signal });
   await expect(first).rejects.toMatchObject({ code: "ABORTED" });
-  const late = a().getOrSet("wait", () => "another", { timeout: "5ms" });
+  const late = a().getOrSet("wait", () => "another", { timeout: "5ms", whenUnavailable: "throw" });
   await expect(late).rejects.toMatchObject({ code: "DEADLINE_EXCEEDED" });
   made.open();
   expect(await b().getOrSet("wait", () => "another")).toBe("v");

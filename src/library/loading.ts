@@ -1,16 +1,20 @@
 /** `getOrSet`: a value that is there, or that one caller in the whole cluster makes for all. */
-import { type Found, type Put, putOf } from "../cache/operations/entries.ts";
-import { Status, type Token } from "../cache/operations/landing.ts";
-import type { Loaded } from "../cache/operations/loads.ts";
-import { messageOf, RingcacheError } from "../errors.ts";
-import type { NamespaceCounts } from "../metrics/namespaces.ts";
-import { type Runtime, sleep, unlessLate } from "../runtime.ts";
+
+import { messageOf, RingcacheError } from "../base/errors.ts";
+import { type Runtime, sleep, unlessLate } from "../base/runtime.ts";
+import { type Found, putOf } from "../cache/operations/types/entries.ts";
+import { Status, type Token } from "../cache/operations/types/load-completion.ts";
+import type { Loaded } from "../cache/operations/types/loads.ts";
 import { Flag } from "../storage/extension.ts";
-import { type CallOptions, throwIfAborted, timeoutMsOf, unlessAborted } from "./calls.ts";
+import type { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
+import { isUnavailable } from "./circuit-breaker.ts";
 import { FactoryCall, type FactoryContext, madeHere, makeWithin } from "./factory-call.ts";
-import type { FlightRoom, Outcome } from "./flight-room.ts";
-import { type LoadOptions, type LoadRules, loadRulesOf } from "./load-options.ts";
+import { unlessAborted } from "./options/calls.ts";
+import type { EntryOptions } from "./options/entry-options.ts";
+import { type ErrorContext, reportHidden } from "./options/hidden-errors.ts";
+import { type LoadOptions, type LoadRules, loadRulesOf } from "./options/load-options.ts";
 import type { Scope } from "./scope.ts";
+import type { FlightRoom, Outcome } from "./shared-loads.ts";
 
 export type Factory<V> = (context: FactoryContext<V>) => V | undefined | Promise<V | undefined>;
 
@@ -24,6 +28,7 @@ export interface EncodedValue {
 /** What a load is about, whatever the cache's values are. */
 export interface Subject<V> {
   readonly name: string;
+  readonly namespace: string;
   readonly key: Buffer;
   readonly runtime: Runtime;
   readonly room: FlightRoom;
@@ -38,62 +43,94 @@ export interface Subject<V> {
   waits?(): void;
 }
 
-/** Past them the cache can't be of use just now. */
-const unavailable: ReadonlySet<string> = new Set(["DEADLINE_EXCEEDED", "OVERLOADED", "LINK_LOST"]);
 const againMs = 5;
 
 export class Loading<V> {
   readonly #subject: Subject<V>;
   readonly #factory: Factory<V>;
   readonly #rules: LoadRules;
-  readonly #put: Put;
+  readonly #entry: EntryOptions;
   readonly #askedAtMs: number;
+  /** What the factory has returned; it may not be stored yet. */
+  #result: { readonly value: V | undefined } | undefined;
 
-  /** `put`: what the entry is stored with, unless the factory says otherwise. */
-  constructor(subject: Subject<V>, factory: Factory<V>, rules: LoadRules, put: Put) {
+  /** `entry`: what the entry is stored with, unless the factory says otherwise. `askedAtMs`: when the caller's timeout began. */
+  constructor(
+    subject: Subject<V>,
+    factory: Factory<V>,
+    rules: LoadRules,
+    entry: EntryOptions,
+    askedAtMs: number,
+  ) {
     this.#subject = subject;
     this.#factory = factory;
     this.#rules = rules;
-    this.#put = put;
-    this.#askedAtMs = subject.runtime.monotonicMs();
+    this.#entry = entry;
+    this.#askedAtMs = askedAtMs;
   }
 
   async run(): Promise<V | undefined> {
-    const { name, key, room, runtime } = this.#subject;
-    const { hardTimeoutMs, eager } = this.#rules;
+    const { name, key, reader, room, runtime } = this.#subject;
+    const { hardTimeoutMs, eager, forceFresh } = this.#rules;
     const nowMs = runtime.monotonicMs();
     let waitMs = hardTimeoutMs;
     for (const outer of madeHere()) {
-      if (outer.key.equals(key)) {
-        throw new RingcacheError("FACTORY_FAILED", `the factory of "${name}" asks for its own key`);
+      if (outer.clusterId === room.clusterId && outer.key.equals(key)) {
+        throw new RingcacheError("FACTORY_FAILED", `the factory for "${name}" requested its own key`);
       }
       // Two factories may ask for each other's key: whoever waits in one must have the time left to make the value itself.
       waitMs = Math.min(waitMs, (outer.untilMs - nowMs) / 2);
     }
     const untilMs = nowMs + waitMs;
     while (runtime.monotonicMs() < untilMs) {
+      const answer = forceFresh
+        ? room.force(key, hardTimeoutMs)
+        : room.ask(key, hardTimeoutMs, eager, reader);
       let loaded: Loaded;
       try {
-        loaded = await room.ask(key, hardTimeoutMs, eager, this.#subject.reader);
+        loaded = await this.#inTime(answer, () => this.#timedOut("the cache did not answer"));
       } catch (error) {
-        return await this.without(error);
+        room.decline(key, answer);
+        return await this.#fallBack(error);
       }
-      const done = await this.#follow(loaded, untilMs);
+      const done = await this.#inTime(this.#follow(loaded, untilMs), () => this.#result ?? this.#timedOut());
       if (done !== undefined) return done.value;
       // Whoever was to make it is gone, or its partition is on its way.
       await sleep(runtime, againMs);
     }
-    return await this.#alone("whoever makes them takes too long");
+    return await this.#inTime(this.#alone("another caller's load is taking too long"), () =>
+      this.#timedOut(),
+    );
+  }
+
+  /** As `work`, or as `late` once the caller's timeout has passed. The work goes on. */
+  #inTime<T>(work: Promise<T>, late: () => T, fromMs = this.#askedAtMs): Promise<T> {
+    const { runtime } = this.#subject;
+    const { timeoutMs } = this.#rules;
+    if (timeoutMs === undefined) return work;
+    return unlessLate(runtime, work, Math.max(fromMs + timeoutMs - runtime.monotonicMs(), 0), late);
+  }
+
+  #timedOut(what = "the value was not loaded"): never {
+    throw new RingcacheError("DEADLINE_EXCEEDED", `${what} within ${this.#rules.timeoutMs} ms`);
+  }
+
+  #report(error: unknown, reason: ErrorContext["reason"]): void {
+    const { name, namespace } = this.#subject;
+    const { onError } = this.#rules;
+    if (onError !== undefined) void reportHidden(onError, error, { key: name, namespace, reason });
   }
 
   /** Undefined: ask again. */
   async #follow(loaded: Loaded, untilMs: number): Promise<{ readonly value: V | undefined } | undefined> {
-    const { status, found, token } = loaded;
+    const { status, token } = loaded;
+    // A forced refresh never answers with the previous value.
+    const found = this.#rules.forceFresh ? undefined : loaded.found;
     if (status === Status.hit) return await this.#hit(found!);
-    if (status === Status.full) return { value: await this.#alone("too many are being made") };
+    if (status === Status.full) return { value: await this.#alone("too many loads are in progress") };
     if (status !== Status.granted && status !== Status.others) return undefined;
     const isMaker = status === Status.granted;
-    const made = isMaker ? this.#make(token, found) : undefined;
+    const made = isMaker ? this.#make(token, loaded.found) : undefined;
     const mayUse = found !== undefined && (!found.isStale || this.#rules.revalidate === "background");
     if (mayUse || (found !== undefined && token.id === 0)) return { value: await this.#kept(found) };
     const outcome = await this.#orStale(made ?? this.#wait(loaded, untilMs), found);
@@ -119,7 +156,8 @@ export class Loading<V> {
   async #hit(found: Found): Promise<{ readonly value: V | undefined } | undefined> {
     try {
       return { value: await this.#kept(found) };
-    } catch {
+    } catch (error) {
+      this.#report(error, "decode");
       const { key, room } = this.#subject;
       await room.forget(key, found.version);
       return undefined;
@@ -156,42 +194,56 @@ export class Loading<V> {
   }
 
   async #bring(token: Token, found: Found | undefined): Promise<Made<V>> {
-    const { key, room, encode } = this.#subject;
+    const { key, room, runtime, encode } = this.#subject;
+    const { forceFresh, negativeTtlMs } = this.#rules;
     const call = await this.#newCall(found);
     let value: V | undefined;
     try {
       value = await this.#carryOut(call);
     } catch (error) {
+      if (found !== undefined && !forceFresh) this.#report(error, "factory");
       const message = messageOf(error);
       await room.abandon(key, token, message, this.#rules.retryAfterMs).catch(ignored);
       return { kind: "failed", message, error: error as RingcacheError };
     }
+    this.#result = { value };
     try {
-      const put = call.putWith(this.#put, this.#rules.negativeTtlMs, value);
+      const put = call.putWith(this.#entry, negativeTtlMs, value, runtime);
       if (put === undefined) {
         await room.abandon(key, token, undefined, 0, value !== undefined);
+        if (forceFresh && found !== undefined && !call.isSkipped) await room.forget(key, found.version);
         return value === undefined ? { kind: "nothing" } : { kind: "value", value, found: undefined };
       }
       const encoded = value === undefined ? noValue : await encode(value);
       const flags = encoded.flags | (put.flags ?? 0);
       const { bytes, plainBytes } = encoded;
-      await room.bring(putOf(key, bytes, { ...put, flags, plainBytes, token, isDated: true }));
+      await room.bring(key, putOf(key, bytes, { ...put, flags, plainBytes, token, isDated: true }));
       return value === undefined
         ? { kind: "nothing" }
         : { kind: "value", value, found: foundOf(bytes, flags, plainBytes) };
     } catch (error) {
       // The caller has its value all the same.
       this.#subject.unstored(error);
+      this.#report(error, "store");
       await room.abandon(key, token, messageOf(error), 0, true).catch(ignored);
       return value === undefined ? { kind: "nothing" } : { kind: "value", value, found: undefined };
     }
   }
 
-  /** The cache is of no use just now, for this reason: the value is made for this caller only, or `error` thrown. */
-  async without(error: unknown): Promise<V | undefined> {
-    const isPassing = error instanceof RingcacheError && unavailable.has(error.code);
-    if (isPassing && this.#rules.whenUnavailable === "factory") return await this.#alone(error);
-    throw error;
+  /** Loads the value without the cache if `error` means that it is unavailable; otherwise throws it. */
+  async #fallBack(error: unknown): Promise<V | undefined> {
+    if (!isUnavailable(error) || this.#rules.whenUnavailable === "throw") throw error;
+    this.#report(error, "unavailable");
+    const { key, room, runtime, waits } = this.#subject;
+    // A load that began before this call may return outdated data, and one load per caller would stampede the source.
+    // So callers wait for it to end, and share the next one.
+    const running = madeHere().length > 0 ? undefined : room.madeAlone(key, Number.NEGATIVE_INFINITY);
+    if (running !== undefined && room.madeAlone(key, this.#askedAtMs) === undefined) {
+      waits?.();
+      await this.#inTime<unknown>(running, ignored);
+    }
+    // The timeout restarts: the cache may have used all of it.
+    return await this.#inTime(this.#alone(error), () => this.#timedOut(), runtime.monotonicMs());
   }
 
   /** Without the cluster: what is made isn't stored, but is for all who have asked for it in this process by then. */
@@ -234,7 +286,7 @@ export class Loading<V> {
     if (found === undefined || (found.flags & Flag.nothing) !== 0) return new FactoryCall<V>(name, undefined);
     try {
       const value = await this.#subject.decode(found);
-      return new FactoryCall<V>(name, { value, ageMs: found.ageMs ?? 0 });
+      return new FactoryCall<V>(name, { value, ageMs: found.ageMs ?? 0 }, found.tags);
     } catch {
       // It was written by another serializer: as good as none.
       return new FactoryCall<V>(name, undefined);
@@ -242,9 +294,14 @@ export class Loading<V> {
   }
 
   #carryOut(call: FactoryCall<V>): Promise<V | undefined> {
-    const { counts, key, runtime } = this.#subject;
+    const { counts, key, room, runtime } = this.#subject;
     const { hardTimeoutMs } = this.#rules;
-    const own = { key, untilMs: runtime.monotonicMs() + hardTimeoutMs, isOver: false };
+    const own = {
+      clusterId: room.clusterId,
+      key,
+      untilMs: runtime.monotonicMs() + hardTimeoutMs,
+      isOver: false,
+    };
     counts.loads++;
     const made = makeWithin([...madeHere(), own], () => call.carryOut(this.#factory, runtime, hardTimeoutMs));
     made
@@ -292,22 +349,27 @@ export async function getOrSet<V>(
   options: LoadOptions,
 ): Promise<V | undefined> {
   const { entry, call, rules } = loadRulesOf(options, scope.defaults);
-  const loading = new Loading(
-    subjectOf(scope, key),
+  const subject = subjectOf(scope, key);
+  // Invalid options fail before the factory runs.
+  scope.put(entry, "getOrSet");
+  const loaded = new Loading(
+    subject,
     scope.traced(factory),
     rules,
-    scope.put(entry, "getOrSet"),
-  );
-  return await waitAtMost(() => loading.run(), call, scope.host.runtime);
+    entry,
+    subject.runtime.monotonicMs(),
+  ).run();
+  return await (call.signal === undefined ? loaded : unlessAborted(loaded, call.signal, "none"));
 }
 
 /** Throws KEY_MISSING, KEY_INVALID and KEY_TOO_LONG. */
 export function subjectOf<V>(scope: Scope<V>, key: string): Subject<V> {
   const { codec, host, near } = scope;
   const bytes = scope.key(key);
-  const question = near?.ask(bytes);
+  const question = near?.admits(key) === true ? near.ask(bytes) : undefined;
   return {
     name: key,
+    namespace: scope.namespace,
     key: bytes,
     reader: question?.source.session,
     runtime: host.runtime,
@@ -318,21 +380,7 @@ export function subjectOf<V>(scope: Scope<V>, key: string): Subject<V> {
       const encoded = codec.encode(value);
       return codec.compress(encoded) ?? encoded;
     },
-    decode: (found) => (question === undefined ? codec.decodeFound(found) : near!.keep(key, question, found)),
+    decode: (found) =>
+      question === undefined ? codec.decodeFound(found, key) : near!.keep(key, question, found),
   };
-}
-
-/** The caller's own wait: whatever ends it, the load goes on. */
-export async function waitAtMost<T>(
-  load: () => Promise<T>,
-  { signal, timeout }: CallOptions,
-  runtime: Runtime,
-): Promise<T> {
-  throwIfAborted(signal);
-  const timeoutMs = timeout === undefined ? undefined : timeoutMsOf(timeout);
-  const late = (): never => {
-    throw new RingcacheError("DEADLINE_EXCEEDED", `nobody had made the value within ${timeoutMs} ms`);
-  };
-  const loaded = timeoutMs === undefined ? load() : unlessLate(runtime, load(), timeoutMs, late);
-  return await (signal === undefined ? loaded : unlessAborted(loaded, signal, "none"));
 }

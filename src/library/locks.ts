@@ -1,5 +1,7 @@
 /** Locks that end by themselves, and whose holders can be told apart by whatever they guard. */
-import { fromNow } from "../cache/expiry.ts";
+
+import { sleep } from "../base/runtime.ts";
+import { fromNow } from "../cache/keyspace/expiry.ts";
 import {
   type Put,
   putOf,
@@ -7,27 +9,28 @@ import {
   storedOf,
   type Version,
   wasRemoved,
-} from "../cache/operations/entries.ts";
-import { waitWhileThere } from "../cache/operations/loads.ts";
-import { requireOptions } from "../options.ts";
-import { sleep } from "../runtime.ts";
+} from "../cache/operations/types/entries.ts";
+import { waitWhileThere } from "../cache/operations/types/loads.ts";
+import { requireOptions } from "../config/options.ts";
 import { Flag } from "../storage/extension.ts";
-import { type CallOptions, callOptionNames, throwIfAborted } from "./calls.ts";
-import { type Duration, requireDuration } from "./durations.ts";
+import { versionText } from "./encoding/versions.ts";
 import { find } from "./entries.ts";
-import type { Scope } from "./scope.ts";
-import { versionText } from "./versions.ts";
+import { type CallOptions, callOptionNames, throwIfAborted } from "./options/calls.ts";
+import { type Duration, requireDuration } from "./options/durations.ts";
+import { type Scope, separator } from "./scope.ts";
 
 export interface LockOptions extends CallOptions {
-  /** After which the lock is free again, unless it is renewed. */
+  /** Time after which the lock expires unless it is renewed. */
   readonly ttl: Duration;
-  /** How long to wait for it while somebody else has it. Default: not at all. */
+  /** How long to wait if the lock is held. Default: no waiting. */
   readonly wait?: Duration;
 }
 
 const names = ["ttl", "wait", ...callOptionNames];
 /** What locks are called among the entries. */
 const lockPrefix = "lock:";
+/** The feature level that introduced locks. */
+const locksLevel = 2;
 const holderBytes = 16;
 /** Its owner tells who waits when the lock is free; but that owner may be gone, and must be asked anew by then. */
 const waitMsMax = 2_000;
@@ -58,6 +61,24 @@ export async function lock(
   }
 }
 
+/** The keys that are not locks. Applications may use the same prefix for their entries, so the flag decides. */
+export async function withoutLocks(
+  scope: Scope<unknown>,
+  keys: readonly Buffer[],
+  call: CallOptions,
+): Promise<readonly Buffer[]> {
+  if (scope.host.node.ring.featureLevel < locksLevel) return keys;
+  const entries: Buffer[] = [];
+  for (const key of keys) {
+    if (key.indexOf(lockPrefix) === 0 || key.includes(separator + lockPrefix)) {
+      const found = await find(scope, key, call);
+      if (found === undefined || (found.flags & Flag.pinned) !== 0) continue;
+    }
+    entries.push(key);
+  }
+  return entries;
+}
+
 async function whileHeld(
   scope: Scope<unknown>,
   key: Buffer,
@@ -78,9 +99,12 @@ function held(ttlMs: number, condition: Put["if"]): Put {
   return { expiry: fromNow(ttlMs), flags: Flag.pinned, ...(condition && { if: condition }) };
 }
 
-/** A lock that this process has. */
+/** A lock held by this process. */
 export class Lease implements AsyncDisposable {
-  /** 25 digits, greater than that of every holder before, over failovers too. Whatever the lock guards can refuse who comes with a lesser one. */
+  /**
+   * A 25-digit fencing token, greater than that of every previous holder, even across failovers. The protected
+   * resource can reject lower tokens.
+   */
   readonly token: string;
   readonly #scope: Scope<unknown>;
   readonly #key: Buffer;
@@ -97,7 +121,10 @@ export class Lease implements AsyncDisposable {
     this.token = versionText(version);
   }
 
-  /** Has the lock last for that long from now on, its `ttl` if none is given. False: it had ended, and somebody else may have it. */
+  /**
+   * Extends the lock to `ttl` from now (default: its original ttl). Returns false if it has expired, in which case it
+   * may have a new holder.
+   */
   async renew(ttl?: Duration): Promise<boolean> {
     const ttlMs = ttl === undefined ? this.#ttlMs : requireDuration(ttl, "ttl", { minMs: 1 });
     return await this.#ifMine(async () => {
@@ -109,7 +136,7 @@ export class Lease implements AsyncDisposable {
     });
   }
 
-  /** Frees the lock. False: it had ended before. */
+  /** Releases the lock. Returns false if it was no longer held. */
   async release(): Promise<boolean> {
     return await this.#ifMine(() => this.#scope.run(removalOf(this.#key, this.#version), wasRemoved));
   }

@@ -1,18 +1,21 @@
 /** Many keys in one call. What can't be done for one of them says nothing about the others. */
-import { Code, ofKey } from "../cache/operations/operation.ts";
-import { isFailure, type Result, wrongTypeError } from "../cache/operations/result.ts";
-import type { Listener } from "../cache/requests/answers.ts";
-import { type Batch, batchOperationsMax } from "../cache/requests/batch.ts";
-import { RingcacheError } from "../errors.ts";
-import { requireIterable } from "../options.ts";
+
+import { RingcacheError } from "../base/errors.ts";
+import { microtask } from "../base/runtime.ts";
+import { batchOperationsMax } from "../cache/keyspace/limits.ts";
+import { Code, ofKey } from "../cache/keyspace/operation.ts";
+import { isFailure, type Result, wrongTypeError } from "../cache/keyspace/result.ts";
+import type { Listener } from "../cache/protocol/answers.ts";
+import type { Batch } from "../cache/routing/batch.ts";
+import { requireIterable } from "../config/options.ts";
 import type { Span } from "../storage/span.ts";
-import { type CallOptions, checkCall, isOne, throwIfAborted, unlessAborted } from "./calls.ts";
+import { keySizeBytes, requireKey } from "./encoding/keys.ts";
 import { find } from "./entries.ts";
-import type { SetOptions } from "./entry-options.ts";
-import { keySizeBytes, requireKey } from "./keys.ts";
+import { type CallOptions, checkCall, isOne, throwIfAborted, unlessAborted } from "./options/calls.ts";
+import type { SetOptions } from "./options/entry-options.ts";
 import type { Scope } from "./scope.ts";
 
-/** By key, in the order in which they were named; and the keys for which it failed, with their errors. */
+/** Results by key, in request order. Failed keys are listed in `errors`. */
 export class Results<T> extends Map<string, T> {
   readonly errors: Map<string, Error> = new Map();
 }
@@ -128,9 +131,11 @@ export async function inParts<Item>(
 
 async function readOne<V>(scope: Scope<V>, key: string, call?: CallOptions): Promise<V | undefined> {
   const { near } = scope;
-  if (near?.isOn === true) return near.find(key) ?? (await near.read(scope, key, call));
+  const kept = near?.find(key);
+  if (kept !== undefined) return kept;
+  if (near?.admits(key) === true) return await near.read(scope, key, call);
   const found = await find(scope, scope.key(key), call);
-  return found === undefined || found.isStale ? undefined : await scope.codec.decodeFound(found);
+  return found === undefined || found.isStale ? undefined : await scope.codec.decodeFound(found, key);
 }
 
 type Values<V> = readonly (V | undefined)[];
@@ -175,6 +180,7 @@ class BatchedReads<V> implements Listener {
   /** While this node reads its own. */
   #here: number[] | undefined;
   #left: number;
+  readonly #startedMs: number;
 
   constructor(
     scope: Scope<V>,
@@ -188,6 +194,7 @@ class BatchedReads<V> implements Listener {
     this.#resolve = resolve;
     this.#values = new Array<undefined>(keys.length).fill(undefined);
     this.#left = keys.length;
+    this.#startedMs = scope.host.runtime.monotonicMs();
   }
 
   ask(batch: Batch): void {
@@ -198,7 +205,7 @@ class BatchedReads<V> implements Listener {
     this.#here = undefined;
     if (isValid) return;
     // This node may not serve any more: what it has read in this turn means nothing.
-    const error = new RingcacheError("LINK_LOST", "this node lost its lease while it read");
+    const error = new RingcacheError("LINK_LOST", "this node lost its lease during the read");
     for (const place of here) {
       this.#values[place] = undefined;
       this.#errors.set(this.#keys[place]!, error);
@@ -210,7 +217,7 @@ class BatchedReads<V> implements Listener {
     this.#here?.push(place);
     try {
       if (isFailure(result)) throw wrongTypeError();
-      if (result !== null) this.#values[place] = this.#scope.codec.decode(result as Span);
+      if (result !== null) this.#values[place] = this.#scope.codec.decode(result as Span, this.#keys[place]!);
     } catch (thrown) {
       this.#fail(place, thrown as Error);
       return;
@@ -254,7 +261,18 @@ class BatchedReads<V> implements Listener {
   }
 
   #end(): void {
+    if (--this.#left !== 0) return;
+    this.#logIfSlow();
     // Not in this turn: what was read in it may still turn out to mean nothing.
-    if (--this.#left === 0) queueMicrotask(() => this.#resolve(this.#values));
+    microtask(() => this.#resolve(this.#values));
+  }
+
+  #logIfSlow(): void {
+    const { node, runtime } = this.#scope.host;
+    const durationMs = runtime.monotonicMs() - this.#startedMs;
+    const first = this.#places[0];
+    if (first === undefined || durationMs < node.slowLog.thresholdMs) return;
+    const key = this.#scope.key(this.#keys[first]!);
+    node.slowLog.add({ interface: "library", command: "getMany", database: 0, key }, durationMs);
   }
 }

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
-import { Code, operation } from "../cache/operations/operation.ts";
+import { Code, operation } from "../cache/keyspace/operation.ts";
 import { type Cache, createCache, Embedded } from "../index.ts";
 import { createTestCache } from "../testing.ts";
 

@@ -1,13 +1,16 @@
 /** Parts of a cache, told apart by what their keys begin with. */
-import { RingcacheError } from "../errors.ts";
-import { described, requireOptions, withDefaults } from "../options.ts";
-import { Codec, type CodecOptions, codecOptionNames } from "./codec.ts";
-import { requireKey } from "./keys.ts";
-import { checkDefaults, type DefaultOptions } from "./load-options.ts";
+import { RingcacheError } from "../base/errors.ts";
+import { described, requireOptions, withDefaults } from "../config/options.ts";
+import { Codec, type CodecOptions, codecOptionNames } from "./encoding/codec.ts";
+import { requireKey } from "./encoding/keys.ts";
+import { checkDefaults, type DefaultOptions } from "./options/load-options.ts";
 import { type Scope, type ScopeOptions, separator } from "./scope.ts";
 
 export interface NamespaceOptions<V> extends CodecOptions<V> {
-  /** For what an entry isn't given when it is stored, beside those of the cache. Serializer and compression are the cache's, too, unless they are named. */
+  /**
+   * Defaults that are merged over those of the parent cache. The serializer and compression are also inherited unless
+   * set.
+   */
   readonly defaults?: DefaultOptions;
 }
 
@@ -23,7 +26,10 @@ export function namespaceOf<V>(
   options: NamespaceOptions<V>,
 ): ScopeOptions<V> {
   if (typeof name !== "string" || name === "") {
-    throw new RingcacheError("OPTION_INVALID", `a namespace has a name, not ${described(name)}`);
+    throw new RingcacheError(
+      "OPTION_INVALID",
+      `a namespace name must be a non-empty string, not ${described(name)}`,
+    );
   }
   requireKey(name);
   requireOptions(options, namespaceOptionNames, "namespace", '{ defaults: { ttl: "10m" } }');

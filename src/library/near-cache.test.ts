@@ -1,3 +1,4 @@
+import { execFileSync } from "node:child_process";
 import { afterEach, expect, test } from "vitest";
 import { until } from "../../tests/support/recorder.ts";
 import { Embedded } from "../ring/member-options.ts";
@@ -157,4 +158,30 @@ test("writers wait for nobody where that is asked for, and near copies end all t
   await one.set("key", 2);
   await until(() => two.peek("key") !== 1, "it is told");
   expect(await two.get("key")).toBe(2);
+});
+
+test("namespace objects of one name share near copies, also after all were dropped", async () => {
+  const [cache] = (await cluster(1)) as [Cache];
+  const [one, two] = [cache.namespace("n"), cache.namespace("n")];
+  for (const value of [1, 2]) {
+    await one.set("key", value);
+    expect([await near(one, "key"), two.peek("key")]).toEqual([value, value]);
+  }
+});
+
+test("100,000 dropped namespaces retain little more than near.maxMemory", () => {
+  const file = new URL("../../dist/index.js", import.meta.url).href;
+  const script = `const { createCache, Embedded } = await import(${JSON.stringify(file)});
+    const cache = await createCache({ nats: new Embedded(), near: { maxMemory: "1mb" } });
+    const heapBytes = () => (gc(), process.memoryUsage().heapUsed);
+    const before = heapBytes();
+    for (let i = 0; i < 100_000; i++) {
+      const tenant = cache.namespace("tenant-" + i);
+      if (i % 5 === 0) await tenant.set("key", i).then(() => tenant.get("key"));
+      if (i % 500 === 0) await new Promise(setImmediate);
+    }
+    process.stdout.write(String(heapBytes() - before));
+    await cache.close();`;
+  const output = execFileSync(process.execPath, ["--expose-gc", "--input-type=module", "-e", script]);
+  expect(Number.parseInt(output.toString(), 10)).toBeLessThan(5 * 1024 * 1024);
 });

@@ -3,20 +3,24 @@
  * anew from its bytes each time. (SIEVE, Zhang et al., NSDI'24: what was used stays, without a list to keep in order.)
  */
 
+import { mutants } from "../base/mutants.ts";
+import type { Runtime } from "../base/runtime.ts";
+import { Code, operation } from "../cache/keyspace/operation.ts";
+import type { Result } from "../cache/keyspace/result.ts";
 import type { Copy, NearReader, Source } from "../cache/near/near-reader.ts";
-import { type Found, foundOf } from "../cache/operations/entries.ts";
-import { Code, operation } from "../cache/operations/operation.ts";
-import type { Result } from "../cache/operations/result.ts";
-import { planted } from "../planted.ts";
-import type { Runtime } from "../runtime.ts";
+import { type Found, foundOf } from "../cache/operations/types/entries.ts";
 import { spanOf } from "../storage/span.ts";
-import type { CallOptions } from "./calls.ts";
-import type { Codec } from "./codec.ts";
+import type { Codec } from "./encoding/codec.ts";
+import { requireKey } from "./encoding/keys.ts";
+import { share } from "./encoding/sharing.ts";
+import { NearAdmission } from "./near-admission.ts";
+import type { CallOptions } from "./options/calls.ts";
 import type { Scope } from "./scope.ts";
-import { share } from "./sharing.ts";
 
 /** Of an entry beside its key and value: its object, its place in the list and in the map. */
 const entryBytes = 250;
+/** Of a {@link Group} beside its prefix and entries. */
+const groupBytes = 500;
 /** The clocks of two nodes differ by less: no copy outlives its entry. */
 const lifeShare = 0.98;
 /** An entry that lives on as it is used is asked for that often. */
@@ -27,6 +31,20 @@ export interface Question extends Omit<Copy, "place"> {
   readonly askedAtMs: number;
 }
 
+/** The entries of one namespace and serializer. It is registered only while it has entries, so dropped namespaces leave nothing behind. */
+interface Group<V> {
+  readonly prefix: string;
+  readonly entries: Map<string, NearEntry<V>>;
+  readonly registry: Registry<V>;
+}
+
+/** The groups of one serializer, by prefix. */
+type Registry<V> = Map<string, Group<V>>;
+
+function overheadBytesOf({ prefix }: Group<unknown>): number {
+  return groupBytes + 2 * prefix.length;
+}
+
 /** One shape for all: a look-up is the same few machine instructions for each. */
 class NearEntry<V> implements Copy {
   readonly source: Source;
@@ -34,7 +52,7 @@ class NearEntry<V> implements Copy {
   readonly place: number;
   readonly askedAt: number;
   readonly name: string;
-  readonly of: Map<string, NearEntry<V>>;
+  readonly group: Group<V>;
   readonly value: V | undefined;
   /** Undefined: callers share {@link value}. */
   readonly bytes: Buffer | undefined;
@@ -43,6 +61,7 @@ class NearEntry<V> implements Copy {
   readonly storedAtMs: number;
   readonly endsAtMs: number;
   isUsed = false;
+  hits = 0;
   /** In which of its source's renewals it was told as used. */
   toldIn = -1;
   newer: NearEntry<unknown> | undefined = undefined;
@@ -50,7 +69,7 @@ class NearEntry<V> implements Copy {
 
   constructor(
     name: string,
-    of: Map<string, NearEntry<V>>,
+    group: Group<V>,
     { source, partition, askedAt, askedAtMs }: Question,
     { place, ttlMs, ageMs = 0, idleMs }: Found,
     value: V,
@@ -63,7 +82,7 @@ class NearEntry<V> implements Copy {
     this.place = place!;
     this.askedAt = askedAt;
     this.name = name;
-    this.of = of;
+    this.group = group;
     this.value = sharedBytes === undefined ? undefined : value;
     this.bytes = sharedBytes === undefined ? plain : undefined;
     this.sizeBytes = entryBytes + 2 * name.length + (sharedBytes ?? plain.length);
@@ -80,8 +99,9 @@ class NearEntry<V> implements Copy {
 export class NearCache {
   readonly reader: NearReader;
   readonly runtime: Runtime;
+  readonly admission: NearAdmission;
   readonly #sizeBytesMax: number;
-  readonly #values = new WeakMap<object, Map<string, NearValues<unknown>>>();
+  readonly #registries = new WeakMap<object, Registry<unknown>>();
   #newest: NearEntry<unknown> | undefined;
   #oldest: NearEntry<unknown> | undefined;
   /** The next to be looked at when memory is short. */
@@ -92,6 +112,7 @@ export class NearCache {
   constructor(reader: NearReader, runtime: Runtime, sizeBytesMax: number) {
     this.reader = reader;
     this.runtime = runtime;
+    this.admission = new NearAdmission(runtime);
     this.#sizeBytesMax = sizeBytesMax;
   }
 
@@ -105,34 +126,39 @@ export class NearCache {
 
   /** Those whose keys begin with `prefix`, as that serializer reads them. */
   of<V>(prefix: string, codec: Codec<V>): NearValues<V> {
-    let byPrefix = this.#values.get(codec.serializer);
-    if (byPrefix === undefined) {
-      byPrefix = new Map();
-      this.#values.set(codec.serializer, byPrefix);
+    let registry = this.#registries.get(codec.serializer);
+    if (registry === undefined) {
+      registry = new Map();
+      this.#registries.set(codec.serializer, registry);
     }
-    let values = byPrefix.get(prefix);
-    if (values === undefined) {
-      values = new NearValues<unknown>(this, prefix, codec as Codec<unknown>);
-      byPrefix.set(prefix, values);
-    }
-    return values as NearValues<V>;
+    return new NearValues(this, prefix, codec, registry as Registry<V>);
   }
 
   add(entry: NearEntry<unknown>): void {
-    if (entry.sizeBytes > this.#sizeBytesMax) return;
+    const { group } = entry;
+    if (entry.sizeBytes + overheadBytesOf(group) > this.#sizeBytesMax) return;
+    if (group.entries.size === 0) {
+      group.registry.set(group.prefix, group);
+      this.#sizeBytes += overheadBytesOf(group);
+    }
     this.#sizeBytes += entry.sizeBytes;
     this.#size++;
     entry.older = this.#newest;
     if (this.#newest !== undefined) this.#newest.newer = entry;
     this.#newest = entry;
     this.#oldest ??= entry;
-    entry.of.set(entry.name, entry);
+    group.entries.set(entry.name, entry);
     while (this.#sizeBytes > this.#sizeBytesMax) this.#evict();
   }
 
   remove(entry: NearEntry<unknown>): void {
-    if (entry.of.get(entry.name) !== entry) return;
-    entry.of.delete(entry.name);
+    const { group } = entry;
+    if (group.entries.get(entry.name) !== entry) return;
+    group.entries.delete(entry.name);
+    if (group.entries.size === 0) {
+      group.registry.delete(group.prefix);
+      this.#sizeBytes -= overheadBytesOf(group);
+    }
     this.#sizeBytes -= entry.sizeBytes;
     this.#size--;
     const { newer, older } = entry;
@@ -161,14 +187,22 @@ export class NearValues<V> {
   readonly #runtime: Runtime;
   readonly #prefix: string;
   readonly #codec: Codec<V>;
-  readonly #entries = new Map<string, NearEntry<V>>();
+  readonly #registry: Registry<V>;
+  /** Saves the look-up in the registry. Once empty, it has been unregistered. */
+  #lastGroup: Group<V> | undefined;
 
-  constructor(near: NearCache, prefix: string, codec: Codec<V>) {
+  constructor(near: NearCache, prefix: string, codec: Codec<V>, registry: Registry<V>) {
     this.#near = near;
+    this.#registry = registry;
     this.#reader = near.reader;
     this.#runtime = near.runtime;
     this.#codec = codec;
     this.#prefix = prefix;
+  }
+
+  get #group(): Group<V> | undefined {
+    if (!this.#lastGroup?.entries.size) this.#lastGroup = this.#registry.get(this.#prefix);
+    return this.#lastGroup;
   }
 
   /** Whether all members know such copies. */
@@ -176,30 +210,38 @@ export class NearValues<V> {
     return this.#reader.isOn;
   }
 
+  /** After a miss: whether the value should be kept this time. */
+  admits(name: string): boolean {
+    return this.isOn && this.#near.admission.admits(this.#prefix, requireKey(name));
+  }
+
   /** As {@link find}, for callers who look at many at once. */
   peek(name: string): V | undefined {
-    return this.#entries.size === 0 ? undefined : this.find(name, undefined, this.#reader.callbackMs);
+    return this.#group === undefined ? undefined : this.find(name, undefined, this.#reader.callbackMs);
   }
 
   /** Undefined: there is none here. `eager`: nor if that share of its life is over. */
-  find(name: string, eager?: number, nowMs: number = this.#runtime.monotonicMs()): V | undefined {
-    const entry = this.#entries.get(name);
+  find(name: string, eager?: number, atMs?: number): V | undefined {
+    const entry = this.#group?.entries.get(name);
     if (entry === undefined) return undefined;
+    const nowMs = atMs ?? this.#runtime.monotonicMs();
     const reader = this.#reader;
     if (nowMs >= entry.endsAtMs || !reader.holds(entry, nowMs)) {
+      if (reader.isOverwritten(entry)) this.#near.admission.invalidated(this.#prefix, name, entry.hits);
       // A lease that has run out may go on.
       if (nowMs >= entry.endsAtMs || reader.isVoid(entry)) this.#near.remove(entry as NearEntry<unknown>);
       return undefined;
     }
     if (eager !== undefined && entry.isOld(nowMs, eager)) return undefined;
     entry.isUsed = true;
+    entry.hits++;
     reader.hits++;
     const { source } = entry;
     if (entry.toldIn !== source.renewals) {
       entry.toldIn = source.renewals;
       reader.uses(source, this.#prefix + name);
     }
-    return entry.bytes === undefined ? entry.value : this.#codec.decode(spanOf(entry.bytes));
+    return entry.bytes === undefined ? entry.value : this.#codec.decode(spanOf(entry.bytes), name);
   }
 
   /** To be called before the owner is asked, and given to {@link keep} with what it has. Undefined: nothing may be kept just now. */
@@ -213,12 +255,13 @@ export class NearValues<V> {
   /** The value of what was found, which is kept if its owner will tell when it changes. */
   async keep(name: string, question: Question, found: Found): Promise<V> {
     const plain = await this.#codec.unpack(found);
-    const value = this.#codec.decode(spanOf(plain));
+    const value = this.#codec.decode(spanOf(plain), name);
     if (found.place === undefined) return value;
-    const before = this.#entries.get(name);
+    const before = this.#group?.entries.get(name);
     if (before !== undefined) this.#near.remove(before as NearEntry<unknown>);
-    const asked = planted.keepOvertakenCopy ? { ...question, askedAt: this.#near.reader.now } : question;
-    this.#near.add(new NearEntry(name, this.#entries, asked, found, value, plain) as NearEntry<unknown>);
+    const asked = mutants.keepOvertakenCopy ? { ...question, askedAt: this.#near.reader.now } : question;
+    const group = this.#group ?? { prefix: this.#prefix, entries: new Map(), registry: this.#registry };
+    this.#near.add(new NearEntry(name, group, asked, found, value, plain) as NearEntry<unknown>);
     return value;
   }
 
@@ -228,7 +271,8 @@ export class NearValues<V> {
     const question = this.ask(key);
     const request = operation(Code.nearFind, [key], { numbers: [question?.source.session ?? -1] });
     const found = await scope.run(request, ownFound, call);
-    if (found === undefined || question === undefined) return found && (await this.#codec.decodeFound(found));
+    if (found === undefined || question === undefined)
+      return found && (await this.#codec.decodeFound(found, name));
     return await this.keep(name, question, found);
   }
 }

@@ -38,17 +38,22 @@ test.each<[unknown, number]>([
 test.each<[string, () => Promise<unknown>, string, RegExp]>([
   [
     "a number in place of options",
-    () => cache.set("k", 1, anything(60)),
+    () => cache.increment("k", 1, anything(60)),
     "OPTION_INVALID",
-    /of set are .*, not 60$/,
+    /of increment must be .*, not 60$/,
   ],
   [
     "an option that there isn't",
-    () => cache.set("k", 1, anything({ tll: 1 })),
+    () => cache.increment("k", 1, anything({ tll: 1 })),
     "OPTION_INVALID",
     /mean "ttl"\?$/,
   ],
-  ["a ttl without a unit", () => cache.set("k", 1, anything({ ttl: "60" })), "TTL_INVALID", /not "60"$/],
+  [
+    "a ttl without a unit",
+    () => cache.increment("k", 1, anything({ ttl: "60" })),
+    "TTL_INVALID",
+    /not "60"$/,
+  ],
   [
     "a ttl that is a Date",
     () => cache.set("k", 1, anything({ ttl: new Date() })),
@@ -59,15 +64,20 @@ test.each<[string, () => Promise<unknown>, string, RegExp]>([
     "a jitter below 0",
     () => cache.set("k", 1, { ttl: 1, jitter: -1 }),
     "OPTION_INVALID",
-    /^jitter is .*, not -1$/,
+    /^jitter must be .*, not -1$/,
   ],
   [
     "a timeout of 0 for a factory",
     () => cache.getOrSet("k", () => 1, { timeout: 0 }),
     "OPTION_INVALID",
-    /^timeout is .*, at least 1 ms/,
+    /^timeout must be .*, at least 1 ms/,
   ],
-  ["a timeout of 0", () => cache.get("k", { timeout: 0 }), "OPTION_INVALID", /^timeout is .*, at least 1 ms/],
+  [
+    "a timeout of 0",
+    () => cache.get("k", { timeout: 0 }),
+    "OPTION_INVALID",
+    /^timeout must be .*, at least 1 ms/,
+  ],
   [
     "a signal that is none",
     () => cache.get("k", anything({ signal: {} })),
@@ -76,9 +86,9 @@ test.each<[string, () => Promise<unknown>, string, RegExp]>([
   ],
   [
     "an option of another method",
-    () => cache.delete("k", anything({ ttl: 1 })),
+    () => cache.expire("k", anything({ ttl: 1 })),
     "OPTION_INVALID",
-    /^delete has no/,
+    /^expire has no/,
   ],
   [
     "a text as the keys",
@@ -105,7 +115,12 @@ test.each<[string, () => Promise<unknown>, string, RegExp]>([
     "OPTION_INVALID",
     /^prefix/,
   ],
-  ["a touch without a ttl", () => cache.touch("k", anything(undefined)), "TTL_INVALID", /^touch takes a ttl/],
+  [
+    "a touch without a ttl",
+    () => cache.touch("k", anything(undefined)),
+    "TTL_INVALID",
+    /^touch requires a ttl/,
+  ],
   [
     "an update without a function",
     () => cache.update("k", anything(1)),
@@ -122,7 +137,7 @@ test.each<[string, () => Promise<unknown>, string, RegExp]>([
     "a text where bytes are due",
     () => cache.namespace("b", { serializer: "bytes" }).set("k", anything("text")),
     "FIELD_INVALID",
-    /not as "text"$/,
+    /not "text"$/,
   ],
   ["half a character", () => cache.get("\ud800"), "KEY_INVALID", /surrogate/],
 ])("%s is refused in the method's own words", async (_what, call, code, message) => {
@@ -179,7 +194,10 @@ test("an option that is undefined leaves the default as it is", async () => {
 test("a value that can't be read is made anew, and what was thrown is told whatever it is", async () => {
   await cache.namespace("odd", { serializer: "bytes" }).set("k", Buffer.from("{no JSON"));
   const odd = cache.namespace<string>("odd");
-  await expect(odd.get("k")).rejects.toThrow(SyntaxError);
+  await expect(odd.get("k")).rejects.toMatchObject({
+    code: "VALUE_UNDECODABLE",
+    cause: expect.any(SyntaxError),
+  });
   expect([await odd.getOrSet("k", () => "made"), await odd.get("k")]).toEqual(["made", "made"]);
   const thrown: unknown = Object.create(null);
   const failing = cache.getOrSet("thrown", () => {

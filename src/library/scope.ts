@@ -1,29 +1,30 @@
 /** What the methods of one cache, or of one of its namespaces, work with. */
-import type { CacheNode } from "../cache/node.ts";
-import { hasMore, type Put, putOf } from "../cache/operations/entries.ts";
-import { Code, type Operation, operation, type Request, setOf } from "../cache/operations/operation.ts";
+
+import { RingcacheError } from "../base/errors.ts";
+import { keptAlive, type Runtime } from "../base/runtime.ts";
+import { Code, type Operation, operation, type Request, setOf } from "../cache/keyspace/operation.ts";
 import {
   type Failure,
   isFailure,
   isWrongType,
   type Result,
   wrongTypeError,
-} from "../cache/operations/result.ts";
-import type { Batch } from "../cache/requests/batch.ts";
-import { elsewhere, type OwnReads } from "../cache/requests/own-reads.ts";
-import { RingcacheError } from "../errors.ts";
-import type { Log } from "../log.ts";
-import type { NamespaceCounts } from "../metrics/namespaces.ts";
-import type { Runtime } from "../runtime.ts";
+} from "../cache/keyspace/result.ts";
+import type { CacheNode } from "../cache/node.ts";
+import { hasMore, type Put, putOf } from "../cache/operations/types/entries.ts";
+import type { Batch } from "../cache/routing/batch.ts";
+import { elsewhere, type OwnReads } from "../cache/routing/own-reads.ts";
 import { type Span, spanOf } from "../storage/span.ts";
-import type { Spans } from "../tracing.ts";
-import { type CallOptions, run, unlessDue } from "./calls.ts";
-import type { Codec, Encoded } from "./codec.ts";
-import { putWith, type SetOptions } from "./entry-options.ts";
-import { FlightRoom } from "./flight-room.ts";
-import { keyBytes, requireKey } from "./keys.ts";
-import type { DefaultOptions } from "./load-options.ts";
+import type { Log } from "../telemetry/log.ts";
+import type { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
+import type { Spans } from "../telemetry/tracing.ts";
+import type { Codec, Encoded } from "./encoding/codec.ts";
+import { keyBytes, requireKey } from "./encoding/keys.ts";
 import { NearCache, type NearValues } from "./near-cache.ts";
+import { type CallOptions, run, unlessDue } from "./options/calls.ts";
+import { putWith, type SetOptions } from "./options/entry-options.ts";
+import type { DefaultOptions } from "./options/load-options.ts";
+import { FlightRoom } from "./shared-loads.ts";
 import { Unstored } from "./unstored.ts";
 
 /** Between a namespace and a key in it. */
@@ -65,7 +66,7 @@ export class Host {
     this.runtime = runtime;
     this.ownReads = node.ownReads();
     this.near = node.near && new NearCache(node.near, runtime, nearBytesMax);
-    this.flights = new FlightRoom(node);
+    this.flights = new FlightRoom(node, runtime);
     this.unstored = new Unstored(runtime, log);
     this.spans = spans;
     this.#release = release;
@@ -95,8 +96,14 @@ export class Host {
   }
 
   close(): Promise<void> {
-    this.#closing ??= this.node.leave().then(this.#release);
+    this.#closing ??= keptAlive(this.runtime, this.#leave());
     return this.#closing;
+  }
+
+  async #leave(): Promise<void> {
+    if (this.#compressing.size > 0) await Promise.all(this.#compressing.values());
+    await this.node.leave();
+    await this.#release();
   }
 }
 
@@ -110,6 +117,8 @@ export interface ScopeOptions<V> {
 export class Scope<V> {
   readonly host: Host;
   readonly prefix: string;
+  /** Empty for the cache itself. */
+  readonly namespace: string;
   readonly codec: Codec<V>;
   readonly defaults: DefaultOptions | undefined;
   readonly counts: NamespaceCounts;
@@ -122,7 +131,8 @@ export class Scope<V> {
     this.codec = codec;
     this.defaults = defaults;
     this.near = host.near?.of(prefix, codec);
-    this.counts = host.node.namespaces.of(prefix.slice(0, -separator.length));
+    this.namespace = prefix.slice(0, -separator.length);
+    this.counts = host.node.namespaces.of(this.namespace);
   }
 
   /** Throws KEY_MISSING, KEY_INVALID and KEY_TOO_LONG. */
@@ -137,7 +147,7 @@ export class Scope<V> {
     const { codec, host, prefix } = this;
     // Compressed values travel, and are unpacked by whoever wants them.
     if (host.ownReads === undefined || codec.compressAboveBytes !== undefined) return elsewhere;
-    return host.ownReads.read(prefix + key, codec.decode);
+    return host.ownReads.read(prefix + key, (value) => codec.decode(value, key));
   }
 
   /** Throws OPTION_INVALID and TTL_INVALID. */
@@ -189,8 +199,13 @@ export class Scope<V> {
   }
 
   #run<T>(request: Request, of: (result: Result) => T, call?: CallOptions): Promise<T> {
-    const { node, runtime } = this.host;
-    const answer = run(node, request, (result) => (isFailure(result) ? refuse(result) : of(result)), call);
+    const { runtime } = this.host;
+    const answer = run(
+      this.host,
+      request,
+      (result) => (isFailure(result) ? refuse(result) : of(result)),
+      call,
+    );
     return call?.timeout === undefined ? answer : unlessDue(runtime, answer, call.timeout, request);
   }
 }

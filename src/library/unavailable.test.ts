@@ -66,7 +66,7 @@ test("the log and the metrics say that values aren't stored, and why", async () 
   await other.close();
   const [line, ...more] = warned.filter(({ event }) => event === "values-unstored");
   expect([line, more]).toEqual([
-    { event: "values-unstored", namespace: "", values: 1, error: "this value has no JSON form" },
+    { event: "values-unstored", namespace: "", values: 1, error: "the value can't be serialized as JSON" },
     [],
   ]);
 });

@@ -1,8 +1,8 @@
 /** Values that factories have made and the cluster doesn't have: each is made anew for the next who asks, and nobody may notice. */
-import { messageOf } from "../errors.ts";
-import { type Log, silentLog } from "../log.ts";
-import type { NamespaceCounts } from "../metrics/namespaces.ts";
-import type { Runtime } from "../runtime.ts";
+import { messageOf } from "../base/errors.ts";
+import type { Runtime } from "../base/runtime.ts";
+import { type Log, silentLog } from "../telemetry/log.ts";
+import type { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
 
 const tellEveryMs = 60_000;
 
@@ -27,7 +27,7 @@ export class Unstored {
     const [values, { namespace }, error] = [this.#values, counts, messageOf(why)];
     this.#log.warn(
       { event: "values-unstored", namespace, values, error },
-      `what factories have made isn't stored: ${error}`,
+      `loaded values were not stored: ${error}`,
     );
     this.#values = 0;
     this.#toldMs = nowMs;

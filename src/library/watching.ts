@@ -1,42 +1,47 @@
 /** Changes of entries as an application is told of them. */
 import { isUtf8 } from "node:buffer";
+import { RingcacheError } from "../base/errors.ts";
+import { keptAlive } from "../base/runtime.ts";
 import { ChangeKind, type Filter, type Change as Told } from "../cache/watches/change.ts";
 import type { Watcher } from "../cache/watches/watcher.ts";
-import { RingcacheError } from "../errors.ts";
-import { requireOptions } from "../options.ts";
-import { throwIfAborted, unlessAborted } from "./calls.ts";
-import { keyBytes, requireKey } from "./keys.ts";
+import { requireOptions } from "../config/options.ts";
+import { hasPrefix } from "../storage/databases.ts";
+import { keyBytes, requireKey } from "./encoding/keys.ts";
+import { throwIfAborted, unlessAborted } from "./options/calls.ts";
 import type { Scope } from "./scope.ts";
 
 export interface WatchOptions {
-  /** Only this key. */
+  /** Watches only this key. */
   readonly key?: string;
-  /** What the keys begin with. Neither: all keys of the cache or its namespace. */
+  /** Watches keys with this prefix. Without `key` or `prefix`, the whole cache or namespace is watched. */
   readonly prefix?: string;
-  /** Ends the watch: whoever waits for a change gets ABORTED. */
+  /** Stops the watch. A pending iteration rejects with ABORTED. */
   readonly signal?: AbortSignal;
 }
 
-/** Of one entry. `expire`: its life is over; it is gone, or `expire` has left it as a stale one. `evict`: it went for want of memory. */
+/**
+ * A change to one entry. After `expire`, the entry is either removed or stale. `evict` means that it was removed to
+ * free memory.
+ */
 export interface EntryChange {
   readonly type: "set" | "delete" | "expire" | "evict";
   readonly key: string;
 }
 
-/** Entries with that tag are gone, or stale if the mode is `expire`. Told once by each partition. */
+/** Entries with this tag were removed, or marked stale if the mode is `expire`. Emitted once per partition. */
 export interface TagChange {
   readonly type: "invalidate";
   readonly tag: string;
   readonly mode: "delete" | "expire";
 }
 
-/** Entries whose keys begin like that are gone; all, if that is empty. Told once by each partition. */
+/** Entries with this key prefix were removed; an empty prefix means all entries. Emitted once per partition. */
 export interface ClearChange {
   readonly type: "clear";
   readonly prefix: string;
 }
 
-/** Changes may have been missed before this. Look at what you need to know of: you are told of all that changes from now on. */
+/** Earlier changes may have been missed. Reload the state that you need; later changes will be reported. */
 export interface Gap {
   readonly type: "gap";
 }
@@ -51,7 +56,7 @@ export function watch(scope: Scope<unknown>, options: WatchOptions): AsyncIterab
     throw new RingcacheError("OPTION_INVALID", "watch takes a key or a prefix, not both");
   }
   if (typeof prefix !== "string" || !prefix.isWellFormed()) {
-    throw new RingcacheError("OPTION_INVALID", "prefix must be the beginning of a key");
+    throw new RingcacheError("OPTION_INVALID", "prefix must be a valid key prefix");
   }
   throwIfAborted(signal);
   const latin1 = (text: string): string => keyBytes(scope.prefix + text).toString("latin1");
@@ -82,7 +87,7 @@ class Changes implements AsyncIterableIterator<Change> {
       while (!this.#isOver) {
         throwIfAborted(this.#signal);
         this.#watcher ??= this.#scope.host.node.watchKeys(this.#filter);
-        const next = this.#watcher.next();
+        const next = keptAlive(this.#scope.host.runtime, this.#watcher.next());
         const told = await (this.#signal === undefined ? next : unlessAborted(next, this.#signal, "none"));
         if (told === undefined) break;
         const change = changeOf(told, this.#scope.prefix);
@@ -112,6 +117,7 @@ const byKey: Readonly<Partial<Record<ChangeKind, EntryChange["type"]>>> = {
 /** Undefined: it is of a key that has another form than those of the library. */
 function changeOf({ kind, name }: Told, scopePrefix: string): Change | undefined {
   const bytes = Buffer.from(name, "latin1");
+  if (hasPrefix(bytes)) return undefined;
   const text = bytes.toString("utf8");
   const type = byKey[kind];
   if (type !== undefined) {

@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, it } from "vitest";
-import type { RingcacheError } from "../errors.ts";
-import { silentLog } from "../log.ts";
-import { systemRuntime } from "../runtime.ts";
+import type { RingcacheError } from "../base/errors.ts";
+import { systemRuntime } from "../base/runtime.ts";
+import { silentLog } from "../telemetry/log.ts";
 import { MemoryTransport } from "./memory-transport.ts";
 import type { IncomingRequest, LinkEvent, PeerAddress, PeerIdentity } from "./messages.ts";
 import { Peers } from "./peers.ts";

@@ -4,7 +4,7 @@
  * the node with the lower id made. So calls, answers and acknowledgements of one turn leave in one write, and wake the
  * other process once.
  */
-import { RingcacheError } from "../errors.ts";
+import { RingcacheError } from "../base/errors.ts";
 import type { LinkContext } from "./context.ts";
 import type { FrameWriter } from "./frame-writer.ts";
 import { FrameType, Refusal, unknownRequest } from "./frames.ts";
@@ -67,14 +67,10 @@ function refusalOf(payload: Buffer): RingcacheError {
   // The request was carried out, and its reply dropped.
   const options = { outcome: "unknown" } as const;
   return payload[0] === Refusal.tooLarge
-    ? new RingcacheError("VALUE_TOO_LARGE", "the reply is larger than what nodes send one another", options)
-    : new RingcacheError(
-        "LINK_LOST",
-        "the reply was dropped: too much waits to be sent to this node",
-        options,
-      );
+    ? new RingcacheError("VALUE_TOO_LARGE", "the reply exceeds the peer message size limit", options)
+    : new RingcacheError("LINK_LOST", "the reply was dropped: the send queue to this node is full", options);
 }
 
 export function outOfTurn(type: FrameType): RingcacheError {
-  return new RingcacheError("FRAME_INVALID", `a frame of type ${type} out of turn`);
+  return new RingcacheError("FRAME_INVALID", `unexpected frame of type ${type}`);
 }

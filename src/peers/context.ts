@@ -1,7 +1,8 @@
 /** What every link of a node shares. */
-import type { Log } from "../log.ts";
-import type { Protocols } from "../release.ts";
-import type { Runtime } from "../runtime.ts";
+
+import type { Runtime } from "../base/runtime.ts";
+import type { Protocols } from "../config/release.ts";
+import type { Log } from "../telemetry/log.ts";
 import type { Carrier } from "./carrier.ts";
 import type { LinkEvent, PeerAddress, PeerIdentity, RequestHandler } from "./messages.ts";
 import type { Protections } from "./protection.ts";

@@ -1,7 +1,7 @@
 import { createSecretKey } from "node:crypto";
 import { expect, test } from "vitest";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
-import { silentLog } from "../log.ts";
+import { silentLog } from "../telemetry/log.ts";
 import { Dial } from "./dial.ts";
 import { Protections } from "./protection.ts";
 import { SilenceWatch } from "./silence.ts";

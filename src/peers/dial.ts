@@ -1,8 +1,8 @@
 /** One connection that this node makes: it connects, authenticates, and then carries requests and replies, of both sides. */
 import type { KeyObject } from "node:crypto";
-import { formatAddress } from "../addresses.ts";
-import { messageOf, RingcacheError } from "../errors.ts";
-import type { Timer } from "../runtime.ts";
+import { messageOf, RingcacheError } from "../base/errors.ts";
+import type { Timer } from "../base/runtime.ts";
+import { formatAddress } from "../net/addresses.ts";
 import { outOfTurn } from "./carrier.ts";
 import type { LinkContext } from "./context.ts";
 import { FrameWriter } from "./frame-writer.ts";
@@ -10,7 +10,7 @@ import {
   FrameDecoder,
   type FrameHandler,
   FrameType,
-  frameSizeBytesMax,
+  frameSizeBytesMaxOf,
   handshakeFrameSizeBytesMax,
   isAnswer,
 } from "./frames.ts";
@@ -178,7 +178,7 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
     const { protocols } = this.#context;
     const welcome = decodeWelcome(this.#secret, payload, this.#hello);
     if (welcome === undefined) {
-      throw new RingcacheError("FRAME_INVALID", "the other side doesn't know the platform's secret");
+      throw new RingcacheError("FRAME_INVALID", "the peer doesn't have the cluster secret");
     }
     const { id, incarnation } = welcome.from;
     if (!sameIdentity(welcome.from, this.#peer)) {
@@ -187,7 +187,7 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
     }
     const version = commonVersion(protocols, welcome.protocols);
     if (version === undefined) {
-      const theirs = `versions ${welcome.protocols.join(" to ")} of the protocol between nodes`;
+      const theirs = `peer protocol versions ${welcome.protocols.join(" to ")}`;
       this.#finish("lost", new Error(`${id} speaks ${theirs}, this node ${protocols.join(" to ")}`));
       return;
     }
@@ -195,7 +195,8 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
     this.writer.write(FrameType.proof, 0, 0, encodeProof(this.#secret, this.#hello, payload));
     this.#open = true;
     this.#timeout.cancel();
-    this.#decoder.sizeBytesMax = frameSizeBytesMax;
+    this.writer.sizeBytesMax = frameSizeBytesMaxOf(version);
+    this.#decoder.sizeBytesMax = this.writer.sizeBytesMax;
     this.#owner.opened();
   }
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest";
-import { systemRuntime } from "../runtime.ts";
+import { systemRuntime } from "../base/runtime.ts";
 import { FrameWriter } from "./frame-writer.ts";
 import { FrameDecoder, FrameType } from "./frames.ts";
 import type { ByteStream } from "./transport.ts";

@@ -1,10 +1,11 @@
 /** What goes out on one stream: small frames at the end of each turn, the first of many earlier, and between them large payloads, part by part. */
-import type { Runtime } from "../runtime.ts";
+import type { Runtime } from "../base/runtime.ts";
 import {
   encodeAnnouncement,
   encodeFrame,
   type FrameType,
   frameSizeBytes,
+  frameSizeBytesMax,
   partSizeBytes,
   FrameType as Type,
   writeHeader,
@@ -43,6 +44,8 @@ interface Large {
  * whose order matters.
  */
 export class FrameWriter {
+  /** The largest frame that the peer accepts. Larger payloads are sent in parts. */
+  sizeBytesMax: number = frameSizeBytesMax;
   readonly #runtime: Runtime;
   readonly #stream: ByteStream;
   /** Requests of these kinds arrive in the order in which they were written. */
@@ -139,6 +142,11 @@ export class FrameWriter {
       if (this.#isOrdered(type, kind)) this.#orderedLarge++;
       return;
     }
+    // Checked now, because TLS reports a write as finished only in a later tick.
+    if (this.#batchBytes === 0 && this.#stream.queuedBytes === 0) {
+      this.#from = 0;
+      this.#to = 0;
+    }
     const size = frameSizeBytes(payload.length);
     this.#batchBytes += size;
     if (payload.length >= ownBufferBytes) {
@@ -180,7 +188,7 @@ export class FrameWriter {
   #sendEarly(): void {
     if (this.#batchBytes < this.#earlyBytes || this.#stream.queuedBytes > 0) return;
     this.#earlyBytes *= earlyGrowth;
-    this.sendNow();
+    this.sendAhead();
   }
 
   /** Has the other side begin while this one goes on. Over TLS each write costs more than that gains. */
@@ -202,10 +210,6 @@ export class FrameWriter {
     const parts = this.#filled;
     this.#filled = [];
     stream.write(parts, holdsUpParts ? this.#written : undefined);
-    // Nearly always the kernel takes everything at once: the slab is used again.
-    if (stream.queuedBytes > 0) return;
-    this.#from = 0;
-    this.#to = 0;
   }
 
   /** Hands everything to the stream, however much that is: nothing more is written. */
@@ -230,13 +234,14 @@ export class FrameWriter {
     const large = this.#large[0]!;
     const { type, kind, callId, payload, sentBytes } = large;
     const parts: Buffer[] = [];
-    if (payload.length <= partSizeBytes) parts.push(encodeFrame(type, kind, callId, payload));
+    const isWhole = frameSizeBytes(payload.length) <= this.sizeBytesMax;
+    if (isWhole) parts.push(encodeFrame(type, kind, callId, payload));
     else {
       if (sentBytes === 0) parts.push(encodeAnnouncement(type, kind, callId, payload.length));
       const part = payload.subarray(sentBytes, sentBytes + partSizeBytes);
       parts.push(headerOf(Type.part, kind, callId, part.length), part);
     }
-    large.sentBytes = Math.min(sentBytes + partSizeBytes, payload.length);
+    large.sentBytes = isWhole ? payload.length : Math.min(sentBytes + partSizeBytes, payload.length);
     this.#largeBytes -= large.sentBytes - sentBytes;
     for (const { length } of parts) this.#bytes += length;
     if (large.sentBytes === payload.length) {

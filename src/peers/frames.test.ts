@@ -153,12 +153,12 @@ describe("FrameDecoder", () => {
     ["more than was announced", [encodeAnnouncement(request, 0, 1, 1), Buffer.concat([one, one])]],
   ])("refuses %s, before there is memory for it", (_, sent) => {
     const decode = decoder([]);
-    expect(() => decode.push(Buffer.concat(sent))).toThrow(/FRAME_INVALID|announced|to come/);
+    expect(() => decode.push(Buffer.concat(sent))).toThrow(/FRAME_INVALID|is unexpected|remaining/);
   });
 
   it("takes no large payload from a stranger", () => {
     const decode = decoder([], handshakeFrameSizeBytesMax);
-    expect(() => decode.push(encodeAnnouncement(request, 0, 1, 10_000))).toThrow(/announced out of turn/);
+    expect(() => decode.push(encodeAnnouncement(request, 0, 1, 10_000))).toThrow(/is unexpected/);
   });
 });
 

@@ -7,7 +7,7 @@
  * so that small frames needn't wait for all of it: a frame of type `large` announces it (u8 type, u32 size of the payload), and frames of type
  * `part` bring it. On one stream large payloads follow one another.
  */
-import { RingcacheError } from "../errors.ts";
+import { RingcacheError } from "../base/errors.ts";
 
 export const FrameType = {
   hello: 1,
@@ -36,12 +36,21 @@ export const Refusal = {
   unknown: 3,
 } as const;
 
-/** A node that speaks version 2 of the protocol, and no later one, closes a link over which a request of a later kind comes. */
-const kindOfVersion2Max = 14;
+/**
+ * Protocol version 2 is that of 0.1.0. It sends every payload as a single frame, and closes the link on a request of a later kind or on
+ * a refusal.
+ */
+const kindOfVersion2Max = 9;
+const frameOfVersion2BytesMax = 17 * 1024 * 1024;
+
+/** The largest frame on an authenticated link of that protocol version. */
+export function frameSizeBytesMaxOf(version: number): number {
+  return version === 2 ? frameOfVersion2BytesMax : frameSizeBytesMax;
+}
 
 /** `node` is of an older release than who asks. */
 export function unknownRequest(node: string): RingcacheError {
-  return new RingcacheError("METHOD_UNKNOWN", `${node} is of a release that doesn't know this request`);
+  return new RingcacheError("METHOD_UNKNOWN", `${node} runs a release that doesn't support this request`);
 }
 
 /** Why `node` can't be sent a request, over a link of that version of the protocol; undefined if it can. `version` 0: that isn't known yet. */
@@ -51,8 +60,9 @@ export function whyNotSent(
   kind: number,
   sizeBytes: number,
 ): RingcacheError | undefined {
-  if (sizeBytes > payloadSizeBytesMax) {
-    const message = `a request of ${sizeBytes} bytes; at most ${payloadSizeBytesMax} can be sent`;
+  const sizeBytesMax = version === 2 ? frameOfVersion2BytesMax - headerBytes : payloadSizeBytesMax;
+  if (sizeBytes > sizeBytesMax) {
+    const message = `a request of ${sizeBytes} bytes; at most ${sizeBytesMax} can be sent`;
     return new RingcacheError("VALUE_TOO_LARGE", message);
   }
   return version === 2 && kind > kindOfVersion2Max ? unknownRequest(node) : undefined;
@@ -248,7 +258,7 @@ export class FrameDecoder {
   /** For the frame with the present header. */
   #bufferOf(size: number): Buffer {
     const isBrief = this.#header[4] === FrameType.request && this.#briefKinds.includes(this.#header[5]!);
-    if (!isBrief) return Buffer.allocUnsafe(size);
+    if (!isBrief || size > frameSizeBytesMax) return Buffer.allocUnsafe(size);
     if (this.#spare.length < size) this.#spare = Buffer.allocUnsafeSlow(size);
     return this.#spare.subarray(0, size);
   }
@@ -269,7 +279,7 @@ export class FrameDecoder {
     // Strangers may announce nothing. All bounds are checked before there is memory for any of it.
     const sizeBytesMax = this.#sizeBytesMax < frameSizeBytesMax ? 0 : payloadSizeBytesMax;
     if (this.#large !== undefined || !isKnown || size === 0 || size > sizeBytesMax) {
-      this.#refuse(`a payload of ${size} bytes is announced out of turn or is too large`);
+      this.#refuse(`a payload of ${size} bytes is unexpected or too large`);
     }
     this.#large = { type: type as FrameType, kind, callId, payload: Buffer.allocUnsafeSlow(size), have: 0 };
   }
@@ -278,7 +288,7 @@ export class FrameDecoder {
     this.#partBytes = frameBytes - headerBytes;
     const left = this.#large === undefined ? 0 : this.#large.payload.length - this.#large.have;
     if (this.#partBytes === 0 || this.#partBytes > left) {
-      this.#refuse(`a part of ${this.#partBytes} bytes; ${left} are still to come`);
+      this.#refuse(`received a part of ${this.#partBytes} bytes with ${left} remaining`);
     }
   }
 
@@ -304,7 +314,7 @@ export class FrameDecoder {
   }
 
   #typeOf(type: number): FrameType {
-    if (type < FrameType.hello || type > FrameType.part) this.#refuse(`a frame of the unknown type ${type}`);
+    if (type < FrameType.hello || type > FrameType.part) this.#refuse(`unknown frame type ${type}`);
     return type as FrameType;
   }
 

@@ -14,8 +14,8 @@
  * every release can read the handshake of every other.
  */
 import { createHmac, type KeyObject, timingSafeEqual } from "node:crypto";
-import { RingcacheError } from "../errors.ts";
-import { firstReleases, type Protocols } from "../release.ts";
+import { RingcacheError } from "../base/errors.ts";
+import { firstReleases, type Protocols } from "../config/release.ts";
 import type { PeerIdentity } from "./messages.ts";
 
 /** Of the handshake itself. */
@@ -79,7 +79,7 @@ function name(text: string): Buffer {
   if (bytes.length > nameBytesMax) {
     throw new RingcacheError(
       "OPTION_INVALID",
-      `a node's or platform's name is longer than ${nameBytesMax} bytes`,
+      `the node or cluster name is longer than ${nameBytesMax} bytes`,
     );
   }
   return Buffer.concat([Buffer.of(bytes.length), bytes]);

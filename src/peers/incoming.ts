@@ -3,8 +3,8 @@
  * {@link Carrier} of this node's own calls as well.
  */
 import type { KeyObject } from "node:crypto";
-import { messageOf, RingcacheError } from "../errors.ts";
-import type { Timer } from "../runtime.ts";
+import { messageOf, RingcacheError } from "../base/errors.ts";
+import type { Timer } from "../base/runtime.ts";
 import { type Carrier, type CarrierUser, deliverAnswer, outOfTurn } from "./carrier.ts";
 import type { LinkContext } from "./context.ts";
 import { FrameWriter } from "./frame-writer.ts";
@@ -12,7 +12,7 @@ import {
   FrameDecoder,
   type FrameHandler,
   FrameType,
-  frameSizeBytesMax,
+  frameSizeBytesMaxOf,
   handshakeFrameSizeBytesMax,
   isAnswer,
 } from "./frames.ts";
@@ -164,7 +164,8 @@ export class IncomingLink implements StreamHandlers, FrameHandler, RequestsOwner
     const from = this.#requests?.from;
     const { log } = this.#context;
     const { remote } = this.#stream;
-    if (from === undefined) log.debug({ event: "stranger", remote, code }, `turned a stranger away: ${why}`);
+    if (from === undefined)
+      log.debug({ event: "stranger", remote, code }, `rejected a peer connection: ${why}`);
     else log.warn({ event: "link-closed", peer: from.id, remote, code }, `closing the link: ${why}`);
     this.destroy();
   }
@@ -183,21 +184,23 @@ export class IncomingLink implements StreamHandlers, FrameHandler, RequestsOwner
       this.writer.flush();
       return;
     }
-    throw new RingcacheError("FRAME_INVALID", "not a hello of this platform");
+    throw new RingcacheError("FRAME_INVALID", "invalid hello for this cluster");
   }
 
   #proof({ from, to, protocols, secret, message, welcome }: Challenge, payload: Buffer): void {
     const { protocols: ours, protections } = this.#context;
     if (!sameIdentity(to, this.#self) || !proofIsRight(secret, payload, message, welcome)) {
-      throw new RingcacheError("FRAME_INVALID", "not a proof of who it is");
+      throw new RingcacheError("FRAME_INVALID", "invalid proof of identity");
     }
     protections.check(from, this.#stream);
-    if (commonVersion(ours, protocols) === undefined) {
-      throw new RingcacheError("FRAME_INVALID", "it speaks no version of the protocol that this node does");
+    const version = commonVersion(ours, protocols);
+    if (version === undefined) {
+      throw new RingcacheError("FRAME_INVALID", "no common protocol version");
     }
     this.#requests = new Requests(this.#context, from, this);
     this.#timeout.cancel();
-    this.#decoder.sizeBytesMax = frameSizeBytesMax;
+    this.writer.sizeBytesMax = frameSizeBytesMaxOf(version);
+    this.#decoder.sizeBytesMax = this.writer.sizeBytesMax;
     this.#owner.authenticated(this);
   }
 

@@ -2,7 +2,7 @@
  * What comes in on a connection, decoded in as many turns of the event loop as it takes: a few bytes can ask for much work, and everybody else would
  * wait meanwhile.
  */
-import type { Runtime } from "../runtime.ts";
+import type { Runtime } from "../base/runtime.ts";
 import { type FrameDecoder, FrameType } from "./frames.ts";
 import type { ByteStream } from "./transport.ts";
 

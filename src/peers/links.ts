@@ -1,10 +1,10 @@
 /** How a node's links to the others are protected, as its options say. */
 import { createSecretKey, type KeyObject } from "node:crypto";
-import type { Log } from "../log.ts";
-import type { LinkProtection } from "../release.ts";
-import type { Runtime } from "../runtime.ts";
-import type { Certificates } from "../tls/certificates.ts";
-import { LiveFiles, type Parse } from "../tls/live-files.ts";
+import type { Runtime } from "../base/runtime.ts";
+import type { LinkProtection } from "../config/release.ts";
+import type { Certificates } from "../net/tls/certificates.ts";
+import { LiveFiles, type Parse } from "../net/tls/live-files.ts";
+import type { Log } from "../telemetry/log.ts";
 import { TlsTransport } from "./tls.ts";
 import type { Transport } from "./transport.ts";
 
@@ -52,7 +52,7 @@ export async function openLinks({
   try {
     if (secretFile !== "") {
       const parse: Parse<readonly KeyObject[]> = ([content]) => secretsIn(secretFile, content!);
-      const what = "the secret of the links between nodes";
+      const what = "the peer link secret";
       files = await LiveFiles.open({ what, paths: [secretFile], parse, ...rest });
     }
     const own = files;
@@ -70,7 +70,7 @@ function secretsIn(path: string, content: Buffer): readonly KeyObject[] {
   const lines = content.toString("latin1").split(/\s+/).filter(Boolean);
   if (lines.length < 1 || lines.length > 2 || !lines.every((line) => /^[0-9a-f]{64}$/i.test(line))) {
     throw new Error(
-      `${path} must hold one or two lines of 64 hexadecimal digits, as \`openssl rand -hex 32\` prints them`,
+      `${path} must contain one or two lines of 64 hexadecimal digits, as printed by \`openssl rand -hex 32\``,
     );
   }
   return lines.map((line) => createSecretKey(Buffer.from(line, "hex")));

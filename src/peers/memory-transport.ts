@@ -1,8 +1,8 @@
 /** Byte streams within one process: what `Peers` may rely on of a transport, and nothing that only TCP gives. */
 
-import { formatAddress } from "../addresses.ts";
-import { RingcacheError } from "../errors.ts";
-import type { Runtime } from "../runtime.ts";
+import { RingcacheError } from "../base/errors.ts";
+import type { Runtime } from "../base/runtime.ts";
+import { formatAddress } from "../net/addresses.ts";
 import type { ByteStream, Listener, StreamHandlers, Transport } from "./transport.ts";
 
 class MemoryStream implements ByteStream {

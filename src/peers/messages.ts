@@ -1,4 +1,4 @@
-import type { About } from "../release.ts";
+import type { About } from "../config/release.ts";
 
 /** Who a peer is: an id that was chosen and an incarnation that was drawn at its start. */
 export interface PeerIdentity {
@@ -43,7 +43,7 @@ export interface CallHandler {
    * METHOD_UNKNOWN: the peer is of a release that doesn't know it, outcome `none`.
    * LINK_LOST, DEADLINE_EXCEEDED: outcome `unknown` if the request had been handed to the network, else `none`.
    */
-  failed(error: import("../errors.ts").RingcacheError): void;
+  failed(error: import("../base/errors.ts").RingcacheError): void;
 }
 
 /** What is known of a link to a peer. */

@@ -1,7 +1,8 @@
 /** This node's calls to one peer: dials it, again when the connection is lost, and ends every call exactly once. */
-import { formatAddress } from "../addresses.ts";
-import { messageOf, type Outcome, RingcacheError } from "../errors.ts";
-import type { Timer } from "../runtime.ts";
+
+import { messageOf, type Outcome, RingcacheError } from "../base/errors.ts";
+import type { Timer } from "../base/runtime.ts";
+import { formatAddress } from "../net/addresses.ts";
 import { CallQueue } from "./call-queue.ts";
 import { type Carrier, type CarrierUser, deliverAnswer, failSoon, outOfTurn } from "./carrier.ts";
 import type { LinkContext } from "./context.ts";
@@ -111,7 +112,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     const writer = this.#holding === undefined ? this.#writer : undefined;
     if (this.#isImpossible(kind, payload, handler)) return;
     if (!(writer ?? this.#queue).hasRoom(payload.length, queuedBytesMax)) {
-      this.#overloaded(handler, `${this.queuedBytes} bytes wait to be sent`);
+      this.#overloaded(handler, `${this.queuedBytes} bytes are queued for sending`);
       return;
     }
     if (writer === undefined || !writer.batching || writer.batches !== this.#turnBatch) {
@@ -141,7 +142,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     const connection = (): Carrier | Dial => (this.#carrier ?? this.#dial)!;
     const heardBytes = (): number | undefined => (this.inFlight > 0 ? connection().bytesIn : undefined);
     this.#unwatch = silence.add(heardBytes, () => {
-      const why = `calls wait for ${this.peer.id}, and nothing comes in`;
+      const why = `no data received from ${this.peer.id} while calls are pending`;
       connection().invalid("LINK_LOST", why);
     });
   }
@@ -217,7 +218,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
   carrierLost(): void {
     const { linkEvent } = this.#context;
     this.#dial!.linger(() => linkEvent(this.peer, "closed"));
-    this.ended("lost", new Error("the connection that carried its calls is over"));
+    this.ended("lost", new Error("the connection that carried its calls was closed"));
   }
 
   ended(end: DialEnd, error: Error | undefined): void {
@@ -234,7 +235,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
       const why = error === undefined ? "" : `: ${messageOf(error)}`;
       this.#failAll(flushed, "PEER_UNREACHABLE", `can't reach ${where}${why}`, cause);
     } else {
-      const why = end === "refused" ? "nobody listens there" : "another node or incarnation answers there";
+      const why = end === "refused" ? "connection refused" : "another node or incarnation answers there";
       this.#failAll(flushed, "PEER_REFUSED", `can't reach ${where}: ${why}`, cause);
     }
     if (!this.#retained) this.#idle(this);

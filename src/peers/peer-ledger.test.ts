@@ -1,9 +1,9 @@
 /** What a node counts of each peer, over real connections that come and go. */
 import { afterEach, expect, test } from "vitest";
 import { until } from "../../tests/support/recorder.ts";
-import { silentLog } from "../log.ts";
-import type { PeerReading } from "../metrics/snapshot.ts";
-import { systemRuntime } from "../runtime.ts";
+import { systemRuntime } from "../base/runtime.ts";
+import { silentLog } from "../telemetry/log.ts";
+import type { PeerReading } from "../telemetry/metrics/snapshot.ts";
 import type { PeerAddress, PeerIdentity } from "./messages.ts";
 import { Peers } from "./peers.ts";
 import { tcpTransport } from "./tcp.ts";

@@ -1,5 +1,5 @@
 /** What goes over the links to each peer, whichever of the two nodes made them, and what went over those that are no more. */
-import type { PeerReading } from "../metrics/snapshot.ts";
+import type { PeerReading } from "../telemetry/metrics/snapshot.ts";
 import type { IncomingLink } from "./incoming.ts";
 import type { OutgoingLink } from "./outgoing.ts";
 

@@ -1,15 +1,15 @@
 import { createSecretKey } from "node:crypto";
 import { connect } from "node:net";
 import { afterEach, describe, expect, it } from "vitest";
-import { RingcacheError } from "../errors.ts";
-import { silentLog } from "../log.ts";
-import { systemRuntime } from "../runtime.ts";
+import { RingcacheError } from "../base/errors.ts";
+import { systemRuntime } from "../base/runtime.ts";
+import { silentLog } from "../telemetry/log.ts";
 import { encodeFrame, FrameType, payloadSizeBytesMax } from "./frames.ts";
 import { encodeHello } from "./handshake.ts";
 import { MemoryTransport } from "./memory-transport.ts";
 import type { IncomingRequest, LinkEvent, PeerAddress, PeerIdentity } from "./messages.ts";
+import type { PeersOptions } from "./peers.ts";
 import { Peers } from "./peers.ts";
-import type { PeersOptions } from "./peers-options.ts";
 import { tcpTransport } from "./tcp.ts";
 import { TlsTransport } from "./tls.ts";
 import type { Transport } from "./transport.ts";
@@ -370,9 +370,7 @@ describe.each([
     const { address } = await listening(b, { transport, protocols: [4, 5] });
     const error = await failure(make(a, { transport, protocols: [2, 3] }), address, echo);
     expect([error.code, error.outcome]).toEqual(["PEER_UNREACHABLE", "none"]);
-    expect(error.message).toContain(
-      "b speaks versions 4 to 5 of the protocol between nodes, this node 2 to 3",
-    );
+    expect(error.message).toContain("b speaks peer protocol versions 4 to 5, this node 2 to 3");
     const near = make(a, { transport, protocols: [3, 4] });
     expect((await near.requestPromise(address, echo, Buffer.from("x"), 10_000)).toString()).toBe("x");
   });

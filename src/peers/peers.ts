@@ -3,10 +3,13 @@
  * reaches; where two nodes dial each other, the calls of both go over one of the two connections (`carrier.ts`).
  */
 import { createHmac, createSecretKey, type KeyObject } from "node:crypto";
-import { RingcacheError } from "../errors.ts";
-import { descriptorsMax } from "../machine.ts";
-import type { PeerReading } from "../metrics/snapshot.ts";
-import { thisRelease } from "../release.ts";
+import { RingcacheError } from "../base/errors.ts";
+import { descriptorsMax } from "../base/machine.ts";
+import type { Runtime } from "../base/runtime.ts";
+import type { Protocols } from "../config/release.ts";
+import { thisRelease } from "../config/release.ts";
+import type { Log } from "../telemetry/log.ts";
+import type { PeerReading } from "../telemetry/metrics/snapshot.ts";
 import { type Carrier, failSoon, goesOverTheirs } from "./carrier.ts";
 import type { LinkContext } from "./context.ts";
 import { Dial } from "./dial.ts";
@@ -15,12 +18,11 @@ import { IncomingLink, type IncomingOwner } from "./incoming.ts";
 import type { CallHandler, LinkEvent, PeerAddress, PeerIdentity, RequestHandler } from "./messages.ts";
 import { OutgoingLink } from "./outgoing.ts";
 import { PeerLedger } from "./peer-ledger.ts";
-import type { PeersOptions, PeersStats } from "./peers-options.ts";
 import { pendingCallsMax } from "./pending.ts";
 import { type Directory, Protections } from "./protection.ts";
 import { hasNoAddress, ReturnLinks } from "./return-calls.ts";
 import { SilenceWatch } from "./silence.ts";
-import type { ByteStream, Listener } from "./transport.ts";
+import type { ByteStream, Listener, Transport } from "./transport.ts";
 
 /** Connections that have not proved who they are, of which a process with few descriptors takes fewer. The oldest makes room for a new one. */
 const strangersMost = 256;
@@ -29,6 +31,48 @@ const strangersShare = 1 / 16;
 const closeTimeoutMs = 1_000;
 
 type ProbeResult = "alive" | "refused" | "replaced" | "silent";
+
+export interface PeersOptions {
+  readonly runtime: Runtime;
+  readonly transport: Transport;
+  readonly log: Log;
+  readonly platform: string;
+  readonly self: PeerIdentity;
+  /** The platform's secret, 32 bytes. */
+  readonly secret: Uint8Array;
+  /** Those of this release by default. */
+  readonly protocols?: Protocols;
+  /** Per link and direction, 1 to 65,536 (the default). */
+  readonly inFlightCallsMax?: number;
+  /** Per connection; 64 MiB by default. Calls are refused beyond it; replies may add as many. */
+  readonly queuedBytesMax?: number;
+  /** Requests of these kinds arrive in the order in which they were made, large ones too; others overtake large ones. */
+  readonly orderedKinds?: readonly number[];
+  /** Whoever handles requests of these kinds keeps nothing of their bytes: they are used again. */
+  readonly briefKinds?: readonly number[];
+  /** A link on which calls wait and nothing comes in for so many looks of the {@link SilenceWatch} is dialed anew; by default it isn't. */
+  readonly quietLooksMax?: number;
+  /** For connecting and the handshake together; 2,000 by default. */
+  readonly connectTimeoutMs?: number;
+}
+
+export interface PeersStats {
+  /** Outgoing links that are open. */
+  readonly linksUp: number;
+  /** Connections from other nodes, those that are still authenticating included. */
+  readonly linksAccepted: number;
+  /** This node's calls that have not ended. */
+  readonly inFlight: number;
+  /** Other nodes' requests that have not been answered. */
+  readonly inFlightIncoming: number;
+  /** Bytes received and sent over the present links and earlier connections of them. */
+  readonly bytesIn: number;
+  readonly bytesOut: number;
+  /** Bytes that wait to be sent. */
+  readonly queuedBytes: number;
+  /** What is kept of messages that have come in part. */
+  readonly receivingBytes: number;
+}
 
 export class Peers implements IncomingOwner {
   readonly silence: SilenceWatch;
@@ -68,12 +112,15 @@ export class Peers implements IncomingOwner {
       protections: new Protections(options.transport.protection),
       runtime: options.runtime,
       transport: options.transport,
-      ...{ log: options.log, platform: options.platform, self: options.self },
+      log: options.log,
+      platform: options.platform,
+      self: options.self,
       protocols: options.protocols ?? thisRelease.protocols,
       handlers: this.#handlers,
       inFlightCallsMax,
       queuedBytesMax: options.queuedBytesMax ?? 64 * 1024 * 1024,
-      ...{ orderedKinds: options.orderedKinds ?? [], briefKinds: options.briefKinds ?? [] },
+      orderedKinds: options.orderedKinds ?? [],
+      briefKinds: options.briefKinds ?? [],
       silence: this.silence,
       connectTimeoutMs: options.connectTimeoutMs ?? 2_000,
       carrierFrom: (peer) => this.#carrierFrom(peer),
@@ -185,7 +232,7 @@ export class Peers implements IncomingOwner {
       const isAsked = !link.retained && link.inFlight > 0;
       if (wanted.has(key) || isAsked) continue;
       this.#forget(link);
-      link.destroy("LINK_LOST", `the link to ${link.peer.id} is no longer wanted`);
+      link.destroy("LINK_LOST", `the link to ${link.peer.id} is no longer needed`);
     }
     for (const peer of wanted.values()) this.#linkTo(peer)?.retain();
   }
@@ -199,7 +246,7 @@ export class Peers implements IncomingOwner {
     if (link === undefined) return;
     const { retained } = link;
     this.#forget(link);
-    link.destroy("LINK_LOST", `${peer.id} was given up`);
+    link.destroy("LINK_LOST", `${peer.id} was abandoned`);
     if (retained) this.#linkTo(peer)?.retain();
   }
 
@@ -262,7 +309,7 @@ export class Peers implements IncomingOwner {
     const retained = links.filter((link) => link.retained).map((link) => link.peer);
     for (const link of links) {
       this.#forget(link);
-      link.destroy("LINK_LOST", "this node became another incarnation");
+      link.destroy("LINK_LOST", "this node rejoined as a new incarnation");
     }
     this.retain(retained);
   }

@@ -1,6 +1,6 @@
 /** Which links are protected, and how: as well as both ends want, and never less. */
-import { RingcacheError } from "../errors.ts";
-import { type About, type LinkProtection, linkProtections } from "../release.ts";
+import { RingcacheError } from "../base/errors.ts";
+import { type About, type LinkProtection, linkProtections } from "../config/release.ts";
 import type { PeerAddress, PeerIdentity } from "./messages.ts";
 import type { ByteStream } from "./transport.ts";
 

@@ -1,5 +1,5 @@
 /** What the other side asks over one connection: each request goes to the handler of its kind, and its reply back. */
-import { messageOf, RingcacheError } from "../errors.ts";
+import { messageOf, RingcacheError } from "../base/errors.ts";
 import type { LinkContext } from "./context.ts";
 import type { FrameWriter } from "./frame-writer.ts";
 import { FrameType, partSizeBytes, payloadSizeBytesMax, Refusal, unknownRequest } from "./frames.ts";
@@ -67,7 +67,7 @@ export class Requests {
     const { handlers, inFlightCallsMax } = this.#context;
     const handler = handlers[kind];
     if (++this.#inFlight > inFlightCallsMax) {
-      this.#owner.invalid("OVERLOADED", `more than ${inFlightCallsMax} requests wait for an answer`);
+      this.#owner.invalid("OVERLOADED", `more than ${inFlightCallsMax} requests are pending`);
       return;
     }
     try {
@@ -94,7 +94,7 @@ export class Requests {
     // This node's calls may share the connection, and are refused at the bound: what is there beyond it is small replies.
     const queuedBytesMax = 2 * this.#context.queuedBytesMax;
     if (!writer.hasRoom(0, queuedBytesMax)) {
-      const why = `the peer doesn't take its replies: more than ${queuedBytesMax} bytes wait`;
+      const why = `the peer isn't reading its replies: more than ${queuedBytesMax} bytes are queued`;
       this.#owner.invalid("OVERLOADED", why);
     }
   }

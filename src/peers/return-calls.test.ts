@@ -1,10 +1,10 @@
 import { afterEach, expect, test } from "vitest";
 import { until } from "../../tests/support/recorder.ts";
-import { silentLog } from "../log.ts";
-import { systemRuntime } from "../runtime.ts";
+import { systemRuntime } from "../base/runtime.ts";
+import { silentLog } from "../telemetry/log.ts";
 import type { PeerAddress, PeerIdentity } from "./messages.ts";
+import type { PeersOptions } from "./peers.ts";
 import { Peers } from "./peers.ts";
-import type { PeersOptions } from "./peers-options.ts";
 import { tcpTransport } from "./tcp.ts";
 
 const [echo, silent] = [1, 2];

@@ -2,8 +2,8 @@
  * This node's calls to a peer that has no address: it may be behind a NAT, or only use the others. They go over the connection
  * that the peer made. While it has none they fail at once: nobody but the peer can make another.
  */
-import { RingcacheError } from "../errors.ts";
-import type { Timer } from "../runtime.ts";
+import { RingcacheError } from "../base/errors.ts";
+import type { Timer } from "../base/runtime.ts";
 import { type Carrier, type CarrierUser, failSoon } from "./carrier.ts";
 import type { LinkContext } from "./context.ts";
 import { FrameType, whyNotSent } from "./frames.ts";
@@ -41,7 +41,7 @@ export class ReturnLinks {
     if (link === undefined) {
       const carrier = find();
       if (carrier === undefined) {
-        const message = `${id} has no connection to this node just now`;
+        const message = `${id} has no connection to this node at the moment`;
         failSoon(this.#context, handler, new RingcacheError("PEER_UNREACHABLE", message));
         return;
       }
@@ -90,7 +90,7 @@ class ReturnLink implements CarrierUser {
     const hasRoom = writer.hasRoom(payload.length, queuedBytesMax);
     const callId = hasRoom ? calls.add(handler, deadlineMs, writer.framesWritten + 1) : -1;
     if (callId < 0) {
-      const message = `the link to ${id} is overloaded: too much waits to be sent or answered`;
+      const message = `the link to ${id} is overloaded: too many queued bytes or pending calls`;
       failSoon(this.#context, handler, new RingcacheError("OVERLOADED", message));
       if (calls.abandoned * 2 < inFlightCallsMax) return;
       // It won't answer the others either.
@@ -106,7 +106,7 @@ class ReturnLink implements CarrierUser {
     this.#over();
     const flushed = this.#carrier.writer.framesFlushed;
     const calls = this.#carrier.calls.abandonAll();
-    const message = `${this.#peer.id} closed its connection, or lost it`;
+    const message = `the connection from ${this.#peer.id} was closed or lost`;
     // In a later turn: their callers may be on the stack.
     this.#context.runtime.soon(() => this.#fail(calls, "LINK_LOST", message, flushed));
   }

@@ -1,5 +1,5 @@
 /** Notices connections that have been cut without either end being told: calls wait on them, and nothing comes in. */
-import type { Runtime } from "../runtime.ts";
+import type { Runtime } from "../base/runtime.ts";
 
 interface Watched {
   /** How much has come in so far; undefined while no call waits. */

@@ -1,7 +1,9 @@
 /** Byte streams over TCP. */
 import { connect, createServer, type OnReadOpts, type Socket } from "node:net";
-import { formatAddress, formatEnd } from "../addresses.ts";
-import { listenOn } from "../listening.ts";
+import { isAggregateError, isError } from "../base/errors.ts";
+import { microtask } from "../base/runtime.ts";
+import { formatAddress, formatEnd } from "../net/addresses.ts";
+import { listenOn } from "../net/listening.ts";
 import type { ByteStream, CloseReason, Listener, StreamHandlers, Transport } from "./transport.ts";
 
 /** After this much silence the kernel asks whether the other host is still there. */
@@ -9,12 +11,12 @@ const keepAliveInitialDelay = 5_000;
 export const socketOptions = { noDelay: true, keepAlive: true, keepAliveInitialDelay } as const;
 
 function codeOf(error: unknown): string {
-  return error instanceof Error && "code" in error ? String(error.code) : "";
+  return isError(error) && "code" in error ? String(error.code) : "";
 }
 
 function isRefusal(error: Error | undefined): boolean {
   // A host name with several addresses fails with all their errors; one that wasn't refused proves nothing.
-  if (error instanceof AggregateError) {
+  if (isAggregateError(error)) {
     return error.errors.length > 0 && error.errors.every((each) => codeOf(each) === "ECONNREFUSED");
   }
   return codeOf(error) === "ECONNREFUSED";
@@ -131,7 +133,7 @@ export class Ending {
 /** Stands for a stream that could not even be tried, such as one to port 70000. */
 export function failedStream(remote: string, handlers: StreamHandlers, error: Error): ByteStream {
   const reason: CloseReason = { refused: false, error };
-  queueMicrotask(() => handlers.close(reason));
+  microtask(() => handlers.close(reason));
   return { remote, queuedBytes: 0, write() {}, pause() {}, resume() {}, end() {}, destroy() {} };
 }
 
@@ -162,7 +164,7 @@ export const tcpTransport: Transport = {
       new Ending(handlers).follow(socket);
       return new TcpStream(socket, remote);
     } catch (error) {
-      return failedStream(remote, handlers, error instanceof Error ? error : new Error(String(error)));
+      return failedStream(remote, handlers, isError(error) ? error : new Error(String(error)));
     }
   },
 };

@@ -1,12 +1,13 @@
 /** What somebody on the network gets out of the links between nodes, and what becomes of those that are tampered with. */
 import { fork } from "node:child_process";
 import { connect, createServer, type Server, type Socket } from "node:net";
-import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, afterEach, describe, expect, test } from "vitest";
 import { TestAuthority } from "../../tests/support/certificates.ts";
-import { silentLog } from "../log.ts";
-import { systemRuntime } from "../runtime.ts";
-import { type Certificates, openCertificates } from "../tls/certificates.ts";
-import type { LiveFiles } from "../tls/live-files.ts";
+import { beforeAllWith } from "../../tests/support/requirements.ts";
+import { systemRuntime } from "../base/runtime.ts";
+import { type Certificates, openCertificates } from "../net/tls/certificates.ts";
+import type { LiveFiles } from "../net/tls/live-files.ts";
+import { silentLog } from "../telemetry/log.ts";
 import type { LinkEvent, PeerAddress } from "./messages.ts";
 import { Peers } from "./peers.ts";
 import { TlsTransport } from "./tls.ts";
@@ -16,10 +17,10 @@ const host = "127.0.0.1";
 let authority: TestAuthority;
 const opened: { close(): unknown }[] = [];
 
-beforeAll(async () => {
+beforeAllWith(["openssl"], async () => {
   authority = await TestAuthority.create();
 });
-afterAll(() => authority.remove());
+afterAll(() => authority?.remove());
 afterEach(async () => {
   await Promise.all(opened.splice(0).map((one) => one.close()));
 });
@@ -197,15 +198,11 @@ describe("who is let in", () => {
     expect(await refusalOf(a, b)).toBeUndefined();
     const misnamed = await start("c", await certified(authority, "d"));
     const host = "127.0.0.1";
-    expect(await refusalOf(a, misnamed)).toBe(`the certificate there doesn't name c or ${host}`);
+    expect(await refusalOf(a, misnamed)).toBe(`the peer's certificate doesn't name c or ${host}`);
     expect(await refusalOf(misnamed, a)).toMatch(/broke$|ECONNRESET|didn't answer/);
     const foreign = await start("f", await certified(strangers, "f"));
-    expect(await refusalOf(a, foreign)).toBe(
-      "the certificate there is signed by nobody whom this node trusts",
-    );
-    expect(await refusalOf(foreign, a)).toBe(
-      "the certificate there is signed by nobody whom this node trusts",
-    );
+    expect(await refusalOf(a, foreign)).toBe("the peer's certificate is not signed by a trusted CA");
+    expect(await refusalOf(foreign, a)).toBe("the peer's certificate is not signed by a trusted CA");
     await strangers.remove();
   });
 

@@ -17,12 +17,12 @@ import {
   type Server as TlsServer,
   connect as tlsConnect,
 } from "node:tls";
-import { formatAddress, formatEnd } from "../addresses.ts";
-import { RingcacheError } from "../errors.ts";
-import { listenOn } from "../listening.ts";
-import type { LinkProtection } from "../release.ts";
-import type { Certificates } from "../tls/certificates.ts";
-import type { LiveFiles } from "../tls/live-files.ts";
+import { isError, RingcacheError } from "../base/errors.ts";
+import type { LinkProtection } from "../config/release.ts";
+import { formatAddress, formatEnd } from "../net/addresses.ts";
+import { listenOn } from "../net/listening.ts";
+import type { Certificates } from "../net/tls/certificates.ts";
+import type { LiveFiles } from "../net/tls/live-files.ts";
 import { Ending, failedStream, socketOptions, TcpStream, tcpTransport } from "./tcp.ts";
 import type { ByteStream, LinkSecrets, Listener, StreamHandlers, Transport, Wanted } from "./transport.ts";
 
@@ -100,13 +100,13 @@ function isNamed(certificate: X509Certificate, names: readonly string[]): boolea
   );
 }
 
-const unsigned = "the certificate there is signed by nobody whom this node trusts";
+const unsigned = "the peer's certificate is not signed by a trusted CA";
 
 /** How Node's and OpenSSL's names for them end, and what they are to whoever started the nodes. */
 const faults: readonly (readonly [ending: string, fault: string])[] = [
   ["ALERT_UNKNOWN_PSK_IDENTITY", "the two nodes have different secrets"],
-  ["ALERT_HANDSHAKE_FAILURE", "there is no certificate there"],
-  ["CERT_HAS_EXPIRED", "the certificate there has expired"],
+  ["ALERT_HANDSHAKE_FAILURE", "the peer sent no certificate"],
+  ["CERT_HAS_EXPIRED", "the peer's certificate has expired"],
   ["DEPTH_ZERO_SELF_SIGNED_CERT", unsigned],
   ["SELF_SIGNED_CERT_IN_CHAIN", unsigned],
   ["UNABLE_TO_GET_ISSUER_CERT_LOCALLY", unsigned],
@@ -195,7 +195,7 @@ export class TlsTransport implements Transport {
       });
       return stream;
     } catch (error) {
-      return failedStream(remote, handlers, error instanceof Error ? error : new Error(String(error)));
+      return failedStream(remote, handlers, isError(error) ? error : new Error(String(error)));
     }
   }
 
@@ -203,7 +203,9 @@ export class TlsTransport implements Transport {
     const [secret] = secrets;
     if (protection === "secret") {
       return {
-        ...{ ciphers: secretCipher, maxVersion: "TLSv1.2", ca: nobody },
+        ciphers: secretCipher,
+        maxVersion: "TLSv1.2",
+        ca: nobody,
         pskCallback: () => ({ psk: keyOf(secret!), identity: identityOf(platform, secret!) }),
         checkServerIdentity: () => undefined,
       };
@@ -214,7 +216,7 @@ export class TlsTransport implements Transport {
       checkServerIdentity: (_host, { raw }) =>
         isNamed(new X509Certificate(raw), names)
           ? undefined
-          : new RingcacheError("PEER_UNTRUSTED", `the certificate there doesn't name ${names.join(" or ")}`),
+          : new RingcacheError("PEER_UNTRUSTED", `the peer's certificate doesn't name ${names.join(" or ")}`),
     };
   }
 

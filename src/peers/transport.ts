@@ -1,5 +1,5 @@
 import type { KeyObject } from "node:crypto";
-import type { LinkProtection } from "../release.ts";
+import type { LinkProtection } from "../config/release.ts";
 
 /**
  * Byte streams between nodes, as TCP gives them: ordered, reliable while open, closed as a whole. `tcp.ts` is the

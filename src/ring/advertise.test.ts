@@ -1,9 +1,9 @@
 import type { NetworkInterfaceInfo } from "node:os";
 import { afterEach, expect, test } from "vitest";
-import { silentLog } from "../log.ts";
+import { systemRuntime as runtime } from "../base/runtime.ts";
 import { Peers } from "../peers/peers.ts";
 import { tcpTransport } from "../peers/tcp.ts";
-import { systemRuntime as runtime } from "../runtime.ts";
+import { silentLog } from "../telemetry/log.ts";
 import { chooseHosts, requireReachable } from "./advertise.ts";
 
 const at = (address: string): NetworkInterfaceInfo => {
@@ -73,7 +73,7 @@ test("a node that is advertised where it can't be reached is refused before it j
   await requireReachable(a.peers, self, silentLog);
   await b.peers.close();
   const nobody = requireReachable(a.peers, { ...self, port: b.port }, silentLog);
-  await expect(nobody).rejects.toMatchObject({ code: "PORT_UNUSABLE", message: /nothing listens there/ });
+  await expect(nobody).rejects.toMatchObject({ code: "PORT_UNUSABLE", message: /connection refused/ });
   const c = await listening("c");
   const another = requireReachable(a.peers, { ...self, port: c.port }, silentLog);
   await expect(another).rejects.toMatchObject({ code: "PORT_UNUSABLE", message: /another node/ });

@@ -1,11 +1,11 @@
 /** Where a node tells the others to reach it, and where it listens for them. */
 import { isIPv6 } from "node:net";
 import type { NetworkInterfaceInfo } from "node:os";
-import { formatAddress, isExposed, plainAddress } from "../addresses.ts";
-import { RingcacheError } from "../errors.ts";
-import type { Log } from "../log.ts";
+import { RingcacheError } from "../base/errors.ts";
+import { formatAddress, isExposed, plainAddress } from "../net/addresses.ts";
 import type { PeerAddress } from "../peers/messages.ts";
 import type { Peers } from "../peers/peers.ts";
+import type { Log } from "../telemetry/log.ts";
 
 export type Interfaces = Readonly<Record<string, readonly NetworkInterfaceInfo[] | undefined>>;
 
@@ -40,13 +40,13 @@ export async function requireReachable(peers: Peers, self: PeerAddress, log: Log
   const answer = await peers.probe(self, probeTimeoutMs);
   const where = formatAddress(self);
   if (answer === "refused" || answer === "replaced") {
-    const why = answer === "refused" ? "nothing listens there" : "another node answers there";
+    const why = answer === "refused" ? "connection refused" : "another node answers there";
     throw new RingcacheError("PORT_UNUSABLE", `the advertised address ${where} isn't this node's: ${why}`);
   }
   if (answer === "silent") {
     log.warn(
       { event: "advertised-silent", address: where },
-      `nothing answers at the advertised address ${where} from here`,
+      `this node can't reach its own advertised address ${where}`,
     );
   }
 }
@@ -68,7 +68,7 @@ function withoutZone(address: string, interfaces: Interfaces): string {
   if (other !== undefined) return other.address;
   throw new RingcacheError(
     "OPTION_INVALID",
-    `this machine reaches NATS by the link-local address ${address}, which means nothing to others: name one that they can use with --advertise`,
+    `this machine reaches NATS from the link-local address ${address}, which other nodes can't use: set --advertise`,
   );
 }
 

@@ -1,13 +1,16 @@
 /** How a node leaves: by handing everything over, or, if its disk has it and it will be back, by giving it up. */
-import type { NodeConfig } from "../config.ts";
-import type { Log } from "../log.ts";
-import { thisRelease } from "../release.ts";
-import type { Runtime } from "../runtime.ts";
-import type { Coordinator } from "./coordinator.ts";
-import type { Standing } from "./standing.ts";
-import { aboutOf, isDrained, memberOf } from "./table.ts";
-import type { TableStore } from "./table-store.ts";
-import { waitUntil } from "./wait.ts";
+
+import { type Runtime, settledWithin } from "../base/runtime.ts";
+import type { NodeConfig } from "../config/config.ts";
+import { thisRelease } from "../config/release.ts";
+import type { Log } from "../telemetry/log.ts";
+import type { Coordinator } from "./coordinator/coordinator.ts";
+import type { JoinRefusals } from "./coordinator/join-refusals.ts";
+import type { Membership } from "./membership/membership.ts";
+import { hasDisk, type RingDisk } from "./partition-map/disks.ts";
+import type { MapStore } from "./partition-map/map-store.ts";
+import { aboutOf, isDrained, livingMembers, type Member, memberOf } from "./partition-map/partition-map.ts";
+import { waitUntil } from "./partition-map/wait.ts";
 
 /** How long a node that stops waits until the others know that it will be back. */
 const announceMs = 3_000;
@@ -16,9 +19,11 @@ export interface DepartureOptions {
   readonly config: NodeConfig;
   readonly runtime: Runtime;
   readonly log: Log;
-  readonly tables: TableStore;
-  readonly standing: Standing;
+  readonly tables: MapStore;
+  readonly membership: Membership;
+  readonly refusals: JoinRefusals;
   readonly coordinator: Coordinator;
+  readonly disk: RingDisk | undefined;
   /** As which this node's calls go out. */
   incarnation(): string;
   /** How many partitions this node serves. */
@@ -30,6 +35,8 @@ export class Departure {
   state: "open" | "leaving" | "left" | "closed" = "open";
   readonly #options: DepartureOptions;
   #draining: Promise<void> | undefined;
+  /** This node seems to be the last; confirmed once a table that was the latest since has said so. */
+  #alone: { isConfirmed: boolean } | undefined;
 
   constructor(options: DepartureOptions) {
     this.#options = options;
@@ -47,9 +54,9 @@ export class Departure {
     if (this.state !== "leaving") return false;
     await this.#resign();
     // Whoever asks this node is told to look at the table until the table is without it.
-    const { config, standing } = this.#options;
-    if (config.role === "member" && standing.hasOthers()) {
-      await this.#waitFor(() => this.#member === undefined, config.leaseMs, "the table").catch(
+    const { config } = this.#options;
+    if (config.role === "member" && this.hasOthers()) {
+      await this.#waitFor(() => this.#member === undefined, config.leaseMs, "the partition map").catch(
         () => undefined,
       );
     }
@@ -57,20 +64,63 @@ export class Departure {
   }
 
   /** See `Ring.withdraw`. */
-  async withdraw(saved: () => Promise<void>): Promise<void> {
+  async withdraw(drained: () => Promise<void>, saved: () => Promise<void>): Promise<void> {
     if (this.state !== "open") return;
-    const { coordinator, standing } = this.#options;
-    const { incarnation, about = thisRelease } = standing.membership.self;
-    await standing.membership.announce({ about: { ...about, returns: true } });
+    const { coordinator, membership } = this.#options;
+    const { incarnation, about = thisRelease } = membership.self;
+    await membership.announce({ about: { ...about, returns: true } });
+    await settledWithin(this.#options.runtime, this.#renewBoot(), announceMs);
     coordinator.planNow();
     const isKnown = (): boolean => {
       const member = this.#member;
-      return member?.incarnation !== incarnation || aboutOf(member).returns === true;
+      if (member?.incarnation !== incarnation) return true;
+      const { returns, disk } = aboutOf(member);
+      return returns === true && disk === aboutOf(membership.self).disk;
     };
-    await this.#waitFor(isKnown, announceMs, "the table").catch(() => undefined);
+    await this.#waitFor(isKnown, announceMs, "the partition map").catch(() => undefined);
+    await drained();
     this.state = "left";
     await saved();
     await this.#resign();
+  }
+
+  async #renewBoot(): Promise<void> {
+    const { membership } = this.#options;
+    const disk = await this.#options.disk?.renewBoot();
+    if (disk === undefined || this.state !== "open" || !hasDisk(membership.self)) return;
+    await membership.announce({ about: { ...aboutOf(membership.self), disk } });
+  }
+
+  /** Somebody may be there to hand partitions to; the records of members, or the table, may not have been seen here yet. */
+  hasOthers(): boolean {
+    const { membership, refusals, tables } = this.#options;
+    // Who isn't taken in can't be given anything.
+    const refused = new Set(refusals.all().map(({ incarnation }) => incarnation));
+    const records = membership.living().filter(({ incarnation }) => !refused.has(incarnation));
+    const known = new Set(records.map(({ id }) => id));
+    const isKnown = (member: Member): boolean => known.has(member.id) || membership.isGone(member);
+    const named = livingMembers(tables.table).filter((member) => !isKnown(member));
+    return [...records, ...named].some(({ id, leaving }) => !leaving && id !== membership.self.id);
+  }
+
+  /**
+   * Whether nobody else stays. A lease doesn't say that nobody has come since it was given, so the store is asked for the latest
+   * table first: to be called again until it is true, or somebody is there.
+   */
+  #isLast(): boolean {
+    if (!this.#options.membership.leaseHolds || this.hasOthers()) {
+      this.#alone = undefined;
+      return false;
+    }
+    if (this.#alone === undefined) {
+      const alone = { isConfirmed: false };
+      this.#alone = alone;
+      const confirmed = (): void => {
+        alone.isConfirmed = true;
+      };
+      this.#options.tables.confirm().then(confirmed, () => undefined);
+    }
+    return this.#alone.isConfirmed;
   }
 
   get #member() {
@@ -79,9 +129,9 @@ export class Departure {
   }
 
   async #resign(): Promise<void> {
-    const { coordinator, standing } = this.#options;
+    const { coordinator, membership } = this.#options;
     this.state = "left";
-    await standing.membership.leave();
+    await membership.leave();
     await coordinator.resign();
   }
 
@@ -90,8 +140,7 @@ export class Departure {
     this.state = "leaving";
     // Nothing is to be handed over.
     if (this.#options.config.role === "client") return;
-    const { config, coordinator, incarnation, log, owned, standing, tables } = this.#options;
-    const { membership } = standing;
+    const { config, coordinator, incarnation, log, owned, membership, tables } = this.#options;
     try {
       await membership.announce({ leaving: true });
       coordinator.planNow();
@@ -100,7 +149,7 @@ export class Departure {
         // It was fenced and isn't back, so it holds nothing, and now that it leaves it doesn't come back either.
         this.#member?.incarnation !== incarnation() ||
         membership.isGone(membership.self) ||
-        standing.isLast();
+        this.#isLast();
       await this.#waitFor(drained, config.drainTimeoutMs, "every partition to be handed over");
     } catch (error) {
       const message = "not every partition could be handed over";

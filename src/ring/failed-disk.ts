@@ -2,14 +2,14 @@
  * What happens in a cluster when a node's disk fails. Until the table says that the node has none, its partitions may begin with what that disk has, should
  * all who have them die. So nothing may be answered that the disk may lack.
  */
-import type { Coordinator } from "./coordinator.ts";
-import { hasDisk, withoutDisk } from "./disks.ts";
-import type { Membership } from "./membership.ts";
-import { aboutOf, memberOf, type Table } from "./table.ts";
-import type { TableStore } from "./table-store.ts";
+import type { Coordinator } from "./coordinator/coordinator.ts";
+import type { Membership } from "./membership/membership.ts";
+import { hasDisk, withoutDisk } from "./partition-map/disks.ts";
+import type { MapStore } from "./partition-map/map-store.ts";
+import { aboutOf, memberOf, type Table } from "./partition-map/partition-map.ts";
 
 export interface FailedDiskOptions {
-  readonly tables: TableStore;
+  readonly tables: MapStore;
   readonly membership: Membership;
   readonly coordinator: Coordinator;
   /** What had to wait may be served again. */

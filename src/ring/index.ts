@@ -2,21 +2,24 @@
  * The Ring pattern without the cache: partitions owned by the members of a cluster, hooks when they come and go, and
  * calls to whoever owns a key.
  */
-import { requireFunction, requireOptions } from "../options.ts";
+
+import { keptAlive, systemRuntime } from "../base/runtime.ts";
+import { requireFunction } from "../config/options.ts";
 import { openMembership } from "./join.ts";
-import { type MemberOptions, memberOptionNames } from "./member-options.ts";
-import type { PartitionsHook } from "./ownership.ts";
+import { type MemberOptions, memberOptionNames, memberOptionsOf } from "./member-options.ts";
+import { startWithFreeId } from "./node-id.ts";
+import type { PartitionsHook } from "./ownership/ownership.ts";
 import { Ring } from "./ring.ts";
 
-export { type ErrorCode, errorTable, type Outcome, RingcacheError } from "../errors.ts";
-export type { BroadcastResult } from "./calls.ts";
+export { type ErrorCode, errorTable, type Outcome, RingcacheError } from "../base/errors.ts";
 export { Embedded, type MemberOptions } from "./member-options.ts";
-export type { PartitionsHook } from "./ownership.ts";
+export type { PartitionsHook } from "./ownership/ownership.ts";
+export type { Member, Row, Table } from "./partition-map/partition-map.ts";
+export { partitionOf, slotOf } from "./partition-map/slots.ts";
 export type { Ring } from "./ring.ts";
 export type { RingEvents, RingStats } from "./ring-options.ts";
-export type { CallContext, Handler } from "./rpc.ts";
-export { partitionOf, slotOf } from "./slots.ts";
-export type { Member, Row, Table } from "./table.ts";
+export type { BroadcastResult } from "./rpc/calls.ts";
+export type { CallContext, Handler } from "./rpc/rpc.ts";
 
 export interface JoinRingOptions extends MemberOptions {
   /**
@@ -36,11 +39,20 @@ export interface JoinRingOptions extends MemberOptions {
  * COORDINATION_UNAVAILABLE, COORDINATION_REFUSED, NODE_ID_IN_USE, PARTITIONS_MISMATCH, PORT_UNUSABLE, and
  * DEADLINE_EXCEEDED if it isn't a member after `startTimeoutMs`.
  */
-export async function joinRing(options: JoinRingOptions = {}): Promise<Ring> {
-  requireOptions(options, memberOptionNames, "joinRing", '{ node: "worker-1" }');
+export function joinRing(options: JoinRingOptions = {}): Promise<Ring> {
+  return keptAlive(systemRuntime, openRing(options));
+}
+
+async function openRing(options: JoinRingOptions): Promise<Ring> {
+  options = memberOptionsOf(options, memberOptionNames, "joinRing");
   const { onOwn, onRelease } = options;
   if (onOwn !== undefined) requireFunction(onOwn, "onOwn");
   if (onRelease !== undefined) requireFunction(onRelease, "onRelease");
+  return await startWithFreeId(options, startRing);
+}
+
+async function startRing(options: JoinRingOptions): Promise<Ring> {
+  const { onOwn, onRelease } = options;
   const membership = await openMembership(options);
   try {
     return await Ring.join({

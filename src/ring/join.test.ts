@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { backupsMax, type NodeConfig } from "../config.ts";
+import { backupsMax, type NodeConfig } from "../config/config.ts";
 import { openMembership } from "./join.ts";
 import { Embedded } from "./member-options.ts";
 

@@ -1,18 +1,19 @@
 /** From an application's options to what a node needs: validated settings and a connection to agree through. */
 import { networkInterfaces } from "node:os";
-import type { NodeConfig } from "../config.ts";
+import { type Runtime, systemRuntime } from "../base/runtime.ts";
+import type { NodeConfig } from "../config/config.ts";
 import type { Bucket, Coordination } from "../coordination/coordination.ts";
 import { MemoryCoordination } from "../coordination/memory.ts";
 import { connectNats, type NatsCoordination, type NatsOptions } from "../coordination/nats.ts";
-import type { Log } from "../log.ts";
+import { parseBoolean } from "../input/choice.ts";
+import { openCertificates } from "../net/tls/certificates.ts";
 import { type Links, openLinks } from "../peers/links.ts";
 import { tcpTransport } from "../peers/tcp.ts";
 import type { Transport } from "../peers/transport.ts";
-import { type Runtime, systemRuntime } from "../runtime.ts";
-import { openCertificates } from "../tls/certificates.ts";
+import type { Log } from "../telemetry/log.ts";
 import { chooseHosts, type Hosts } from "./advertise.ts";
 import { configOf, Embedded, loggerOf, type MemberOptions, type StorageConfig } from "./member-options.ts";
-import { readSettings } from "./settings.ts";
+import { readSettings } from "./partition-map/settings.ts";
 import { Startup } from "./startup.ts";
 
 export interface OpenMembership {
@@ -39,7 +40,18 @@ export async function openMembership(
   const startup = new Startup({ runtime, log, timeoutMs: asked.startTimeoutMs });
   const coordination = embedded
     ? new MemoryCoordination(nats.store)
-    : await openNats({ url: nats, files: options.natsFiles, runtime, log }, startup);
+    : await openNats(
+        {
+          url: nats,
+          files: options.natsFiles,
+          domain: options.natsDomain,
+          inboxPrefix: options.natsInboxPrefix,
+          tlsFirst: parseBoolean(options.natsTlsFirst),
+          runtime,
+          log,
+        },
+        startup,
+      );
   let links: Links | undefined;
   const release = async (): Promise<void> => {
     startup.close();
@@ -98,7 +110,7 @@ export async function partitionsOf(
 /** Where this node is to be reached and where it listens, as a part of that start. Throws as {@link chooseHosts}. */
 export function openHosts(given: Hosts, coordination: Coordination, startup: Startup): Promise<Hosts> {
   const chosen = chooseHosts(given, () => coordination.localHost(), networkInterfaces());
-  return startup.within("this machine's address towards NATS", chosen);
+  return startup.within("the local address of the NATS connection", chosen);
 }
 
 /** Connects as a part of that start; leaves no connection behind if the start ends first. Throws as {@link connectNats}. */

@@ -1,20 +1,39 @@
 /** What an application may ask of its node, and the checks of it. */
-import { backupsMax, defaultNodeConfig, evictionPolicies, type NodeConfig, roles } from "../config.ts";
+import { brand } from "../base/brand.ts";
+import { RingcacheError } from "../base/errors.ts";
+import { systemRuntime } from "../base/runtime.ts";
+import {
+  backupsMax,
+  defaultNodeConfig,
+  evictionPolicies,
+  machinePattern,
+  type NodeConfig,
+  roles,
+} from "../config/config.ts";
+import {
+  canHoldOptions,
+  described,
+  notOptions,
+  pickOptions,
+  requireFunction,
+  requireOptions,
+  warnOnce,
+} from "../config/options.ts";
 import { MemoryStore } from "../coordination/memory.ts";
-import { type NatsFiles, natsFileNames } from "../coordination/nats-sign-in.ts";
-import { RingcacheError } from "../errors.ts";
-import { guarded, type Log, silentLog } from "../log.ts";
-import { machineName } from "../machine.ts";
-import { described, requireFunction, requireOptions } from "../options.ts";
+import { domainSyntax, inboxPrefixSyntax } from "../coordination/names.ts";
+import { type NatsFiles, natsFileNames } from "../coordination/nats-files.ts";
+import { parseBoolean, parseChoice } from "../input/choice.ts";
+import type { CertificateFiles } from "../net/tls/certificates.ts";
 import { type PeerTls, peerTlsModes } from "../peers/links.ts";
-import { systemRuntime } from "../runtime.ts";
-import type { CertificateFiles } from "../tls/certificates.ts";
+import { guarded, type Log, silentLog } from "../telemetry/log.ts";
+import { generateNodeId } from "./node-id.ts";
 
 /** A cluster without NATS: every node that is given the same instance, all in one process, is a member of it. */
 export class Embedded {
   /** What the nodes agree through. */
   readonly store: MemoryStore = new MemoryStore(systemRuntime);
 }
+brand(Embedded, "Embedded");
 
 /**
  * All optional; `docs/library.md` has defaults and bounds. `advertiseHost` is chosen if it isn't given: the one by
@@ -25,6 +44,12 @@ export interface MemberOptions extends Partial<Omit<NodeConfig, keyof StorageCon
   readonly nats?: string | Embedded;
   /** Files by which this node signs in to NATS, beside what the URL says. */
   readonly natsFiles?: NatsFiles;
+  /** The JetStream domain, if JetStream is behind a leaf node. */
+  readonly natsDomain?: string;
+  /** Prefix of reply subjects. Default: `_INBOX`. */
+  readonly natsInboxPrefix?: string;
+  /** Start TLS before the server's greeting, for a server with `handshake_first`. */
+  readonly natsTlsFirst?: boolean;
   /**
    * How the links to the other nodes are protected: by TLS with the platform's secret (`"secret"`, the default) or with the certificates of `tlsFiles`
    * (`"certificate"`), or not at all (`"off"`).
@@ -36,6 +61,12 @@ export interface MemberOptions extends Partial<Omit<NodeConfig, keyof StorageCon
   readonly secretFile?: string;
   /** A pino logger fits. Default: nothing is logged. */
   readonly log?: Log;
+  /** @deprecated Use `advertiseRedisCluster`. */
+  readonly advertiseRedis?: string;
+  /** @deprecated Use `maxMemory` of `createCache`. 0: half of the machine's memory. `joinRing` ignores it. */
+  readonly maxMemoryBytes?: number;
+  /** The eviction policy of `createCache`. `joinRing` ignores it. */
+  readonly eviction?: NodeConfig["eviction"];
 }
 
 /** What only a node with data has. */
@@ -55,13 +86,50 @@ export const memberOptionNames: readonly string[] = [
   ...configNames,
   "nats",
   "natsFiles",
+  "natsDomain",
+  "natsInboxPrefix",
+  "natsTlsFirst",
   "peerTls",
   "tlsFiles",
   "secretFile",
   "log",
   "onOwn",
   "onRelease",
+  "advertiseRedis",
+  "maxMemoryBytes",
+  "eviction",
 ];
+
+/** The options of `createCache` or `joinRing`, from any form that 0.1.0 accepted. Throws OPTION_INVALID if `given` is no object. */
+export function memberOptionsOf<T extends MemberOptions>(
+  given: T | null,
+  known: readonly string[],
+  whose: string,
+): T {
+  if (given !== null && !canHoldOptions(given)) {
+    throw new RingcacheError("OPTION_INVALID", notOptions(given, whose, '{ node: "web-1" }'));
+  }
+  const options: Record<string, unknown> = { ...pickOptions<object>(given ?? {}, known, whose) };
+  // As in `onOwn: isEnabled && load`.
+  for (const hook of ["onOwn", "onRelease"]) options[hook] ||= undefined;
+  for (const name of ["platform", "zone"]) {
+    if (typeof options[name] === "number") options[name] = String(options[name]);
+  }
+  for (const name of known) {
+    if (options[name] !== null) continue;
+    warnOnce(`${whose}.${name}`, () => `the option ${name} of ${whose} is null; its default is used`);
+    options[name] = undefined;
+  }
+  for (const [name, choices] of Object.entries({
+    role: roles,
+    eviction: evictionPolicies,
+    peerTls: peerTlsModes,
+  })) {
+    options[name] = parseChoice(options[name], choices) ?? options[name];
+  }
+  options.advertiseRedisCluster ??= options.advertiseRedis;
+  return options as T;
+}
 
 /** Throws OPTION_INVALID. */
 export function configOf(options: MemberOptions, storage: Partial<StorageConfig>): NodeConfig {
@@ -69,15 +137,34 @@ export function configOf(options: MemberOptions, storage: Partial<StorageConfig>
   if (natsFiles !== undefined) {
     checkFiles("natsFiles", natsFiles, natsFileNames, '{ creds: "/run/secrets/nats.creds" }');
   }
+  checkNatsSettings(options);
   checkLinks(options);
   if (nats !== undefined && typeof nats !== "string" && !(nats instanceof Embedded)) {
     throw new RingcacheError("OPTION_INVALID", `nats must be a URL or an Embedded, not ${described(nats)}`);
   }
   const set = configNames.filter((name) => options[name] !== undefined).map((name) => [name, options[name]]);
-  const unnamed = options.role === "client" && options.node === undefined ? { node: clientName() } : {};
+  const unnamed = options.role === "client" && options.node === undefined ? { node: generateNodeId() } : {};
   const config: NodeConfig = { ...defaultNodeConfig, ...Object.fromEntries(set), ...unnamed, ...storage };
   checkConfig(config);
   return config;
+}
+
+function checkNatsSettings(options: MemberOptions): void {
+  for (const [name, { pattern, bound }] of [
+    ["natsDomain", domainSyntax],
+    ["natsInboxPrefix", inboxPrefixSyntax],
+  ] as const) {
+    const value = options[name] ?? "";
+    if (typeof value === "string" && pattern.test(value)) continue;
+    throw new RingcacheError("OPTION_INVALID", `${name} must be ${bound}, not ${described(value)}`);
+  }
+  const { natsTlsFirst = false } = options;
+  if (parseBoolean(natsTlsFirst) === undefined) {
+    throw new RingcacheError(
+      "OPTION_INVALID",
+      `natsTlsFirst must be true or false, not ${described(natsTlsFirst)}`,
+    );
+  }
 }
 
 function checkFiles(whose: string, files: object, names: readonly string[], example: string): void {
@@ -101,32 +188,26 @@ function checkLinks({ peerTls = "secret", tlsFiles, secretFile = "" }: MemberOpt
   const { cert, key, ca } = tlsFiles ?? {};
   const isWhole = [cert, key, ca].every((file) => file !== undefined && file !== "");
   if (isWhole !== (peerTls === "certificate")) {
-    refuse(`peerTls "certificate" and tlsFiles belong together, and these are ${example}`);
+    refuse(`peerTls "certificate" and tlsFiles must be set together; tlsFiles is ${example}`);
   }
 }
 
-/** Clients come and go: nobody should have to find names for them. */
-function clientName(): string {
-  const host = machineName()
-    .replace(/[^A-Za-z0-9_-]+/g, "-")
-    .slice(0, 48);
-  return `${host || "client"}-${systemRuntime.randomBytes(4).toString("hex")}`;
-}
+const levels = ["debug", "info", "warn", "error"] as const;
 
-/** The application's logger, or one that is silent. Throws OPTION_INVALID if it lacks a level. */
+/** The application's logger, or a silent one. Levels that it lacks are silent. Throws OPTION_INVALID if it has none. */
 export function loggerOf({ log }: MemberOptions): Log {
   if (log === undefined) return silentLog;
-  const methods = Object(log) as Partial<Log>;
-  for (const level of ["debug", "info", "warn", "error"] as const) {
-    if (methods[level] === undefined) {
-      throw new RingcacheError(
-        "OPTION_INVALID",
-        `log must have the methods debug, info, warn and error; it has no ${level}`,
-      );
-    }
-    requireFunction(methods[level], `log.${level}`);
-  }
-  return guarded(log);
+  const present = levels.filter((level) => log[level] !== undefined);
+  for (const level of present) requireFunction(log[level], `log.${level}`);
+  if (present.length === levels.length) return guarded(log);
+  const missing = levels.filter((level) => !present.includes(level)).join(", ");
+  const message = `log must have the methods debug, info, warn and error; it has no ${missing}`;
+  if (present.length === 0) throw new RingcacheError("OPTION_INVALID", message);
+  warnOnce("log", () => message);
+  return guarded({
+    ...silentLog,
+    ...Object.fromEntries(present.map((level) => [level, log[level].bind(log)])),
+  });
 }
 
 const texts = configNames.filter((name) => typeof defaultNodeConfig[name] === "string");
@@ -169,6 +250,12 @@ function checkConfig(config: NodeConfig): void {
       `zone must be empty, or 1 to 64 letters, digits, "-", "_" or ".", not "${config.zone}"`,
     );
   }
+  if (!machinePattern.test(config.machine ?? "")) {
+    throw new RingcacheError(
+      "OPTION_INVALID",
+      `machine must be empty, or 1 to 253 letters, digits, "-", "_" or ".", not ${described(config.machine)}`,
+    );
+  }
   bounded("partitions", 1, 16_384);
   bounded("backups", 0, backupsMax);
   if (!evictionPolicies.includes(config.eviction)) {
@@ -185,4 +272,5 @@ function checkConfig(config: NodeConfig): void {
   bounded("drainTimeoutMs", 0, 3_600_000);
   bounded("recoveryWaitMs", 0, 3_600_000);
   bounded("readyTimeoutMs", 0, 3_600_000);
+  if (config.slowLogThresholdMs !== undefined) bounded("slowLogThresholdMs", 0, 3_600_000);
 }

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { silentLog } from "../log.ts";
+import { silentLog } from "../telemetry/log.ts";
 import { RingEmitter } from "./ring-emitter.ts";
 
 class Emitter extends RingEmitter {

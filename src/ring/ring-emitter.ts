@@ -1,8 +1,8 @@
 import { EventEmitter } from "node:events";
-import { messageOf } from "../errors.ts";
-import type { Log } from "../log.ts";
+import { messageOf } from "../base/errors.ts";
+import type { Log } from "../telemetry/log.ts";
+import { livingMembers, lostPartitions, memberChanges, type Table } from "./partition-map/partition-map.ts";
 import type { RingEvents } from "./ring-options.ts";
-import { livingMembers, lostPartitions, memberChanges, type Table } from "./table.ts";
 
 /** Tells listeners what happens in the ring. One that throws is logged: the ring and the others go on. */
 export class RingEmitter extends EventEmitter<RingEvents> {
@@ -26,7 +26,7 @@ export class RingEmitter extends EventEmitter<RingEvents> {
     for (const member of left) {
       this.#events.info(
         { event: "member-left", member: member.id, members },
-        `${member.id} is no member any more`,
+        `${member.id} is no longer a member`,
       );
       this.tell("left", member);
     }

@@ -1,15 +1,16 @@
 /** What a ring is made with, what it tells and what it counts. */
-import type { NodeConfig } from "../config.ts";
+
+import type { Runtime } from "../base/runtime.ts";
+import type { NodeConfig } from "../config/config.ts";
+import type { About } from "../config/release.ts";
 import type { Coordination } from "../coordination/coordination.ts";
-import type { Log } from "../log.ts";
 import type { Transport } from "../peers/transport.ts";
-import type { About } from "../release.ts";
-import type { Runtime } from "../runtime.ts";
-import type { RingDisk } from "./disks.ts";
-import type { PartitionKeeper } from "./keeper.ts";
-import type { PartitionsHook } from "./ownership.ts";
+import type { Log } from "../telemetry/log.ts";
+import type { PartitionsHook } from "./ownership/ownership.ts";
+import type { PartitionHost } from "./ownership/partition-host.ts";
+import type { RingDisk } from "./partition-map/disks.ts";
+import type { Member, Table } from "./partition-map/partition-map.ts";
 import type { Startup } from "./startup.ts";
-import type { Member, Table } from "./table.ts";
 
 /** `R`: the ring that is made with them. */
 export interface RingOptions<R = never> {
@@ -33,7 +34,7 @@ export interface RingOptions<R = never> {
   /** What this node has on its disk as it starts; absent: it keeps nothing on one. */
   readonly disk?: RingDisk;
   /** What holds the partitions' data and moves it; absent for a ring without data. */
-  readonly keeper?: (ring: R) => PartitionKeeper;
+  readonly keeper?: (ring: R) => PartitionHost;
 }
 
 export interface RingEvents {

@@ -1,16 +1,17 @@
 /** What a ring stands on: the buckets, the settings of its platform, the open peer port, and this node as a member. */
+
+import { mutants } from "../base/mutants.ts";
+import { type About, thisRelease } from "../config/release.ts";
 import type { Bucket, BucketOptions } from "../coordination/coordination.ts";
 import { Peers } from "../peers/peers.ts";
-import { planted } from "../planted.ts";
-import { thisRelease } from "../release.ts";
 import { requireReachable } from "./advertise.ts";
-import { briefKinds, orderedKinds } from "./calls.ts";
-import { pingIntervalMs } from "./contacts.ts";
-import { newIncarnation } from "./registration.ts";
+import { pingIntervalMs } from "./health/peer-heartbeats.ts";
+import { newIncarnation } from "./membership/registration.ts";
+import { type Member, redisAddressOf } from "./partition-map/partition-map.ts";
+import { agreeOnSettings, readSettings, type Settings } from "./partition-map/settings.ts";
 import type { RingOptions } from "./ring-options.ts";
-import { agreeOnSettings, readSettings, type Settings } from "./settings.ts";
+import { briefKinds, orderedKinds } from "./rpc/calls.ts";
 import type { Startup } from "./startup.ts";
-import type { Member } from "./table.ts";
 
 export interface RingParts {
   readonly members: Bucket;
@@ -26,7 +27,7 @@ export async function openParts(options: RingOptions, startup: Startup): Promise
   const { platform, partitions } = config;
   const open = (name: string, bucketOptions?: BucketOptions): Promise<Bucket> =>
     startup.until(`the bucket ${name}`, () => coordination.openBucket(name, bucketOptions));
-  const members = await open(`${platform}-members`, planted.expiryIsDeath ? { ttlMs: config.leaseMs } : {});
+  const members = await open(`${platform}-members`, mutants.expiryIsDeath ? { ttlMs: config.leaseMs } : {});
   const bucket = await open(`${platform}-ring`);
   const isClient = config.role === "client";
   const settings = await startup.until(isClient ? "a member" : "the settings", () =>
@@ -36,16 +37,26 @@ export async function openParts(options: RingOptions, startup: Startup): Promise
   );
   const disk = options.disk?.boot;
   const links = transport.protection;
-  const about = {
+  const about: About = {
     ...(options.about ?? thisRelease),
+    kind: options.keeper === undefined ? "ring" : "cache",
     ...(disk !== undefined && { disk }),
+    ...(config.machine && { machine: config.machine }),
     ...(links !== undefined && { links }),
   };
   const identity = { id: config.node, incarnation: newIncarnation(runtime) };
   const quietLooksMax = Math.ceil(config.leaseMs / pingIntervalMs(config.heartbeatMs, config.leaseMs));
   const peers = new Peers({
-    ...{ ...settings, runtime, transport, log, platform, self: identity },
-    ...{ orderedKinds, briefKinds, quietLooksMax, protocols: about.protocols },
+    ...settings,
+    runtime,
+    transport,
+    log,
+    platform,
+    self: identity,
+    orderedKinds,
+    briefKinds,
+    quietLooksMax,
+    protocols: about.protocols,
   });
   try {
     // Nobody connects to a client.
@@ -55,7 +66,7 @@ export async function openParts(options: RingOptions, startup: Startup): Promise
       host: isClient ? "" : config.advertiseHost,
       port,
       http: config.advertiseHttp,
-      ...(config.advertiseRedisCluster !== "" && { redisCluster: config.advertiseRedisCluster }),
+      ...redisAddressOf({ redisCluster: config.advertiseRedisCluster }),
       zone: config.zone,
       leaving: false,
       dead: "",

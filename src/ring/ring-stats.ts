@@ -1,12 +1,20 @@
 /** What a ring tells of itself. */
-import type { MovesReading } from "../metrics/moves.ts";
-import type { OwnedStates } from "../metrics/snapshot.ts";
-import type { About } from "../release.ts";
-import type { Ownership } from "./ownership.ts";
+
+import type { About } from "../config/release.ts";
+import type { MovesReading } from "../telemetry/metrics/moves.ts";
+import type { OwnedStates } from "../telemetry/metrics/snapshot.ts";
+import { describeDifference, sharedSettingNames } from "./membership/shared-settings.ts";
+import type { Ownership } from "./ownership/ownership.ts";
+import {
+  aboutOf,
+  isSettled,
+  livingMembers,
+  type Member,
+  partitionsByOwner,
+  type Table,
+} from "./partition-map/partition-map.ts";
 import type { RingStats } from "./ring-options.ts";
-import { describeDifference, sharedSettingNames } from "./shared-settings.ts";
-import type { Standing } from "./standing.ts";
-import { aboutOf, isSettled, livingMembers, type Member, partitionsByOwner, type Table } from "./table.ts";
+import type { RingServices } from "./services.ts";
 
 export function ringStats(table: Table, owned: number, isCoordinator: boolean): RingStats {
   return {
@@ -40,16 +48,15 @@ export interface RingInside {
   about(member: Member): About;
 }
 
-export function ringInside(standing: Standing, ownership: Ownership): RingInside {
-  const { membership, store, settings, clocks } = standing;
-  const addresses = standing.addressProblems();
+export function ringInside(services: RingServices, ownership: Ownership): RingInside {
+  const { membership, store, settings, clocks } = services;
+  const addresses = services.addressProblems();
   const { leaseAgeMs } = membership;
   const { problem, deafness } = store;
   const { differences } = settings;
   const { id } = membership.self;
-  const refused =
-    problem === "" ? [] : [`${id} is connected, but NATS stores nothing of what it writes: ${problem}`];
-  const deaf = deafness === "" ? [] : [`${id} is connected, but hears of no changes from NATS: ${deafness}`];
+  const refused = problem === "" ? [] : [`${id} is connected to NATS, but its writes fail: ${problem}`];
+  const deaf = deafness === "" ? [] : [`${id} is connected to NATS, but receives no updates: ${deafness}`];
   return {
     leaseAgeMs,
     owned: ownership.states(),
@@ -61,8 +68,9 @@ export function ringInside(standing: Standing, ownership: Ownership): RingInside
     clocksAheadMs: clocks.aheadMs(),
     suspectedAddresses: addresses.length,
     warnings: [
-      ...[...refused, ...deaf, ...addresses],
+      ...[...refused, ...deaf, ...store.warnings, ...addresses],
       ...differences.map(describeDifference),
+      ...services.singleZone.warnings,
       ...clocks.warnings(id),
     ],
     about(member) {

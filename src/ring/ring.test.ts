@@ -2,7 +2,7 @@ import { createServer } from "node:net";
 import { expect, test } from "vitest";
 import { until } from "../../tests/support/recorder.ts";
 import { MemoryCoordination } from "../coordination/memory.ts";
-import type { Log } from "../log.ts";
+import type { Log } from "../telemetry/log.ts";
 import { joinRing } from "./index.ts";
 import { Embedded } from "./member-options.ts";
 
@@ -107,7 +107,7 @@ test("a node that is declared dead again and again waits before it joins anew, a
   await bury();
   expect(lines).toContainEqual(
     expect.stringMatching(
-      /^fenced-again: this node was declared dead again: no member says that it can't reach it at 127\.0\.0\.1:\d+; it waits 1000 ms/,
+      /^fenced-again: this node was declared dead again: no member reports it unreachable at 127\.0\.0\.1:\d+; rejoining in 1000 ms/,
     ),
   );
   await Promise.all([one.stop(), two.stop()]);

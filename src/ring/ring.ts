@@ -1,34 +1,46 @@
 /** The Ring pattern: partitions of a key space, owned by members that come and go. Usable without the cache. */
-import type { NodeConfig } from "../config.ts";
+
+import { RingcacheError } from "../base/errors.ts";
+import { keptAlive, type Runtime, settledWithin } from "../base/runtime.ts";
+import type { NodeConfig } from "../config/config.ts";
 import type { Coordination } from "../coordination/coordination.ts";
-import { RingcacheError } from "../errors.ts";
-import type { Log } from "../log.ts";
 import type { Peers } from "../peers/peers.ts";
-import { type Runtime, settledWithin } from "../runtime.ts";
-import { type BroadcastResult, Calls } from "./calls.ts";
-import { Coordinator } from "./coordinator.ts";
-import { changeMethod, planMethod, serveCoordinator } from "./coordinator-calls.ts";
+import type { Log } from "../telemetry/log.ts";
+import { Coordinator } from "./coordinator/coordinator.ts";
+import { changeMethod, planMethod, serveCoordinator } from "./coordinator/coordinator-calls.ts";
 import { Departure } from "./departure.ts";
 import { FailedDisk } from "./failed-disk.ts";
-import { Ownership, type PartitionsHook } from "./ownership.ts";
-import { newIncarnation } from "./registration.ts";
-import type { Relay } from "./relay.ts";
+import type { Relay } from "./health/relay.ts";
+import { kindMisfitOf, requireSameKind } from "./membership/node-kind.ts";
+import { newIncarnation } from "./membership/registration.ts";
+import { Ownership, type PartitionsHook } from "./ownership/ownership.ts";
+import { MapStore } from "./partition-map/map-store.ts";
+import {
+  featureLevelOf,
+  isSettled,
+  livingMembers,
+  type Member,
+  memberOf,
+  type Table,
+} from "./partition-map/partition-map.ts";
+import { partitionOf, slotOf } from "./partition-map/slots.ts";
+import { requireFit } from "./partition-map/upgrade.ts";
+import { waitUntil } from "./partition-map/wait.ts";
+import { CopyOffer } from "./recovery/copy-offer.ts";
+import { RingEmitter } from "./ring-emitter.ts";
 import type { RingOptions, RingStats } from "./ring-options.ts";
 import { openParts, type RingParts } from "./ring-parts.ts";
 import { type RingInside, ringInside, ringStats } from "./ring-stats.ts";
-import { RingView } from "./ring-view.ts";
-import type { Handler } from "./rpc.ts";
-import { Standing } from "./standing.ts";
+import { type BroadcastResult, Calls } from "./rpc/calls.ts";
+import type { Handler } from "./rpc/rpc.ts";
+import { RingServices } from "./services.ts";
+import { passStartGate } from "./start-gate.ts";
 import { Startup } from "./startup.ts";
-import { isSettled, livingMembers, type Member, memberOf, type Table } from "./table.ts";
-import { TableStore } from "./table-store.ts";
-import { requireFit } from "./upgrade.ts";
-import { waitUntil } from "./wait.ts";
 
 /** How long a start that failed may take to remove what it has written into the store. */
 const abandonMs = 2_000;
 
-export class Ring extends RingView {
+export class Ring extends RingEmitter {
   readonly config: NodeConfig;
   readonly peers: Peers;
   /** The way to members that this node can't reach, too. */
@@ -36,8 +48,8 @@ export class Ring extends RingView {
   readonly coordination: Coordination;
   readonly #log: Log;
   readonly #runtime: Runtime;
-  readonly #tables: TableStore;
-  readonly #standing: Standing;
+  readonly #tables: MapStore;
+  readonly #services: RingServices;
   readonly #coordinator: Coordinator;
   readonly #ownership: Ownership;
   readonly #calls: Calls;
@@ -66,10 +78,10 @@ export class Ring extends RingView {
     const parts = await openParts(options, startup);
     const ring = new Ring(options, parts);
     try {
-      await ring.#start(startup);
+      await ring.#start(options, startup);
       return ring;
     } catch (error) {
-      const { refusal } = ring.#standing;
+      const refusal = ring.#services.refusals.own;
       await ring.#abandon();
       if (refusal === "" || startup.isAborted) throw error;
       throw new RingcacheError("JOIN_REFUSED", refusal, { cause: error });
@@ -88,22 +100,26 @@ export class Ring extends RingView {
     this.#closed = options.closed;
     if (options.onOwn !== undefined) this.#own.push(options.onOwn);
     if (options.onRelease !== undefined) this.#release.push(options.onRelease);
-    const tables = new TableStore({
-      ...{ bucket, runtime, log, partitions: config.partitions },
+    const tables = new MapStore({
+      bucket,
+      runtime,
+      log,
+      partitions: config.partitions,
       writer: self.incarnation,
       history: self.incarnation,
-      before: options.disk?.table,
-      stored: (error) => this.#standing.store.writer("table")(error),
+      stored: (error) => this.#services.store.writer("table")(error),
     });
     this.#tables = tables;
     const regained = (): void => {
       this.tell("lease");
       this.#ownership.check();
     };
-    this.#standing = new Standing({
+    const offer = new CopyOffer(options.disk, () => keeper?.retained?.());
+    this.#services = new RingServices({
       ...options,
       ...parts,
-      ...{ tables, coordinator: () => this.coordinator },
+      tables,
+      coordinator: () => this.coordinator,
       grantors: (partition) => this.#ownership.grantors(partition),
       membersChanged: () => this.#coordinator.membersChanged(),
       clientsChanged: () => {
@@ -113,28 +129,42 @@ export class Ring extends RingView {
       peersChanged: () => this.#ownership.check(),
       processIsDead: (peer) => this.#coordinator.processIsDead(peer),
       regained,
-      fenced: () => void this.#rejoin(),
+      offer: () => offer.report(tables.table, tables.recoveryRequest),
+      fenced: () => {
+        offer.fenced(this.incarnation);
+        void this.#rejoin();
+      },
       beat: () => this.#coordinator.tick(),
     });
-    this.relay = this.#standing.relay;
-    const { admission, membership, store } = this.#standing;
+    this.relay = this.#services.relay;
+    const { admission, membership, store } = this.#services;
     this.#coordinator = new Coordinator({
-      ...{ bucket, runtime, log, tables, membership, admission, ...config },
+      bucket,
+      runtime,
+      log,
+      tables,
+      membership,
+      admission,
+      ...config,
       stored: store.writer("coordinator"),
+      mayBePaused: (member) => keeper !== undefined && !this.#services.evidence.isMissing(member),
     });
     this.#failedDisk = new FailedDisk({ tables, membership, coordinator: this.#coordinator, regained });
     const keeper = options.keeper?.(this);
     this.#ownership = new Ownership(
       {
-        ...{ runtime, log, tables, keeper },
+        runtime,
+        log,
+        tables,
+        keeper,
         onOwn: () => this.#own,
         onRelease: () => this.#release,
-        isDead: (member) => this.#standing.isDead(member),
-        isUnreachable: (member) => this.#standing.isUnreachable(member),
+        isDead: (member) => this.#services.evidence.isDead(member),
+        isUnreachable: (member) => this.#services.isolation.shouldDrop(member),
         isBroken: (partition, member) => keeper?.isBroken(partition, member) === true,
         hasLeft: () => this.#departure.state === "left",
-        isLeased: () => this.#standing.membership.leaseHolds,
-        waitMs: (row) => this.#standing.waitMs(row),
+        isLeased: () => this.#services.membership.leaseHolds,
+        waitMs: (row) => this.#services.waits.leftMs(row),
         gather: (asked) => this.call(this.coordinator, changeMethod, asked),
         changed: () => this.tell("owned"),
       },
@@ -142,7 +172,14 @@ export class Ring extends RingView {
       config.partitions,
     );
     this.#departure = new Departure({
-      ...{ config, runtime, log, tables, standing: this.#standing, coordinator: this.#coordinator },
+      config,
+      runtime,
+      log,
+      tables,
+      membership,
+      refusals: this.#services.refusals,
+      coordinator: this.#coordinator,
+      disk: options.disk,
       incarnation: () => this.incarnation,
       owned: () => this.ownedPartitions().length,
     });
@@ -150,26 +187,36 @@ export class Ring extends RingView {
     serveCoordinator(this, this.#coordinator);
   }
 
-  async #start(startup: Startup): Promise<void> {
+  async #start(options: RingOptions<Ring>, startup: Startup): Promise<void> {
     const { startTimeoutMs } = this.config;
     this.#tables.subscribe((table, previous) => this.#onTable(table, previous));
-    this.peers.onLink((peer, event) => this.#standing.linkEvent(peer, event));
+    this.peers.onLink((peer, event) => this.#services.evidence.linkEvent(peer, event));
     // Both at once; whoever waits for the records is told if they can't be had.
-    this.#standing.membership.look().catch(() => undefined);
-    await startup.within("the table", this.#tables.start());
+    this.#services.membership.look().catch(() => undefined);
+    await passStartGate(this.#tables, { ...options, startup, saved: options.disk });
     const isThere = (): boolean => livingMembers(this.table).length > 0;
     if (this.isClient) await startup.within("a member", this.#waitFor(isThere, startTimeoutMs, "a member"));
-    requireFit(this.table, this.#standing.membership.self, this.config.role);
-    await startup.within(`the id ${this.nodeId} to be free`, this.#standing.membership.start());
-    await startup.within("word of the coordinator", this.#coordinator.start());
-    const joined = this.#waitFor(() => this.isMember, startTimeoutMs, "a table with this node");
-    await startup.within("the coordinator to take it in", joined);
+    const { self } = this.#services.membership;
+    requireFit(this.table, self, this.config.role);
+    await startup.within("the members", requireSameKind(this, self));
+    await startup.within(`the id ${this.nodeId} to be free`, this.#services.membership.start());
+    await startup.within("the coordinator record", this.#coordinator.start());
+    const admission = (isDecided: () => boolean): Promise<void> =>
+      startup.within(
+        "admission by the coordinator",
+        this.#waitFor(isDecided, startTimeoutMs, "a partition map that includes this node"),
+      );
+    await admission(() => this.isMember || kindMisfitOf(livingMembers(this.table), self) !== "");
+    if (this.isMember) return;
+    // A node of the other kind may have founded the cluster meanwhile.
+    await startup.within("the members", requireSameKind(this, self));
+    await admission(() => this.isMember);
   }
 
   /** Ends a start that failed: nothing stays in the store that the others, or the next start, would have to wait out. */
   async #abandon(): Promise<void> {
     this.#departure.state = "left";
-    const left = this.#standing.membership.leave().then(() => this.#coordinator.resign());
+    const left = this.#services.membership.leave().then(() => this.#coordinator.resign());
     await settledWithin(this.#runtime, left, abandonMs);
     await this.stop();
   }
@@ -190,7 +237,7 @@ export class Ring extends RingView {
 
   /** Those that live, as far as this node knows. They aren't in the table, and {@link call} reaches them at members only. */
   get clients(): readonly Member[] {
-    return this.#standing.membership.clients();
+    return this.#services.membership.clients();
   }
 
   get coordinator(): string {
@@ -199,7 +246,7 @@ export class Ring extends RingView {
 
   /** Whether the table has this incarnation of the node, and its lease holds. Of a client only the latter. */
   get isMember(): boolean {
-    const { leaseHolds, self } = this.#standing.membership;
+    const { leaseHolds, self } = this.#services.membership;
     if (this.isClient) return leaseHolds;
     return leaseHolds && memberOf(this.table, self.id)?.incarnation === self.incarnation;
   }
@@ -208,7 +255,7 @@ export class Ring extends RingView {
   get mayServe(): boolean {
     if (this.isMember || this.isClient) return true;
     const isKnown = memberOf(this.table, this.nodeId)?.incarnation === this.incarnation;
-    return isKnown && this.ownedPartitions().every((partition) => this.#standing.mayServe(partition));
+    return isKnown && this.ownedPartitions().every((partition) => this.#services.fencing.mayServe(partition));
   }
 
   /** `left`: it has handed everything over and takes nothing any more, whatever a coordinator may still plan. */
@@ -218,14 +265,14 @@ export class Ring extends RingView {
 
   /** For how long nobody else can be given what this node owns, by its lease alone; 0 and less: no longer. */
   get leaseLeftMs(): number {
-    return this.config.leaseMs - this.#standing.membership.leaseAgeMs;
+    return this.config.leaseMs - this.#services.membership.leaseAgeMs;
   }
 
   /** Whether this node may act as the owner of the partition in this very turn; `leased`: its lease alone lets it, as {@link leaseLeftMs} has said in it. */
   serves(partition: number, leased = false): boolean {
     // Its record is gone, or about to: that tells the others that they may follow it at once, whatever grants it has.
     if (this.#departure.state === "left" || this.#failedDisk.isCounted) return false;
-    return this.#ownership.isActive(partition) && (leased || this.#standing.mayServe(partition));
+    return this.#ownership.isActive(partition) && (leased || this.#services.fencing.mayServe(partition));
   }
 
   /** What the keeper says of its backups has changed. */
@@ -236,6 +283,34 @@ export class Ring extends RingView {
   /** Whether the partition is this node's, though it may be sealed, about to open or without a lease just now. */
   holds(partition: number): boolean {
     return this.#ownership.holds(partition);
+  }
+
+  /** Whether this node's lease is still valid. */
+  get isLeased(): boolean {
+    return this.leaseLeftMs > 0;
+  }
+
+  /** Whether this node only uses the members. */
+  get isClient(): boolean {
+    return this.config.role === "client";
+  }
+
+  /** What every member understands: nothing that came with a higher level is sent to others, or stored. See `config/release.ts`. */
+  get featureLevel(): number {
+    return featureLevelOf(this.table);
+  }
+
+  partitionFor(key: string | Uint8Array): number {
+    return partitionOf(slotOf(typeof key === "string" ? Buffer.from(key) : key), this.config.partitions);
+  }
+
+  /** The id of the partition's owner; empty while it has none. */
+  nodeForPartition(partition: number): string {
+    return this.table.rows[partition]?.owner ?? "";
+  }
+
+  nodeFor(key: string | Uint8Array): string {
+    return this.nodeForPartition(this.partitionFor(key));
   }
 
   ownsKey(key: string | Uint8Array): boolean {
@@ -267,7 +342,7 @@ export class Ring extends RingView {
     payload?: unknown,
     timeoutMs = this.config.requestDeadlineMs,
   ): Promise<R> {
-    return this.#calls.call(node, method, payload, timeoutMs) as Promise<R>;
+    return keptAlive(this.#runtime, this.#calls.call(node, method, payload, timeoutMs)) as Promise<R>;
   }
 
   /**
@@ -280,7 +355,10 @@ export class Ring extends RingView {
     payload?: unknown,
     timeoutMs = this.config.requestDeadlineMs,
   ): Promise<R> {
-    return this.#calls.callOwner(this.partitionFor(key), method, payload, timeoutMs) as Promise<R>;
+    return keptAlive(
+      this.#runtime,
+      this.#calls.callOwner(this.partitionFor(key), method, payload, timeoutMs),
+    ) as Promise<R>;
   }
 
   /** Calls every member, this one included; one result each, in the table's order. */
@@ -289,23 +367,23 @@ export class Ring extends RingView {
     payload?: unknown,
     timeoutMs = this.config.requestDeadlineMs,
   ): Promise<BroadcastResult[]> {
-    return this.#calls.broadcast(method, payload, timeoutMs);
+    return keptAlive(this.#runtime, this.#calls.broadcast(method, payload, timeoutMs));
   }
 
   /** By how many milliseconds that member's wall clock is ahead of this node's; undefined: not measured yet. */
   aheadMs(incarnation: string): number | undefined {
     const member = this.table.members.find((one) => one.incarnation === incarnation);
-    return member && this.#standing.clocks.aheadMsOf(member.id);
+    return member && this.#services.clocks.aheadMsOf(member.id);
   }
 
   /** Certain: these incarnations, members or clients, are dead or have left. */
   departed(): ReadonlySet<string> {
-    return this.#standing.membership.sightings.departed(this.table.members);
+    return this.#services.membership.sightings.departed(this.table.members);
   }
 
   /** What no table tells. */
   inside(): RingInside {
-    return ringInside(this.#standing, this.#ownership);
+    return ringInside(this.#services, this.#ownership);
   }
 
   stats(): RingStats {
@@ -334,7 +412,7 @@ export class Ring extends RingView {
    * with an error in the log. It goes on to route calls.
    */
   drain(): Promise<void> {
-    return this.#departure.drain();
+    return keptAlive(this.#runtime, this.#departure.drain());
   }
 
   /** The disk has failed: operations wait until this resolves, when nobody is to begin with what it has. */
@@ -344,28 +422,34 @@ export class Ring extends RingView {
 
   /** Whether somebody else is there to take partitions over. */
   get hasOthers(): boolean {
-    return this.#standing.hasOthers();
+    return this.#departure.hasOthers();
   }
 
   /**
-   * Leaves without handing anything over: serves nothing from this turn on, and isn't a member any more when `saved` has resolved and the others
+   * Leaves without handing anything over: serves nothing once `drained` has resolved, and isn't a member any more when `saved` has resolved and the others
    * know. They take over what they have copies of; the rest waits for this node's disk.
    */
-  async withdraw(saved: () => Promise<void>): Promise<void> {
-    await this.#departure.withdraw(saved);
+  async withdraw(drained: () => Promise<void>, saved: () => Promise<void>): Promise<void> {
+    await keptAlive(this.#runtime, this.#departure.withdraw(drained, saved));
   }
 
   /** Drains, leaves the ring and closes. */
   close(): Promise<void> {
-    this.#leaving ??= this.#departure.leave().then((left) => (left ? this.stop() : undefined));
+    this.#leaving ??= keptAlive(this.#runtime, this.#departure.leave()).then((left) =>
+      left ? this.stop() : undefined,
+    );
     return this.#leaving;
   }
 
   /** Closes without handing anything over: to the others this node has died. */
-  async stop(): Promise<void> {
+  stop(): Promise<void> {
+    return keptAlive(this.#runtime, this.#stop());
+  }
+
+  async #stop(): Promise<void> {
     if (this.#departure.state === "closed") return;
     this.#departure.state = "closed";
-    this.#standing.stop();
+    this.#services.stop();
     this.#coordinator.stop();
     this.#tables.close();
     await this.#ownership.stop();
@@ -377,23 +461,23 @@ export class Ring extends RingView {
   async #rejoin(): Promise<void> {
     this.#log.error(
       { event: "fenced" },
-      "this node was declared dead: it serves nothing of what it held, and joins anew",
+      "this node was declared dead: it has stopped serving its partitions and is rejoining",
     );
     const identity = { id: this.nodeId, incarnation: newIncarnation(this.#runtime) };
-    this.#ownership.loseAll({ ...this.#standing.membership.self, ...identity });
+    this.#ownership.loseAll({ ...this.#services.membership.self, ...identity });
     this.tell("fenced");
     this.peers.setSelf(identity);
-    await this.#standing.rejoin(identity.incarnation, () => this.#departure.state === "open");
+    await this.#services.fencing.rejoin(identity.incarnation, () => this.#departure.state === "open");
   }
 
   #onTable(table: Table, previous: Table): void {
     this.peers.retain(table.members.filter((member) => member.id !== this.nodeId));
-    this.#standing.tableChanged(table, previous);
+    this.#services.tableChanged(table, previous);
     this.#ownership.reconcile(table);
     this.tellTable(table, previous, this.nodeId);
   }
 
   #waitFor(holds: () => boolean, timeoutMs: number, what: string): Promise<void> {
-    return waitUntil(holds, what, timeoutMs, this.#runtime, this.#tables);
+    return keptAlive(this.#runtime, waitUntil(holds, what, timeoutMs, this.#runtime, this.#tables));
   }
 }

@@ -1,7 +1,7 @@
 import { beforeEach, expect, test } from "vitest";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
-import { RingcacheError } from "../errors.ts";
-import { silentLog } from "../log.ts";
+import { RingcacheError } from "../base/errors.ts";
+import { silentLog } from "../telemetry/log.ts";
 import { Startup } from "./startup.ts";
 
 const timeoutMs = 10_000;

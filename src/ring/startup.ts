@@ -1,7 +1,7 @@
 /** One deadline over a whole start, and one way out of it, whatever it waits for. */
-import { mayPass, RingcacheError } from "../errors.ts";
-import type { Log } from "../log.ts";
-import type { Runtime, Timer } from "../runtime.ts";
+import { mayPass, RingcacheError } from "../base/errors.ts";
+import type { Runtime, Timer } from "../base/runtime.ts";
+import type { Log } from "../telemetry/log.ts";
 
 const retryMsMin = 50;
 const retryMsMax = 1_000;
@@ -60,7 +60,7 @@ export class Startup {
   /** Ends the start from outside: whatever it waits for rejects with CLOSED. */
   abort(): void {
     if (!this.#isOver) this.isAborted = true;
-    this.#end(new RingcacheError("CLOSED", "the start was ended"));
+    this.#end(new RingcacheError("CLOSED", "startup was aborted"));
   }
 
   /** The start has succeeded or failed: nothing of this goes on. */
@@ -113,7 +113,7 @@ export class Startup {
       const what = this.#waitsFor;
       if (what === "") return;
       const error = this.#lastFailure?.message;
-      const text = `the start waits for ${what}${error === undefined ? "" : `: ${error}`}`;
+      const text = `startup is waiting for ${what}${error === undefined ? "" : `: ${error}`}`;
       if (text === this.#said) return;
       this.#said = text;
       this.#log.warn({ event: "start-waits", for: what, ...(error !== undefined && { error }) }, text);
@@ -126,8 +126,8 @@ export class Startup {
 
   #timedOut(): void {
     const last = this.#lastFailure;
-    const why = last === undefined ? "" : `; the last error of the store: ${last.message}`;
-    const message = `this node couldn't start within ${this.#timeoutMs} ms, it still waited for ${this.#waitsFor}${why}`;
+    const why = last === undefined ? "" : `; last NATS error: ${last.message}`;
+    const message = `startup timed out after ${this.#timeoutMs} ms waiting for ${this.#waitsFor}${why}`;
     this.#end(new RingcacheError("DEADLINE_EXCEEDED", message, { cause: last }));
   }
 

@@ -2,6 +2,7 @@
  * The look-ups and writes of one store, by hash and spans: no view and no object is made for them.
  */
 import type { Compactor } from "./compactor.ts";
+import { databaseOf } from "./databases.ts";
 import type { Entries } from "./entries.ts";
 import type { Evictor } from "./evictor.ts";
 import { Flag, isKept, staleMsAt, tagsAt } from "./extension.ts";
@@ -22,9 +23,10 @@ import {
   valueLengthAt,
   versionAt,
   writeHeader,
+  writeVersion,
 } from "./record.ts";
 import { type LogQueue, Queue, type Segments } from "./segments.ts";
-import { copyBytes, Span } from "./span.ts";
+import { copyBytes, type Key, Span } from "./span.ts";
 
 export interface StoredEntry {
   /** With the extension in front, if the flags say that there is one. */
@@ -72,7 +74,7 @@ export class PlacedEntry implements StoredEntry {
 export const compactPerWrite = 8;
 const frequencyMax = 3;
 /** Where small values are put together: one for all stores. */
-const scratch = Buffer.allocUnsafeSlow(4 * 1_024);
+const scratch = Buffer.allocUnsafeSlow(8 * 1_024);
 const noTags: readonly Buffer[] = [];
 
 export class Access {
@@ -111,6 +113,16 @@ export class Access {
     return ref === 0 || this.isExpired(ref, nowMs) ? 0 : ref;
   }
 
+  /** As {@link refOf}, but a repeated call skips the index, so it is no basis for {@link store}. */
+  locate(hash: number, key: Key): number {
+    const { generation } = this.index;
+    if (key.generation !== generation || key.ref === 0) {
+      key.ref = this.refOf(hash, key);
+      key.generation = generation;
+    }
+    return key.ref;
+  }
+
   /** Whether the entry isn't there for who asks for no more than that: `nowMs` of -Infinity finds all. */
   isExpired(ref: number, nowMs: number): boolean {
     const { segments } = this;
@@ -135,7 +147,8 @@ export class Access {
     const length = this.flagsOf(ref) & Flag.length;
     const extension = length === 0 ? undefined : this.segments.valueOf(ref, length);
     const tags = extension === undefined ? noTags : tagsAt(extension, 0);
-    const verdict = this.invalidations.judge(version, this.segments.keyOf(ref), tags);
+    const isFragment = (this.flagsOf(ref) & Flag.fragment) !== 0;
+    const verdict = this.invalidations.judge(version, this.segments.keyOf(ref), tags, isFragment);
     const isKept = extension !== undefined && staleMsAt(extension, 0) > 0;
     return verdict === Verdict.stale && !isKept ? Verdict.over : verdict;
   }
@@ -151,6 +164,11 @@ export class Access {
   staleMs(ref: number): number {
     const length = this.flagsOf(ref) & Flag.length;
     return length === 0 ? 0 : staleMsAt(this.segments.valueOf(ref, length), 0);
+  }
+
+  /** Whether the record has no flags, and holds its value itself. */
+  isPlain(ref: number): boolean {
+    return (this.segments.bytesOf(ref)[this.segments.placeOf(ref)]! & (Mark.flags | Mark.own)) === 0;
   }
 
   flagsOf(ref: number): number {
@@ -176,26 +194,12 @@ export class Access {
    * The reference of the key's record, of which `value` then names the value, without the extension, until the store is changed; 0 if there is none. Counts as
    * a use.
    */
-  get(hash: number, key: Span, nowMs: number, value: Span): number {
-    const ref = this.find(hash, key, nowMs);
-    if (ref === 0) return 0;
+  get(hash: number, key: Key, nowMs: number, value: Span): number {
+    const ref = this.locate(hash, key);
+    if (ref === 0 || this.isExpired(ref, nowMs)) return 0;
     this.use(ref);
-    const { segments } = this;
-    const bytes = segments.bytesOf(ref);
-    const at = segments.placeOf(ref);
-    const marks = bytes[at]!;
-    if ((marks & Mark.own) === 0) {
-      const from = at + headerBytesOf(marks) + keyLengthAt(bytes, at);
-      value.of(bytes, from, from + valueLengthAt(bytes, at));
-    } else {
-      value.of(segments.valueOf(ref));
-      value.isOwn = true;
-    }
-    this.flags = 0;
-    if ((marks & Mark.flags) !== 0) {
-      this.flags = flagsAt(bytes, at);
-      value.from += this.flags & Flag.length;
-    }
+    this.flags = this.flagsOf(ref);
+    this.valueInto(value, ref).from += this.flags & Flag.length;
     return ref;
   }
 
@@ -206,6 +210,21 @@ export class Access {
     this.use(ref);
     this.flags = this.flagsOf(ref);
     return ref;
+  }
+
+  /** Makes the span name the record's value, with the extension, until the store is changed. */
+  valueInto(value: Span, ref: number): Span {
+    const { segments } = this;
+    const bytes = segments.bytesOf(ref);
+    const at = segments.placeOf(ref);
+    const marks = bytes[at]!;
+    if ((marks & Mark.own) === 0) {
+      const from = at + headerBytesOf(marks) + keyLengthAt(bytes, at);
+      return value.of(bytes, from, from + valueLengthAt(bytes, at));
+    }
+    value.of(segments.valueOf(ref));
+    value.isOwn = true;
+    return value;
   }
 
   /** Of a record, with the extension. */
@@ -272,7 +291,7 @@ export class Access {
     if (ref === 0) {
       const queue = this.#evictor.queueFor(hash, flags);
       index.insert(hash, segments.append(queue, key, value, expiresAtMs, version, flags, 0));
-      if (expiresAtMs !== 0) this.#entries.withTtl++;
+      this.#entries.countIn(databaseOf(key.bytes, key.from, key.to), 1, expiresAtMs === 0 ? 0 : 1);
       if (flags !== 0) this.#entries.withFlags++;
       if ((flags & Flag.fragment) !== 0) this.#entries.fragments++;
       return;
@@ -282,27 +301,29 @@ export class Access {
     const before = bytes[at]!;
     const frequency = Math.min((before & Mark.frequency) + 1, frequencyMax);
     const marks = marksOf(key.length, value.length, expiresAtMs, flags);
-    const place = segments.segmentOf(ref).queue as LogQueue;
+    // Overwriting in place avoids reading the segment's object, which is rarely in the CPU cache.
     if (
       marks === (before & ~Mark.frequency) &&
-      (flags === 0 || isKept(flags) === (place === Queue.kept)) &&
+      (flags === 0 || isKept(flags) === (segments.segmentOf(ref).queue === Queue.kept)) &&
       recordBytesOf(marks, key.length, value.length) === recordBytesAt(bytes, at)
     ) {
+      if (expiresAtMs < expiresAtMsAt(bytes, at)) segments.due(segments.segmentOf(ref), expiresAtMs);
       writeHeader(bytes, at, marks | frequency, key.length, value.length, version, expiresAtMs, flags);
       copyBytes(value.bytes, value.from, value.to, bytes, at + headerBytesOf(marks) + key.length);
-      if (expiresAtMs !== 0) segments.due(segments.segmentOf(ref), expiresAtMs);
       return;
     }
+    const place = segments.segmentOf(ref).queue as LogQueue;
     const queue = this.#evictor.queueAfter(place, before & Mark.frequency, flags);
     const moved = segments.append(queue, key, value, expiresAtMs, version, flags, frequency);
     index.replace(moved);
     segments.kill(ref);
-    this.#entries.withTtl += (expiresAtMs === 0 ? 0 : 1) - ((before & Mark.expires) === 0 ? 0 : 1);
+    const withTtl = (expiresAtMs === 0 ? 0 : 1) - ((before & Mark.expires) === 0 ? 0 : 1);
+    if (withTtl !== 0) this.#entries.countIn(this.#entries.databaseAt(moved), 0, withTtl);
     this.#entries.withFlags += (flags === 0 ? 0 : 1) - ((before & Mark.flags) === 0 ? 0 : 1);
     this.#compactor.step(compactPerWrite);
   }
 
-  /** As `PartitionStore.patch`, of the record that {@link refOf} has found last. */
+  /** As `PartitionStore.patch`, of the key's record. */
   patch(
     hash: number,
     ref: number,
@@ -318,6 +339,12 @@ export class Access {
     const marks = record[at]!;
     const before = valueLengthAt(record, at);
     const length = before - removed + bytes.length;
+    if (length === before && (marks & Mark.own) === 0) {
+      copyBytes(bytes.bytes, bytes.from, bytes.to, record, at + headerBytesOf(marks) + key.length + place);
+      writeVersion(record, at, version);
+      this.use(ref);
+      return length;
+    }
     const expiresAtMs = expiresAtMsAt(record, at);
     const flags = flagsAt(record, at);
     // The record has room for it.
@@ -328,7 +355,8 @@ export class Access {
     ) {
       const from = at + headerBytesOf(marks) + key.length;
       const behind = from + place + removed;
-      if (bytes.length !== removed) record.copyWithin(from + place + bytes.length, behind, from + before);
+      // On shared memory, `copyWithin` copies byte by byte.
+      record.copy(record, from + place + bytes.length, behind, from + before);
       copyBytes(bytes.bytes, bytes.from, bytes.to, record, from + place);
       writeHeader(record, at, marks, key.length, length, version, expiresAtMs, flags);
       this.use(ref);
@@ -339,7 +367,7 @@ export class Access {
     copyBytes(value, 0, place, patched, 0);
     copyBytes(bytes.bytes, bytes.from, bytes.to, patched, place);
     copyBytes(value, place + removed, before, patched, place + bytes.length);
-    this.store(hash, ref, key, new Span().of(patched, 0, length), expiresAtMs, version, flags);
+    this.set(hash, key, new Span().of(patched, 0, length), expiresAtMs, version, flags);
     return length;
   }
 

@@ -1,5 +1,6 @@
 /** The index and the segments of one store, held in step. What isn't about one caller's operation is built on this. */
-import { invariant } from "../invariant.ts";
+import { invariant } from "../base/invariant.ts";
+import { type DatabaseSize, databaseOf } from "./databases.ts";
 import { Flag } from "./extension.ts";
 import { type HashSeed, hashOf } from "./hash.ts";
 import { Invalidations } from "./invalidations.ts";
@@ -23,6 +24,8 @@ export class Entries {
   withFlags = 0;
   /** How many are fragments. */
   fragments = 0;
+  /** Of databases 1 to 15, if they have keys. Database 0 has the rest. */
+  readonly databases = new Map<number, DatabaseSize>();
 
   constructor(memory: StoreMemory, seed: HashSeed, segmentBytesMax?: number) {
     this.memory = memory;
@@ -44,6 +47,27 @@ export class Entries {
     if ((marks & Mark.own) !== 0) return this.hash(segments.keyOf(ref));
     const from = at + headerBytesOf(marks);
     return hashOf(bytes, from, from + keyLengthAt(bytes, at), this.seed);
+  }
+
+  /** Of the key of that record. */
+  databaseAt(ref: number): number {
+    const bytes = this.segments.bytesOf(ref);
+    const at = this.segments.placeOf(ref);
+    const marks = bytes[at]!;
+    if ((marks & Mark.own) !== 0) return databaseOf(this.segments.keyOf(ref));
+    const from = at + headerBytesOf(marks);
+    return databaseOf(bytes, from, from + keyLengthAt(bytes, at));
+  }
+
+  /** Adjusts the numbers of keys, and of keys with an expiry. */
+  countIn(database: number, keys: number, withTtl: number): void {
+    this.withTtl += withTtl;
+    if (database === 0) return;
+    const size = this.databases.get(database) ?? { keys: 0, withTtl: 0 };
+    size.keys += keys;
+    size.withTtl += withTtl;
+    if (size.keys === 0) this.databases.delete(database);
+    else this.databases.set(database, size);
   }
 
   /** Moves a living record; see {@link Segments.move}. */
@@ -85,19 +109,20 @@ export class Entries {
     this.withTtl = 0;
     this.withFlags = 0;
     this.fragments = 0;
+    this.databases.clear();
   }
 
   #count(ref: number, change: 1 | -1): void {
     const bytes = this.segments.bytesOf(ref);
     const at = this.segments.placeOf(ref);
     const marks = bytes[at]!;
-    if ((marks & Mark.expires) !== 0) this.withTtl += change;
+    this.countIn(this.databaseAt(ref), change, (marks & Mark.expires) === 0 ? 0 : change);
     if ((marks & Mark.flags) === 0) return;
     this.withFlags += change;
     if ((flagsAt(bytes, at) & Flag.fragment) !== 0) this.fragments += change;
   }
 
   #seek(ref: number, hash: number): void {
-    invariant(this.index.seek(hash, ref), "a living record is missing in the index");
+    invariant(this.index.seek(hash, ref), "a live record is missing from the index");
   }
 }

@@ -3,7 +3,7 @@
  * eviction", SOSP'23). New entries wait in the small queue; those that are asked for again there, or come back soon after they
  * were evicted, get to the main queue, whose oldest entry goes if it wasn't asked for since it was last looked at.
  */
-import type { EvictionPolicy } from "../config.ts";
+import type { EvictionPolicy } from "../config/config.ts";
 import type { Entries } from "./entries.ts";
 import { isKept } from "./extension.ts";
 import { Ghost } from "./ghost.ts";
@@ -58,8 +58,13 @@ export class Evictor {
     return frequency >= promotedFrom || queue === Queue.kept ? Queue.main : queue;
   }
 
-  /** Looks at up to `limit` records and returns at how many; 0 if there are none, or nothing may go. */
-  step(limit: number, nowMs: number, evicted: (key: Buffer, hasExpired: boolean) => void): number {
+  /** Looks at up to `limit` records and returns at how many; 0 if there are none, or nothing may go. Stops at a pinned entry, which it requeues. */
+  step(
+    limit: number,
+    nowMs: number,
+    evicted: (key: Buffer, hasExpired: boolean) => void,
+    isPinned?: (key: Buffer) => boolean,
+  ): number {
     if (this.#policy === "none") return 0;
     let looked = 0;
     for (; looked < limit; looked++) {
@@ -73,7 +78,10 @@ export class Evictor {
       }
       const { at } = hand;
       hand.at += recordBytesAt(oldest.bytes, at);
-      if ((oldest.bytes[at]! & Mark.dead) === 0) this.#judge(oldest, at, queue, nowMs, evicted);
+      if ((oldest.bytes[at]! & Mark.dead) !== 0) continue;
+      // Requeuing copies the entry, and all others may be pinned too.
+      if (isPinned !== undefined && this.#requeueIf(isPinned, oldest, at)) break;
+      this.#judge(oldest, at, queue, nowMs, evicted);
     }
     return looked;
   }
@@ -89,6 +97,14 @@ export class Evictor {
     const mainBytes = segments.liveBytes(Queue.main);
     if (mainBytes === 0) return Queue.small;
     return smallBytes > 0 && smallBytes >= smallShare * (smallBytes + mainBytes) ? Queue.small : Queue.main;
+  }
+
+  #requeueIf(isPinned: (key: Buffer) => boolean, { bytes, number }: Segment, at: number): boolean {
+    const { segments } = this.#entries;
+    const ref = segments.refAt(number, at);
+    if (!isPinned(segments.keyOf(ref))) return false;
+    this.#entries.move(ref, Queue.main, bytes[at]! & Mark.frequency);
+    return true;
   }
 
   #judge(

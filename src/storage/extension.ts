@@ -38,14 +38,14 @@ export function serializerOf(flags: number): number {
   return (flags & Flag.serializer) >>> 16;
 }
 
-/** What a value is to Redis; collections are in the flags as serializers, and lie in the value as `cache/operations/packed.ts` says. */
+/** What a value is to Redis; collections are in the flags as serializers, and lie in the value as `cache/keyspace/packed.ts` says. */
 export const Type = { string: 0, hash: 0x81, set: 0x82, sortedSet: 0x83, list: 0x85 } as const;
 export type Type = (typeof Type)[keyof typeof Type];
 
 /** A hash some of whose fields expire, which lies in its value in another way. To everybody it is a hash: see {@link typeOf}. */
 export const timedHash = 0x84;
 
-/** Added to the type of a collection that lies in fragments: see `cache/operations/fragments.ts`. */
+/** Added to the type of a collection that lies in fragments: see `cache/keyspace/fragments.ts`. */
 const largeMark = 0x10;
 
 export function isLarge(flags: number): boolean {
@@ -201,7 +201,7 @@ function* tagsFrom(bytes: Buffer, from: number): Generator<Buffer, void> {
   let at = from + 1;
   for (let left = bytes.readUInt8(from); left > 0; left--) {
     const end = at + 1 + bytes.readUInt8(at);
-    if (end > bytes.length) throw new RangeError("a tag is longer than its extension");
+    if (end > bytes.length) throw new RangeError("truncated tag in an entry extension");
     yield bytes.subarray(at + 1, end);
     at = end;
   }

@@ -154,21 +154,20 @@ function check(segments: Pick<Segments, "sizeBytesMax" | "isLarge">, image: Buff
     const marks = image[at]!;
     const isKnown = (marks & (Mark.dead | Mark.own)) === 0;
     const contentFrom = at + headerBytesOf(marks);
-    if (!isKnown || contentFrom > image.length)
-      throw new RangeError("an image has a record of no known form");
+    if (!isKnown || contentFrom > image.length) throw new RangeError("invalid record in an image");
     if (((marks & Mark.roomy) !== 0) !== ((flagsAt(image, at) & Flag.fragment) !== 0)) {
-      throw new RangeError("an image has a fragment of no known form");
+      throw new RangeError("invalid fragment in an image");
     }
     if ((marks & Mark.expires) !== 0 && expiresAtMsAt(image, at) === 0) {
-      throw new RangeError("an image has a record that expires at no time");
+      throw new RangeError("invalid expiry time in an image");
     }
     const contentBytes = keyLengthAt(image, at) + valueLengthAt(image, at);
     // Before the record's size is asked for, which is an integer of 32 bits.
-    if (contentBytes > image.length - contentFrom) throw new RangeError("an image ends within a record");
+    if (contentBytes > image.length - contentFrom) throw new RangeError("truncated record in an image");
     if ((marks & Mark.flags) !== 0) checkExtension(image, at);
     isWhole &&= !segments.isLarge(contentBytes);
     at += recordBytesAt(image, at);
-    if (at > image.length) throw new RangeError("an image ends within a record");
+    if (at > image.length) throw new RangeError("truncated record in an image");
   }
   return isWhole;
 }
@@ -176,8 +175,7 @@ function check(segments: Pick<Segments, "sizeBytesMax" | "isLarge">, image: Buff
 /** Throws a RangeError if the value is shorter than its extension, or that isn't whole. */
 function checkExtension(image: Buffer, at: number): void {
   const length = flagsAt(image, at) & Flag.length;
-  if (length > valueLengthAt(image, at))
-    throw new RangeError("an entry's extension is longer than its value");
+  if (length > valueLengthAt(image, at)) throw new RangeError("truncated entry extension");
   const from = at + headerBytesOf(image[at]!) + keyLengthAt(image, at);
   decodeExtension(image.subarray(from, from + length));
 }

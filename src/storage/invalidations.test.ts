@@ -72,8 +72,8 @@ test("a store shows nothing of what was invalidated, and counts none of it", () 
   expect([alive("k0"), alive("k3"), alive("k1"), alive("k198"), alive("k201"), alive("plain")]).toEqual([
     ...[false, false, true, false, true, true],
   ]);
-  expect([seen.length, store.count, store.size]).toEqual([234, 234, 301]);
+  expect([seen.length, store.count(0), store.size]).toEqual([234, 234, 301]);
   expect(store.touch(bytes("k3"), 0, 0, 302)).toBe(false);
   store.set(bytes("k3"), bytes("new"), 0, 303);
-  expect([alive("k3"), store.count]).toEqual([true, 235]);
+  expect([alive("k3"), store.count(0)]).toEqual([true, 235]);
 });

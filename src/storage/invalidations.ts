@@ -5,6 +5,7 @@
  */
 
 import { crc32 } from "node:zlib";
+import { databaseOf } from "./databases.ts";
 
 /** The numbers are on the wire and on disks. */
 export const Invalidation = {
@@ -16,6 +17,8 @@ export const Invalidation = {
   expireTag: 2,
   /** Entries whose keys begin like that are no more; all of them, if that is empty. */
   clear: 3,
+  /** Removes the entries of one database, named by one byte. From feature level 3. */
+  clearDatabase: 4,
 } as const;
 export type Invalidation = (typeof Invalidation)[keyof typeof Invalidation];
 
@@ -37,11 +40,20 @@ export class Invalidations {
     [Invalidation.deleteTag, new Map<string, number>()],
     [Invalidation.expireTag, new Map<string, number>()],
     [Invalidation.clear, new Map<string, number>()],
+    [Invalidation.clearDatabase, new Map<string, number>()],
   ]);
 
   /** Keys were cleared, and so perhaps nearly everything. */
   get hasCleared(): boolean {
-    return this.#rows.get(Invalidation.clear)!.size > 0;
+    return (
+      this.#rows.get(Invalidation.clear)!.size > 0 || this.#rows.get(Invalidation.clearDatabase)!.size > 0
+    );
+  }
+
+  /** Whether adding this one would exceed {@link invalidationsMax}. */
+  overflows(kind: Invalidation, name: string): boolean {
+    const rows = this.#rows.get(kind)!;
+    return rows.size >= invalidationsMax && !rows.has(name);
   }
 
   add(kind: Invalidation, name: string, lsn: number): void {
@@ -50,8 +62,9 @@ export class Invalidations {
       return;
     }
     const rows = this.#rows.get(kind);
-    if (rows === undefined) throw new RangeError("an invalidation is of no known kind");
-    if (rows.size >= invalidationsMax && !rows.has(name)) {
+    if (rows === undefined) throw new RangeError("unknown invalidation type");
+    if (kind === Invalidation.clearDatabase && name === "\0") this.#forgetNamespaces(lsn);
+    if (this.overflows(kind, name)) {
       rows.clear();
       rows.set("", lsn);
     } else rows.set(name, Math.max(lsn, rows.get(name) ?? 0));
@@ -59,11 +72,15 @@ export class Invalidations {
   }
 
   /** Of an entry that write `version` has stored. */
-  judge(version: number, key: Buffer, tags: Iterable<Buffer>): Verdict {
+  judge(version: number, key: Buffer, tags: Iterable<Buffer>, isFragment = false): Verdict {
     if (version >= this.last) return Verdict.alive;
     for (const [prefix, lsn] of this.#rows.get(Invalidation.clear)!) {
       if (version < lsn && key.length >= prefix.length && startsWith(key, prefix)) return Verdict.over;
     }
+    const flushed =
+      this.#rows.get(Invalidation.clearDatabase)!.get(String.fromCharCode(databaseOf(key))) ?? 0;
+    // A fragment's key doesn't show its database. It is removed with its head.
+    if (version < flushed && !isFragment) return Verdict.over;
     const deleted = this.#rows.get(Invalidation.deleteTag)!;
     const expired = this.#rows.get(Invalidation.expireTag)!;
     let verdict: Verdict = Verdict.alive;
@@ -85,7 +102,7 @@ export class Invalidations {
   apply(encoded: Buffer): void {
     for (let at = 0; at < encoded.length; ) {
       const end = at + headerBytes + encoded.readUInt16BE(at + 7);
-      if (end > encoded.length) throw new RangeError("an invalidation is longer than its message");
+      if (end > encoded.length) throw new RangeError("truncated invalidation");
       const name = encoded.toString("latin1", at + headerBytes, end);
       this.add(encoded[at] as Invalidation, name, encoded.readUIntBE(at + 1, 6));
       at = end;
@@ -112,6 +129,12 @@ export class Invalidations {
     for (const [kind, rows] of this.#rows) {
       for (const [name, lsn] of rows) yield encodeInvalidation(kind, Buffer.from(name, "latin1"), lsn);
     }
+  }
+
+  /** Namespaces exist only in database 0, so clearing that covers them. */
+  #forgetNamespaces(upTo: number): void {
+    const rows = this.#rows.get(Invalidation.clear)!;
+    for (const [prefix, lsn] of rows) if (prefix !== "" && lsn <= upTo) rows.delete(prefix);
   }
 
   #forget(upTo: number): void {

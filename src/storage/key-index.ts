@@ -25,7 +25,11 @@ export interface Page {
   readonly depth: number;
 }
 
+let lastGeneration = 0;
+
 export class KeyIndex {
+  /** Changes whenever a reference becomes invalid. No two indexes share one. */
+  generation: number = ++lastGeneration;
   readonly #memory: StoreMemory;
   /** By the highest bits of a hash. */
   #pages: Page[];
@@ -93,6 +97,7 @@ export class KeyIndex {
 
   /** The entry that was found is elsewhere now. */
   replace(ref: number): void {
+    this.generation = ++lastGeneration;
     this.#page.table[this.#slot * 2 + 1] = ref;
   }
 
@@ -121,6 +126,7 @@ export class KeyIndex {
 
   /** Removes the entry that was found: those behind it that it kept from their places move up. */
   remove(): void {
+    this.generation = ++lastGeneration;
     const page = this.#page;
     const { table, slots } = page;
     let hole = this.#slot;
@@ -172,6 +178,7 @@ export class KeyIndex {
 
   /** Forgets all, and gives the memory back. */
   clear(): void {
+    this.generation = ++lastGeneration;
     for (let i = 0; i < this.#pages.length; i++) {
       const page = this.#pages[i]!;
       if (page !== this.#pages[i - 1] && page !== emptyPage) this.#giveTable(page.table);

@@ -49,6 +49,7 @@ export class StoreMemory {
   /** When the last store got its ghost, by the clock that evictions go by: the next one gets its own later. */
   ghostAtMs: number = Number.NEGATIVE_INFINITY;
   #usedBytes = 0;
+  #peakBytes = 0;
   #blocks = 0;
   /** Bytes of the free blocks that aren't of the largest class. */
   #quarterBytes = 0;
@@ -57,6 +58,7 @@ export class StoreMemory {
   #pieceBytes = 0;
   /** Where each piece begins, as if they lay one behind the other. */
   readonly #bases = new Map<ArrayBufferLike, number>();
+  readonly #pieces = new Map<ArrayBufferLike, Buffer>();
   /** By class, and by where the block begins. */
   readonly #free: Map<number, Buffer>[] = blockBytes.map(() => new Map());
   /** By class, places at which blocks became free, the last one last; some of them aren't free any more. */
@@ -77,6 +79,11 @@ export class StoreMemory {
   /** Bytes of the blocks and tables that are given out. */
   get usedBytes(): number {
     return this.#usedBytes;
+  }
+
+  /** The highest {@link usedBytes} so far. */
+  get peakBytes(): number {
+    return this.#peakBytes;
   }
 
   /** What counts against the limit: {@link usedBytes}, and what memory they take beside that. */
@@ -103,9 +110,14 @@ export class StoreMemory {
 
   /** A block of one of the {@link blockBytes}; its content is arbitrary. */
   take(sizeBytes: number): Buffer {
-    this.#usedBytes += sizeBytes;
+    this.count(sizeBytes);
     this.#blocks++;
     return this.#block(classOf(sizeBytes));
+  }
+
+  /** The block lies in it at its `byteOffset`. */
+  pieceOf({ buffer }: Buffer): Buffer {
+    return this.#pieces.get(buffer)!;
   }
 
   /** Takes a block back, to be given out again at once: nothing may refer to it any more. */
@@ -117,7 +129,7 @@ export class StoreMemory {
 
   /** A table of so many slots, all zero. */
   takeTable(slots: number): Int32Array {
-    this.#usedBytes += slots * slotBytes;
+    this.count(slots * slotBytes);
     const roomy = this.#roomy[sizeOf(slots)];
     if (roomy === undefined) return new Int32Array(slots * 2);
     const slab = roomy.at(-1) ?? this.#openSlab(roomy);
@@ -151,6 +163,7 @@ export class StoreMemory {
   /** Counts memory that was had elsewhere (negative: given back). */
   count(sizeBytes: number): void {
     this.#usedBytes += sizeBytes;
+    this.#peakBytes = Math.max(this.#peakBytes, this.#usedBytes);
   }
 
   #block(size: number): Buffer {
@@ -211,6 +224,7 @@ export class StoreMemory {
     const quarter = Math.floor(this.#pieceBytes / 4 / blockBytesMax) * blockBytesMax;
     const sizeBytes = Math.min(Math.max(quarter, pieceBytesMin), pieceBytesMax);
     const piece = Buffer.from(new SharedArrayBuffer(sizeBytes));
+    this.#pieces.set(piece.buffer, piece);
     this.#bases.set(piece.buffer, this.#pieceBytes);
     this.#pieceBytes += sizeBytes;
     return piece;

@@ -2,7 +2,7 @@ import { strictEqual } from "node:assert/strict";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { CheckedStore, checkMemory } from "../../tests/storage/checked-store.ts";
-import type { EvictionPolicy } from "../config.ts";
+import type { EvictionPolicy } from "../config/config.ts";
 import { Flag } from "./extension.ts";
 import { StoreMemory } from "./memory.ts";
 import { PartitionStore, type SetCondition } from "./partition-store.ts";

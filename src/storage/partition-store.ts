@@ -2,9 +2,10 @@
  * The entries of one partition: an index over segments of raw bytes. Knows nothing of nodes; keys and values are bytes, and no
  * object is kept per entry. Every step is short: growing, sweeping, compacting and evicting are done in pieces.
  */
-import type { EvictionPolicy } from "../config.ts";
+import type { EvictionPolicy } from "../config/config.ts";
 import { Access, compactPerWrite, type PlacedEntry } from "./access.ts";
 import { Compactor } from "./compactor.ts";
+import type { DatabaseSize } from "./databases.ts";
 import { Entries } from "./entries.ts";
 import { Evictor } from "./evictor.ts";
 import { compressionOf, decodeExtension, Flag, typeOf } from "./extension.ts";
@@ -112,9 +113,27 @@ export class PartitionStore {
     return this.#entries.invalidations;
   }
 
-  /** Entries without fragments, and without those that an invalidation has ended and that weren't removed yet: while there are such, it looks at all. */
-  get count(): number {
-    return this.invalidations.last === 0 ? this.size - this.fragments : countOf(this.#entries, this.access);
+  /** It has keys outside database 0. */
+  get hasOtherDatabases(): boolean {
+    return this.#entries.databases.size > 0;
+  }
+
+  /** Includes expired and invalidated keys that weren't removed yet. */
+  sizeOf(database: number): Readonly<DatabaseSize> {
+    const { databases } = this.#entries;
+    if (database !== 0) return databases.get(database) ?? { keys: 0, withTtl: 0 };
+    const rest = { keys: this.size - this.fragments, withTtl: this.sizeWithTtl };
+    for (const { keys, withTtl } of databases.values()) {
+      rest.keys -= keys;
+      rest.withTtl -= withTtl;
+    }
+    return rest;
+  }
+
+  /** The database's keys without invalidated ones. While an invalidation is pending, this visits every entry. */
+  count(database: number): number {
+    const { keys } = this.sizeOf(database);
+    return keys === 0 || this.invalidations.last === 0 ? keys : countOf(this.#entries, this.access, database);
   }
 
   /** Bytes of memory that it takes, of its {@link StoreMemory}. */
@@ -233,9 +252,8 @@ export class PartitionStore {
     const ref = this.access.refOf(hash, keySpan.of(key));
     if (ref === 0 || this.access.isExpired(ref, nowMs)) return false;
     const { segments } = this.#entries;
-    const segment = segments.segmentOf(ref);
+    const bytes = segments.bytesOf(ref);
     const at = segments.placeOf(ref);
-    const { bytes } = segment;
     if (((bytes[at]! & Mark.expires) !== 0) !== (expiresAtMs !== 0)) {
       // Views of what is there stay valid until its record is dead, which is after the new one was written.
       this.#store(hash, ref, key, segments.valueOf(ref), expiresAtMs, version, flagsAt(bytes, at));
@@ -244,7 +262,7 @@ export class PartitionStore {
     writeVersion(bytes, at, version);
     if (expiresAtMs !== 0) {
       writeExpiry(bytes, at, expiresAtMs);
-      segments.due(segment, expiresAtMs);
+      segments.due(segments.segmentOf(ref), expiresAtMs);
     }
     this.access.use(ref);
     return true;
@@ -290,8 +308,13 @@ export class PartitionStore {
    * Looks at up to `limit` of the oldest entries and removes those that are worth least, and calls `evicted` with the key of each (a
    * view, valid during the call). Returns how many it has looked at; 0 if there are none.
    */
-  evict(limit: number, nowMs: number, evicted: (key: Buffer, hasExpired: boolean) => void): number {
-    return this.#evictor.step(limit, nowMs, evicted);
+  evict(
+    limit: number,
+    nowMs: number,
+    evicted: (key: Buffer, hasExpired: boolean) => void,
+    isPinned?: (key: Buffer) => boolean,
+  ): number {
+    return this.#evictor.step(limit, nowMs, evicted, isPinned);
   }
 
   /** Takes memory back from what is dead; looks at up to `limit` records. Writes do it too, as far as they cause it. */
@@ -303,13 +326,14 @@ export class PartitionStore {
    * Calls `visit` with about `limit` entries from the cursor on (0: the first), expired ones and fragments left out, and returns the cursor to go
    * on with; {@link cursorEnd} at the end. Key and value are views, valid during the call; once it returns false, the scan ends as soon
    * as a cursor can name the next entry. An entry that is there throughout comes exactly once, whatever changes meanwhile, also if it
-   * goes on in another store with the same seed.
+   * goes on in another store with the same seed. `database`: only its entries; absent: all.
    */
   scan(
     cursor: number,
     limit: number,
     nowMs: number,
     visit: (key: Buffer, entry: PlacedEntry) => unknown,
+    database?: number,
   ): number {
     const { index, segments } = this.#entries;
     const found = { hash: [] as number[], ref: [] as number[] };
@@ -317,6 +341,7 @@ export class PartitionStore {
     let goesOn = true;
     for (const [i, ref] of found.ref.entries()) {
       if (!goesOn && found.hash[i] !== found.hash[i - 1]) return found.hash[i]!;
+      if (database !== undefined && this.#entries.databaseAt(ref) !== database) continue;
       if (this.access.isExpired(ref, nowMs) || (this.access.flagsOf(ref) & Flag.fragment) !== 0) continue;
       goesOn = visit(segments.keyOf(ref), this.access.entry(ref)) !== false && goesOn;
     }

@@ -57,9 +57,11 @@ interface List {
 export class Segments {
   readonly #memory: StoreMemory;
   readonly sizeBytesMax: number;
-  /** By number; 0 is no segment. The bytes apart: every look-up needs them, and nothing else. */
+  /** By number; 0 is no segment. */
   readonly #segments: (Segment | undefined)[] = [undefined];
+  /** Lookups address a segment within its piece of memory: the few pieces' objects stay in the CPU cache. */
   readonly #bytes: Buffer[] = [noBytes];
+  readonly #offsets: number[] = [0];
   readonly #spare: number[] = [];
   readonly #lists: readonly [List, List, List] = [newList(), newList(), newList()];
   #allocatedBytes = 0;
@@ -111,8 +113,9 @@ export class Segments {
     return this.#bytes[ref >>> placeBits]!;
   }
 
+  /** Within {@link bytesOf}, not within the segment's own `bytes`. */
   placeOf(ref: number): number {
-    return (ref & placeMask) << 2;
+    return this.#offsets[ref >>> placeBits]! + placeInSegment(ref);
   }
 
   segmentOf(ref: number): Segment {
@@ -122,7 +125,7 @@ export class Segments {
   /** Whether that record's key is this one. */
   holds(ref: number, key: Span): boolean {
     const bytes = this.#bytes[ref >>> placeBits]!;
-    const at = (ref & placeMask) << 2;
+    const at = this.placeOf(ref);
     if (keyLengthAt(bytes, at) !== key.length) return false;
     const marks = bytes[at]!;
     if ((marks & Mark.own) !== 0) return equalBytes(this.#gather(bytes, at, 0, key.length), 0, key);
@@ -199,7 +202,7 @@ export class Segments {
   /** Copies the record to another queue, or into `target`, if it has room there; the old one is dead. */
   move(ref: number, queue: LogQueue, frequency: number, target?: Segment): number {
     const from = this.segmentOf(ref);
-    const at = this.placeOf(ref);
+    const at = placeInSegment(ref);
     const sizeBytes = recordBytesAt(from.bytes, at);
     const to = target ?? this.#reserve(queue, sizeBytes);
     if (target !== undefined) this.#fill(target, sizeBytes);
@@ -225,7 +228,7 @@ export class Segments {
   /** The record's entry is no more, or is elsewhere. */
   kill(ref: number): void {
     const segment = this.segmentOf(ref);
-    const at = this.placeOf(ref);
+    const at = placeInSegment(ref);
     const { bytes } = segment;
     if ((bytes[at]! & Mark.own) !== 0) {
       this.#lists[segment.queue as LogQueue].ownBytes -= keyLengthAt(bytes, at) + valueLengthAt(bytes, at);
@@ -271,6 +274,7 @@ export class Segments {
     }
     this.#segments.length = 1;
     this.#bytes.length = 1;
+    this.#offsets.length = 1;
     this.#spare.length = 0;
     for (const list of this.#lists) Object.assign(list, newList());
     this.#allocatedBytes = 0;
@@ -324,7 +328,7 @@ export class Segments {
     // Before anything is taken. Beside the largest segments there are at most three of each other size, and a rest.
     const count = Math.ceil(contentBytes / this.sizeBytesMax) + 9;
     if (count > ownSegmentsMax || this.#segments.length - this.#spare.length + count > numberMax) {
-      throw new RangeError(`an entry of ${contentBytes} bytes needs more segments than there can be`);
+      throw new RangeError(`an entry of ${contentBytes} bytes exceeds the segment limit`);
     }
     for (let from = 0; from < contentBytes; ) {
       const left = contentBytes - from;
@@ -360,9 +364,9 @@ export class Segments {
 
   #allocate(sizeBytes: number, queue: Queue): Segment {
     const block = blockBytes.find((one) => one >= sizeBytes);
-    if (block === undefined) throw new RangeError(`a record of ${sizeBytes} bytes fits in no segment`);
+    if (block === undefined) throw new RangeError(`a record of ${sizeBytes} bytes exceeds the segment size`);
     const number = this.#spare.pop() ?? this.#segments.length;
-    if (number > numberMax) throw new RangeError(`a store has at most ${numberMax} segments`);
+    if (number > numberMax) throw new RangeError(`a store is limited to ${numberMax} segments`);
     const segment: Segment = {
       number,
       bytes: this.#memory.take(block),
@@ -374,7 +378,8 @@ export class Segments {
       previous: undefined,
     };
     this.#segments[number] = segment;
-    this.#bytes[number] = segment.bytes;
+    this.#bytes[number] = this.#memory.pieceOf(segment.bytes);
+    this.#offsets[number] = segment.bytes.byteOffset;
     this.#allocatedBytes += block;
     return segment;
   }
@@ -390,6 +395,10 @@ export class Segments {
 }
 
 const noBytes: Buffer = Buffer.alloc(0);
+
+function placeInSegment(ref: number): number {
+  return (ref & placeMask) << 2;
+}
 
 function newList(): List {
   return { oldest: undefined, youngest: undefined, usedBytes: 0, deadBytes: 0, ownBytes: 0 };

@@ -9,6 +9,9 @@ import type { HashSeed } from "./hash.ts";
 const loopCopyBytesMax = 40;
 const loopCompareBytesMax = 160;
 
+/** Since Node 22 it needs no temporary view. */
+const copy: Buffer["copy"] = Buffer.prototype.copy;
+
 export class Span {
   bytes: Uint8Array = noBytes;
   from = 0;
@@ -18,7 +21,8 @@ export class Span {
 
   /** From now on it names these. */
   of(bytes: Uint8Array, from = 0, to: number = bytes.length): this {
-    this.bytes = bytes;
+    // Storing a young buffer in a reused span costs a write barrier.
+    if (this.bytes !== bytes) this.bytes = bytes;
     this.from = from;
     this.to = to;
     this.isOwn = false;
@@ -63,12 +67,16 @@ export class Key extends Span {
   hash = 0;
   /** Of that store; undefined: it wasn't looked up yet. */
   seed: HashSeed | undefined;
+  /** Its record, for as long as an index has this `generation`: see `Access.locate`. */
+  ref = 0;
+  generation = 0;
 
   override of(bytes: Uint8Array, from = 0, to: number = bytes.length): this {
-    this.bytes = bytes;
+    if (this.bytes !== bytes) this.bytes = bytes;
     this.from = from;
     this.to = to;
     this.seed = undefined;
+    this.generation = 0;
     return this;
   }
 }
@@ -77,19 +85,38 @@ export function keyOf(bytes: Uint8Array): Key {
   return new Key().of(bytes);
 }
 
+const slabBytes = 8 * 1024;
+let slab = Buffer.alloc(0);
+let slabUsedBytes = 0;
+
+/** Makes the span name a few new bytes. Unlike `Buffer.allocUnsafe`, it creates no view. */
+export function allocate<S extends Span>(span: S, sizeBytes: number): S {
+  if (slabUsedBytes + sizeBytes > slab.length) {
+    slab = Buffer.allocUnsafeSlow(Math.max(slabBytes, sizeBytes));
+    slabUsedBytes = 0;
+  }
+  slabUsedBytes += sizeBytes;
+  return span.of(slab, slabUsedBytes - sizeBytes, slabUsedBytes);
+}
+
 /** Copies `from[start..end)` to `to`, from `at` on. */
 export function copyBytes(from: Uint8Array, start: number, end: number, to: Uint8Array, at: number): void {
   if (end - start > loopCopyBytesMax) {
-    to.set(new Uint8Array(from.buffer, from.byteOffset + start, end - start), at);
+    copy.call(from, to, at, start, end);
     return;
   }
-  let i = start;
-  let o = at;
-  for (const last = end - 3; i < last; i += 4, o += 4) {
-    to[o] = from[i]!;
-    to[o + 1] = from[i + 1]!;
-    to[o + 2] = from[i + 2]!;
-    to[o + 3] = from[i + 3]!;
+  // `| 0` spares V8 an overflow check for each byte.
+  let i = start | 0;
+  let o = at | 0;
+  for (const last = end - 3; i < last; i = (i + 4) | 0, o = (o + 4) | 0) {
+    const a = from[i]!;
+    const b = from[(i + 1) | 0]!;
+    const c = from[(i + 2) | 0]!;
+    const d = from[(i + 3) | 0]!;
+    to[o] = a;
+    to[(o + 1) | 0] = b;
+    to[(o + 2) | 0] = c;
+    to[(o + 3) | 0] = d;
   }
   for (; i < end; i++, o++) to[o] = from[i]!;
 }
@@ -111,8 +138,20 @@ export function equalBytes(bytes: Buffer, at: number, span: Span): boolean {
   const { bytes: other, from, to } = span;
   if (to - from > loopCompareBytesMax) return bytes.compare(other, from, to, at, at + to - from) === 0;
   const shift = at - from;
-  for (let i = from; i < to; i++) if (bytes[i + shift] !== other[i]) return false;
-  return true;
+  // Hashes have been compared before, so the bytes are nearly always equal: an early exit would only cost branches.
+  let difference = 0;
+  let i = from | 0;
+  for (const last = to - 3; i < last; i = (i + 4) | 0) {
+    const o = (i + shift) | 0;
+    difference |=
+      (bytes[o]! ^ other[i]!) |
+      (bytes[(o + 1) | 0]! ^ other[(i + 1) | 0]!) |
+      (bytes[(o + 2) | 0]! ^ other[(i + 2) | 0]!) |
+      (bytes[(o + 3) | 0]! ^ other[(i + 3) | 0]!);
+  }
+  for (; i < to; i++) difference |= bytes[i + shift]! ^ other[i]!;
+  return difference === 0;
 }
 
-const noBytes: Uint8Array = new Uint8Array(0);
+/** A Buffer like nearly all other bytes, so that code which reads spans sees one hidden class. */
+const noBytes: Uint8Array = Buffer.allocUnsafeSlow(0);

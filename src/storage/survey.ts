@@ -17,10 +17,11 @@ function* refsOf({ index }: Entries): Generator<number, void> {
   }
 }
 
-/** How many there are beside fragments and those that an invalidation has ended. */
-export function countOf(entries: Entries, access: Access): number {
+/** How many the database has beside fragments and those that an invalidation has ended. */
+export function countOf(entries: Entries, access: Access, database: number): number {
   let count = 0;
   for (const ref of refsOf(entries)) {
+    if (entries.databaseAt(ref) !== database) continue;
     if (access.verdict(ref) !== Verdict.over && (access.flagsOf(ref) & Flag.fragment) === 0) count++;
   }
   return count;

@@ -2,7 +2,7 @@
  * Has passwords checked, a few at the same time: each takes a thread for a tenth of a second, and disks need some, too. The first attempts of
  * addresses come before the second ones, and so on. So whoever guesses from many addresses keeps nobody out who comes from another one with the right password.
  */
-import { RingcacheError } from "../errors.ts";
+import { RingcacheError } from "../base/errors.ts";
 import type { Attempt } from "./failures.ts";
 
 const checksMax = 2;
@@ -43,7 +43,7 @@ export class Checks {
   #wait(one: Waiting): void {
     this.#waiting.push(one);
     if (this.#waiting.length <= waitingMax || this.#inOrder().length <= waitingMax) return;
-    const error = "Too many clients sign in at the same time; try again.";
+    const error = "Too many concurrent logins; try again.";
     this.#waiting.pop()!.refused(new RingcacheError("OVERLOADED", error));
   }
 
@@ -56,5 +56,5 @@ export class Checks {
 }
 
 function gone(): RingcacheError {
-  return new RingcacheError("CLOSED", "The client has gone.");
+  return new RingcacheError("CLOSED", "The client disconnected.");
 }

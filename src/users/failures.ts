@@ -4,8 +4,8 @@
  * for too long, the ones go first who try a name that others try, too.
  */
 import { isIPv6 } from "node:net";
-import { RingcacheError } from "../errors.ts";
-import type { Runtime } from "../runtime.ts";
+import { RingcacheError } from "../base/errors.ts";
+import type { Runtime } from "../base/runtime.ts";
 
 const freeFailures = 5;
 const pauseMs = 1_000;
@@ -133,7 +133,7 @@ function roomFor(attempts: Attempts): number {
 function tooMany(): RingcacheError {
   return new RingcacheError(
     "TOO_MANY_FAILURES",
-    "Too many wrong passwords came from this address; try again in a minute.",
+    "Too many failed logins from this address; try again in a minute.",
   );
 }
 

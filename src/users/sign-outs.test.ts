@@ -1,7 +1,7 @@
 import { beforeEach, expect, test, vi } from "vitest";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
 import { MemoryCoordination, MemoryStore } from "../coordination/memory.ts";
-import { silentLog } from "../log.ts";
+import { silentLog } from "../telemetry/log.ts";
 import { type SignIn, SignOuts } from "./sign-outs.ts";
 
 let runtime: ManualRuntime;

@@ -4,10 +4,10 @@
  * what has ended stays ended.
  */
 import { createHash } from "node:crypto";
+import { messageOf, RingcacheError } from "../base/errors.ts";
+import { type Runtime, sleep } from "../base/runtime.ts";
 import type { Bucket } from "../coordination/coordination.ts";
-import { messageOf, RingcacheError } from "../errors.ts";
-import type { Log } from "../log.ts";
-import { type Runtime, sleep } from "../runtime.ts";
+import type { Log } from "../telemetry/log.ts";
 
 const prefix = "signed-out.";
 const keptMax = 64;
@@ -70,7 +70,7 @@ export class SignOuts {
       await this.#share(key);
     } catch (cause) {
       const message =
-        "This node takes the token no more; the others will hear of it when NATS takes that down.";
+        "The token is revoked on this node; other nodes will reject it once NATS stores the revocation.";
       throw new RingcacheError("COORDINATION_UNAVAILABLE", message, { cause });
     }
   }
@@ -149,7 +149,7 @@ export class SignOuts {
       if (error instanceof RingcacheError && error.code === "CLOSED") throw error;
       this.#log.warn(
         { event: "sign-out-untold", error: messageOf(error) },
-        "somebody has signed out, and the other nodes can't be told yet",
+        "a token revocation could not be sent to the other nodes yet",
       );
       this.#runtime.after(retryMs, () => this.#shareSoon(key));
       throw error;
@@ -162,7 +162,7 @@ export class SignOuts {
   /** Another node has written. */
   async #lookAgain(bucket: Bucket, key: string, attempt: number): Promise<void> {
     if (attempt === attemptsMax)
-      throw new RingcacheError("COORDINATION_TIMEOUT", "Too many sign out at once.");
+      throw new RingcacheError("COORDINATION_TIMEOUT", "Too many concurrent logouts.");
     await sleep(this.#runtime, this.#runtime.random() * attempt * pauseMs);
     const entry = await bucket.get(key);
     if (entry !== undefined) this.#saw(key, entry.value, entry.revision);

@@ -2,7 +2,7 @@
  * The file of users: one a line, as in `alice write $scrypt$… ~app:* &news:*`. `~` is before a pattern of keys and `&` before one of channels, as in Redis. Empty lines
  * and those that begin with `#` are passed over.
  */
-import { RingcacheError } from "../errors.ts";
+import { RingcacheError } from "../base/errors.ts";
 import { isHash, isHashed } from "./password.ts";
 import { type Role, roles } from "./role.ts";
 import { isPattern, patternsMax, type Rights, User } from "./user.ts";
@@ -29,8 +29,7 @@ export function usersOf(text: string): User[] {
   for (const [i, line] of text.split(/\r?\n/).entries()) {
     if (/^\s*(#|$)/.test(line)) continue;
     const user = userOf(line.trim());
-    const what =
-      typeof user === "string" ? user : users.has(user.name) ? "a second user of that name" : undefined;
+    const what = typeof user === "string" ? user : users.has(user.name) ? "a duplicate user name" : undefined;
     if (what !== undefined) throw new RingcacheError("OPTION_INVALID", `line ${i + 1} has ${what}`);
     users.set((user as User).name, user as User);
     if (users.size > usersMax) {
@@ -38,21 +37,22 @@ export function usersOf(text: string): User[] {
     }
   }
   // A file that is being replaced is empty for a moment: that isn't to send everybody away.
-  if (users.size === 0) throw new RingcacheError("OPTION_INVALID", "there is no user in it");
+  if (users.size === 0) throw new RingcacheError("OPTION_INVALID", "it contains no users");
   return [...users.values()];
 }
 
 /** Or what is wrong with it. */
 function userOf(line: string): User | string {
   const [name = "", role = "", hash = "", ...patterns] = line.split(/\s+/);
-  if (!isUserName(name)) return "no user's name of 1 to 64 letters, digits, `_`, `.`, `@` or `-`";
-  if (!isRole(role)) return `none of the roles ${roles.join(", ")}`;
-  if (!isHash(hash)) return "no password that `ringcache user add` has written";
+  if (!isUserName(name))
+    return "an invalid user name (expected 1 to 64 letters, digits, `_`, `.`, `@` or `-`)";
+  if (!isRole(role)) return `an invalid role (expected one of ${roles.join(", ")})`;
+  if (!isHash(hash)) return "an invalid password hash (use `ringcache user add`)";
   const [keys, channels]: [string[], string[]] = [[], []];
   for (const word of patterns) {
     const [mark, pattern] = [word[0], word.slice(1)];
     if ((mark !== "~" && mark !== "&") || !isPattern(pattern)) {
-      return "something that is neither ~ and a pattern of keys nor & and one of channels, with at most one *";
+      return "an invalid pattern (expected ~KEYS or &CHANNELS, with at most one *)";
     }
     (mark === "~" ? keys : channels).push(pattern);
   }

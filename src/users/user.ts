@@ -1,5 +1,5 @@
 /** One of those who may use the doors: by what name, and for what. */
-import { globOf, patternSizeBytesMax } from "../cache/operations/glob.ts";
+import { globOf, patternSizeBytesMax } from "../cache/operations/types/glob.ts";
 import { isSame } from "./password.ts";
 import { includes, type Role } from "./role.ts";
 

@@ -1,6 +1,6 @@
 import { beforeEach, expect, test, vi } from "vitest";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
-import { type Log, silentLog } from "../log.ts";
+import { type Log, silentLog } from "../telemetry/log.ts";
 import { type Rights, User } from "./user.ts";
 import { type From, Users } from "./users.ts";
 

@@ -1,8 +1,8 @@
 /** Who may use the doors of this process, and whether somebody is one of them. */
 import { createHmac, randomBytes } from "node:crypto";
-import { RingcacheError } from "../errors.ts";
-import type { Log } from "../log.ts";
-import type { Runtime } from "../runtime.ts";
+import { RingcacheError } from "../base/errors.ts";
+import type { Runtime } from "../base/runtime.ts";
+import type { Log } from "../telemetry/log.ts";
 import { Checks } from "./checks.ts";
 import { Failures } from "./failures.ts";
 import { hashOf, isHashed } from "./password.ts";
@@ -169,10 +169,10 @@ export class Users {
       this.#unlogged++;
       return;
     }
-    const who = user === undefined ? "somebody who is no user" : `the user ${user.name}`;
+    const who = user === undefined ? "an unknown user" : `the user ${user.name}`;
     this.#log.warn(
       { event: "auth-failed", door, address, user: user?.name ?? "", unlogged: this.#unlogged },
-      `a wrong password for ${who} from ${address}`,
+      `authentication failed for ${who} from ${address}`,
     );
     this.#unlogged = 0;
   }
@@ -183,7 +183,7 @@ export class Users {
 }
 
 function wrongPassword(): RingcacheError {
-  return new RingcacheError("UNAUTHORIZED", "There is no user of that name, or the password is wrong.");
+  return new RingcacheError("UNAUTHORIZED", "Invalid user name or password.");
 }
 
 function byName(users: readonly User[]): ReadonlyMap<string, User> {

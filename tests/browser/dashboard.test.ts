@@ -55,6 +55,7 @@ const shows = {
   /** Partitions on the ring in that node's colour. */
   arcs: (id: string) => `!!document.querySelector('.owners [data-node="${id}"] path')?.getAttribute("d")`,
   event: (text: string) => `document.querySelector("#events").textContent.includes("${text}")`,
+  plotted: (title: string) => `/${title}.s[1-9]/.test(document.querySelector("#charts").textContent)`,
   healthy: `document.querySelector("#health.good") !== null`,
 };
 
@@ -78,7 +79,7 @@ function pixelsOf(number: number): string {
 test("shows the ring, the nodes with what they measure, and the events; and loads nothing from elsewhere", async () => {
   expect(await page.locator(".badge").count()).toBe(3);
   expect(await page.locator("#nodes tbody tr").count()).toBe(3);
-  expect(await page.locator("#health").textContent()).toBe("All partitions have 2 copies");
+  expect(await page.locator("#health").textContent()).toBe("All partitions are stored on 2 nodes");
   const { partitions_by_node } = (await node("node-1").stats()).ring;
   for (const [i, id] of ["node-1", "node-2", "node-3"].entries()) {
     const row = page.locator("#nodes tbody tr", { hasText: id });
@@ -115,7 +116,7 @@ test("looks a key up: where it is, and how long it lives", async () => {
   expect(await page.locator(".cursor").getAttribute("d")).not.toBe("");
   await page.getByRole("textbox", { name: "Key" }).fill("nobody has it");
   await page.getByRole("button", { name: "Look up" }).click();
-  await page.locator("dl", { hasText: "not there" }).waitFor();
+  await page.locator("dl", { hasText: "not found" }).waitFor();
   await page.getByRole("textbox", { name: "Key" }).fill("");
   await page.getByRole("button", { name: "Look up" }).click();
   await page.locator(".result .bad").waitFor();
@@ -143,7 +144,7 @@ test("follows a node that is killed: picture and events, and all is well again o
   await node("node-2").kill();
   await Promise.all([gone, promoted]);
   await watched.screenshot("after-a-death");
-  await whenHolds(page, `${shows.healthy} && ${shows.event("All copies are there again")}`);
+  await whenHolds(page, `${shows.healthy} && ${shows.event("All partitions are fully replicated again")}`);
   await silent;
   expect(watched.complaints).toEqual([]);
   await watched.screenshot("three-again");
@@ -193,16 +194,36 @@ test("shows how much the applications' caches find, by namespace, and which keys
 test("says of a node that it evicts, for as long as it does", async () => {
   const small = await cluster.start("small", { args: ["--platform", "small", "--max-memory", "4mb"] });
   const other = await openPage(browser, `http://127.0.0.1:${small.httpPort}/`);
+  const plotted = whenHolds(other.page, shows.plotted("Evictions"));
   const evicts = whenHolds(
     other.page,
-    `${shows.event("small evicts entries")} && /evicting [1-9]/.test(document.querySelector("#nodes").textContent)`,
+    `${shows.event("small reached its memory limit and is evicting entries")} && /evicting [1-9]/.test(document.querySelector("#nodes").textContent)`,
   );
   await Promise.all(Array.from({ length: 600 }, (_, i) => small.http.set(`key:${i}`, "v".repeat(25_000))));
-  await evicts;
+  await Promise.all([evicts, plotted]);
   await whenHolds(
     other.page,
-    `${shows.event("small doesn't evict any more")} && !document.querySelector("#nodes").textContent.includes("evicting")`,
+    `${shows.event("small stopped evicting")} && !document.querySelector("#nodes").textContent.includes("evicting")`,
   );
   expect(other.complaints).toEqual([]);
   await other.page.close();
 }, 90_000);
+
+test("shows load at the key's owner, the end of pod names, and failed operations", async () => {
+  const args = ["--platform", "pods", "--max-memory", "4mb", "--eviction", "none"];
+  const ids = ["storefront-7d9c6b5f4-x2k8p", "storefront-7d9c6b5f4-q7w4z"];
+  const pods = await Promise.all(ids.map((id) => cluster.start(id, { args })));
+  await settled(pods);
+  const { owner } = (await pods[0]!.http.request("GET", "/owner?key=hot")).body as { owner: string };
+  const caller = pods[1 - ids.indexOf(owner)]!;
+  const { page } = await openPage(browser, `http://127.0.0.1:${caller.httpPort}/`);
+  expect(await page.locator(".badge .name").allTextContents()).toEqual(["store…f4-q7w4z", "store…f4-x2k8p"]);
+  const cell = (name: string): Promise<string | null> =>
+    page.locator("#nodes tr", { hasText: owner }).locator(`[data-name="${name}"]`).textContent();
+  await expect.poll(() => caller.http.get("hot").then(() => cell("Load"))).toMatch(/^[1-9]/);
+  expect(await cell("Received")).toBe("0");
+  let count = 0;
+  const overfill = (): Promise<unknown> => caller.http.set(`big:${count++}`, "v".repeat(500_000));
+  await expect.poll(() => overfill().then(() => page.evaluate(shows.plotted("Errors")))).toBe(true);
+  await page.close();
+});

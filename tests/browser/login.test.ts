@@ -48,9 +48,10 @@ test("it asks for name and password, shows the cluster to who has them, through 
   await watched.screenshot("login");
   expect(complaints).toEqual([]);
   await signIn("ann", "wrong");
-  await page.getByRole("alert").filter({ hasText: "the password is wrong" }).waitFor();
+  await page.getByRole("alert").filter({ hasText: "Invalid user name or password" }).waitFor();
   await signIn("shop", "s3cret");
-  await page.getByRole("alert").filter({ hasText: "shop may use some keys only" }).waitFor();
+  await page.getByRole("status").filter({ hasText: "shop is restricted to some keys" }).waitFor();
+  await page.getByRole("button", { name: "Sign out shop" }).click();
   await signIn("ann", "s3cret");
   await page.locator("#connection", { hasText: "Live" }).waitFor();
   await page.locator('.badge[data-node="node-2"]').waitFor();

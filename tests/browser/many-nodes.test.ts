@@ -1,15 +1,15 @@
 /** The dashboard with fifty nodes. */
 import type { Browser } from "playwright-core";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { systemRuntime as runtime } from "../../src/base/runtime.ts";
+import { Code, ofKey } from "../../src/cache/keyspace/operation.ts";
 import { CacheNode } from "../../src/cache/node.ts";
-import { Code, ofKey } from "../../src/cache/operations/operation.ts";
 import type { ClusterReport } from "../../src/cache/reports/report.ts";
-import { defaultNodeConfig } from "../../src/config.ts";
+import { defaultNodeConfig } from "../../src/config/config.ts";
 import { MemoryCoordination, MemoryStore } from "../../src/coordination/memory.ts";
-import { type HttpDoor, startHttp } from "../../src/http/server.ts";
-import { silentLog } from "../../src/log.ts";
+import { type HttpApi, startHttp } from "../../src/http/server.ts";
 import { MemoryTransport } from "../../src/peers/memory-transport.ts";
-import { systemRuntime as runtime } from "../../src/runtime.ts";
+import { silentLog } from "../../src/telemetry/log.ts";
 import { launchBrowser, openPage, type Watched, whenHolds } from "../support/browser.ts";
 import { eventually } from "../support/node-process.ts";
 
@@ -18,7 +18,7 @@ const count = 50;
 const partitions = 128;
 
 const nodes = new Map<string, CacheNode>();
-let http: HttpDoor | undefined;
+let http: HttpApi | undefined;
 let browser: Browser | undefined;
 let watched: Watched;
 let url: string;
@@ -64,7 +64,8 @@ beforeAll(async () => {
     unsettled_partitions === 0;
   await eventually(async () => door.status(), isWhole, "every node has its share", 90_000);
   // The build puts the page's libraries beside it.
-  const { dashboardPages } = await import("../../dist/dashboard/pages.js");
+  const built = new URL("../../dist/dashboard/pages.js", import.meta.url).href;
+  const { dashboardPages }: typeof import("../../src/dashboard/pages.ts") = await import(built);
   http = await startHttp({
     host: "127.0.0.1",
     port: 0,

@@ -61,7 +61,7 @@ test("everything is reached and used by keyboard, and says what it is", async ()
   await page.keyboard.press("ArrowRight");
   await expect
     .poll(focused)
-    .toMatch(/^slider: partition 2, slots 512 to 767, owner node-\d, copies on node-\d$/);
+    .toMatch(/^slider: partition 2, slots 512 to 767, owner node-\d, replicas on node-\d$/);
   await page.keyboard.press("End");
   await expect.poll(focused).toMatch(/^slider: partition 63, slots 16128 to 16383/);
   await whenHolds(page, `document.querySelector(".middle").textContent.includes("partition 63")`);
@@ -191,7 +191,7 @@ test("a phone shows everything without scrolling sideways", async () => {
     expect(box!.x + box!.width).toBeLessThanOrEqual(390);
   }
   // Each value has its name beside it where there is no head of a table.
-  expect(await page.locator("thead").isVisible()).toBe(false);
+  expect(await page.locator("#nodes thead").isVisible()).toBe(false);
   const name = await page.evaluate(
     `getComputedStyle(document.querySelector('td[data-name="p99"]'), "::before").content`,
   );

@@ -4,7 +4,6 @@ import { afterEach, expect, test } from "vitest";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, type NodeProcess, Program, settled } from "../support/node-process.ts";
 import { Network, type NetworkOptions, whyNoNetwork } from "./network.ts";
-import { leaveOut } from "./stage.ts";
 
 const machines = ["nats", "node-1", "node-2", "node-3"];
 const keys = Array.from({ length: 200 }, (_, i) => `key:${i}`);
@@ -57,7 +56,7 @@ const surroundings: readonly (readonly [string, NetworkOptions])[] = [
 for (const [title, options] of surroundings) {
   test(`${title}: nodes find each other without being told where`, async (context) => {
     const why = whyNoNetwork();
-    if (why !== undefined) leaveOut(context, title, why);
+    if (why !== undefined) context.skip(why);
     await open(options);
     const one = await spawn("node-1").serving();
     await store(one);
@@ -71,7 +70,7 @@ for (const [title, options] of surroundings) {
 
 test("a first node that reaches NATS through a tunnel keeps its entries when a second machine joins", async (context) => {
   const why = whyNoNetwork();
-  if (why !== undefined) leaveOut(context, "a tunnel to NATS", why);
+  if (why !== undefined) context.skip(why);
   await open();
   const args = ["4222", network.address("nats"), "4222"];
   const through = cluster!.add(new Program(args, tunnel, network.launcher("node-1")));
@@ -82,9 +81,9 @@ test("a first node that reaches NATS through a tunnel keeps its entries when a s
   const { msg } = await two.logged("join-refused");
   // Both took any free port, which may be the same on their two machines: then node-2 finds itself there.
   expect(msg).toMatch(
-    /^node-2 isn't taken into the ring: it can't reach node-1 at 127\.0\.0\.1:\d+: (nobody listens|another node answers) there\. /,
+    /^node-2 was not admitted to the ring: it can't reach node-1 at 127\.0\.0\.1:\d+: (connection refused|another node answers there)\. /,
   );
-  expect(msg).toContain("start node-1 again with another --advertise");
+  expect(msg).toContain("restart node-1 with a different --advertise");
   expect((await one.logged("member-refused")).msg).toBe(msg);
   expect(await two.exited).toEqual({ code: 1, signal: null });
   expect(two.stderr).toContain(msg);
@@ -95,7 +94,7 @@ test("a first node that reaches NATS through a tunnel keeps its entries when a s
 for (const advertised of ["127.0.0.1", "cache-3.example"]) {
   test(`a newcomer that advertises ${advertised} doesn't disturb a healthy pair, and is told what to do`, async (context) => {
     const why = whyNoNetwork();
-    if (why !== undefined) leaveOut(context, "a newcomer with a wrong address", why);
+    if (why !== undefined) context.skip(why);
     await open();
     for (const machine of machines) {
       network.name("cache-3.example", machine, network.address(machine === "node-3" ? "node-3" : "nats"));
@@ -107,9 +106,9 @@ for (const advertised of ["127.0.0.1", "cache-3.example"]) {
     const bad = spawn("node-3", ["--advertise", advertised]);
     const { msg } = await bad.logged("join-refused");
     expect(msg).toMatch(
-      /^node-3 isn't taken into the ring: node-[12] can't reach node-3 at [^ ]+: nobody listens there/,
+      /^node-3 was not admitted to the ring: node-[12] can't reach node-3 at [^ ]+: connection refused/,
     );
-    expect(msg).toMatch(/Start node-3 with an --advertise at which node-[12] reaches it\.$/);
+    expect(msg).toMatch(/Start node-3 with an --advertise address that node-[12] can reach\.$/);
     expect(await bad.exited).toEqual({ code: 1, signal: null });
     await expectAll(...pair);
     expect((await pair[0]!.status()).epoch).toBe(epoch);

@@ -17,7 +17,6 @@ import type { JsonAnswer } from "../support/http-client.ts";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, eventually, type NodeProcess, Program, settled } from "../support/node-process.ts";
 import { RespConnection } from "../support/redis-resp.ts";
-import { leaveOut } from "./stage.ts";
 
 const ids = ["node-1", "node-2", "node-3"];
 
@@ -42,7 +41,7 @@ afterEach(async () => {
 
 function needsRoot(context: TestContext): void {
   if (process.platform === "linux" && process.getuid?.() === 0) return;
-  leaveOut(context, context.task.name, "it takes Linux, and root");
+  context.skip("needs root on Linux");
 }
 
 /** Has the kernel treat these calls of the program as `fault` says, in the words of `strace --inject`. */
@@ -122,15 +121,15 @@ test("a data folder of another process or node isn't touched, and a node that re
   const args = ["--data", folder];
   const node = await cluster.start("node-1", { args });
   await Promise.all(Array.from({ length: 200 }, (_, i) => node.http.set(`key:${i}`, "v".repeat(1_000))));
-  expect(await refused("node-1", ...args, "--platform", "other")).toEqual({
+  expect(await refused("node-1", ...args)).toEqual({
     code: 1,
     said: `ringcache: Another process uses ${folder}. Stop it, or give each node a folder of its own.\n`,
   });
   await node.terminate();
-  const theirs = "node node-1 of platform cache-platform with 64 partitions";
+  const theirs = "node node-1 of cluster cache-platform with 64 partitions";
   expect(await refused("node-2", ...args, "--platform", "other", "--partitions", "32")).toEqual({
     code: 1,
-    said: `ringcache: ${folder} belongs to ${theirs}; this is node node-2 of platform other with 32. Give each node a folder of its own.\n`,
+    said: `ringcache: ${folder} belongs to ${theirs}; this is node node-2 of cluster other with 32. Give each node a folder of its own.\n`,
   });
   // In microseconds, for each piece that it reads.
   const launcher = withFault("pread64", "delay_enter=300000");
@@ -147,7 +146,7 @@ test("a data folder of another process or node isn't touched, and a node that re
   expect(error).toMatchObject({
     code: "NOT_READY",
     message: expect.stringMatching(
-      /^node-1 is still reading the disk: \d+ %, \d+ entries so far, about \d+ s left\.$/,
+      /^node-1 is still loading from disk: \d+ %, \d+ entries so far, about \d+ s left\.$/,
     ),
   });
   await again.serving(60_000);
@@ -178,7 +177,8 @@ test("damaged files are set aside and named, and the others have what was in the
   expect(named).toHaveLength(damaged.length);
   for (const file of named) expect(existsSync(join(its, file))).toBe(true);
   expect(back.events("journal-damaged")).toHaveLength(1);
-  expect(back.events("entries-salvaged")).toEqual([]);
+  // The node can't know yet that another has the data, so it keeps what it could read.
+  expect(back.events("entries-salvaged")).toMatchObject([{ file: "attic/damaged.bak" }]);
   // Its disk has everything again.
   await one.terminate();
   await back.terminate();

@@ -1,5 +1,5 @@
 /** Clients that write, read and delete a few keys all the time, through every door, and write down what they are told. */
-import { partitionOf, slotOf } from "../../src/ring/slots.ts";
+import { partitionOf, slotOf } from "../../src/ring/partition-map/slots.ts";
 import type { Operation } from "../simulation/linearizability.ts";
 import { HttpClient, type JsonAnswer } from "../support/http-client.ts";
 import type { NodeProcess } from "../support/node-process.ts";

@@ -1,7 +1,7 @@
 /** Applications with near copies, which write what the others have read, while processes join, hang and die, and the network is cut: no read is out of date. */
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
-import type { Role } from "../../src/config.ts";
+import type { Role } from "../../src/config/config.ts";
 import { checkLinearizability, describeVerdict, type Operation } from "../simulation/linearizability.ts";
 import { startNatsServer } from "../support/nats-server.ts";
 import { Program } from "../support/node-process.ts";

@@ -4,7 +4,7 @@ import type { StatusReport } from "../../src/cache/reports/report.ts";
 import { eventually, type NodeProcess } from "../support/node-process.ts";
 import type { Door } from "./load.ts";
 import { Network, whyNoNetwork } from "./network.ts";
-import { leaveOut, onStage, pause, type Stage } from "./stage.ts";
+import { onStage, pause, type Stage } from "./stage.ts";
 
 const machines = ["nats", "node-1", "node-2", "node-3", "node-4"];
 /** Long enough for every lease, grant and judgement, and for clients to go on without the node for a while. */
@@ -22,7 +22,7 @@ async function inNetwork(
   faults: (stage: Stage, network: Network) => Promise<readonly NodeProcess[]>,
 ): Promise<void> {
   const why = whyNoNetwork();
-  if (why !== undefined) leaveOut(context, title, why);
+  if (why !== undefined) context.skip(why);
   const network = new Network(machines);
   try {
     await onStage({ title, thinkMs, gapMsMax, network }, (stage) => faults(stage, network));

@@ -8,7 +8,6 @@ import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, type NodeProcess, settled } from "../support/node-process.ts";
 import { decode, RespConnection } from "../support/redis-resp.ts";
 import { hasLazyFs, LazyDisk } from "./lazy-disk.ts";
-import { leaveOut } from "./stage.ts";
 
 const ids = ["node-1", "node-2"];
 const writersPerNode = 8;
@@ -81,7 +80,7 @@ const rounds = [
 ] as const;
 
 test("all nodes lose their power at once, first with --fsync everysec and then with always: what comes back is what was promised", async (context) => {
-  if (!hasLazyFs()) leaveOut(context, context.task.name, "it takes Linux, root and LazyFS");
+  if (!hasLazyFs()) context.skip("lazyfs is not installed");
   disk = await LazyDisk.mount(folder);
   let nodes = await startAll(rounds[0].fsync);
   for (const [round, { fsync, loadMs }] of rounds.entries()) {

@@ -5,7 +5,7 @@
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { expect, type TestContext } from "vitest";
+import { expect } from "vitest";
 import type { StatusReport } from "../../src/cache/reports/report.ts";
 import {
   checkLinearizability,
@@ -227,12 +227,6 @@ export async function onStage(
   } finally {
     await stage.close();
   }
-}
-
-/** Leaves a scenario out, and says so. */
-export function leaveOut(context: TestContext, title: string, why: string): never {
-  console.log(`chaos: ${title}: SKIPPED: ${why}`);
-  return context.skip(why);
 }
 
 function lostKeys(

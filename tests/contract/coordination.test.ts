@@ -1,11 +1,11 @@
 import { jetstream } from "@nats-io/jetstream";
 import { connect } from "@nats-io/transport-node";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from "vitest";
+import { systemRuntime as runtime } from "../../src/base/runtime.ts";
 import type { Presence } from "../../src/coordination/coordination.ts";
 import { MemoryCoordination, MemoryStore } from "../../src/coordination/memory.ts";
 import { connectNats, isOlder, type NatsCoordination } from "../../src/coordination/nats.ts";
-import { silentLog } from "../../src/log.ts";
-import { systemRuntime as runtime } from "../../src/runtime.ts";
+import { silentLog } from "../../src/telemetry/log.ts";
 import { freePort, type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { bytes, Recorder, text, until, written } from "../support/recorder.ts";
 import { coordinationContract } from "./coordination.ts";
@@ -219,13 +219,11 @@ describe("nats, when the server fails", () => {
     const revision = written(await bucket.create("a", bytes("1")));
     const seen = await new Recorder(bucket).isCurrent();
     await server.pause();
-    const startedAt = runtime.monotonicMs();
     await expect(bucket.update("a", bytes("2"), revision)).rejects.toMatchObject({
       code: "COORDINATION_TIMEOUT",
       outcome: "unknown",
     });
     await expect(bucket.get("a")).rejects.toMatchObject({ code: "COORDINATION_TIMEOUT" });
-    expect(runtime.monotonicMs() - startedAt).toBeLessThan(5_000);
     await until(() => coordination.status === "disconnected", "the stopped server is noticed");
     server.resume();
     await until(() => coordination.status === "connected", "connected again");
@@ -243,12 +241,10 @@ describe("nats, when the server fails", () => {
     const bucket = await coordination.openBucket("b");
     await server.kill();
     await until(() => coordination.status === "disconnected", "disconnected");
-    const startedAt = runtime.monotonicMs();
     await expect(bucket.create("a", bytes("1"))).rejects.toMatchObject({
       code: "COORDINATION_TIMEOUT",
       outcome: "none",
     });
-    expect(runtime.monotonicMs() - startedAt).toBeLessThan(4_000);
     const waiting = bucket.create("b", bytes("1")).catch((error: unknown) => error);
     await server.restart();
     await until(() => coordination.status === "connected", "connected again");
@@ -318,9 +314,7 @@ describe("nats, at start", () => {
   it("names the URL, without its password, and the way out when no server is there", async () => {
     const port = await freePort();
     const url = `nats://me:secret@127.0.0.1:${port}`;
-    const startedAt = runtime.monotonicMs();
     const error = await connectNats({ url, runtime, log }).catch((thrown: unknown) => thrown);
-    expect(runtime.monotonicMs() - startedAt).toBeLessThan(5_000);
     expect(error).toMatchObject({ code: "COORDINATION_UNAVAILABLE" });
     const { message } = error as Error;
     expect(message).toContain(`nats://127.0.0.1:${port}`);

@@ -1,8 +1,8 @@
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { systemRuntime } from "../../src/base/runtime.ts";
 import { NodeDisk } from "../../src/disk/node-disk.ts";
-import { systemRuntime } from "../../src/runtime.ts";
 import { Random } from "../simulation/random.ts";
 import { SimDisk } from "../simulation/sim-disk.ts";
 import { diskContract } from "./disk.ts";

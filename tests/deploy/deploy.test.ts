@@ -6,15 +6,16 @@ import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
 import { parseAllDocuments, parse as parseYaml } from "yaml";
-import { buffersBytesOf } from "../../src/budget.ts";
-import { clientsPerDoor } from "../../src/cli/node-config.ts";
-import { parse } from "../../src/cli/parse.ts";
-import { processMetrics } from "../../src/metrics/process.ts";
-import { metrics } from "../../src/metrics/table.ts";
-import { defaultRedisLimits } from "../../src/redis/limits.ts";
-import { leaveOut } from "../chaos/stage.ts";
+import { programPath } from "../../scripts/programs.mjs";
+import { parse } from "../../src/cli/args/parse.ts";
+import { clientsPerDoor } from "../../src/cli/node/node-config.ts";
+import { buffersBytesOf } from "../../src/net/buffer-budget.ts";
+import { defaultRedisLimits } from "../../src/redis/resp/limits.ts";
+import { processMetrics } from "../../src/telemetry/metrics/process.ts";
+import { metrics } from "../../src/telemetry/metrics/table.ts";
 import { promqlOf } from "../support/grafana.ts";
 import { promtool } from "../support/prometheus.ts";
+import { needsPrograms } from "../support/requirements.ts";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const read = (path: string): string => readFileSync(join(root, path), "utf8");
@@ -69,18 +70,18 @@ describe("metrics are named that there are", () => {
     ]);
   });
 
-  test("by docs/operations.md", () => {
-    const [prose] = read("docs/operations.md").split("<!--");
-    expect(unknownMetrics(prose!.replaceAll("ringcache_`", "`"))).toEqual([]);
+  test("by the operations pages", () => {
+    const pages = ["deployment", "nats", "persistence", "recovery", "backups", "upgrades", "monitoring"];
+    expect(unknownMetrics(pages.map((page) => read(`docs/${page}.md`)).join("\n"))).toEqual([]);
   });
 });
 
-test("docs/operations.md says what to do about every alert, and about no other", () => {
+test("docs/monitoring.md says what to do about every alert, and about no other", () => {
   const alerts = [...rules.matchAll(/- alert: (\S+)[\s\S]*?severity: (\S+)/g)].map(([, name, severity]) => [
     name,
     severity,
   ]);
-  const rows = [...read("docs/operations.md").matchAll(/^\| `(Ringcache\w+)` \| (\w+) \|/gm)];
+  const rows = [...read("docs/monitoring.md").matchAll(/^\| `(Ringcache\w+)` \| (\w+) \|/gm)];
   expect(rows.map(([, name, severity]) => [name, severity])).toEqual(alerts);
 });
 
@@ -101,6 +102,7 @@ interface Compose {
       string,
       {
         environment?: Record<string, string>;
+        image?: string;
         volumes?: string[];
         stop_grace_period?: string;
         healthcheck?: { test: unknown[]; start_period: string };
@@ -113,6 +115,10 @@ test("compose.yaml: three nodes with options that they take, time to drain, and 
   const { services, volumes: declared } = parseYaml(read("deploy/compose.yaml"), { merge: true }) as Compose;
   const nodes = Object.entries(services).filter(([name]) => name.startsWith("node-"));
   expect(nodes).toHaveLength(3);
+  expect(
+    nodes.filter(([, { image }]) => image !== undefined),
+    "builds that share a tag",
+  ).toEqual([]);
   for (const [name, { environment, stop_grace_period, healthcheck, volumes }] of nodes) {
     expect(healthcheck!.test.map((word) => typeof word)).toEqual(["string", "string", "string", "string"]);
     const values = startWith(environment!);
@@ -294,8 +300,6 @@ test("the unit of systemd: options that a node takes, time to drain, and descrip
 });
 
 describe("the Helm chart", () => {
-  const helm = process.env.HELM || "helm";
-  const isThere = spawnSync(helm, ["version"]).status === 0;
   const chart = join(root, "deploy/helm/ringcache");
 
   interface Rendered {
@@ -311,20 +315,41 @@ describe("the Helm chart", () => {
 
   function render(...settings: readonly string[]): Rendered[] {
     const args = ["template", "ringcache", chart, ...settings.flatMap((setting) => ["--set", setting])];
-    const { status, stdout, stderr } = spawnSync(helm, args, { encoding: "utf8" });
+    const { status, stdout, stderr } = spawnSync(programPath("helm"), args, { encoding: "utf8" });
     expect([status, stderr]).toEqual([0, ""]);
     return documentsOf(stdout);
   }
 
   test("is in order, and makes the Kubernetes manifest unless it is told otherwise", (context) => {
-    if (!isThere) leaveOut(context, "the Helm chart", "it takes helm on PATH, or named in HELM");
-    const linted = spawnSync(helm, ["lint", "--strict", chart], { encoding: "utf8" });
+    needsPrograms(context, "helm");
+    const linted = spawnSync(programPath("helm"), ["lint", "--strict", chart], { encoding: "utf8" });
     expect([linted.status, linted.stderr]).toEqual([0, ""]);
     expect(render()).toEqual(documentsOf(read("deploy/kubernetes/ringcache.yaml")));
   });
 
+  test("renders large numbers in full, allows drains without backups, and can leave the zone out", (context) => {
+    needsPrograms(context, "helm");
+    // Only a values file makes floats of numbers; --set doesn't.
+    const input = JSON.stringify({
+      maxMemory: 2 ** 30,
+      memory: 2 ** 31,
+      storage: 2 ** 32,
+      backups: 0,
+      zoneAware: false,
+      options: { maxBuffers: 2 ** 27, host: ["a.example", "b.example"] },
+    });
+    const { stdout } = spawnSync(programPath("helm"), ["template", chart, "-f", "-"], {
+      input,
+      encoding: "utf8",
+    });
+    expect(stdout).toContain('RINGCACHE_MAX_MEMORY, value: "1073741824"');
+    expect(stdout).toContain('RINGCACHE_HOST, value: "a.example,b.example"');
+    expect(stdout).toContain("maxUnavailable: 1");
+    expect(stdout).not.toMatch(/\de\+\d|RINGCACHE_ZONE/);
+  });
+
   test("sets options that a node takes, whatever is asked of it", (context) => {
-    if (!isThere) leaveOut(context, "the Helm chart", "it takes helm on PATH, or named in HELM");
+    needsPrograms(context, "helm");
     const all = render(
       "storage=",
       "tls=cert",

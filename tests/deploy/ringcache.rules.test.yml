@@ -81,8 +81,8 @@ tests:
         exp_alerts:
           - exp_labels: { severity: critical, instance: a }
             exp_annotations:
-              summary: "Partitions came to a without their entries"
-              description: "About 21 partitions began anew, empty: more nodes died at once than there are backups."
+              summary: "a took over partitions without their entries"
+              description: "About 21 partitions restarted empty: more nodes failed at once than there are replicas."
 
   - name: what a node has lost before it was first scraped
     interval: 10s
@@ -133,6 +133,7 @@ tests:
       - { series: 'ringcache_disk_used_bytes{instance="b",kind="checkpoints"}', values: "1e8x240" }
       - { series: 'ringcache_disk_lag_seconds{instance="a"}', values: "1.5x6 5+10x240" }
       - { series: 'ringcache_cluster_on_one_disk_partitions{instance="a"}', values: "0x6 3x240" }
+      - { series: 'ringcache_disk_attic_bytes{instance="a"}', values: "0x6 900x240" }
     promql_expr_test:
       - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
         eval_time: 20m
@@ -157,6 +158,7 @@ tests:
           - { labels: '{alertname="RingcacheDefects",severity="warning"}', value: 1 }
           - { labels: '{alertname="RingcacheBuffersFull",severity="warning"}', value: 1 }
           - { labels: '{alertname="RingcacheDiskNearlyFull",severity="warning"}', value: 2 }
+          - { labels: '{alertname="RingcacheAtticNotEmpty",severity="warning"}', value: 1 }
           - { labels: '{alertname="RingcacheDiskSlow",severity="warning"}', value: 1 }
           - { labels: '{alertname="RingcacheCheckpointsOld",severity="warning"}', value: 1 }
           - { labels: '{alertname="RingcacheOnOneDisk",severity="warning"}', value: 1 }

@@ -23,8 +23,8 @@ const harms = new Set([
   "partitions-orphaned",
   "defect",
 ]);
-/** The clients beside the hostile ones wait for 1 s at most where nothing else uses the machine; a busy one gets more. */
-const waitMsMax = 2_500;
+/** The default request deadline. The longest wait is printed; on an idle machine it is below 1 s. */
+const waitMsMax = 5_000;
 const sampleEveryMs = 50;
 const bystanders = fileURLToPath(new URL("bystanders.mjs", import.meta.url));
 

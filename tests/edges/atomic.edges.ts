@@ -1,5 +1,6 @@
-/** What happens at once happens at once also when its node dies in the middle of it. */
-import { afterAll, beforeAll, expect, test } from "vitest";
+/** Multi-key commands and transactions when a node is killed in the middle. */
+import { Redis } from "ioredis";
+import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, type NodeProcess, settled } from "../support/node-process.ts";
 import { encode, RespConnection } from "../support/redis-resp.ts";
@@ -13,12 +14,12 @@ const versionsMin = 4;
 let nats: NatsServer;
 let cluster: Cluster;
 
-beforeAll(async () => {
+beforeEach(async () => {
   nats = await startNatsServer();
   cluster = new Cluster(nats.url, ["--redis", "127.0.0.1:0"]);
 });
 
-afterAll(async () => {
+afterEach(async () => {
   await cluster?.end();
   await nats?.stop();
 });
@@ -63,4 +64,35 @@ test("an MSET within a slot, or a transaction, is there whole or not at all if i
   expect(found).toHaveLength(1);
   expect(found[0]).toBeGreaterThanOrEqual(acknowledged);
   client.close();
+});
+
+test("MSET and MULTI across slots finish exactly once and without errors when another node is killed", async () => {
+  const nodes = await Promise.all(["node-1", "node-2", "node-3"].map((id) => cluster.start(id)));
+  await settled(nodes);
+  const clientOf = (node: NodeProcess): Redis => {
+    const client = new Redis(redisPortOf(node), "127.0.0.1", { retryStrategy: () => null });
+    onTestFinished(() => client.disconnect());
+    return client.on("error", () => {});
+  };
+  const counters = Array.from({ length: 12 }, (_, i) => `counter:${i}`);
+  const values = counters.map((key) => `{${key}}value`);
+  const setAll = (client: Redis, value: number) => client.mset(values.flatMap((key) => [key, value]));
+  // The victim dies holding locks on the same slots, and queuing for them.
+  const contend = async (client: Redis): Promise<void> => {
+    for (;;) await setAll(client, -1);
+  };
+  const doomed = Promise.allSettled(Array.from({ length: 8 }, () => contend(clientOf(nodes[2]!))));
+  const survivors = [0, 0, 1, 1].map((i) => clientOf(nodes[i]!));
+  const rounds = 30;
+  const run = async (client: Redis): Promise<void> => {
+    for (let round = 1; round <= rounds; round++) {
+      if (round === 10 && client === survivors[0]) await nodes[2]!.kill();
+      const replies = await client.multi(counters.map((key) => ["incr", key])).exec();
+      expect(replies).toEqual(counters.map(() => [null, expect.any(Number)]));
+      await setAll(client, round);
+    }
+  };
+  await Promise.all([doomed, ...survivors.map(run)]);
+  expect(await survivors[0]!.mget(counters)).toEqual(counters.map(() => String(rounds * survivors.length)));
+  expect(await survivors[0]!.mget(values)).toEqual(values.map(() => String(rounds)));
 });

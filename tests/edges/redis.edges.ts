@@ -202,6 +202,25 @@ test("commands with very many arguments get their reply", async () => {
   });
 });
 
+test("collection commands with 100,000 members hold nobody up", async () => {
+  const names = Array.from({ length: 100_000 }, (_, i) => `member:${i}`);
+  const requests = [
+    ["SADD", "wide:set", ...names],
+    ["ZADD", "wide:sorted", ...names.flatMap((name, i) => [`${i % 977}`, name])],
+    ["ZUNIONSTORE", "wide:sorted", "2", "wide:set", "wide:sorted"],
+    ["SREM", "wide:set", ...names],
+    ["ZREMRANGEBYRANK", "wide:sorted", "0", "-1"],
+  ].map(encode);
+  await arena.withstands("100,000 members in one command", () =>
+    clients(1, async (client) => {
+      for (const request of requests) {
+        await client.send(request);
+        expect(String(await client.reply())).toBe(":100000\r\n");
+      }
+    }),
+  );
+});
+
 test("thousands of long names that differ at their ends hold nobody up", async () => {
   // V8 hashes a string of 16,384 characters or more by its length alone.
   const names = (size: number): string[] =>

@@ -2,8 +2,8 @@
  * Mutated requests for the parser of the Redis door. Each input is parsed twice, cut into chunks and whole, and must lead to the
  * same requests or the same error; whatever it is, the parser stops, holds no more than it was given, and throws nothing.
  */
-import { defaultRedisLimits, type RedisLimits } from "../../src/redis/limits.ts";
-import { Parsed, RequestParser } from "../../src/redis/parser.ts";
+import { defaultRedisLimits, type RedisLimits } from "../../src/redis/resp/limits.ts";
+import { Parsed, RequestParser } from "../../src/redis/resp/parser.ts";
 
 /** Small, so that inputs of some hundred bytes meet every bound. */
 const limits: RedisLimits = {

@@ -1,5 +1,6 @@
 /** `ringcache backup`, `restore` and `inspect` on whole clusters, which keep nothing on disks themselves. */
-import { mkdtemp, readFile, rm, stat, truncate, writeFile } from "node:fs/promises";
+import { execFileSync } from "node:child_process";
+import { mkdtemp, readdir, readFile, rm, stat, truncate, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
@@ -87,7 +88,7 @@ test("what is saved while it is written comes back elsewhere: each partition as 
   const restored = await run("restore", file, "--url", urlOf(to));
   expect(restored).toMatchObject({ code: 0, stderr: "" });
   expect(restored.stdout).toMatch(
-    /^3,03\d entries were restored, 1 were there already and stay, 1 had expired in .+ s\.\n$/,
+    /^3,03\d entries were restored, 1 already existed and were kept, 1 had expired in .+ s\.\n$/,
   );
   for (const i of [0, 1_234, 2_999]) expect(await textAt(to, `key:${i}`)).toBe(`value ${i}`);
   expect([await textAt(to, "key:7"), await textAt(to, "short")]).toEqual(["newer", undefined]);
@@ -121,13 +122,36 @@ test("a backup goes through pipes, and is looked into", async () => {
   expect(contents).toMatchObject({ platform: "cache-platform", partitions: 64 });
   expect(contents.entries_by_partition.reduce((sum, count) => sum + count, 0)).toBe(contents.entries);
   expect((await run("inspect", `${file}.piped`)).stdout).toMatch(
-    /^state +whole and sound\nplatform +cache-platform\n/,
+    /^state +complete and valid\nplatform +cache-platform\n/,
   );
   const restored = await piped(`< ${file}.piped`, "restore", "-", "--url", url);
   expect(restored).toMatchObject({
     code: 0,
     stdout: expect.stringContaining("0 entries were restored, 3,03"),
   });
+});
+
+test.each(["inspect", "restore"])(
+  "backup writes to a FIFO that %s reads, and the FIFO stays",
+  async (command) => {
+    const fifo = join(folder, `${command}.fifo`);
+    execFileSync("mkfifo", [fifo]);
+    const url = ["--url", urlOf(from[0]!)];
+    const ended = await Promise.all([
+      run("backup", fifo, ...url),
+      run(command, fifo, ...(command === "restore" ? url : [])),
+    ]);
+    for (const one of ended) expect(one).toMatchObject({ code: 0, stdout: expect.stringContaining("3,03") });
+    expect((await stat(fifo)).isFIFO()).toBe(true);
+  },
+);
+
+test("a backup to /dev/stdout is not mixed with the summary", async () => {
+  const script = `"$@" backup /dev/stdout --url ${urlOf(from[0]!)} | "$@" inspect /dev/stdin`;
+  const program = new Program([], undefined, ["sh", "-c", script, "sh"]);
+  programs.push(program);
+  expect((await program.exited).code, program.stderr).toBe(0);
+  expect(program.stdout).toContain("complete and valid");
 });
 
 test("a file that was cut or damaged is named with what it has, and what was restored until then", async () => {
@@ -137,7 +161,7 @@ test("a file that was cut or damaged is named with what it has, and what was res
   const cut = await run("restore", file, "--url", to);
   expect(cut).toMatchObject({ code: 1, stdout: "" });
   expect(cut.stderr).toMatch(
-    /^ringcache: \S+cache\.bak was cut off after \d+ bytes: \d+ of its 64 partitions are there\. Until then 0 entries were restored, [\d,]+ were there already and stay.*\.\n$/,
+    /^ringcache: \S+cache\.bak is truncated after \d+ bytes: \d+ of its 64 partitions are readable\. Before the failure, 0 entries were restored, [\d,]+ already existed and were kept.*\.\n$/,
   );
   whole[whole.length / 2]! ^= 1;
   await writeFile(file, whole);
@@ -156,5 +180,5 @@ test("a backup that fails leaves no file, and the one before as it was", async (
   const failed = await run("backup", file, "--url", "http://127.0.0.1:1");
   expect(failed).toMatchObject({ code: 1, stderr: expect.stringContaining("the connection is refused") });
   expect(await readFile(file, "utf8")).toBe("before");
-  await expect(stat(`${file}.part`)).rejects.toMatchObject({ code: "ENOENT" });
+  expect((await readdir(folder)).filter((name) => name.endsWith(".part"))).toEqual([]);
 });

@@ -3,14 +3,14 @@
  * was lost on the way is sent again and carried out once, so that no client sees more of it than a wait.
  */
 import { expect, test } from "vitest";
+import { systemRuntime as runtime, sleep } from "../../src/base/runtime.ts";
+import { Code, type Operation, ofKey, setOf } from "../../src/cache/keyspace/operation.ts";
 import { CacheNode } from "../../src/cache/node.ts";
-import { Code, type Operation, ofKey, setOf } from "../../src/cache/operations/operation.ts";
-import { defaultNodeConfig } from "../../src/config.ts";
+import { defaultNodeConfig } from "../../src/config/config.ts";
 import { MemoryCoordination, MemoryStore } from "../../src/coordination/memory.ts";
-import { silentLog } from "../../src/log.ts";
 import { tcpTransport } from "../../src/peers/tcp.ts";
 import type { ByteStream, StreamHandlers, Transport } from "../../src/peers/transport.ts";
-import { systemRuntime as runtime, sleep } from "../../src/runtime.ts";
+import { silentLog } from "../../src/telemetry/log.ts";
 import { ask } from "../support/ask.ts";
 
 /** The test goes on until all of this has happened, however long this machine takes for it. */

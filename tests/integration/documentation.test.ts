@@ -5,8 +5,9 @@ import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
+import { Cluster, settled } from "../support/node-process.ts";
 
 const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 // Within the package, so that its name leads to what is built.
@@ -51,24 +52,53 @@ test("every block of TypeScript in the documentation compiles and runs to its en
     // Each cluster has a platform of its own; the pages name the NATS server that everybody has.
     const own = `nats: ${JSON.stringify(nats.url)}, platform: ${JSON.stringify(name)}, `;
     const here = text
-      .replace(/nats: "[^"]*"(, )?/g, "")
+      .replace(/(nats|platform): "[^"]*"(, )?/g, "")
       .replace(/(createCache(?:<\w+>)?|joinRing)\(\{ ?/g, `$1({ ${own}`);
     // One that shows an embedded cluster needs none.
     writeFileSync(join(folder, `${name}.ts`), text.includes("new Embedded()") ? text : here);
   }
+  runBlocks(blocks);
+});
+
+test("the README's examples run in order, on the cluster that it starts", { timeout: 300_000 }, async () => {
+  const server = await startNatsServer();
+  const cluster = new Cluster(server.url);
+  onTestFinished(() => cluster.end().then(() => server.stop()));
+  const nodes = await Promise.all(["node-1", "node-2", "node-3"].map((node) => cluster.start(node)));
+  await settled(nodes);
+  const cli = (...args: string[]) =>
+    run("dist/cli/main.js", ...args, "--url", `http://127.0.0.1:${nodes[0]!.httpPort}`);
+  expect(cli("set", "user:1", "Alice", "--ttl", "60").status).toBe(0);
+  const examples = blocks.filter(({ name }) => name.startsWith("README"));
+  for (const { name, text } of examples) {
+    // Only the server's address differs from the page.
+    const here = text
+      .replace(/nats: "[^"]*"(, )?/g, "")
+      .replace(/(createCache(?:<\w+>)?|joinRing)\(\{/g, `$& nats: ${JSON.stringify(server.url)},`);
+    writeFileSync(join(folder, `${name}.ts`), text.includes("new Embedded()") ? text : here);
+  }
+  expect(runBlocks(examples)).toMatch(/Alice.*Bob.*hello Alice from worker-1/s);
+  await settled(nodes);
+  expect(cli("get", "user:1").output).toContain('{"name":"Bob"}');
+});
+
+/** Compiles the files of these blocks, runs them in order, and returns their output. */
+function runBlocks(selected: readonly Block[]): string {
+  const include = selected.map(({ name }) => `${name}.ts`);
   const compilerOptions = {
     ...{ target: "es2023", lib: ["es2023", "esnext.disposable"], module: "nodenext", types: ["node"] },
     ...{ strict: true, skipLibCheck: true, outDir: "out", rootDir: "." },
   };
-  writeFileSync(join(folder, "tsconfig.json"), JSON.stringify({ compilerOptions, include: ["*.ts"] }));
+  writeFileSync(join(folder, "tsconfig.json"), JSON.stringify({ compilerOptions, include }));
   const compiler = join(root, "node_modules", "typescript", "bin", "tsc");
   expect(run(compiler, "-p", folder)).toEqual({ status: 0, output: "" });
-  const all = blocks.map(({ name }) => `await import("./${name}.js");`).join("\n");
+  const all = selected.map(({ name }) => `await import("./${name}.js");`).join("\n");
   writeFileSync(join(folder, "out", "all.js"), all);
   // Whatever a block leaves open keeps the process alive.
   const { status, output } = run(join(folder, "out", "all.js"));
   expect(status, output).toBe(0);
-});
+  return output;
+}
 
 async function start(example: string): Promise<string> {
   const env = { ...process.env, PORT: "0", NATS_URL: nats.url, NODE: example };

@@ -55,7 +55,7 @@ describe("a cluster of three", () => {
     for (const node of nodes) {
       expect(await ringcache("rebalance", "--url", urlOf(node))).toEqual({
         code: 0,
-        stdout: "Nothing moves and no copy is missing: 64 partitions on 3 nodes.\n",
+        stdout: "Balanced and fully replicated: 64 partitions on 3 nodes.\n",
         stderr: "",
       });
     }
@@ -76,9 +76,9 @@ describe("a cluster of three", () => {
     const { code, stdout, stderr } = await drained;
     expect({ code, stdout }).toEqual({
       code: 0,
-      stdout: expect.stringMatching(/^node-2 has left: \d+ partitions and copies handed over in .*\.\n$/),
+      stdout: expect.stringMatching(/^node-2 has left: \d+ partitions and replicas handed over in .*\.\n$/),
     });
-    expect(stderr).toContain("partitions and copies handed over");
+    expect(stderr).toContain("partitions and replicas handed over");
     expect(stderr).not.toContain("\x1b");
     expect(await two.exited).toEqual({ code: 0, signal: null });
     expect(two.events("stopping")[0]).toMatchObject({ by: "drain" });
@@ -117,11 +117,11 @@ describe("a cluster of three", () => {
     const terminal = cluster.add(new PseudoTerminal(["drain", "--url", urlOf(five)], 100, 30));
     await terminal.exited;
     const [before = "", after = ""] = terminal.stdout.split("node-5 has left: ");
-    expect(before).toMatch(/\d+\/\d+ partitions and copies handed over/);
+    expect(before).toMatch(/\d+\/\d+ partitions and replicas handed over/);
     // After the line that tells the terminal's name everything is in one line.
     expect(before.slice(before.indexOf("tty=")).trimEnd().split("\n")).toHaveLength(2);
     expect(before.endsWith("\r\x1b[K")).toBe(true);
-    expect(after).toMatch(/^\d+ partitions and copies handed over in .*\.\r+\nexit=0/);
+    expect(after).toMatch(/^\d+ partitions and replicas handed over in .*\.\r+\nexit=0/);
   });
 
   test("the last node: its entries are gone, and it says so", async () => {
@@ -154,7 +154,7 @@ describe("who may", () => {
       ringcache("drain", "--url", `http://${host}:${node.httpPort}`);
     expect(await drain(usual, external.address)).toMatchObject({
       code: 1,
-      stderr: expect.stringMatching(/on its own machine, at a loopback address.*\(FORBIDDEN\)\n$/),
+      stderr: expect.stringMatching(/must come from a loopback address.*\(FORBIDDEN\)\n$/),
     });
     expect(await drain(shut, "127.0.0.1")).toMatchObject({
       code: 1,
@@ -182,7 +182,7 @@ describe("who may", () => {
     const { code, stdout, stderr } = await ringcache("rebalance", "--url", urlOf(c), "--timeout", "1500ms");
     expect({ code, stdout }).toEqual({ code: 1, stdout: "" });
     expect(stderr).toMatch(
-      /ringcache: Not done within 1\.5 s: of the partitions \d+ .*\. It goes on by itself\.\n$/,
+      /ringcache: Not done within 1\.5 s: partitions: \d+ .*\. Rebalancing continues in the background\.\n$/,
     );
     await stuck.end();
   });
@@ -209,14 +209,12 @@ test("recover: partitions of nodes that all died at once, and come back under ot
     });
     expect(await recover()).toMatchObject({
       code: 1,
-      stdout: expect.stringMatching(
-        /^64 partitions have no node that serves them, and wait for old-1 and old-2\./,
-      ),
+      stdout: expect.stringMatching(/^64 partitions are unavailable, waiting for old-1 and old-2\./),
     });
-    expect((await recover("--accept-loss", "old-1")).stdout).toBe("Nobody waits for old-1 any more.\n");
+    expect((await recover("--accept-loss", "old-1")).stdout).toBe("The cluster no longer waits for old-1.\n");
     await settled(nodes);
     for (const node of nodes) expect((await node.http.set(`by ${node.id}`, "value")).status).toBe(200);
-    expect(await recover()).toMatchObject({ code: 0, stdout: "No partition waits for a node.\n" });
+    expect(await recover()).toMatchObject({ code: 0, stdout: "No partitions are waiting for a node.\n" });
   } finally {
     await cluster.end();
   }
@@ -237,7 +235,7 @@ test("one node of `ringcache dev` leaves, and the others go on", async () => {
     await fetch(`${first}/set`, { method: "POST", body: JSON.stringify({ key: "k", value: "v" }) });
     const drained = new Program(["drain", "--url", second]);
     expect(await drained.exited).toEqual({ code: 0, signal: null });
-    expect(drained.stdout).toMatch(/^node-2 has left: \d+ partitions and copies handed over/);
+    expect(drained.stdout).toMatch(/^node-2 has left: \d+ partitions and replicas handed over/);
     expect(dev.isRunning).toBe(true);
     expect(await (await fetch(`${first}/get?key=k`)).json()).toMatchObject({ value: "v" });
     dev.signal("SIGTERM");
@@ -257,7 +255,7 @@ test("NATS is away: nothing can be handed over, and drain says so at its time-ou
     const { code, stdout, stderr } = await ringcache("drain", "--url", urlOf(two!), "--timeout", "2s");
     expect({ code, stdout }).toEqual({ code: 1, stdout: "" });
     expect(stderr).toMatch(
-      /ringcache: node-2 has not left within 2\.0 s: \d+ partitions and copies left to hand over\. It goes on by itself\.\n$/,
+      /ringcache: node-2 has not left within 2\.0 s: \d+ partitions and replicas left to hand over\. The drain continues in the background\.\n$/,
     );
     server.resume();
     // It was cut off by its own time-out; it ends all the same.
@@ -282,7 +280,7 @@ test("a node that is killed while it drains: exit code 1", async () => {
     one!.signal("SIGCONT");
     expect((await draining.exited).code).toBe(1);
     expect(draining.stdout).toBe("");
-    expect(draining.stderr).toMatch(/node-2 ended before it had handed everything over: \d+ .*\n$/);
+    expect(draining.stderr).toMatch(/node-2 exited before completing the handover: \d+ .*\n$/);
   } finally {
     await cluster.end();
   }

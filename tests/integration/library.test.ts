@@ -118,7 +118,10 @@ describe("an embedded cluster", () => {
     expect(await dates.get("day")).toEqual(day);
     expect(await c.has("day")).toBe(true);
     // What one serializer wrote is not for another: its error comes out as it is.
-    await expect(a.get("bytes")).rejects.toThrow(SyntaxError);
+    await expect(a.get("bytes")).rejects.toMatchObject({
+      code: "VALUE_UNDECODABLE",
+      cause: expect.any(SyntaxError),
+    });
     await expect(a.set("k", undefined)).rejects.toMatchObject({ code: "FIELD_INVALID" });
     await expect(a.set("", 1)).rejects.toMatchObject({ code: "KEY_MISSING" });
     await expect(a.set("k".repeat(65_537), 1)).rejects.toMatchObject({ code: "KEY_TOO_LONG" });

@@ -1,6 +1,6 @@
 /** What real nodes log: lines that the table knows, and none per request. */
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { type LogEvent, type LogEventEntry, logEvents } from "../../src/log-events.ts";
+import { type LogEvent, type LogEventEntry, logEvents } from "../../src/telemetry/log-events.ts";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, type LogLine, type NodeProcess, settled } from "../support/node-process.ts";
 

@@ -2,8 +2,8 @@
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
-import { processMetrics } from "../../src/metrics/process.ts";
-import { metrics } from "../../src/metrics/table.ts";
+import { processMetrics } from "../../src/telemetry/metrics/process.ts";
+import { metrics } from "../../src/telemetry/metrics/table.ts";
 import { promqlOf } from "../support/grafana.ts";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, eventually, type NodeProcess, settled } from "../support/node-process.ts";

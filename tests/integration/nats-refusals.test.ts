@@ -52,9 +52,9 @@ afterAll(async () => {
   await nats.stop();
 });
 
-/** What docs/operations.md says that a node needs. */
+/** What docs/nats.md says that a node needs. */
 function documentedPermissions(): string {
-  const page = readFileSync(new URL("../../docs/operations.md", import.meta.url), "utf8");
+  const page = readFileSync(new URL("../../docs/nats.md", import.meta.url), "utf8");
   return /^permissions \{[^`]*^\}/m.exec(page)![0];
 }
 
@@ -99,7 +99,7 @@ test("limits of an account and permissions of a user that prevent a start are na
     one_consumer: "raise `max_consumers`",
     no_room: "free disk space",
     no_jetstream: "enable JetStream for the account",
-    wrong: "refuses the credentials",
+    wrong: "rejected this node's credentials",
     no_info: 'publish to "$JS.API.INFO"',
     no_create: 'publish to "$JS.API.STREAM.CREATE.KV_no_create-members"',
     no_write: 'publish to "$KV.no_write-ring.',
@@ -194,7 +194,7 @@ test("a TLS connection that doesn't come about is called that", async () => {
       sentenceOf("p", nats.url.replace("nats:", "tls:")),
     ]);
     expect(untrusted).toMatch(/TLS connection .* failed: .*--nats-ca/);
-    expect(plain).toMatch(/TLS connection .* failed: the server speaks no TLS/);
+    expect(plain).toMatch(/TLS connection .* failed: the server doesn't use TLS/);
     const launcher = ["env", `NODE_EXTRA_CA_CERTS=${certificateFile}`];
     const trusting = cluster.spawn("node-1", { nats: `tls://localhost:${server.port}`, launcher });
     await (await trusting.serving()).terminate();
@@ -213,9 +213,7 @@ test("a NATS cluster without a quorum is waited for, and its last error said at 
   try {
     const node = cluster.spawn("node-1", { nats: alone.url, args: ["--start-timeout", "5s"] });
     expect(await node.exited).toEqual({ code: 1, signal: null });
-    expect(node.stderr).toMatch(
-      /^ringcache: [^\n]*within 5000 ms[^\n]*last error of the store: NATS at [^\n]+\n$/,
-    );
+    expect(node.stderr).toMatch(/^ringcache: [^\n]*after 5000 ms[^\n]*last NATS error: NATS at [^\n]+\n$/);
     expect(node.events("start-waits")).not.toEqual([]);
   } finally {
     await alone.stop();
@@ -274,7 +272,7 @@ test("a running node that can't resume its watches says that it hears nothing", 
       (status) => status.warnings.length > 0,
       "the node says that it hears nothing",
     );
-    expect(warnings).toEqual([expect.stringMatching(/hears of no changes .*CONSUMER/)]);
+    expect(warnings).toEqual([expect.stringMatching(/receives no updates: .*CONSUMER/)]);
     await server.restart(config(""));
     await eventually(
       () => node.status(),

@@ -1,13 +1,17 @@
 /** The ways to sign in to a real nats-server, each by files: what such a server wants is what the command line and the library take. */
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { encodeAccount, encodeOperator, encodeUser, fmtCreds } from "@nats-io/jwt";
 import { createAccount, createOperator, createUser } from "@nats-io/nkeys";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { systemRuntime } from "../../src/base/runtime.ts";
+import { connectNats } from "../../src/coordination/nats.ts";
 import { createCache } from "../../src/index.ts";
+import { silentLog } from "../../src/telemetry/log.ts";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster } from "../support/node-process.ts";
+import { paddedEncodings } from "../support/text-encodings.ts";
 import { certificate, privateKey } from "../support/tls-certificate.ts";
 
 let folder: string;
@@ -48,6 +52,15 @@ async function takes(
       await cache.close();
     }
     await node.kill();
+    const connectWith = (encode: (text: string) => Buffer): ReturnType<typeof connectNats> => {
+      const saved = Object.entries(files).map(([name, file]) => [
+        name,
+        fileWith(name, encode(readFileSync(file, "utf8"))),
+      ]);
+      return connectNats({ url, files: Object.fromEntries(saved), runtime: systemRuntime, log: silentLog });
+    };
+    for (const [, encode] of paddedEncodings) await (await connectWith(encode)).close();
+    await expect(connectWith(() => Buffer.alloc(0))).rejects.toThrow(/is not a (valid NATS \w+|PEM) file/);
     const stranger = cluster.spawn("node-2");
     const { code } = await stranger.exited;
     expect([code, stranger.stdout + stranger.stderr]).toEqual([1, expect.stringMatching(/NATS/)]);
@@ -101,9 +114,9 @@ test("a certificate, of an authority that this machine doesn't know", async () =
 });
 
 test.each([
-  [{ creds: "/nowhere" }, /^a file for NATS can't be read: .*\/nowhere/],
-  [{ creds: "a", nkey: "b" }, /^a node signs in to NATS with a creds file or with an nkey, not with both$/],
-  [{ cert: "a" }, /^a certificate for NATS needs its private key, and a key its certificate$/],
+  [{ creds: "/nowhere" }, /^cannot read a NATS credentials or TLS file: .*\/nowhere/],
+  [{ creds: "a", nkey: "b" }, /^use either a creds file or an nkey for NATS, not both$/],
+  [{ cert: "a" }, /^the NATS client certificate and its private key must be set together$/],
   [{ credentials: "a" } as object, /^natsFiles has no option "credentials"/],
 ])("%j is refused in one sentence", async (natsFiles, message) => {
   await expect(createCache({ natsFiles })).rejects.toMatchObject({

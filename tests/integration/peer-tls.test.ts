@@ -71,10 +71,10 @@ test("a node with another secret is refused with one sentence", async () => {
   await cluster.start("node-1", { args: ["--secret-file", await secretFile("one", newSecret())] });
   const other = cluster.spawn("node-2", { args: ["--secret-file", await secretFile("other", newSecret())] });
   expect(await refusalOf(other)).toBe(
-    "ringcache: node-2 isn't taken into the ring: node-1 can't reach node-2 at ADDRESS: the two nodes have different secrets.",
+    "ringcache: node-2 was not admitted to the ring: node-1 can't reach node-2 at ADDRESS: the two nodes have different secrets.",
   );
   const wrong = cluster.spawn("node-2", { args: ["--secret-file", await secretFile("short", "abc")] });
-  expect(await refusalOf(wrong)).toMatch(/short must hold one or two lines of 64 hexadecimal digits/);
+  expect(await refusalOf(wrong)).toMatch(/short must contain one or two lines of 64 hexadecimal digits/);
 });
 
 test("the secret is replaced under load, in three steps, and only the new one lets a node in", async () => {
@@ -108,12 +108,12 @@ test("with certificates everywhere, nobody is let in without one, or with one th
   );
   const foreign = cluster.spawn("node-3", { args: await certified(strangers, "node-3") });
   expect(await refusalOf(foreign)).toContain(
-    "at ADDRESS: the certificate there is signed by nobody whom this node trusts.",
+    "at ADDRESS: the peer's certificate is not signed by a trusted CA.",
   );
   const { ca, cert, key } = await authority.make("node-9");
   const files = ["--tls-cert", cert, "--tls-key", key, "--tls-ca", ca];
   const misnamed = cluster.spawn("node-3", { args: [...files, "--peer-tls", "certificate"] });
-  expect(await refusalOf(misnamed)).toContain("the certificate there doesn't name node-3 or 127.0.0.1.");
+  expect(await refusalOf(misnamed)).toContain("the peer's certificate doesn't name node-3 or 127.0.0.1.");
   await settled(nodes);
 });
 

@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { stripVTControlCharacters } from "node:util";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import type { StatusReport } from "../../src/cache/reports/report.ts";
-import { diskMetrics } from "../../src/metrics/disk-metrics.ts";
+import { diskMetrics } from "../../src/telemetry/metrics/disk-metrics.ts";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, eventually, type NodeProcess, Program, settled } from "../support/node-process.ts";
 import { PseudoTerminal } from "../support/pseudo-terminal.ts";
@@ -174,7 +174,7 @@ test("without copies a drained node hands over what its disk has, and one that i
   const entries = await fill(first, 200);
   const drain = cluster.add(new Program(["drain", "--url", `http://127.0.0.1:${second.httpPort}`]));
   expect([(await drain.exited).code, (await second.exited).code]).toEqual([0, 0]);
-  expect(drain.stdout).toMatch(/^node-2 has left: \d partitions and copies handed over/);
+  expect(drain.stdout).toMatch(/^node-2 has left: \d partitions and replicas handed over/);
   await settled([first]);
   await expectAll(first, entries);
   const again = await startOne("node-2", "--backups", "0");
@@ -190,9 +190,9 @@ test("without copies a drained node hands over what its disk has, and one that i
   await eventually(() => back.status(), isWaiting, "only what the other disk has waits for it");
   const url = `http://127.0.0.1:${back.httpPort}`;
   const recover = cluster.add(new PseudoTerminal(["recover", "--accept-loss", "--url", url], 100, 24));
-  await recover.shows(/wait for node-2\.[\s\S]*Give up node-2\? Type yes: $/);
+  await recover.shows(/waiting for node-2\.[\s\S]*Give up node-2\? Type yes: $/);
   recover.type("yes\r");
-  await recover.shows(/Nobody waits for node-2 any more\.\s+exit=0/);
+  await recover.shows(/The cluster no longer waits for node-2\.\s+exit=0/);
   await settled([back]);
   const values = await Promise.all([...entries.keys()].map((key) => valueAt(back, key)));
   const found = values.filter((value) => value !== undefined).length;
@@ -222,7 +222,7 @@ async function expectBar(entries: number): Promise<void> {
   const isBar = (part: string): boolean =>
     /^\[[#.]{24}\] \d\/1 MB read from the disk, \d+ entries/.test(part);
   expect([parts.some(isBar), isBar(parts.at(-1)!)]).toEqual([true, false]);
-  expect(parts.join("")).toContain(`the disk has ${entries} entries of ${partitions} partitions`);
+  expect(parts.join("")).toContain(`loaded ${entries} entries in ${partitions} partitions`);
 }
 
 async function metricsOf(node: NodeProcess): Promise<string> {

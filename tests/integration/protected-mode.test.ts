@@ -4,12 +4,10 @@ import { connect } from "node:net";
 import { connect as connectSecurely } from "node:tls";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { Network, whyNoNetwork } from "../chaos/network.ts";
-import { leaveOut } from "../chaos/stage.ts";
 import { contentsOf, TestAuthority } from "../support/certificates.ts";
 import { Program } from "../support/node-process.ts";
 
 const why = whyNoNetwork();
-const title = "whom a node without users serves";
 let network: Network | undefined;
 const programs: Program[] = [];
 
@@ -50,7 +48,7 @@ const ask = (path: string, port = 8081): Promise<Response> =>
   fetch(`http://${network!.address("node")}:${port}${path}`);
 
 test("its own machine, by a loopback address; others hear which option opens the door", async (context) => {
-  if (why !== undefined) leaveOut(context, title, why);
+  if (why !== undefined) context.skip(why);
   const node = await serving();
   expect(node.stdout.match(/"event":"protected"/g)).toHaveLength(1);
   const set = (host: string): Program => run("set", "key", "value", "--url", `http://${host}:8081`);
@@ -70,7 +68,7 @@ test("its own machine, by a loopback address; others hear which option opens the
 });
 
 test("everybody with --insecure, without a warning; and whoever knows the password of the Redis door", async (context) => {
-  if (why !== undefined) leaveOut(context, title, why);
+  if (why !== undefined) context.skip(why);
   const open = await serving("--insecure", "--http", ":8091", "--redis", ":6391");
   expect(open.stdout).not.toContain('"event":"protected"');
   expect((await ask("/get?key=key", 8091)).status).toBe(404);
@@ -80,7 +78,7 @@ test("everybody with --insecure, without a warning; and whoever knows the passwo
 });
 
 test("everybody who brings a certificate, where clients need one", async (context) => {
-  if (why !== undefined) leaveOut(context, title, why);
+  if (why !== undefined) context.skip(why);
   const host = network!.address("node");
   const authority = await TestAuthority.create();
   const files = await authority.make(host);

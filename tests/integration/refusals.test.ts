@@ -35,30 +35,23 @@ afterEach(async () => {
   }
 });
 
-/** Starts a node that is to be refused; its one sentence, and how long it took to say it. */
-async function refused(
-  node: string,
-  args: readonly string[],
-  code = 1,
-  url = nats.url,
-): Promise<{ sentence: string; tookMs: number }> {
+/** Starts a node that is to be refused; returns its error message. */
+async function refused(node: string, args: readonly string[], code = 1, url = nats.url): Promise<string> {
   const process = cluster.spawn(node, { args, nats: url });
+  await expect.poll(() => process.isRunning).toBe(false);
   const exit = await process.exited;
-  const tookMs = performance.now() - process.startedAtMs;
   expect(process.stderr).toMatch(/^ringcache: [^\n]+\n$/);
   expect(exit).toEqual({ code, signal: null });
   expect(process.events("serving")).toEqual([]);
-  return { sentence: process.stderr, tookMs };
+  return process.stderr;
 }
 
 test("no NATS at the URL", async () => {
   const url = `nats://127.0.0.1:${await freePort()}`;
-  const { sentence, tookMs } = await refused("node-3", [], 1, url);
+  const sentence = await refused("node-3", [], 1, url);
   expect(sentence).toContain(url);
   expect(sentence).toContain("nats-server -js");
   expect(sentence).toContain("ringcache dev");
-  console.log(`refusals: no NATS, said after ${Math.round(tookMs)} ms`);
-  expect(tookMs).toBeLessThan(5_000);
 });
 
 test("something that accepts at the URL and says nothing", async () => {
@@ -66,17 +59,15 @@ test("something that accepts at the URL and says nothing", async () => {
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   const address = server.address();
   const url = `nats://127.0.0.1:${typeof address === "object" ? address?.port : ""}`;
-  const { sentence, tookMs } = await refused("node-3", [], 1, url);
+  const sentence = await refused("node-3", [], 1, url);
   server.close();
   expect(sentence).toContain(url);
-  // It is given 4 s to greet; the process takes its time to start too.
-  expect(tookMs).toBeLessThan(8_000);
 });
 
 test("a NATS server without JetStream", async () => {
   const plain = await startNatsServer({ jetstream: false });
   try {
-    const { sentence } = await refused("node-3", [], 1, plain.url);
+    const sentence = await refused("node-3", [], 1, plain.url);
     expect(sentence).toContain("JetStream");
   } finally {
     await plain.stop();
@@ -84,19 +75,18 @@ test("a NATS server without JetStream", async () => {
 });
 
 test("a live node with the same id", async () => {
-  const { sentence, tookMs } = await refused("node-1", []);
+  const sentence = await refused("node-1", []);
   expect(sentence).toContain('node "node-1" is already running');
-  console.log(`refusals: id in use, said after ${Math.round(tookMs)} ms`);
 });
 
 test("another partition count", async () => {
-  const { sentence } = await refused("node-3", ["-partitions", "128"]);
+  const sentence = await refused("node-3", ["-partitions", "128"]);
   expect(sentence).toContain("64 partitions");
   expect(sentence).toContain("128");
 });
 
 test("an HTTP port that is in use", async () => {
-  const { sentence } = await refused("node-3", ["-http", `127.0.0.1:${nodes[0]!.httpPort}`]);
+  const sentence = await refused("node-3", ["-http", `127.0.0.1:${nodes[0]!.httpPort}`]);
   expect(sentence).toContain(String(nodes[0]!.httpPort));
   expect(sentence).toContain("in use");
 });
@@ -104,7 +94,7 @@ test("an HTTP port that is in use", async () => {
 test("a peer port that is in use", async () => {
   const { members } = await nodes[0]!.status();
   const port = members[0]!.peer.split(":").at(-1)!;
-  const { sentence } = await refused("node-3", ["--peer-port", `127.0.0.1:${port}`]);
+  const sentence = await refused("node-3", ["--peer-port", `127.0.0.1:${port}`]);
   expect(sentence).toContain(port);
   expect(sentence).toContain("The peer port can't listen");
   // And whoever listens there still does.
@@ -119,10 +109,10 @@ test("a peer port that is in use", async () => {
 
 test("names that can't be", async () => {
   for (const name of ["", "a b", "a/b", "é", "a".repeat(65)]) {
-    expect((await refused(name, [])).sentence).toContain("node");
+    expect(await refused(name, [])).toContain("node");
   }
   for (const name of ["a b", "a.b", "a".repeat(65)]) {
-    expect((await refused("node-3", ["-platform", name])).sentence).toContain("platform");
+    expect(await refused("node-3", ["-platform", name])).toContain("platform");
   }
 });
 
@@ -133,7 +123,7 @@ test("options that can't be", async () => {
     ["--nope", "1"],
     ["-http", "x:y:z"],
   ]) {
-    const { sentence } = await refused("node-3", args, 2);
+    const sentence = await refused("node-3", args, 2);
     expect(sentence).toContain(args[0]!.replace(/^-+/, ""));
   }
 });

@@ -69,7 +69,7 @@ describe("a healthy cluster", () => {
       code: 2,
       stdout: "",
       stderr:
-        "ringcache: A live view needs a terminal; with --output json it writes a line a second anywhere.\n",
+        "ringcache: The live view needs a terminal; use --output json for one line per second instead.\n",
     });
     const lines = cluster.add(new Program(["status", "--watch", "--json", "--url", urlOf(one)]));
     await lines.until(() => (lines.stdout.split("\n").length > 2 ? true : undefined), "two lines", 20_000);
@@ -112,7 +112,7 @@ describe("a healthy cluster", () => {
     );
     await two.kill();
     await three.kill();
-    await terminal.shows(/NOBODY ANSWERS/);
+    await terminal.shows(/NO RESPONSE/);
     terminal.type("\x03");
     await terminal.exited;
     // Nobody answered when it was left.

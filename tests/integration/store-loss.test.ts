@@ -2,10 +2,10 @@
 import { jetstream, type StreamAPI } from "@nats-io/jetstream";
 import { connect } from "@nats-io/transport-node";
 import { afterEach, beforeEach, expect, test } from "vitest";
+import { systemRuntime } from "../../src/base/runtime.ts";
 import { connectNats } from "../../src/coordination/nats.ts";
-import { type Log, silentLog } from "../../src/log.ts";
 import { joinRing, type Ring, type Table } from "../../src/ring/index.ts";
-import { systemRuntime } from "../../src/runtime.ts";
+import { type Log, silentLog } from "../../src/telemetry/log.ts";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { until } from "../support/recorder.ts";
 

@@ -120,9 +120,11 @@ test("the commands of ringcache call a node over TLS, and say why they can't", a
   await ask("set", "k", "v", ...trust);
   expect((await ask("get", "k", ...trust)).stdout).toBe("v\n");
   expect((await ask("status", ...trust)).stdout).toMatch(/^state +healthy$/m);
-  await expect(ask("get", "k")).rejects.toThrow("its certificate is signed by nobody that --tls-ca names");
+  await expect(ask("get", "k")).rejects.toThrow(
+    "its certificate is not signed by a trusted CA; check --tls-ca",
+  );
   const plain = ask("get", "k", "--url", url.replace("https", "http"));
-  await expect(plain).rejects.toThrow("a node that speaks TLS begins with https://");
+  await expect(plain).rejects.toThrow("if the node uses TLS, use an https:// URL");
 });
 
 test("a node goes by any name, as its certificate shows whose that is", async () => {
@@ -211,7 +213,7 @@ test("certificates are replaced under load without an error, when files change a
   }
   await writeFile(files.cert, "torn");
   const refused = await node.logged("file-refused");
-  expect(refused).toMatchObject({ level: "error", what: "the certificate for TLS" });
+  expect(refused).toMatchObject({ level: "error", what: "the TLS certificate" });
   expect(await certificateAt(redisPort)).toBe(serial);
   expect(await end()).toBeGreaterThan(100);
 });

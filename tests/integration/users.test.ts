@@ -28,7 +28,7 @@ const ask = (path: string, authorization?: string): Promise<Response> =>
   });
 
 beforeAll(async () => {
-  expect(await user("root's", "add", "root", "admin")).toMatch(/^0 root may admin\./);
+  expect(await user("root's", "add", "root", "admin")).toMatch(/^0 Saved user root \(role admin\)\./);
   expect(await user("s3cret", "add", "app", "write", "--keys", "app:*", "--channels", "")).toMatch(/^0 /);
   node = new Program([
     ...["dev", "--nodes", "1", "--http", ":8071", "--redis", ":6371", "--log-format", "json"],
@@ -50,10 +50,10 @@ test("the file has hashes only, can be read by its owner only, and is listed wit
 });
 
 test.each([
-  [["add", "a:b"], "x", /^2 .*A user's name has/],
-  [["add", "ann", "king"], "x", /^2 .*role is one of read, write, admin/],
-  [["add", "ann"], "\n", /^1 .*A password has 1 to 512 bytes/],
-  [["remove", "nobody"], "", /^1 .*There is no user of the name nobody/],
+  [["add", "a:b"], "x", /^2 .*A user name must be/],
+  [["add", "ann", "king"], "x", /^2 .*role must be one of read, write, admin/],
+  [["add", "ann"], "\n", /^1 .*The password must be 1 to 512 bytes/],
+  [["remove", "nobody"], "", /^1 .*User nobody does not exist/],
   [["sing"], "", /^2 .*takes add, list or remove/],
 ])("user %j: one sentence says what is wrong", async (args, password, sentence) => {
   expect(await user(password, ...args)).toMatch(sentence);
@@ -62,11 +62,11 @@ test.each([
 test("on a terminal the password is asked for twice, and doesn't show", async () => {
   const terminal = new PseudoTerminal(["user", "add", "typed", "--users", file], 80, 24);
   programs.push(terminal);
-  await terminal.shows(/Password of typed: /);
+  await terminal.shows(/Password for typed: /);
   terminal.type("hunter2\r");
-  await terminal.shows(/Once more: /);
+  await terminal.shows(/Repeat password: /);
   terminal.type("hunter22\x7f\r");
-  await terminal.shows(/typed may read/);
+  await terminal.shows(/Saved user typed \(role read\)/);
   expect(terminal.stdout).not.toContain("hunter");
 });
 
@@ -171,7 +171,7 @@ test("the command line calls nodes as a user, whose password comes from a file, 
   expect(await run({}, "--user", "root")).toMatch(/^2 .*--user needs a password/);
   expect(await run({ RINGCACHE_USER_FILE: secret, RINGCACHE_USER: "root:x" })).toMatch(/^2 .*both set/);
   expect(await run({ RINGCACHE_USER_FILE: join(folder, "none") })).toMatch(
-    /^1 .*RINGCACHE_USER_FILE can't be read: ENOENT/,
+    /^1 .*Cannot read RINGCACHE_USER_FILE: ENOENT/,
   );
   const terminal = new PseudoTerminal(
     ["get", "none", "--url", "http://127.0.0.1:8071", "--user", "root"],
@@ -179,7 +179,7 @@ test("the command line calls nodes as a user, whose password comes from a file, 
     24,
   );
   programs.push(terminal);
-  await terminal.shows(/Password of root: /);
+  await terminal.shows(/Password for root: /);
   terminal.type("root's\r");
   await terminal.shows(/exit=1/);
   expect(terminal.screen).not.toContain("root's");
@@ -203,7 +203,7 @@ test("a node doesn't start with users that can't be read, or with a password bes
     return `${code} ${program.stderr}`;
   };
   expect(await start("--users", join(folder, "none"))).toMatch(
-    /^1 ringcache: the file of users can't be used: ENOENT/,
+    /^1 ringcache: the users file can't be used: ENOENT/,
   );
   expect(await start("--users", file, "--redis-password", "x")).toMatch(
     /^2 .*add the user `default` instead/,

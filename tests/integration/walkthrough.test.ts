@@ -1,8 +1,9 @@
 /** The walk-through of the README, as a newcomer types it: three processes, and every curl line run by curl itself. */
 import { spawnSync } from "node:child_process";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, describe, expect, test } from "vitest";
 import { freePort, type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, eventually, type NodeProcess, settled, spread } from "../support/node-process.ts";
+import { beforeAllWith } from "../support/requirements.ts";
 
 let nats: NatsServer;
 let cluster: Cluster;
@@ -32,22 +33,21 @@ async function startNode(node: string, port: number): Promise<NodeProcess> {
   return started;
 }
 
-beforeAll(async () => {
-  if (spawnSync("curl", ["--version"]).error !== undefined) {
-    throw new Error("curl isn't on the PATH; the walk-through runs its lines with it: install curl");
-  }
+const programs = ["nats-server", "curl"];
+
+beforeAllWith(programs, async () => {
   nats = await startNatsServer();
 });
-afterAll(async () => nats.stop());
+afterAll(async () => nats?.stop());
 
-describe("the walk-through", () => {
-  beforeAll(async () => {
+describe("the README's three-process walk-through", () => {
+  beforeAllWith(programs, async () => {
     cluster = new Cluster(nats.url);
     await Promise.all([startNode("node-1", 8081), startNode("node-2", 8082), startNode("node-3", 8083)]);
     await settled(nodes);
   });
   afterAll(async () => {
-    await cluster.end();
+    await cluster?.end();
     nodes.length = 0;
   });
 
@@ -138,10 +138,10 @@ describe("the walk-through", () => {
 describe("testing rebalancing", () => {
   const keys = Array.from({ length: 200 }, (_, i) => `key:${i}`);
 
-  beforeAll(() => {
+  beforeAllWith(programs, () => {
     cluster = new Cluster(nats.url, ["-platform", "rebalancing"]);
   });
-  afterAll(() => cluster.end());
+  afterAll(() => cluster?.end());
 
   async function expectAllThere(running: readonly NodeProcess[]): Promise<void> {
     for (const node of running) {

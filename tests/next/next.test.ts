@@ -1,15 +1,18 @@
-/** A Next.js app that is built and served by two processes, with the caches of `ringcache/next`. */
-import { type ChildProcess, execFileSync, spawn } from "node:child_process";
+/** A Next.js 16 app that is built once, and served with `ringcache/next`, with Next.js's own caches and through Redis. */
+import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { cpSync, existsSync, mkdirSync, readFileSync } from "node:fs";
-import { dirname, join } from "node:path";
+import { cpSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { join } from "node:path";
 import { createInterface } from "node:readline";
-import { fileURLToPath } from "node:url";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { promisify } from "node:util";
+import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { startRedisSubject } from "../support/redis-subject.ts";
+import { installProject, root } from "../support/upstream.ts";
+import { handlerTests } from "./scenarios.ts";
 
-const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
 const folder = join(root, ".artefacts", "next");
 const next = join(folder, "node_modules", "next", "dist", "bin", "next");
 const startMsMax = 60_000;
@@ -25,32 +28,42 @@ interface Server {
   stop(): Promise<void>;
 }
 
-/** The app with its packages, which are kept for the next run. */
-function install(): void {
-  mkdirSync(folder, { recursive: true });
-  cpSync(join(root, "tests", "next", "app"), folder, { recursive: true });
-  const { dependencies } = JSON.parse(readFileSync(join(folder, "package.json"), "utf8")) as {
-    dependencies: Record<string, string>;
-  };
-  const isInstalled = Object.entries(dependencies).every(([name, version]) => {
-    const manifest = join(folder, "node_modules", name, "package.json");
-    return existsSync(manifest) && readFileSync(manifest, "utf8").includes(`"version": "${version}"`);
-  });
-  const quietly = ["--no-package-lock", "--no-audit", "--no-fund", "--loglevel", "error"];
-  if (!isInstalled) execFileSync("npm", ["install", ...quietly], { cwd: folder, stdio: "inherit" });
+/** Requests to the origin, by tag. */
+const loads = new Map<string, number>();
+/** What happens before the origin answers the first request for a tag. */
+const duringLoad = new Map<string, () => Promise<void>>();
+const originServer = createServer(async (request, response) => {
+  const tag = request.url!.slice(1);
+  const count = (loads.get(tag) ?? 0) + 1;
+  loads.set(tag, count);
+  if (count === 1) await duringLoad.get(tag)?.();
+  response.end(String(count));
+});
+
+async function build(): Promise<void> {
   const own = join(folder, "node_modules", "ringcache");
   cpSync(join(root, "dist"), join(own, "dist"), { recursive: true });
   cpSync(join(root, "package.json"), join(own, "package.json"));
+  rmSync(join(folder, "deployments"), { recursive: true, force: true });
+  await promisify(execFile)(process.execPath, [next, "build"], { cwd: folder, env });
 }
 
-function build(deployment: string): void {
-  execFileSync(process.execPath, [next, "build"], { cwd: folder, env: { ...env, DEPLOYMENT: deployment } });
+/** Copies the build under a new build id, and returns its folder. */
+function deploy(buildId: string): string {
+  const target = join(folder, "deployments", buildId);
+  const filter = (path: string): boolean => !path.endsWith(join("cache", "turbopack"));
+  for (const name of [".next", ...readdirSync(join(root, "tests", "next", "app"))]) {
+    cpSync(join(folder, name), join(target, name), { recursive: true, preserveTimestamps: true, filter });
+  }
+  writeFileSync(join(target, ".next", "BUILD_ID"), buildId);
+  return target;
 }
 
 async function serve(deployment: string, more: NodeJS.ProcessEnv = {}): Promise<Server> {
   const args = [next, "start", "--port", "0", "--hostname", "127.0.0.1"];
   const child = spawn(process.execPath, args, {
-    ...{ cwd: folder, env: { ...env, ...more, DEPLOYMENT: deployment } },
+    cwd: deployment,
+    env: { ...env, ...more },
     stdio: ["ignore", "pipe", "inherit"],
   });
   running.add(child);
@@ -81,18 +94,81 @@ async function serve(deployment: string, more: NodeJS.ProcessEnv = {}): Promise<
 beforeAll(async () => {
   nats = await startNatsServer();
   env = { ...process.env, NODE_ENV: "production", NEXT_TELEMETRY_DISABLED: "1", NATS_URL: nats.url };
-  install();
-  build("first");
+  await once(originServer.listen(0, "127.0.0.1"), "listening");
+  env.ORIGIN_URL = `http://127.0.0.1:${(originServer.address() as AddressInfo).port}`;
+  installProject("tests/next/app", "next");
+  await build();
 }, 300_000);
 afterAll(async () => {
   for (const child of running) child.kill("SIGKILL");
+  originServer.close();
   await nats?.stop();
+});
+
+describe("handlers", () => handlerTests(16, () => folder));
+
+describe.each(["next", "ringcache"])("a server with the caches of %s", (name) => {
+  let server: Server;
+  let ownNats: NatsServer;
+  beforeAll(async () => {
+    loads.clear();
+    loads.set("fetch-built", 100).set("function-built", 100);
+    ownNats = await startNatsServer();
+    server = await serve(deploy(name), { CACHE: name, NATS_URL: ownNats.url });
+    // A busy machine may answer the first requests before it has joined the cluster.
+    await vi.waitFor(async () => expect(await load("fetch-warm")).toBe(await load("fetch-warm")), startMsMax);
+  });
+  afterAll(async () => {
+    await server?.stop();
+    await ownNats?.stop();
+  });
+  const load = (tag: string, id = 0): Promise<string> => server.get(`/load/${id}?tag=${tag}`);
+
+  test("serves the pages and data of the build, which loaded each value once", async () => {
+    for (const id of [1, 2, 3]) expect(await server.get(`/static/${id}`)).toBe("made=1-1");
+    expect(await load("fetch-built")).toBe("1");
+  });
+
+  test('serves a stale page after "max" while it renders a new one', async () => {
+    // First the prerendered page, then its replacement.
+    for (let round = 0; round < 2; round++) {
+      const before = await server.get("/page");
+      await server.revalidate({ tag: "page", profile: "max" });
+      expect(await server.get("/page")).toBe(before);
+      await expect.poll(() => server.get("/page")).not.toBe(before);
+    }
+  });
+
+  test("renders a prerendered page again after revalidatePath", async () => {
+    await server.revalidate({ path: "/static/1" });
+    // Meanwhile, Next.js responds with the route's fallback shell.
+    await expect.poll(() => server.get("/static/1")).toBe("made=101-101");
+    expect(await server.get("/static/2")).toBe("made=1-1");
+  });
+
+  test.each(["fetch", "function"])(
+    'loads a %s once for ten URLs, and in the background after "max"',
+    async (tag) => {
+      for (let id = 0; id < 10; id++) expect(await load(tag, id)).toBe("1");
+      await server.revalidate({ tag, profile: "max" });
+      expect(await load(tag)).toBe("1");
+      await expect.poll(() => loads.get(tag)).toBe(2);
+      await expect.poll(() => load(tag)).not.toBe("1");
+    },
+  );
+
+  test("discards a function's result if its tag expired during the load", async () => {
+    const tag = "function-slow";
+    duringLoad.set(tag, () => server.revalidate({ tag, profile: { expire: 0 } }));
+    expect([await load(tag), await load(tag), await load(tag)]).toEqual(["1", "2", "2"]);
+  });
 });
 
 test("two servers share pages and data, hear of what is revalidated, and keep data over a new deployment", {
   timeout: 300_000,
 }, async () => {
-  const [one, other] = await Promise.all([serve("first"), serve("first")]);
+  const deployment = deploy("first");
+  const [one, other] = await Promise.all([serve(deployment), serve(deployment)]);
   const both = async (path: string): Promise<string[]> => [await one.get(path), await other.get(path)];
   /** Both give the same, which isn't `before`. */
   const hasNew = async (path: string, before?: string): Promise<boolean> => {
@@ -119,8 +195,7 @@ test("two servers share pages and data, hear of what is revalidated, and keep da
 
   const before = await Promise.all(paths.map((path) => one.get(path)));
   await one.stop();
-  build("second");
-  const third = await serve("second");
+  const third = await serve(deploy("second"));
   expect(await third.get("/data")).toBe(before[1]);
   // A page names files of its build.
   expect(await third.get("/page")).not.toBe(before[2]);
@@ -131,11 +206,11 @@ test("two servers share pages and data, hear of what is revalidated, and keep da
 test("with @fortedigital/nextjs-cache-handler two servers share data by the Redis doors of two nodes", {
   timeout: 300_000,
 }, async () => {
-  build("redis");
+  const deployment = deploy("redis");
   const subject = await startRedisSubject();
   try {
     const urls = subject.ports.slice(0, 2).map((port) => ({ REDIS_URL: `redis://127.0.0.1:${port}` }));
-    const [one, other] = await Promise.all(urls.map((url) => serve("redis", url)));
+    const [one, other] = await Promise.all(urls.map((url) => serve(deployment, { ...url, CACHE: "redis" })));
     const made = await one!.get("/data");
     expect([await other!.get("/data"), await one!.get("/data")]).toEqual([made, made]);
     await one!.revalidate({ tag: "data", profile: { expire: 0 } });

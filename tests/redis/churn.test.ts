@@ -1,7 +1,7 @@
 /** The same random commands while nodes join and leave: clients of a node that stays see nothing of it. */
 import fc from "fast-check";
 import { Redis } from "ioredis";
-import { createCluster, DisconnectsClientError } from "redis";
+import { createCluster, DisconnectsClientError, SocketClosedUnexpectedlyError } from "redis";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { type NodeProcess, settled } from "../support/node-process.ts";
 import { type RedisServer, startRedisServer } from "../support/redis-server.ts";
@@ -11,6 +11,8 @@ import { sequenceOfOne, sequenceOfTwo } from "./random-commands.ts";
 
 let redis: RedisServer;
 let subject: RedisNodes;
+/** A departing node closes connections after 250 ms without a request, which a stalled client notices too late. */
+let isDeparting = false;
 
 beforeAll(async () => {
   [redis, subject] = await Promise.all([startRedisServer(), startRedisNodes()]);
@@ -25,7 +27,9 @@ async function repeated<T>(run: () => Promise<T>): Promise<T> {
     try {
       return await run();
     } catch (error) {
-      if (!(error instanceof DisconnectsClientError)) throw error;
+      const isClosed =
+        error instanceof SocketClosedUnexpectedlyError || /ECONNRESET|EPIPE/.test(String(error));
+      if (!(error instanceof DisconnectsClientError || (isDeparting && isClosed))) throw error;
     }
   }
 }
@@ -37,6 +41,7 @@ test("clients of Redis Cluster see every key once while nodes join and leave", {
   const ioredis = new Redis.Cluster(rootNodes);
   const nodeRedis = createCluster({
     rootNodes: rootNodes.map(({ port }) => ({ url: `redis://127.0.0.1:${port}` })),
+    topologyRefreshOnReconnectionAttemptStrategy: 100,
   });
   nodeRedis.on("error", () => {});
   await nodeRedis.connect();
@@ -81,6 +86,7 @@ test("clients of Redis Cluster see every key once while nodes join and leave", {
     return joined;
   };
   const leave = async (joined: NodeProcess): Promise<void> => {
+    isDeparting = true;
     await joined.terminate();
     await settled(subject.nodes);
   };

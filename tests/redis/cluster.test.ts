@@ -4,7 +4,7 @@ import { promisify } from "node:util";
 import { Redis } from "ioredis";
 import { createCluster } from "redis";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { slotOf } from "../../src/ring/slots.ts";
+import { slotOf } from "../../src/ring/partition-map/slots.ts";
 import { type Argument, decode, encode, type Node, RespConnection } from "../support/redis-resp.ts";
 import { type RedisSubject, startRedisSubject } from "../support/redis-subject.ts";
 
@@ -209,4 +209,20 @@ test("clients that know of clusters, and redis-cli -c, follow", async () => {
     ioredis.disconnect();
     nodeRedis.destroy();
   }
+});
+
+test("WATCH loses no update when the transaction also publishes", async () => {
+  const port = subject.clusterPorts[await ownerOf("watched")]!;
+  const increment = async (): Promise<number> => {
+    const client = new Redis(port, "127.0.0.1");
+    let value = 0;
+    for (let commits = 0; commits < 50; ) {
+      await client.watch("watched");
+      value = Number(await client.get("watched")) + 1;
+      if ((await client.multi().publish("channel", "x").set("watched", value).exec()) !== null) commits++;
+    }
+    client.disconnect();
+    return value;
+  };
+  expect(Math.max(...(await Promise.all([increment(), increment(), increment()])))).toBe(150);
 });

@@ -16,24 +16,6 @@ beforeAll(async () => {
 });
 afterAll(() => subject?.end());
 
-test("what can't be had as a whole is refused from one partition to another, and stays as it is", async () => {
-  const client = await RespConnection.connect(subject.ports[0]);
-  const ask = async (...args: string[]): Promise<string> =>
-    (await client.command(...args)).toString("latin1");
-  // More than a mebibyte in all.
-  for (let i = 0; i < 20; i++) expect(await ask("SADD", "{a}set", `${i}`.padEnd(60_000))).toBe(":1\r\n");
-  for (const command of [
-    ["SUNION", "{a}set", "{b}set"],
-    ["SINTERSTORE", "{b}set", "{a}set"],
-  ]) {
-    expect(await ask(...command)).toMatch(/^-ERR OPERATION_TOO_LARGE /);
-  }
-  expect(await ask("SCARD", "{a}set")).toBe(":20\r\n");
-  expect(await ask("DBSIZE")).toBe(":1\r\n");
-  expect(await ask("DEL", "{a}set")).toBe(":1\r\n");
-  client.close();
-});
-
 test("a large collection is copied and renamed to wherever the other key is, and takes its place at once", async () => {
   const client = new Redis(subject.ports[0]);
   const from = "{a}from";

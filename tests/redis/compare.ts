@@ -18,9 +18,11 @@ const differences: readonly Difference[] = [
       name === "EXEC" && isNull(expected) && !isNull(actual) && !isError(actual),
   },
   {
-    why: "there is one database, and who names another, or whatever isn't one, is told so until SELECT 0",
-    applies: ([name], _, actual) =>
-      (name === "SELECT" && isError(actual)) || says(actual, "ERR this cache has one database"),
+    why: "a failed SELECT aborts its transaction, and the connection is refused until another succeeds",
+    applies: ([name, database], _, actual) =>
+      (name === "SELECT" && !/^(\d|1[0-5])$/.test(database ?? "") && isError(actual)) ||
+      says(actual, "ERR no database is selected") ||
+      says(actual, "ERR this cache has one database"),
   },
   {
     why: "SPOP takes any member, so what is left differs",

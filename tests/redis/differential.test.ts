@@ -7,12 +7,18 @@ import { afterAll, beforeAll, describe, test } from "vitest";
 import { type RedisServer, startRedisServer } from "../support/redis-server.ts";
 import { type RedisSubject, startRedisSubject } from "../support/redis-subject.ts";
 import { type Manner, play } from "./play.ts";
-import { sequenceOfOne, sequenceOfTwo } from "./random-commands.ts";
+import {
+  databases,
+  databasesOfOne,
+  databasesOfTwo,
+  sequenceOfOne,
+  sequenceOfTwo,
+} from "./random-commands.ts";
 
 /** `REDIS_RUNS`: more, or fewer, of each kind. */
 const runs = (usual: number): number => Number(process.env.REDIS_RUNS || usual);
 
-// Without backups many commands take a shorter way: see `src/cache/lane.ts`.
+// Without backups many commands take a shorter way.
 describe.each([0, 1])("%i backups", (backups) => {
   let redis: RedisServer;
   let subject: RedisSubject;
@@ -24,6 +30,19 @@ describe.each([0, 1])("%i backups", (backups) => {
     await Promise.all([redis?.stop(), subject?.end()]);
   });
 
+  test.each<Manner>(["steps", "whole"])(
+    "replies are the same in several databases: %s",
+    { timeout: 120_000 },
+    async (manner) => {
+      const sides = { expected: redis.port, actual: subject.ports[2] };
+      const sequence = manner === "steps" ? databasesOfTwo : databasesOfOne;
+      await fc.assert(
+        fc.asyncProperty(sequence, (steps) => play(steps, sides, 2, manner, databases)),
+        { numRuns: runs(30) },
+      );
+    },
+  );
+
   describe.each([2, 3] as const)("RESP%i", (protocol) => {
     test.each<[Manner, number]>([
       ["steps", 30],
@@ -34,7 +53,7 @@ describe.each([0, 1])("%i backups", (backups) => {
       const sequence = manner === "steps" ? sequenceOfTwo : sequenceOfOne;
       await fc.assert(
         fc.asyncProperty(sequence, (steps) => play(steps, sides, protocol, manner)),
-        { numRuns: runs(usual), interruptAfterTimeLimit: 60_000, markInterruptAsFailure: true },
+        { numRuns: runs(usual) },
       );
     });
   });

@@ -1,7 +1,7 @@
 /** `docs/redis.md` says what is tested, at the version that is tested. */
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { handlers } from "../../src/redis/commands/index.ts";
+import { commandDefinitions } from "../../src/redis/commands/index.ts";
 
 const textOf = (path: string): string => readFileSync(new URL(`../../${path}`, import.meta.url), "utf8");
 
@@ -23,7 +23,7 @@ test("the table names each client and package at its installed version", () => {
 test("the page names every command of Redis 7.2 that is missing", () => {
   const all = JSON.parse(textOf("tests/redis/commands-of-7.2.json")) as Record<string, readonly string[]>;
   const rows = Object.entries(all).flatMap(([group, names]) => {
-    const missing = names.filter((name) => handlers[name] === undefined);
+    const missing = names.filter((name) => commandDefinitions[name]?.handle === undefined);
     const words = missing.map((name) => name.replace("|", " ").toUpperCase());
     return missing.length === 0 ? [] : [`| ${group} | ${words.join(", ")} |`];
   });

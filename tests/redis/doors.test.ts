@@ -105,13 +105,15 @@ test("a client that ends its side after its request gets the answer, whichever n
   }
 });
 
-describe("another database than 0", () => {
-  const refused = "-ERR this cache has one database, 0; use key prefixes\r\n";
+describe("an unavailable database", () => {
+  const message = "ERR no database is selected: SELECT or SWAPDB failed on this connection";
+  const refused = `-${message}\r\n`;
+  const outOfRange = "-ERR DB index is out of range\r\n";
 
   test.each<[string, string[], string[]]>([
-    ["SELECT", ["SELECT 1"], [refused]],
-    ["SELECT within a transaction", ["MULTI", "SELECT 1"], ["+OK\r\n", refused]],
-    ["SWAPDB", ["SWAPDB 0 1"], [refused]],
+    ["SELECT", ["SELECT 16"], [outOfRange]],
+    ["SELECT within a transaction", ["MULTI", "SELECT 16"], ["+OK\r\n", outOfRange]],
+    ["SWAPDB", ["SWAPDB 0 1"], ["-ERR SWAPDB is not supported\r\n"]],
     ["what isn't a number", ["SELECT x"], ["-ERR value is not an integer or out of range\r\n"]],
   ])("after %s nothing is carried out, until SELECT 0", async (_, lines, replies) => {
     const redis = connect(1);
@@ -148,19 +150,15 @@ describe("another database than 0", () => {
     }
   });
 
-  test("MOVE and COPY to one are refused, and abort a transaction", async () => {
-    const connection = await RespConnection.connect(subject.ports[0]);
+  test("the cluster port refuses SELECT, MOVE and COPY to one, which abort a transaction", async () => {
+    const connection = await RespConnection.connect(subject.clusterPorts[0]);
     const ask = async (line: string): Promise<string> => String(await connection.command(...line.split(" ")));
-    expect(await ask("SET a 1")).toBe("+OK\r\n");
-    for (const line of ["MOVE a 1", "COPY a b DB 1", "COPY a b REPLACE DB 0 DB 2"]) {
-      expect(await ask(line)).toBe(refused);
+    for (const line of ["MOVE a 1", "COPY a a DB 1", "COPY a a REPLACE DB 0 DB 2", "SELECT 1"]) {
       expect(await ask("MULTI")).toBe("+OK\r\n");
-      expect(await ask(line)).toBe(refused);
-      expect(await ask("DEL a")).toBe("+QUEUED\r\n");
+      expect(await ask(line)).toMatch(/^-ERR .* is not allowed in cluster mode/);
       expect(await ask("EXEC")).toMatch(/^-EXECABORT/);
     }
-    expect(await ask("COPY a b DB 0")).toBe(":1\r\n");
-    expect(await ask("GET a")).toBe("$1\r\n1\r\n");
+    expect(await ask("FLUSHDB")).toBe(refused);
     connection.close();
   });
 
@@ -169,10 +167,9 @@ describe("another database than 0", () => {
     ["ioredis 6", Redis6 as unknown as typeof Redis],
   ])("%s with `db` goes on regardless, and does no harm", async (_, Client) => {
     await connect(0).set("other", "kept");
-    const client = new Client({ port: subject.ports[0], db: 1 });
+    const client = new Client({ port: subject.ports[0], db: 16 });
     open.push(client);
     client.on("error", () => {});
-    const message = "ERR this cache has one database, 0; use key prefixes";
     await expect(client.flushdb()).rejects.toThrow(message);
     await expect(client.multi().flushall().exec()).rejects.toThrow(message);
     const replies = await client.pipeline().del("other").exec();
@@ -181,13 +178,24 @@ describe("another database than 0", () => {
     expect(await client.get("other")).toBe("kept");
   });
 
+  test("selecting one is logged", async () => {
+    await expect(
+      connect(2)
+        .on("error", () => {})
+        .select(99),
+    ).rejects.toThrow("out of range");
+    await expect
+      .poll(() => subject.nodes[2].events("redis-refused"))
+      .toContainEqual(expect.objectContaining({ kind: "database" }));
+  });
+
   test("node-redis with one in its URL says so, and doesn't connect", async () => {
     const client = createClient({
-      url: `redis://127.0.0.1:${subject.ports[0]}/1`,
+      url: `redis://127.0.0.1:${subject.ports[0]}/16`,
       socket: { reconnectStrategy: (_, cause) => cause },
     });
     client.on("error", () => {});
-    await expect(client.connect()).rejects.toThrow("this cache has one database, 0; use key prefixes");
+    await expect(client.connect()).rejects.toThrow("DB index is out of range");
   });
 });
 
@@ -234,10 +242,9 @@ test("rate-limiter-flexible's script for Valkey", async () => {
   await expect(first.consume("user")).rejects.toMatchObject({ consumedPoints: 3 });
 });
 
-test("a script that isn't known is refused, whatever it is", async () => {
-  const redis = connect(0);
-  await expect(redis.eval("return 1", 0)).rejects.toThrow(/^(ERR|NOSCRIPT) /);
-  await expect(redis.call("SCRIPT", "LOAD", "return 1")).rejects.toThrow(/^(ERR|NOSCRIPT) /);
+test("a script loaded at one node runs at another", async () => {
+  const sha = (await connect(0).script("LOAD", "return redis.call('incrby', KEYS[1], 7)")) as string;
+  expect(await connect(1).evalsha(sha, 1, "scripted")).toBe(7);
 });
 
 test("a deep pipeline is answered in its order, however much of it waits", { timeout: 120_000 }, async () => {

@@ -1,10 +1,11 @@
 /** Locks of packages that send scripts, by clients of different nodes. */
-import { readFileSync } from "node:fs";
 import { Redlock } from "@sesamecare-oss/redlock";
 import { Redis } from "ioredis";
 import { MultiSemaphore, Mutex, Semaphore } from "redis-semaphore";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { type RedisSubject, startRedisSubject } from "../support/redis-subject.ts";
+import { needsPrograms } from "../support/requirements.ts";
+import { loadTexts, scripts } from "./package-scripts.ts";
 
 let subject: RedisSubject;
 let clients: [Redis, Redis];
@@ -46,15 +47,17 @@ test("redis-semaphore: a mutex has one holder, a semaphore as many as it says, a
   expect([await places[0]!.tryAcquire(), await places[1]!.tryAcquire()]).toEqual([true, false]);
   await places[0]!.release();
   expect(await places[1]!.tryAcquire()).toBe(true);
+  await expect(new MultiSemaphore(one, "q", 9_000, 5_000, options).tryAcquire()).rejects.toThrow(
+    "4000 permits",
+  );
 });
 
-test("Redisson: whoever waits for a lock at another node is told when it is free, in a transaction too", async () => {
-  const scripts = JSON.parse(readFileSync(new URL("scripts.json", import.meta.url), "utf8")) as {
-    readonly sentBy: string;
-    readonly text: string;
-  }[];
+test("Redisson: whoever waits for a lock at another node is told when it is free, in a transaction too", async (context) => {
+  needsPrograms(context, "mvn");
+  const wanted = scripts.filter(({ sentBy }) => /^Redisson.*, (un)?lock$/.test(sentBy));
+  const texts = await loadTexts(wanted);
   const textOf = (what: string): string =>
-    scripts.find(({ sentBy }) => sentBy.startsWith("Redisson") && sentBy.endsWith(what))!.text;
+    texts.get(wanted.find(({ sentBy }) => sentBy.endsWith(what))!.sha1)!;
   const [one, other] = clients;
   const waiting = other.duplicate();
   const heard: string[] = [];

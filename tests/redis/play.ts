@@ -77,9 +77,10 @@ const readings: Readonly<Record<string, readonly string[]>> = {
 };
 
 /** What both hold at the end: every key, its type, its value and when it expires. */
-async function compareContents(sides: Sides, protocol: 2 | 3): Promise<void> {
+async function compareContents(sides: Sides, protocol: 2 | 3, database: string): Promise<void> {
   const pair = await open(sides, protocol);
   try {
+    await step(pair, ["SELECT", database]);
     const [expected, actual] = await Promise.all([walk(pair.expected), walk(pair.actual, "COUNT", "3")]);
     const [one, other] = [[...expected].sort(), [...actual].sort()];
     if (JSON.stringify(one) !== JSON.stringify(other)) {
@@ -109,6 +110,7 @@ export async function play(
   sides: Sides,
   protocol: 2 | 3,
   manner: Manner,
+  databases: readonly string[] = ["0"],
 ): Promise<void> {
   const pairs = [await open(sides, protocol), await open(sides, protocol)] as const;
   try {
@@ -118,7 +120,7 @@ export async function play(
     } else if (!(await allAtOnce(pairs[0], steps, manner))) {
       return;
     }
-    await compareContents(sides, protocol);
+    for (const database of databases) await compareContents(sides, protocol, database);
   } finally {
     for (const { expected, actual } of pairs) {
       expected.close();

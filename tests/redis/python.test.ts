@@ -1,36 +1,34 @@
-/** Packages of Python: see `packages.py`. Where there is no Python, or none of its packages can be had, this is skipped and says so. */
+/** Packages of Python: see `packages.py`. */
 import { spawnSync } from "node:child_process";
-import { existsSync, rmSync } from "node:fs";
 import { fileURLToPath } from "node:url";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, expect, test } from "vitest";
 import { type RedisSubject, startRedisSubject } from "../support/redis-subject.ts";
+import { beforeAllWith, runTool } from "../support/requirements.ts";
 
 const pathOf = (path: string): string => fileURLToPath(new URL(`../../${path}`, import.meta.url));
 const packages = pathOf(".artefacts/python");
-const installMsMax = 110_000;
-
-/** Undefined if they are there now, else why not. */
-function install(): string | undefined {
-  if (existsSync(packages)) return undefined;
-  const list = pathOf("tests/redis/python-packages.txt");
-  const args = ["-m", "pip", "install", "--quiet", "--target", packages, "-r", list];
-  const { status, stderr, error } = spawnSync("python3", args, { timeout: installMsMax, encoding: "utf8" });
-  if (status === 0) return undefined;
-  rmSync(packages, { recursive: true, force: true });
-  return error?.message ?? stderr.trim().split("\n").at(-1) ?? "pip failed";
-}
 
 let subject: RedisSubject;
-let missing: string | undefined;
 
-beforeAll(async () => {
-  missing = install();
-  if (missing === undefined) subject = await startRedisSubject();
+beforeAllWith(["pip3"], async () => {
+  const list = pathOf("tests/redis/python-packages.txt");
+  await runTool("python3", [
+    "-m",
+    "pip",
+    "install",
+    "--quiet",
+    "--upgrade",
+    "--no-compile",
+    "--target",
+    packages,
+    "-r",
+    list,
+  ]);
+  subject = await startRedisSubject();
 });
 afterAll(() => subject?.end());
 
-test("redis-py's locks, django-redis, Flask-Limiter, cashews and aiocache work over several nodes", (context) => {
-  if (missing !== undefined) context.skip(`packages of Python can't be had here: ${missing}`);
+test("redis-py's locks, django-redis, Flask-Limiter, cashews and aiocache work over several nodes", () => {
   const { status, stdout, stderr } = spawnSync(
     "python3",
     [pathOf("tests/redis/packages.py"), String(subject.ports[0]), String(subject.ports[1])],

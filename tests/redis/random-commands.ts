@@ -406,7 +406,7 @@ export const namesAtRandom: readonly string[] = [
 /** Wrong in one of the ways in which people are. */
 function spoilt(right: readonly Argument[], how: number, at: number): Argument[] {
   const place = right.length === 0 ? 0 : at % right.length;
-  // What moves into a key's place isn't to be empty: no key of this project is.
+  // What moves into a key's place isn't to be empty: older releases refuse the empty key.
   const args = right.map((arg) => (arg.length === 0 ? "none" : arg));
   if (how === 0) return args.slice(0, -1);
   if (how === 1) return [...args, "extra"];
@@ -475,6 +475,23 @@ export const sequenceOfOne: fc.Arbitrary<Step[]> = fc.oneof(...[ofStrings, ...of
 export const sequenceOfTwo: fc.Arbitrary<Step[]> = fc.oneof(
   ...[ofStrings, ...ofTypes].map(sequenceOfConnections),
 );
+
+export const databases: readonly string[] = ["0", "1", "15"];
+const target = word(...databases, ...databases, "16", "-1", "x");
+const select: Commands = fc.constantFrom(...databases).map((database) => ["SELECT", database]);
+const acrossDatabases = commandsOf({
+  MOVE: joined(all(key), target),
+  COPY: joined(all(key, key), word("DB"), target, someOf(word("REPLACE"))),
+});
+/** The same commands in changing databases. One of the keys is the empty one. */
+const inDatabases: readonly Commands[] = [ofStrings, ...ofTypes].map((commands) =>
+  fc
+    .oneof({ weight: 5, arbitrary: commands }, select, acrossDatabases)
+    .map((args) => args.map((arg) => (arg === "key:42" ? "" : arg))),
+);
+export const databasesOfOne: fc.Arbitrary<Step[]> = fc.oneof(...inDatabases.map(sequence));
+export const databasesOfTwo: fc.Arbitrary<Step[]> = fc.oneof(...inDatabases.map(sequenceOfConnections));
+
 /** The release before knows no more than strings; it has other idle times, and rounds sums of fractions in another way. */
 const ofBothReleases = ofStrings.filter(
   (args) => !args.slice(0, 2).some((word) => /^(IDLETIME|INCRBYFLOAT)$/i.test(String(word))),

@@ -2,6 +2,7 @@
  * Bytes that go to a real redis-server and to this cluster, whole and a byte at a time: everything that comes back until
  * the connection closes is the same.
  */
+import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { encode, RespConnection } from "../support/redis-resp.ts";
 import { type RedisServer, startRedisServer } from "../support/redis-server.ts";
@@ -70,6 +71,29 @@ describe("inline commands", () => {
     ["text after a quote", 'SET a "x"y\r\n'],
     ["between others", `${commands("SET a 1")}GET a\r\n${commands("GET a")}`],
   ])("%s", (_, input) => isTheSame(input));
+
+  test("random quotes, escapes and whitespace are split as Redis splits them", async () => {
+    const unit = fc.constantFrom(..."\"'\\ \t\r\v\f\xa0abnxF4", "\\x4F", '\\"', "\\'");
+    const word = fc
+      .tuple(fc.string({ unit, maxLength: 5 }), fc.constantFrom("", '"', "'"))
+      .map(([text, quote]) => quote + text + quote);
+    const property = fc.asyncProperty(word, fc.constantFrom("", " "), word, async (...parts) => {
+      const bytes = Buffer.from(`RPUSH l ${parts.join("")}\r\nLPOP l 99\r\nQUIT\r\n`, "latin1");
+      expect(await received(subject.ports[1], bytes, false)).toBe(await received(redis.port, bytes, false));
+    });
+    await fc.assert(property, { seed: 1, numRuns: Number(process.env.REDIS_RUNS || 300) });
+  });
+});
+
+test("no command summary is copied from Redis", async () => {
+  const summariesOf = async (port: number): Promise<string[]> => {
+    const docs = await received(port, Buffer.from("COMMAND DOCS\r\nQUIT\r\n"), false);
+    const summaries = [...docs.matchAll(/\nsummary\r\n\$\d+\r\n(.*?)\.?\r/g)].map((match) => match[1]!);
+    expect(summaries.length).toBeGreaterThan(200);
+    return summaries;
+  };
+  const theirs = new Set(await summariesOf(redis.port));
+  expect((await summariesOf(subject.ports[1])).filter((summary) => theirs.has(summary))).toEqual([]);
 });
 
 describe("what is no request", () => {
@@ -167,15 +191,8 @@ describe("connections", () => {
     [
       "what tools ask for",
       commands(
-        ...[
-          "ROLE",
-          "LATENCY LATEST",
-          "LATENCY HISTORY x",
-          "LATENCY GRAPH x",
-          "LATENCY RESET",
-          "SLOWLOG GET x",
-        ],
-        ...["SLOWLOG RESET", "SLOWLOG LEN", "CLIENT KILL x", "CLIENT KILL x y z", "CLIENT KILL ID 0"],
+        ...["ROLE", "LATENCY HISTORY x", "LATENCY GRAPH x", "LATENCY RESET x", "SLOWLOG GET x"],
+        ...["SLOWLOG RESET", "SLOWLOG GET 0", "CLIENT KILL x", "CLIENT KILL x y z", "CLIENT KILL ID 0"],
         ...["CLIENT KILL TYPE x", "CLIENT KILL ID 999999", "CONFIG RESETSTAT", "MEMORY PURGE"],
       ),
     ],

@@ -1,4 +1,4 @@
-/** GETs that go to their owners in one message for all that a node was asked in a turn: `src/cache/routed-reads.ts`. */
+/** GETs that go to their owners in one message for all that a node was asked in a turn. */
 import { crc32 } from "node:zlib";
 import { Redis } from "ioredis";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";

@@ -2,39 +2,22 @@
  * The scripts that packages send: what a real redis-server answers when it runs the Lua text, this cluster answers by
  * native code.
  */
-import { createHash } from "node:crypto";
-import { readFileSync } from "node:fs";
 import fc from "fast-check";
-import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, describe, expect, test } from "vitest";
 import { decode, type Node, RespConnection } from "../support/redis-resp.ts";
 import { type RedisServer, startRedisServer } from "../support/redis-server.ts";
 import { type RedisSubject, startRedisSubject } from "../support/redis-subject.ts";
-
-interface Script {
-  readonly sentBy: string;
-  readonly sha1: string;
-  /** Which arguments it takes. */
-  readonly shape: keyof typeof shapes;
-  /** How many keys it takes; absent: 1. */
-  readonly keys?: number;
-  readonly text: string;
-}
-
-const scripts = JSON.parse(readFileSync(new URL("scripts.json", import.meta.url), "utf8")) as Script[];
-const sha1Of = (text: string): string => createHash("sha1").update(text).digest("hex");
+import { beforeAllWith } from "../support/requirements.ts";
+import { loadTexts, type Script, scripts, sha1Of } from "./package-scripts.ts";
 
 let redis: RedisServer;
 let subject: RedisSubject;
 
-beforeAll(async () => {
+beforeAllWith(["redis-server", "nats-server"], async () => {
   [redis, subject] = await Promise.all([startRedisServer(), startRedisSubject()]);
 });
 afterAll(async () => {
   await Promise.all([redis?.stop(), subject?.end()]);
-});
-
-test("each is known by the hash of its text", () => {
-  expect(scripts.map(({ text }) => sha1Of(text))).toEqual(scripts.map(({ sha1 }) => sha1));
 });
 
 /** What is before the script and between its runs: the states that a key can be in. */
@@ -62,7 +45,7 @@ const flag = fc.constantFrom("true", "false", "0", "1");
 /** What the packages send: nothing that is over while a test runs. */
 const token = fc.constantFrom("5", "5", "text", "other");
 const moment = fc.constantFrom("1", "10", "20", "150000");
-const shapes = {
+const shapes: Readonly<Record<string, fc.Arbitrary<string[]>>> = {
   token: fc.tuple(token, time),
   extend: fc.tuple(token, time, fc.constantFrom("0", "1")),
   count: fc.tuple(whole, time),
@@ -92,7 +75,7 @@ const shapes = {
   banned: fc.tuple(time, whole, fc.constantFrom("-1", "1", "3"), flag),
   change: fc.tuple(flag, time),
   points: fc.tuple(whole, fc.constantFrom("1000", "2000"), fc.constant("3"), fc.constant("1000")),
-} satisfies Readonly<Record<string, fc.Arbitrary<string[]>>>;
+};
 /** And what nobody sends, as many as are used. */
 const odd = fc.array(fc.constantFrom("100000", "0", "-1", "x", "1.5", ""), { minLength: 4, maxLength: 4 });
 
@@ -115,73 +98,88 @@ function agree(a: Node, b: Node): boolean {
   return plain(a.text) === plain(b.text);
 }
 
-describe.each([2, 3] as const)("RESP%i", (protocol) => {
-  test.each(scripts)("$sentBy", { timeout: 60_000 }, async ({ text: sent, sha1: hash, shape, keys = 1 }) => {
-    const names = ["k", "{k}2", "{k}3"].slice(0, keys);
-    const given = [String(keys), ...names];
-    const text = subject.kind === "redis-server" ? runnable(sent) : sent;
-    const sha1 = subject.kind === "redis-server" ? sha1Of(text) : hash;
-    const right = (shapes[shape] as fc.Arbitrary<string[]>).map((args) => ({ args, isOdd: false }));
-    const wrong = odd.map((args) => ({ args, isOdd: true }));
-    const call = fc.oneof({ weight: 4, arbitrary: right }, { weight: 1, arbitrary: wrong });
-    const [expected, actual] = [
-      await RespConnection.connect(redis.port),
-      await RespConnection.connect(subject.ports[1]),
-    ];
-    /** Whether Redis failed; if `isOdd`, anything will do then. */
-    const both = async (
-      onRedis: readonly string[],
-      here: readonly string[],
-      isOdd = false,
-    ): Promise<boolean> => {
-      const [a, b] = await Promise.all([expected.command(...onRedis), actual.command(...here)]);
-      const [one, other] = [decode(a)!.node, decode(b)!.node];
-      const isError = one.type === "-";
-      // What no package sends may be refused for another reason, or at once.
-      if (agree(one, other) || (isOdd && isError)) return isError;
-      if (isOdd && other.type === "-") return true;
-      expect({ command: here, reply: b.toString("latin1") }).toEqual({
-        command: here,
-        reply: a.toString("latin1"),
-      });
-      return isError;
-    };
-    if (protocol === 3) await both(["HELLO", "3"], ["HELLO", "3"]).catch(() => {});
-    await both(["SCRIPT", "FLUSH"], ["SCRIPT", "FLUSH"]);
-    const steps = fc.array(fc.tuple(state, call, fc.boolean()), { minLength: 1, maxLength: 6 });
-    await fc.assert(
-      fc.asyncProperty(steps, async (sequence) => {
-        await both(["FLUSHALL"], ["FLUSHALL"]);
-        for (const [before, { args, isOdd }, byHash] of sequence) {
-          await both(before, before);
-          const failed = await both(
-            ["EVAL", runnable(text), ...given, ...args],
-            ["EVAL", text, ...given, ...args],
-            isOdd,
-          );
-          // Lua has done by then what came before the error; this project does all of a script or nothing.
-          if (failed) return;
-          if (byHash) {
-            const own = sha1Of(runnable(text)).toUpperCase();
-            await both(
-              ["EVALSHA", own, ...given, ...args],
-              ["EVALSHA", sha1.toUpperCase(), ...given, ...args],
-            );
-          }
-          for (const name of names) {
-            await both(["GET", name], ["GET", name]);
-            await both(["ZRANGE", name, "0", "-1"], ["ZRANGE", name, "0", "-1"]);
-            await both(["HGETALL", name], ["HGETALL", name]);
-            await both(["LRANGE", name, "0", "-1"], ["LRANGE", name, "0", "-1"]);
-            await both(["PTTL", name], ["PTTL", name]);
-          }
+async function compare(
+  { sha1: hash, shape, keys = 1 }: Script,
+  sent: string,
+  protocol: 2 | 3,
+): Promise<void> {
+  const names = ["k", "{k}2", "{k}3"].slice(0, keys);
+  const given = [String(keys), ...names];
+  const text = subject.kind === "redis-server" ? runnable(sent) : sent;
+  const sha1 = subject.kind === "redis-server" ? sha1Of(text) : hash;
+  const right = shapes[shape]!.map((args) => ({ args, isOdd: false }));
+  const wrong = odd.map((args) => ({ args, isOdd: true }));
+  const call = fc.oneof({ weight: 4, arbitrary: right }, { weight: 1, arbitrary: wrong });
+  const [expected, actual] = [
+    await RespConnection.connect(redis.port),
+    await RespConnection.connect(subject.ports[1]),
+  ];
+  /** Whether Redis failed; if `isOdd`, anything will do then. */
+  const both = async (
+    onRedis: readonly string[],
+    here: readonly string[],
+    isOdd = false,
+  ): Promise<boolean> => {
+    const [a, b] = await Promise.all([expected.command(...onRedis), actual.command(...here)]);
+    const [one, other] = [decode(a)!.node, decode(b)!.node];
+    const isError = one.type === "-";
+    // What no package sends may be refused for another reason, or at once.
+    if (agree(one, other) || (isOdd && isError)) return isError;
+    if (isOdd && other.type === "-") return true;
+    expect({ command: here, reply: b.toString("latin1") }).toEqual({
+      command: here,
+      reply: a.toString("latin1"),
+    });
+    return isError;
+  };
+  if (protocol === 3) await both(["HELLO", "3"], ["HELLO", "3"]).catch(() => {});
+  await both(["SCRIPT", "FLUSH"], ["SCRIPT", "FLUSH"]);
+  const steps = fc.array(fc.tuple(state, call, fc.boolean()), { minLength: 1, maxLength: 6 });
+  await fc.assert(
+    fc.asyncProperty(steps, async (sequence) => {
+      await both(["FLUSHALL"], ["FLUSHALL"]);
+      for (const [before, { args, isOdd }, byHash] of sequence) {
+        await both(before, before);
+        const failed = await both(
+          ["EVAL", runnable(text), ...given, ...args],
+          ["EVAL", text, ...given, ...args],
+          isOdd,
+        );
+        // Lua has done by then what came before the error; this project does all of a script or nothing.
+        if (failed) return;
+        if (byHash) {
+          const own = sha1Of(runnable(text)).toUpperCase();
+          await both(["EVALSHA", own, ...given, ...args], ["EVALSHA", sha1.toUpperCase(), ...given, ...args]);
         }
-      }),
-      { numRuns: Number(process.env.REDIS_RUNS || 12) },
-    );
-    expect(String(await actual.command("SCRIPT", "LOAD", text))).toBe(`$40\r\n${sha1}\r\n`);
-    expect(String(await actual.command("SCRIPT", "EXISTS", sha1, "f".repeat(40)))).toBe("*2\r\n:1\r\n:0\r\n");
-    expected.close();
-    actual.close();
+        for (const name of names) {
+          await both(["GET", name], ["GET", name]);
+          await both(["ZRANGE", name, "0", "-1"], ["ZRANGE", name, "0", "-1"]);
+          await both(["HGETALL", name], ["HGETALL", name]);
+          await both(["LRANGE", name, "0", "-1"], ["LRANGE", name, "0", "-1"]);
+          await both(["PTTL", name], ["PTTL", name]);
+        }
+      }
+    }),
+    { numRuns: Number(process.env.REDIS_RUNS || 12) },
+  );
+  expect(String(await actual.command("SCRIPT", "LOAD", text))).toBe(`$40\r\n${sha1}\r\n`);
+  expect(String(await actual.command("SCRIPT", "EXISTS", sha1, "f".repeat(40)))).toBe("*2\r\n:1\r\n:0\r\n");
+  expected.close();
+  actual.close();
+}
+
+describe.each([
+  ["npm", "tar"],
+  ["pypi", "pip3"],
+  ["maven", "mvn"],
+])("%s packages", (registry, program) => {
+  const wanted = scripts.filter((script) => script.registry === registry);
+  let texts: ReadonlyMap<string, string>;
+  beforeAllWith([program], async () => {
+    texts = await loadTexts(wanted);
+  });
+
+  describe.each([2, 3] as const)("RESP%i", (protocol) => {
+    test.each(wanted)("$sentBy", (script) => compare(script, texts.get(script.sha1)!, protocol));
   });
 });

@@ -23,7 +23,8 @@ afterEach(async () => {
 /** An ioredis that subscribes while it connects refuses its own check that the server is ready, and begins anew. */
 async function connect(port: number): Promise<Redis> {
   const client = new Redis(port);
-  closings.push(() => client.disconnect());
+  // A closing adapter unsubscribes without awaiting the replies. QUIT waits for them.
+  closings.push(() => client.quit());
   await once(client, "ready");
   return client;
 }

@@ -1,18 +1,18 @@
 /** A real node whose doors have users, and which notes every operation that they have it carry out. */
 
+import { systemRuntime as runtime } from "../../src/base/runtime.ts";
+import type { Operation, Request } from "../../src/cache/keyspace/operation.ts";
 import { CacheNode } from "../../src/cache/node.ts";
-import type { Operation, Request } from "../../src/cache/operations/operation.ts";
-import type { Done } from "../../src/cache/requests/answers.ts";
-import type { Batch } from "../../src/cache/requests/batch.ts";
-import { DoorSlot } from "../../src/cli/door-slot.ts";
-import { defaultNodeConfig } from "../../src/config.ts";
+import type { Done } from "../../src/cache/protocol/answers.ts";
+import type { Batch } from "../../src/cache/routing/batch.ts";
+import { ServiceSlot } from "../../src/cli/node/service-slot.ts";
+import { defaultNodeConfig } from "../../src/config/config.ts";
 import { MemoryCoordination, MemoryStore } from "../../src/coordination/memory.ts";
-import { type HttpDoor, startHttp } from "../../src/http/server.ts";
-import { type Log, silentLog } from "../../src/log.ts";
-import { Via } from "../../src/metrics/operations.ts";
+import { type HttpApi, startHttp } from "../../src/http/server.ts";
 import { MemoryTransport } from "../../src/peers/memory-transport.ts";
-import { type RedisDoor, startRedis } from "../../src/redis/server.ts";
-import { systemRuntime as runtime } from "../../src/runtime.ts";
+import { type RedisServer, startRedis } from "../../src/redis/server/server.ts";
+import { type Log, silentLog } from "../../src/telemetry/log.ts";
+import { Via } from "../../src/telemetry/metrics/operations.ts";
 import { type Rights, User } from "../../src/users/user.ts";
 import { Users } from "../../src/users/users.ts";
 
@@ -21,7 +21,7 @@ export function userOf(name: string, rights: Rights): User {
   return new User(name, rights, name, async (password) => String(password) === name);
 }
 
-class NotingDoor extends DoorSlot {
+class NotingDoor extends ServiceSlot {
   readonly operations: Operation[] = [];
   /** The most common requests are prepared together, and aren't noted. */
   hasBatch = false;
@@ -38,8 +38,8 @@ class NotingDoor extends DoorSlot {
 
 export class GuardedNode {
   readonly door: NotingDoor;
-  readonly http: HttpDoor;
-  readonly redis: RedisDoor;
+  readonly http: HttpApi;
+  readonly redis: RedisServer;
   /** What was asked of the process around the node. */
   readonly orders: string[];
   users!: Users;
@@ -78,7 +78,13 @@ export class GuardedNode {
     return Object.assign(new GuardedNode(node, door, http, redis, orders), { users: access });
   }
 
-  private constructor(node: CacheNode, door: NotingDoor, http: HttpDoor, redis: RedisDoor, orders: string[]) {
+  private constructor(
+    node: CacheNode,
+    door: NotingDoor,
+    http: HttpApi,
+    redis: RedisServer,
+    orders: string[],
+  ) {
     this.#node = node;
     this.door = door;
     this.http = http;

@@ -111,7 +111,7 @@ describe("a page of another site", () => {
     ]) {
       for (const { method, path } of requests) {
         const { status, text } = await ask(open, method, path, { host, origin: `http://${host}` });
-        if (!text.includes("--host would")) answered.push(path);
+        if (!text.includes("add the name to --host")) answered.push(path);
         else expect(status).toBe(403);
       }
     }

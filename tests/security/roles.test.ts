@@ -1,9 +1,10 @@
 /** Users who try everything that there is, at every door: what they may not do isn't done. */
 import fc from "fast-check";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
+import { Code } from "../../src/cache/keyspace/operation.ts";
 import { table } from "../../src/cache/operations/table.ts";
-import { CommandTable } from "../../src/redis/command-table.ts";
-import { handlers } from "../../src/redis/commands/index.ts";
+import { commandDefinitions } from "../../src/redis/commands/index.ts";
+import { CommandTable } from "../../src/redis/registry/command-table.ts";
 import { includes, type Role, roles } from "../../src/users/role.ts";
 import { sequenceOfOne } from "../redis/random-commands.ts";
 import { encode, RespConnection } from "../support/redis-resp.ts";
@@ -33,7 +34,7 @@ async function signedIn(name: string, port = node.redis.port): Promise<RespConne
   return connection;
 }
 
-const commands = new CommandTable(Object.keys(handlers)).commands
+const commands = new CommandTable(commandDefinitions).commands
   .flatMap((spec) => [spec, ...spec.subcommands])
   .filter(({ isServed }) => isServed);
 
@@ -158,12 +159,15 @@ describe("every request of the HTTP door", () => {
         "/forget",
         "/import",
         "/invalidate",
+        "/keys/delete",
+        "/keys/expire",
         "/rebalance",
         "/set",
+        "/slowlog",
         "/upgrade",
       ],
     ],
-    ["write", ["/drain", "/forget", "/rebalance", "/upgrade"]],
+    ["write", ["/drain", "/forget", "/rebalance", "/slowlog", "/upgrade"]],
     ["admin", []],
   ])(
     "by one with the role %s: refused is what takes more, and nothing of it is done",
@@ -181,7 +185,11 @@ describe("every request of the HTTP door", () => {
 
   test("by one with other keys: neither entries nor what names keys", async () => {
     for (const request of requests) await ask("limited", request);
-    expect(node.door.operations).toEqual([]);
+    // /keys scans, and describes only the user's own keys.
+    const foreign = node.door.operations.filter(
+      ({ code, keys }) => code !== Code.describe || !keys[0]!.text.startsWith("{t}"),
+    );
+    expect(foreign.filter(({ code }) => code !== Code.scan)).toEqual([]);
     expect(await ask("limited", { method: "GET", path: "/get?key={t}none" })).toBe(404);
     expect(await ask("limited", { method: "POST", path: "/set" }, '{"key":"{t}1","value":"x"}')).toBe(200);
   });

@@ -1,14 +1,14 @@
 /** Requests that a proxy in front of a node and the node itself could read differently, and paths that lead out of what is served. */
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { systemRuntime } from "../../src/base/runtime.ts";
 import { dashboardPages } from "../../src/dashboard/pages.ts";
-import { type HttpDoor, startHttp } from "../../src/http/server.ts";
-import { silentLog } from "../../src/log.ts";
-import { systemRuntime } from "../../src/runtime.ts";
+import { type HttpApi, startHttp } from "../../src/http/server.ts";
+import { silentLog } from "../../src/telemetry/log.ts";
 import { RawClient, rawRequest } from "../support/raw-http.ts";
 import { StoreDoor } from "../support/store-door.ts";
 
 const door = new StoreDoor(systemRuntime);
-let http: HttpDoor;
+let http: HttpApi;
 
 beforeAll(async () => {
   http = await startHttp({

@@ -2,8 +2,9 @@
  * Applications on a cluster whose nodes come, go and die: rows of a database in the cache, loaded by one for all, tagged, kept beyond their life, locked. What each is
  * told is judged by `app-judge.ts`; how the cluster fares while much worse happens is the subject of `scenario.ts`.
  */
-import { partitionOf, slotOf } from "../../src/ring/slots.ts";
-import { incompletePartitions, type Table } from "../../src/ring/table.ts";
+
+import { incompletePartitions, type Table } from "../../src/ring/partition-map/partition-map.ts";
+import { partitionOf, slotOf } from "../../src/ring/partition-map/slots.ts";
 import { publishedTable } from "../support/published-table.ts";
 import { Judge, Row } from "./app-judge.ts";
 import { Application, namespace } from "./application.ts";

@@ -1,9 +1,10 @@
 /** An application in the process of a node, which keeps rows of a database in the cache by all that the library has for that. */
-import { invalidatedMax } from "../../src/cache/operations/flights.ts";
-import { RingcacheError } from "../../src/errors.ts";
+
+import { RingcacheError } from "../../src/base/errors.ts";
+import { sleep } from "../../src/base/runtime.ts";
+import { invalidatedMax } from "../../src/cache/keyspace/single-flight.ts";
 import type { Cache } from "../../src/library/cache.ts";
-import type { LoadOptions } from "../../src/library/load-options.ts";
-import { sleep } from "../../src/runtime.ts";
+import type { LoadOptions } from "../../src/library/options/load-options.ts";
 import type { Asked, Judge, Row } from "./app-judge.ts";
 import type { ClusterNode } from "./cluster.ts";
 import type { Random } from "./random.ts";

@@ -1,5 +1,5 @@
 /** One client: what it asks, by which door, and what it does with the answers. */
-import { RingcacheError } from "../../src/errors.ts";
+import { RingcacheError } from "../../src/base/errors.ts";
 import type { Transport } from "../../src/peers/transport.ts";
 import { type Ask, type Asks, exec, ifStill, single, watch } from "./asks.ts";
 import type { Clients } from "./clients.ts";

@@ -1,18 +1,23 @@
 /** A cluster of production nodes in the simulation: everything but clock, chance, network and store is the real thing. */
 
+import { RingcacheError } from "../../src/base/errors.ts";
+import { sleep } from "../../src/base/runtime.ts";
+import { fragmentation } from "../../src/cache/keyspace/fragments.ts";
 import { CacheNode } from "../../src/cache/node.ts";
-import { fragmentation } from "../../src/cache/operations/fragments.ts";
-import { slotsOf } from "../../src/cli/door-slot.ts";
-import { defaultNodeConfig, type EvictionPolicy, type NodeConfig, type Role } from "../../src/config.ts";
+import { slotsOf } from "../../src/cli/node/service-slot.ts";
+import {
+  defaultNodeConfig,
+  type EvictionPolicy,
+  type NodeConfig,
+  type Role,
+} from "../../src/config/config.ts";
+import type { NearConsistency } from "../../src/config/release.ts";
 import type { Fsync } from "../../src/disk/journal-sync.ts";
-import { RingcacheError } from "../../src/errors.ts";
 import { Cache } from "../../src/library/cache.ts";
-import { Codec } from "../../src/library/codec.ts";
+import { Codec } from "../../src/library/encoding/codec.ts";
 import { Host } from "../../src/library/scope.ts";
-import type { Log } from "../../src/log.ts";
-import { type RedisDoor, startRedis } from "../../src/redis/server.ts";
-import type { NearConsistency } from "../../src/release.ts";
-import { sleep } from "../../src/runtime.ts";
+import { type RedisServer, startRedis } from "../../src/redis/server/server.ts";
+import type { Log } from "../../src/telemetry/log.ts";
 import { Disks } from "./disks.ts";
 import type { Hooks } from "./hooks.ts";
 import { latin1 } from "./library.ts";
@@ -54,6 +59,8 @@ const passingCodes = new Set([
   "JOIN_REFUSED",
 ]);
 
+const refusalCodes = new Set(["DATA_DIR_FOREIGN", "DATA_DIR_OUT_OF_SYNC"]);
+
 export type Timing = Pick<NodeConfig, "heartbeatMs" | "requestDeadlineMs">;
 
 export interface ClusterOptions {
@@ -74,6 +81,8 @@ export interface ClusterOptions {
   readonly timing?: Timing | undefined;
   /** See `RingOptions`. */
   readonly selfWatchingMax?: number;
+  /** A start was refused because of its data folder, and is tried again. Absent: that is a violation. */
+  refused?(id: string, message: string): void;
   /** Called with everything that must not happen. */
   violation(kind: string, what: string): void;
 }
@@ -87,7 +96,7 @@ export class ClusterNode {
   coordination: SimCoordination;
   cache: CacheNode | undefined;
   library: Cache<string> | undefined;
-  redis: RedisDoor | undefined;
+  redis: RedisServer | undefined;
   readonly zone: string;
   state: "starting" | "up" | "leaving" | "gone" = "starting";
   /** On the common clock. */
@@ -122,6 +131,11 @@ export class Cluster {
   readonly partitions: number;
   readonly backups: number;
   readonly platform = "sim";
+  /** These two apply to the nodes that start from now on. */
+  memoryBytes: number;
+  usesDisks = true;
+  /** Incarnations whose processes outlived them, and so may still have their copies in memory. */
+  readonly fenced = new Set<string>();
   /** Called in the turn in which a node is up. */
   onUp: ((node: ClusterNode) => void) | undefined;
   readonly #options: ClusterOptions;
@@ -138,6 +152,7 @@ export class Cluster {
     this.disks = fsync && new Disks(sim, fsync, violation);
     this.partitions = options.partitions;
     this.backups = options.backups;
+    this.memoryBytes = options.memoryBytes;
     this.#options = options;
   }
 
@@ -230,7 +245,7 @@ export class Cluster {
           ...{ config: this.#config(node), coordination, runtime, log },
           transport: this.network.transportOf(process),
           ...this.#options.hooks?.of(node),
-          data: node.role === "client" ? undefined : this.disks?.mount(process),
+          data: node.role === "client" || !this.usesDisks ? undefined : this.disks?.mount(process),
           near: this.#options.near,
           sampleEveryMs,
           ...(selfWatchingMax !== undefined && { selfWatchingMax }),
@@ -239,6 +254,8 @@ export class Cluster {
         node.library = new Cache(new Host(host), {
           codec: new Codec({ serializer: latin1 }),
         });
+        const { ring } = node.cache;
+        ring.on("fenced", () => this.fenced.add(ring.incarnation));
         doors.fill(node.cache);
         node.state = "up";
         node.upSinceMs = this.sim.nowMs;
@@ -247,7 +264,8 @@ export class Cluster {
       } catch (error) {
         const code = error instanceof RingcacheError ? error.code : "";
         this.sim.trace(node.id, `start failed: ${code} ${String(error)}`);
-        if (!passingCodes.has(code))
+        if (refusalCodes.has(code) && this.#options.refused) this.#options.refused(id, String(error));
+        else if (!passingCodes.has(code))
           this.#options.violation("start", `${node.id} failed to start: ${String(error)}`);
         await sleep(process.runtime, retryStartMs);
         await coordination.close();
@@ -272,7 +290,7 @@ export class Cluster {
       role,
       zone,
       backups: this.backups,
-      maxMemoryBytes: this.#options.memoryBytes,
+      maxMemoryBytes: this.memoryBytes,
       eviction: this.#options.eviction,
       drainTimeoutMs,
       readyTimeoutMs: 0,

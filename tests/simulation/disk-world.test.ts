@@ -1,6 +1,6 @@
 /** The disk alone, without a cluster: what comes back after kills and losses of power, seed by seed. */
 import { expect, test } from "vitest";
-import { DiskWorld } from "./disk-world.ts";
+import { DiskWorld } from "./simulator.ts";
 
 test.each([
   ["always", false],

@@ -7,7 +7,7 @@ import { DataFolder } from "../../src/disk/data-folder.ts";
 import { FrameKind } from "../../src/disk/frames.ts";
 import type { Fsync } from "../../src/disk/journal-sync.ts";
 import type { PartitionLoader } from "../../src/disk/recovery.ts";
-import { silentLog } from "../../src/log.ts";
+import { silentLog } from "../../src/telemetry/log.ts";
 import type { Random } from "./random.ts";
 import { calmDisk, type DiskFaults, SimDisk } from "./sim-disk.ts";
 import { Simulation } from "./sim-runtime.ts";

@@ -15,6 +15,8 @@ export class Disks {
   readonly fsync: Fsync;
   /** By host: entries on a disk end by the clock of its machine, which is as wrong for the next process. */
   readonly wallSkewMs = new Map<string, number>();
+  /** For the nodes that start from now on. */
+  attic: Pick<DataOptions, "atticBytesMax" | "atticFull"> = {};
   readonly #random: Random;
   readonly #violation: (kind: string, what: string) => void;
   readonly #disks = new Map<string, SimDisk>();
@@ -34,7 +36,7 @@ export class Disks {
   /** The host's disk, for a process that starts there. */
   mount(process: SimNode): DataOptions {
     const { host } = process;
-    const disk = this.#of(host);
+    const disk = this.of(host);
     // Whoever starts a node has seen to its disk.
     disk.faults = calmDisk;
     this.#failing.delete(host);
@@ -44,6 +46,7 @@ export class Disks {
       this.#endsMs.set(host, [...(this.#endsMs.get(host) ?? []), process.activeMs]);
     });
     return {
+      ...this.attic,
       disk: mounted,
       fsync: this.fsync,
       journalBytesMin: this.#random.pick(journalBytesMin),
@@ -64,12 +67,12 @@ export class Disks {
   fail(host: string, noticed: () => void): void {
     this.#everFailed.add(host);
     this.#failing.set(host, noticed);
-    this.#of(host).faults = failingDisk;
+    this.of(host).faults = failingDisk;
   }
 
   /** Its process has ended. */
   cutPower(host: string): void {
-    this.#of(host).cutPower(this.#random.pick(keptShares));
+    this.of(host).cutPower(this.#random.pick(keptShares));
     if (this.fsync === "always") return;
     this.#losses.set(host, [...this.#endsMs.get(host)!]);
   }
@@ -85,7 +88,17 @@ export class Disks {
     this.#endsMs.delete(host);
   }
 
-  #of(host: string): SimDisk {
+  get all(): SimDisk[] {
+    return [...this.#disks.values()];
+  }
+
+  /** No process may be running there. Undefined: by an empty one. */
+  replace(host: string, disk: SimDisk | undefined): void {
+    if (disk === undefined) this.#disks.delete(host);
+    else this.#disks.set(host, disk);
+  }
+
+  of(host: string): SimDisk {
     let disk = this.#disks.get(host);
     if (disk === undefined) {
       disk = new SimDisk(this.#random.fork());

@@ -1,5 +1,5 @@
 /** Processes that join the cluster as clients: they come and go all the time, and no partition may move for that. */
-import type { Table } from "../../src/ring/table.ts";
+import type { Table } from "../../src/ring/partition-map/partition-map.ts";
 import type { Cluster, ClusterNode } from "./cluster.ts";
 import type { Random } from "./random.ts";
 

@@ -2,7 +2,13 @@
  * Keeps account of what has been done to the nodes: which of them may have failed as far as the others can tell, so that
  * no more fail at once than the cluster promises to survive, and which operations had a reason not to be answered.
  */
-import { isAtRest, livingMembers, memberOf, type Row, type Table } from "../../src/ring/table.ts";
+import {
+  isAtRest,
+  livingMembers,
+  memberOf,
+  type Row,
+  type Table,
+} from "../../src/ring/partition-map/partition-map.ts";
 import { type Cluster, type ClusterNode, leaseMs } from "./cluster.ts";
 
 const tickMs = 100;

@@ -1,6 +1,7 @@
 /** Applications with hooks: whether each has a partition only while the ring says so, and no two have one at a time. */
-import type { PartitionsHook } from "../../src/ring/ownership.ts";
-import { sleep } from "../../src/runtime.ts";
+
+import { sleep } from "../../src/base/runtime.ts";
+import type { PartitionsHook } from "../../src/ring/ownership/ownership.ts";
 import type { ClusterNode } from "./cluster.ts";
 import type { Random } from "./random.ts";
 import type { SimNode } from "./sim-runtime.ts";

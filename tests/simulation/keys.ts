@@ -1,5 +1,5 @@
 /** The keys and values of a run. */
-import { partitionOf, slotOf } from "../../src/ring/slots.ts";
+import { partitionOf, slotOf } from "../../src/ring/partition-map/slots.ts";
 
 /** What long values end in. */
 const padding = "~";

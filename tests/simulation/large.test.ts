@@ -1,12 +1,11 @@
 /** Clusters in which one member watches the store for most of the others. */
 import { expect, test } from "vitest";
-import { profiles } from "./profiles.ts";
-import { runScenario } from "./scenario.ts";
 import type { Fault } from "./schedule.ts";
+import { profiles, runScenario } from "./simulator.ts";
 
 const nodes = 60;
 
-test("a cluster of 60 nodes that loses a third of them at once settles", { timeout: 600_000 }, async () => {
+test("a cluster of 60 nodes that loses a third of them at once settles", async () => {
   const kill: Fault = { atMs: 1_000, kind: "kill", node: 57, other: 0, forMs: 0, size: 0 };
   const schedule = new Array<Fault>(nodes / 3).fill(kill);
   const profile = { ...profiles.large, nodes: [nodes, nodes] as const, reckless: 1 };
@@ -14,6 +13,6 @@ test("a cluster of 60 nodes that loses a third of them at once settles", { timeo
   expect(report.faults).toBe(nodes / 3);
   expect(report.violations).toEqual([]);
   // The one that coordinated, and so watched the store for the others, was among them. If it isn't any more, choose another `node`.
-  const coordinators = report.lines.filter((line) => line.includes("this node coordinates now"));
+  const coordinators = report.lines.filter((line) => line.includes("this node is now the coordinator"));
   expect(coordinators.length).toBeGreaterThan(1);
 });

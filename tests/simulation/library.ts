@@ -1,10 +1,10 @@
 /** Calls of the library, as an application in the node's process makes them. */
-import { fromNow } from "../../src/cache/expiry.ts";
-import { noBytes } from "../../src/cache/limits.ts";
-import { putOf } from "../../src/cache/operations/entries.ts";
-import { Code, operation, type Request, runOf } from "../../src/cache/operations/operation.ts";
+import { fromNow } from "../../src/cache/keyspace/expiry.ts";
+import { noBytes } from "../../src/cache/keyspace/limits.ts";
+import { Code, operation, type Request, runOf } from "../../src/cache/keyspace/operation.ts";
+import { putOf } from "../../src/cache/operations/types/entries.ts";
 import type { Cache } from "../../src/library/cache.ts";
-import type { Serializer } from "../../src/library/serializers.ts";
+import type { Serializer } from "../../src/library/encoding/serializers.ts";
 import { Invalidation } from "../../src/storage/invalidations.ts";
 import type { Values } from "./keys.ts";
 import type { Step } from "./linearizability.ts";

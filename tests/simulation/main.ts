@@ -3,19 +3,22 @@
  * processes. `--seed S` runs one; if it fails, its schedule of faults is made as short as it gets and printed.
  * `--trace`: the transcript too. `--key KEY`: and what clients did to that key. `--schedule FILE`: with the faults of that file instead of the seed's.
  * `--profile NAME` and `--plant BUG` are for work on the simulator itself. `--applications`, `--watchers`: runs applications of the library, or such as watch
- * entries, instead. Exit code 1 if anything happened that must not.
+ * entries, instead. `--operator`: runs an operator's mistakes. `--transactions`: runs Redis commands across slots.
+ * Exit code 1 if anything happened that must not.
  */
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { parseArgs } from "node:util";
-import { planted } from "../../src/planted.ts";
+import { mutants } from "../../src/base/mutants.ts";
 import { AppWorld } from "./app-world.ts";
 import { describeOperation } from "./linearizability.ts";
-import { runPool, serveAsWorker } from "./pool.ts";
+import { OperatorWorld } from "./operator-world.ts";
+import { hurry, runPool, serveAsWorker } from "./pool.ts";
 import { type ProfileName, profiles } from "./profiles.ts";
 import { Progress } from "./progress.ts";
 import { type Report, runScenario, type ScenarioOptions } from "./scenario.ts";
 import { type Fault, formatSchedule, parseSchedule } from "./schedule.ts";
 import { shrink } from "./shrink.ts";
+import { TransactionWorld } from "./transaction-world.ts";
 import { WatchWorld } from "./watch-world.ts";
 
 const linesAtFailure = 80;
@@ -37,6 +40,8 @@ const { values } = parseArgs({
     plant: { type: "string" },
     applications: { type: "boolean", default: false },
     watchers: { type: "boolean", default: false },
+    operator: { type: "boolean", default: false },
+    transactions: { type: "boolean", default: false },
     worker: { type: "boolean", default: false },
   },
 });
@@ -62,9 +67,9 @@ function options(): ScenarioOptions {
 }
 
 function plantBug(name: string): void {
-  if (!Object.hasOwn(planted, name))
-    refuse(`--plant is one of ${Object.keys(planted).join(", ")}, not "${name}"`);
-  planted[name as keyof typeof planted] = true;
+  if (!Object.hasOwn(mutants, name))
+    refuse(`--plant is one of ${Object.keys(mutants).join(", ")}, not "${name}"`);
+  mutants[name as keyof typeof mutants] = true;
 }
 
 function summary(report: Report): string {
@@ -116,12 +121,13 @@ async function printShortest(failed: Report, scenario: ScenarioOptions): Promise
   console.log(`again: npm run sim -- --seed ${seed} --schedule ${file} --trace`);
 }
 
-/** See `app-world.ts` and `watch-world.ts`. */
+/** See `app-world.ts`, `operator-world.ts`, `transaction-world.ts` and `watch-world.ts`. */
 async function runWorlds(
-  World: typeof AppWorld | typeof WatchWorld,
+  World: typeof AppWorld | typeof WatchWorld | typeof OperatorWorld | typeof TransactionWorld,
   from: number,
   count: number,
 ): Promise<boolean> {
+  hurry();
   let failed = 0;
   for (let seed = from; seed < from + count; seed++) {
     const world = new World(seed);
@@ -153,7 +159,11 @@ if (values.worker) {
   serveAsWorker(options());
 } else {
   const seed = values.seed === undefined ? undefined : wholeNumber("seed", values.seed);
-  const World = values.applications ? AppWorld : values.watchers ? WatchWorld : undefined;
+  const World =
+    (values.applications && AppWorld) ||
+    (values.watchers && WatchWorld) ||
+    (values.transactions && TransactionWorld) ||
+    (values.operator && OperatorWorld);
   const ok = World
     ? await runWorlds(World, seed ?? from, seed === undefined ? count : 1)
     : seed === undefined

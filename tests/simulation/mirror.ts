@@ -1,7 +1,7 @@
 /** An application that has all rows' entries in its own memory, by watching them: once nothing changes any more it must have what the cache has. */
-import { RingcacheError } from "../../src/errors.ts";
+import { RingcacheError } from "../../src/base/errors.ts";
+import { sleep } from "../../src/base/runtime.ts";
 import type { Cache } from "../../src/library/cache.ts";
-import { sleep } from "../../src/runtime.ts";
 import { namespace } from "./application.ts";
 import type { ClusterNode } from "./cluster.ts";
 

@@ -1,8 +1,7 @@
 /** NATS away for a minute and for an hour of virtual time, with a node that dies meanwhile and without. */
 import { expect, test } from "vitest";
-import { everything, profiles } from "./profiles.ts";
-import { runScenario } from "./scenario.ts";
 import { type Fault, parseSchedule } from "./schedule.ts";
+import { everything, profiles, runScenario } from "./simulator.ts";
 
 const profile = { ...everything, backups: [1], reckless: 0 };
 const alone = { ...profile, backups: [0], tight: 0 };
@@ -16,7 +15,7 @@ test.each([
   ["a minute", 60_000, []],
   ["an hour", hourMs, []],
   ["a minute, and a node starts again meanwhile", 60_000, [fault("restart", 20_000, 500)]],
-] as const)("NATS is away for %s", { timeout: 120_000 }, async (_, awayMs, others) => {
+] as const)("NATS is away for %s", async (_, awayMs, others) => {
   const schedule = [fault("join", 0), fault("store-stop", 5_000, awayMs), ...others];
   const report = await runScenario(3, { profile, schedule });
   expect(report.settings.backups).toBe(1);

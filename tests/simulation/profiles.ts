@@ -1,5 +1,5 @@
 /** Which faults a run is made of. */
-import { type EvictionPolicy, evictionPolicies } from "../../src/config.ts";
+import { type EvictionPolicy, evictionPolicies } from "../../src/config/config.ts";
 import { leaseMs, type Timing } from "./cluster.ts";
 import type { Profile } from "./schedule.ts";
 import { calmStore, hostileStore, type StoreFaults } from "./sim-store.ts";
@@ -209,6 +209,43 @@ const readers: RunProfile = {
   delayMs: [0.5, 5, 20],
 };
 
+/** Failovers that end well within a near-cache lease. */
+const quickFailovers: RunProfile = {
+  ...readers,
+  weights: { join: 8, kill: 8 },
+  delayMs: [0.5],
+  store: calmStore,
+  hooks: 0,
+  thinkMs: [5, 20],
+  faultsMs: [3_000, 4_000],
+};
+
+/** The same with client nodes, which only the previous owner's introduction makes known. */
+const clientReaders: RunProfile = {
+  ...quickFailovers,
+  guests: 1,
+  library: 1,
+  weights: { join: 8, leave: 6, kill: 6 },
+};
+
+/** Links that break while invalidations are in flight. */
+const lostInvalidations: RunProfile = {
+  ...quickFailovers,
+  weights: { "break-link": 1 },
+  delayMs: [5, 20],
+  library: 1,
+};
+
+/** Plans that change while owners still introduce their near-cache clients to new replicas. */
+const replans: RunProfile = {
+  ...readers,
+  weights: { join: 10, leave: 6, "slow-link": 4 },
+  delayMs: [100],
+  store: calmStore,
+  guests: 1,
+  hooks: 0,
+};
+
 /** Much is tagged, and invalidated, while its partitions move and their owners die. */
 const tags: RunProfile = {
   ...failovers,
@@ -359,6 +396,10 @@ export const profiles = {
   pairs,
   failovers,
   readers,
+  quickFailovers,
+  clientReaders,
+  lostInvalidations,
+  replans,
   tags,
   comebacks,
   disks,

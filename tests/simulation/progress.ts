@@ -1,6 +1,7 @@
 /** How far many runs are: one line in place on a terminal, else a line now and then. */
-import { Progress as Line } from "../../src/cli/progress.ts";
-import { systemRuntime } from "../../src/runtime.ts";
+
+import { systemRuntime } from "../../src/base/runtime.ts";
+import { Progress as Line } from "../../src/cli/terminal/progress.ts";
 import type { Outcome } from "./pool.ts";
 
 const everyMs = 10_000;

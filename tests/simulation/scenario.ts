@@ -2,10 +2,10 @@
  * One run: a cluster under load while nodes join, leave, die and stall, links fail and the store is hostile; then all
  * faults end, the cluster must come to rest in a stated time, and what the clients were told must make sense.
  */
-import type { EvictionPolicy } from "../../src/config.ts";
+import type { EvictionPolicy } from "../../src/config/config.ts";
+import type { NearConsistency } from "../../src/config/release.ts";
 import { type Fsync, fsyncPolicies } from "../../src/disk/journal-sync.ts";
-import type { NearConsistency } from "../../src/release.ts";
-import type { Table } from "../../src/ring/table.ts";
+import type { Table } from "../../src/ring/partition-map/partition-map.ts";
 import { Clients, type Failure } from "./clients.ts";
 import { Cluster, requestDeadlineMs } from "./cluster.ts";
 import { Faults } from "./faults.ts";

@@ -1,4 +1,6 @@
 /** One node's handle of a bucket of a {@link SimStore}. */
+
+import { RingcacheError } from "../../src/base/errors.ts";
 import type {
   Bucket,
   Change,
@@ -8,7 +10,6 @@ import type {
   WriteResult,
 } from "../../src/coordination/coordination.ts";
 import { requireRevision } from "../../src/coordination/names.ts";
-import { RingcacheError } from "../../src/errors.ts";
 import type { SimCoordination } from "./sim-coordination.ts";
 import type { SimBucketState, StoreListener } from "./sim-store.ts";
 import { SimWatch } from "./sim-watch.ts";

@@ -3,6 +3,8 @@
  * watches, compare-and-sets that are carried out without an answer, or after the answer was given up, and
  * connections that break.
  */
+
+import { RingcacheError } from "../../src/base/errors.ts";
 import type {
   Bucket,
   BucketOptions,
@@ -13,7 +15,6 @@ import type {
   Vantage,
 } from "../../src/coordination/coordination.ts";
 import { requireBucketName, requireKey, requireMessage } from "../../src/coordination/names.ts";
-import { RingcacheError } from "../../src/errors.ts";
 import { SimBucket } from "./sim-bucket.ts";
 import type { SimNode } from "./sim-runtime.ts";
 import type { Answering, SimStore, StoreClient } from "./sim-store.ts";

@@ -1,7 +1,7 @@
 /** What is left of a disk without power: the simulator is only as good as what it takes away. */
 import { expect, test } from "vitest";
+import { systemRuntime } from "../../src/base/runtime.ts";
 import type { Disk } from "../../src/disk/disk.ts";
-import { systemRuntime } from "../../src/runtime.ts";
 import { Random } from "./random.ts";
 import { calmDisk, SimDisk } from "./sim-disk.ts";
 

@@ -2,8 +2,9 @@
  * A disk of one machine. What its processes have written and not synced is kept, lost or torn when power fails, sector by sector and name by
  * name. Calls take their time, fail and go astray as its faults say.
  */
+
+import type { Runtime } from "../../src/base/runtime.ts";
 import type { Disk, DiskFile, ListedFile, OpenMode } from "../../src/disk/disk.ts";
-import type { Runtime } from "../../src/runtime.ts";
 import type { Random } from "./random.ts";
 import { SimFile } from "./sim-file.ts";
 
@@ -51,6 +52,8 @@ export class SimDisk {
   reboots = 0;
   /** The most descriptors that a process had at a time. */
   descriptorsMax = 0;
+  /** How many asynchronous operations have completed. */
+  calls = 0;
 
   constructor(random: Random, faults: DiskFaults = calmDisk) {
     this.random = random;
@@ -98,6 +101,14 @@ export class SimDisk {
     this.#changes = [];
     this.names = new Map(this.#kept);
     for (const file of new Set(this.names.values())) file.cutPower(this.random, share);
+  }
+
+  /** A copy of all files at this moment, like a snapshot of the volume. */
+  snapshot(): SimDisk {
+    const copy = new SimDisk(this.random.fork());
+    for (const folder of this.folders) copy.folders.add(folder);
+    for (const path of this.names.keys()) copy.put(path, this.content(path));
+    return copy;
   }
 
   /** Puts a file there, which lasts. */
@@ -168,6 +179,7 @@ export class SimDiskProcess implements Disk {
       this.#runtime.after(this.#disk.random.between(...ms), () => {
         if (this.#isDead) return;
         this.#underWay.delete(whenKilled);
+        this.#disk.calls++;
         try {
           resolve(effect());
         } catch (error) {

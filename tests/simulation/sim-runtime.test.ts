@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { sleep } from "../../src/runtime.ts";
+import { sleep } from "../../src/base/runtime.ts";
 import { EventQueue } from "./event-queue.ts";
 import { Random } from "./random.ts";
 import { Simulation } from "./sim-runtime.ts";

@@ -2,7 +2,7 @@
  * A virtual clock that many nodes share, and one `Runtime` per node that reads it. Nothing happens but by events of
  * this queue; the same seed gives the same run, which the running hash shows.
  */
-import type { Runtime, Timer } from "../../src/runtime.ts";
+import type { Runtime, Timer } from "../../src/base/runtime.ts";
 import { EventQueue } from "./event-queue.ts";
 import { Random } from "./random.ts";
 

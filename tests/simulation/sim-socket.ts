@@ -1,8 +1,8 @@
 /** What Node's servers and sockets are to the Redis door, over the simulated network. */
 import type { AddressInfo, ListenOptions } from "node:net";
-import type { PortServer } from "../../src/listening.ts";
+import type { PortServer } from "../../src/net/listening.ts";
 import type { ByteStream, Listener, StreamHandlers, Transport } from "../../src/peers/transport.ts";
-import type { ClientSocket, CreateServer } from "../../src/redis/client-socket.ts";
+import type { ClientSocket, CreateServer } from "../../src/redis/resp/client-socket.ts";
 
 /** What the kernel takes of a process at once; the rest waits in the process. */
 const kernelBytes = 16 * 1024;

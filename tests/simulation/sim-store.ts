@@ -141,6 +141,17 @@ export class SimBucketState {
     for (const listener of [...this.listeners]) listener.wiped();
   }
 
+  /** The returned function puts the present state back. No client may be connected then. */
+  snapshot(): () => void {
+    const latest = [...this.#history].map(([key, history]) => [key, history.at(-1)!] as const);
+    const [revision, generation] = [this.#revision, this.#generation];
+    return () => {
+      this.#history.clear();
+      for (const [key, stored] of latest) this.#history.set(key, [stored]);
+      [this.#revision, this.#generation] = [revision, generation];
+    };
+  }
+
   #latest(key: string): Stored | undefined {
     return this.at(key, this.#sim.nowMs);
   }
@@ -248,6 +259,14 @@ export class SimStore {
   wipe(): void {
     this.sim.trace("kv", "lost all data");
     for (const bucket of this.#buckets.values()) bucket.wipe();
+  }
+
+  /** See {@link SimBucketState.snapshot}. */
+  snapshot(): () => void {
+    const rollbacks = [...this.#buckets.values()].map((bucket) => bucket.snapshot());
+    return () => {
+      for (const rollBack of rollbacks) rollBack();
+    };
   }
 
   spoil(bucket: string, key: string): void {

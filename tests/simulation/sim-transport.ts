@@ -2,7 +2,7 @@
  * A simulated network: TCP as processes see it, between hosts whose links are slow, cut or reset at will. What is
  * written arrives in order and whole, or the stream closes; a cut link is silent and delivers late, as TCP does.
  */
-import { RingcacheError } from "../../src/errors.ts";
+import { RingcacheError } from "../../src/base/errors.ts";
 import type { ByteStream, Listener, StreamHandlers, Transport } from "../../src/peers/transport.ts";
 import type { Random } from "./random.ts";
 import type { SimNode, Simulation } from "./sim-runtime.ts";

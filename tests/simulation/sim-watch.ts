@@ -1,6 +1,7 @@
 /** A watch that lags, leaves intermediate revisions out and tells some things twice, but never goes back on a key. */
+
+import type { RingcacheError } from "../../src/base/errors.ts";
 import type { Change, Watch, WatchHandlers } from "../../src/coordination/coordination.ts";
-import type { RingcacheError } from "../../src/errors.ts";
 import type { SimCoordination } from "./sim-coordination.ts";
 import type { SimBucketState } from "./sim-store.ts";
 

@@ -1,5 +1,5 @@
 /** Tables in a transcript. */
-import type { Row, Table } from "../../src/ring/table.ts";
+import type { Row, Table } from "../../src/ring/partition-map/partition-map.ts";
 
 /** Who the members are, and the rows that have changed. */
 export function describeTable({ epoch, members, rows }: Table, before: Table | undefined): string {

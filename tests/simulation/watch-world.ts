@@ -2,9 +2,10 @@
  * Applications that watch entries which are written once, while one node is disturbed: what a watcher isn't told of then, be it by a gap, it never hears of. In other worlds the
  * next change, or the gap that the next fault brings, makes good what was missed.
  */
+
+import { sleep } from "../../src/base/runtime.ts";
 import type { Cache } from "../../src/library/cache.ts";
-import { incompletePartitions } from "../../src/ring/table.ts";
-import { sleep } from "../../src/runtime.ts";
+import { incompletePartitions } from "../../src/ring/partition-map/partition-map.ts";
 import { publishedTable } from "../support/published-table.ts";
 import { Cluster, type ClusterNode } from "./cluster.ts";
 import type { Random } from "./random.ts";

@@ -1,6 +1,6 @@
 /** What must hold in a cluster at every moment, looked at from outside of it. */
-import type { CopyState } from "../../src/cache/replication/cache-keeper.ts";
-import { hasDisk } from "../../src/ring/disks.ts";
+import type { CopyState } from "../../src/cache/host/cache-host.ts";
+import { hasDisk } from "../../src/ring/partition-map/disks.ts";
 import {
   isAtRest,
   lostPartitions,
@@ -9,7 +9,7 @@ import {
   namedIn,
   type Row,
   type Table,
-} from "../../src/ring/table.ts";
+} from "../../src/ring/partition-map/partition-map.ts";
 import { BaseMissing, publishedTable } from "../support/published-table.ts";
 import type { Cluster, ClusterNode } from "./cluster.ts";
 import type { Health } from "./health.ts";
@@ -282,9 +282,19 @@ export class Watchdog {
         this.handoffs++;
         this.#handedOver(was, partition, before);
       } else this.promotions++;
-      const isBack = this.#cluster.disks !== undefined && holdersOf(was).includes(row.owner);
-      if (isBack) this.#rolledBack(partition, [row.owner]);
-      if (!isBack && !was.backups.includes(row.owner))
+      // A restarted holder resumes the partition, or a node that joins with it and has an even newer copy.
+      const joins = (id: string): boolean =>
+        memberOf(table, id)?.dead === "" &&
+        memberOf(table, id)!.incarnation !== memberOf(before, id)?.incarnation;
+      const holders = holdersOf(was);
+      const resumed = holders.includes(row.owner)
+        ? [row.owner]
+        : holders.filter((id) => joins(id) && joins(row.owner));
+      const isBack = this.#cluster.disks !== undefined && resumed.length > 0;
+      if (isBack) this.#rolledBack(partition, resumed);
+      const hasWoken =
+        was.owner === row.owner && this.#cluster.fenced.has(memberOf(before, row.owner)!.incarnation);
+      if (!isBack && !hasWoken && !was.backups.includes(row.owner))
         this.#violation("copies", `${what}: ${row.owner} had no copy`);
     }
     const gone = lostCopies(was, row, before, table);

@@ -16,7 +16,7 @@ import {
   valueLengthAt,
   versionAt,
 } from "../../src/storage/record.ts";
-import { Span } from "../../src/storage/span.ts";
+import { Key, Span } from "../../src/storage/span.ts";
 import { WarmUp } from "../../src/storage/warm-up.ts";
 import { keyOf, type ModelEntry, nameOf, StoreModel } from "./model.ts";
 
@@ -61,7 +61,10 @@ export class CheckedStore {
     // Asks for memory only: changes nothing, whether the key is there or not.
     for (let i = 0; i < 2; i++) warmUp.add(access, hash);
     warmUp.run();
-    strictEqual(access.get(hash, span, nowMs, found) !== 0, wanted !== undefined);
+    strictEqual(
+      access.get(hash, new Key().of(span.bytes, span.from, span.to), nowMs, found) !== 0,
+      wanted !== undefined,
+    );
     if (wanted !== undefined) ok(wanted.value.equals(found.view(0, found.length)));
   }
 

@@ -1,6 +1,6 @@
 /** Random operations on several stores that share a memory with a limit, each beside its model: see {@link CheckedStore}. */
 import { ok, strictEqual } from "node:assert/strict";
-import { type EvictionPolicy, evictionPolicies } from "../../src/config.ts";
+import { type EvictionPolicy, evictionPolicies } from "../../src/config/config.ts";
 import { StoreMemory } from "../../src/storage/memory.ts";
 import { Random } from "../simulation/random.ts";
 import { type CheckedOptions, CheckedStore, checkMemory } from "./checked-store.ts";

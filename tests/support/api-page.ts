@@ -46,7 +46,7 @@ function chapterOf(name: string, source: string): string[] {
   const whole = isOpen ? source.slice(found.index).match(/^export[^{]*\{\n([\s\S]*?)^\}/m) : null;
   const head = isOpen ? rest.slice(0, rest.indexOf("{")) : rest;
   return [
-    `### ${name}`,
+    `## ${name}`,
     "",
     code(`${kind} ${name}${/^[<(:]/.test(head) ? "" : " "}${onOneLine(head)}`),
     "",
@@ -55,26 +55,46 @@ function chapterOf(name: string, source: string): string[] {
   ];
 }
 
+/** These open the page; the other declarations follow alphabetically. */
+const leading = [
+  "createCache",
+  "CreateCacheOptions",
+  "CacheDataOptions",
+  "NearOptions",
+  "CodecOptions",
+  "Cache",
+  "CallOptions",
+  "EntryOptions",
+  "SetOptions",
+  "DefaultOptions",
+  "LoadOptions",
+];
+
 /** `root`: of the project, which is built. */
 export function apiPage(root: string): string {
-  const read = (path: string): string => readFileSync(join(root, "dist", path), "utf8");
+  const read = (path: string): string => readFileSync(join(root, "build", path), "utf8");
   const exported = [
     ...read("index.d.ts").matchAll(/^export (?:type )?\{([^}]*)\} from "\.\/(library\/[^"]+)"/gm),
   ];
-  const chapters = exported.flatMap(([, names, path]) => {
+  const declarations = exported.flatMap(([, names, path]) => {
     const source = read(path!.replace(/\.(ts|js)$/, ".d.ts"));
     return names!
       .split(",")
       .map((name) => name.replace(/\btype\b/, "").trim())
       .filter((name) => name !== "")
-      .flatMap((name) => chapterOf(name, source));
+      .map((name) => ({ name, source }));
   });
+  const rank = (name: string): number => (leading.includes(name) ? leading.indexOf(name) : leading.length);
+  const chapters = declarations
+    .sort((a, b) => rank(a.name) - rank(b.name) || a.name.localeCompare(b.name, "en"))
+    .flatMap(({ name, source }) => chapterOf(name, source));
   return [
-    "# The library's declarations",
+    "# API reference",
     "",
-    "What to do with them is in the [recipes](recipes.md), and how they work together in [library.md](library.md). An application imports all of them from `ringcache`.",
+    "Import these declarations from `ringcache`. `createCache`, `Cache` and their main options come first; the rest is in",
+    "alphabetical order. See the [library guide](library.md) for concepts and the [recipes](recipes.md) for examples.",
     "",
-    "This page is made from the types: after `npm run build`, `npx vitest run tests/tidy.test.ts -u` writes it anew.",
+    "This page is generated from the type declarations by `npm run build && npx vitest run tests/tidy.test.ts -u`.",
     "",
     ...chapters,
   ].join("\n");

@@ -1,9 +1,9 @@
 /** Has a node carry out one request, for tests. */
-import type { Door } from "../../src/cache/door.ts";
-import type { Request } from "../../src/cache/operations/operation.ts";
-import { isFailure, type Result } from "../../src/cache/operations/result.ts";
-import type { Via } from "../../src/metrics/operations.ts";
+import type { CacheService } from "../../src/cache/cache-service.ts";
+import type { Request } from "../../src/cache/keyspace/operation.ts";
+import { isFailure, type Result } from "../../src/cache/keyspace/result.ts";
 import { Span } from "../../src/storage/span.ts";
+import type { Via } from "../../src/telemetry/metrics/operations.ts";
 
 /** A result in plain values: bytes as latin1, `OK` as a string. */
 export type Plain = null | number | bigint | string | { readonly failure: string } | readonly Plain[];
@@ -17,13 +17,13 @@ export function plain(result: Result): Plain {
 
 /** Rejects with the error that the request ends with. */
 export function ask(
-  node: Pick<Door, "execute">,
+  node: Pick<CacheService, "execute">,
   request: Request,
   deadlineMs?: number,
   via?: Via,
 ): Promise<Plain> {
   return new Promise((resolve, reject) => {
-    const done: Parameters<Door["execute"]>[1] = (error, result) =>
+    const done: Parameters<CacheService["execute"]>[1] = (error, result) =>
       error === undefined ? resolve(plain(result)) : reject(error);
     node.execute(request, done, deadlineMs, via);
   });

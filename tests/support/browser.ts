@@ -1,35 +1,17 @@
 /** A real Chromium for tests of the dashboard, headless; what a page complains about fails the test. */
-import { accessSync, constants, mkdirSync } from "node:fs";
-import { delimiter, join } from "node:path";
+import { mkdirSync } from "node:fs";
+import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { type Browser, type BrowserContextOptions, chromium, type Page } from "playwright-core";
+import { programPath } from "../../scripts/programs.mjs";
 
 const artefacts = fileURLToPath(new URL("../../.artefacts/browser/", import.meta.url));
-const names = ["chromium", "chromium-browser", "google-chrome-stable", "google-chrome"];
-
-function chromiumPath(): string {
-  const named = process.env.CHROMIUM;
-  if (named !== undefined && named !== "") return named;
-  const folders = (process.env.PATH ?? "").split(delimiter);
-  const paths = names.flatMap((name) => folders.map((folder) => join(folder, name)));
-  const found = paths.find((path) => {
-    try {
-      accessSync(path, constants.X_OK);
-      return true;
-    } catch {
-      return false;
-    }
-  });
-  if (found === undefined)
-    throw new Error("Chromium isn't on the PATH: install it, or name it in CHROMIUM; `npm test` does it");
-  return found;
-}
 
 export function launchBrowser(): Promise<Browser> {
-  // Chromium refuses to sandbox itself for root, as which containers often run; and it takes hidden pages from the processor where others want it.
-  const args = ["--no-sandbox", "--disable-renderer-backgrounding"];
+  // Chromium throttles hidden pages on a busy machine.
+  const args = ["--disable-renderer-backgrounding"];
   // It is read from the disk first, which may be slow.
-  return chromium.launch({ executablePath: chromiumPath(), args, timeout: 60_000 });
+  return chromium.launch({ executablePath: programPath("chromium"), args, timeout: 60_000 });
 }
 
 /** An open page, with what it said, asked for and failed at. */

@@ -2,7 +2,7 @@
 import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { makeCertificate } from "../../src/cli/cert.ts";
+import { makeCertificate } from "../../src/cli/commands/cert.ts";
 
 /** Paths of files in PEM. */
 export interface CertificatePaths {

@@ -2,7 +2,7 @@
 import type { CheckpointContent, Chunk } from "../../src/disk/checkpoints.ts";
 import { DataFolder, type DataFolderOptions } from "../../src/disk/data-folder.ts";
 import type { PartitionLoader } from "../../src/disk/recovery.ts";
-import { type Log, silentLog } from "../../src/log.ts";
+import { type Log, silentLog } from "../../src/telemetry/log.ts";
 import type { SimDisk, SimDiskProcess } from "../simulation/sim-disk.ts";
 import type { ManualRuntime } from "./manual-runtime.ts";
 

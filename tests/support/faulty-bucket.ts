@@ -1,4 +1,6 @@
 /** A bucket whose next writes and reads go wrong in the ways that a NATS store may. */
+
+import { RingcacheError } from "../../src/base/errors.ts";
 import type {
   Bucket,
   Entry,
@@ -6,7 +8,6 @@ import type {
   WatchHandlers,
   WriteResult,
 } from "../../src/coordination/coordination.ts";
-import { RingcacheError } from "../../src/errors.ts";
 
 export type Fault =
   /** The write is carried out and answered. */

@@ -1,6 +1,6 @@
 /** A clock that stands still until a test moves it; `soon` keeps its real meaning. */
 import { createHash } from "node:crypto";
-import type { Runtime, Timer } from "../../src/runtime.ts";
+import type { Runtime, Timer } from "../../src/base/runtime.ts";
 
 interface Pending {
   readonly atMs: number;

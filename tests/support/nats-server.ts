@@ -11,7 +11,8 @@ import {
 } from "node:fs";
 import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
-import { delimiter, join } from "node:path";
+import { join } from "node:path";
+import { programPath } from "../../scripts/programs.mjs";
 
 export interface NatsServerOptions {
   /** Where it listens; 127.0.0.1 if absent. */
@@ -131,15 +132,8 @@ async function launch(
     writeFileSync(configFileOf(storeDir), options.config);
     args.push("-c", configFileOf(storeDir));
   }
-  const [command, ...rest] = [...launcher, process.env.NATS_SERVER || "nats-server", ...args];
-  const child = spawn(command!, rest, {
-    stdio: ["ignore", "ignore", "pipe"],
-    // Debian puts it into /usr/sbin, which isn't on every user's PATH.
-    env: {
-      ...process.env,
-      PATH: `${process.env.PATH ?? ""}${delimiter}/usr/sbin${delimiter}/usr/local/sbin`,
-    },
-  });
+  const [command, ...rest] = [...launcher, programPath("nats-server"), ...args];
+  const child = spawn(command!, rest, { stdio: ["ignore", "ignore", "pipe"] });
   let output = "";
   child.stderr?.on("data", (chunk: Buffer) => {
     output = (output + chunk.toString()).slice(-outputSizeMax);

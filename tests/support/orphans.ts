@@ -1,5 +1,5 @@
 /** Fragments that no collection has: nobody would ever meet them, or remove them. */
-import { dropFragments } from "../../src/cache/operations/fragments.ts";
+import { dropFragments } from "../../src/cache/keyspace/fragments.ts";
 import { isLarge } from "../../src/storage/extension.ts";
 import { PartitionStore } from "../../src/storage/partition-store.ts";
 import { keyOf } from "../../src/storage/span.ts";

@@ -1,13 +1,13 @@
 /** One node's ownership over a store that may go wrong, a planner that publishes what a test says, and a keeper. */
 import { MemoryCoordination, MemoryStore } from "../../src/coordination/memory.ts";
-import { silentLog } from "../../src/log.ts";
 import type { PeerIdentity } from "../../src/peers/messages.ts";
-import type { OwnersChanges } from "../../src/ring/gathered-changes.ts";
-import type { PartitionsHook } from "../../src/ring/hooks.ts";
-import type { PartitionKeeper, Release } from "../../src/ring/keeper.ts";
-import { Ownership } from "../../src/ring/ownership.ts";
-import type { Member, Row } from "../../src/ring/table.ts";
-import { TableStore } from "../../src/ring/table-store.ts";
+import type { OwnersChanges } from "../../src/ring/ownership/gathered-changes.ts";
+import type { PartitionsHook } from "../../src/ring/ownership/hooks.ts";
+import { Ownership } from "../../src/ring/ownership/ownership.ts";
+import type { PartitionHost, Release } from "../../src/ring/ownership/partition-host.ts";
+import { MapStore } from "../../src/ring/partition-map/map-store.ts";
+import type { Member, Row } from "../../src/ring/partition-map/partition-map.ts";
+import { silentLog } from "../../src/telemetry/log.ts";
 import { FaultyBucket } from "./faulty-bucket.ts";
 import { ManualRuntime } from "./manual-runtime.ts";
 import { until } from "./recorder.ts";
@@ -29,7 +29,7 @@ interface End {
 }
 
 /** Writes down what it is told. Its steps succeed at once, but those that are `manual` wait for the test. */
-export class FakeKeeper implements PartitionKeeper {
+export class FakeKeeper implements PartitionHost {
   readonly manual = new Set<Step>();
   /** Ids of backups that say that they have no copy. */
   readonly broken = new Set<string>();
@@ -130,8 +130,8 @@ export class Owner {
   /** Of a large cluster, the way to the coordinator. */
   gather: (asked: OwnersChanges) => Promise<void> = () => Promise.reject(new Error("nobody coordinates"));
   readonly bucket: FaultyBucket;
-  readonly tables: TableStore;
-  readonly planner: TableStore;
+  readonly tables: MapStore;
+  readonly planner: MapStore;
   readonly ownership: Ownership;
 
   /** Node `a`. */
@@ -154,8 +154,8 @@ export class Owner {
     this.runtime = runtime;
     this.bucket = bucket;
     const options = { partitions, runtime, log: silentLog };
-    this.tables = new TableStore({ ...options, bucket, writer: "a" });
-    this.planner = new TableStore({ ...options, bucket: planners, writer: "planner" });
+    this.tables = new MapStore({ ...options, bucket, writer: "a" });
+    this.planner = new MapStore({ ...options, bucket: planners, writer: "planner" });
     this.ownership = new Ownership(
       {
         runtime,

@@ -1,13 +1,13 @@
 /** What operations do to an owner's entries, and what they make of a backup's: the two must hold the same. */
 import { expect } from "vitest";
+import { decodeEffects, encodeEffects } from "../../src/cache/keyspace/effects.ts";
+import { Keyspace } from "../../src/cache/keyspace/keyspace.ts";
+import { Code, type Given, type Operation, operation, runOf } from "../../src/cache/keyspace/operation.ts";
+import { decodeResult, putResult, type Result, resultSizeBytes } from "../../src/cache/keyspace/result.ts";
 import { decodeOperations, operationsSizeBytes, putOperations } from "../../src/cache/operations/codec.ts";
-import { decodeEffects, encodeEffects } from "../../src/cache/operations/effects.ts";
 import { execute } from "../../src/cache/operations/execute.ts";
-import { Keyspace } from "../../src/cache/operations/keyspace.ts";
-import { Code, type Given, type Operation, operation, runOf } from "../../src/cache/operations/operation.ts";
-import { decodeResult, putResult, type Result, resultSizeBytes } from "../../src/cache/operations/result.ts";
-import { applyEffects, isApplicable } from "../../src/cache/replication/apply.ts";
-import type { Partition } from "../../src/cache/replication/partition.ts";
+import type { Partition } from "../../src/cache/partition/partition.ts";
+import { applyEffects, isApplicable } from "../../src/cache/sync/apply.ts";
 import { Span } from "../../src/storage/span.ts";
 import { type Plain, plain } from "./ask.ts";
 import { testStores } from "./stores.ts";

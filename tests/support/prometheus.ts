@@ -3,6 +3,7 @@ import { spawn, spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { programPath } from "../../scripts/programs.mjs";
 import { freePort } from "./nats-server.ts";
 
 const readyMsMax = 30_000;
@@ -25,7 +26,7 @@ interface Target {
 
 /** Runs promtool; its exit code and all that it wrote. */
 export function promtool(args: readonly string[], input = ""): { code: number | null; output: string } {
-  const { status, stdout, stderr, error } = spawnSync(process.env.PROMTOOL || "promtool", args, {
+  const { status, stdout, stderr, error } = spawnSync(programPath("promtool"), args, {
     input,
     encoding: "utf8",
     timeout: 30_000,
@@ -62,7 +63,7 @@ export class Prometheus {
       `--storage.tsdb.path=${join(folder, "data")}`,
       `--web.listen-address=127.0.0.1:${port}`,
     ];
-    const child = spawn(process.env.PROMETHEUS || "prometheus", args, { stdio: ["ignore", "pipe", "pipe"] });
+    const child = spawn(programPath("prometheus"), args, { stdio: ["ignore", "pipe", "pipe"] });
     let output = "";
     for (const stream of [child.stdout, child.stderr]) {
       stream.on("data", (chunk: Buffer) => {

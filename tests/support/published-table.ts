@@ -1,6 +1,6 @@
-import type { Table } from "../../src/ring/table.ts";
-import { keyFor } from "../../src/ring/table-bases.ts";
-import { parseTable, sameName } from "../../src/ring/table-wire.ts";
+import { keyFor } from "../../src/ring/partition-map/map-bases.ts";
+import { parseTable, sameName } from "../../src/ring/partition-map/map-wire.ts";
+import type { Table } from "../../src/ring/partition-map/partition-map.ts";
 
 /** The table that the store has; `get`: what it has under another key. Throws if it isn't a table, and if its base isn't there. */
 export function publishedTable(value: Uint8Array, get: (key: string) => Uint8Array | undefined): Table {

@@ -1,15 +1,15 @@
 /** A real node in this process with a Redis door, for tests of one file. */
 import { connect, type Socket } from "node:net";
 import { afterEach } from "vitest";
+import { systemRuntime as runtime } from "../../src/base/runtime.ts";
 import { CacheNode } from "../../src/cache/node.ts";
-import { defaultNodeConfig, type NodeConfig } from "../../src/config.ts";
+import { defaultNodeConfig, type NodeConfig } from "../../src/config/config.ts";
 import { MemoryCoordination, MemoryStore } from "../../src/coordination/memory.ts";
-import { silentLog } from "../../src/log.ts";
 import { MemoryTransport } from "../../src/peers/memory-transport.ts";
-import { type RedisDoor, startRedis } from "../../src/redis/server.ts";
-import { systemRuntime as runtime } from "../../src/runtime.ts";
+import { type RedisServer, startRedis } from "../../src/redis/server/server.ts";
+import { silentLog } from "../../src/telemetry/log.ts";
 
-const opened: { node?: CacheNode; door?: RedisDoor; readonly sockets: Socket[] } = { sockets: [] };
+const opened: { node?: CacheNode; door?: RedisServer; readonly sockets: Socket[] } = { sockets: [] };
 
 afterEach(async () => {
   for (const socket of opened.sockets.splice(0)) socket.destroy();
@@ -17,8 +17,7 @@ afterEach(async () => {
   await opened.node?.close();
 });
 
-/** It ends with the test. */
-export async function startRedisNode(own: Partial<NodeConfig> = {}): Promise<RedisDoor> {
+export async function startMemoryNode(own: Partial<NodeConfig> = {}): Promise<CacheNode> {
   const config = {
     ...defaultNodeConfig,
     node: "a",
@@ -31,8 +30,14 @@ export async function startRedisNode(own: Partial<NodeConfig> = {}): Promise<Red
     ...{ config, coordination: new MemoryCoordination(new MemoryStore(runtime)), runtime, log: silentLog },
     transport: new MemoryTransport(runtime),
   });
-  opened.node = node;
   await node.ring.waitForPartitions();
+  return node;
+}
+
+/** It ends with the test. */
+export async function startRedisNode(own: Partial<NodeConfig> = {}): Promise<RedisServer> {
+  const node = await startMemoryNode(own);
+  opened.node = node;
   opened.door = await startRedis({
     ...{ host: "127.0.0.1", port: 0, cluster: { host: "127.0.0.1", port: 0 }, door: node },
     ...{ ring: () => node.ring, log: silentLog, runtime },

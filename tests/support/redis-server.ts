@@ -5,6 +5,7 @@ import { connect } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
+import { programPath } from "../../scripts/programs.mjs";
 import { freePort } from "./nats-server.ts";
 
 export interface RedisServer {
@@ -16,12 +17,16 @@ export interface RedisServer {
 const readyMsMax = 20_000;
 
 /** `inCluster`: as a node of a Redis Cluster that is yet to be made. */
-export async function startRedisServer(inCluster = false): Promise<RedisServer> {
+export async function startRedisServer(
+  inCluster = false,
+  args: readonly string[] = [],
+  program = "redis-server",
+): Promise<RedisServer> {
   for (let attempt = 1; ; attempt++) {
     // The bus listens 10,000 above the client's port unless told otherwise, which may be no port at all.
     const bus = inCluster ? ["--cluster-enabled", "yes", "--cluster-port", String(await freePort())] : [];
     try {
-      return await launch(bus);
+      return await launch(program, [...bus, ...args]);
     } catch (error) {
       // A port that was free a moment ago may be somebody's by now.
       if (attempt === 5 || !String(error).includes("Address already in use")) throw error;
@@ -29,7 +34,7 @@ export async function startRedisServer(inCluster = false): Promise<RedisServer> 
   }
 }
 
-async function launch(args: readonly string[]): Promise<RedisServer> {
+async function launch(program: string, args: readonly string[]): Promise<RedisServer> {
   const dir = mkdtempSync(join(tmpdir(), "ringcache-redis-"));
   const port = await freePort();
   const own = [
@@ -47,7 +52,7 @@ async function launch(args: readonly string[]): Promise<RedisServer> {
     "--daemonize",
     "no",
   ];
-  const child = spawn(process.env.REDIS_SERVER || "redis-server", [...own, ...args], {
+  const child = spawn(programPath(program), [...own, ...args], {
     stdio: ["ignore", "pipe", "pipe"],
   });
   let output = "";

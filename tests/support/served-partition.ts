@@ -1,14 +1,15 @@
 /** One partition that node `a` owns, behind its router. */
 
-import type { BackupLink } from "../../src/cache/replication/backup-link.ts";
-import { BackupStream } from "../../src/cache/replication/backup-stream.ts";
-import { OwnedPartition } from "../../src/cache/replication/owned-partition.ts";
-import { Partitions } from "../../src/cache/replication/partitions.ts";
-import { Receipts } from "../../src/cache/replication/receipts.ts";
-import { Router } from "../../src/cache/requests/router.ts";
+import { DedupRecords } from "../../src/cache/partition/deduplication.ts";
+import { OwnedPartition } from "../../src/cache/partition/owned-partition.ts";
+import { Partitions } from "../../src/cache/partition/partitions.ts";
+import type { ReplicaLink } from "../../src/cache/replication/replica-link.ts";
+import { ReplicaStream } from "../../src/cache/replication/replica-stream.ts";
+import { Router } from "../../src/cache/routing/router.ts";
 import type { Ring } from "../../src/ring/ring.ts";
 import { ManualRuntime } from "./manual-runtime.ts";
 import { a, b } from "./owner.ts";
+import { testHost } from "./owner-host.ts";
 import { testStores } from "./stores.ts";
 
 export class ServedPartition {
@@ -20,16 +21,16 @@ export class ServedPartition {
   constructor(ring: object) {
     const runtime = new ManualRuntime();
     this.#partitions = new Partitions(runtime, 1);
-    const data = { store: testStores().create(), receipts: new Receipts(), lsn: 0, clockOffsetMs: 0 };
-    this.owned = new OwnedPartition(a.id, 0, 1, data);
+    const data = { store: testStores().create(), receipts: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
+    this.owned = new OwnedPartition(testHost(a.id), 0, 1, data);
     this.#partitions.open(this.owned);
     this.router = new Router(ring as Ring, runtime, this.#partitions);
   }
 
   /** A backup that confirms when it is told to. */
-  addBackup(): BackupStream {
-    const link = { unconfirmedBytes: 0, add: () => {} } as unknown as BackupLink;
-    const stream = new BackupStream(this.owned, 1, b, link);
+  addBackup(): ReplicaStream {
+    const link = { unconfirmedBytes: 0, add: () => {} } as unknown as ReplicaLink;
+    const stream = new ReplicaStream(this.owned, 1, b, link);
     stream.required = true;
     stream.startAt(this.owned.data.lsn);
     this.owned.follow(stream);

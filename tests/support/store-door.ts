@@ -1,11 +1,14 @@
 /** A door with one store behind it: everything a front door's test needs of a node, without a ring. */
 
 import { createHash } from "node:crypto";
-import type { Door, LookedUp } from "../../src/cache/door.ts";
-import { encodePiece } from "../../src/cache/exports/piece.ts";
+import { RingcacheError } from "../../src/base/errors.ts";
+import type { Runtime } from "../../src/base/runtime.ts";
+import type { CacheService, LookedUp } from "../../src/cache/cache-service.ts";
+import { encodePiece } from "../../src/cache/exports/chunk.ts";
+import { Keyspace } from "../../src/cache/keyspace/keyspace.ts";
+import type { Request } from "../../src/cache/keyspace/operation.ts";
 import { execute } from "../../src/cache/operations/execute.ts";
-import { Keyspace } from "../../src/cache/operations/keyspace.ts";
-import type { Request } from "../../src/cache/operations/operation.ts";
+import type { Done } from "../../src/cache/protocol/answers.ts";
 import type {
   ClusterReport,
   ClusterState,
@@ -14,12 +17,10 @@ import type {
   StatsReport,
   StatusReport,
 } from "../../src/cache/reports/report.ts";
-import type { Done } from "../../src/cache/requests/answers.ts";
-import { RingcacheError } from "../../src/errors.ts";
-import type { Runtime } from "../../src/runtime.ts";
+import type { SlowLogReport } from "../../src/cache/reports/slow-log-report.ts";
 import { testStores } from "./stores.ts";
 
-export class StoreDoor implements Door {
+export class StoreDoor implements CacheService {
   readonly nodeId: string;
   /** Where it says that its HTTP door is reached. */
   http = "";
@@ -135,6 +136,10 @@ export class StoreDoor implements Door {
     };
   }
 
+  storageState(): undefined {
+    return undefined;
+  }
+
   status(): StatusReport {
     return {
       platform: "store",
@@ -167,6 +172,10 @@ export class StoreDoor implements Door {
 
   async cluster(): Promise<ClusterReport> {
     return this.#state();
+  }
+
+  async slowOperations(): Promise<SlowLogReport> {
+    return { threshold_seconds: 0.01, entries: [], missing_nodes: [] };
   }
 
   async watch(watcher: ClusterWatcher): Promise<void> {

@@ -1,6 +1,7 @@
 /** Stores without a limit, for tests that are about something else. */
-import { Stores } from "../../src/cache/replication/stores.ts";
-import { systemRuntime } from "../../src/runtime.ts";
+
+import { systemRuntime } from "../../src/base/runtime.ts";
+import { Stores } from "../../src/cache/partition/stores.ts";
 import type { PartitionStore } from "../../src/storage/partition-store.ts";
 
 export function testStores(): Stores {

@@ -1,7 +1,8 @@
 /** A process with nothing but links over TLS, to be killed. It tells its port, and keeps a link to the node at the port that it is given. */
+
+import { systemRuntime as runtime } from "../../build/base/runtime.js";
 import { Peers } from "../../build/peers/peers.js";
 import { TlsTransport } from "../../build/peers/tls.js";
-import { systemRuntime as runtime } from "../../build/runtime.js";
 
 const log = { debug() {}, info() {}, warn() {}, error() {} };
 const self = { id: "b", incarnation: "b1" };

@@ -3,25 +3,25 @@
  * release a client asks, has the key, or its copy, every reply is the same.
  */
 import fc from "fast-check";
-import { afterAll, beforeAll, test } from "vitest";
+import { afterAll, afterEach, beforeAll, test } from "vitest";
 import { type Manner, play } from "../redis/play.ts";
 import { stringsOfOne, stringsOfTwo } from "../redis/random-commands.ts";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, type NodeProcess, settled } from "../support/node-process.ts";
 import { type RedisServer, startRedisServer } from "../support/redis-server.ts";
 import { redisPort } from "../support/redis-subject.ts";
-import { previousRelease } from "./releases.ts";
+import { programOf, releases } from "./releases.ts";
 
 let redis: RedisServer;
 let nats: NatsServer;
 let cluster: Cluster;
+let previousRelease: string;
 
 beforeAll(async () => {
   [redis, nats] = await Promise.all([startRedisServer(), startNatsServer()]);
-  cluster = new Cluster(nats.url, ["--redis", "127.0.0.1:0"]);
 });
+afterEach(() => cluster?.end());
 afterAll(async () => {
-  await cluster?.end();
   await Promise.all([redis?.stop(), nats?.stop()]);
 });
 
@@ -29,7 +29,9 @@ function start(id: string, release: "old" | "new"): Promise<NodeProcess> {
   return cluster.spawn(id, release === "old" ? { script: previousRelease } : {}).serving();
 }
 
-test("every reply is the same, whichever releases take part in it", async () => {
+test.each(releases)("a cluster mixed with $version replies as Redis does", async ({ commit }) => {
+  previousRelease = programOf(commit);
+  cluster = new Cluster(nats.url, ["--redis", "127.0.0.1:0", "--platform", commit]);
   const old = await start("old", "old");
   const others = [await start("other-0", "old"), await start("other-1", "old")];
   await settled([old, ...others]);
@@ -66,7 +68,7 @@ async function playThrough(node: NodeProcess, changes: Promise<void>): Promise<v
       // What fails while nodes come and go need not fail again, so nothing is shrunk: the first failure is the one.
       await fc.assert(
         fc.asyncProperty(sequence, (steps) => play(steps, sides, played % 4 < 2 ? 2 : 3, manner)),
-        { numRuns: 5, endOnFailure: true },
+        { seed: played, numRuns: 5, endOnFailure: true },
       );
     }
   } finally {

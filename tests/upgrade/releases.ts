@@ -1,13 +1,27 @@
 /** Other releases than that of this tree, as programs to run. */
+import { execFileSync } from "node:child_process";
 import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import type { About } from "../../src/release.ts";
+import type { About } from "../../src/config/release.ts";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 
-/** `npm run test:upgrade` has built it. */
-export const previousRelease: string = join(process.env.PREVIOUS_RELEASE ?? "", "dist", "cli", "main.js");
+export const releases = [
+  { version: "0.1.0", level: 1, commit: "57dd5e7" },
+  { version: "0.2.0", level: 2, commit: "c123569" },
+] as const;
+
+/** Builds the commit unless it is cached, and returns its folder. Throws if this clone doesn't have the commit. */
+export function folderOf(commit: string): string {
+  const script = join(root, "scripts", "revision.mjs");
+  return execFileSync(process.execPath, [script, commit], { encoding: "utf8", stdio: "pipe" }).trim();
+}
+
+/** The `ringcache` command of that commit. */
+export function programOf(commit: string): string {
+  return join(folderOf(commit), "dist", "cli", "main.js");
+}
 
 /** This tree as a release that says something else of itself: one that is yet to come, say. */
 export function releaseThatSays(about: About): string {

@@ -1,17 +1,18 @@
-/** A cluster of the release before, under load all the time, goes over to this one node by node, and not without a step back. */
+/** A cluster of each earlier release, under load all the time, goes over to this one node by node, and not without a step back. */
 import { expect, test } from "vitest";
-import { thisRelease } from "../../src/release.ts";
+import { thisRelease } from "../../src/config/release.ts";
 import type { Door } from "../chaos/load.ts";
 import { onStage, type Stage } from "../chaos/stage.ts";
-import { eventually, type NodeProcess, Program } from "../support/node-process.ts";
-import { previousRelease, releaseThatSays } from "./releases.ts";
+import { eventually, type NodeProcess, Program, settled } from "../support/node-process.ts";
+import { programOf, releases, releaseThatSays } from "./releases.ts";
 
 /** Tells a partition that hangs from one on a busy machine. */
 const gapMsMax = 10_000;
 const readyMsMax = 40_000;
 
-test("a rolling upgrade", async () => {
-  const options = { title: "a rolling upgrade", suite: "upgrade", gapMsMax, script: previousRelease };
+test.each(releases)("a rolling upgrade from $version under load", async ({ version, level, commit }) => {
+  const previousRelease = programOf(commit);
+  const options = { title: `from ${version}`, suite: "upgrade", gapMsMax, script: previousRelease };
   await onStage(options, async (stage) => {
     const [first, second, third] = stage.doors as [Door, Door, Door];
     await replace(stage, first);
@@ -23,19 +24,21 @@ test("a rolling upgrade", async () => {
     await replace(stage, first, previousRelease);
     await replace(stage, first);
     expect((await ringcache(stage, "upgrade")).stdout).toMatch(
-      /^0\.1\.0 +node-3\n0\.2\.0 +node-\d, node-\d\n/,
+      new RegExp(`^${version} +node-3\n${thisRelease.release} +node-\\d, node-\\d\n`),
     );
     const early = await ringcache(stage, "upgrade", "--finish");
-    expect([early.code, early.stderr]).toEqual([1, expect.stringContaining("node-3 (ringcache 0.1.0)")]);
+    expect([early.code, early.stderr]).toEqual([1, expect.stringContaining(`node-3 (ringcache ${version})`)]);
     await replace(stage, third);
-    expect((await first.node.status()).feature_level).toBe(1);
+    expect((await first.node.status()).feature_level).toBe(level);
     expect((await ringcache(stage, "upgrade", "--finish")).code).toBe(0);
     const isFinished = ({ feature_level }: { feature_level?: number }): boolean =>
       feature_level === thisRelease.level;
     for (const { node } of stage.doors) {
       await eventually(() => node.status(), isFinished, `${node.id} knows of the new level`);
     }
-    await refusesOthers(stage);
+    await (level === 1
+      ? refusesFirstRelease(stage, previousRelease)
+      : refusesOthers(stage, previousRelease, version));
     return stage.nodes;
   });
 });
@@ -51,15 +54,29 @@ async function begin(stage: Stage, door: Door, script?: string): Promise<void> {
   const node = await stage.spawn(door.id, script).serving();
   door.reopen(node);
   // As in any rolling restart: the next one when this one is ready.
-  await node.logged("ready", readyMsMax);
+  if (script === undefined) await node.logged("ready", readyMsMax);
+  // 0.1.0 doesn't log that event.
+  else await settled(stage.nodes, readyMsMax);
+}
+
+/** 0.1.0 can't read a refusal and waits for its start timeout, so the reason is in the coordinator's log. */
+async function refusesFirstRelease(stage: Stage, script: string): Promise<void> {
+  const { node: coordinator } = await stage.coordinator();
+  const { epoch } = await coordinator.status();
+  const node = stage.cluster.spawn("other", { script });
+  const { msg } = await coordinator.logged("member-refused", readyMsMax, ({ member }) => member === node.id);
+  expect(msg).toMatch(new RegExp(`runs ringcache 0.1.0, .*ringcache ${thisRelease.release} `));
+  const status = await coordinator.status();
+  expect([status.epoch, status.members.length]).toEqual([epoch, 3]);
+  await node.kill();
 }
 
 /** Nodes that are too old or too new end with one sentence that names both releases, and the cluster doesn't notice. */
-async function refusesOthers(stage: Stage): Promise<void> {
+async function refusesOthers(stage: Stage, previousRelease: string, version: string): Promise<void> {
   const { epoch } = await stage.nodes[0]!.status();
   const said = /runs ringcache (\S+?),? .*ringcache (\S+) /;
   const cases = [
-    [previousRelease, "0.1.0"],
+    [previousRelease, version],
     [releaseThatSays({ release: "0.1.9", protocols: [2, 3], level: 1 }), "0.1.9"],
     [releaseThatSays({ release: "9.0.0", protocols: [8, 9], level: 9 }), "9.0.0"],
   ] as const;

@@ -1,6 +1,6 @@
 apiVersion: v2
 name: ringcache
-description: A distributed cache for Node.js, and for every client of Redis
+description: A distributed cache for Node.js and Redis clients
 type: application
-version: 0.2.0
-appVersion: 0.2.0
+version: 0.3.0
+appVersion: 0.3.0

@@ -1,30 +1,33 @@
-# helm install cache deploy/helm/ringcache --set image=registry.example/ringcache:0.2.0
+# helm install cache deploy/helm/ringcache --set image=registry.example/ringcache:0.3.0
 #
-# First the users, as pods without them serve nobody else: `ringcache user add app write --users users` for each, then
+# Pods need users to serve remote clients. Run `ringcache user add app write --users users` for each, then
 # `kubectl create secret generic ringcache-users --from-file=users`.
 
 # Built from deploy/Dockerfile.
 image: ringcache:latest
+# Reduce with deploy/kubernetes/scale-in.sh first: stopping several pods at once can make partitions unavailable.
 replicas: 3
 # NATS with JetStream.
 nats: nats://nats:4222
-# Copies of each entry beside its owner's. As many nodes may be away at once.
+# Replicas per partition, and therefore the number of nodes that may be down at once.
 backups: 1
+# Keep replicas out of their owner's zone. Set it to false in a single-zone cluster, which would otherwise have no replicas.
+zoneAware: true
 
-# For entries. The container's memory is at least 1.1 times as much, a quarter of it for buffers, and 200 MB.
+# Memory for entries. The container needs at least 1.1 times this, plus a quarter of it for buffers, plus 200 MB.
 maxMemory: 1gb
 memory: 1600Mi
 cpu: "1"
-# Of each node's volume: 2.2 times maxMemory, and half a gigabyte; more does no harm. Empty: entries are in memory only.
+# Volume size per node: at least 2.2 times maxMemory plus 0.5 GB. Empty disables persistence.
 storage: 4Gi
 
-# The secret that has the file `users`.
+# The Secret that contains the file `users`.
 users: ringcache-users
-# A secret with tls.crt, tls.key and ca.crt, as cert-manager makes it, for the names of the service and, with the option peerTls: certificate, of
-# each pod. Empty: the doors speak plain HTTP and Redis.
+# A Secret with tls.crt, tls.key and ca.crt, as created by cert-manager. The certificate must cover the Service and,
+# with peerTls: certificate, each pod. Empty disables TLS for HTTP and Redis.
 tls: ""
 # More options of `ringcache start`, such as peerTls: certificate.
 options: {}
 
-# For the Prometheus operator: the secret with the username and the password of a user who may read. Empty: there is no ServiceMonitor.
+# A Secret with the username and password of a user with the read role. Empty disables the ServiceMonitor.
 serviceMonitor: ""

@@ -1,6 +1,6 @@
 /** A partition as whoever reads it out puts it together. It takes the memory that its entries take. */
 
-import type { Runtime } from "../../runtime.ts";
+import type { Runtime } from "../../base/runtime.ts";
 import { Flag, isLarge, Type, typeOf } from "../../storage/extension.ts";
 import { seedBytes, seedOf } from "../../storage/hash.ts";
 import { imageWith } from "../../storage/image.ts";
@@ -8,12 +8,12 @@ import { cursorEnd } from "../../storage/key-index.ts";
 import type { StoreMemory } from "../../storage/memory.ts";
 import { PartitionStore } from "../../storage/partition-store.ts";
 import { type Key, keyOf, spanOf } from "../../storage/span.ts";
-import { clockOffsetMs } from "../expiry.ts";
-import { Keyspace } from "../operations/keyspace.ts";
-import { Large } from "../operations/large.ts";
-import { Tidier } from "../replication/tidier.ts";
-import { applyRecords } from "../replication/transfer-wire.ts";
-import type { ExportBegin, Piece } from "./piece.ts";
+import { clockOffsetMs } from "../keyspace/expiry.ts";
+import { Keyspace } from "../keyspace/keyspace.ts";
+import { Large } from "../operations/types/large.ts";
+import { LazyFree } from "../partition/lazy-free.ts";
+import { applyRecords } from "../sync/transfer-wire.ts";
+import type { Chunk, ExportBegin } from "./chunk.ts";
 
 const imageBytes = 64 * 1024;
 /** Of members of a large collection: never more than an operation adds at a time. */
@@ -51,7 +51,7 @@ export class ExportedPartition {
   }
 
   /** One after the other; true: it is whole. Throws a RangeError if it isn't one, or if entries are missing at the end. */
-  add({ kind, bytes, end }: Piece): boolean {
+  add({ kind, bytes, end }: Chunk): boolean {
     const store = this.#store;
     if (kind === "image") store.apply(bytes);
     else {
@@ -65,7 +65,7 @@ export class ExportedPartition {
     }
     if (end === undefined) return false;
     if (end.entries !== store.size)
-      throw new RangeError(`${end.entries} entries were sent, and ${store.size} came`);
+      throw new RangeError(`${end.entries} entries were sent, but ${store.size} arrived`);
     this.#lsn = end.lsn;
     tidy(store, end.lsn, this.#runtime.wallMs() + this.#offsetMs);
     return true;
@@ -83,7 +83,7 @@ export class ExportedPartition {
 /** Removes what was invalidated: a backup has no room for the invalidations, and nobody would look there. `nowMs`: by the clock of its entries. */
 export function tidy(store: PartitionStore, lsn: number, nowMs: number): void {
   const space = new Keyspace(store);
-  const tidier = new Tidier(space, (atMs, change) => {
+  const tidier = new LazyFree(space, (atMs, change) => {
     space.begin(atMs, lsn, false);
     change();
   });
@@ -126,7 +126,7 @@ function entriesFrom(
   return { entries, next };
 }
 
-/** Some of its members after the other, under its key: `POST /import` puts them together. A list comes whole. */
+/** Some of its members after the other, under its key: `SplitCollection` reassembles them. A list comes whole. */
 function* imagesOfLarge(store: PartitionStore, key: Key): Generator<Buffer> {
   const { value, expiresAtMs, version, flags } = store.peek(key.buffer, Number.NEGATIVE_INFINITY)!;
   const type = typeOf(flags);

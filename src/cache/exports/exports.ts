@@ -1,10 +1,10 @@
 /** The partitions of this node that somebody is reading out, and the way to those of others. */
-import { RingcacheError } from "../../errors.ts";
+import { RingcacheError } from "../../base/errors.ts";
+import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { Ring } from "../../ring/ring.ts";
-import type { Runtime, Timer } from "../../runtime.ts";
-import type { Partitions } from "../replication/partitions.ts";
+import type { Partitions } from "../partition/partitions.ts";
+import { type Chunk, encodePiece } from "./chunk.ts";
 import { PartitionExport } from "./partition-export.ts";
-import { encodePiece, type Piece } from "./piece.ts";
 
 const method = "cache.export";
 /** Each has the writes to its partition noted. */
@@ -40,15 +40,17 @@ export class Exports {
   /** The next piece, as {@link encodePiece} writes it, from whichever node owns the partition. Throws what `Ring.call` throws. */
   async read(partition: number, id: string | undefined): Promise<Buffer> {
     const owner = this.#ring.nodeForPartition(partition);
-    if (owner === "") throw new RingcacheError("NOT_READY", `Partition ${partition} has no owner just now.`);
+    if (owner === "")
+      throw new RingcacheError("NOT_READY", `Partition ${partition} has no owner at the moment.`);
     return await this.#ring.call<Buffer>(owner, method, { partition, id });
   }
 
-  async #next({ partition, id }: ExportRequest): Promise<Piece> {
+  async #next({ partition, id }: ExportRequest): Promise<Chunk> {
     if (id !== undefined) return await this.#goOn(id);
     const owned = this.#partitions.find(partition);
     if (owned === undefined || !this.#ring.serves(partition)) return failed("its owner has changed");
-    if (this.#underWay.size >= exportsMax) return failed(`${exportsMax} others are read out of its owner`);
+    if (this.#underWay.size >= exportsMax)
+      return failed(`its owner is already running ${exportsMax} exports`);
     const begun = this.#runtime.randomBytes(idBytes).toString("hex");
     this.#underWay.set(begun, { read: new PartitionExport(owned), timer: this.#endLater(begun) });
     const { config, table } = this.#ring;
@@ -57,9 +59,9 @@ export class Exports {
     return { ...(await this.#goOn(begun)), begin };
   }
 
-  async #goOn(id: string): Promise<Piece> {
+  async #goOn(id: string): Promise<Chunk> {
     const found = this.#underWay.get(id);
-    if (found === undefined) return failed("its owner has changed, or nobody has asked for long");
+    if (found === undefined) return failed("its owner has changed, or the export was idle for too long");
     found.timer.cancel();
     const { read } = found;
     const { owned } = read;
@@ -91,6 +93,6 @@ export class Exports {
   }
 }
 
-function failed(why: string): Piece {
+function failed(why: string): Chunk {
   return { id: "", kind: "failed", bytes: Buffer.from(why) };
 }

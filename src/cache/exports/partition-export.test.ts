@@ -1,20 +1,21 @@
 import { expect, test } from "vitest";
 import { Random } from "../../../tests/simulation/random.ts";
+import { testHost } from "../../../tests/support/owner-host.ts";
 import { contentsOf, testStores } from "../../../tests/support/stores.ts";
-import { systemRuntime } from "../../runtime.ts";
+import { systemRuntime } from "../../base/runtime.ts";
 import { StoreMemory } from "../../storage/memory.ts";
 import { PartitionStore } from "../../storage/partition-store.ts";
-import { Code, ofKey, operation, type Request, runOf, setOf } from "../operations/operation.ts";
-import { OwnedPartition } from "../replication/owned-partition.ts";
-import { Receipts } from "../replication/receipts.ts";
+import { Code, ofKey, operation, type Request, runOf, setOf } from "../keyspace/operation.ts";
+import { DedupRecords } from "../partition/deduplication.ts";
+import { OwnedPartition } from "../partition/owned-partition.ts";
 import { ExportedPartition } from "./exported-partition.ts";
 import { PartitionExport } from "./partition-export.ts";
 
 const stores = testStores();
 
 function partitionOf(): OwnedPartition {
-  const data = { store: stores.create(), receipts: new Receipts(), lsn: 0, clockOffsetMs: 0 };
-  return new OwnedPartition("a", 0, 1, data);
+  const data = { store: stores.create(), receipts: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
+  return new OwnedPartition(testHost("a"), 0, 1, data);
 }
 
 function run(owned: OwnedPartition, request: Request): void {
@@ -69,7 +70,7 @@ test("a reader that is too slow for what is written is told so, and costs no mem
   const reading = new PartitionExport(owned);
   while (reading.next().kind === "image");
   for (let i = 0; i < 340; i++) run(owned, setOf(keyOf(i), value));
-  expect(reading.failure).toBe("more is written to it than is read");
+  expect(reading.failure).toBe("the export can't keep up with writes");
 });
 
 test("a partition that goes to another owner can't be read any further", () => {

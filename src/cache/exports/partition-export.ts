@@ -6,13 +6,13 @@
 
 import { cursorEnd } from "../../storage/key-index.ts";
 import type { Key } from "../../storage/span.ts";
-import { decodeEffects } from "../operations/effects.ts";
-import { nameOf } from "../operations/key-name.ts";
+import { decodeEffects } from "../keyspace/effects.ts";
+import { nameOf } from "../keyspace/key-name.ts";
+import type { OwnedPartition } from "../partition/owned-partition.ts";
+import { type OneWrite, runKind } from "../protocol/write-wire.ts";
 import type { Follower } from "../replication/follower.ts";
-import type { OwnedPartition } from "../replication/owned-partition.ts";
-import { RecordBatch } from "../replication/transfer-wire.ts";
-import { type OneWrite, runKind } from "../replication/write-wire.ts";
-import type { Piece } from "./piece.ts";
+import { RecordBatch } from "../sync/transfer-wire.ts";
+import type { Chunk } from "./chunk.ts";
 
 /** Below what the HTTP door sends at once. */
 const pieceBytes = 192 * 1024;
@@ -39,8 +39,8 @@ export class PartitionExport implements Follower {
     owned.follow(this);
   }
 
-  /** What comes next; the last one has {@link Piece.end}. */
-  next(): Omit<Piece, "id"> {
+  /** What comes next; the last one has {@link Chunk.end}. */
+  next(): Omit<Chunk, "id"> {
     const { store } = this.owned.data;
     if (this.#cursor < cursorEnd) {
       const { image, next } = store.image(this.#cursor, pieceBytes);
@@ -81,12 +81,12 @@ export class PartitionExport implements Follower {
     this.#changed.set(text, Buffer.from(key.buffer));
     this.#changedBytes += key.length + changeBytes;
     if (this.#changedBytes <= changedBytesMax) return;
-    this.failure = "more is written to it than is read";
+    this.failure = "the export can't keep up with writes";
     this.#changed.clear();
   }
 
   /** In this turn, whoever has all pieces has what the partition has. */
-  #end(): Pick<Piece, "end"> {
+  #end(): Pick<Chunk, "end"> {
     const { lsn, store } = this.owned.data;
     if (this.#cursor < cursorEnd || this.#changed.size > 0) return {};
     if (store.invalidations.last !== 0 && !this.#hasInvalidations) return {};

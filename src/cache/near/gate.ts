@@ -1,8 +1,7 @@
 /** Answers that wait until nobody has an older copy of what they are about. */
-import type { RingcacheError } from "../../errors.ts";
-import { kept, type Result } from "../operations/result.ts";
-import type { BackupStream } from "../replication/backup-stream.ts";
-import type { Answer } from "../requests/answers.ts";
+import type { RingcacheError } from "../../base/errors.ts";
+import { kept, type Result } from "../keyspace/result.ts";
+import type { Answer, AwaitedReplica } from "../protocol/answers.ts";
 
 /** Open once all readers that it counts have dropped their copies, or can't use them any more. */
 export class Gate {
@@ -52,7 +51,7 @@ export class GatedAnswer implements Answer {
     this.#gates = gates;
   }
 
-  waits(streams: readonly BackupStream[]): number {
+  waits(streams: readonly AwaitedReplica[]): number {
     this.#hasWaited = true;
     return this.#answer.waits(streams);
   }

@@ -2,11 +2,12 @@
  * Clients that keep near copies. No table names them, but whoever comes to own a partition has to ask all who may have copies of it. So an owner lets a client keep copies only
  * once all members know of that client.
  */
+
+import { mutants } from "../../base/mutants.ts";
 import type { PeerAddress } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
-import { planted } from "../../planted.ts";
-import { PeerKind } from "../../ring/calls.ts";
-import { aboutOf, livingMembers, type Member, type Table } from "../../ring/table.ts";
+import { aboutOf, livingMembers, type Member, type Table } from "../../ring/partition-map/partition-map.ts";
+import { PeerKind } from "../../ring/rpc/calls.ts";
 import { encodeIntroduction, nearLeaseMs } from "./near-wire.ts";
 
 /** Past them no further client may keep copies. */
@@ -81,7 +82,7 @@ export class Introductions {
 
   /** All clients that may have copies of anything. */
   known(): PeerAddress[] {
-    if (planted.ignoreClients) return [];
+    if (mutants.ignoreClients) return [];
     this.#prune();
     const own = [...this.#own.values()].map(({ client }) => client);
     return [...new Map([...own, ...this.#others.values()].map((one) => [one.incarnation, one])).values()];

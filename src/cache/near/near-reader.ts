@@ -2,13 +2,14 @@
  * This node as a reader of what others own, and of what it owns itself: which of its near copies hold. A copy is good for as long as its owner's lease runs and nothing that
  * may be about it was dropped since it was asked for; what came first, the reply or the word to drop it, makes no difference.
  */
+
+import { mutants } from "../../base/mutants.ts";
+import { microtask, type Runtime, type Timer } from "../../base/runtime.ts";
 import type { PeerAddress } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
-import { planted } from "../../planted.ts";
-import { PeerKind } from "../../ring/calls.ts";
-import { partitionOf, slotOf } from "../../ring/slots.ts";
-import { memberOf, type Table } from "../../ring/table.ts";
-import type { Runtime, Timer } from "../../runtime.ts";
+import { memberOf, type Table } from "../../ring/partition-map/partition-map.ts";
+import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
+import { PeerKind } from "../../ring/rpc/calls.ts";
 import {
   decodeRenewal,
   encodeRenewRequest,
@@ -110,7 +111,7 @@ export class NearReader implements LocalReader {
     return this.#now;
   }
 
-  /** Whether all members know such copies: see `release.ts`. */
+  /** Whether all members know such copies: see `config/release.ts`. */
   get isOn(): boolean {
     return this.#options.ring.featureLevel >= nearLevel;
   }
@@ -126,7 +127,7 @@ export class NearReader implements LocalReader {
   get callbackMs(): number {
     if (this.#callbackMs === 0) {
       this.#callbackMs = this.#options.runtime.monotonicMs();
-      queueMicrotask(this.#forgetCallback);
+      microtask(this.#forgetCallback);
     }
     return this.#callbackMs;
   }
@@ -157,16 +158,21 @@ export class NearReader implements LocalReader {
 
   /** Whether the copy is what its owner has, in the very turn of `nowMs`, on the monotonic clock. One that {@link isVoid} never is again. */
   holds(copy: Copy, nowMs: number): boolean {
-    return (nowMs < copy.source.leaseEndsAtMs || planted.nearWithoutLease) && !this.isVoid(copy);
+    return (nowMs < copy.source.leaseEndsAtMs || mutants.nearWithoutLease) && !this.isVoid(copy);
   }
 
   /** Its owner has forgotten it, or something that may be about it was dropped since it was asked for. */
-  isVoid({ source, partition, place, askedAt }: Copy): boolean {
+  isVoid(copy: Copy): boolean {
     return (
-      askedAt < this.#droppedAt[place % numbersMax]! ||
-      askedAt < this.#partitionsDroppedAt[partition]! ||
-      source.isOver
+      this.isOverwritten(copy) ||
+      copy.askedAt < this.#partitionsDroppedAt[copy.partition]! ||
+      copy.source.isOver
     );
+  }
+
+  /** Its key, or one that shares its place, was written since it was asked for. */
+  isOverwritten({ place, askedAt }: Copy): boolean {
+    return askedAt < this.#droppedAt[place % numbersMax]!;
   }
 
   /** It has answered from a copy: the owner is told that with the next renewal. */

@@ -1,5 +1,5 @@
 /** What readers with near copies and the owners of the entries tell each other. */
-import { RingcacheError } from "../../errors.ts";
+import { RingcacheError } from "../../base/errors.ts";
 import type { PeerAddress, PeerIdentity } from "../../peers/messages.ts";
 
 /** A partition's keys are told apart by their hash: so many places there are. */
@@ -57,7 +57,7 @@ export function decodeRenewRequest(bytes: Buffer): RenewRequest {
   for (let at = renewHeadBytes; at < bytes.length; ) {
     const from = at + 2;
     at = from + bytes.readUInt16BE(at);
-    if (at > bytes.length) throw new RangeError("a key is longer than its message");
+    if (at > bytes.length) throw new RangeError("truncated key in a message");
     used.push(bytes.subarray(from, at));
   }
   const flags = bytes.readUInt8(9);
@@ -110,6 +110,7 @@ export function decodeIntroduction(bytes: Buffer): PeerAddress[] {
 }
 
 export function decodeDrops(bytes: Buffer): number[] {
-  if (bytes.length % 4 !== 1) throw new RingcacheError("FRAME_INVALID", "places to drop end within one");
+  if (bytes.length % 4 !== 1)
+    throw new RingcacheError("FRAME_INVALID", "truncated near-cache invalidation list");
   return Array.from({ length: (bytes.length - 1) / 4 }, (_, i) => bytes.readUInt32BE(1 + 4 * i));
 }

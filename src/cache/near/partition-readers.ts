@@ -3,13 +3,13 @@
  * they have read. It may tell a reader to drop too much, and never too little.
  */
 
-import { planted } from "../../planted.ts";
+import { mutants } from "../../base/mutants.ts";
 import type { Key } from "../../storage/span.ts";
-import type { Effect } from "../operations/effects.ts";
+import type { Effect } from "../keyspace/effects.ts";
+import { isReserved } from "../keyspace/fragments.ts";
+import type { Request } from "../keyspace/operation.ts";
 import { partsOf } from "../operations/execute.ts";
-import { isReserved } from "../operations/fragments.ts";
-import type { Request } from "../operations/operation.ts";
-import type { Answer } from "../requests/answers.ts";
+import type { Answer } from "../protocol/answers.ts";
 import { Gate, GatedAnswer } from "./gate.ts";
 import { everyPlace, placeOf, placesPerPartition } from "./near-wire.ts";
 import type { ReaderSession } from "./reader-session.ts";
@@ -33,6 +33,8 @@ export class PartitionReaders {
   readonly #readers = new Map<ReaderSession, Uint32Array | undefined>();
   /** By place, those that are closed. Keys that share one wait for each other, as their readers drop them together. */
   readonly #gates = new Map<number, Gate>();
+  /** Until then, requests need not look at the maps. */
+  #wasRead = false;
 
   constructor(options: PartitionReadersOptions) {
     this.#options = options;
@@ -40,7 +42,7 @@ export class PartitionReaders {
 
   /** Somebody has copies, or had them a moment ago. */
   get isRead(): boolean {
-    return this.#readers.size > 0 || this.#gates.size > 0;
+    return this.#wasRead && (this.#readers.size > 0 || this.#gates.size > 0);
   }
 
   /** The reader of that session is going to have a copy. Returns its place, or -1: it may not keep one. */
@@ -50,6 +52,7 @@ export class PartitionReaders {
     if (session === undefined) return -1;
     if (!this.#readers.has(session)) {
       this.#readers.set(session, takePlaces() ? new Uint32Array(placesPerPartition / 32) : undefined);
+      this.#wasRead = true;
       session.knownTo.add(this);
     }
     const place = this.#placeOf(key);
@@ -94,7 +97,7 @@ export class PartitionReaders {
 
   /** An answer that waits, before it passes its result on, until nobody has an older copy of what the request is about. Without one: of anything. */
   gated(answer: Answer, request: Request | undefined): Answer {
-    if (this.#gates.size === 0 || planted.ackBeforeReaders) return answer;
+    if (!this.#wasRead || this.#gates.size === 0 || mutants.ackBeforeReaders) return answer;
     const keys = request === undefined ? [] : partsOf(request).flatMap((part) => part.keys);
     const places =
       keys.length === 0 ? [...this.#gates.keys()] : [everyPlace, ...keys.map((key) => this.#placeOf(key))];
@@ -106,7 +109,7 @@ export class PartitionReaders {
 
   /** Nobody has an older copy of what is read under the key. */
   isClean(key: Key): boolean {
-    return this.#gates.size === 0 || !this.#isClosed(this.#placeOf(key));
+    return !this.#wasRead || this.#gates.size === 0 || !this.#isClosed(this.#placeOf(key));
   }
 
   #placeOf(key: Key): number {

@@ -1,6 +1,6 @@
 /** What an owner knows of one reader: until when its copies hold, and what it has been told to drop and hasn't confirmed. */
-import { planted } from "../../planted.ts";
-import type { Runtime, Timer } from "../../runtime.ts";
+import { mutants } from "../../base/mutants.ts";
+import { microtask, type Runtime, type Timer } from "../../base/runtime.ts";
 import type { Gate } from "./gate.ts";
 import { driftFactor } from "./near-wire.ts";
 
@@ -76,7 +76,7 @@ export class RemoteSession implements ReaderSession {
       this.#gates.push(gate);
     }
     this.#places.push(place);
-    if (this.#places.length === 1) queueMicrotask(() => this.#send());
+    if (this.#places.length === 1) microtask(() => this.#send());
   }
 
   end(isLost = false): void {
@@ -102,7 +102,7 @@ export class RemoteSession implements ReaderSession {
     this.#unconfirmed.add(notice);
     // It may not have been told: then its lease has to run out.
     const failed = (): void => {
-      if (planted.lostIsDropped) this.#confirmed(notice);
+      if (mutants.lostIsDropped) this.#confirmed(notice);
     };
     tell(places).then(() => this.#confirmed(notice), failed);
     this.#timer ??= this.#watch();

@@ -3,14 +3,14 @@
  * that are silent has run out. Who begins to own a partition otherwise than by a handover doesn't know its readers, so it has all who may be such drop the partition.
  * (Gray and Cheriton, "Leases", SOSP'89.)
  */
-import { RingcacheError } from "../../errors.ts";
-import type { NearReading } from "../../metrics/snapshot.ts";
+import { RingcacheError } from "../../base/errors.ts";
+import { mutants } from "../../base/mutants.ts";
+import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { IncomingRequest, PeerAddress } from "../../peers/messages.ts";
-import { planted } from "../../planted.ts";
-import { PeerKind } from "../../ring/calls.ts";
-import { aboutOf, livingMembers, memberOf } from "../../ring/table.ts";
-import type { Runtime, Timer } from "../../runtime.ts";
+import { aboutOf, livingMembers, memberOf } from "../../ring/partition-map/partition-map.ts";
+import { PeerKind } from "../../ring/rpc/calls.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
+import type { NearReading } from "../../telemetry/metrics/snapshot.ts";
 import { Introductions, type IntroductionsOptions } from "./introductions.ts";
 import {
   decodeDrops,
@@ -87,7 +87,7 @@ export class Readers {
    * partitions of a turn.
    */
   begin(partition: number): Promise<void> {
-    if (planted.ignoreReaders) return Promise.resolve();
+    if (mutants.ignoreReaders) return Promise.resolve();
     if (this.#begun === undefined) {
       const partitions: number[] = [];
       const told = new Promise<void>((resolve) => {
@@ -151,7 +151,7 @@ export class Readers {
     if (kind === NearMessage.drop) local?.dropPlaces(decodeDrops(payload));
     else if (kind === NearMessage.reign) local?.dropPartitions(decodeDrops(payload));
     else if (kind === NearMessage.introduce) this.introductions.met(decodeIntroduction(payload));
-    else throw new RingcacheError("METHOD_UNKNOWN", `near copies have no message ${kind}`);
+    else throw new RingcacheError("METHOD_UNKNOWN", `unknown near-cache message type ${kind}`);
     request.reply(nothing);
   }
 

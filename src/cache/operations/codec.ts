@@ -1,9 +1,10 @@
 /** A run's operations as bytes between nodes. All integers are big-endian. */
 import { unknownRequest } from "../../peers/frames.ts";
 import { copyBytes, Key, Span } from "../../storage/span.ts";
-import type { Code, Operation } from "./operation.ts";
-import { deltaOf, integerBytes } from "./strings.ts";
+import { Code, type Operation } from "../keyspace/operation.ts";
 import { table } from "./table.ts";
+import { asTime } from "./types/keys.ts";
+import { deltaOf, integerBytes } from "./types/strings.ts";
 
 /** In the first byte. */
 const changesFlag = 1;
@@ -97,7 +98,7 @@ export function decodeOperations(bytes: Buffer): Operation[] {
   const take = <S extends Span>(span: S): S => {
     const from = at + 4;
     const end = from + bytes.readUInt32BE(at);
-    if (end > bytes.length) throw new RangeError("an operation is longer than its run");
+    if (end > bytes.length) throw new RangeError("truncated operation in a batch");
     at = end;
     return span.of(bytes, from, end);
   };
@@ -112,6 +113,8 @@ export function decodeOperations(bytes: Buffer): Operation[] {
     for (let k = 0; k < keyCount; k++) keys.push(take(new Key()));
     const args: Span[] = [];
     for (let a = 0; a < argumentCount; a++) args.push(take(new Span()));
+    // Only 0.1.0 omits the flags, and it expects a timestamp.
+    if (code === Code.expiry && argumentCount === 0) args.push(new Span().of(Buffer.of(asTime)));
     operations.push(fromArguments(code, keys, args));
   }
   return operations;

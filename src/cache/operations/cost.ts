@@ -1,15 +1,16 @@
 /** What operations write and answer at most, in bytes, worked out before they change anything. */
 
+import { tagBytesMax, tagsMax } from "../../storage/extension.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { Key, Span } from "../../storage/span.ts";
-import { valueSizeBytesMax } from "../limits.ts";
-import { isDumpOfString } from "./dumps.ts";
-import { fragmentation, fragmentOf, fragmentsOf, headUnder, numberOf } from "./fragments.ts";
-import { nameOf } from "./key-name.ts";
-import { touchedMax } from "./large.ts";
-import type { Operation } from "./operation.ts";
-import { answerBytesMax, answerMembersMax, storedBytesMax } from "./packed.ts";
-import { rangeOf, SetFlag } from "./strings.ts";
+import { fragmentation, fragmentOf, fragmentsOf, headUnder, numberOf } from "../keyspace/fragments.ts";
+import { nameOf } from "../keyspace/key-name.ts";
+import { valueSizeBytesMax } from "../keyspace/limits.ts";
+import type { Operation } from "../keyspace/operation.ts";
+import { answerBytesMax, answerMembersMax, storedBytesMax } from "../keyspace/packed.ts";
+import { isDumpOfString } from "./types/dumps.ts";
+import { touchedMax } from "./types/large.ts";
+import { rangeOf, SetFlag } from "./types/strings.ts";
 
 /** Of a result and a change, beside keys and values; an operation that fails says why. */
 export const headerBytes = 100;
@@ -29,6 +30,8 @@ export class Lengths {
   /** Changes that nobody has asked for: a run that only writes needs none of them by key. */
   #keys: Key[] = [];
   #lengths: number[] = [];
+  /** Of the members that the operations so far have stored. */
+  largestMemberBytes = 0;
 
   constructor(store: PartitionStore, nowMs: number) {
     this.#store = store;
@@ -67,9 +70,18 @@ export class Lengths {
   /** Of a collection those members that an operation on these looks at. */
   ofSome(key: Key, names: readonly Span[]): number {
     const changed = this.#changedTo(key);
-    if (changed !== undefined) return Math.min(changed, names.length * splitBytes);
+    const stored = this.#inFragments(key, names);
+    if (changed === undefined) return stored ?? this.of(key);
+    return Math.min(
+      changed,
+      Math.max(stored ?? 0, names.length * Math.max(splitBytes, this.largestMemberBytes)),
+    );
+  }
+
+  /** Undefined: it is not a large collection. */
+  #inFragments(key: Key, names: readonly Span[]): number | undefined {
     const head = headUnder(this.#store, key);
-    if (head === undefined) return this.of(key);
+    if (head === undefined) return undefined;
     const { access } = this.#store;
     let length = 0;
     for (const { bytes, from, to } of names) {
@@ -105,6 +117,7 @@ export const ofKeys: Cost = (lengths, { keys }) => {
   for (const key of keys) sizeBytes += headerBytes + key.length + lengths.ofFragments(key);
   return sizeBytes;
 };
+export const ofDescription: Cost = (_, { numbers }) => tagsMax * (headerBytes + tagBytesMax) + numbers[0]!;
 export const ofFound: Cost = () => foundBytesMax;
 
 export const ofExpire: Cost = (lengths, { keys }) =>
@@ -220,7 +233,7 @@ export const ofMembers: Cost = (lengths, { keys, values }) => {
 
 /** A page of them. */
 export const ofMemberPage: Cost = (lengths, { keys }) =>
-  Math.min(lengths.ofWhole(keys[0]!), 2 * storedBytesMax);
+  Math.min(lengths.ofWhole(keys[0]!), storedBytesMax + valueSizeBytesMax);
 
 export const ofRandomMembers: Cost = (lengths, { keys, numbers }) =>
   repeated(lengths.ofWhole(keys[0]!), -numbers[0]!);
@@ -234,7 +247,10 @@ function repeated(sizeBytes: number, times: number): number {
 export const ofMemberChange: Cost = (lengths, { keys, values }) => {
   let [sizeBytes, wholeBytes] = [0, 0];
   // With lengths and a score, or a number that the operation makes.
-  for (const { length } of values) sizeBytes += 16 + length;
+  for (const { length } of values) {
+    sizeBytes += 16 + length;
+    lengths.largestMemberBytes = Math.max(lengths.largestMemberBytes, length);
+  }
   for (const key of keys) {
     wholeBytes += lengths.ofWhole(key);
     sizeBytes += values.length === 0 ? lengths.ofWhole(key) : lengths.ofSome(key, values);
@@ -277,7 +293,7 @@ export const ofListTake: Cost = (lengths, operation) => {
   let takenBytes = 0;
   let sizeBytes = 0;
   for (const key of operation.keys) {
-    takenBytes = Math.max(takenBytes, Math.min(lengths.ofWhole(key), count * storedBytesMax));
+    takenBytes = Math.max(takenBytes, Math.min(lengths.ofWhole(key), count * valueSizeBytesMax));
     sizeBytes +=
       key.length + 2 * lengths.ofFragments(key) + ofListChange(lengths, { ...operation, keys: [key] });
   }
@@ -290,7 +306,8 @@ export const ofListFind: Cost = (lengths, { keys }) =>
 
 /** Each field, of two bytes at least, gets six more. */
 export const ofFieldExpiry: Cost = (lengths, { keys, values }) => {
-  const sizeBytes = headerBytes + 4 * lengths.of(keys[0]!);
+  const sizeBytes =
+    headerBytes + 4 * Math.max(lengths.of(keys[0]!), Math.min(lengths.ofWhole(keys[0]!), storedBytesMax));
   return headerBytes * values.length + lengths.change(keys[0]!, sizeBytes);
 };
 

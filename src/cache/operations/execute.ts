@@ -1,14 +1,16 @@
 /** Carries out what a partition was given, one operation or a run of them, and says beforehand whether that is too much. */
-import { messageOf } from "../../errors.ts";
-import { Kind } from "../../metrics/operations.ts";
+
+import { messageOf } from "../../base/errors.ts";
 import { payloadSizeBytesMax } from "../../peers/frames.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import { Span } from "../../storage/span.ts";
+import { Kind } from "../../telemetry/metrics/operations.ts";
+import { fragmentsOf, headUnder, isReserved } from "../keyspace/fragments.ts";
+import type { Keyspace } from "../keyspace/keyspace.ts";
+import { Code, type Operation, type Request, type Run, runCode } from "../keyspace/operation.ts";
+import { type Failure, isOverLimit, kept, type Result } from "../keyspace/result.ts";
+import { Savepoint } from "../keyspace/rollback.ts";
 import { headerBytes, Lengths } from "./cost.ts";
-import { fragmentsOf, headUnder, isReserved } from "./fragments.ts";
-import type { Keyspace } from "./keyspace.ts";
-import { Code, type Operation, type Request, type Run, runCode } from "./operation.ts";
-import { type Failure, kept, type Result } from "./result.ts";
 import { table } from "./table.ts";
 
 const mib = 1024 * 1024;
@@ -22,7 +24,7 @@ export const runSizeBytesMax: number = Math.min(64 * mib, payloadSizeBytesMax - 
 export const runOperationsMax = 4_096;
 /** So many fragments are removed in the time of one operation. */
 const fragmentsPerOperation = 8;
-const reserved: Failure = { failure: "ERR keys that begin like this one are the cache's own" };
+const reserved: Failure = { failure: "ERR this key prefix is reserved for internal use" };
 /** So many of the others take as long as one sum of numbers with fractions. */
 const operationsPerSum = 16;
 
@@ -31,8 +33,8 @@ export function partsOf(request: Request): readonly Operation[] {
 }
 
 /** How the request is counted. */
-export function kindOf({ code }: Request): Kind {
-  return code === runCode ? Kind.run : (table[code]?.kind ?? Kind.run);
+export function kindOf(request: Request): Kind {
+  return request.code === runCode ? (request.kind ?? Kind.run) : (table[request.code]?.kind ?? Kind.run);
 }
 
 /** Whether the request may change something. */
@@ -53,7 +55,8 @@ export function execute(space: Keyspace, request: Request): Result {
 }
 
 function executeOne(space: Keyspace, operation: Operation): Result {
-  for (const key of operation.keys) if (isReserved(key)) return reserved;
+  const { keys } = operation;
+  for (let i = 0; i < keys.length; i++) if (isReserved(keys[i]!)) return reserved;
   space.by = operation;
   return table[operation.code]!.execute(space, operation);
 }
@@ -65,6 +68,7 @@ function executeOne(space: Keyspace, operation: Operation): Result {
 function executeRun(space: Keyspace, run: Run): Result[] {
   const results: Result[] = [];
   const isStill = !mayChange(run);
+  const savepoint = run.parts[0]?.code === Code.atomic ? new Savepoint(space) : undefined;
   let leftBytes = Number.POSITIVE_INFINITY;
   for (const part of run.parts) {
     if (part.code === Code.limit) leftBytes = part.numbers[0]!;
@@ -78,11 +82,13 @@ function executeRun(space: Keyspace, run: Run): Result[] {
     } catch (error) {
       result = { failure: `ERR ${messageOf(error)}` };
     }
+    if (savepoint !== undefined && isOverLimit(result) && savepoint.rollBack()) return [0, result];
     // What is only read stays where it is; the span that names it is used again.
     if (isStill && result instanceof Span) results.push(new Span().of(result.bytes, result.from, result.to));
     else results.push(kept(result));
     if (part.code === Code.guard && result !== 1) break;
   }
+  savepoint?.release();
   return results;
 }
 
@@ -94,8 +100,12 @@ export function fits(request: Request, store: PartitionStore, nowMs: number): bo
   // Nearly always: one value in or out.
   if (request.code !== runCode && request.keys.length <= 1) return true;
   const parts = partsOf(request);
+  // One operation has the same limits whether it is local, routed or under a lock.
+  const markers = Number(parts[0]?.code === Code.token) + Number(parts.at(-1)?.code === Code.label);
+  if (parts.length === markers + 1 && parts.at(-1)!.keys.length <= 1) return true;
   let count = 0;
   for (const { code, keys } of parts) {
+    if (code === Code.token || code === Code.atomic) continue;
     count +=
       code === Code.addFloat || code === Code.hashAddFloat ? operationsPerSum : Math.max(keys.length, 1);
     if (code === Code.delete) {

@@ -1,9 +1,9 @@
 import { expect, test, vi } from "vitest";
 import { testStores } from "../../../tests/support/stores.ts";
+import { Keyspace } from "../keyspace/keyspace.ts";
+import { Code, type Given, operation, runOf } from "../keyspace/operation.ts";
 import { execute } from "./execute.ts";
-import { Keyspace } from "./keyspace.ts";
-import { Code, type Given, operation, runOf } from "./operation.ts";
-import { deltaOf, SetFlag } from "./strings.ts";
+import { deltaOf, SetFlag } from "./types/strings.ts";
 
 const valueBytes = 1024 * 1024;
 const large = Buffer.from("large");

@@ -9,15 +9,15 @@ import {
 } from "../../../tests/support/partition-pair.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
 import { Span } from "../../storage/span.ts";
-import { Receipts } from "../replication/receipts.ts";
+import { Code, type Operation, ofKey, operation, runOf, setOf } from "../keyspace/operation.ts";
+import { decodeResult, type Result } from "../keyspace/result.ts";
+import { DedupRecords } from "../partition/deduplication.ts";
 import { decodeOperations } from "./codec.ts";
-import { addDecimals } from "./decimal.ts";
 import { mayAdd, mayChange } from "./execute.ts";
-import { ExpireFlag } from "./keys.ts";
-import { Code, type Operation, ofKey, operation, runOf, setOf } from "./operation.ts";
-import { decodeResult, type Result } from "./result.ts";
-import { deltaOf, SetFlag } from "./strings.ts";
 import { table } from "./table.ts";
+import { addDecimals } from "./types/decimal.ts";
+import { ExpireFlag } from "./types/keys.ts";
+import { deltaOf, SetFlag } from "./types/strings.ts";
 
 const bytes = (text: string): Buffer => Buffer.from(text, "latin1");
 
@@ -274,13 +274,13 @@ test("what an operation may do is known before it is carried out", () => {
 });
 
 test("receipts keep a run's answer, and hand it on", () => {
-  const receipts = new Receipts();
+  const receipts = new DedupRecords();
   receipts.record("a", 1, 1, true);
   receipts.record("a", 2, 1, bytes("an answer"));
-  const other = new Receipts();
+  const other = new DedupRecords();
   for (const encoded of receipts.encode()) {
     other.add(encoded);
-    expect(() => new Receipts().add(encoded.subarray(0, encoded.length - 1))).toThrow(RangeError);
+    expect(() => new DedupRecords().add(encoded.subarray(0, encoded.length - 1))).toThrow(RangeError);
   }
   expect([other.find("a", 1), other.find("a", 2), other.find("a", 3)]).toEqual([
     true,

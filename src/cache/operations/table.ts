@@ -1,23 +1,25 @@
 /** Every kind of operation: a new one is a row here and a function. */
-import { Kind } from "../../metrics/operations.ts";
-import * as collections from "./collections.ts";
-import * as combining from "./combining.ts";
+import { Kind } from "../../telemetry/metrics/operations.ts";
+import { Code } from "../keyspace/operation.ts";
 import * as cost from "./cost.ts";
-import * as dumps from "./dumps.ts";
-import * as entries from "./entries.ts";
-import * as expiries from "./field-expiry.ts";
-import * as hashes from "./hashes.ts";
-import * as keys from "./keys.ts";
-import * as lists from "./lists.ts";
-import * as loads from "./loads.ts";
-import { Code } from "./operation.ts";
-import { randomMembers } from "./random-members.ts";
-import * as scans from "./scan-members.ts";
-import { script } from "./scripts/scripts.ts";
-import * as sets from "./sets.ts";
-import * as sortedRanges from "./sorted-ranges.ts";
-import * as sortedSets from "./sorted-sets.ts";
-import * as strings from "./strings.ts";
+import { evaluate, script } from "./scripts/scripts.ts";
+import * as collections from "./types/collections.ts";
+import * as combining from "./types/combining.ts";
+import { describe } from "./types/describe.ts";
+import * as dumps from "./types/dumps.ts";
+import * as entries from "./types/entries.ts";
+import * as expiries from "./types/field-expiry.ts";
+import * as hashes from "./types/hashes.ts";
+import * as keys from "./types/keys.ts";
+import { label } from "./types/label.ts";
+import * as lists from "./types/lists.ts";
+import * as loads from "./types/loads.ts";
+import { randomMembers } from "./types/random-members.ts";
+import * as scans from "./types/scan-members.ts";
+import * as sets from "./types/sets.ts";
+import * as sortedRanges from "./types/sorted-ranges.ts";
+import * as sortedSets from "./types/sorted-sets.ts";
+import * as strings from "./types/strings.ts";
 
 /** What an operation may do to entries: nothing; change them, without needing memory for it; or whatever it likes. */
 type May = "read" | "free" | "add";
@@ -34,7 +36,7 @@ export interface Row {
   readonly kind: Kind;
   readonly cost: cost.Cost;
   readonly execute: strings.Execute;
-  /** The feature level that brought it into runs; absent: every release knows it there. See `release.ts`. */
+  /** The feature level that brought it into runs; absent: every release knows it there. See `config/release.ts`. */
   readonly level?: number;
 }
 
@@ -64,6 +66,15 @@ function ofCollection(
 export const invalidateLevel = 2;
 /** Until all members know `setEach`, each key of an MSET is an operation of its own. */
 export const setEachLevel = 2;
+/** Until all members know slot locks, commands across partitions are not isolated. */
+export const transactionsLevel = 3;
+/** Until all members know databases, there is only database 0, and no empty key. */
+export const databasesLevel = 3;
+
+/** The first operation of a run, on which the partition or the run acts. */
+function marker(form: string): Omit<Row, "name"> {
+  return { ...row("read", form, () => 1), level: transactionsLevel };
+}
 
 const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
   get: row("read", "", strings.get, cost.ofValue, Kind.get),
@@ -81,15 +92,17 @@ const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
   expire: row("free", "nf", keys.expire, cost.ofExpire),
   expiry: row("read", "f", keys.expiry),
   rename: row("add", "f", keys.rename, cost.ofRename),
+  move: { ...row("add", "", keys.move, cost.ofRename), level: databasesLevel },
   copy: row("add", "f", keys.copy, cost.ofCopy),
   setAll: row("add", "v", keys.setAll, cost.ofSetAll),
   version: row("read", "", keys.version, cost.ofKeys),
   guard: row("read", "n", keys.guard),
   inspect: row("read", "", keys.inspect),
+  describe: { ...row("read", "n", describe, cost.ofDescription), level: 3 },
   scan: row("read", "nnv", keys.scan, cost.ofFound),
   flush: row("free", "nn", keys.flush, cost.ofFound),
   randomKey: row("read", "n", keys.randomKey, cost.ofFound),
-  size: row("read", "", keys.size),
+  size: row("read", "v", keys.size),
   script: row("add", "v", script, cost.ofScript),
   limit: row("read", "n", () => null),
   // Alone these two have forms of their own, which are older.
@@ -147,6 +160,15 @@ const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
   listRemove: ofCollection("free", "nv", lists.listRemove, cost.ofListCut),
   listFind: ofCollection("read", "nnnv", lists.listFind, cost.ofListFind),
   listMove: ofCollection("add", "f", lists.listMove, cost.ofListTake),
+  evaluate: { ...row("add", "fv", evaluate, cost.ofScript), level: transactionsLevel },
+  evaluateWithoutAdding: { ...row("free", "fv", evaluate, cost.ofScript), level: transactionsLevel },
+  label: { ...row("read", "v", label), level: transactionsLevel },
+  lock: marker("fnv"),
+  unlock: marker("v"),
+  token: marker("nv"),
+  atomic: marker(""),
+  rollback: { ...row("free", "", keys.rollback), level: transactionsLevel },
+  watch: { ...row("read", "", keys.watch, cost.ofKeys), level: transactionsLevel },
 };
 
 /** By code; undefined: a later release's, which never gets further than to its decoding. */
@@ -157,3 +179,6 @@ export const table: readonly (Row | undefined)[] = Object.entries(Code).reduce<(
   },
   [undefined],
 );
+
+/** The feature level from which every operation is available. */
+export const operationsLevelMax: number = table.reduce((max, row) => Math.max(max, row?.level ?? 0), 0);

@@ -1,7 +1,8 @@
 /** The disk of this node as a follower of a partition that it owns. */
-import type { StreamOwner } from "../replication/backup-stream.ts";
+
+import type { OneWrite } from "../protocol/write-wire.ts";
 import type { Follower } from "../replication/follower.ts";
-import type { OneWrite } from "../replication/write-wire.ts";
+import type { StreamOwner } from "../replication/replica-stream.ts";
 import type { Persistence } from "./persistence.ts";
 
 export class DiskFollower implements Follower {

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
-import { silentLog } from "../../log.ts";
+import { silentLog } from "../../telemetry/log.ts";
 import { describeLoading, Loading } from "./loading.ts";
 
 test("the log says every five seconds how far it is and how long the rest takes, and at the end what there was", async () => {
@@ -9,14 +9,14 @@ test("the log says every five seconds how far it is and how long the rest takes,
   const log = { ...silentLog, info: (fields: object) => void lines.push(fields) };
   const read = { totalBytes: 1_000, readBytes: 0 };
   const loading = new Loading({ runtime, log, read, entries: () => read.readBytes * 12 });
-  expect(describeLoading(loading.progress)).toBe("reading the disk: 0 %, 0 entries so far");
+  expect(describeLoading(loading.progress)).toBe("loading from disk: 0 %, 0 entries so far");
   for (let second = 0; second < 8; second++) {
     await runtime.advance(1_000);
     read.readBytes += 100;
   }
   expect(lines).toEqual([{ event: "disk-loading", entries: 4_800, percent: 40, secondsLeft: 8 }]);
   expect(describeLoading(loading.progress)).toBe(
-    "reading the disk: 80 %, 9,600 entries so far, about 2 s left",
+    "loading from disk: 80 %, 9,600 entries so far, about 2 s left",
   );
   loading.loaded(64);
   await runtime.advance(10_000);

@@ -1,7 +1,8 @@
 /** How far a start is with reading its disk: told to the log now and then, and to whoever asks. */
+
+import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { ReadProgress } from "../../disk/recovery.ts";
-import type { Log } from "../../log.ts";
-import type { Runtime, Timer } from "../../runtime.ts";
+import type { Log } from "../../telemetry/log.ts";
 
 const tellEveryMs = 5_000;
 
@@ -52,7 +53,7 @@ export class Loading {
     const tookMs = Math.round(this.#elapsedMs);
     log.info(
       { event: "disk-loaded", ...found, tookMs },
-      `the disk has ${found.entries} entries of ${partitions} partitions, read in ${tookMs} ms`,
+      `loaded ${found.entries} entries in ${partitions} partitions from disk in ${tookMs} ms`,
     );
   }
 
@@ -82,5 +83,5 @@ function percentOf({ readBytes, totalBytes }: ReadProgress): number {
 export function describeLoading(progress: LoadProgress): string {
   const { entries, leftMs } = progress;
   const left = leftMs === undefined ? "" : `, about ${Math.ceil(leftMs / 1_000)} s left`;
-  return `reading the disk: ${percentOf(progress)} %, ${entries.toLocaleString("en-US")} entries so far${left}`;
+  return `loading from disk: ${percentOf(progress)} %, ${entries.toLocaleString("en-US")} entries so far${left}`;
 }

@@ -2,13 +2,14 @@ import { expect, test } from "vitest";
 import { Random } from "../../../tests/simulation/random.ts";
 import { SimDisk } from "../../../tests/simulation/sim-disk.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { testHost } from "../../../tests/support/owner-host.ts";
 import { contentsOf, testStores } from "../../../tests/support/stores.ts";
 import { BackupReader } from "../../disk/backup-file.ts";
-import { silentLog } from "../../log.ts";
 import { keyOf, Span } from "../../storage/span.ts";
-import { EffectKind } from "../operations/effects.ts";
-import { OwnedPartition } from "../replication/owned-partition.ts";
-import { Receipts } from "../replication/receipts.ts";
+import { silentLog } from "../../telemetry/log.ts";
+import { EffectKind } from "../keyspace/effects.ts";
+import { DedupRecords } from "../partition/deduplication.ts";
+import { OwnedPartition } from "../partition/owned-partition.ts";
 import { Persistence } from "./persistence.ts";
 
 /** A node that owns partitions and has a disk, and no more. One process follows the other. */
@@ -45,8 +46,8 @@ class Machine {
   }
 
   begin(partition: number): void {
-    const data = { store: testStores().create(), receipts: new Receipts(), lsn: 0, clockOffsetMs: 0 };
-    this.persistence.follow(new OwnedPartition("a", partition, 1, data), true);
+    const data = { store: testStores().create(), receipts: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
+    this.persistence.follow(new OwnedPartition(testHost("a"), partition, 1, data), true);
   }
 
   /** As the partition's write of that number. */

@@ -2,46 +2,51 @@
  * Keeps this node's partitions, its own and its copies of others', on its disk: every write goes to the journal before its answer leaves. What the disk
  * had at the start is there as copies, which a table can make this node the owner of. `src/disk/` has the files, and knows nothing of nodes.
  */
+
+import { messageOf } from "../../base/errors.ts";
+import { mutants } from "../../base/mutants.ts";
+import { type Runtime, sleep } from "../../base/runtime.ts";
+import type { AtticPolicy } from "../../config/config.ts";
 import type { CheckpointContent, Chunk } from "../../disk/checkpoints.ts";
 import { DataFolder } from "../../disk/data-folder.ts";
 import { type Disk, isFullError } from "../../disk/disk.ts";
 import { FrameKind } from "../../disk/frames.ts";
 import type { JournalWaiter } from "../../disk/journal.ts";
 import type { Fsync } from "../../disk/journal-sync.ts";
-import { messageOf } from "../../errors.ts";
-import type { Log } from "../../log.ts";
-import type { DiskReading } from "../../metrics/snapshot.ts";
-import { planted } from "../../planted.ts";
-import { diskReport, type RingDisk } from "../../ring/disks.ts";
-import type { Table } from "../../ring/table.ts";
-import { encodeTable } from "../../ring/table-wire.ts";
-import { type Runtime, sleep } from "../../runtime.ts";
+import type { RingDisk } from "../../ring/partition-map/disks.ts";
+import { encodeTable } from "../../ring/partition-map/map-wire.ts";
+import { featureLevelOf, type Table } from "../../ring/partition-map/partition-map.ts";
+import { recoveryLevel } from "../../ring/partition-map/position.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
-import { type Key, keyOf, Span } from "../../storage/span.ts";
-import { EffectKind } from "../operations/effects.ts";
-import { dropFragments } from "../operations/fragments.ts";
-import type { Copy } from "../replication/copy.ts";
-import type { OwnedPartition } from "../replication/owned-partition.ts";
-import type { Partition } from "../replication/partition.ts";
-import type { Found, Saver } from "../replication/saver.ts";
-import type { Stores } from "../replication/stores.ts";
-import { type OneWrite, putWrite, type WritePlace, writeSizeBytes } from "../replication/write-wire.ts";
+import type { Log } from "../../telemetry/log.ts";
+import type { DiskReading } from "../../telemetry/metrics/snapshot.ts";
+import type { OwnedPartition } from "../partition/owned-partition.ts";
+import type { Partition } from "../partition/partition.ts";
+import type { Stores } from "../partition/stores.ts";
+import { type OneWrite, putWrite, type WritePlace, writeSizeBytes } from "../protocol/write-wire.ts";
+import type { Replica } from "../sync/replica.ts";
+import type { Found, Saver } from "../sync/saver.ts";
+import { Attic } from "./attic.ts";
+import { AtticQueue } from "./attic-queue.ts";
 import { DiskFollower } from "./disk-follower.ts";
 import { Loading, type LoadProgress } from "./loading.ts";
-import { salvage } from "./salvage.ts";
 import { encodeAbout, SavedPartitions } from "./saved-partitions.ts";
+import { readSavedState } from "./saved-state.ts";
 
 const chunkBytes = 64 * 1024;
 /** Writes that the disk hasn't taken; past it partitions take no more for now. */
 const waitingBytesMax = 48 * 1024 * 1024;
 /** While the disk is full. */
 const saveAgainMs = 1_000;
-/** Entries looked at in one go while what the disk has is more than the memory takes. */
-const evictAtOnce = 256;
+const defaultAtticBytesMin = 1024 ** 3;
 
 export interface DataOptions {
   readonly disk: Disk;
   readonly fsync: Fsync;
+  /** 0 or absent: twice the memory for entries, and at least 1 GiB. */
+  readonly atticBytesMax?: number;
+  /** `refuse` if absent. */
+  readonly atticFull?: AtticPolicy;
   /** See `DataFolderOptions`. */
   readonly journalBytesMin?: number;
   /** Called when the disk begins to be read; `progress` says how far that is, and nothing once it has ended. */
@@ -57,19 +62,27 @@ export interface PersistenceOptions extends DataOptions {
   readonly platform: string;
   readonly partitions: number;
   readonly stores: Stores;
+  /** The cluster's; undefined until this node has a table. */
+  featureLevel?(): number | undefined;
 }
 
 export class Persistence implements Saver {
   /** What the disk had at the start, for whoever takes it. */
-  readonly copies: ReadonlyMap<number, Copy>;
+  readonly copies: ReadonlyMap<number, Replica>;
   readonly #options: PersistenceOptions;
   readonly #folder: DataFolder;
+  readonly #attic: Attic;
+  readonly #atticQueue: AtticQueue;
+  /** Of the saved table. */
+  #savedLevel = 0;
+  /** This start has joined the cluster, so its tables may replace the saved one. */
+  #isCommitted = false;
   /** Finds the partition that this node has whole, for a checkpoint: until there is a ring, what the disk had. */
   #find = (partition: number): Found | undefined => {
     const copy = this.copies.get(partition);
     return copy && { data: copy, settled: copy.settled };
   };
-  /** Of the write with a receipt before, in the frame of that position: see `write-wire.ts`. */
+  /** Of the write with a receipt before, in the frame of that position: see `cache/protocol/write-wire.ts`. */
   #origin = "";
   #originFrame = -1;
   #isFailed = false;
@@ -79,17 +92,35 @@ export class Persistence implements Saver {
   readonly #requests = new Set<JournalWaiter>();
   #isClosed = false;
   #saving: Promise<void> | undefined;
+  #renewing: Promise<string | undefined> | undefined;
   #unsaved: Table | undefined;
 
-  private constructor(options: PersistenceOptions, folder: DataFolder, copies: ReadonlyMap<number, Copy>) {
+  private constructor(
+    options: PersistenceOptions,
+    folder: DataFolder,
+    attic: Attic,
+    copies: ReadonlyMap<number, Replica>,
+  ) {
     this.#options = options;
     this.#folder = folder;
     this.copies = copies;
+    this.#attic = attic;
+    this.#atticQueue = new AtticQueue({
+      ...options,
+      attic,
+      isOn: () => this.isOn,
+      moved: (partition) => folder.checkpoints.drop(partition),
+      failed: (error) => folder.journal.fail(error),
+    });
   }
 
-  /** Throws what {@link DataFolder.open} throws. */
+  /** Throws ATTIC_FULL, and what {@link DataFolder.open} throws. */
   static async open(options: PersistenceOptions): Promise<Persistence> {
     const { disk, fsync, journalBytesMin, runtime, log, node, platform, partitions, stores } = options;
+    const sizeBytesMax =
+      options.atticBytesMax || Math.max(2 * stores.memory.limitBytes, defaultAtticBytesMin);
+    const attic = new Attic({ ...options, sizeBytesMax, mayDiscard: options.atticFull === "discard" });
+    await attic.open();
     const saved = new SavedPartitions(stores);
     let made: Persistence | undefined;
     let loading: Loading | undefined;
@@ -97,7 +128,11 @@ export class Persistence implements Saver {
     try {
       folder = await DataFolder.open(
         {
-          ...{ disk, runtime, log, fsync, owner: { node, platform, partitions } },
+          disk,
+          runtime,
+          log,
+          fsync,
+          owner: { node, platform, partitions },
           ...(journalBytesMin !== undefined && { journalBytesMin }),
           reading: (read) => {
             loading = new Loading({ runtime, log, read, entries: () => saved.entries });
@@ -116,39 +151,68 @@ export class Persistence implements Saver {
       loading?.close();
       loading = undefined;
     }
-    made = new Persistence(options, folder, saved.copies);
-    const damaged = new Map([...saved.copies].filter(([partition]) => !folder.partitions.get(partition)));
-    if (damaged.size > 0) await salvage(damaged, await made.#table(), options);
-    for (const partition of damaged.keys()) {
-      made.drop(partition);
+    made = new Persistence(options, folder, attic, saved.copies);
+    try {
+      await made.#setDamagedAside(saved);
+    } catch (error) {
+      await made.close();
+      throw error;
+    }
+    warnIfOverLimit(options);
+    return made;
+  }
+
+  /** A damaged copy is never served: keys that were deleted after the damage would be back. */
+  async #setDamagedAside(saved: SavedPartitions): Promise<void> {
+    const damaged = [...saved.copies].filter(([partition]) => !this.#folder.partitions.get(partition));
+    await this.#attic.addDamaged(damaged);
+    for (const [partition] of damaged) {
+      this.drop(partition);
       saved.drop(partition);
     }
-    made.#makeRoom();
-    return made;
+    // Loading moves damaged checkpoints there too.
+    this.#attic.measureSoon();
   }
 
   /** What the ring is told at the start. */
   async found(): Promise<RingDisk> {
-    const { identity } = this.#folder;
+    const saved = await readSavedState(this.#options.disk, this.#options);
+    if (saved.table !== undefined) this.#savedLevel = featureLevelOf(saved.table);
     return {
-      boot: identity.boot,
+      ...saved,
+      boot: this.#folder.identity.boot,
       endedBoot: this.#folder.endedBoot,
-      report: () => diskReport(identity.boots, this.#whole(), this.#options.partitions),
-      table: await this.#table(),
+      renewBoot: () => this.#renewBoot(),
     };
   }
 
-  /** Saves it soon: of several in a row the last. */
+  #renewBoot(): Promise<string | undefined> {
+    const { identity } = this.#folder;
+    const boot = this.#options.runtime.randomBytes(identity.boot.length / 2).toString("hex");
+    // On a full or failing disk the old id stays valid.
+    this.#renewing ??= identity.addBoot(boot).then(
+      () => boot,
+      () => undefined,
+    );
+    return this.#renewing;
+  }
+
+  /** Saves it soon, but not before {@link commit}: of several in a row the last. */
   saveTable(table: Table): void {
     this.#unsaved = table;
+    if (!this.#isCommitted) return;
     this.#saving ??= this.#save().finally(() => {
       this.#saving = undefined;
     });
   }
 
-  /** This start is the one by which the cluster knows the disk. */
-  joined(history: string): Promise<void> {
-    return this.#folder.identity.joined(history);
+  /** This start has joined the cluster with that table. Old boot ids may go only once a saved table names the new one. */
+  async commit(table: Table): Promise<void> {
+    this.#unsaved = undefined;
+    await this.#writeTable(table);
+    await this.#folder.identity.joined(table.history?.id ?? "");
+    this.#isCommitted = true;
+    if (this.#unsaved !== undefined) this.saveTable(this.#unsaved);
   }
 
   serve(find: (partition: number) => Found | undefined): void {
@@ -173,7 +237,11 @@ export class Persistence implements Saver {
   }
 
   read(): DiskReading {
-    return { ...this.#folder.read(), hasFailed: this.#isFailed };
+    return { ...this.#folder.read(), hasFailed: this.#isFailed, atticBytes: this.#attic.sizeBytes };
+  }
+
+  get fsync(): Fsync {
+    return this.#options.fsync;
   }
 
   /** Each write has to wait until it is on the disk itself. */
@@ -189,7 +257,11 @@ export class Persistence implements Saver {
     if (!this.isOn) return;
     const { checkpoints, journal } = this.#folder;
     if (isNew) checkpoints.begin(owned.partition);
-    journal.add(FrameKind.note, owned.partition, encodeAbout({ data: owned.data, settled: owned.settled }));
+    journal.add(
+      FrameKind.note,
+      owned.partition,
+      encodeAbout({ data: owned.data, settled: owned.settled }, this.#featureLevel),
+    );
     owned.follow(new DiskFollower(this, owned, owned.data.lsn));
   }
 
@@ -211,7 +283,7 @@ export class Persistence implements Saver {
   }
 
   isKept(): boolean {
-    return (this.flush() && this.#unsafe === undefined) || planted.answerUnsaved;
+    return (this.flush() && this.#unsafe === undefined) || mutants.answerUnsaved;
   }
 
   request(partition: number): Promise<boolean> {
@@ -229,13 +301,27 @@ export class Persistence implements Saver {
     });
   }
 
+  note(partition: number, found: Found): void {
+    if (!this.isOn || this.#featureLevel < recoveryLevel) return;
+    this.#folder.journal.add(FrameKind.note, partition, encodeAbout(found, this.#featureLevel));
+  }
+
+  archive(partition: number, copy: Replica): void {
+    this.#atticQueue.add(partition, copy);
+  }
+
+  archiving(partition: number): Promise<void> | undefined {
+    return this.#atticQueue.pending.get(partition)?.done;
+  }
+
   drop(partition: number): void {
-    if (this.isOn) this.#folder.checkpoints.drop(partition);
+    if (this.isOn && !this.#atticQueue.pending.has(partition)) this.#folder.checkpoints.drop(partition);
   }
 
   content(partition: number): CheckpointContent | undefined {
-    const found = this.#find(partition);
-    return found && { about: encodeAbout(found), chunks: chunksOf(found.data) };
+    const copy = this.#atticQueue.pending.get(partition)?.copy;
+    const found = copy ? { data: copy, settled: copy.settled } : this.#find(partition);
+    return found && { about: encodeAbout(found, this.#featureLevel), chunks: chunksOf(found.data) };
   }
 
   /** Everything that was written is on the disk itself when this resolves, unless it fails. */
@@ -244,7 +330,10 @@ export class Persistence implements Saver {
     this.#isClosed = true;
     // From this turn on partitions may go from memory, which says nothing about what the disk is to have.
     const ended = this.#folder.checkpoints.close();
+    this.#attic.close();
+    await this.#atticQueue.idle;
     await this.#saving;
+    await this.#renewing;
     await ended;
     try {
       await this.#folder.close();
@@ -257,10 +346,12 @@ export class Persistence implements Saver {
     }
   }
 
-  /** The last one that this node knew, as `encodeTable` wrote it. */
-  async #table(): Promise<Uint8Array | undefined> {
-    const table = await this.#folder.table();
-    return table === undefined ? undefined : Buffer.from(JSON.stringify(table));
+  get #featureLevel(): number {
+    return this.#options.featureLevel?.() ?? this.#savedLevel;
+  }
+
+  #writeTable(table: Table): Promise<void> {
+    return this.#folder.saveTable(JSON.parse(Buffer.from(encodeTable(table)).toString("utf8")));
   }
 
   #fail(): void {
@@ -276,20 +367,12 @@ export class Persistence implements Saver {
     return this.#unsafe === undefined;
   }
 
-  /** The partitions that this node has. */
-  *#whole(): Generator<number> {
-    const { partitions } = this.#options;
-    for (let partition = 0; partition < partitions; partition++) {
-      if (this.#find(partition) !== undefined) yield partition;
-    }
-  }
-
   async #save(): Promise<void> {
     while (this.#unsaved !== undefined && this.isOn) {
       const table = this.#unsaved;
       this.#unsaved = undefined;
       try {
-        await this.#folder.saveTable(JSON.parse(Buffer.from(encodeTable(table)).toString("utf8")));
+        await this.#writeTable(table);
       } catch (error) {
         if (!isFullError(error)) {
           this.#folder.journal.fail(error);
@@ -301,40 +384,22 @@ export class Persistence implements Saver {
       }
     }
   }
-
-  /** The disk may have more than the memory takes: it was started with less. */
-  #makeRoom(): void {
-    const { stores, runtime } = this.#options;
-    const { memory } = stores;
-    let isEvicting = memory.excessBytes > 0;
-    while (isEvicting && memory.excessBytes > 0) {
-      isEvicting = false;
-      for (const [partition, copy] of this.copies) {
-        const { store } = copy;
-        const evicted = (key: Buffer): void => {
-          for (const one of [keyOf(key), ...dropFragments(store, keyOf(key))])
-            this.#removed(partition, copy, one);
-        };
-        isEvicting = store.evict(evictAtOnce, runtime.wallMs(), evicted) > 0 || isEvicting;
-      }
-    }
-  }
-
-  #removed(partition: number, copy: Copy, key: Key): void {
-    const lsn = ++copy.lsn;
-    const removal = {
-      kind: EffectKind.delete,
-      completes: false,
-      key,
-      value: nothing,
-      expiresAtMs: 0,
-    };
-    const nobody = { confirmed: () => {} };
-    this.write({ session: 0, partition, lsn, settled: lsn }, { ...removal, receipt: undefined }, nobody, lsn);
-  }
 }
 
-const nothing = new Span();
+/** Nothing is evicted here: only an owner may evict, as a write that all copies get. */
+function warnIfOverLimit({ log, stores }: PersistenceOptions): void {
+  const { excessBytes, limitBytes } = stores.memory;
+  if (excessBytes <= 0) return;
+  const bytes = Math.ceil(excessBytes);
+  const consequence =
+    stores.eviction === "none"
+      ? "writes are refused until entries are deleted"
+      : "evicting entries until the rest fits";
+  log.warn(
+    { event: "memory-exceeded", bytes, maxMemoryBytes: limitBytes },
+    `the loaded data exceeds --max-memory by ${bytes} bytes: ${consequence}`,
+  );
+}
 
 function* chunksOf({ store, receipts }: Partition): Generator<Chunk> {
   for (const bytes of receipts.encode()) yield { kind: "receipts", bytes };

@@ -1,15 +1,16 @@
 /** Makes copies of what the disk has, as a start reads it. */
 import type { PartitionLoader } from "../../disk/recovery.ts";
+import { recoveryLevel } from "../../ring/partition-map/position.ts";
 import { encodeSeed, seedOf } from "../../storage/hash.ts";
-import type { Key } from "../../storage/span.ts";
-import { applyWrite } from "../replication/apply.ts";
-import { Copy } from "../replication/copy.ts";
-import { History } from "../replication/history.ts";
-import { discard } from "../replication/partition.ts";
-import { Receipts } from "../replication/receipts.ts";
-import type { Found } from "../replication/saver.ts";
-import type { Stores } from "../replication/stores.ts";
-import { readWrites } from "../replication/write-wire.ts";
+import type { Ancestor, Ancestry } from "../partition/ancestry.ts";
+import { DedupRecords } from "../partition/deduplication.ts";
+import { History } from "../partition/history.ts";
+import { discard } from "../partition/partition.ts";
+import type { Stores } from "../partition/stores.ts";
+import { readWrites } from "../protocol/write-wire.ts";
+import { applyWrite } from "../sync/apply.ts";
+import { Replica } from "../sync/replica.ts";
+import type { Found } from "../sync/saver.ts";
 
 /** What a checkpoint says of its partition before anything else. */
 interface About {
@@ -22,9 +23,18 @@ interface About {
   readonly seed: string;
   /** Its invalidations, in base64; absent: there are none. */
   readonly invalidations?: string;
+  /** Level 3: see `Position.epoch`. */
+  readonly epoch?: number;
+  /** Level 3. */
+  readonly ancestors?: readonly Ancestor[];
 }
 
-export function encodeAbout({ data, settled }: Found): Buffer {
+/** See `ancestryOfSeed`. */
+function ancestryIn({ lineage, seed, ancestors = [] }: About): Ancestry {
+  return { lineage: lineage || seed, ancestors };
+}
+
+export function encodeAbout({ data, settled }: Found, featureLevel: number): Buffer {
   const { store, lsn, clockOffsetMs, history } = data;
   const seed = encodeSeed(store.seed).toString("hex");
   const about: About = {
@@ -34,13 +44,14 @@ export function encodeAbout({ data, settled }: Found): Buffer {
     settled,
     lineage: history?.lineage ?? "",
     seed,
+    ...(featureLevel >= recoveryLevel && { epoch: data.epoch, ancestors: history?.ancestors }),
     ...(store.invalidations.last !== 0 && { invalidations: store.invalidations.encode().toString("base64") }),
   };
   return Buffer.from(JSON.stringify(about));
 }
 
 export class SavedPartitions implements PartitionLoader {
-  readonly copies = new Map<number, Copy>();
+  readonly copies = new Map<number, Replica>();
   readonly #stores: Stores;
 
   constructor(stores: Stores) {
@@ -61,9 +72,9 @@ export class SavedPartitions implements PartitionLoader {
     store.reserve(known?.entries ?? 0);
     store.invalidations.apply(Buffer.from(known?.invalidations ?? "", "base64"));
     const lsn = known?.lsn ?? 0;
-    const receipts = new Receipts(this.#stores.answers);
-    const copy = new Copy(
-      { store, receipts, history: this.#stores.history(lsn, known?.lineage) },
+    const receipts = new DedupRecords(this.#stores.answers);
+    const copy = new Replica(
+      { store, receipts, history: this.#stores.history(lsn, known && ancestryIn(known)) },
       0,
       "",
       0,
@@ -72,6 +83,7 @@ export class SavedPartitions implements PartitionLoader {
     copy.whole = true;
     copy.isOfBefore = true;
     copy.lsn = lsn;
+    copy.epoch = known?.epoch ?? 0;
     copy.clockOffsetMs = known?.clockOffsetMs ?? 0;
     this.copies.set(partition, copy);
   }
@@ -87,21 +99,21 @@ export class SavedPartitions implements PartitionLoader {
   /** The images may be ahead of these: until the last one a store can hold newer entries than its number says. */
   writes(bytes: Buffer, counts: (partition: number) => boolean, broken: (partition: number) => void): void {
     readWrites(bytes, (write) => {
-      const { partition, lsn, settled } = write;
+      const { partition, lsn } = write;
       if (!counts(partition)) return;
       const copy = this.copies.get(partition)!;
-      const written = (key: Key): void => copy.written(key, lsn, settled);
-      if (lsn !== copy.lsn + 1 || applyWrite(copy, write, false, written) === undefined) broken(partition);
+      if (lsn !== copy.lsn + 1 || applyWrite(copy, write, false) === undefined) broken(partition);
     });
   }
 
-  /** What its owner knew of it when it began to serve it. */
+  /** Written when the partition got another owner. */
   note(partition: number, bytes: Buffer): void {
     const copy = this.copies.get(partition)!;
     if (copy.lsn === 0 && copy.store.size === 0) this.begin(partition, bytes);
     else {
-      const { lineage } = JSON.parse(bytes.toString("utf8")) as About;
-      copy.history = new History(lineage, copy.history!.removals);
+      const about = JSON.parse(bytes.toString("utf8")) as About;
+      copy.history = new History(ancestryIn(about), copy.history!.removals);
+      copy.epoch = about.epoch ?? 0;
     }
   }
 

@@ -1,5 +1,5 @@
 /** Whoever is told of every change of a partition, in the order of their numbers. A backup is one. */
-import type { OneWrite } from "./write-wire.ts";
+import type { OneWrite } from "../protocol/write-wire.ts";
 
 export interface Follower {
   /** No write is acknowledged without it. */

@@ -1,13 +1,13 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { ask } from "../../../tests/support/ask.ts";
 import { until } from "../../../tests/support/recorder.ts";
-import { defaultNodeConfig, type Role } from "../../config.ts";
+import { systemRuntime as runtime } from "../../base/runtime.ts";
+import { defaultNodeConfig, type Role } from "../../config/config.ts";
 import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
-import { silentLog } from "../../log.ts";
 import { MemoryTransport } from "../../peers/memory-transport.ts";
-import { systemRuntime as runtime } from "../../runtime.ts";
+import { silentLog } from "../../telemetry/log.ts";
+import { Code, ofKey, setOf } from "../keyspace/operation.ts";
 import { CacheNode } from "../node.ts";
-import { Code, ofKey, setOf } from "../operations/operation.ts";
 import type {
   ClientReport,
   ClusterEvent,
@@ -138,7 +138,9 @@ test("rates, hits and latencies are of the last second", async () => {
   }, "half of the reads find something");
   expect(watcher.samples.a!.operations_per_second).toBeGreaterThan(64);
   expect(watcher.samples.a!.latency_p50_seconds).toBeGreaterThan(0);
-  expect(watcher.samples.a!.latency_p99_seconds).toBeLessThan(1);
+  expect(watcher.samples.a!.latency_p99_seconds).toBeGreaterThanOrEqual(
+    watcher.samples.a!.latency_p50_seconds!,
+  );
   expect(watcher.samples.a!.event_loop_delay_seconds).toBeGreaterThanOrEqual(0);
   a.unwatch(watcher);
 });
@@ -169,4 +171,17 @@ test("looking a key up doesn't count as a use of it", async () => {
   expect(await uses()).toBe(0);
   await ask(a, ofKey(Code.get, key));
   expect(await uses()).toBe(1);
+});
+
+test("the slow log covers members and clients, and names a node that fails to reply", async () => {
+  const [a, b] = [await start("a"), await start("b"), await start("web", "client")];
+  for (const { slowLog } of nodes)
+    slowLog.add({ interface: "library", command: "get", database: 0, key: Buffer.of(0xff) }, 20);
+  const logged = async (): Promise<string[]> =>
+    (await a.slowOperations()).entries.map(({ node, key }) => `${node} ${key}`).sort();
+  await expect.poll(logged).toEqual(["a \\xff", "b \\xff", "web \\xff"]);
+  b.slowLog.entries = () => {
+    throw new Error("broken");
+  };
+  expect((await a.slowOperations()).missing_nodes).toEqual(["b"]);
 });

@@ -2,11 +2,11 @@
  * The whole cluster from one node: its table, the samples of all nodes, and the events. The other nodes are asked once a second, and
  * only while somebody watches.
  */
-import { RingcacheError } from "../../errors.ts";
-import type { Log } from "../../log.ts";
+import { RingcacheError } from "../../base/errors.ts";
+import type { Runtime, Timer } from "../../base/runtime.ts";
+import { livingMembers, type Table } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
-import { livingMembers, type Table } from "../../ring/table.ts";
-import type { Runtime, Timer } from "../../runtime.ts";
+import type { Log } from "../../telemetry/log.ts";
 import { logHappenings } from "./event-lines.ts";
 import { EventLog } from "./event-log.ts";
 import { LocalEvents } from "./local-events.ts";
@@ -137,7 +137,7 @@ export class ClusterView {
   /** The watcher is told a state, and then everything that comes after it. Throws OVERLOADED. */
   async watch(watcher: ClusterWatcher): Promise<void> {
     if (this.#watchers.size >= watchersMax) {
-      throw new RingcacheError("OVERLOADED", `${watchersMax} watch the cluster through this node already`);
+      throw new RingcacheError("OVERLOADED", `this node already has ${watchersMax} cluster watchers`);
     }
     const [, histories] = await Promise.all([this.#seed(), this.#askAll(true)]);
     if (this.#closed) throw new RingcacheError("CLOSED", "the node was closed");
@@ -215,11 +215,10 @@ export class ClusterView {
   }
 
   /** `isLocal`: only this node knows, so it is told to those who ask. */
-  #happened(happenings: readonly Happening[], isLocal: boolean): void {
+  #happened(happenings: readonly Happening[], isLocal: boolean, atMs = this.#options.runtime.wallMs()): void {
     if (happenings.length === 0) return;
-    const { log, ring, runtime } = this.#options;
+    const { log, ring } = this.#options;
     logHappenings(log, ring.nodeId, ring.coordinator === ring.nodeId, happenings);
-    const atMs = runtime.wallMs();
     if (isLocal) this.#local.add(happenings, atMs);
     const events = this.#log.add(happenings, atMs);
     for (const watcher of this.#watchers) watcher.happened(events);
@@ -280,7 +279,7 @@ export class ClusterView {
       // Another answer may have brought them meanwhile.
       const events = answer.events.filter((event) => event.id > other.last);
       other.last = Math.max(other.last, answer.last);
-      if (events.length > 0 && !this.#closed) this.#happened(events.map(withoutId), false);
+      if (!this.#closed) for (const event of events) this.#adopt(event);
       return answer;
     } catch {
       // It is slow, gone, or older than this request: then nothing is shown of it.
@@ -289,6 +288,12 @@ export class ClusterView {
     } finally {
       other.asked = false;
     }
+  }
+
+  /** Another node's event keeps its time, because nobody may have asked for it for hours. */
+  #adopt(event: ClusterEvent): void {
+    if (this.#log.events.some((seen) => isSame(seen, event) && seen.at_ms === event.at_ms)) return;
+    this.#happened([withoutId(event)], false, Math.min(event.at_ms, this.#options.runtime.wallMs()));
   }
 
   #answer({ since, history }: SampleRequest): SampleAnswer {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import type { Log } from "../../log.ts";
+import type { Log } from "../../telemetry/log.ts";
 import { logHappenings } from "./event-lines.ts";
 import type { Happening } from "./table-events.ts";
 
@@ -32,18 +32,18 @@ const all: readonly Happening[] = [
 
 test("a node logs what concerns itself", () => {
   expect(logged("a", false, all)).toEqual([
-    'info {"event":"partitions-handed-over","partitions":8,"from":"b","to":"a"} 8 partitions went from b to a',
-    'info {"event":"partitions-handed-over","partitions":1,"from":"a","to":"c"} 1 partition went from a to c',
+    'info {"event":"partitions-handed-over","partitions":8,"from":"b","to":"a"} 8 partitions moved from b to a',
+    'info {"event":"partitions-handed-over","partitions":1,"from":"a","to":"c"} 1 partition moved from a to c',
     'warn {"event":"partitions-promoted","partitions":3,"from":"d"} 3 partitions taken over from d, which died',
-    'info {"event":"partitions-recovered","partitions":5} 5 partitions back from the disk',
-    'info {"event":"evicting"} memory is short: entries are evicted',
+    'info {"event":"partitions-recovered","partitions":5} 5 partitions restored from disk',
+    'info {"event":"evicting"} memory limit reached: evicting entries',
     'info {"event":"evicting-ended"} no entry has been evicted for 10 s',
   ]);
 });
 
 test("what concerns no node is logged by the one that coordinates", () => {
   expect(logged("x", true, all)).toEqual([
-    'info {"event":"copies-missing","partitions":7} 7 partitions with too few copies',
-    'info {"event":"copies-complete"} no copy is missing any more',
+    'info {"event":"copies-missing","partitions":7} 7 partitions with too few replicas',
+    'info {"event":"copies-complete"} all partitions are fully replicated again',
   ]);
 });

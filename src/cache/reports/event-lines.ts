@@ -1,5 +1,5 @@
 /** Which of the cluster's events a node logs: those that concern itself and are logged nowhere else. */
-import type { Log } from "../../log.ts";
+import type { Log } from "../../telemetry/log.ts";
 import type { Happening } from "./table-events.ts";
 
 /** `coordinates`: whether this node does; what concerns no node is logged by that one. */
@@ -12,19 +12,19 @@ export function logHappenings(
   for (const { kind, node, from = "", partitions = 0 } of happenings) {
     const isOwn = node === self;
     if (kind === "handed-over" && (isOwn || from === self)) {
-      const message = `${counted(partitions)} went from ${from} to ${node}`;
+      const message = `${counted(partitions)} moved from ${from} to ${node}`;
       log.info({ event: "partitions-handed-over", partitions, from, to: node }, message);
     } else if (kind === "promoted" && isOwn) {
       const message = `${counted(partitions)} taken over from ${from}, which died`;
       log.warn({ event: "partitions-promoted", partitions, from }, message);
     } else if (kind === "recovered" && isOwn) {
-      log.info({ event: "partitions-recovered", partitions }, `${counted(partitions)} back from the disk`);
+      log.info({ event: "partitions-recovered", partitions }, `${counted(partitions)} restored from disk`);
     } else if (kind === "degraded" && coordinates) {
-      log.info({ event: "copies-missing", partitions }, `${counted(partitions)} with too few copies`);
+      log.info({ event: "copies-missing", partitions }, `${counted(partitions)} with too few replicas`);
     } else if (kind === "restored" && coordinates) {
-      log.info({ event: "copies-complete" }, "no copy is missing any more");
+      log.info({ event: "copies-complete" }, "all partitions are fully replicated again");
     } else if (kind === "evicting" && isOwn) {
-      log.info({ event: "evicting" }, "memory is short: entries are evicted");
+      log.info({ event: "evicting" }, "memory limit reached: evicting entries");
     } else if (kind === "evicting-ended" && isOwn) {
       log.info({ event: "evicting-ended" }, "no entry has been evicted for 10 s");
     }

@@ -36,7 +36,9 @@ test("it keeps the last 200, with what another node saw before in front", () => 
   const log = new EventLog();
   for (let i = 0; i < 150; i++) log.add([{ kind: "joined", node: `n${i}` }], i * 1_000);
   expect(log.since(148).events.map(({ node }) => node)).toEqual(["n148", "n149"]);
-  log.prepend(log.events.map((event) => ({ ...event, node: `before-${event.node}` })));
+  log.prepend(
+    log.events.map((event) => ({ ...event, node: `before-${event.node}`, at_ms: event.at_ms - 150_000 })),
+  );
   expect([log.events.length, log.events[0]!.node, log.events.at(-1)!.node]).toEqual([
     200,
     "before-n100",
@@ -45,4 +47,14 @@ test("it keeps the last 200, with what another node saw before in front", () => 
   const ids = log.events.map(({ id }) => id);
   expect(ids).toEqual([...ids].sort((a, b) => a - b));
   expect(log.add([{ kind: "left", node: "x" }], 0)[0]!.id).toBeGreaterThan(ids.at(-1)!);
+});
+
+test("events stay in order of time when one is updated or arrives late", () => {
+  const log = new EventLog();
+  const move = { kind: "handed-over", node: "c", from: "a", partitions: 8 } as const;
+  log.add([move], 1_000);
+  log.add([{ kind: "joined", node: "d" }], 2_000);
+  log.add([move], 3_000);
+  log.add([{ kind: "evicting", node: "b" }], 500);
+  expect(log.events.map(({ at_ms }) => at_ms)).toEqual([500, 2_000, 3_000]);
 });

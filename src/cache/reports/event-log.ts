@@ -42,13 +42,21 @@ export class EventLog {
   /** Puts what another node saw, before this one was there, in front. */
   prepend(earlier: readonly ClusterEvent[]): void {
     const all = [...earlier, ...this.#events].slice(-eventsMax);
+    all.sort((a, b) => a.at_ms - b.at_ms);
+    // The ids change.
+    this.#sides.clear();
     this.#events = all.map((event, i) => ({ ...event, id: i + 1 }));
     this.#ids = Math.max(this.#ids, all.length);
   }
 
+  /** In order of time: another node's events arrive late. */
+  #insert(event: ClusterEvent): void {
+    this.#events.splice(this.#events.findLastIndex(({ at_ms }) => at_ms <= event.at_ms) + 1, 0, event);
+  }
+
   #append(happening: Happening, atMs: number): ClusterEvent {
     const event = { id: ++this.#ids, at_ms: Math.round(atMs), ...happening };
-    this.#events.push(event);
+    this.#insert(event);
     const { node, from } = happening;
     if (from !== undefined) this.#sides.set(event.id, { nodes: new Set([node]), from: new Set([from]) });
     if (this.#events.length > eventsMax) this.#sides.delete(this.#events.shift()!.id);
@@ -72,7 +80,8 @@ export class EventLog {
         ...(sides.nodes.size > 1 && { more_nodes: sides.nodes.size - 1 }),
         ...(sides.from.size > 1 && { more_from: sides.from.size - 1 }),
       };
-      this.#events[i] = grown;
+      this.#events.splice(i, 1);
+      this.#insert(grown);
       return grown;
     }
     return undefined;

@@ -1,14 +1,17 @@
 /** What a node shows of itself every second: less than a snapshot, which looks at every row of the table. */
-import { OperationCounters } from "../../metrics/operations.ts";
-import type { DiskReading } from "../../metrics/snapshot.ts";
+
+import type { Runtime } from "../../base/runtime.ts";
 import type { Ring } from "../../ring/ring.ts";
-import type { Runtime } from "../../runtime.ts";
+import { OperationCounters } from "../../telemetry/metrics/operations.ts";
+import type { DiskReading } from "../../telemetry/metrics/snapshot.ts";
 import type { Persistence } from "../persistence/persistence.ts";
+import { atticWarning } from "./attic-warning.ts";
 import type { Measures } from "./sampler.ts";
 import type { CountedParts } from "./snapshot.ts";
 
 /** With `everysec` writes wait after two seconds without a sync. */
 const lagMsMax = 5_000;
+const executedLevel = 3;
 
 export function measuresOf(ring: Ring, parts: CountedParts, runtime: Runtime): Measures {
   const { partitions, keeper, stores, counters, namespaces, persistence } = parts;
@@ -17,9 +20,13 @@ export function measuresOf(ring: Ring, parts: CountedParts, runtime: Runtime): M
     incarnation: ring.incarnation,
     atMs: runtime.monotonicMs(),
     operations: (counters ?? new OperationCounters(runtime)).read(),
-    ...{ entries, evicted, hits, misses },
+    entries,
+    evicted,
+    hits,
+    misses,
     namespaces: namespaces.read(),
     hotKeys: partitions.hotKeys.read(runtime.monotonicMs()),
+    ...(ring.featureLevel >= executedLevel && { executed: partitions.hotKeys.operations }),
     backupEntries: keeper.backups().entries,
     memoryBytes: stores.memory.usedBytes,
     memoryMaxBytes: stores.memory.limitBytes,
@@ -43,12 +50,14 @@ export function standingOf(
 export function diskWarnings(node: string, disk: DiskReading | undefined): string[] {
   if (disk === undefined) return [];
   if (disk.hasFailed)
-    return [`the disk of ${node} has failed: it keeps nothing any more and serves from memory`];
+    return [`the disk of ${node} has failed: it is serving from memory without persistence`];
   const warnings: string[] = [];
-  if (disk.isFull) warnings.push(`the disk of ${node} is full: nothing can be added until there is room`);
+  if (disk.isFull)
+    warnings.push(`the disk of ${node} is full: writes that add data are rejected until space is freed`);
+  if (disk.atticBytes > 0) warnings.push(atticWarning(node));
   if ((disk.lagMs ?? 0) > lagMsMax) {
     const seconds = Math.round(disk.lagMs! / 1_000);
-    warnings.push(`the disk of ${node} is slow: it lacks what was written in the last ${seconds} s`);
+    warnings.push(`the disk of ${node} is slow: writes from the last ${seconds} s are not synced yet`);
   }
   return warnings;
 }

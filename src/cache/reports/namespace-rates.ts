@@ -1,5 +1,5 @@
 /** How much each namespace is read, and found: smoothed, as the ratio of a single second says little of one that is read now and then. */
-import { NamespaceCounts, type NamespaceReading } from "../../metrics/namespaces.ts";
+import { NamespaceCounts, type NamespaceReading } from "../../telemetry/metrics/namespaces.ts";
 import type { NamespaceSample } from "./report.ts";
 
 /** What is older counts for less and less. */

@@ -1,7 +1,8 @@
 /** What waits on a node, for those who check that everything has a bound. */
-import { unconfirmedBytesMax } from "../replication/backup-link.ts";
-import { waitingMax } from "../replication/unsettled.ts";
-import { waitersMax } from "../requests/waiting-room.ts";
+
+import { waitingMax } from "../partition/uncommitted.ts";
+import { unconfirmedBytesMax } from "../replication/replica-link.ts";
+import { waitersMax } from "../routing/waiting-room.ts";
 import type { CountedParts } from "./snapshot.ts";
 
 /** `size` may pass `max` by what one turn adds. */

@@ -3,10 +3,11 @@
  * is missing in the cluster, as then any one node can die without loss. That is asked once in the life of a member. Later a missing copy is
  * not this node's doing: if one node died, all others would drop out of their load balancer at once.
  */
-import type { Log } from "../../log.ts";
+
+import type { Runtime, Timer } from "../../base/runtime.ts";
+import { incompletePartitions, memberOf } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
-import { incompletePartitions, memberOf } from "../../ring/table.ts";
-import type { Runtime, Timer } from "../../runtime.ts";
+import type { Log } from "../../telemetry/log.ts";
 
 export interface ReadinessOptions {
   readonly ring: Ring;
@@ -58,7 +59,10 @@ export class Readiness {
     }
     if (incompletePartitions(table).length > 0) return;
     const tookMs = Math.round(runtime.monotonicMs() - this.#sinceMs);
-    log.info({ event: "ready", tookMs }, "this node has its share and no copy is missing");
+    log.info(
+      { event: "ready", tookMs },
+      "this node has its partitions, and all partitions are fully replicated",
+    );
     this.#complete();
   }
 
@@ -68,7 +72,7 @@ export class Readiness {
     const partitions = incompletePartitions(ring.table).length;
     log.warn(
       { event: "ready-incomplete", partitions, timeoutMs },
-      `ready after ${timeoutMs} ms though ${partitions} partitions move or lack a copy: stopping another node may lose entries`,
+      `ready after ${timeoutMs} ms although ${partitions} partitions are moving or under-replicated: stopping another node may lose entries`,
     );
     this.#complete();
   }

@@ -7,6 +7,10 @@ export interface NodeSample {
   readonly at_ms: number;
   /** Operations of its clients that ended, whichever node carried them out. Null: not counted. */
   readonly operations_per_second: number | null;
+  /** Operations that it executed as the owner, whichever node received them. Absent below feature level 3. */
+  readonly executed_per_second?: number | null;
+  /** Failed operations of its clients. Absent below feature level 3. */
+  readonly errors_per_second?: number | null;
   /** Of the reads that it carried out as the owner, from 0 to 1; null if there were none. */
   readonly hit_ratio: number | null;
   /** Of its clients' operations, from request to answer; null if there were none. */
@@ -73,6 +77,10 @@ export interface SampleHistory {
   readonly latency_p50_seconds: readonly (number | null)[];
   readonly latency_p99_seconds: readonly (number | null)[];
   readonly memory_bytes: readonly (number | null)[];
+  /** This column and the next two are absent below feature level 3. */
+  readonly executed_per_second?: readonly (number | null)[];
+  readonly errors_per_second?: readonly (number | null)[];
+  readonly evicted_per_second?: readonly (number | null)[];
 }
 
 export const eventKinds = [
@@ -265,6 +273,8 @@ export interface StatusReport {
   readonly warnings: readonly string[];
   /** What all members know and use towards each other; absent from reports of the first releases. */
   readonly feature_level?: number;
+  /** This node's Redis port; absent if it has none. */
+  readonly redis_port?: number;
   /** How many this node is configured with; the coordinator's counts. */
   readonly backups: number;
   readonly members: readonly {
@@ -298,6 +308,8 @@ export interface StatusReport {
   readonly on_disks?: Readonly<Record<string, number>>;
   /** Partitions that at most one disk has, though two could. Absent if no node has a disk. */
   readonly on_one_disk_partitions?: number;
+  /** Sorted ids of the stopped nodes whose disks have partitions that no living node has. Absent if there are none. */
+  readonly awaited_disks?: readonly string[];
   /** Partitions with fewer copies than they are to have, given the nodes that there are. */
   readonly under_replicated_partitions: number;
   /** Partitions of which a node is being given a copy. */

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
-import { Kind, OperationCounters, Via } from "../../metrics/operations.ts";
+import { Kind, OperationCounters, Via } from "../../telemetry/metrics/operations.ts";
 import { Sampler } from "./sampler.ts";
 
 let runtime: ManualRuntime;

@@ -2,11 +2,11 @@
  * Measures this node once a second and keeps the last minutes, so that whoever begins to watch sees what came before. While nobody asks anything of the node
  * it measures less often, and fills in what it left out.
  */
-import { residentBytes } from "../../machine.ts";
-import type { NamespaceReading } from "../../metrics/namespaces.ts";
-import { type Counted, type DiskReading, ratesBetween } from "../../metrics/snapshot.ts";
-import { type Runtime, type Timer, untilNext } from "../../runtime.ts";
-import type { HotKey } from "../replication/hot-keys.ts";
+import { residentBytes } from "../../base/machine.ts";
+import { type Runtime, type Timer, untilNext } from "../../base/runtime.ts";
+import type { NamespaceReading } from "../../telemetry/metrics/namespaces.ts";
+import { type Counted, type DiskReading, ratesBetween } from "../../telemetry/metrics/snapshot.ts";
+import type { HotKey } from "../partition/hot-keys.ts";
 import { NamespaceRates } from "./namespace-rates.ts";
 import type { DiskSample, HotKeySample, NodeSample, SampleHistory } from "./report.ts";
 
@@ -23,6 +23,8 @@ const restSamples = 5;
 export interface Measures extends Counted {
   readonly namespaces: readonly NamespaceReading[];
   readonly hotKeys: readonly HotKey[];
+  /** Operations executed as the owner. Absent below feature level 3, where samples keep their older form. */
+  readonly executed?: number;
   readonly entries: number;
   readonly backupEntries: number;
   readonly memoryBytes: number;
@@ -76,8 +78,8 @@ export class Sampler {
 
   history(): SampleHistory {
     const latest = this.latest();
-    const column = <K extends keyof NodeSample>(name: K): NodeSample[K][] =>
-      this.#samples.map((sample) => sample[name]);
+    const column = <K extends keyof NodeSample>(name: K): (NonNullable<NodeSample[K]> | null)[] =>
+      this.#samples.map((sample) => sample[name] ?? null);
     return {
       end_ms: latest?.at_ms ?? 0,
       operations_per_second: column("operations_per_second"),
@@ -85,6 +87,11 @@ export class Sampler {
       latency_p50_seconds: column("latency_p50_seconds"),
       latency_p99_seconds: column("latency_p99_seconds"),
       memory_bytes: column("memory_bytes"),
+      ...(latest?.executed_per_second !== undefined && {
+        executed_per_second: column("executed_per_second"),
+        errors_per_second: column("errors_per_second"),
+        evicted_per_second: column("evicted_per_second"),
+      }),
     };
   }
 
@@ -99,6 +106,12 @@ export class Sampler {
     const sample: NodeSample = {
       at_ms: Math.round(runtime.wallMs()),
       operations_per_second: rates === undefined ? null : Math.round(rates.operationsPerSecond),
+      ...(now.executed !== undefined && {
+        executed_per_second: Math.round(
+          (now.executed - (this.#before.executed ?? now.executed)) / spanSeconds,
+        ),
+        errors_per_second: rounded(rates?.failuresPerSecond, 1),
+      }),
       hit_ratio: rounded(rates?.hitRatio, 4),
       latency_p50_seconds: secondsOf(rates?.p50Ms),
       latency_p99_seconds: secondsOf(rates?.p99Ms),
@@ -143,7 +156,8 @@ export class Sampler {
     const sample = this.take();
     for (let i = 0; i < count; i++) this.#samples.push(sample);
     this.#samples.splice(0, this.#samples.length - samplesMax);
-    const isQuiet = sample.operations_per_second === 0 && sample.evicted_per_second === 0;
+    const isQuiet =
+      sample.operations_per_second === 0 && !sample.executed_per_second && sample.evicted_per_second === 0;
     this.#quietSamples = isQuiet ? this.#quietSamples + 1 : 0;
     this.#options.sampled(sample);
   }

@@ -1,16 +1,16 @@
 import { afterEach, expect, test } from "vitest";
 import { ask } from "../../../tests/support/ask.ts";
 import { until } from "../../../tests/support/recorder.ts";
-import { defaultNodeConfig } from "../../config.ts";
+import { systemRuntime as runtime } from "../../base/runtime.ts";
+import { defaultNodeConfig } from "../../config/config.ts";
 import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
-import { silentLog } from "../../log.ts";
-import { countOf } from "../../metrics/histogram.ts";
-import { Kind, Path, Via } from "../../metrics/operations.ts";
-import { type NodeSnapshot, ratesBetween } from "../../metrics/snapshot.ts";
 import { MemoryTransport } from "../../peers/memory-transport.ts";
-import { systemRuntime as runtime } from "../../runtime.ts";
+import { silentLog } from "../../telemetry/log.ts";
+import { countOf } from "../../telemetry/metrics/histogram.ts";
+import { Kind, Path, Via } from "../../telemetry/metrics/operations.ts";
+import { type NodeSnapshot, ratesBetween } from "../../telemetry/metrics/snapshot.ts";
+import { Code, ofKey, runOf, setOf } from "../keyspace/operation.ts";
 import { CacheNode } from "../node.ts";
-import { Code, ofKey, runOf, setOf } from "../operations/operation.ts";
 
 const store = new MemoryStore(runtime);
 const transport = new MemoryTransport(runtime);

@@ -1,26 +1,27 @@
 /** Puts together what a node knows of itself: nothing here counts, it only looks. */
-import type { BufferBudget } from "../../budget.ts";
-import type { Namespaces } from "../../metrics/namespaces.ts";
-import { OperationCounters } from "../../metrics/operations.ts";
-import type { NodeSnapshot } from "../../metrics/snapshot.ts";
-import { thisRelease } from "../../release.ts";
+
+import type { Runtime } from "../../base/runtime.ts";
+import { thisRelease } from "../../config/release.ts";
+import type { BufferBudget } from "../../net/buffer-budget.ts";
+import { livingMembers } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
-import { livingMembers } from "../../ring/table.ts";
-import type { Runtime } from "../../runtime.ts";
+import type { Namespaces } from "../../telemetry/metrics/namespaces.ts";
+import { OperationCounters } from "../../telemetry/metrics/operations.ts";
+import type { NodeSnapshot } from "../../telemetry/metrics/snapshot.ts";
+import type { CacheHost } from "../host/cache-host.ts";
 import type { NearReader } from "../near/near-reader.ts";
 import type { Readers } from "../near/readers.ts";
+import type { Partitions } from "../partition/partitions.ts";
+import type { Stores } from "../partition/stores.ts";
 import type { Persistence } from "../persistence/persistence.ts";
-import type { CacheKeeper } from "../replication/cache-keeper.ts";
-import type { Partitions } from "../replication/partitions.ts";
-import type { Stores } from "../replication/stores.ts";
-import type { Router } from "../requests/router.ts";
+import type { Router } from "../routing/router.ts";
 import type { StatusReport } from "./report.ts";
 
 /** What a node consists of beside its ring, and what counts. */
 export interface CountedParts {
   readonly partitions: Partitions;
   readonly router: Router;
-  readonly keeper: CacheKeeper;
+  readonly keeper: CacheHost;
   readonly stores: Stores;
   readonly budget: BufferBudget;
   /** Undefined: it keeps nothing on a disk. */

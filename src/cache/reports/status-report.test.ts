@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
+import { emptyTable, type Member, type Row, type Table } from "../../ring/partition-map/partition-map.ts";
 import type { RingStats } from "../../ring/ring-options.ts";
-import { emptyTable, type Member, type Row, type Table } from "../../ring/table.ts";
 import { statsReport, statusReport } from "./status-report.ts";
 
 function member(id: string, extra: Partial<Member> = {}): Member {

@@ -1,8 +1,14 @@
 /** What a node tells about itself and about the cluster as it knows it: pure sums over the table and a few counters. */
-import type { NodeConfig } from "../../config.ts";
-import { hasDisk } from "../../ring/disks.ts";
+import type { NodeConfig } from "../../config/config.ts";
+import { hasDisk } from "../../ring/partition-map/disks.ts";
+import {
+  aboutOf,
+  featureLevelOf,
+  type Member,
+  type Row,
+  type Table,
+} from "../../ring/partition-map/partition-map.ts";
 import type { RingStats } from "../../ring/ring-options.ts";
-import { aboutOf, featureLevelOf, type Member, type Row, type Table } from "../../ring/table.ts";
 import type { StatsReport, StatusReport } from "./report.ts";
 import { clientReport, memberReport, type Telling } from "./table-report.ts";
 
@@ -105,6 +111,7 @@ export function statusReport({
     clients: clients.map(clientReport),
     copies: Object.fromEntries(count(copies)),
     ...diskCounts(table),
+    ...awaitedDisks(table, copies),
     under_replicated_partitions: lacking.size,
     copying_partitions: table.rows.filter((row) => isCopying(row, living)).length,
     moving_partitions: table.rows.filter((row) => row.incoming !== "").length,
@@ -147,6 +154,16 @@ function diskCounts({ members, rows }: Table): Pick<StatusReport, "on_disks" | "
     on_disks: Object.fromEntries(count(disks)),
     on_one_disk_partitions: rows.filter((row, partition) => disks[partition]! < 2 && couldBeTwo(row)).length,
   };
+}
+
+function awaitedDisks(
+  { members, rows }: Table,
+  copies: readonly number[],
+): Pick<StatusReport, "awaited_disks"> {
+  const unavailable = rows.filter((_, partition) => copies[partition] === 0);
+  const holders = new Set(unavailable.flatMap(({ owner, backups }) => [owner, ...backups]));
+  const awaited = members.filter((member) => holders.has(member.id) && hasDisk(member));
+  return awaited.length === 0 ? {} : { awaited_disks: awaited.map(({ id }) => id).sort() };
 }
 
 function livingIds(table: Table): ReadonlySet<string> {

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { emptyTable, type Member, type Row, type Table } from "../../ring/table.ts";
+import { emptyTable, type Member, type Row, type Table } from "../../ring/partition-map/partition-map.ts";
 import type { TableReport } from "./report.ts";
 import { countFew, strengthEvents, tableEvents } from "./table-events.ts";
 import { tableChange, tableReport } from "./table-report.ts";

@@ -1,5 +1,11 @@
 /** What a newer table means to somebody who looks after the cluster. Pure. */
-import { changedPartitions, type Member, membersDiffer, type Row, type Table } from "../../ring/table.ts";
+import {
+  changedPartitions,
+  type Member,
+  membersDiffer,
+  type Row,
+  type Table,
+} from "../../ring/partition-map/partition-map.ts";
 import type { ClusterEvent } from "./report.ts";
 
 /** An event before it is numbered. */

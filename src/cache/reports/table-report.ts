@@ -1,6 +1,7 @@
 /** The table for those who watch: as columns, and as what has changed since the one before. Pure. */
-import { formatAddress } from "../../addresses.ts";
-import type { About } from "../../release.ts";
+
+import type { About } from "../../config/release.ts";
+import { formatAddress } from "../../net/addresses.ts";
 import {
   aboutOf,
   changedPartitions,
@@ -8,7 +9,7 @@ import {
   type Member,
   type Row,
   type Table,
-} from "../../ring/table.ts";
+} from "../../ring/partition-map/partition-map.ts";
 import type { ClientReport, MemberReport, RowReport, TableChange, TableReport } from "./report.ts";
 
 /** What a member says of itself: `Ring.inside` knows more of that than the table. */

@@ -1,12 +1,13 @@
 /** Follows a partition for those who watch it. They are told of a change once it can't be taken back, and nobody may be told anything older. */
-import type { Runtime } from "../../runtime.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import { prefixOf } from "../../storage/databases.ts";
 import { Invalidation } from "../../storage/invalidations.ts";
 import type { Key } from "../../storage/span.ts";
-import { type Effect, EffectKind } from "../operations/effects.ts";
-import { isReserved } from "../operations/fragments.ts";
+import { type Effect, EffectKind } from "../keyspace/effects.ts";
+import { isReserved } from "../keyspace/fragments.ts";
+import type { OwnedPartition } from "../partition/owned-partition.ts";
+import type { OneWrite } from "../protocol/write-wire.ts";
 import type { Follower } from "../replication/follower.ts";
-import type { OwnedPartition } from "../replication/owned-partition.ts";
-import type { OneWrite } from "../replication/write-wire.ts";
 import { type Change, ChangeKind } from "./change.ts";
 import { eventsOf } from "./entry-events.ts";
 
@@ -101,7 +102,7 @@ export class ChangeFollower implements Follower {
     const kind = invalidations[encoded[0]!];
     // Nothing is left to end.
     if (kind === undefined) return;
-    this.#add(kind, encoded.toString("latin1", invalidationHeaderBytes));
+    this.#add(kind, subjectOf(encoded));
     const before = this.#ended;
     this.#ended = new Map();
     for (const key of this.#options.watchedKeys()) {
@@ -136,4 +137,12 @@ const invalidations: Readonly<Partial<Record<number, ChangeKind>>> = {
   [Invalidation.deleteTag]: ChangeKind.deleteTag,
   [Invalidation.expireTag]: ChangeKind.expireTag,
   [Invalidation.clear]: ChangeKind.clear,
+  [Invalidation.clearDatabase]: ChangeKind.clear,
 };
+
+/** The tag or key prefix of an invalidation. */
+function subjectOf(encoded: Buffer): string {
+  if (encoded[0] !== Invalidation.clearDatabase) return encoded.toString("latin1", invalidationHeaderBytes);
+  const database = encoded[invalidationHeaderBytes]!;
+  return database === 0 ? "" : prefixOf(database).toString("latin1");
+}

@@ -1,5 +1,5 @@
 /** What whoever watches is told, and how owners and watchers speak of it. */
-import { RingcacheError } from "../../errors.ts";
+import { RingcacheError } from "../../base/errors.ts";
 
 /** The numbers are on the wire. */
 export const ChangeKind = {
@@ -80,7 +80,7 @@ export function decodeFeedRequest(payload: Buffer): FeedRequest {
   const { id, filter, after } = request;
   const names = [filter?.key, filter?.prefix].filter((name) => typeof name === "string");
   if (names.length === 1 && Number.isSafeInteger(after) && typeof id === "string") return request;
-  throw new RingcacheError("FRAME_INVALID", "no watcher asks like that");
+  throw new RingcacheError("FRAME_INVALID", "invalid watch request");
 }
 
 export function decodeFeedAnswer(payload: Buffer): FeedAnswer {

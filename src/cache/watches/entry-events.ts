@@ -1,13 +1,13 @@
 /** What Redis calls a change of an entry, as its keyspace notifications have it. */
 import { Type } from "../../storage/extension.ts";
-import { expiryAt } from "../expiry.ts";
-import { aggregateFlag } from "../operations/combining.ts";
-import { type Effect, EffectKind } from "../operations/effects.ts";
-import { persists } from "../operations/field-expiry.ts";
-import { ListFlag } from "../operations/lists.ts";
-import { Code, type Operation } from "../operations/operation.ts";
-import { RangeFlag } from "../operations/sorted-ranges.ts";
-import { AddFlag } from "../operations/sorted-sets.ts";
+import { type Effect, EffectKind } from "../keyspace/effects.ts";
+import { expiryAt } from "../keyspace/expiry.ts";
+import { Code, type Operation } from "../keyspace/operation.ts";
+import { storeEventOf } from "../operations/types/combining.ts";
+import { persists } from "../operations/types/field-expiry.ts";
+import { ListFlag } from "../operations/types/lists.ts";
+import { RangeFlag } from "../operations/types/sorted-ranges.ts";
+import { AddFlag } from "../operations/types/sorted-sets.ts";
 
 /** Of operations that are always called the same; a collection without members is deleted, too. */
 const names: Readonly<Partial<Record<Code, string>>> = {
@@ -32,8 +32,6 @@ const names: Readonly<Partial<Record<Code, string>>> = {
 /** Those that store what they have made: nothing comes of an empty result but that the key is deleted. */
 const storing = new Set<Code>([Code.storeCombined, Code.storeSortedRange, Code.restore]);
 
-const combined = ["unionstore", "interstore", "diffstore"];
-
 /** The events of one change, in their order. `by`: what has made it; `nowMs`: of the partition's clock. */
 export function eventsOf(
   { kind, key }: Pick<Effect, "kind" | "key">,
@@ -42,7 +40,13 @@ export function eventsOf(
 ): readonly string[] {
   const { code, flags, numbers } = by;
   const isDeleted = kind === EffectKind.delete;
+  if (code === Code.rollback) return [];
+  if (code === Code.label) {
+    const event = by.values[isDeleted ? 1 : 0]!.latin1;
+    return event === "" ? [] : [event];
+  }
   if (code === Code.rename) return [isDeleted ? "rename_from" : "rename_to"];
+  if (code === Code.move) return [isDeleted ? "move_from" : "move_to"];
   const name = names[code] ?? nameOf(by, key.latin1 === by.keys[0]?.latin1);
   if (name === undefined) return isDeleted ? ["del"] : ofValue(kind, by);
   const isOver = code === Code.hashExpire && flags !== persists && expiryAt(numbers[0]!, nowMs) <= nowMs;
@@ -75,7 +79,7 @@ function nameOf({ code, flags }: Operation, isFirst: boolean): string | undefine
     case Code.sortedAdd:
       return (flags & AddFlag.add) === 0 ? "zadd" : "zincr";
     case Code.storeCombined:
-      return `${flags < aggregateFlag ? "s" : "z"}${combined[flags % aggregateFlag]}`;
+      return storeEventOf(flags);
     case Code.sortedPop:
     case Code.sortedTake:
       if ((flags & RangeFlag.count) === 0) return (flags & RangeFlag.reverse) === 0 ? "zpopmin" : "zpopmax";

@@ -1,5 +1,5 @@
 /** What one watcher has yet to be told by this owner. */
-import { planted } from "../../planted.ts";
+import { mutants } from "../../base/mutants.ts";
 import {
   type Change,
   ChangeKind,
@@ -52,7 +52,7 @@ export class Feed {
     const sizeBytes = changeSizeBytes(change);
     const isFull = this.#sizeBytes + sizeBytes > feedSizeBytesMax;
     if (isFull || this.#held.sizeBytes + sizeBytes > feedsSizeBytesMax) {
-      if (planted.dropWithoutGap) return;
+      if (mutants.dropWithoutGap) return;
       // A gap stands for all that the watcher hasn't got.
       this.#take(this.#changes.length);
       this.#push({ ...change, kind: ChangeKind.gap, name: "" });
@@ -64,7 +64,7 @@ export class Feed {
     const asked = this.#asked;
     this.#asked = undefined;
     asked?.({ state, from: this.#from, changes: [...this.#changes] });
-    if (planted.sentIsHeard && asked !== undefined) this.#take(this.#changes.length);
+    if (mutants.sentIsHeard && asked !== undefined) this.#take(this.#changes.length);
   }
 
   end(): void {

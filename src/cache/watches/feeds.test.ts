@@ -2,14 +2,15 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { b } from "../../../tests/support/owner.ts";
+import { testHost } from "../../../tests/support/owner-host.ts";
 import { testStores } from "../../../tests/support/stores.ts";
-import type { Relay } from "../../ring/relay.ts";
-import { Code, ofKey, setOf } from "../operations/operation.ts";
-import type { BackupLink } from "../replication/backup-link.ts";
-import { BackupStream } from "../replication/backup-stream.ts";
-import { OwnedPartition } from "../replication/owned-partition.ts";
-import { Partitions } from "../replication/partitions.ts";
-import { Receipts } from "../replication/receipts.ts";
+import type { Relay } from "../../ring/health/relay.ts";
+import { Code, ofKey, setOf } from "../keyspace/operation.ts";
+import { DedupRecords } from "../partition/deduplication.ts";
+import { OwnedPartition } from "../partition/owned-partition.ts";
+import { Partitions } from "../partition/partitions.ts";
+import type { ReplicaLink } from "../replication/replica-link.ts";
+import { ReplicaStream } from "../replication/replica-stream.ts";
 import { ChangeKind, type FeedAnswer, type FeedRequest, type Filter } from "./change.ts";
 import { Feeds } from "./feeds.ts";
 
@@ -32,8 +33,8 @@ afterEach(() => {
 });
 
 function own(since: number): OwnedPartition {
-  const data = { store: testStores().create(), receipts: new Receipts(), lsn: 0, clockOffsetMs: 0 };
-  const one = new OwnedPartition("a", 0, since, data);
+  const data = { store: testStores().create(), receipts: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
+  const one = new OwnedPartition(testHost("a"), 0, since, data);
   one.serving = true;
   partitions.open(one);
   return one;
@@ -66,8 +67,8 @@ test("it begins with a gap, and a change is told once all backups have it", asyn
   write("k");
   await runtime.advance(0);
   expect(first.told).toEqual(["set k"]);
-  const link = { unconfirmedBytes: 0, add: () => {} } as unknown as BackupLink;
-  const backup = new BackupStream(owned, 1, b, link);
+  const link = { unconfirmedBytes: 0, add: () => {} } as unknown as ReplicaLink;
+  const backup = new ReplicaStream(owned, 1, b, link);
   backup.required = true;
   backup.startAt(owned.data.lsn);
   owned.follow(backup);

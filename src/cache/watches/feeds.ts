@@ -2,14 +2,15 @@
  * The owner's side of watching: tells watchers what changes in the partitions that this node owns. What may have changed while it didn't own one, or while a watcher was too
  * slow, is told as a gap. Watchers ask, so that each gets no more than it takes.
  */
+
+import { mutants } from "../../base/mutants.ts";
+import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { IncomingRequest } from "../../peers/messages.ts";
-import { planted } from "../../planted.ts";
-import { PeerKind } from "../../ring/calls.ts";
-import type { Relay } from "../../ring/relay.ts";
-import type { Runtime, Timer } from "../../runtime.ts";
+import type { Relay } from "../../ring/health/relay.ts";
+import { PeerKind } from "../../ring/rpc/calls.ts";
 import { type Key, keyOf } from "../../storage/span.ts";
-import type { OwnedPartition } from "../replication/owned-partition.ts";
-import type { Partitions } from "../replication/partitions.ts";
+import type { OwnedPartition } from "../partition/owned-partition.ts";
+import type { Partitions } from "../partition/partitions.ts";
 import {
   type Change,
   ChangeKind,
@@ -66,7 +67,7 @@ export class Feeds {
   activated(owned: OwnedPartition): void {
     if (this.#byId.size === 0) return;
     this.#follow(owned);
-    if (!planted.takeOverSilently) this.#tell([gapOf(owned)]);
+    if (!mutants.takeOverSilently) this.#tell([gapOf(owned)]);
   }
 
   /** As a watcher on another node does. */

@@ -2,11 +2,11 @@
  * The watcher's side: a feed at each member that owns something of what is watched. Its first word is a gap, and there is another one whenever changes may have been missed: so
  * whoever looks at everything after each gap, and at what changes otherwise, is never behind for good.
  */
-import { RingcacheError } from "../../errors.ts";
-import { PeerKind } from "../../ring/calls.ts";
+import { RingcacheError } from "../../base/errors.ts";
+import { type Runtime, sleep, type Timer } from "../../base/runtime.ts";
+import { isAnother, livingMembers, type Member, type Table } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
-import { isAnother, livingMembers, type Member, type Table } from "../../ring/table.ts";
-import { type Runtime, sleep, type Timer } from "../../runtime.ts";
+import { PeerKind } from "../../ring/rpc/calls.ts";
 import {
   type Change,
   ChangeKind,
@@ -196,7 +196,7 @@ export class Watcher {
   }
 
   #fail({ id }: Member): void {
-    this.#error = new RingcacheError("OVERLOADED", `node "${id}" has as many watchers as it can`);
+    this.#error = new RingcacheError("OVERLOADED", `node "${id}" has reached its watcher limit`);
     this.#wake();
   }
 

@@ -1,8 +1,8 @@
 /** Watching in one node: what it tells watchers as an owner, and the watchers that it has itself. */
-import { RingcacheError } from "../../errors.ts";
+import { RingcacheError } from "../../base/errors.ts";
+import type { Runtime } from "../../base/runtime.ts";
 import type { Ring } from "../../ring/ring.ts";
-import type { Runtime } from "../../runtime.ts";
-import type { Partitions } from "../replication/partitions.ts";
+import type { Partitions } from "../partition/partitions.ts";
 import type { Filter } from "./change.ts";
 import { Feeds } from "./feeds.ts";
 import { Watcher } from "./watcher.ts";
@@ -29,11 +29,14 @@ export class Watches {
   open(filter: Filter): Watcher {
     if (this.#ring.featureLevel < watchLevel) {
       const message =
-        "the cluster may have nodes of the release before, which can't be watched: see `ringcache upgrade`";
+        "the cluster may have nodes of an older release that doesn't support watches: see `ringcache upgrade`";
       throw new RingcacheError("UPGRADE_INCOMPLETE", message);
     }
     const watcher = new Watcher({
-      ...{ ring: this.#ring, runtime: this.#runtime, feeds: this.feeds, filter },
+      ring: this.#ring,
+      runtime: this.#runtime,
+      feeds: this.feeds,
+      filter,
       closed: (one) => this.#watchers.delete(one),
     });
     this.#watchers.add(watcher);

@@ -1,5 +1,5 @@
 // @ts-check
-/** The last minutes of every node as lines, in four plots that share their time. */
+/** The last minutes of every node as lines, in plots that share their time. */
 import UPlot from "uplot";
 import * as format from "./format.js";
 import { dashes, identityOf } from "./identity.js";
@@ -27,7 +27,7 @@ const most = (/** @type {number[]} */ values) => Math.max(...values);
 /** @type {readonly Plot[]} */
 const plots = [
   {
-    name: "operations_per_second",
+    name: "load",
     title: "Operations/s",
     format: format.count,
     range: [0, 10],
@@ -58,6 +58,22 @@ const plots = [
     isLog: true,
     total: most,
     totalName: "slowest",
+  },
+  {
+    name: "evicted_per_second",
+    title: "Evictions/s",
+    format: format.count,
+    range: [0, 10],
+    total: sum,
+    totalName: "all nodes",
+  },
+  {
+    name: "errors_per_second",
+    title: "Errors/s",
+    format: format.count,
+    range: [0, 10],
+    total: sum,
+    totalName: "all nodes",
   },
 ];
 
@@ -145,7 +161,7 @@ export class Charts {
     const shown = selected !== "" ? last(selected) : values.length === 0 ? null : plot.total(values);
     const name = selected !== "" ? selected : plot.totalName;
     value.textContent = plot.format(shown);
-    note.textContent = name;
+    note.textContent = format.nodeName(name);
     holder.setAttribute("role", "img");
     holder.setAttribute(
       "aria-label",

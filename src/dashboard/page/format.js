@@ -68,6 +68,11 @@ export function plural(number, word) {
   return `${number.toLocaleString("en")} ${word}${number === 1 ? "" : "s"}`;
 }
 
+/** Shortened in the middle, because the pods of a workload differ at the end. @param {string} id */
+export function nodeName(id) {
+  return id.length > 14 ? `${id.slice(0, 5)}…${id.slice(-8)}` : id;
+}
+
 /** Three of them. @param {number} value */
 function digits(value) {
   return String(Number(value >= 100 ? value.toFixed(0) : value >= 10 ? value.toFixed(1) : value.toFixed(2)));

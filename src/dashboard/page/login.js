@@ -19,13 +19,7 @@ export class Login extends Component {
   };
 
   render() {
-    const { who } = this.props.feed;
     const { error, isBusy = false } = this.state;
-    // Who is signed in already may not see all of the cluster.
-    const reason = who?.user
-      ? `${who.user} may use some keys only; this page takes a user of all.`
-      : undefined;
-    const complaint = error ?? reason;
     return html`
       <h2>Sign in</h2>
       <form onSubmit=${this.#submit} aria-busy=${String(isBusy)}>
@@ -35,7 +29,7 @@ export class Login extends Component {
         <input id="password" name="password" type="password" autocomplete="current-password" maxlength="512" required />
         <button type="submit" disabled=${isBusy}>Sign in</button>
       </form>
-      <p class="bad" role="alert">${complaint}</p>
+      <p class="bad" role="alert">${error}</p>
     `;
   }
 }
@@ -58,6 +52,6 @@ async function post(path, body) {
     const { error } = await response.json();
     return error.message;
   } catch {
-    return "The node doesn't answer.";
+    return "The node is not responding.";
   }
 }

@@ -1,6 +1,7 @@
 // @ts-check
 /** The box that looks a key up. */
 import { Component } from "preact";
+import { request } from "./api.js";
 import * as format from "./format.js";
 import { html } from "./html.js";
 import { Swatch } from "./panels.js";
@@ -18,12 +19,15 @@ export class LookUp extends Component {
     const form = /** @type {HTMLFormElement} */ (event.currentTarget);
     const key = String(new FormData(form).get("key") ?? "");
     if (key === "") {
-      this.setState({ error: "Write a key to look up." });
+      this.setState({ error: "Enter a key to look up." });
       return;
     }
     const asked = ++this.#asked;
     this.setState({ isBusy: true });
-    const next = await ask(this.props.feed.url(`/lookup?key=${encodeURIComponent(key)}`));
+    const next = await request(this.props.feed, `/lookup?key=${encodeURIComponent(key)}`).then(
+      (found) => ({ found, error: undefined }),
+      ({ message }) => ({ found: undefined, error: message }),
+    );
     // An answer to what was asked before isn't the answer.
     if (asked !== this.#asked) return;
     this.setState({ isBusy: false, ...next });
@@ -33,7 +37,7 @@ export class LookUp extends Component {
   render() {
     const { found, error, isBusy = false } = this.state;
     return html`
-      <h2>Look a key up</h2>
+      <h2>Look up a key</h2>
       <form onSubmit=${this.#submit}>
         <label for="key">Key</label>
         <input id="key" name="key" autocomplete="off" spellcheck=${false} placeholder="user:1" maxlength="65536" />
@@ -54,16 +58,13 @@ function Result({ found }) {
     ["Partition", String(partition)],
     ["Owner", owner === "" ? "none" : html`<${Swatch} id=${owner} /> ${owner}`],
     [
-      "Copies on",
+      "Replicas on",
       backups.length === 0
         ? "no other node"
         : backups.map((id) => html`<span key=${id}><${Swatch} id=${id} /> ${id} </span>`),
     ],
     ...(incoming === "" ? [] : [["Moving to", html`<${Swatch} id=${incoming} /> ${incoming}`]]),
-    [
-      "Entry",
-      found.found ? `${format.bytes(value_bytes)}, takes ${format.bytes(memory_bytes)}` : "not there",
-    ],
+    ["Entry", found.found ? `${format.bytes(value_bytes)}, uses ${format.bytes(memory_bytes)}` : "not found"],
     ...(found.found
       ? [["Time to live", ttl_seconds === null ? "doesn't expire" : `${format.duration(ttl_seconds)} left`]]
       : []),
@@ -71,19 +72,4 @@ function Result({ found }) {
   return html`<dl>
     ${facts.map(([name, value], i) => html`<div key=${i}><dt>${name}</dt><dd>${value}</dd></div>`)}
   </dl>`;
-}
-
-/** @param {string} url @returns {Promise<{ found?: Found, error?: string }>} */
-async function ask(url) {
-  try {
-    const response = await fetch(url, { credentials: "include" });
-    const body = await response.json();
-    if (response.ok) return { found: body, error: undefined };
-    return {
-      found: undefined,
-      error: `${body.error?.message ?? "The node refused."} (${body.error?.code ?? response.status})`,
-    };
-  } catch {
-    return { found: undefined, error: "The node doesn't answer." };
-  }
 }

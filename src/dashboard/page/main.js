@@ -6,6 +6,7 @@ import { ClientTable } from "./clients.js";
 import { Feed } from "./feed.js";
 import { HotKeyTable } from "./hot-keys.js";
 import { html } from "./html.js";
+import { KeyBrowser } from "./key-browser.js";
 import { Login } from "./login.js";
 import { LookUp } from "./look-up.js";
 import { afterglowMs, Model } from "./model.js";
@@ -13,6 +14,7 @@ import { NamespaceTable } from "./namespaces.js";
 import { Bar, EventList, NodeTable } from "./panels.js";
 import { RingPicture } from "./ring.js";
 import { Selection } from "./selection.js";
+import { SlowLog } from "./slow-log.js";
 import { Theme } from "./theme.js";
 
 /** Drawing gets at most this part of the time: with thousands of partitions on the move there are fewer frames. */
@@ -59,10 +61,16 @@ function draw() {
   );
   render(html`<${EventList} model=${model} />`, place("events"));
   render(html`<${LookUp} model=${model} feed=${feed} selection=${selection} />`, place("lookup"));
-  const isOut = feed.status === "signed-out";
+  // A user who is restricted to some keys may browse them, but not see the cluster.
+  const isRestricted = feed.status === "signed-out" && Boolean(feed.who?.role);
+  const isOut = feed.status === "signed-out" && !isRestricted;
   render(isOut ? html`<${Login} feed=${feed} />` : null, place("login"));
   place("login").hidden = !isOut;
   main.hidden = isOut;
+  main.classList.toggle("keys-only", isRestricted);
+  render(feed.who?.role ? html`<${KeyBrowser} key=${feed.who.user} feed=${feed} />` : null, place("keys"));
+  const isAdmin = feed.who?.role === "admin" && feed.who.all_keys;
+  render(isAdmin ? html`<${SlowLog} feed=${feed} />` : null, place("slow-log"));
   document.title = model.platform === "" ? "ringcache" : `${model.platform} – ringcache`;
   busyUntilMs = performance.now() + (performance.now() - startMs) * (1 / drawingShare - 1);
   // What is over stays for a while, and then goes without anything else having changed.
@@ -76,9 +84,9 @@ function legend() {
   list.className = "legend";
   for (const [name, text] of [
     ["owner", "owner"],
-    ["backup", "copies"],
-    ["moving", "is to move"],
-    ["few", "too few copies"],
+    ["backup", "replicas"],
+    ["moving", "move pending"],
+    ["few", "too few replicas"],
     ["unowned", "no owner"],
   ]) {
     const item = document.createElement("li");

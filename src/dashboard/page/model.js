@@ -30,10 +30,12 @@ const eventsMax = 200;
 const gapSecondsMax = 4;
 
 export const plotted = /** @type {const} */ ([
-  "operations_per_second",
+  "load",
   "memory_share",
   "hit_ratio",
   "latency_p99_seconds",
+  "evicted_per_second",
+  "errors_per_second",
 ]);
 /** @typedef {typeof plotted[number]} Plotted */
 
@@ -110,7 +112,9 @@ export class Model {
           own[name][historySeconds - length + i] ??= value;
         });
       };
-      fill("operations_per_second", columns.operations_per_second);
+      fill("load", columns.executed_per_second ?? columns.operations_per_second);
+      fill("evicted_per_second", columns.evicted_per_second ?? []);
+      fill("errors_per_second", columns.errors_per_second ?? []);
       fill("hit_ratio", columns.hit_ratio);
       fill("latency_p99_seconds", columns.latency_p99_seconds);
       fill(
@@ -157,7 +161,9 @@ export class Model {
     for (const [node, sample] of Object.entries(samples)) {
       const own = this.#historyOf(node);
       const last = historySeconds - 1;
-      own.operations_per_second[last] = sample.operations_per_second;
+      own.load[last] = loadOf(sample);
+      own.evicted_per_second[last] = sample.evicted_per_second;
+      own.errors_per_second[last] = sample.errors_per_second ?? null;
       own.hit_ratio[last] = sample.hit_ratio;
       own.latency_p99_seconds[last] = sample.latency_p99_seconds;
       own.memory_share[last] = share(sample.memory_bytes, sample.memory_max_bytes);
@@ -173,6 +179,7 @@ export class Model {
       if (known >= 0) this.events.splice(known, 1);
       this.events.unshift(event);
     }
+    this.events.sort((a, b) => b.at_ms - a.at_ms);
     this.events.length = Math.min(this.events.length, eventsMax);
     this.version.events++;
   }
@@ -272,7 +279,9 @@ export class Model {
     if (own === undefined) {
       const column = () => new Array(historySeconds).fill(null);
       own = {
-        operations_per_second: column(),
+        load: column(),
+        evicted_per_second: column(),
+        errors_per_second: column(),
         memory_share: column(),
         hit_ratio: column(),
         latency_p99_seconds: column(),
@@ -297,6 +306,11 @@ export class Model {
       if (!present.has(node) && own.memory_share.every((value) => value === null)) this.history.delete(node);
     }
   }
+}
+
+/** Operations executed per second; below feature level 3, those received. @param {NodeSample | undefined} sample */
+export function loadOf(sample) {
+  return sample?.executed_per_second ?? sample?.operations_per_second ?? null;
 }
 
 /** Samples come a second apart, give or take: the seconds between two get the later one's value. @param {(number | null)[]} values */

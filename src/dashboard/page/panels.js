@@ -4,7 +4,7 @@ import * as format from "./format.js";
 import { html } from "./html.js";
 import { identityOf, patternFill } from "./identity.js";
 import { signOut } from "./login.js";
-import { livingIds, stateOfRow } from "./model.js";
+import { livingIds, loadOf, stateOfRow } from "./model.js";
 
 /** @typedef {import("./model.js").Model} Model */
 /** @typedef {import("./model.js").ClusterEvent} ClusterEvent */
@@ -44,14 +44,16 @@ function Connection({ model, feed }) {
     feed.status === "live"
       ? feed.origin === ""
         ? `Live, through ${model.node}`
-        : `Live, through ${model.node}: the node that served this page doesn't answer`
+        : `Live, through ${model.node}: the node that served this page is not responding`
       : feed.status === "connecting"
         ? "Connecting …"
         : feed.status === "signed-out"
-          ? "Not signed in"
+          ? feed.who?.user
+            ? `${feed.who.user} is restricted to some keys, so the cluster is hidden`
+            : "Not signed in"
           : feed.status === "replaced"
-            ? `Paused: too many pages watch through ${model.node}. This one tries again in half a minute`
-            : `${silent.join(", ") || "The node"} doesn't answer. Trying ${nameOf(model, feed.origin)} …`;
+            ? `Paused: too many dashboards are connected to ${model.node}. Retrying in 30 seconds`
+            : `${silent.join(", ") || "The node"} is not responding. Trying ${nameOf(model, feed.origin)} …`;
   const level =
     feed.status === "live" ? (feed.origin === "" ? "good" : "warn") : feed.status === "lost" ? "bad" : "warn";
   return html`<p class=${`chip ${level}`} id="connection" role="status"><span class="mark" aria-hidden="true"></span>${text}</p>`;
@@ -73,16 +75,17 @@ export function healthOf(model) {
     else if (state === "few") few++;
     if (row.incoming !== "") moving++;
   }
-  if (model.rows.length === 0) return { level: "warn", text: "Nothing known yet" };
+  if (model.rows.length === 0) return { level: "warn", text: "No data yet" };
   const moves = moving > 0 ? `, ${moving.toLocaleString("en")} moving` : "";
   if (unowned > 0) return { level: "bad", text: `${format.plural(unowned, "partition")} without an owner` };
   if (few > 0)
-    return { level: "warn", text: `${format.plural(few, "partition")} with too few copies${moves}` };
+    return { level: "warn", text: `${format.plural(few, "partition")} with too few replicas${moves}` };
   if (moving > 0) return { level: "warn", text: `${format.plural(moving, "partition")} moving` };
   const copies = model.rows.reduce((fewest, { backups }) => Math.min(fewest, backups.length), 99) + 1;
   return {
     level: "good",
-    text: copies > 1 ? `All partitions have ${copies} copies` : "All partitions are served; no copies",
+    text:
+      copies > 1 ? `All partitions are stored on ${copies} nodes` : "All partitions are served; no replicas",
   };
 }
 
@@ -90,8 +93,9 @@ const columns = [
   "Node",
   "State",
   "Owns",
-  "Copies",
+  "Replicas",
   "Load",
+  "Received",
   "Hit ratio",
   "p50",
   "p99",
@@ -141,6 +145,7 @@ function NodeRow({ model, selection, member }) {
   const hasDisks = model.onDisks().length > 0;
   const memory = sample && sample.memory_max_bytes > 0 ? sample.memory_bytes / sample.memory_max_bytes : 0;
   const cells = [
+    format.count(loadOf(sample)),
     format.count(sample?.operations_per_second),
     format.percent(sample?.hit_ratio),
     format.duration(sample?.latency_p50_seconds),
@@ -184,7 +189,7 @@ function NodeRow({ model, selection, member }) {
     </th>
     <td data-name="State"><span class=${`state ${state.level}`}>${state.text}</span></td>
     <td data-name="Owns">${owned}</td>
-    <td data-name="Copies">${copies}</td>
+    <td data-name="Replicas">${copies}</td>
     ${cells.map((cell, i) => html`<td data-name=${columns[i + 4] ?? "Disk"} key=${i}>${cell ?? "–"}</td>`)}
   </tr>`;
 }
@@ -193,7 +198,7 @@ function NodeRow({ model, selection, member }) {
 function diskOf(disk) {
   if (disk === undefined) return undefined;
   const lag = disk.lag_seconds === null ? "never synced" : `${format.duration(disk.lag_seconds)} behind`;
-  const title = `The disk itself is ${lag}; the oldest checkpoint is ${format.duration(disk.checkpoint_age_seconds)} old`;
+  const title = `Disk sync: ${lag}; the oldest checkpoint is ${format.duration(disk.checkpoint_age_seconds)} old`;
   return html`<span title=${title}>${format.bytes(disk.used_bytes)} <small>${format.bytes(disk.free_bytes)} free</small></span>`;
 }
 
@@ -203,7 +208,7 @@ function stateOf(model, { id, dead, leaving }) {
   if (leaving) return { level: "warn", text: "↪ leaving" };
   const sample = model.samples[id];
   if (sample === undefined) return { level: "warn", text: "? no answer" };
-  if (sample.coordination === "refusing") return { level: "warn", text: "⚠ NATS refuses" };
+  if (sample.coordination === "refusing") return { level: "warn", text: "⚠ NATS errors" };
   if (sample.coordination !== "connected") return { level: "warn", text: "⚠ no NATS" };
   if (sample.evicted_per_second > 0)
     return { level: "warn", text: `⇣ evicting ${format.count(sample.evicted_per_second)}/s` };
@@ -266,33 +271,33 @@ export function describe({ kind, node, from, more_nodes, more_from, partitions =
     case "left":
       return html`${name} left`;
     case "died":
-      return html`${name} died${reason === "silent" ? ": it was silent for a lease" : ""}`;
+      return html`${name} died${reason === "silent" ? ": its lease expired" : ""}`;
     case "coordinator":
-      return html`${name} coordinates`;
+      return html`${name} is the coordinator`;
     case "assigned":
-      return html`${name} was given ${what}`;
+      return html`${name} was assigned ${what}`;
     case "handed-over":
       return html`${old} handed ${what} over to ${name}`;
     case "promoted":
-      return html`${name} took ${what} over from ${old}, and had copies of them`;
+      return html`${name} took ${what} over from ${old} using replicas`;
     case "recovered":
-      return html`${name} has ${what} back from ${more_nodes === undefined ? "its disk" : "their disks"}`;
+      return html`${name} restored ${what} from ${more_nodes === undefined ? "its disk" : "their disks"}`;
     case "lost":
-      return html`${what} of ${old} lost: no copy was left. Now empty on ${name}`;
+      return html`${what} of ${old} lost: no replica was left. Now empty on ${name}`;
     case "degraded":
-      return html`${what} lack copies`;
+      return html`${what} under-replicated`;
     case "restored":
-      return html`All copies are there again`;
+      return html`All partitions are fully replicated again`;
     case "evicting":
-      return html`${name} evicts entries: its memory is short`;
+      return html`${name} reached its memory limit and is evicting entries`;
     case "evicting-ended":
-      return html`${name} doesn't evict any more`;
+      return html`${name} stopped evicting`;
     case "disconnected":
       return html`${name} lost NATS`;
     case "reconnected":
-      return html`${name} has NATS again`;
+      return html`${name} reconnected to NATS`;
     case "fenced":
-      return html`${name} was declared dead, and joins anew`;
+      return html`${name} was declared dead and is rejoining`;
     default:
       return html`${kind} ${name}`;
   }

@@ -3,6 +3,7 @@
 import * as format from "./format.js";
 import { backupFloor, bow, center, inwards, point } from "./geometry.js";
 import { identityOf, patternFill } from "./identity.js";
+import { loadOf } from "./model.js";
 import { svg } from "./ring.js";
 
 /** @typedef {import("./model.js").Model} Model */
@@ -126,13 +127,13 @@ export class NodeBadges {
     const transform = `translate(${(outX * away).toFixed(1)} ${(outY * away).toFixed(1)})`;
     set(".crown", { d: id === coordinator ? crown(r) : "", transform });
     const name = set(".name", { y: r + (r * 0.28 + 16), "font-size": 13 });
-    if (name !== null) name.textContent = layout.count <= namedMax ? shortened(id) : "";
+    if (name !== null) name.textContent = layout.count <= namedMax ? format.nodeName(id) : "";
     const { owned } = this.#model.holdings(id);
     const state = isDead ? "dead, " : member?.leaving ? "leaving, " : "";
     const load =
       sample === undefined
         ? "no answer"
-        : `${format.count(sample.operations_per_second)} operations per second, memory ${format.percent(memory)}`;
+        : `${format.count(loadOf(sample))} operations per second, memory ${format.percent(memory)}`;
     badge.setAttribute(
       "aria-label",
       `${id}: ${state}${id === coordinator ? "coordinator, " : ""}owns ${format.plural(owned, "partition")}, ${load}`,
@@ -213,9 +214,4 @@ function crown(r) {
   const w = Math.max(r * 0.5, 4.5);
   const y = w * 0.55;
   return `M${-w} ${y}L${-w} ${-y}L${-w / 2} ${y * 0.1}L0 ${-y * 1.3}L${w / 2} ${y * 0.1}L${w} ${-y}L${w} ${y}Z`;
-}
-
-/** @param {string} id */
-function shortened(id) {
-  return id.length > 14 ? `${id.slice(0, 13)}…` : id;
 }

@@ -1,7 +1,7 @@
 // @ts-check
 /** What the picture says in words: in its middle, and to those who can't see it. */
 import * as format from "./format.js";
-import { livingIds } from "./model.js";
+import { livingIds, loadOf } from "./model.js";
 
 /** @typedef {import("./model.js").Model} Model */
 /** @typedef {import("./selection.js").Selection} Selection */
@@ -16,7 +16,7 @@ export function describePartition(model, p) {
     `slots ${first} to ${last}`,
     row.owner === "" ? "no owner" : `owner ${row.owner}`,
   ];
-  if (row.backups.length > 0) parts.push(`copies on ${row.backups.join(", ")}`);
+  if (row.backups.length > 0) parts.push(`replicas on ${row.backups.join(", ")}`);
   if (row.incoming !== "") parts.push(`moving to ${row.incoming}`);
   if (model.onDisks().length > 0) parts.push(disksOf(model, row));
   return parts.join(", ");
@@ -26,7 +26,7 @@ export function describePartition(model, p) {
 function disksOf(model, row) {
   const nodes = model.disksOf(row);
   return nodes.length === 0
-    ? "on no disk"
+    ? "not on disk"
     : `on the disk${nodes.length === 1 ? "" : "s"} of ${nodes.join(", ")}`;
 }
 
@@ -43,7 +43,7 @@ export function middleOf(model, { node, partition }) {
     const lines = [
       line("small", `slots ${first} – ${last}`),
       line("small", row.owner === "" ? "no owner" : `owner ${row.owner}`),
-      line("small", row.backups.length === 0 ? "no other copy" : `copy ${row.backups.join(", ")}`),
+      line("small", row.backups.length === 0 ? "no replica" : `replica ${row.backups.join(", ")}`),
     ];
     if (row.incoming !== "") lines.push(line("small", `moving to ${row.incoming}`));
     if (model.onDisks().length > 0) lines.push(line("small", disksOf(model, row)));
@@ -53,14 +53,9 @@ export function middleOf(model, { node, partition }) {
     const sample = model.samples[node];
     const { owned, copies } = model.holdings(node);
     return [
-      line("large", node),
-      line("small", `owns ${owned}, holds ${copies} copies`),
-      line(
-        "small",
-        sample === undefined
-          ? "doesn't answer"
-          : `${format.count(sample.operations_per_second)} operations/s`,
-      ),
+      line("large", format.nodeName(node)),
+      line("small", `owns ${owned}, holds ${copies} replicas`),
+      line("small", sample === undefined ? "not responding" : `${format.count(loadOf(sample))} operations/s`),
       line(
         "small",
         sample === undefined
@@ -70,10 +65,7 @@ export function middleOf(model, { node, partition }) {
     ];
   }
   const living = livingIds(model.members);
-  const operations = Object.values(model.samples).reduce(
-    (sum, sample) => sum + (sample.operations_per_second ?? 0),
-    0,
-  );
+  const operations = Object.values(model.samples).reduce((sum, sample) => sum + (loadOf(sample) ?? 0), 0);
   return [
     line("large", format.count(operations)),
     line("small", "operations/s"),

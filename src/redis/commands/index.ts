@@ -1,49 +1,38 @@
-/** Every command of the door. */
-import type { Handlers } from "../call.ts";
-import { aclCommands } from "./acl.ts";
-import { clientCommands } from "./client.ts";
-import { clientKillCommands } from "./client-kill.ts";
-import { clusterCommands } from "./cluster.ts";
-import { commandCommands } from "./command.ts";
-import { connectionCommands } from "./connection-commands.ts";
-import { diagnosticCommands } from "./diagnostics.ts";
-import { hashCommands } from "./hashes.ts";
-import { helpCommands } from "./help.ts";
-import { keyCommands } from "./keys.ts";
-import { keyspaceCommands } from "./keyspace.ts";
-import { listCommands } from "./lists.ts";
-import { moveCommands } from "./moves.ts";
-import { pubsubCommands } from "./pubsub.ts";
-import { pubsubCountCommands } from "./pubsub-counts.ts";
-import { scriptCommands } from "./scripts.ts";
-import { serverCommands } from "./server.ts";
-import { setCommands } from "./sets.ts";
-import { sortedCommands } from "./sorted-combinations.ts";
-import { stringCommands } from "./strings.ts";
-import { trackingCommands } from "./tracking.ts";
-import { transactionCommands } from "./transactions.ts";
+/** Every command of the Redis server. */
 
-export const handlers: Handlers = {
-  ...connectionCommands,
+import type { CommandDefinitions } from "../execution/command-definition.ts";
+import { clusterCommands } from "./admin/cluster.ts";
+import { commandCommands } from "./admin/command.ts";
+import { diagnosticCommands } from "./admin/diagnostics.ts";
+import { helpCommands } from "./admin/help.ts";
+import { serverCommands } from "./admin/server.ts";
+import { slowLogCommands } from "./admin/slow-log.ts";
+import { aclCommands } from "./connection/acl.ts";
+import { clientCommands } from "./connection/client.ts";
+import { clientKillCommands } from "./connection/client-kill.ts";
+import { connectionCommands } from "./connection/connection-commands.ts";
+import { trackingCommands } from "./connection/tracking.ts";
+import { dataCommands } from "./data/data-commands.ts";
+import { keyspaceCommands } from "./data/keyspace.ts";
+import { pubsubCommands } from "./pubsub/pubsub.ts";
+import { pubsubCountCommands } from "./pubsub/pubsub-counts.ts";
+import { transactionCommands } from "./transactions/transactions.ts";
+
+export const commandDefinitions: CommandDefinitions = {
+  ...dataCommands,
   ...aclCommands,
-  ...clientCommands,
   ...clientKillCommands,
-  ...trackingCommands,
-  ...commandCommands,
-  ...serverCommands,
-  ...diagnosticCommands,
-  ...helpCommands,
+  ...clientCommands,
   ...clusterCommands,
-  ...stringCommands,
-  ...keyCommands,
-  ...moveCommands,
-  ...hashCommands,
-  ...setCommands,
-  ...sortedCommands,
-  ...listCommands,
+  ...commandCommands,
+  ...connectionCommands,
+  ...diagnosticCommands,
+  ...slowLogCommands,
+  ...helpCommands,
   ...keyspaceCommands,
-  ...transactionCommands,
-  ...scriptCommands,
-  ...pubsubCommands,
   ...pubsubCountCommands,
+  ...pubsubCommands,
+  ...serverCommands,
+  ...trackingCommands,
+  ...transactionCommands,
 };

@@ -1,15 +1,12 @@
 import { fileURLToPath } from "node:url";
 
 const file = (name) => fileURLToPath(new URL(name, import.meta.url));
-const ownCaches = {
-  cacheHandler: file("cache-handler.mjs"),
-  cacheHandlers: { default: file("use-cache-handler.mjs"), remote: file("use-cache-handler.mjs") },
-};
 export default {
   cacheComponents: true,
   partialPrefetching: true,
-  ...(process.env.DEPLOYMENT === "redis" ? { cacheHandler: file("redis-cache-handler.mjs") } : ownCaches),
+  cacheHandler: file("cache-handler.mjs"),
+  cacheHandlers: { default: file("use-cache-handler.mjs"), remote: file("use-cache-handler.mjs") },
   cacheMaxMemorySize: 0,
-  // Each deployment has a folder of its own.
-  distDir: process.env.DEPLOYMENT,
+  // One page at a time, so that the origin's request counts are deterministic.
+  experimental: { cpus: 1, staticGenerationMaxConcurrency: 1 },
 };

@@ -4,8 +4,6 @@ import createRedisHandler from "@fortedigital/nextjs-cache-handler/redis-strings
 import { createClient } from "@redis/client";
 
 CacheHandler.onCreation(async () => {
-  // Nobody is there while the app is built.
-  if (process.env.REDIS_URL === undefined) return { handlers: [] };
   const client = createClient({ url: process.env.REDIS_URL });
   client.on("error", () => {});
   await client.connect();

@@ -64,7 +64,7 @@ foreach client {redis valkey} {
         }
         set code [catch {::CLIENT::dispatch_as_it_was $id $method {*}$args} reply]
         if {$code && [is_about_redis_itself $method $args]} {return OK}
-        if {$code && [regexp -nocase {unknown subcommand|script is not one of those|invalid command specified} $reply]} {
+        if {$code && [regexp -nocase {unknown subcommand|unknown redis command|invalid command specified} $reply]} {
             lappend ::missing [string toupper "$method [string range [lindex $args 0] 0 20]"]
         }
         return -code $code $reply
@@ -77,4 +77,8 @@ set ::served [$connection command list]
 $connection close
 
 set ::curfile tests/$unit.tcl
-source $::curfile
+set channel [open $::curfile]
+set tests [read $channel]
+close $channel
+# The scripting unit would repeat its tests with FUNCTION, which isn't supported.
+eval [string map {"foreach is_eval {0 1}" "foreach is_eval {1}"} $tests]

@@ -9,7 +9,7 @@ spec:
   ports:
     - { name: http, port: 8080 }
     - { name: redis, port: 6379 }
-    # From here clients of Redis Cluster go to the pods by themselves.
+    # Redis Cluster clients discover the pods here, then connect to them directly.
     - { name: redis-cluster, port: 16379 }
 ---
 apiVersion: v1
@@ -18,7 +18,7 @@ metadata:
   name: {{ .Release.Name }}-nodes
   labels: { app: {{ .Release.Name }}, nodes: all }
 spec:
-  # Names each pod, also while it isn't ready: for `ringcache status --url http://{{ .Release.Name }}-0.{{ .Release.Name }}-nodes:8080`.
+  # DNS names for all pods, ready or not: `ringcache status --url http://{{ .Release.Name }}-0.{{ .Release.Name }}-nodes:8080`.
   clusterIP: None
   publishNotReadyAddresses: true
   selector: { app: {{ .Release.Name }} }
@@ -31,8 +31,8 @@ kind: PodDisruptionBudget
 metadata:
   name: {{ .Release.Name }}
 spec:
-  # As many as there are backups may be away at once.
-  maxUnavailable: {{ .Values.backups }}
+  # Equals --backups, but at least 1, because 0 would block every node drain.
+  maxUnavailable: {{ max 1 (int .Values.backups) }}
   selector:
     matchLabels: { app: {{ .Release.Name }} }
 ---
@@ -45,12 +45,12 @@ spec:
     matchLabels: { app: {{ .Release.Name }} }
   policyTypes: [Ingress]
   ingress:
-    # Nodes among themselves.
+    # Peer traffic.
     - from:
         - podSelector:
             matchLabels: { app: {{ .Release.Name }} }
       ports: [{ port: peers }]
-    # Clients: the pods of this namespace. Name those of others here, Prometheus for instance.
+    # Clients in this namespace. Add other namespaces here, such as that of Prometheus.
     - from:
         - podSelector: {}
       ports: [{ port: http }, { port: redis }, { port: redis-cluster }]
@@ -63,7 +63,7 @@ metadata:
 spec:
   serviceName: {{ .Release.Name }}-nodes
   replicas: {{ .Values.replicas }}
-  # They may come together; updates go one by one all the same.
+  # Pods start in parallel. Updates still replace one at a time.
   podManagementPolicy: Parallel
   selector:
     matchLabels: { app: {{ .Release.Name }} }
@@ -78,9 +78,9 @@ spec:
         prometheus.io/scheme: https
         {{- end }}
     spec:
-      # A node with a volume leaves within seconds. Should its disk fail it hands everything over first, which may take --drain-timeout (1 min) and some more.
+      # A node with a volume stops within seconds. After a disk failure it drains first, for up to --drain-timeout (1 min).
       terminationGracePeriodSeconds: 120
-      # The node asks nothing of Kubernetes.
+      # The node doesn't use the Kubernetes API.
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:
@@ -88,15 +88,21 @@ spec:
         runAsUser: 1000
         runAsGroup: 1000
         seccompProfile: { type: RuntimeDefault }
-        # The volume is its to write to.
+        # Makes the volume writable by the node.
         fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
       topologySpreadConstraints:
-        # Two copies on one machine are lost together. With fewer machines than nodes, each takes its share.
+        # Spread pods evenly, because an owner and its replica on one machine fail together.
         - maxSkew: 1
           topologyKey: kubernetes.io/hostname
           whenUnsatisfiable: DoNotSchedule
           nodeTaintsPolicy: Honor
+          labelSelector:
+            matchLabels: { app: {{ .Release.Name }} }
+        # Replicas need pods in at least two zones.
+        - maxSkew: 1
+          topologyKey: topology.kubernetes.io/zone
+          whenUnsatisfiable: ScheduleAnyway
           labelSelector:
             matchLabels: { app: {{ .Release.Name }} }
       containers:
@@ -112,9 +118,14 @@ spec:
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - name: RINGCACHE_ADVERTISE
               valueFrom: { fieldRef: { fieldPath: status.podIP } }
-            # Kubernetes tells it from 1.35 on; before, no node has a zone.
+            # Without zones, replicas prefer a pod on another machine.
+            - name: RINGCACHE_MACHINE
+              valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
+            {{- if ne (toString .Values.zoneAware) "false" }}
+            # Available from Kubernetes 1.35. On older versions, nodes have no zone.
             - name: RINGCACHE_ZONE
               valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
+            {{- end }}
             - { name: RINGCACHE_NATS, value: {{ .Values.nats | quote }} }
             - { name: RINGCACHE_HTTP, value: ":8080" }
             - { name: RINGCACHE_REDIS, value: ":6379" }
@@ -127,15 +138,15 @@ spec:
             {{- end }}
             - { name: RINGCACHE_LOG_FORMAT, value: json }
             - { name: RINGCACHE_USERS, value: /etc/ringcache/users }
-            # The container's limit is at least 1.1 times as much, a quarter of it for buffers, and 200 MB.
-            - { name: RINGCACHE_MAX_MEMORY, value: {{ .Values.maxMemory }} }
+            # The container needs at least 1.1 times this, plus a quarter of it for buffers, plus 200 MB.
+            - { name: RINGCACHE_MAX_MEMORY, value: {{ include "ringcache.text" .Values.maxMemory | quote }} }
             {{- if .Values.tls }}
             - { name: RINGCACHE_TLS_CERT, value: /etc/ringcache-tls/tls.crt }
             - { name: RINGCACHE_TLS_KEY, value: /etc/ringcache-tls/tls.key }
             - { name: RINGCACHE_TLS_CA, value: /etc/ringcache-tls/ca.crt }
             {{- end }}
             {{- range $name, $value := .Values.options }}
-            - { name: RINGCACHE_{{ $name | snakecase | upper }}, value: {{ $value | quote }} }
+            - { name: RINGCACHE_{{ $name | snakecase | upper }}, value: {{ include "ringcache.text" $value | quote }} }
             {{- end }}
           ports:
             - { name: http, containerPort: 8080 }
@@ -146,16 +157,16 @@ spec:
             {{- if .Values.storage }}
             - { name: data, mountPath: /data }
             {{- end }}
-            # Node.js keeps what it has compiled for the next start.
+            # For the Node.js compile cache.
             - { name: tmp, mountPath: /tmp }
-            # As a folder: a change of the secret gets to the nodes by itself.
+            # Mounted as a directory, so that updates to the Secret reach running nodes.
             - { name: users, mountPath: /etc/ringcache, readOnly: true }
             {{- if .Values.tls }}
             - { name: tls, mountPath: /etc/ringcache-tls, readOnly: true }
             {{- end }}
           resources:
-            requests: { cpu: {{ .Values.cpu | quote }}, memory: {{ .Values.memory }} }
-            limits: { memory: {{ .Values.memory }} }
+            requests: { cpu: {{ .Values.cpu | quote }}, memory: {{ include "ringcache.text" .Values.memory | quote }} }
+            limits: { memory: {{ include "ringcache.text" .Values.memory | quote }} }
           readinessProbe:
             httpGet: { path: /ready, port: http{{ if .Values.tls }}, scheme: HTTPS{{ end }} }
             periodSeconds: 2
@@ -164,22 +175,22 @@ spec:
             httpGet: { path: /health, port: http{{ if .Values.tls }}, scheme: HTTPS{{ end }} }
             periodSeconds: 1
             failureThreshold: 60
-          # Only a process that answers nothing at all is ended: one that waits for NATS serves what it can.
+          # Restart only unresponsive processes. A node without NATS can still serve requests.
           livenessProbe:
             httpGet: { path: /health, port: http{{ if .Values.tls }}, scheme: HTTPS{{ end }} }
             periodSeconds: 10
             failureThreshold: 6
           lifecycle:
-            # For a moment the service still sends clients here.
+            # Wait until the Service stops routing clients to this pod.
             preStop: { sleep: { seconds: 5 } }
       volumes:
         - name: tmp
           emptyDir: { sizeLimit: 64Mi }
         - name: users
-          secret: { secretName: {{ .Values.users }}, defaultMode: 288 } # 0440
+          secret: { secretName: {{ include "ringcache.text" .Values.users | quote }}, defaultMode: 288 } # 0440
         {{- if .Values.tls }}
         - name: tls
-          secret: { secretName: {{ .Values.tls }}, defaultMode: 288 }
+          secret: { secretName: {{ include "ringcache.text" .Values.tls | quote }}, defaultMode: 288 }
         {{- end }}
   {{- if .Values.storage }}
   volumeClaimTemplates:
@@ -187,8 +198,8 @@ spec:
         name: data
       spec:
         accessModes: [ReadWriteOnce]
-        # 2.2 times --max-memory, and half a gigabyte; more does no harm.
-        resources: { requests: { storage: {{ .Values.storage }} } }
+        # At least 2.2 times --max-memory plus 0.5 GB.
+        resources: { requests: { storage: {{ include "ringcache.text" .Values.storage | quote }} } }
   {{- end }}
 {{- if .Values.serviceMonitor }}
 ---
@@ -198,7 +209,7 @@ metadata:
   name: {{ .Release.Name }}
   labels: { app: {{ .Release.Name }} }
 spec:
-  # Of that service, as it has each node once.
+  # Uses the headless Service, which lists each node once.
   selector:
     matchLabels: { app: {{ .Release.Name }} }
     matchExpressions: [{ key: nodes, operator: Exists }]
@@ -206,12 +217,12 @@ spec:
     - port: http
       path: /metrics
       basicAuth:
-        username: { name: {{ .Values.serviceMonitor }}, key: username }
-        password: { name: {{ .Values.serviceMonitor }}, key: password }
+        username: { name: {{ include "ringcache.text" .Values.serviceMonitor | quote }}, key: username }
+        password: { name: {{ include "ringcache.text" .Values.serviceMonitor | quote }}, key: password }
       {{- if .Values.tls }}
       scheme: https
       tlsConfig:
         serverName: {{ .Release.Name }}
-        ca: { secret: { name: {{ .Values.tls }}, key: ca.crt } }
+        ca: { secret: { name: {{ include "ringcache.text" .Values.tls | quote }}, key: ca.crt } }
       {{- end }}
 {{- end }}

@@ -1,6 +1,6 @@
 /** Rate limiters that count: the scripts of those packages, by their names. */
 import { type Span, spanOf } from "../../../storage/span.ts";
-import { rename } from "../keys.ts";
+import { rename } from "../types/keys.ts";
 import type { Native, Script } from "./script.ts";
 
 export const fastifyRateLimit10: Native = (script) => {

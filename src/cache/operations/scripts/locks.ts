@@ -1,6 +1,6 @@
 /** Locks: a key that has its holder's token, and ends by itself. Numbers are lines of the texts. */
 import { spanOf } from "../../../storage/span.ts";
-import { ok } from "../result.ts";
+import { ok } from "../../keyspace/result.ts";
 import { type Native, type Script, ScriptError } from "./script.ts";
 
 /** Frees the lock if its token is the first argument. */
@@ -52,7 +52,7 @@ export const reacquirePy: Native = (script) => {
   return 1;
 };
 
-/** Redlock on several keys at once. `first`: the argument that is the token; in front of it may be a database, and there is only one. */
+/** Redlock on several keys at once. `first`: the argument that is the token; in front of it may be a database, which the keys already have. */
 interface Redlock {
   readonly first: 0 | 1;
   /** Lines of the first look and of the SET. */

@@ -1,8 +1,8 @@
 /** Moving windows of limits, which flask-limiter and slowapi use: a list of when requests came, the latest first. Numbers are lines of the texts. */
 import { Type } from "../../../storage/extension.ts";
 import { Span, spanOf } from "../../../storage/span.ts";
-import { listPush, listRange, listTrim } from "../lists.ts";
-import { Members } from "../packed.ts";
+import { Members } from "../../keyspace/packed.ts";
+import { listPush, listRange, listTrim } from "../types/lists.ts";
 import { type Native, type Script, ScriptError } from "./script.ts";
 
 /** Of what one request counts for. */
@@ -34,7 +34,7 @@ export const acquire =
     const [before] = momentsIn(script, limit - amount, limit - amount, 10);
     if (before !== undefined && before >= now - windowS) return null;
     if (amount > amountMax)
-      throw new ScriptError(`ERR OPERATION_TOO_LARGE a request counts for more than ${amountMax}`, line);
+      throw new ScriptError(`ERR OPERATION_TOO_LARGE the cost of a request exceeds ${amountMax}`, line);
     const moment = spanOf(Buffer.from(String(now)));
     script.call(line, listPush, { values: new Array<Span>(Math.max(amount, 0)).fill(moment) });
     script.call(expiryLine - 1, listTrim, { numbers: [0, limit - 1] });

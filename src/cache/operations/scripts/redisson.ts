@@ -3,7 +3,7 @@
  * lines of the texts, which have one each.
  */
 import { type Span, spanOf } from "../../../storage/span.ts";
-import { hashAdd, hashGet } from "../hashes.ts";
+import { hashAdd, hashGet } from "../types/hashes.ts";
 import type { Native, Script } from "./script.ts";
 
 const bytes = (text: string): Span => spanOf(Buffer.from(text, "latin1"));

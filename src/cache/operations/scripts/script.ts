@@ -2,11 +2,11 @@
 import { Type } from "../../../storage/extension.ts";
 import { integerMax, integerOf } from "../../../storage/integer.ts";
 import { type Key, type Span, spanOf } from "../../../storage/span.ts";
-import { expiresAtMsMax } from "../../limits.ts";
-import type { Keyspace } from "../keyspace.ts";
-import { Code, type Operation } from "../operation.ts";
-import { isFailure, type Result, wrongType } from "../result.ts";
-import { add, deltaOf, type Execute } from "../strings.ts";
+import type { Keyspace } from "../../keyspace/keyspace.ts";
+import { expiresAtMsMax } from "../../keyspace/limits.ts";
+import { Code, type Operation } from "../../keyspace/operation.ts";
+import { isFailure, type Result, wrongType } from "../../keyspace/result.ts";
+import { add, deltaOf, type Execute } from "../types/strings.ts";
 
 export type Native = (script: Script) => Result;
 

@@ -1,14 +1,23 @@
 /**
- * The scripts that well-known packages send, in native code: there is no interpreter. A script is known by the SHA-1 of its
+ * The scripts that well-known packages send, in native code, which works at every feature level. A script is known by the SHA-1 of its
  * text, and does what the text says, its errors included.
  */
-import type { Execute } from "../strings.ts";
+
+import { limitPrefix } from "../../keyspace/result.ts";
+import type { Execute } from "../types/strings.ts";
 import * as limiters from "./limiters.ts";
 import * as locks from "./locks.ts";
 import * as movingWindows from "./moving-windows.ts";
 import * as redisson from "./redisson.ts";
 import { type Native, Script, ScriptError } from "./script.ts";
 import * as semaphores from "./semaphores.ts";
+
+/** These SELECT the database in their first argument: @sesamecare-oss/redlock since 1.4. */
+export const selecting: ReadonlyMap<string, Native> = new Map([
+  ["1b77b94aa78451d55dfa97e18819bfbfc596cb5b", locks.acquireAll({ first: 1, get: 9, set: 16 })],
+  ["820e9778d2b6733e9ed771e4be90ae73a95a6f3b", locks.extendAll({ first: 1, get: 9, set: 16 })],
+  ["df51f6837dcfe303d334e6abea9aeae192bab216", locks.releaseAll({ first: 1, get: 10, set: 16 })],
+]);
 
 /** By SHA-1, with the packages and versions that send it: those that work with strings alone. */
 const ofStrings: ReadonlyMap<string, Native> = new Map([
@@ -46,16 +55,14 @@ const ofStrings: ReadonlyMap<string, Native> = new Map([
   ["628bd136a573a06b346879695681af12ccef300f", limiters.limitsIncr],
   ["e7a0a27d4101baabb124af209bb0245197a359a1", limiters.limitsSliding],
   ["e8ac2a60cb040b0dbb56815a1e9c6fd032ce62e7", limiters.limitsAcquireSliding],
-  // redlock 4; 5 and @sesamecare-oss/redlock up to 1.2; and that since 1.4.
+  // redlock 4; 5 and @sesamecare-oss/redlock up to 1.2.
   ["e5a322e2634ef59a516e8ea150cb085afafee684", locks.acquireAll({ first: 0, get: 4, set: 11 })],
   ["ce46f80993d5dac20dd066eb301a4e37994bdbed", locks.extendAll({ first: 0, get: 4, set: 11 })],
   ["0f0f23b9048b36752b5be114f357ba083449f908", locks.releaseAll({ first: 0, get: 5, set: 11 })],
   ["96da70f7716f27d278a5218544df37fd8b0a5e4c", locks.acquireAll({ first: 0, get: 4, set: 11 })],
   ["aed6f382e410db8ba7926d4e5e9aab410bf2a78a", locks.extendAll({ first: 0, get: 4, set: 11 })],
   ["e4612211c9f8f51c257e26e056b0a654b3187242", locks.releaseAll({ first: 0, get: 5, set: 11 })],
-  ["1b77b94aa78451d55dfa97e18819bfbfc596cb5b", locks.acquireAll({ first: 1, get: 9, set: 16 })],
-  ["820e9778d2b6733e9ed771e4be90ae73a95a6f3b", locks.extendAll({ first: 1, get: 9, set: 16 })],
-  ["df51f6837dcfe303d334e6abea9aeae192bab216", locks.releaseAll({ first: 1, get: 10, set: 16 })],
+  ...selecting,
   // redis-semaphore 5: its mutex; up to 5.4 who had it got it back.
   ["7157921a7cc7cfba979acf6d63f073151df17d12", locks.release(5)],
   ["594683e49a64ebaf975caf5f8079a1d097c438f1", locks.renew(6, 9)],
@@ -144,3 +151,7 @@ export const script: Execute = (space, { keys, values }) => {
     return { failure: `${error.message} script: ${sha}, on @user_script:${error.line}.` };
   }
 };
+
+/** Any other script. The limit failure makes the client's node run it instead. */
+export const evaluate: Execute = (space, operation) =>
+  space.host?.scripts?.run(space, operation) ?? { failure: `${limitPrefix}the key's owner does not run Lua` };

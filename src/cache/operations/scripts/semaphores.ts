@@ -1,11 +1,11 @@
 /** Semaphores and sliding windows in sorted sets: members are holders or requests, by when they came. Numbers are lines of the texts. */
 import { Type } from "../../../storage/extension.ts";
 import { type Span, spanOf } from "../../../storage/span.ts";
-import { countMembers, removeMembers } from "../collections.ts";
-import { scoreBytes, writeScore } from "../packed.ts";
-import { RangeFlag, sortedRange, sortedTake } from "../sorted-ranges.ts";
-import { sortedAdd, sortedScores } from "../sorted-sets.ts";
-import type { Native, Script } from "./script.ts";
+import { scoreBytes, writeScore } from "../../keyspace/packed.ts";
+import { countMembers, removeMembers } from "../types/collections.ts";
+import { RangeFlag, sortedRange, sortedTake } from "../types/sorted-ranges.ts";
+import { sortedAdd, sortedScores } from "../types/sorted-sets.ts";
+import { type Native, type Script, ScriptError } from "./script.ts";
 
 const bytes = (text: string): Span => spanOf(Buffer.from(text, "latin1"));
 
@@ -44,13 +44,13 @@ export const hold =
     const timeoutMs = script.operand(2 + more, 8);
     const now = script.operand(3 + more, 8);
     removeUpTo(script, 9 + 2 * more, now - timeoutMs);
-    const names = hasPermits ? namesOf(identifier, permits) : [identifier];
     const line = 11 + 2 * more;
     const count = Number(script.call(line, countMembers, { flags: Type.sortedSet }));
     const hasRoom = mayEnter && (hasPermits ? count + permits <= limit : count < limit);
     if (!hasRoom && !(mayStay && isMember(script, line, hasPermits ? `${identifier}_0` : identifier)))
       return 0;
-    add(script, line + 1 + 4 * more, now, names);
+    const addLine = line + 1 + 4 * more;
+    add(script, addLine, now, hasPermits ? namesOf(identifier, permits, addLine) : [identifier]);
     script.pexpire(String(timeoutMs), line + 2 + 4 * more);
     return 1;
   };
@@ -58,8 +58,9 @@ export const hold =
 /** More than a script of Lua can give to one command. */
 const permitsMax = 4_000;
 
-function namesOf(identifier: string, permits: number): string[] {
-  const length = Math.min(Math.max(Math.floor(permits), 0), permitsMax);
+function namesOf(identifier: string, permits: number, line: number): string[] {
+  const length = Math.max(Math.floor(permits), 0);
+  if (length > permitsMax) throw new ScriptError(`ERR a holder can have at most ${permitsMax} permits`, line);
   return Array.from({ length }, (_, i) => `${identifier}_${i}`);
 }
 
@@ -67,7 +68,7 @@ function namesOf(identifier: string, permits: number): string[] {
 export const leave: Native = (script) => {
   const permits = script.operand(0, 3);
   const identifier = script.given(1, 8);
-  const values = namesOf(identifier, permits).map(bytes);
+  const values = namesOf(identifier, permits, 11).map(bytes);
   return script.call(11, removeMembers, { flags: Type.sortedSet, values });
 };
 

@@ -1,8 +1,13 @@
 import { cacheLife, cacheTag } from "next/cache";
 
-export default async function Page() {
+async function made() {
   "use cache";
   cacheTag("page");
   cacheLife("days");
-  return <p>{`made=${crypto.randomUUID()}`}</p>;
+  return crypto.randomUUID();
+}
+
+/** The process id tells a shared page from one that was rendered again with a shared function result. */
+export default async function Page() {
+  return <p>{`made=${await made()}-${process.pid}`}</p>;
 }

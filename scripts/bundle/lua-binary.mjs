@@ -1,0 +1,86 @@
+/**
+ * Adds a step counter to the published Lua binary. Lua's own hooks stop neither a loop around `pcall` nor a slow
+ * pattern, so every WebAssembly function call and loop iteration is counted instead.
+ *
+ * The sources import this module as `#lua-binary`. The bundle contains only its result.
+ */
+import { readFileSync } from "node:fs";
+import { createRequire } from "node:module";
+
+const require = createRequire(import.meta.url);
+const Section = { global: 6, export: 7, code: 10 };
+const headerBytes = 8;
+
+/** @returns {Uint8Array} */
+export function luaBinary() {
+  const binary = new Uint8Array(readFileSync(require.resolve("wasmoon-lua5.1/dist/liblua5.1.wasm")));
+  const { sections, functions, globalCount, exportCount } = parse(binary);
+  const counter = leb128(globalCount);
+  const step = Buffer.from([
+    ...[0x23, ...counter, 0x41, 1, 0x6b, 0x24, ...counter], // steps -= 1
+    ...[0x23, ...counter, 0x41, 0, 0x48, 0x04, 0x40, 0x00, 0x0b], // if (steps < 0) unreachable
+  ]);
+  const bodies = functions.map((cuts) =>
+    sized(cuts.slice(1).flatMap((end, i) => [...(i > 0 ? [step] : []), binary.subarray(cuts[i], end)])),
+  );
+  const mutableInteger = [0x7f, 1, 0x41, 0, 0x0b];
+  const exportedGlobal = [...sized([Buffer.from("steps")]), 3, ...counter];
+  sections.set(Section.global, appended(sections.get(Section.global), globalCount, mutableInteger));
+  sections.set(Section.export, appended(sections.get(Section.export), exportCount, exportedGlobal));
+  sections.set(Section.code, Buffer.concat([leb128(bodies.length), ...bodies]));
+  const encoded = [...sections].flatMap(([id, content]) => [Buffer.of(id), sized([content])]);
+  return Buffer.concat([binary.subarray(0, headerBytes), ...encoded]);
+}
+
+/**
+ * Each function is a list of offsets: its start, every place that needs a step, and its end.
+ *
+ * @param {Uint8Array} binary
+ */
+function parse(binary) {
+  const { BinaryReader, BinaryReaderState: State, OperatorCode } = require("wasmparser");
+  const reader = new BinaryReader();
+  reader.setData(binary.buffer, 0, binary.length);
+  /** @type {{ sections: Map<number, Uint8Array>, functions: number[][], globalCount: number, exportCount: number }} */
+  const found = { sections: new Map(), functions: [], globalCount: 0, exportCount: 0 };
+  /** @param {number} at */
+  const afterInteger = (at) => at + 1 + binary.subarray(at).findIndex((byte) => byte < 0x80);
+  let section = { id: 0, start: 0 };
+  while (reader.read()) {
+    const { state, result, position } = reader;
+    const cuts = found.functions.at(-1);
+    if (state === State.ERROR) throw reader.error;
+    if (state === State.BEGIN_SECTION) section = { id: result.id, start: position };
+    if (state === State.END_SECTION) found.sections.set(section.id, binary.subarray(section.start, position));
+    if (state === State.BEGIN_GLOBAL_SECTION_ENTRY) found.globalCount++;
+    if (state === State.EXPORT_SECTION_ENTRY) found.exportCount++;
+    if (state === State.BEGIN_FUNCTION_BODY)
+      found.functions.push([afterInteger(cuts?.at(-1) ?? afterInteger(section.start)), position]);
+    if (state === State.CODE_OPERATOR && result.code === OperatorCode.loop) cuts.push(position);
+    if (state === State.END_FUNCTION_BODY) cuts.push(position);
+  }
+  return found;
+}
+
+/**
+ * @param {Uint8Array} vector
+ * @param {number} count
+ * @param {number[]} item
+ */
+function appended(vector, count, item) {
+  return Buffer.concat([leb128(count + 1), vector.subarray(leb128(count).length), Buffer.from(item)]);
+}
+
+/** @param {Uint8Array[]} parts */
+function sized(parts) {
+  const content = Buffer.concat(parts);
+  return Buffer.concat([leb128(content.length), content]);
+}
+
+/**
+ * @param {number} value
+ * @returns {Buffer}
+ */
+function leb128(value) {
+  return value < 0x80 ? Buffer.of(value) : Buffer.of(0x80 | (value & 0x7f), ...leb128(value >>> 7));
+}

@@ -1,0 +1,35 @@
+// @ts-check
+/** Writes results for `test-summary.mjs` to the file named by TEST_RESULTS. Vitest's JSON reporter omits skip reasons. */
+import { writeFileSync } from "node:fs";
+
+export default class ResultsReporter {
+  /** @param {readonly import("vitest/node").TestModule[]} modules */
+  onTestRunEnd(modules) {
+    writeFileSync(String(process.env.TEST_RESULTS), JSON.stringify(modules.flatMap(resultsOf)));
+  }
+}
+
+/**
+ * @param {import("vitest/node").TestModule} module
+ * @returns {import("./test-summary.mjs").TestResult[]}
+ */
+function resultsOf(module) {
+  const { name: project, globalConfig } = module.project;
+  /** @type {import("./test-summary.mjs").TestResult[]} */
+  const results = [];
+  for (const test of module.children.allTests()) {
+    const name = `${module.relativeModuleId} > ${test.fullName}`;
+    const result = test.result();
+    if (result.state !== "skipped") {
+      const state = result.state === "passed" ? "passed" : "failed";
+      results.push({ name, project, state, error: result.errors?.[0]?.message });
+    } else if (result.note !== undefined || globalConfig.testNamePattern === undefined) {
+      results.push({ name, project, state: "skipped", reason: result.note });
+    }
+  }
+  // A failed import or hook belongs to no test.
+  if (module.state() === "failed" && !results.some(({ state }) => state === "failed")) {
+    results.push({ name: module.relativeModuleId, project, state: "failed" });
+  }
+  return results;
+}

@@ -1,0 +1,145 @@
+/** The `cacheHandler`: pages, route handlers, `fetch` and `unstable_cache`. Next.js creates one per request. */
+import { systemRuntime } from "../../base/runtime.ts";
+import { withTimeout } from "../shared/pending-writes.ts";
+import { type Build, staleTag } from "./build.ts";
+import type { Store } from "./store.ts";
+import type { CacheHandler, Durations, FoundValue, GetContext, SetContext, Stored } from "./types.ts";
+
+const tagsHeader = "x-next-cache-tags";
+const trackedReadsMax = 1_024;
+/** How Next.js represents `revalidate: false`. */
+const foreverSeconds = 0xfffffffe;
+
+/** The fields of a page or data value that are read here. */
+interface Value {
+  readonly kind?: string;
+  readonly headers?: Readonly<Record<string, unknown>>;
+  readonly revalidate?: number;
+}
+
+interface StoredEntry extends Stored {
+  /** When the load started. Absent: at `lastModified`. */
+  readonly startedMs?: number;
+}
+
+export class ClusterCacheHandler implements CacheHandler {
+  readonly #store: Store;
+  readonly #build: Build;
+  /** A load follows the read of its key, so a revalidation after that read also applies to the loaded value. */
+  readonly #readAtMs = new Map<string, number>();
+
+  constructor(store: Store, build: Build) {
+    this.#store = store;
+    this.#build = build;
+  }
+
+  async get(key: string, context: GetContext = {}): Promise<FoundValue | null> {
+    const found = this.#store.isBuild
+      ? await this.#getDuringBuild(key, context)
+      : await this.#store.read(key, () => this.#get(key, context));
+    if (this.#readAtMs.size >= trackedReadsMax) this.#readAtMs.delete(this.#readAtMs.keys().next().value!);
+    this.#readAtMs.set(key, systemRuntime.wallMs());
+    return (found as FoundValue | undefined) ?? null;
+  }
+
+  async set(key: string, given: unknown, context: SetContext = {}): Promise<void> {
+    // After a failed render, Next.js stores the stale page again.
+    const pageTags = tagsOf(given).filter((tag) => tag !== staleTag);
+    const value = pageTags.length > 0 ? withTags(given, pageTags) : given;
+    const { cacheControl, fetchCache = false, tags = pageTags } = context;
+    if (this.#store.isBuild) {
+      if (fetchCache) await this.#build.data?.set(key, value, context);
+      return;
+    }
+    const lastModified = systemRuntime.wallMs();
+    const startedMs = this.#readAtMs.get(key) ?? lastModified;
+    this.#readAtMs.delete(key);
+    const entry: StoredEntry = { value, lastModified, startedMs, ...(cacheControl && { cacheControl }) };
+    await this.#store.write(key, async () => {
+      await Promise.all([
+        this.#store.set(await this.#storeKey(key, fetchCache), entry, tags, cacheControl?.expire),
+        withTimeout(this.#retirePrerendered(key, value, context)),
+      ]);
+    });
+  }
+
+  revalidateTag(tags: string | readonly string[], durations?: Durations): Promise<void> {
+    return this.#store.revalidate([tags].flat(), durations);
+  }
+
+  resetRequestCache(): void {}
+
+  async #get(key: string, context: GetContext): Promise<Stored | undefined> {
+    const { kind, tags = [], softTags = [] } = context;
+    const shared = await this.#store.get<StoredEntry>(await this.#storeKey(key, kind === "FETCH"));
+    const entry: StoredEntry | undefined = shared?.value ?? (await this.#prerendered(key, context));
+    if (entry === undefined) return undefined;
+    const { startedMs = entry.lastModified, ...found } = entry;
+    const allTags = [...tags, ...tagsOf(entry.value), ...(shared?.tags ?? [])];
+    const freshness = await this.#store.freshness(allTags, softTags, startedMs);
+    if (freshness === "expired") return undefined;
+    return freshness === "stale" || shared?.isStale ? this.#markedStale(found, context) : found;
+  }
+
+  /** Ignores the data files of earlier builds: revalidations never update them. */
+  async #getDuringBuild(key: string, context: GetContext): Promise<Stored | undefined> {
+    const found = context.kind === "FETCH" ? await this.#build.get(key, context) : undefined;
+    // The monotonic clock starts with the process.
+    const processStartMs = systemRuntime.wallMs() - systemRuntime.monotonicMs();
+    return found !== undefined && found.lastModified >= processStartMs ? found : undefined;
+  }
+
+  /** The build's version of the entry, unless it has been replaced. */
+  async #prerendered(key: string, context: GetContext): Promise<Stored | undefined> {
+    const found = await this.#build.get(key, context);
+    if (found === undefined || this.#build.isReplaced(key)) return undefined;
+    const manifest = await this.#store.manifest();
+    const freshness = await manifest.freshness([await this.#prerenderedTag(key)], found.lastModified);
+    return freshness === "fresh" ? found : undefined;
+  }
+
+  /** Keeps the build's version from coming back when its replacement is evicted. */
+  async #retirePrerendered(key: string, value: unknown, context: SetContext): Promise<void> {
+    // `getStaticProps` can replace a page by a redirect, or by null for "not found".
+    const { kind = "PAGES" }: Value = Object(value);
+    const found = await this.#build.get(key, { ...context, kind: kind === "REDIRECT" ? "PAGES" : kind });
+    if (found === undefined) return;
+    await this.#build.markReplaced(key);
+    const manifest = await this.#store.manifest();
+    await manifest.revalidate(await this.#prerenderedTag(key), systemRuntime.wallMs(), 0);
+  }
+
+  /** Makes Next.js serve the entry and refresh it in the background. */
+  #markedStale(entry: Stored, context: GetContext): Stored {
+    const { kind, revalidate }: Value = Object(entry.value);
+    if (context.kind === "FETCH") {
+      const ageSeconds = (context.revalidate || revalidate || foreverSeconds) + 60;
+      return { ...entry, lastModified: systemRuntime.wallMs() - ageSeconds * 1_000 };
+    }
+    if (this.#build.supportsStaleTag && (kind === "APP_PAGE" || kind === "APP_ROUTE")) {
+      return { ...entry, value: withTags(entry.value, [...tagsOf(entry.value), staleTag]) };
+    }
+    // Next.js 16 renders before it responds.
+    return { ...entry, lastModified: -1 };
+  }
+
+  /** Pages refer to the assets of their build. Data is shared between builds. */
+  async #storeKey(key: string, isData: boolean): Promise<string> {
+    return isData ? `data:${key}` : `page:${await this.#build.id}:${key}`;
+  }
+
+  async #prerenderedTag(key: string): Promise<string> {
+    return `_ringcache_prerendered:${await this.#build.id}:${key}`;
+  }
+}
+
+function tagsOf(page: unknown): string[] {
+  const { headers }: Value = Object(page);
+  const tags = headers?.[tagsHeader];
+  return typeof tags === "string" && tags !== "" ? tags.split(",") : [];
+}
+
+function withTags(page: unknown, tags: readonly string[]): Value {
+  const value: Value = Object(page);
+  return { ...value, headers: { ...value.headers, [tagsHeader]: tags.join(",") } };
+}

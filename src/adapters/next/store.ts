@@ -1,0 +1,146 @@
+/**
+ * The entries and tags behind both handlers. The tag manifest decides whether an entry is fresh. Entries also carry the
+ * cache's own tags, which free their memory, and through which `cache.invalidateTag` and 0.2.0 instances reach them.
+ */
+import { createHash } from "node:crypto";
+import { keptAlive, microtask, sleep, systemRuntime } from "../../base/runtime.ts";
+import { keySizeBytesMax } from "../../cache/keyspace/limits.ts";
+import type { Cache } from "../../library/cache.ts";
+import type { Entry } from "../../library/entries.ts";
+import { tagBytesMax, tagsMax } from "../../storage/extension.ts";
+import type { LazyCache } from "../shared/lazy-cache.ts";
+import { PendingWrites, withTimeout } from "../shared/pending-writes.ts";
+import { Warnings } from "../shared/warnings.ts";
+import { type Freshness, TagManifest } from "./tag-manifest.ts";
+import type { Durations } from "./types.ts";
+
+const ttlSecondsMax = 365 * 24 * 3_600;
+/** Leaves room for namespaces. The key of a cached function contains its arguments, and can have any length. */
+const keyBytesMax = keySizeBytesMax - 256;
+const pathTagPrefix = "_N_T_";
+
+interface Namespaces {
+  readonly entries: Cache;
+  readonly manifest: TagManifest;
+  /** Where 0.2.0 records when a path was revalidated. It treats a missing path as just revalidated. */
+  readonly legacyPaths: Cache<number>;
+}
+
+export class Store {
+  /** `next build` does not join the cluster. */
+  readonly isBuild = process.env.NEXT_PHASE === "phase-production-build";
+  readonly #lazy: LazyCache;
+  readonly #warnings = new Warnings("ringcache/next");
+  readonly #writes = new PendingWrites();
+  readonly #revalidations = new PendingWrites();
+  /** Next.js passes each revalidation to all its handlers in one tick. */
+  readonly #revalidatedThisTick = new Map<string, Promise<unknown>>();
+  #namespaces: Namespaces | undefined;
+
+  constructor(lazy: LazyCache) {
+    this.#lazy = lazy;
+  }
+
+  /** Executes `lookUp` after this process's writes of the key. A failure or timeout is a miss. */
+  async read<T>(key: string, lookUp: () => Promise<T>): Promise<T | undefined> {
+    try {
+      await this.#writes.settled(key);
+      await this.#open();
+      return await withTimeout(lookUp());
+    } catch (error) {
+      this.#warnings.add(error);
+      return undefined;
+    }
+  }
+
+  /** Executes `write` in order with this process's other writes of the key. Never rejects. */
+  write(key: string, write: () => Promise<void>): Promise<void> {
+    return this.#writes.add(key, write).catch((error) => this.#warnings.add(error));
+  }
+
+  async get<V>(key: string): Promise<Entry<V> | undefined> {
+    const { entries } = await this.#open();
+    return await (entries as Cache<V>).entry(fitted(key, keyBytesMax));
+  }
+
+  async set(
+    key: string,
+    value: unknown,
+    tags: readonly string[],
+    expireSeconds = ttlSecondsMax,
+  ): Promise<void> {
+    const { entries } = await this.#open();
+    const ttl = Math.min(Math.max(expireSeconds, 1), ttlSecondsMax);
+    const options = { ttl, stale: ttl, tags: tags.slice(0, tagsMax).map(cacheTag) };
+    await withTimeout(entries.set(fitted(key, keyBytesMax), value, options));
+  }
+
+  async manifest(): Promise<TagManifest> {
+    return (await this.#open()).manifest;
+  }
+
+  /** `softTags` are those of the path that reads the entry. */
+  async freshness(
+    tags: readonly string[],
+    softTags: readonly string[],
+    startedMs: number,
+  ): Promise<Freshness> {
+    const { manifest, legacyPaths } = await this.#open();
+    const all = [...new Set([...tags, ...softTags])];
+    await Promise.all(all.map((tag) => this.#revalidations.settled(tag)));
+    const [freshness, paths] = await Promise.all([
+      manifest.freshness(all, startedMs),
+      legacyPaths.getMany(softTags.map(cacheTag)),
+    ]);
+    for (const error of paths.errors.values()) throw error;
+    return [...paths.values()].some((atMs) => startedMs < atMs) ? "expired" : freshness;
+  }
+
+  /** Rejects if a partition is unreachable. Safe to retry. */
+  async revalidate(tags: readonly string[], { expire }: Durations = { expire: 0 }): Promise<void> {
+    if (this.isBuild) return;
+    const call = JSON.stringify([tags, String(expire)]);
+    if (!this.#revalidatedThisTick.has(call)) {
+      const atMs = systemRuntime.wallMs();
+      const writes = tags.map((tag) =>
+        this.#revalidations.add(tag, () => this.#revalidate(tag, atMs, expire)),
+      );
+      this.#revalidatedThisTick.set(call, Promise.all(writes));
+      microtask(() => this.#revalidatedThisTick.delete(call));
+    }
+    await this.#revalidatedThisTick.get(call);
+  }
+
+  async #revalidate(tag: string, atMs: number, expireSeconds: number | undefined): Promise<void> {
+    const { entries, manifest, legacyPaths } = await this.#open();
+    await Promise.all([
+      manifest.revalidate(tag, atMs, expireSeconds),
+      entries.invalidateTag(cacheTag(tag), { mode: expireSeconds === 0 ? "delete" : "expire" }),
+      // Loads from the same millisecond count as revalidated, so the reload has to start in a later one.
+      keptAlive(systemRuntime, sleep(systemRuntime, 3)),
+    ]);
+    if (expireSeconds === 0 && tag.startsWith(pathTagPrefix)) await legacyPaths.delete(cacheTag(tag));
+  }
+
+  async #open(): Promise<Namespaces> {
+    if (this.#namespaces !== undefined) return this.#namespaces;
+    const cache = await this.#lazy.open();
+    this.#namespaces ??= {
+      entries: cache.namespace("next", { serializer: "structured" }),
+      manifest: new TagManifest(cache),
+      legacyPaths: cache.namespace<number>("next-paths", { serializer: "json" }),
+    };
+    return this.#namespaces;
+  }
+}
+
+function cacheTag(tag: string): string {
+  return fitted(tag, tagBytesMax);
+}
+
+/** Replaces a key or tag that the cache would refuse by its hash. */
+function fitted(name: string, bytesMax: number): string {
+  if (!name.isWellFormed()) return createHash("sha256").update(name, "utf16le").digest("hex");
+  if (name !== "" && Buffer.byteLength(name) <= bytesMax) return name;
+  return createHash("sha256").update(name).digest("hex");
+}

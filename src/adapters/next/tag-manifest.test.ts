@@ -1,0 +1,46 @@
+import { createHash } from "node:crypto";
+import { afterEach, beforeEach, expect, test } from "vitest";
+import { createTestCache, type TestCache } from "../../testing.ts";
+import { TagManifest } from "./tag-manifest.ts";
+
+let cache: TestCache;
+beforeEach(async () => {
+  cache = await createTestCache({ defaults: { ttl: "1m", idle: "1m" } });
+});
+afterEach(() => cache.close());
+
+test("instances that create the tag manifest at once expire nothing, nor does the cache's default TTL", async () => {
+  const read = () => new TagManifest(cache).freshness(["a", "b"], 0);
+  expect(await Promise.all([read(), read(), read()])).toEqual(["fresh", "fresh", "fresh"]);
+  cache.advance("1d");
+  expect(await read()).toBe("fresh");
+});
+
+test("evicting the whole tag manifest revives no entry, even for a new instance", async () => {
+  await new TagManifest(cache).revalidate("a", 2_000, 0);
+  const deleted = await cache.deleteMany(Array.from({ length: 128 }, (_, index) => `next-tags-1:${index}`));
+  expect(new Set(deleted.values())).toEqual(new Set([true]));
+  const manifest = new TagManifest(cache);
+  expect(await manifest.freshness(["a"], 1_000)).toBe("expired");
+  expect(await manifest.freshness(["a"], Date.now() + 1)).toBe("fresh");
+});
+
+test("a full shard of the tag manifest stays bounded and revives no entry", async () => {
+  const manifest = new TagManifest(cache);
+  const tags: string[] = [];
+  for (let n = 0; tags.length < 140; n++) {
+    if (createHash("sha256").update(String(n)).digest()[0]! % 128 === 0) tags.push(String(n));
+  }
+  for (const [atMs, tag] of tags.entries()) await manifest.revalidate(tag, atMs, 0);
+  for (const [atMs, tag] of tags.entries()) expect(await manifest.freshness([tag], atMs)).toBe("expired");
+  expect(await manifest.freshness([tags[0]!], 12)).toBe("fresh");
+  expect(Object.keys(Object(await cache.get("next-tags-1:0")).tags)).toHaveLength(128);
+});
+
+test("a later stale-while-revalidate of a tag does not undo its expiry", async () => {
+  const manifest = new TagManifest(cache);
+  await manifest.revalidate("a", 2_000, 0);
+  await manifest.revalidate("a", 4_000, Number.POSITIVE_INFINITY);
+  const states = await Promise.all([1_000, 3_000, 5_000].map((ms) => manifest.freshness(["a"], ms)));
+  expect(states).toEqual(["expired", "stale", "fresh"]);
+});

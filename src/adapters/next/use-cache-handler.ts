@@ -1,0 +1,80 @@
+/** The handler for `cacheHandlers`: the results of `'use cache'` functions. */
+import type { Store } from "./store.ts";
+import type { UseCacheEntry, UseCacheHandler } from "./types.ts";
+
+type Result = Omit<UseCacheEntry, "value"> & { readonly bytes: Uint8Array<ArrayBuffer> };
+
+interface Results {
+  get(key: string, softTags: readonly string[]): Promise<Result | undefined>;
+  /** A `get` of the key waits for `pending`. */
+  set(key: string, pending: Promise<Result | undefined>): Promise<void>;
+}
+
+/** The default size of the in-memory cache of Next.js. */
+const buildBytesMax = 50 * 1024 * 1024;
+
+export function createUseCacheHandler(store: Store): Required<UseCacheHandler> {
+  const results = store.isBuild ? buildResults() : clusterResults(store);
+  return {
+    get: async (key, softTags = []) => {
+      const result = await results.get(`function:${key}`, softTags);
+      if (result === undefined) return undefined;
+      const { bytes, ...entry } = result;
+      return { ...entry, value: new Blob([bytes]).stream() };
+    },
+    set: (key, pending) => results.set(`function:${key}`, buffered(pending)),
+    refreshTags: async () => {},
+    // Tells Next.js that `get` checks the soft tags.
+    getExpiration: async () => Number.POSITIVE_INFINITY,
+    updateTags: (tags, durations) => store.revalidate(tags, durations),
+    expireTags: (...tags) => store.revalidate(tags),
+  };
+}
+
+function clusterResults(store: Store): Results {
+  return {
+    get: (key, softTags) =>
+      store.read(key, async () => {
+        const entry = await store.get<Result>(key);
+        if (entry === undefined) return undefined;
+        const { value: result, isStale } = entry;
+        const freshness = await store.freshness(result.tags, softTags, result.timestamp);
+        if (freshness === "expired") return undefined;
+        return freshness === "stale" || isStale ? { ...result, revalidate: -1 } : result;
+      }),
+    set: (key, pending) =>
+      store.write(key, async () => {
+        const result = await pending;
+        if (result !== undefined) await store.set(key, result, result.tags, result.expire);
+      }),
+  };
+}
+
+/** Shares results between the pages that one build worker prerenders. */
+function buildResults(): Results {
+  const results = new Map<string, Promise<Result | undefined>>();
+  let sizeBytes = 0;
+  return {
+    get: async (key) => await results.get(key),
+    set: async (key, pending) => {
+      results.set(key, pending);
+      const result = await pending;
+      sizeBytes += key.length + (result?.bytes.length ?? 0);
+      if (sizeBytes <= buildBytesMax) return;
+      results.clear();
+      sizeBytes = 0;
+    },
+  };
+}
+
+/** Undefined if the result must not be cached. */
+async function buffered(pending: Promise<UseCacheEntry>): Promise<Result | undefined> {
+  try {
+    const { value, ...entry } = await pending;
+    const bytes = new Uint8Array(await new Response(value).arrayBuffer());
+    return entry.expire > 0 ? { ...entry, bytes } : undefined;
+  } catch {
+    // The function failed, which Next.js reports to its caller.
+    return undefined;
+  }
+}

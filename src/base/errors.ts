@@ -1,0 +1,265 @@
+import { types } from "node:util";
+import { brand } from "./brand.ts";
+
+/**
+ * Every error that a user can meet, in one table: its stable code, the HTTP status of the HTTP door and what it
+ * means. `docs/errors.md` is held equal to it by a test.
+ */
+export const errorTable = {
+  // What a caller sent.
+  KEY_MISSING: { status: 400, meaning: "The key is missing or empty." },
+  KEY_INVALID: {
+    status: 400,
+    meaning: "The key contains an unpaired surrogate, or begins with a reserved binary prefix.",
+  },
+  KEY_TOO_LONG: { status: 400, meaning: "The key is longer than 64 KiB of UTF-8." },
+  BODY_NOT_JSON: { status: 400, meaning: "The request body isn't a JSON object." },
+  FIELD_INVALID: { status: 400, meaning: "A field is missing or of the wrong type." },
+  VALUE_UNDECODABLE: {
+    status: 409,
+    meaning: "The library's serializer cannot decode the stored value, such as plain text read as JSON.",
+  },
+  WRONG_TYPE: {
+    status: 409,
+    meaning:
+      "The key holds a hash, list, set or sorted set, which is accessible only through the Redis protocol.",
+  },
+  TTL_INVALID: {
+    status: 400,
+    meaning: "The ttl is negative, not finite, or too large.",
+  },
+  URL_INVALID: { status: 400, meaning: "The query string isn't valid percent-encoded UTF-8." },
+  PATH_UNKNOWN: { status: 404, meaning: "No route matches this path." },
+  METHOD_NOT_ALLOWED: {
+    status: 405,
+    meaning: "The path doesn't support this method; `Allow` lists the supported ones.",
+  },
+  UNAUTHORIZED: {
+    status: 401,
+    meaning: "Credentials are missing, or the password or token is wrong.",
+  },
+  FORBIDDEN: {
+    status: 403,
+    meaning: "The user's role or key patterns don't allow the request, or `--drain-from` forbids it.",
+  },
+  PROTECTED: {
+    status: 403,
+    meaning:
+      "No users are configured, so the node serves local clients only. Set `--users`, or `--insecure` to allow unauthenticated access.",
+  },
+  TOO_MANY_FAILURES: {
+    status: 429,
+    meaning:
+      "Too many failed logins from the client's address. Further attempts are delayed, or rejected for a minute.",
+  },
+  HEADER_INVALID: {
+    status: 400,
+    meaning: "`If-Match` or `If-None-Match` is malformed, or a write has `Content-Range`.",
+  },
+  ENCODING_INVALID: { status: 400, meaning: "The request body doesn't match its `Content-Encoding`." },
+  ENCODING_UNSUPPORTED: { status: 415, meaning: "The `Content-Encoding` is neither gzip nor deflate." },
+  PRECONDITION_FAILED: {
+    status: 412,
+    meaning: "The `If-Match` or `If-None-Match` precondition failed; nothing was changed.",
+  },
+  VALUE_TOO_LARGE: { status: 413, meaning: "The value is larger than 16 MiB." },
+  BODY_TOO_LARGE: {
+    status: 413,
+    meaning: "The request body exceeds the combined size limit of a key and a value.",
+  },
+  OPERATION_TOO_LARGE: {
+    status: 413,
+    meaning:
+      "An atomic operation, such as a transaction, would read and write more than 64 MiB or take too many steps. It was not executed.",
+  },
+  HTTP_INVALID: { status: 400, meaning: "The HTTP request is malformed." },
+  HTTP_TIMEOUT: { status: 408, meaning: "The request wasn't received completely before the timeout." },
+  HEADERS_TOO_LARGE: { status: 431, meaning: "The request line and headers are larger than 256 KiB." },
+  // What the cluster could not do just now.
+  DEADLINE_EXCEEDED: {
+    status: 503,
+    meaning: "The request's deadline passed; `outcome` says whether it may have been executed.",
+  },
+  OVERLOADED: {
+    status: 503,
+    meaning: "A queue is full, or a server has reached its connection limit. Nothing was executed.",
+  },
+  MEMORY_FULL: {
+    status: 507,
+    meaning: "The memory of a node is full and `--eviction` is `none`; the write was not executed.",
+  },
+  DISK_FULL: {
+    status: 507,
+    meaning:
+      "A node's disk is full; the write was not executed. Reads and deletes still work. Free up space under `--data`.",
+  },
+  NOT_READY: {
+    status: 503,
+    meaning:
+      "This node is starting, leaving, or waiting for its partitions or for missing replicas, or both its NATS lease and its peer leases have expired.",
+  },
+  UPGRADE_INCOMPLETE: {
+    status: 503,
+    meaning:
+      "Some members may run an older release that doesn't support the operation. Nothing was executed. `ringcache upgrade` lists them.",
+  },
+  LINK_LOST: {
+    status: 503,
+    meaning:
+      "The link to the node handling the request broke; `outcome` says whether it may have been executed.",
+  },
+  // What happens to a call of the library.
+  ABORTED: {
+    status: 503,
+    meaning: "The caller's `signal` was aborted; `outcome` says whether the operation may still be executed.",
+  },
+  VERSION_CHANGED: {
+    status: 409,
+    meaning: "`update` ran out of attempts because the entry kept changing concurrently.",
+  },
+  FACTORY_FAILED: {
+    status: 500,
+    meaning: "The factory threw an error, which is available as `cause`.",
+  },
+  FACTORY_TIMEOUT: {
+    status: 504,
+    meaning: "The factory took longer than `hardTimeout`.",
+  },
+  CLOSED: { status: 503, meaning: "This node, link or ring has been closed." },
+  INTERNAL: { status: 500, meaning: "An internal error in ringcache. Please report it." },
+  // What keeps a node from starting.
+  OPTION_INVALID: { status: 500, meaning: "An option is unknown, missing or out of range." },
+  COORDINATION_UNAVAILABLE: {
+    status: 503,
+    meaning: "The NATS server can't be reached, or has no JetStream.",
+  },
+  COORDINATION_REFUSED: {
+    status: 503,
+    meaning:
+      "NATS rejected the node because of credentials, TLS, permissions, limits, storage space or incompatible bucket settings. " +
+      "The message says what to change.",
+  },
+  COORDINATION_TIMEOUT: {
+    status: 503,
+    meaning: "NATS didn't answer in time; whether a write was stored is unknown.",
+  },
+  NODE_ID_IN_USE: { status: 500, meaning: "A live member of the cluster already has this node id." },
+  PARTITIONS_MISMATCH: {
+    status: 500,
+    meaning: "The cluster was created with a different number of partitions.",
+  },
+  JOIN_REFUSED: {
+    status: 500,
+    meaning:
+      "This node and the members can't reach each other at their advertised addresses (see `--advertise`), or a cache and `joinRing` use the same `platform`.",
+  },
+  RELEASE_REFUSED: {
+    status: 500,
+    meaning:
+      "This node's release doesn't support the cluster's feature level or peer protocol. " +
+      "The message names both releases.",
+  },
+  DATA_DIR_FOREIGN: {
+    status: 500,
+    meaning: "The data folder belongs to a different node or cluster, or has a different partition count.",
+  },
+  DATA_DIR_OUT_OF_SYNC: {
+    status: 500,
+    meaning:
+      "Either the data folder or the partition map in NATS was rolled back. The message names the command that recovers the data.",
+  },
+  ATTIC_FULL: {
+    status: 500,
+    meaning: "The data folder's attic has reached `--attic-max`. Restore or delete its files.",
+  },
+  DATA_DIR_LOCKED: { status: 500, meaning: "Another process uses the data folder." },
+  DATA_DIR_TOO_NEW: { status: 500, meaning: "The data folder, or a backup, was written by a later release." },
+  DATA_CORRUPT: {
+    status: 500,
+    meaning: "A file that the node needs to start is corrupt, or a backup is corrupt or truncated.",
+  },
+  PORT_UNUSABLE: { status: 500, meaning: "The node can't listen on an address." },
+  // Between nodes and in the library.
+  PEER_REFUSED: {
+    status: 503,
+    meaning: "A peer's address refuses connections, or another incarnation answers there.",
+  },
+  PEER_UNREACHABLE: { status: 503, meaning: "A peer can't be reached or doesn't complete the handshake." },
+  PEER_UNTRUSTED: {
+    status: 503,
+    meaning:
+      "A peer has a different secret or an untrusted certificate. Appears as the `cause` of PEER_UNREACHABLE.",
+  },
+  FRAME_INVALID: {
+    status: 500,
+    meaning: "A peer sent an invalid frame; the link was closed.",
+  },
+  METHOD_UNKNOWN: {
+    status: 500,
+    meaning: "The remote node has no handler with that name, or its release doesn't support the request.",
+  },
+  HANDLER_FAILED: { status: 500, meaning: "The remote handler threw an error, whose message is passed on." },
+  NODE_UNKNOWN: { status: 404, meaning: "No member of the ring has this id." },
+  NODE_ALIVE: {
+    status: 409,
+    meaning: "The node is still a member. Only dead nodes can be forgotten.",
+  },
+} as const satisfies Record<string, { status: number; meaning: string }>;
+
+export type ErrorCode = keyof typeof errorTable;
+
+/**
+ * Whether the failed operation took effect: `none` it certainly did not and never will, `unknown` it may have or
+ * still may.
+ */
+export type Outcome = "none" | "unknown";
+
+/** The one error class: `code` is stable and in {@link errorTable}; `cause` is what led to it, if anything did. */
+export class RingcacheError extends Error {
+  readonly code: ErrorCode;
+  readonly outcome: Outcome;
+
+  constructor(code: ErrorCode, message: string, options: { cause?: unknown; outcome?: Outcome } = {}) {
+    super(message, options.cause === undefined ? undefined : { cause: options.cause });
+    this.name = "RingcacheError";
+    this.code = code;
+    this.outcome = options.outcome ?? "none";
+  }
+
+  get status(): number {
+    return errorTable[this.code].status;
+  }
+}
+brand(RingcacheError, "RingcacheError");
+
+/** Also true for errors of another realm: under Jest, those of Node's own modules fail `instanceof Error`. */
+export function isError(value: unknown): value is Error {
+  return value instanceof Error || types.isNativeError(value);
+}
+
+/** Like {@link isError}, independent of the realm. */
+export function isAggregateError(value: unknown): value is AggregateError {
+  return isError(value) && value.name === "AggregateError";
+}
+
+/** Like {@link isError}, independent of the realm. */
+export function isRangeError(value: unknown): value is RangeError {
+  return isError(value) && value.name === "RangeError";
+}
+
+/** Whether the store may do next time what it didn't do now. */
+export function mayPass(error: unknown): error is RingcacheError {
+  if (!(error instanceof RingcacheError)) return false;
+  return error.code === "COORDINATION_TIMEOUT" || error.code === "COORDINATION_UNAVAILABLE";
+}
+
+/** The message of anything that was thrown. */
+export function messageOf(thrown: unknown): string {
+  if (isError(thrown)) return thrown.message;
+  try {
+    return String(thrown);
+  } catch {
+    // An object without a prototype has no text.
+    return "unknown error";
+  }
+}

@@ -1,0 +1,173 @@
+/**
+ * Time and randomness. Everything else in `src/` gets them from here, so that the production classes run
+ * unchanged on the virtual clock of the simulator. No other file touches `Date`, timers or `Math.random`.
+ */
+import { randomBytes } from "node:crypto";
+// The global of that name is looked up anew with each call.
+import { performance } from "node:perf_hooks";
+import * as timers from "node:timers";
+
+// Not the globals: fake timers in an application's tests replace those, which would stall the node.
+const { clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } = timers;
+const resolved = Promise.resolve();
+
+/** As `queueMicrotask`, which Jest's fake timers replace. */
+export function microtask(fn: () => void): void {
+  void resolved.then(fn);
+}
+
+/** A pending callback. `cancel` after it ran, or twice, does nothing. */
+export interface Timer {
+  cancel(): void;
+}
+
+export interface Runtime {
+  /** Milliseconds, with a fraction, on a clock that never goes back. Leases and deadlines are measured on it. */
+  monotonicMs(): number;
+  /** Milliseconds since 1970-01-01 UTC. Only what outlives a process is measured on it: expiry times; and what people read. */
+  wallMs(): number;
+  /** Runs `fn` once after `delayMs` (at least 0). A pending timer doesn't keep the process alive. */
+  after(delayMs: number, fn: () => void): Timer;
+  /** Runs `fn` after the input that is ready in this event-loop turn has been read. */
+  soon(fn: () => void): void;
+  randomBytes(size: number): Buffer;
+  /** Uniform in [0, 1). For jitter, never for secrets. */
+  random(): number;
+  /** The most by which the event loop was late in the last second, up to two; absent where there is none of its own. */
+  loopDelayMs?(): number;
+  /** See {@link keepAlive}. Absent in a simulation, which has no process of its own. */
+  keepAlive?(): () => void;
+}
+
+const windowMs = 1_000;
+
+/** Every timer shows how late the event loop is. So nothing wakes a process up only to measure that; one that has much to do has many timers. */
+class LoopDelay {
+  #windowEndsAtMs = 0;
+  #worstMs = 0;
+  #lastWorstMs = 0;
+
+  /** In the last whole window and the present one. */
+  worstMs(nowMs: number): number {
+    this.#turnTo(nowMs);
+    return Math.max(this.#worstMs, this.#lastWorstMs);
+  }
+
+  saw(delayMs: number, nowMs: number): void {
+    this.#turnTo(nowMs);
+    if (delayMs > this.#worstMs) this.#worstMs = delayMs;
+  }
+
+  #turnTo(nowMs: number): void {
+    if (nowMs < this.#windowEndsAtMs) return;
+    this.#lastWorstMs = nowMs < this.#windowEndsAtMs + windowMs ? this.#worstMs : 0;
+    this.#worstMs = 0;
+    this.#windowEndsAtMs = nowMs + windowMs;
+  }
+}
+
+/** A process has one event loop. */
+const loopDelay = new LoopDelay();
+
+class SystemTimer implements Timer {
+  readonly #handle: NodeJS.Timeout;
+
+  constructor(delayMs: number, fn: () => void) {
+    // setTimeout fires at once for anything past 2^31-1 ms; a timer that long may as well fire then and be re-armed.
+    const waitMs = Math.min(Math.max(delayMs, 1), 2 ** 31 - 1);
+    const dueAtMs = performance.now() + waitMs;
+    this.#handle = setTimeout(() => {
+      const nowMs = performance.now();
+      loopDelay.saw(nowMs - dueAtMs, nowMs);
+      fn();
+    }, waitMs);
+    this.#handle.unref();
+  }
+
+  cancel(): void {
+    clearTimeout(this.#handle);
+  }
+}
+
+export const systemRuntime: Runtime = {
+  monotonicMs: () => performance.now(),
+  wallMs: () => Date.now(),
+  after: (delayMs, fn) => new SystemTimer(delayMs, fn),
+  soon: (fn) => void setImmediate(fn),
+  randomBytes: (size) => randomBytes(size),
+  random: () => Math.random(),
+  loopDelayMs: () => loopDelay.worstMs(performance.now()),
+  keepAlive,
+};
+
+/** {@link Runtime.wallMs} of a date as people write it; NaN if it is none. */
+export function wallMsOf(date: string): number {
+  return Date.parse(date);
+}
+
+/** All holders share one timer, so concurrent operations only pay for a counter. */
+let holders = 0;
+let holdingTimer: NodeJS.Timeout | undefined;
+
+/** Keeps this process alive, which pending timers don't, until the returned function is called. Call that exactly once. */
+export function keepAlive(): () => void {
+  if (holders++ === 0) holdingTimer = setInterval(() => {}, 2 ** 31 - 1);
+  return releaseProcess;
+}
+
+function releaseProcess(): void {
+  if (--holders === 0) clearInterval(holdingTimer);
+}
+
+/**
+ * As `work`, and keeps the process alive until it settles. Needed for every promise that an application awaits: a node
+ * may have no open socket (while it starts or closes, as a client, in a test), and its timers are unreferenced.
+ */
+export function keptAlive<T>(runtime: Runtime, work: Promise<T>): Promise<T> {
+  const release = runtime.keepAlive?.();
+  return release === undefined ? work : work.finally(release);
+}
+
+/**
+ * Milliseconds until the next whole multiple of `everyMs` on the monotonic clock, but not one that is almost there. What a node does again and again is timed
+ * by this, so that an idle process wakes up once for all of it.
+ */
+export function untilNext(runtime: Runtime, everyMs: number): number {
+  const leftMs = everyMs - (runtime.monotonicMs() % everyMs);
+  return leftMs < everyMs / 8 ? leftMs + everyMs : leftMs;
+}
+
+/** Resolves after `delayMs` on the runtime's clock. */
+export function sleep(runtime: Runtime, delayMs: number): Promise<void> {
+  return new Promise((resolve) => {
+    runtime.after(delayMs, resolve);
+  });
+}
+
+/** As `work`, unless `delayMs` pass first: then what `late` returns or throws. `work` goes on by itself. */
+export function unlessLate<T>(
+  runtime: Runtime,
+  work: Promise<T>,
+  delayMs: number,
+  late: () => T,
+): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const timer = runtime.after(delayMs, () => {
+      try {
+        resolve(late());
+      } catch (error) {
+        reject(error);
+      }
+    });
+    work.then(resolve, reject).finally(() => timer.cancel());
+  });
+}
+
+/** Resolves when `work` has ended, well or not, or after `delayMs`: it then goes on by itself. */
+export async function settledWithin(
+  runtime: Runtime,
+  work: Promise<unknown>,
+  delayMs: number,
+): Promise<void> {
+  await unlessLate(runtime, work, delayMs, () => undefined).catch(() => {});
+}

@@ -1,0 +1,86 @@
+/** Reassembles a hash, set or sorted set that a backup stores as consecutive parts (see `imagesOf`). */
+import { Flag, Type, typeOf } from "../../storage/extension.ts";
+import { imageWith } from "../../storage/image.ts";
+import { spanOf } from "../../storage/span.ts";
+import { countOf, Members, storedBytesMax } from "../keyspace/packed.ts";
+
+/** A batch is one operation, which must not stall its node. */
+const batchMembersMax = 2_048;
+const batchBytesMax = 256 * 1024;
+
+export type BackupEntry = Parameters<typeof imageWith>[0][0];
+
+export class SplitCollection {
+  readonly key: Buffer;
+  readonly expiresAtMs: number;
+  readonly #type: number;
+  readonly #parts: Buffer[] = [];
+  #sizeBytes = 0;
+  #count = 0;
+
+  constructor({ key, expiresAtMs, flags }: BackupEntry) {
+    this.key = Buffer.from(key);
+    this.expiresAtMs = expiresAtMs;
+    this.#type = typeOf(flags);
+  }
+
+  /** The number of members. */
+  get count(): number {
+    return this.#count;
+  }
+
+  /** Whether a single operation can store {@link whole}. */
+  get fitsOneWrite(): boolean {
+    return this.#sizeBytes <= storedBytesMax;
+  }
+
+  /** Copies the packed members of one part. */
+  add(members: Uint8Array): void {
+    this.#parts.push(Buffer.from(members));
+    this.#sizeBytes += members.length;
+    this.#count += countOf(this.#type, spanOf(members));
+  }
+
+  /** An image with the collection as one ordinary entry. */
+  whole(): Buffer {
+    if (this.#type !== Type.sortedSet) return this.#image(this.#parts, 0);
+    // Parts are in hash order.
+    const sorted = Array.from(this.#members(), ({ bytes, from, end, nameFrom, nameTo, score }) => ({
+      packed: bytes.subarray(from, end),
+      name: bytes.subarray(nameFrom, nameTo),
+      score,
+    })).sort((a, b) => (a.score === b.score ? Buffer.compare(a.name, b.name) : a.score - b.score));
+    return this.#image(
+      sorted.map(({ packed }) => packed),
+      0,
+    );
+  }
+
+  /** Images that one operation each can add. A part of the file may be too large for that. */
+  *batches(): Generator<{ readonly image: Buffer; readonly isLast: boolean }> {
+    let batch: Uint8Array[] = [];
+    let sizeBytes = 0;
+    for (const { bytes, from, end } of this.#members()) {
+      if (batch.length === batchMembersMax || (batch.length > 0 && sizeBytes + end - from > batchBytesMax)) {
+        yield { image: this.#image(batch, Flag.fragment), isLast: false };
+        [batch, sizeBytes] = [[], 0];
+      }
+      batch.push(bytes.subarray(from, end));
+      sizeBytes += end - from;
+    }
+    yield { image: this.#image(batch, Flag.fragment), isLast: true };
+  }
+
+  *#members(): Generator<Members> {
+    for (const part of this.#parts) {
+      const cursor = new Members(this.#type, spanOf(part));
+      while (cursor.next()) yield cursor;
+    }
+  }
+
+  #image(members: readonly Uint8Array[], flags: number): Buffer {
+    const { key, expiresAtMs } = this;
+    const value = Buffer.concat(members);
+    return imageWith([{ key, value, expiresAtMs, version: 0, flags: (this.#type << 16) | flags }]);
+  }
+}

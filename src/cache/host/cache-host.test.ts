@@ -1,0 +1,147 @@
+/** What becomes of a partition's data when this node owns it no more. */
+import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { member } from "../../../tests/support/owner.ts";
+import { testStores } from "../../../tests/support/stores.ts";
+import { emptyTable, type Row, type Table } from "../../ring/partition-map/partition-map.ts";
+import type { Ring } from "../../ring/ring.ts";
+import { silentLog } from "../../telemetry/log.ts";
+import { setOf } from "../keyspace/operation.ts";
+import { Readers } from "../near/readers.ts";
+import { DedupRecords } from "../partition/deduplication.ts";
+import { Partitions } from "../partition/partitions.ts";
+import { Replica } from "../sync/replica.ts";
+import { no, yes } from "../sync/transfer-wire.ts";
+import { CacheHost, type CacheHostOptions } from "./cache-host.ts";
+
+const key = Buffer.from("k");
+
+let runtime: ManualRuntime;
+let partitions: Partitions;
+let keeper: CacheHost;
+let options: CacheHostOptions;
+/** What an owner says whether it still needs a copy. */
+let needed = yes;
+let table: Table;
+
+/** The table's only row. */
+function becomes(change: Partial<Row>): Row {
+  const epoch = table.epoch + 1;
+  const row: Row = { ...table.rows[0]!, term: epoch, since: epoch, ...change };
+  table = { ...table, epoch, rows: [row] };
+  return row;
+}
+
+function entries(): number | undefined {
+  return partitions.find(0)?.data.store.size;
+}
+
+beforeEach(() => {
+  runtime = new ManualRuntime();
+  table = emptyTable(1);
+  partitions = new Partitions(runtime, 1);
+  const ring = {
+    nodeId: "a",
+    incarnation: "a1",
+    state: "open",
+    get table() {
+      return table;
+    },
+    peers: { handle: () => {}, requestPromise: async () => needed },
+    relay: { handle: () => {} },
+    holds: () => false,
+    departed: () => new Set(),
+    backupsChanged: () => {},
+  } as unknown as Ring;
+  options = {
+    ring,
+    runtime,
+    log: silentLog,
+    partitions,
+    stores: testStores(),
+    readers: new Readers({ ring, runtime, used: () => {} }),
+    wake: () => {},
+    completed: () => {},
+  };
+  keeper = new CacheHost(options);
+  keeper.own(0, becomes({ owner: "a", came: "empty" }));
+  keeper.activate(0);
+  const answer = { waits: () => 0, done: () => {}, failed: () => {} };
+  expect(partitions.get(0).submit(setOf(key, Buffer.from("v")), answer, 0)).toBe(true);
+  expect(entries()).toBe(1);
+});
+
+afterEach(() => {
+  keeper.close();
+  partitions.close();
+});
+
+describe("a partition that was handed over", () => {
+  test("stays as a copy for as long as the table names it, and is served again after a promotion", () => {
+    becomes({ owner: "b", backups: ["a"], came: "handover" });
+    keeper.release(0, "handed");
+    expect([entries(), keeper.backups().entries]).toEqual([undefined, 1]);
+    keeper.own(0, becomes({ owner: "a", backups: [], came: "promotion" }));
+    expect(entries()).toBe(1);
+  });
+
+  test("and has come back by a promotion, in tables that this node sees as one, has its data", () => {
+    const row = becomes({ owner: "a", backups: [], came: "promotion" });
+    keeper.release(0, "handed");
+    keeper.own(0, row);
+    expect(entries()).toBe(1);
+  });
+
+  test("is dropped if the table doesn't count on it", () => {
+    becomes({ owner: "b", backups: ["c"], came: "handover" });
+    keeper.release(0, "handed");
+    expect(keeper.backups()).toEqual({ complete: 0, filling: 0, entries: 0, sizeBytes: 0 });
+  });
+});
+
+test.each([
+  ["its owner drops", (row: Row) => ({ backups: ["c"], since: row.since })],
+  ["another owner doesn't count in", () => ({ owner: "c", backups: ["b"] })],
+])("a copy that %s is given up, and its memory", (_, change) => {
+  table = { ...table, members: [member("a")] };
+  const row = becomes({ owner: "b", backups: ["a", "c"], came: "handover" });
+  keeper.release(0, "handed");
+  keeper.tableChanged();
+  expect(keeper.backups().entries).toBe(1);
+  becomes(change(row));
+  keeper.tableChanged();
+  expect(keeper.backups()).toEqual({ complete: 0, filling: 0, entries: 0, sizeBytes: 0 });
+});
+
+test("a copy that one table names and the next one doesn't is its owner's to give up: both may be older than the copy", async () => {
+  table = { ...table, members: [member("a"), member("b")] };
+  const { since } = becomes({ owner: "b", backups: ["a"], came: "handover" });
+  const data = { store: testStores().create(), receipts: new DedupRecords() };
+  const copy = Object.assign(
+    new Replica({ ...data, history: undefined }, since, member("b").incarnation, 1),
+    {
+      whole: true,
+    },
+  );
+  const other = new CacheHost({
+    ...options,
+    partitions: new Partitions(runtime, 1),
+    saved: new Map([[0, copy]]),
+  });
+  other.tableChanged();
+  becomes({ backups: [], since });
+  other.tableChanged();
+  await runtime.advance(5_000);
+  expect(other.backups().complete).toBe(1);
+  needed = no;
+  await runtime.advance(5_000);
+  expect(other.backups().complete).toBe(0);
+  other.close();
+});
+
+test("a partition that was taken is dropped, whatever the table says", () => {
+  const row = becomes({ owner: "a", backups: [], came: "promotion" });
+  keeper.release(0, "taken");
+  keeper.own(0, row);
+  expect(entries()).toBe(0);
+});

@@ -1,0 +1,400 @@
+/** The cache's part in the comings and goings of partitions: it holds, replicates and moves their data. The ring says when. */
+import { RingcacheError } from "../../base/errors.ts";
+import { mutants } from "../../base/mutants.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import type { PeerIdentity } from "../../peers/messages.ts";
+import type { PartitionHost, Release } from "../../ring/ownership/partition-host.ts";
+import { type Member, memberOf, type Row } from "../../ring/partition-map/partition-map.ts";
+import type { Position } from "../../ring/partition-map/position.ts";
+import type { Ring } from "../../ring/ring.ts";
+import { PeerKind } from "../../ring/rpc/calls.ts";
+import type { PartitionStore } from "../../storage/partition-store.ts";
+import type { Log } from "../../telemetry/log.ts";
+import { patchLevel } from "../keyspace/effects.ts";
+import type { ScriptRunner } from "../keyspace/keyspace.ts";
+import type { Readers } from "../near/readers.ts";
+import { OwnedPartition, type OwnerHost } from "../partition/owned-partition.ts";
+import { ancestryOf, discard } from "../partition/partition.ts";
+import { callOff, type Partitions } from "../partition/partitions.ts";
+import type { Stores } from "../partition/stores.ts";
+import type { WriteAnswer } from "../protocol/wire.ts";
+import { ReplicaLink } from "../replication/replica-link.ts";
+import { ReplicaStream } from "../replication/replica-stream.ts";
+import { Pace } from "../sync/pace.ts";
+import { copyOfBefore, copyToKeep, dataToOwn, type Replica } from "../sync/replica.ts";
+import { Replicas } from "../sync/replicas.ts";
+import type { Saver } from "../sync/saver.ts";
+import { CopyTraffic, fill, resume, type TransferOptions } from "../sync/transfer.ts";
+import type { Feeds } from "../watches/feeds.ts";
+import { MemoryPressure } from "./pressure.ts";
+import { ReplicaRetention } from "./replica-retention.ts";
+
+export interface CacheHostOptions {
+  readonly ring: Ring;
+  readonly runtime: Runtime;
+  readonly log: Log;
+  readonly partitions: Partitions;
+  readonly stores: Stores;
+  /** Copies that the {@link saver} has kept from the time before. */
+  readonly saved?: ReadonlyMap<number, Replica> | undefined;
+  /** Undefined: partitions are in memory only. */
+  readonly saver?: Saver | undefined;
+  /** Who keeps near copies of what this node owns. */
+  readonly readers: Readers;
+  /** Those who watch this node's partitions; absent: nobody can. */
+  readonly feeds?: Pick<Feeds, "activated">;
+  /** Lets what waits for the partition try again. */
+  wake(partition: number): void;
+  /** See `UnansweredWrites.completed`. */
+  completed(sequence: number, answer: WriteAnswer): void;
+}
+
+export interface CopyState {
+  /** The epoch at which the owner that it is of, or follows, became the owner. */
+  readonly since: number;
+  /** The number of the last write that it has. */
+  readonly lsn: number;
+  /** As of `PartitionStore.digest`. */
+  digest(): number;
+}
+
+export class CacheHost implements PartitionHost {
+  readonly #options: CacheHostOptions;
+  readonly #copies: Replicas;
+  /** By incarnation. */
+  readonly #links = new Map<string, ReplicaLink>();
+  readonly #retention: ReplicaRetention;
+  readonly #pace: Pace;
+  /** What the making of copies has sent and received, in bytes. */
+  readonly traffic = new CopyTraffic();
+  readonly #pressure: MemoryPressure;
+  readonly #host: OwnerHost;
+  #sessions = 0;
+
+  constructor(options: CacheHostOptions) {
+    this.#options = options;
+    const { ring, log, partitions, stores, saver, runtime, completed } = options;
+    const isLeaving = ({ leaving, dead }: Member): boolean => leaving && dead === "";
+    this.#pace = new Pace(
+      runtime,
+      () => ring.table.members.some(isLeaving),
+      () => partitions.activity,
+    );
+    this.#copies = new Replicas({
+      log,
+      stores,
+      saver,
+      refuses: (partition) => ring.state === "left" || ring.holds(partition),
+      since: (partition) => ring.table.rows[partition]?.since ?? 0,
+      self: () => ring.incarnation,
+      wallMs: () => runtime.wallMs(),
+      aheadMs: (incarnation) => ring.aheadMs(incarnation),
+      completed,
+      needs: (partition, since, session) => {
+        const owned = partitions.find(partition);
+        return owned?.since !== since || owned.streams.some((stream) => stream.session === session);
+      },
+      ancestry: (partition) =>
+        ring.serves(partition) ? ancestryOf(partitions.get(partition).data) : undefined,
+    });
+    this.#retention = new ReplicaRetention({
+      ring,
+      runtime,
+      copies: this.#copies,
+      hasDisk: saver !== undefined,
+    });
+    for (const [partition, copy] of options.saved ?? []) this.#copies.keep(partition, copy);
+    saver?.serve((partition) => {
+      const owned = partitions.find(partition);
+      if (owned !== undefined) return { data: owned.data, settled: owned.settled };
+      const copy = this.#copies.get(partition);
+      return copy?.whole === true ? { data: copy, settled: copy.settled } : undefined;
+    });
+    this.#pressure = new MemoryPressure({
+      peers: ring.peers,
+      runtime,
+      stores,
+      partitions,
+      isDiskFull: () => saver?.isFull === true,
+      copies: () => this.#copiesByOwner(),
+      member: (incarnation) => ring.table.members.find((member) => member.incarnation === incarnation),
+    });
+    this.#host = {
+      nodeId: ring.nodeId,
+      isMemoryFull: (owned) => !mutants.writeWhenFull && this.#pressure.isFull(owned),
+      isDiskFull: (owned) => this.#pressure.isDiskFull(owned),
+      written: (sizeBytes) => this.#pressure.written(sizeBytes),
+      undoMemory: stores.undo,
+      unlocked: options.wake,
+      replicaBroken: () => ring.backupsChanged(),
+      internalError: (err, partition) =>
+        log.error(
+          { event: "defect-survived", where: "partition", err },
+          `an operation on partition ${partition} has failed`,
+        ),
+    };
+    ring.peers.handle(PeerKind.handoff, (request) => {
+      this.traffic.receivedBytes += request.payload.length;
+      this.#copies.serveTransfer(request);
+      this.#pressure.noticed();
+    });
+    ring.peers.handle(PeerKind.replica, (request) => {
+      this.#copies.serveWrites(request);
+      this.#pressure.noticed();
+    });
+  }
+
+  serveScripts(runner: ScriptRunner): void {
+    this.#host.scripts = runner;
+  }
+
+  /** The copies that this node holds: those that could be promoted and their entries, those that can't yet, and what all take. */
+  backups(): { complete: number; filling: number; entries: number; sizeBytes: number } {
+    const held = { complete: 0, filling: 0, entries: 0, sizeBytes: 0 };
+    for (const [, { whole, store }] of this.#copies.entries()) {
+      held.sizeBytes += store.allocatedBytes;
+      if (!whole) held.filling++;
+      else {
+        held.complete++;
+        held.entries += store.size - store.fragments;
+      }
+    }
+    return held;
+  }
+
+  /** What this node has of the partition, as its owner or as a backup; undefined if it has nothing. */
+  copy(partition: number): CopyState | undefined {
+    const owned = this.#options.partitions.find(partition);
+    if (owned !== undefined) {
+      const { since, data } = owned;
+      return { since, lsn: data.lsn, digest: () => data.store.digest() };
+    }
+    const copy = this.#copies.get(partition);
+    if (copy?.whole !== true || copy.isOfBefore) return undefined;
+    return { since: copy.since, lsn: copy.lsn, digest: () => copy.store.digest() };
+  }
+
+  /** The most bytes that wait for one backup to confirm them. */
+  get unconfirmedBytes(): number {
+    let most = 0;
+    for (const { unconfirmedBytes } of this.#links.values()) most = Math.max(most, unconfirmedBytes);
+    return most;
+  }
+
+  /** Drops the copies that the newest table has no use for. */
+  tableChanged(): void {
+    const { partitions, ring } = this.#options;
+    const { table, featureLevel } = ring;
+    for (const owned of partitions.all()) owned.mayPatch = featureLevel >= patchLevel;
+    partitions.reviewFlights(ring.departed());
+    this.#retention.tableChanged();
+    for (const [incarnation, link] of this.#links) {
+      if (table.members.some((member) => member.incarnation === incarnation)) continue;
+      link.close();
+      this.#links.delete(incarnation);
+    }
+  }
+
+  own(partition: number, row: Row): void {
+    const { log, partitions, readers, saver, ring, stores } = this.#options;
+    const wanted = row.came !== "empty";
+    const archived = wanted ? saver?.archiving(partition) : this.#copies.preserve(partition);
+    const copy = this.#copies.take(partition);
+    if (wanted && copy === undefined) {
+      log.error(
+        { event: "copy-missing", partition, came: row.came },
+        `partition ${partition} was assigned by ${row.came}, but has no local replica: it starts empty`,
+      );
+      partitions.lost([partition]);
+    }
+    if (!wanted) discard(copy);
+    const data = dataToOwn(wanted ? copy : undefined, row.since, stores, saver !== undefined);
+    const tail = wanted ? (copy?.tail ?? []) : [];
+    const owned = new OwnedPartition(
+      this.#host,
+      partition,
+      row.since,
+      data,
+      tail,
+      readers.of(partition, data.store),
+    );
+    owned.mayPatch = ring.featureLevel >= patchLevel;
+    partitions.open(owned);
+    const follow = (): void => {
+      if (partitions.find(partition) === owned) saver?.follow(owned, data.lsn === 0);
+    };
+    // Following replaces what the disk has of the partition. `ready` waits for the same promise.
+    if (archived === undefined) follow();
+    else void archived.then(follow);
+  }
+
+  setBackups(partition: number, term: number, backups: readonly Member[]): void {
+    const owned = this.#options.partitions.find(partition);
+    if (owned === undefined) return;
+    owned.term = term;
+    for (const stream of owned.streams) {
+      if (stream.named && !backups.some((member) => stream.leadsTo(member))) owned.unfollow(stream);
+    }
+    for (const member of backups) {
+      let stream = owned.streams.find((one) => one.leadsTo(member));
+      if (stream === undefined) {
+        stream = this.#stream(owned, member);
+        stream.required = true;
+        void resume(this.#transfer(owned, stream));
+      }
+      stream.required = true;
+      stream.named = true;
+    }
+    owned.progressed();
+  }
+
+  async ready(partition: number): Promise<void> {
+    const { partitions, readers, ring, saver } = this.#options;
+    const owned = partitions.present(partition);
+    // Whoever hands a partition over has had its readers drop their copies.
+    const isHandedOver = ring.table.rows[partition]!.came === "handover";
+    const read = isHandedOver ? undefined : readers.begin(partition);
+    if (!(await owned.until(() => owned.isSettled))) throw callOff(partition);
+    await Promise.all([read, saver?.archiving(partition)]);
+  }
+
+  activate(partition: number): void {
+    const owned = this.#options.partitions.get(partition);
+    owned.serving = true;
+    owned.tail = [];
+    // The disk may have held more than fits in memory.
+    this.#pressure.noticed();
+    this.#options.feeds?.activated(owned);
+    this.#options.wake(partition);
+  }
+
+  async fill(partition: number, to: Member): Promise<void> {
+    const { partitions, readers } = this.#options;
+    if (mutants.missCallOff) await readers.introductions.introduceAllTo(to);
+    const owned = partitions.present(partition);
+    const known = owned.streams.find((stream) => stream.leadsTo(to));
+    if (known !== undefined) owned.unfollow(known);
+    // Before anything is waited for: {@link forget} has to find it, or a copy that nobody wants would go on.
+    const stream = this.#stream(owned, to);
+    try {
+      await readers.introductions.introduceAllTo(to);
+      if (stream.closed) throw callOff(partition);
+      await fill(this.#transfer(owned, stream));
+    } catch (error) {
+      owned.unfollow(stream);
+      throw error;
+    }
+  }
+
+  forget(partition: number, to: Member): void {
+    const owned = this.#options.partitions.find(partition);
+    const stream = owned?.streams.find((one) => one.leadsTo(to));
+    if (stream !== undefined && !stream.named) owned!.unfollow(stream);
+  }
+
+  drain(partition: number): Promise<void> | undefined {
+    const owned = this.#options.partitions.find(partition);
+    if (owned === undefined || mutants.sealWhileLocked) return undefined;
+    const drained = owned.drainLocks();
+    return owned.locks.isEmpty ? undefined : drained;
+  }
+
+  async seal(partition: number): Promise<void> {
+    const owned = this.#options.partitions.present(partition);
+    owned.serving = false;
+    if (!(await owned.until(() => owned.isSettled))) throw callOff(partition);
+    if (!mutants.handBeforeReaders) await owned.readers?.dropped();
+  }
+
+  unseal(partition: number): void {
+    const owned = this.#options.partitions.find(partition);
+    if (owned !== undefined) {
+      owned.serving = true;
+      owned.locks.isDraining = false;
+    }
+    this.#options.wake(partition);
+  }
+
+  release(partition: number, how: Release): void {
+    const { partitions, ring } = this.#options;
+    const error = new RingcacheError(
+      "LINK_LOST",
+      `this node lost partition ${partition} before its replicas had confirmed the operation`,
+      { outcome: "unknown" },
+    );
+    const owned = partitions.remove(partition, error);
+    const row = ring.table.rows[partition]!;
+    // It may have come back already, in tables that weren't seen here.
+    const named = row.owner === ring.nodeId || row.backups.includes(ring.nodeId);
+    if (owned !== undefined && how !== "handed" && !mutants.serveStaleCopy) {
+      this.#copies.keep(partition, copyOfBefore(owned.data, owned.settled));
+      if (how === "taken" && this.#copies.preserve(partition) === undefined) this.#copies.delete(partition);
+    } else if (owned !== undefined && how === "handed" && named && !mutants.deleteBeforeActive) {
+      this.#copies.keep(partition, copyToKeep(owned.data, owned.since));
+    } else {
+      this.#copies.delete(partition);
+      if (!mutants.serveStaleCopy) discard(owned?.data);
+    }
+    this.#options.wake(partition);
+  }
+
+  /** That backup says that it has no copy. */
+  isBroken(partition: number, backup: PeerIdentity): boolean {
+    return this.#options.partitions.find(partition)?.broken.some((stream) => stream.leadsTo(backup)) === true;
+  }
+
+  /** Of the partitions here and of the copies: forgets the routers that are long gone. */
+  reviewReceipts(): void {
+    const { partitions, ring, runtime } = this.#options;
+    const members = new Set([...ring.table.members, ...ring.clients].map(({ incarnation }) => incarnation));
+    const isMember = (origin: string): boolean => members.has(origin);
+    const nowMs = runtime.monotonicMs();
+    partitions.reviewReceipts(isMember, nowMs);
+    for (const [, copy] of this.#copies.entries()) copy.receipts.review(isMember, nowMs);
+  }
+
+  /** This incarnation is dead. */
+  fenced(): void {
+    this.#retention.fenced();
+  }
+
+  retained(): ReadonlyMap<number, Position> {
+    return this.#retention.retained();
+  }
+
+  /** Takes nothing for other owners any more; the disk keeps what it has of theirs. */
+  closeCopies(): void {
+    this.#copies.close();
+  }
+
+  close(): void {
+    this.#pressure.close();
+    this.#copies.close();
+    for (const link of this.#links.values()) link.close();
+    this.#links.clear();
+  }
+
+  *#copiesByOwner(): Generator<{ store: PartitionStore; owner: Member | undefined }> {
+    const { table } = this.#options.ring;
+    for (const [partition, { store }] of this.#copies.entries()) {
+      yield { store, owner: memberOf(table, table.rows[partition]!.owner) };
+    }
+  }
+
+  #transfer(owned: OwnedPartition, stream: ReplicaStream): TransferOptions {
+    const { ring, runtime } = this.#options;
+    return { peers: ring.peers, runtime, owned, stream, pace: this.#pace, traffic: this.traffic };
+  }
+
+  #stream(owned: OwnedPartition, to: Member): ReplicaStream {
+    let link = this.#links.get(to.incarnation);
+    if (link === undefined) {
+      const { ring, runtime, saver } = this.#options;
+      link = new ReplicaLink({ peers: ring.peers, runtime, to, isKept: saver && (() => saver.isKept()) });
+      this.#links.set(to.incarnation, link);
+    }
+    const stream = new ReplicaStream(owned, ++this.#sessions, to, link);
+    owned.follow(stream);
+    return stream;
+  }
+}

@@ -1,0 +1,243 @@
+/** Writes the entries of a backup through ordinary operations. Each key is kept or replaced in one write. */
+import { RingcacheError } from "../base/errors.ts";
+import { partitionOf, slotOf } from "../ring/partition-map/slots.ts";
+import { clientKey } from "../storage/databases.ts";
+import {
+  decodeExtension,
+  Flag,
+  givenFlags,
+  isTimed,
+  keyExpiryOf,
+  Type,
+  typeOf,
+} from "../storage/extension.ts";
+import { readImage } from "../storage/image.ts";
+import { spanOf } from "../storage/span.ts";
+import type { CacheService } from "./cache-service.ts";
+import type { BackupEntry } from "./exports/split-collection.ts";
+import { fromNow } from "./keyspace/expiry.ts";
+import { keySizeBytesMax, valueSizeBytesMax } from "./keyspace/limits.ts";
+import { Code, type Operation, ofKey, operation, type Request, runOf, setOf } from "./keyspace/operation.ts";
+import { Members, scoreBytes } from "./keyspace/packed.ts";
+import { isFailure, type Result } from "./keyspace/result.ts";
+import { putOf } from "./operations/types/entries.ts";
+import { onlyIfNewField } from "./operations/types/hashes.ts";
+import { ExpireFlag, onlyIfNew } from "./operations/types/keys.ts";
+import { AddFlag } from "./operations/types/sorted-sets.ts";
+import { SetFlag } from "./operations/types/strings.ts";
+
+/** An image of 64 KiB with the smallest possible entries. */
+const entriesMax = 8_192;
+/** Renewed by each batch, so the staging key of an interrupted restore removes itself. */
+const stagingTtlMs = 60_000;
+
+/** Numbers of keys, by outcome. */
+export interface Imported {
+  stored: number;
+  /** The key already existed. */
+  kept: number;
+  expired: number;
+}
+
+export interface ImportOptions {
+  /** By the clock of the backup's expiry times. */
+  readonly nowMs: number;
+  readonly replace: boolean;
+}
+
+export interface BatchOptions extends ImportOptions {
+  /** The same for all batches of one collection. */
+  readonly id: string;
+  /** Only with the last batch: the number of members in all of them. */
+  readonly count: number | undefined;
+}
+
+const none: Readonly<Imported> = { stored: 0, kept: 0, expired: 0 };
+
+/** Rejects with a RangeError, before any write, if the image is malformed. */
+export async function importImage(
+  door: CacheService,
+  image: Buffer,
+  options: ImportOptions,
+): Promise<Imported> {
+  const imported = { ...none };
+  const byPartition = new Map<number, Operation[]>();
+  for (const entry of checkedEntriesOf(image)) {
+    if (isExpired(entry, options)) {
+      imported.expired++;
+      continue;
+    }
+    const { partition } = door.owner(entry.key);
+    const writes = byPartition.get(partition) ?? [];
+    byPartition.set(partition, writes);
+    if (isPart(entry)) for (const write of legacyMergeOf(entry, options)) writes.push(write);
+    else writes.push(writeOf(entry, options));
+  }
+  const write = async (writes: readonly Operation[]): Promise<void> => {
+    for (const [i, result] of (await executeAll(door, writes)).entries()) {
+      const { code } = writes[i]!;
+      if (code === Code.exists) imported.stored += result === 0 ? 1 : 0;
+      else if (code !== Code.set && code !== Code.put) continue;
+      else if (result === null || (Array.isArray(result) && result[0] === 0)) imported.kept++;
+      else imported.stored++;
+    }
+  };
+  const outcomes = await Promise.allSettled(Array.from(byPartition.values(), write));
+  for (const outcome of outcomes) if (outcome.status === "rejected") throw outcome.reason;
+  return imported;
+}
+
+/**
+ * Adds one batch of a collection that is too large for one write to a staging key, which the last batch renames. A batch may be repeated.
+ * All counts are 0 until the outcome is decided. If they still are after the last batch, the staging key was lost and the caller must start over.
+ */
+export async function importBatch(
+  door: CacheService,
+  image: Buffer,
+  options: BatchOptions,
+): Promise<Imported> {
+  const [entry, ...others] = checkedEntriesOf(image);
+  if (entry === undefined || others.length > 0 || !isPart(entry)) throw new RangeError("not a single batch");
+  const staging = stagingKeyOf(entry.key, options.id, door.partitionCount);
+  const finish = async (outcome: Partial<Imported>): Promise<Imported> => {
+    await execute(door, ofKey(Code.delete, staging));
+    return { ...none, ...outcome };
+  };
+  if (isExpired(entry, options)) return finish({ expired: 1 });
+  const add = addOf(staging, entry, true);
+  const renew = operation(Code.expire, [staging], { numbers: [fromNow(stagingTtlMs)] });
+  const [targetTtl, renewed] = await executeAll(door, [ofKey(Code.expiry, entry.key), renew]);
+  if (!options.replace && targetTtl !== -2) return finish({ kept: 1 });
+  // In the same write, so that the staging key never exists without a TTL.
+  if (renewed === 0) await execute(door, runOf([add, renew]));
+  else await executeAll(door, [add, renew]);
+  return options.count === undefined ? none : finish(await commit(door, staging, entry, options));
+}
+
+async function commit(
+  door: CacheService,
+  staging: Buffer,
+  entry: BackupEntry,
+  options: BatchOptions,
+): Promise<Partial<Imported>> {
+  const counting = operation(Code.countMembers, [staging], { flags: typeOf(entry.flags) });
+  const reads = runOf([ofKey(Code.version, staging), counting]);
+  const [version, count] = (await execute(door, reads)) as readonly [readonly number[], number];
+  if (count !== options.count) return {};
+  const writes = runOf([
+    operation(Code.guard, [staging], { numbers: version }),
+    operation(Code.expire, [staging], { numbers: [expiryOf(entry.expiresAtMs, options)] }),
+    operation(Code.rename, [staging, entry.key], { flags: options.replace ? 0 : onlyIfNew }),
+    // Takes effect only if the target was created meanwhile and is kept.
+    operation(Code.expire, [staging], { numbers: [fromNow(1)] }),
+  ]);
+  const [unchanged, , renamed] = (await execute(door, writes)) as readonly Result[];
+  if (unchanged !== 1) return {};
+  return renamed === 0 ? { kept: 1 } : { stored: 1 };
+}
+
+/** In the partition of `key`, which makes the rename atomic. A hash tag can't express every key. */
+function stagingKeyOf(key: Buffer, id: string, partitions: number): Buffer {
+  const partition = partitionOf(slotOf(key), partitions);
+  for (let suffix = 0; ; suffix++) {
+    const candidate = Buffer.from(`ringcache:restore:${id}:${suffix}`);
+    if (partitionOf(slotOf(candidate), partitions) === partition) return candidate;
+  }
+}
+
+function checkedEntriesOf(image: Buffer): BackupEntry[] {
+  const entries: BackupEntry[] = [];
+  readImage(image, (key, value, expiresAtMs, version, flags) => {
+    const valueBytes = value.length - (flags & Flag.length);
+    const fits =
+      key.length > 0 && clientKey(key).length <= keySizeBytesMax && valueBytes <= valueSizeBytesMax;
+    if (!fits || entries.length === entriesMax) throw new RangeError("the image exceeds a limit");
+    entries.push({ key, value, expiresAtMs, version, flags });
+  });
+  return entries;
+}
+
+function isPart({ flags }: BackupEntry): boolean {
+  return (flags & Flag.fragment) !== 0;
+}
+
+function isExpired({ expiresAtMs }: BackupEntry, { nowMs }: ImportOptions): boolean {
+  return expiresAtMs !== 0 && expiresAtMs <= nowMs;
+}
+
+/** An entry that is already stale becomes stale again after a millisecond. */
+function expiryOf(atMs: number, { nowMs }: ImportOptions): number {
+  return atMs === 0 ? 0 : fromNow(Math.max(Math.ceil(atMs - nowMs), 1));
+}
+
+function writeOf({ key, value: stored, expiresAtMs, flags }: BackupEntry, options: ImportOptions): Operation {
+  const { nowMs, replace } = options;
+  if (flags === 0) return setOf(key, stored, expiryOf(expiresAtMs, options), replace ? 0 : SetFlag.ifAbsent);
+  const value = stored.subarray(flags & Flag.length);
+  const extension = decodeExtension(stored.subarray(0, flags & Flag.length));
+  let endsAtMs = isTimed(flags) ? keyExpiryOf(value) : expiresAtMs && expiresAtMs - extension.staleMs;
+  // With an idle timeout, the record holds the idle deadline and the extension the TTL.
+  if (extension.idleMs !== 0 && endsAtMs > nowMs) endsAtMs = extension.endsAtMs;
+  return putOf(key, value, {
+    ...extension,
+    expiry: expiryOf(endsAtMs, options),
+    flags: flags & givenFlags,
+    ...(!replace && { if: "absent" }),
+  });
+}
+
+/** The `restore` command of 0.2.0 sends parts in any order and marks no end, so they can only be merged. */
+function legacyMergeOf(part: BackupEntry, options: ImportOptions): Operation[] {
+  const { key, expiresAtMs } = part;
+  const expire = operation(Code.expire, [key], {
+    numbers: [expiryOf(expiresAtMs, options)],
+    flags: ExpireFlag.ifNone,
+  });
+  return [ofKey(Code.exists, key), addOf(key, part, options.replace), expire];
+}
+
+function addOf(key: Buffer, part: BackupEntry, overwrite: boolean): Operation {
+  const type = typeOf(part.flags);
+  const values: Uint8Array[] = [];
+  const all = new Members(type, spanOf(part.value));
+  while (all.next()) {
+    values.push(all.bytes.subarray(all.nameFrom, all.nameTo));
+    if (type === Type.hash) values.push(all.bytes.subarray(all.valueFrom, all.end));
+    if (type === Type.sortedSet) values.push(all.bytes.subarray(all.from, all.from + scoreBytes));
+  }
+  const adder = adders[type];
+  if (adder === undefined || values.length === 0) throw new RangeError("not a part of a collection");
+  return operation(adder.code, [key], { values, flags: overwrite ? 0 : adder.keepFlag });
+}
+
+const adders: Readonly<Record<number, { readonly code: Code; readonly keepFlag: number }>> = {
+  [Type.hash]: { code: Code.hashSet, keepFlag: onlyIfNewField },
+  [Type.set]: { code: Code.setAdd, keepFlag: 0 },
+  [Type.sortedSet]: { code: Code.sortedAdd, keepFlag: AddFlag.ifAbsent },
+};
+
+/** In one run if possible. The size of a run includes the existing values, which only the owner knows. */
+async function executeAll(door: CacheService, operations: readonly Operation[]): Promise<readonly Result[]> {
+  if (operations.length === 1) return [await execute(door, operations[0]!)];
+  try {
+    return (await execute(door, runOf(operations))) as readonly Result[];
+  } catch (error) {
+    if (!(error instanceof RingcacheError) || error.code !== "OPERATION_TOO_LARGE") throw error;
+    const half = operations.length >> 1;
+    const first = await executeAll(door, operations.slice(0, half));
+    return [...first, ...(await executeAll(door, operations.slice(half)))];
+  }
+}
+
+function execute(door: CacheService, request: Request): Promise<Result> {
+  return new Promise((resolve, reject) => {
+    door.execute(request, (error, result) => {
+      const results: readonly Result[] = Array.isArray(result) ? result : [result];
+      const failed = results.find(isFailure);
+      if (error !== undefined) reject(error);
+      else if (failed !== undefined)
+        reject(new RingcacheError("INTERNAL", failed.failure, { outcome: "unknown" }));
+      else resolve(result);
+    });
+  });
+}

@@ -1,0 +1,100 @@
+/** Names that are looked for in a collection: one pass over it does for all. */
+import { type HashSeed, hashOf } from "../../storage/hash.ts";
+import type { Span } from "../../storage/span.ts";
+import type { Members } from "./packed.ts";
+
+/** With so many names each is compared: to hash them takes longer. */
+const comparedMax = 8;
+
+export class Names {
+  readonly length: number;
+  /** By the number of a name: that of the last one that is the same, for the first of them; -1 for the others. */
+  readonly last: number[];
+  readonly #spans: readonly Span[];
+  readonly #step: number;
+  readonly #seed: HashSeed;
+  /** By hash, the number of a name and 1; 0: there is none. */
+  readonly #table: Int32Array | undefined;
+
+  /** Every `step`th of the spans is a name. */
+  constructor(spans: readonly Span[], seed: HashSeed, step = 1) {
+    this.#spans = spans;
+    this.#step = step;
+    this.#seed = seed;
+    this.length = spans.length / step;
+    this.last = this.length === 1 ? [0] : [];
+    if (this.length === 1) return;
+    for (let i = 0; i < this.length; i++) this.last.push(-1);
+    if (this.length > comparedMax) this.#table = new Int32Array(2 ** Math.ceil(Math.log2(2 * this.length)));
+    for (let i = 0; i < this.length; i++) {
+      const { bytes, from, to } = this.at(i);
+      if (this.#table !== undefined) {
+        const at = this.#slotOf(this.#table, bytes, from, to);
+        if (this.#table[at] === 0) this.#table[at] = i + 1;
+      }
+      this.last[this.indexOf(bytes, from, to)] = i;
+    }
+  }
+
+  at(i: number): Span {
+    return this.#spans[i * this.#step]!;
+  }
+
+  /** How many different ones there are. */
+  get count(): number {
+    let count = 0;
+    for (let i = 0; i < this.length; i++) if (this.last[i]! >= 0) count++;
+    return count;
+  }
+
+  /** Goes on to the next member that has one of these names. Returns the number of the first such name; -1: there is no more. */
+  next(all: Members): number {
+    if (this.length === 1) return all.find(this.at(0)) ? 0 : -1;
+    while (all.next()) {
+      const i = this.indexOf(all.bytes, all.nameFrom, all.nameTo);
+      if (i >= 0) return i;
+    }
+    return -1;
+  }
+
+  /** The number of the first name that these bytes are; -1: none. */
+  indexOf(bytes: Uint8Array, from: number, to: number): number {
+    const table = this.#table;
+    if (table !== undefined) return table[this.#slotOf(table, bytes, from, to)]! - 1;
+    for (let i = 0; i < this.length; i++) if (isSame(this.at(i), bytes, from, to)) return i;
+    return -1;
+  }
+
+  /** For each name what there is for the first one that is the same. */
+  eachOf<T>(found: readonly T[]): readonly T[] {
+    if (this.length === 1) return found;
+    return found.map((_, i) => {
+      const { bytes, from, to } = this.at(i);
+      return found[this.indexOf(bytes, from, to)]!;
+    });
+  }
+
+  #slotOf(table: Int32Array, bytes: Uint8Array, from: number, to: number): number {
+    const mask = table.length - 1;
+    let at = hashOf(bytes, from, to, this.#seed) & mask;
+    while (table[at] !== 0 && !isSame(this.at(table[at]! - 1), bytes, from, to)) at = (at + 1) & mask;
+    return at;
+  }
+}
+
+/** Whether the span has these bytes. Names that go together differ at their ends. */
+export function isSame(span: Span, bytes: Uint8Array, from: number, to: number): boolean {
+  if (span.to - span.from !== to - from) return false;
+  for (let i = span.to - 1, at = to - 1; at >= from; i--, at--) if (span.bytes[i] !== bytes[at]) return false;
+  return true;
+}
+
+/** As `memcmp`, and the shorter one first: below 0 if `a` comes before `b`. */
+export function compareNames(a: Span, b: Span): number {
+  const length = Math.min(a.length, b.length);
+  for (let i = 0; i < length; i++) {
+    const difference = a.bytes[a.from + i]! - b.bytes[b.from + i]!;
+    if (difference !== 0) return difference;
+  }
+  return a.length - b.length;
+}

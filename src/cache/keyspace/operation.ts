@@ -1,0 +1,179 @@
+/**
+ * What a client asks of the entries of one partition, whatever door it came in by. What each operation does is in the table
+ * ({@link file://../operations/table.ts}).
+ */
+
+import { type Key, keyOf, type Span, spanOf } from "../../storage/span.ts";
+import type { Kind } from "../../telemetry/metrics/operations.ts";
+
+/** The number of an operation's kind, on the wire too: it never changes. */
+export const Code = {
+  get: 1,
+  set: 2,
+  getDelete: 3,
+  getExpire: 4,
+  append: 5,
+  length: 6,
+  getRange: 7,
+  setRange: 8,
+  add: 9,
+  addFloat: 10,
+  delete: 11,
+  exists: 12,
+  expire: 13,
+  expiry: 14,
+  rename: 15,
+  copy: 16,
+  setAll: 17,
+  version: 18,
+  guard: 19,
+  inspect: 20,
+  scan: 21,
+  flush: 22,
+  randomKey: 23,
+  size: 24,
+  script: 25,
+  limit: 26,
+  compareAndSet: 27,
+  /** A value, and how long it lives yet. */
+  entry: 28,
+  setEach: 29,
+  /** An entry with all that it can have: see `cache/operations/types/entries.ts`. */
+  put: 30,
+  find: 31,
+  outdate: 32,
+  invalidate: 33,
+  /** See `cache/operations/types/loads.ts`. */
+  load: 34,
+  abandon: 35,
+  /** As `find`, by a reader that keeps a copy: see `cache/near/`. */
+  nearFind: 36,
+  /** See `cache/operations/types/dumps.ts`. */
+  dump: 37,
+  restore: 38,
+  /** See `cache/operations/types/collections.ts`. */
+  members: 40,
+  countMembers: 41,
+  hasMembers: 42,
+  removeMembers: 43,
+  randomMembers: 44,
+  scanMembers: 45,
+  encoding: 46,
+  /** See `cache/operations/types/hashes.ts`. */
+  hashSet: 50,
+  hashGet: 51,
+  hashGetEach: 52,
+  hashLength: 53,
+  hashAdd: 54,
+  hashAddFloat: 55,
+  /** See `cache/operations/types/field-expiry.ts`. */
+  hashExpire: 56,
+  hashExpiry: 57,
+  /** See `cache/operations/types/sets.ts`. */
+  setAdd: 60,
+  setPop: 61,
+  setMove: 62,
+  /** See `cache/operations/types/combining.ts`. */
+  combineSets: 63,
+  storeCombined: 64,
+  /** See `cache/operations/types/sorted-sets.ts`. */
+  sortedAdd: 70,
+  sortedScores: 71,
+  sortedRank: 72,
+  /** See `cache/operations/types/sorted-ranges.ts`. */
+  sortedRange: 73,
+  sortedTake: 74,
+  storeSortedRange: 75,
+  sortedPop: 76,
+  /** See `cache/operations/types/lists.ts`. */
+  listPush: 80,
+  listRange: 81,
+  listTrim: 82,
+  listTake: 83,
+  listSet: 84,
+  listInsert: 85,
+  listRemove: 86,
+  listFind: 87,
+  listMove: 88,
+  /** See `cache/protocol/lock-wire.ts`. */
+  lock: 100,
+  unlock: 101,
+  token: 102,
+  rollback: 103,
+  /** First in a run: if an operation exceeds a limit, the run is undone and its results are 0 and that failure. */
+  atomic: 104,
+  /** As `version`, but a missing key has a version too. */
+  watch: 105,
+  /** A Lua script. Values: its SHA-1, its source, its arguments. */
+  evaluate: 110,
+  evaluateWithoutAdding: 111,
+  /** To another database. */
+  move: 115,
+  /** See `cache/operations/types/label.ts`. */
+  label: 120,
+  /** See `cache/operations/types/describe.ts`. */
+  describe: 125,
+} as const;
+export type Code = (typeof Code)[keyof typeof Code];
+
+/** In place of a code: see {@link Run}. */
+export const runCode = 0;
+
+export interface Operation {
+  readonly code: Code;
+  /** All of them in one partition. Each has 1 to `keySizeBytesMax` bytes, plus its database's prefix. */
+  readonly keys: readonly Key[];
+  /** Bytes that it is given. */
+  readonly values: readonly Span[];
+  readonly numbers: readonly number[];
+  /** Conditions and options: bits, of the kind's own. */
+  readonly flags: number;
+}
+
+/** Operations that are carried out in one turn, one after the other, with nothing in between, as one write and once. */
+export interface Run {
+  /** How the node that received it counts it, if not as a run. Not sent to peers. */
+  readonly kind?: Kind;
+  readonly code: typeof runCode;
+  readonly parts: readonly Operation[];
+  readonly keys: readonly Key[];
+  /** For one that is about no key: where. Absent: the first key's. */
+  readonly partition?: number;
+}
+
+/** What a partition is given to carry out. */
+export type Request = Operation | Run;
+
+export interface Given {
+  readonly values?: readonly Uint8Array[];
+  readonly numbers?: readonly number[];
+  readonly flags?: number;
+}
+
+const noSpans: readonly Span[] = [];
+const noNumbers: readonly number[] = [];
+
+export function operation(code: Code, keys: readonly Uint8Array[], given: Given = {}): Operation {
+  const { values, numbers = noNumbers, flags = 0 } = given;
+  return { code, keys: keys.map(keyOf), values: values?.map(spanOf) ?? noSpans, numbers, flags };
+}
+
+/** One without anything but a key. */
+export function ofKey(code: Code, key: Uint8Array): Operation {
+  return { code, keys: [keyOf(key)], values: noSpans, numbers: noNumbers, flags: 0 };
+}
+
+export function getOf(key: Key): Operation {
+  return { code: Code.get, keys: [key], values: noSpans, numbers: noNumbers, flags: 0 };
+}
+
+/** `expiry`: see `expiry.ts`; 0: never. */
+export function setOf(key: Uint8Array, value: Uint8Array, expiry = 0, flags = 0): Operation {
+  return { code: Code.set, keys: [keyOf(key)], values: [spanOf(value)], numbers: [expiry], flags };
+}
+
+/** `partition`: where, if they are about no key. */
+export function runOf(parts: readonly Operation[], partition?: number): Run {
+  const keys = parts.find((part) => part.keys.length > 0)?.keys ?? [];
+  return partition === undefined ? { code: runCode, parts, keys } : { code: runCode, parts, keys, partition };
+}

@@ -1,0 +1,416 @@
+/**
+ * The members of a large sorted set or list in their order: a B+ tree whose branches know how many members are below them, so that a rank is found as quickly as a score.
+ * (Bayer and McCreight, "Organization and maintenance of large ordered indexes", 1972) Its nodes are fragments. A leaf is a small sorted set or list. A branch has, of each
+ * child, u32 its number, u32 how many members it has, and a score as `packed.ts` writes it: none of its members has a lower one, and none of those before it a higher
+ * one. The score of the first child says nothing, and in a list none does.
+ */
+
+import { putUint32, uint32At } from "../../storage/big-endian.ts";
+import { Type } from "../../storage/extension.ts";
+import { copyBytes, Span, spanOf } from "../../storage/span.ts";
+import { type Boundary, boundaryAt } from "./boundaries.ts";
+import { flagsBytes } from "./entry.ts";
+import {
+  childBytes,
+  type Fragment,
+  fragmentation,
+  fragmentBytesOf,
+  fragmentOf,
+  type Head,
+  nodesFrom,
+  storedIn,
+} from "./fragments.ts";
+import type { Keyspace } from "./keyspace.ts";
+import { Edit, flagged, Members, scoreAt, scoreBytes } from "./packed.ts";
+
+/** Branches are no collections. */
+const branchType = 0;
+const nothing = new Span();
+const edit = new Edit();
+const encodedCount = spanOf(Buffer.allocUnsafeSlow(4));
+
+/** A branch on the way to a leaf, and which child the way goes on with. */
+interface Step {
+  readonly branch: Fragment;
+  readonly child: number;
+}
+
+/** A place among the members: in a leaf, behind so many of its bytes. */
+interface Place {
+  readonly path: readonly Step[];
+  readonly leaf: Fragment;
+  readonly place: number;
+  /** How many members of the leaf are in front of it. */
+  readonly before: number;
+}
+
+/** What was removed. */
+interface Taken {
+  readonly count: number;
+  readonly sizeBytes: number;
+}
+
+export class Ranks {
+  readonly #space: Keyspace;
+  readonly #head: Head;
+  readonly #type: number;
+
+  constructor(space: Keyspace, head: Head, type: number) {
+    this.#space = space;
+    this.#head = head;
+    this.#type = type;
+  }
+
+  /** Begins with these members, which are in their order. */
+  fill(members: Span): void {
+    const { fragmentBytes } = fragmentation;
+    const all = new Members(this.#type, members);
+    let children: Buffer[] = [];
+    for (let [from, count] = [members.from, 1]; all.next(); count++) {
+      if (all.end - from < fragmentBytes && all.end < members.to) continue;
+      const leaf = flagged(this.#type, members.bytes.subarray(from, all.end), true);
+      children.push(encodeChild(this.#add(leaf), count, this.#firstScore(leaf)));
+      [from, count] = [all.end, 0];
+    }
+    const childrenMax = Math.max(Math.floor(fragmentBytes / childBytes), 2);
+    for (; children.length > 1; this.#head.height++) {
+      const parents: Buffer[] = [];
+      for (let i = 0; i < children.length; i += childrenMax) {
+        const some = Buffer.concat(children.slice(i, i + childrenMax));
+        parents.push(
+          encodeChild(this.#add(flagged(branchType, some, true)), countOf(some), some.subarray(8)),
+        );
+      }
+      children = parents;
+    }
+    this.#head.root = children[0]!.readUInt32BE();
+  }
+
+  /** How many members are before it. */
+  before(boundary: Boundary): number {
+    const { path, before } = this.#seek(boundary);
+    let rank = before;
+    for (const { branch, child } of path) {
+      const { bytes, from } = this.#span(branch);
+      for (let i = 0; i < child; i++) rank += uint32At(bytes, from + i * childBytes + 4);
+    }
+    return rank;
+  }
+
+  /** Of those with these ranks, one behind the other, until they have so many bytes. */
+  slice(first: number, count: number, bytesMax: number = Number.POSITIVE_INFINITY): Span {
+    const parts: Span[] = [];
+    let sizeBytes = 0;
+    const gather = (number: number, height: number, all: number, from: number, to: number): void => {
+      const node = this.#span(fragmentOf(this.#head, number));
+      if (height === 0) {
+        const part = from === 0 && to === all ? node : this.#partOf(node, from, to);
+        parts.push(part);
+        sizeBytes += part.length;
+        return;
+      }
+      for (let at = node.from, before = 0; before < to && sizeBytes <= bytesMax; at += childBytes) {
+        if (at >= node.to) throw new RangeError("a rank is beyond its branch");
+        const below = uint32At(node.bytes, at + 4);
+        if (before + below > from) {
+          gather(
+            uint32At(node.bytes, at),
+            height - 1,
+            below,
+            Math.max(from - before, 0),
+            Math.min(to - before, below),
+          );
+        }
+        before += below;
+      }
+    };
+    gather(this.#head.root, this.#head.height, this.#head.count, first, first + count);
+    const joined = Buffer.allocUnsafe(sizeBytes);
+    let at = 0;
+    for (const { bytes, from, to } of parts) {
+      copyBytes(bytes, from, to, joined, at);
+      at += to - from;
+    }
+    return spanOf(joined);
+  }
+
+  /** As {@link slice} without a copy, valid until the next change. Undefined unless they are in one leaf. */
+  view(first: number, count: number): Span | undefined {
+    const { leaf, before, size } = this.#leafAt(first);
+    return before + count <= size ? this.#partOf(this.#span(leaf), before, before + count) : undefined;
+  }
+
+  #partOf(leaf: Span, from: number, to: number): Span {
+    const all = new Members(this.#type, leaf);
+    all.skip(from);
+    const start = all.end;
+    all.skip(to - from);
+    return leaf.of(leaf.bytes, start, all.end);
+  }
+
+  /** How many members come before that one, whether it is there or not. */
+  rankOf(score: number, name: Span): number {
+    return this.before(boundaryAt(score, name));
+  }
+
+  add(score: number, name: Span): void {
+    const { path, leaf, place } = this.#seek(boundaryAt(score, name));
+    edit.of(nothing);
+    edit.putScore(score);
+    edit.putText(name);
+    const length = this.#space.patch(leaf, place, 0, new Span().of(edit.bytes, 0, edit.size));
+    this.#count(path, 1);
+    if (length > 2 * fragmentBytesOf(this.#head)) this.#splitLeaf(path, leaf);
+  }
+
+  /** Removes that member, which is there. */
+  removeOne(score: number, name: Span): void {
+    const { path, leaf, place } = this.#seek(boundaryAt(score, name));
+    const stored = this.#span(leaf);
+    // Behind the last one of a leaf comes the first one of the next.
+    if (place === stored.length) this.remove(this.rankOf(score, name), 1);
+    else this.#take(path, leaf, stored, place, 1);
+  }
+
+  /** Puts members of a list behind so many others. */
+  insert(rank: number, members: Span): void {
+    const all = new Members(this.#type, members);
+    for (let [from, count, at] = [members.from, 1, rank]; all.next(); count++) {
+      if (all.end - from < fragmentation.fragmentBytes && all.end < members.to) continue;
+      const { path, leaf, before } = this.#leafAt(Math.max(at - 1, 0));
+      const isLast = rank === this.#head.count;
+      const place = isLast ? this.#read(leaf).length : this.#placeIn(leaf, at === 0 ? 0 : before + 1);
+      const length = this.#space.patch(leaf, place, 0, new Span().of(members.bytes, from, all.end));
+      this.#count(path, count);
+      if (length > 2 * fragmentBytesOf(this.#head)) this.#splitLeaf(path, leaf);
+      [from, count, at] = [all.end, 0, at + count];
+    }
+  }
+
+  /** Removes so many members from that rank on. Returns how many bytes they had. */
+  remove(first: number, count: number): number {
+    let sizeBytes = 0;
+    for (let left = count; left > 0; ) {
+      const { path, leaf, place } = this.#at(first);
+      const dropped = place === 0 ? this.#dropLeaves(path, left) : undefined;
+      const taken = dropped ?? this.#take(path, leaf, this.#span(leaf), place, left);
+      left -= taken.count;
+      sizeBytes += taken.sizeBytes;
+    }
+    return sizeBytes;
+  }
+
+  /** Removes leaves of one branch as wholes, from where the path ends, as long as that makes no more than so many members. Undefined: there is no such leaf. */
+  #dropLeaves(path: readonly Step[], countMax: number): Taken | undefined {
+    const step = path.at(-1);
+    if (step === undefined) return undefined;
+    const from = step.child * childBytes;
+    if (this.#read(step.branch).readUInt32BE(from + 4) > countMax) return undefined;
+    const children = Buffer.from(this.#read(step.branch));
+    let [end, count, sizeBytes] = [from, 0, 0];
+    for (; end < children.length; end += childBytes) {
+      const more = children.readUInt32BE(end + 4);
+      if (count + more > countMax) break;
+      const leaf = fragmentOf(this.#head, children.readUInt32BE(end));
+      count += more;
+      sizeBytes += this.#read(leaf).length;
+      this.#space.remove(leaf);
+    }
+    const above = path.slice(0, -1);
+    this.#count(above, -count);
+    if (end - from === children.length) this.#drop(above, step.branch);
+    else this.#space.patch(step.branch, from, end - from, nothing);
+    return { count, sizeBytes };
+  }
+
+  /** Removes up to so many members from a leaf, from a place on. */
+  #take(path: readonly Step[], leaf: Fragment, stored: Span, place: number, countMax: number): Taken {
+    const all = new Members(this.#type, new Span().of(stored.bytes, stored.from + place, stored.to));
+    const count = all.skip(countMax);
+    const sizeBytes = all.end - stored.from - place;
+    const isAll = sizeBytes === stored.length;
+    this.#count(path, -count);
+    if (isAll) this.#drop(path, leaf);
+    else this.#space.patch(leaf, place, sizeBytes, nothing);
+    return { count, sizeBytes };
+  }
+
+  #seek(boundary: Boundary): Place {
+    const path = new Array<Step>(this.#head.height);
+    let number = this.#head.root;
+    for (let level = this.#head.height; level > 0; level--) {
+      const branch = fragmentOf(this.#head, number);
+      const { bytes, from, length } = this.#span(branch);
+      // The last one that may begin before the boundary.
+      let low = 0;
+      for (let high = length / childBytes - 1; low < high; ) {
+        const middle = (low + high + 1) >>> 1;
+        const at = from + middle * childBytes;
+        const isBehind =
+          boundary.isBehindScore(scoreAt(bytes, at + 8)) ??
+          boundary.isBehind(this.#firstOf(uint32At(bytes, at), level - 1));
+        if (isBehind) high = middle - 1;
+        else low = middle;
+      }
+      path[path.length - level] = { branch, child: low };
+      number = uint32At(bytes, from + low * childBytes);
+    }
+    const leaf = fragmentOf(this.#head, number);
+    const stored = this.#span(leaf);
+    const all = new Members(Type.sortedSet, stored);
+    let before = boundary.score === undefined ? 0 : all.skipBelow(boundary.score);
+    while (all.next() && !boundary.isBehind(all)) before++;
+    return { path, leaf, place: all.from - stored.from, before };
+  }
+
+  #at(rank: number): Place {
+    const { path, leaf, before } = this.#leafAt(rank);
+    return { path, leaf, place: this.#placeIn(leaf, before), before };
+  }
+
+  /** Behind so many members. */
+  #placeIn(leaf: Fragment, count: number): number {
+    const all = new Members(this.#type, spanOf(this.#read(leaf)));
+    all.skip(count);
+    return all.end;
+  }
+
+  /** Where the member with that rank is, and how many are in front of it there. `size`: the leaf's members. */
+  #leafAt(rank: number): Omit<Place, "place"> & { readonly size: number } {
+    const { height } = this.#head;
+    const path = new Array<Step>(height);
+    let number = this.#head.root;
+    let size = this.#head.count;
+    let left = rank;
+    for (let depth = 0; depth < height; depth++) {
+      const branch = fragmentOf(this.#head, number);
+      const { bytes, from, to } = this.#span(branch);
+      let at = from;
+      for (; at < to && left >= uint32At(bytes, at + 4); at += childBytes) left -= uint32At(bytes, at + 4);
+      if (at >= to) throw new RangeError("a rank is beyond its branch");
+      path[depth] = { branch, child: (at - from) / childBytes };
+      number = uint32At(bytes, at);
+      size = uint32At(bytes, at + 4);
+    }
+    return { path, leaf: fragmentOf(this.#head, number), before: left, size };
+  }
+
+  #firstOf(node: number, height: number): Members {
+    let number = node;
+    for (let level = height; level > 0; level--) {
+      number = this.#read(fragmentOf(this.#head, number)).readUInt32BE(0);
+    }
+    const all = new Members(Type.sortedSet, spanOf(this.#read(fragmentOf(this.#head, number))));
+    all.next();
+    return all;
+  }
+
+  /** There are so many more members below those branches. */
+  #count(path: readonly Step[], more: number): void {
+    for (const { branch, child } of path) {
+      const at = child * childBytes + 4;
+      const { bytes, from } = this.#span(branch);
+      putUint32(encodedCount.bytes, 0, uint32At(bytes, from + at) + more);
+      this.#space.patch(branch, at, 4, encodedCount);
+    }
+  }
+
+  #splitLeaf(path: readonly Step[], leaf: Fragment): void {
+    const stored = this.#read(leaf);
+    const all = new Members(this.#type, spanOf(stored));
+    let [before, place, count] = [0, 0, 0];
+    for (; all.next(); count++) {
+      // A large one may have all of the half.
+      if (count > 0 && all.end > stored.length / 2) continue;
+      before++;
+      place = all.end;
+    }
+    if (before < count) this.#split(path, leaf, this.#type, place, [before, count - before]);
+  }
+
+  /** What lies behind `place` gets a node of its own. `counts`: how many members both have then. */
+  #split(
+    path: readonly Step[],
+    node: Fragment,
+    type: number,
+    place: number,
+    counts: readonly [number, number],
+  ): void {
+    const stored = this.#read(node);
+    const coming = flagged(type, stored.subarray(place), true);
+    const score = type === branchType ? coming.subarray(flagsBytes + 8) : this.#firstScore(coming);
+    const next = encodeChild(this.#add(coming), counts[1], score);
+    this.#space.patch(node, place, stored.length - place, nothing);
+    const step = path.at(-1);
+    if (step === undefined) {
+      const children = Buffer.concat([encodeChild(node.number, counts[0], next.subarray(8)), next]);
+      this.#head.root = this.#add(flagged(branchType, children, true));
+      this.#head.height++;
+      return;
+    }
+    this.#count([step], -counts[1]);
+    const { branch, child } = step;
+    const length = this.#space.patch(branch, (child + 1) * childBytes, 0, spanOf(next));
+    if (length <= Math.max(2 * fragmentation.fragmentBytes, 3 * childBytes)) return;
+    const all = this.#read(branch);
+    const half = Math.floor(length / childBytes / 2) * childBytes;
+    const sums = [countOf(all.subarray(0, half)), countOf(all.subarray(half))] as const;
+    this.#split(path.slice(0, -1), branch, branchType, half, sums);
+  }
+
+  /** A node without members goes, and with it a branch that has no other. */
+  #drop(path: readonly Step[], node: Fragment): void {
+    this.#space.remove(node);
+    const step = path.at(-1);
+    if (step === undefined) return;
+    const { branch, child } = step;
+    if (this.#read(branch).length === childBytes) this.#drop(path.slice(0, -1), branch);
+    else this.#space.patch(branch, child * childBytes, childBytes, nothing);
+  }
+
+  /** Returns the number of the new node; `value`: as `Keyspace.setFlagged` takes it. */
+  #add(value: Buffer): number {
+    const head = this.#head;
+    let node = fragmentOf(head, head.next);
+    // A list that is never empty may have had all numbers.
+    while (this.#read(node).length > 0) node = fragmentOf(head, numberAfter(node.number));
+    head.next = numberAfter(node.number);
+    this.#space.setFlagged(node, value, 0);
+    return node.number;
+  }
+
+  /** Of the members in a new leaf. */
+  #firstScore(leaf: Buffer): Uint8Array {
+    return this.#type === Type.sortedSet ? leaf.subarray(flagsBytes) : noScore;
+  }
+
+  /** Until the next change. */
+  #span(node: Fragment): Span {
+    return storedIn(this.#space.store, node);
+  }
+
+  #read(node: Fragment): Buffer {
+    return this.#span(node).buffer;
+  }
+}
+
+/** `score`: bytes that begin with it. */
+function encodeChild(number: number, count: number, score: Uint8Array): Buffer {
+  const child = Buffer.allocUnsafe(childBytes);
+  child.writeUInt32BE(count, child.writeUInt32BE(number));
+  child.set(score.subarray(0, scoreBytes), 8);
+  return child;
+}
+
+const noScore = new Uint8Array(scoreBytes);
+
+function numberAfter(number: number): number {
+  return number < 2 ** 32 - 1 ? number + 1 : nodesFrom;
+}
+
+/** Of all members below these children. */
+function countOf(children: Buffer): number {
+  let count = 0;
+  for (let at = 4; at < children.length; at += childBytes) count += children.readUInt32BE(at);
+  return count;
+}

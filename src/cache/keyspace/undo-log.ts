@@ -1,0 +1,91 @@
+/** Saves entries before their first change, so that a transaction or script can be rolled back. */
+import { Verdict } from "../../storage/invalidations.ts";
+import type { PartitionStore } from "../../storage/partition-store.ts";
+import { type Key, keyOf } from "../../storage/span.ts";
+import { flagsBytes } from "./entry.ts";
+import { nameOf } from "./key-name.ts";
+
+/** A rollback is replicated as one write, so it has to fit in a message. */
+const undoBytesMax = 48 * 1024 * 1024;
+/** Heap overhead per image. */
+const imageBytes = 256;
+
+export interface Image {
+  readonly key: Key;
+  /** u32 flags, then the stored bytes; undefined: there was no entry. */
+  readonly flagged: Buffer | undefined;
+  readonly expiresAtMs: number;
+  readonly version: number;
+  /** Writing it back under a new version would revive it. */
+  readonly isInvalidated: boolean;
+}
+
+/** The memory of all logs that share it. */
+export class UndoMemory {
+  sizeBytes = 0;
+}
+
+export class UndoLog {
+  /** False after a change that can't be undone: an invalidation, or more than the memory allows. */
+  isComplete = true;
+  /** The log of the enclosing transaction, which needs the same images. */
+  readonly outer: UndoLog | undefined;
+  readonly #store: PartitionStore;
+  readonly #memory: UndoMemory;
+  readonly #images = new Map<string, Image>();
+  #sizeBytes = 0;
+
+  constructor(store: PartitionStore, memory: UndoMemory, outer?: UndoLog) {
+    this.#store = store;
+    this.#memory = memory;
+    this.outer = outer;
+  }
+
+  get images(): Iterable<Image> {
+    return this.#images.values();
+  }
+
+  /** Call it before changing the entry. `head`: the key of a fragment's collection. */
+  save(key: Key, head: Key = key): void {
+    this.outer?.save(key, head);
+    const name = nameOf(key);
+    if (!this.isComplete || this.#images.has(name)) return;
+    const { access } = this.#store;
+    const ref = access.refOf(this.#store.hash(key), key);
+    const entry = ref === 0 ? undefined : access.entry(ref);
+    const sizeBytes = imageBytes + 2 * key.length + (entry?.valueBytes ?? 0);
+    if (this.#memory.sizeBytes + sizeBytes > undoBytesMax) {
+      this.discard();
+      return;
+    }
+    this.#sizeBytes += sizeBytes;
+    this.#memory.sizeBytes += sizeBytes;
+    let flagged: Buffer | undefined;
+    if (entry !== undefined) {
+      flagged = Buffer.allocUnsafe(flagsBytes + entry.valueBytes);
+      flagged.set(entry.value, flagged.writeUInt32BE(entry.flags >>> 0));
+    }
+    this.#images.set(name, {
+      key: keyOf(Buffer.from(key.buffer)),
+      flagged,
+      expiresAtMs: entry?.expiresAtMs ?? 0,
+      version: entry?.version ?? 0,
+      isInvalidated: entry !== undefined && this.#isInvalidated(head),
+    });
+  }
+
+  /** Frees the images. No rollback is possible afterwards. */
+  discard(): void {
+    this.isComplete = false;
+    this.#images.clear();
+    this.#memory.sizeBytes -= this.#sizeBytes;
+    this.#sizeBytes = 0;
+  }
+
+  #isInvalidated(key: Key): boolean {
+    const { access, invalidations } = this.#store;
+    return (
+      invalidations.last !== 0 && access.verdict(access.refOf(this.#store.hash(key), key)) !== Verdict.alive
+    );
+  }
+}

@@ -1,0 +1,35 @@
+/** Where a key is and how much of its life is left, without its value, and without counting as a use of it. */
+
+import { slotOf } from "../ring/partition-map/slots.ts";
+import type { Ring } from "../ring/ring.ts";
+import type { CacheService, LookedUp } from "./cache-service.ts";
+import { Code, ofKey, runOf } from "./keyspace/operation.ts";
+
+export interface LookUpOptions {
+  readonly ring: Ring;
+  readonly execute: CacheService["execute"];
+}
+
+/** Calls `done` once. Errors: those of a read. */
+export function lookUp({ ring, execute }: LookUpOptions, key: Buffer, done: LookedUp): void {
+  execute(runOf([ofKey(Code.expiry, key), ofKey(Code.inspect, key)]), (error, results) => {
+    if (error !== undefined) {
+      done(error, undefined);
+      return;
+    }
+    const [expiry, sizes] = results as [number, readonly number[] | null];
+    const partition = ring.partitionFor(key);
+    const row = ring.table.rows[partition];
+    done(undefined, {
+      slot: slotOf(key),
+      partition,
+      owner: row?.owner ?? "",
+      backups: row?.backups ?? [],
+      incoming: row?.incoming ?? "",
+      found: sizes !== null,
+      ttl_seconds: expiry > 0 ? expiry / 1000 : null,
+      value_bytes: sizes?.[0] ?? null,
+      memory_bytes: sizes?.[2] ?? null,
+    });
+  });
+}

@@ -1,0 +1,32 @@
+/** Builds the operations that cover one database. For database 0 they have the form that older releases know. */
+import { Invalidation } from "../../storage/invalidations.ts";
+import { noBytes } from "../keyspace/limits.ts";
+import { Code, type Operation, operation } from "../keyspace/operation.ts";
+import { databasesLevel } from "./table.ts";
+
+export const clearAll: Operation = operation(Code.invalidate, [], {
+  flags: Invalidation.clear,
+  values: [noBytes],
+});
+
+export function clearOf(database: number, featureLevel: number): Operation {
+  if (database === 0 && featureLevel < databasesLevel) return clearAll;
+  return operation(Code.invalidate, [], { flags: Invalidation.clearDatabase, values: [Buffer.of(database)] });
+}
+
+export function sizeOf(database: number): Operation {
+  return operation(Code.size, [], { values: database === 0 ? [] : [Buffer.of(database)] });
+}
+
+export function scanOf(
+  database: number,
+  cursor: number,
+  count: number,
+  pattern: Buffer = noBytes,
+  type?: number,
+): Operation {
+  const values = [pattern];
+  if (type !== undefined || database !== 0) values.push(type === undefined ? noBytes : Buffer.of(type));
+  if (database !== 0) values.push(Buffer.of(database));
+  return operation(Code.scan, [], { numbers: [cursor, count], values });
+}

@@ -1,0 +1,123 @@
+/**
+ * DUMP and RESTORE: a value as bytes that clients keep. The form is this project's own. Integers are big-endian:
+ *
+ * u32 checksum of what follows (CRC-32) | u8 {@link version} | u8 type, see `Type` | a string's bytes, or members as `cache/keyspace/packed.ts` and `cache/keyspace/timed-hash.ts` have them
+ *
+ * Whoever can write may have made the bytes, so nothing in them is taken for granted.
+ */
+
+import { crc32 } from "node:zlib";
+import { isRangeError } from "../../../base/errors.ts";
+import { Type, timeBytes, timedHash } from "../../../storage/extension.ts";
+import { Span, spanOf } from "../../../storage/span.ts";
+import { expiryAt } from "../../keyspace/expiry.ts";
+import type { Keyspace } from "../../keyspace/keyspace.ts";
+import { compareNames, Names } from "../../keyspace/names.ts";
+import { Members, storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
+import { type Failure, ok } from "../../keyspace/result.ts";
+import { fieldsOf, TimedHash } from "../../keyspace/timed-hash.ts";
+import { storeCollection } from "./collections.ts";
+import { replaces } from "./keys.ts";
+import { wholeOf } from "./large.ts";
+import type { Execute } from "./strings.ts";
+
+const version = 1;
+const checksumBytes = 4;
+/** In front of the value. */
+const headerBytes = checksumBytes + 2;
+
+const wrongPayload: Failure = { failure: "ERR DUMP payload version or checksum are wrong" };
+export const wrongFormat: Failure = { failure: "ERR Bad data format" };
+const isBusy: Failure = { failure: "BUSYKEY Target key name already exists." };
+
+/** Of a value that is restored: to look at all of them takes some 30 ms. */
+export const restoredMembersMax = 65_536;
+
+/** Null, or the bytes. */
+export const dump: Execute = (space, { keys }) => {
+  const found = space.read(keys[0]!);
+  if (found === null) return null;
+  const value = wholeOf(space, keys[0]!, space.type, found);
+  if (!(value instanceof Span)) return value;
+  const bytes = Buffer.allocUnsafe(headerBytes + value.length);
+  bytes[checksumBytes] = version;
+  bytes[checksumBytes + 1] = space.isTimed ? timedHash : space.type;
+  bytes.set(value.buffer, headerBytes);
+  // The expiry of the key isn't part of its value.
+  if (space.isTimed) bytes.fill(0, headerBytes, headerBytes + timeBytes);
+  bytes.writeUInt32BE(crc32(bytes.subarray(checksumBytes)), 0);
+  return spanOf(bytes);
+};
+
+/** Value: what {@link dump} has made; number: an expiry, see `cache/keyspace/expiry.ts`; flags: {@link replaces}. OK. */
+export const restore: Execute = (space, { keys, values, numbers, flags }) => {
+  const [key] = keys as readonly [(typeof keys)[0]];
+  if (flags !== replaces && space.peek(key) !== undefined) return isBusy;
+  const bytes = values[0]!.buffer;
+  if (bytes.length < headerBytes || bytes[checksumBytes] !== version) return wrongPayload;
+  if (crc32(bytes.subarray(checksumBytes)) !== bytes.readUInt32BE(0)) return wrongPayload;
+  const { type, body } = contentOf(values[0]!);
+  const expiresAtMs = expiryAt(numbers[0]!, space.nowMs);
+  if (type === Type.string) {
+    space.set(key, body, expiresAtMs);
+    return ok;
+  }
+  if (body.length > storedBytesMax) return tooLarge;
+  const isRight = isWellFormed(space, type, body);
+  if (isRight === "too many") return tooLarge;
+  if (!isRight) return wrongFormat;
+  if (type !== timedHash) {
+    return storeCollection(space, key, type, body, expiresAtMs) ?? ok;
+  }
+  const hash = new TimedHash(expiresAtMs);
+  const fields = fieldsOf(body);
+  while (fields.next()) if (!fields.isOver(space.nowMs)) hash.keep(fields, fields.expiresAtMs);
+  const { value, endsAtMs } = hash.stored();
+  if (hash.count === 0) space.delete(key);
+  else space.setFlagged(key, value, endsAtMs);
+  return ok;
+};
+
+export function contentOf({ buffer }: Span): { readonly type: number; readonly body: Span } {
+  return { type: buffer[checksumBytes + 1]!, body: spanOf(buffer.subarray(headerBytes)) };
+}
+
+/** Returns a test of whether a member may follow the one tested before it. */
+export function orderCheck(type: number): (member: Members, name: Span) => boolean {
+  if (type !== Type.sortedSet) return () => true;
+  let before = Number.NEGATIVE_INFINITY;
+  let last: Span | undefined;
+  return ({ score }, name) => {
+    const isBehind =
+      score > before || (score === before && (last === undefined || compareNames(last, name) < 0));
+    [before, last] = [score, name];
+    return isBehind;
+  };
+}
+
+export function isDumpOfString({ buffer }: Span): boolean {
+  return buffer[checksumBytes + 1] === Type.string;
+}
+
+/** Whether those are members as operations on that type leave them: whole, each once but in a list, those of a sorted set in their order. */
+function isWellFormed(space: Keyspace, type: number, body: Span): boolean | "too many" {
+  const isHash = type === Type.hash || type === timedHash;
+  if (!isHash && type !== Type.set && type !== Type.sortedSet && type !== Type.list) return false;
+  if (type === timedHash && body.length < timeBytes) return false;
+  const names: Span[] = [];
+  try {
+    const all = type === timedHash ? fieldsOf(body) : new Members(type, body);
+    const isInOrder = orderCheck(type);
+    while (all.next()) {
+      const name = new Span().of(all.bytes, all.nameFrom, all.nameTo);
+      names.push(name);
+      if (names.length > restoredMembersMax) return "too many";
+      if (!isInOrder(all, name)) return false;
+    }
+  } catch (error) {
+    if (isRangeError(error)) return false;
+    throw error;
+  }
+  if (names.length === 0 || type === Type.list) return names.length > 0;
+  return new Names(names, space.store.seed).count === names.length;
+}

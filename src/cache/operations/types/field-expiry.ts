@@ -1,0 +1,182 @@
+/** Fields of hashes that expire: giving them an expiry, and changing such hashes. */
+import { Type } from "../../../storage/extension.ts";
+import { type Key, Span, spanOf } from "../../../storage/span.ts";
+import { expiryAt, ttlMsAt } from "../../keyspace/expiry.ts";
+import type { Keyspace } from "../../keyspace/keyspace.ts";
+import { Names } from "../../keyspace/names.ts";
+import { Members, storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
+import { type Failure, wrongType } from "../../keyspace/result.ts";
+import { fieldsOf, TimedHash } from "../../keyspace/timed-hash.ts";
+import { asTime, ExpireFlag } from "./keys.ts";
+import { Large, readEach, touchedMax, wholeOf } from "./large.ts";
+import type { Execute } from "./strings.ts";
+
+/** Of {@link hashExpire}: from now on the fields don't expire. */
+export const persists = 16;
+
+/** What is answered for each field. */
+const noField = -2;
+const noExpiry = -1;
+const refused = 0;
+const done = 1;
+const removed = 2;
+
+/**
+ * Values: fields; number: their expiry, see `cache/keyspace/expiry.ts`; flags: {@link ExpireFlag}s, or {@link persists}. For each field -2 if there is none, 0 if a condition wasn't met, 1 if it has the expiry
+ * now, 2 if it has expired at once. With {@link persists} -2, -1 if it didn't expire, else 1.
+ */
+export const hashExpire: Execute = (space, operation) => {
+  const { keys, values, numbers, flags } = operation;
+  const value = space.read(keys[0]!);
+  if (value === null) return values.map(() => noField);
+  if (space.type !== Type.hash) return wrongType;
+  // With fields that expire it is one entry, so a large one has no expiry to remove.
+  if (space.isLarge && flags === persists && values.length <= touchedMax) {
+    return readEach(Large.of(space, keys[0]!, Type.hash, value), hashExpiry, operation);
+  }
+  const found = wholeOf(space, keys[0]!, Type.hash, value, storedBytesMax);
+  if (!(found instanceof Span)) return tooLarge;
+  const fields = new Fields(found, space);
+  const names = new Names(values, space.store.seed);
+  const before = expiriesOf(fields, names);
+  const after = [...before];
+  const expiresAtMs = flags === persists ? 0 : expiryAt(numbers[0]!, space.nowMs);
+  const results = values.map(({ bytes, from, to }) => {
+    const i = names.indexOf(bytes, from, to);
+    const result = judge(after[i], expiresAtMs, flags, space.nowMs);
+    if (result === done) after[i] = expiresAtMs;
+    else if (result === removed) after[i] = undefined;
+    return result;
+  });
+  if (after.every((expiry, i) => expiry === before[i])) return results;
+  const hash = new TimedHash(space.peek(keys[0]!)!.expiresAtMs);
+  fields.each((all, current) => {
+    const i = names.indexOf(all.bytes, all.nameFrom, all.nameTo);
+    const expiry = i < 0 ? current : after[i];
+    if (expiry !== undefined) hash.keep(all, expiry);
+  });
+  return store(space, keys[0]!, hash, found.length) ?? results;
+};
+
+/** `before`: when the field expires; 0: never; undefined: there is none. */
+function judge(before: number | undefined, expiresAtMs: number, flags: number, nowMs: number): number {
+  if (before === undefined) return noField;
+  if (flags === persists) return before === 0 ? noExpiry : done;
+  if ((flags & ExpireFlag.ifNone) !== 0 && before !== 0) return refused;
+  if ((flags & ExpireFlag.ifAny) !== 0 && before === 0) return refused;
+  if ((flags & ExpireFlag.ifLater) !== 0 && (before === 0 || expiresAtMs <= before)) return refused;
+  if ((flags & ExpireFlag.ifSooner) !== 0 && before !== 0 && expiresAtMs >= before) return refused;
+  return expiresAtMs <= nowMs ? removed : done;
+}
+
+/** Values: fields. For each -2 if there is none, -1 if it doesn't expire, else how many milliseconds it lives yet; `asTime`: when that ends. */
+export const hashExpiry: Execute = (space, operation) => {
+  const { keys, values, flags } = operation;
+  const found = space.read(keys[0]!);
+  if (found === null) return values.map(() => noField);
+  if (space.type !== Type.hash) return wrongType;
+  if (space.isLarge) return readEach(Large.of(space, keys[0]!, Type.hash, found), hashExpiry, operation);
+  const names = new Names(values, space.store.seed);
+  const expiries = expiriesOf(new Fields(found, space), names);
+  return values.map(({ bytes, from, to }) => {
+    const expiresAtMs = expiries[names.indexOf(bytes, from, to)];
+    if (expiresAtMs === undefined) return noField;
+    if (expiresAtMs === 0) return noExpiry;
+    return flags === asTime ? expiresAtMs : ttlMsAt(expiresAtMs, space.nowMs);
+  });
+};
+
+/** By the number of a name: when the field expires. */
+function expiriesOf(fields: Fields, names: Names): (number | undefined)[] {
+  const expiries = new Array<number | undefined>(names.length).fill(undefined);
+  fields.each((all, expiresAtMs) => {
+    const i = names.indexOf(all.bytes, all.nameFrom, all.nameTo);
+    if (i >= 0) expiries[i] = expiresAtMs;
+  });
+  return expiries;
+}
+
+/** Those of the hash that was looked up last, without what has expired. */
+class Fields {
+  readonly #found: Span;
+  readonly #isTimed: boolean;
+  readonly #nowMs: number;
+
+  constructor(found: Span, { isTimed, nowMs }: Keyspace) {
+    this.#found = found;
+    this.#isTimed = isTimed;
+    this.#nowMs = nowMs;
+  }
+
+  /** `expiresAtMs`: 0 for never. */
+  each(visit: (all: Members, expiresAtMs: number) => void): void {
+    if (!this.#isTimed) {
+      const all = new Members(Type.hash, this.#found);
+      while (all.next()) visit(all, 0);
+      return;
+    }
+    const all = fieldsOf(this.#found);
+    while (all.next()) if (!all.isOver(this.#nowMs)) visit(all, all.expiresAtMs);
+  }
+}
+
+/** As `change` of collections: what has kept it from being stored. */
+function store(space: Keyspace, key: Key, hash: TimedHash, beforeBytes: number): Failure | undefined {
+  if (hash.sizeBytes > storedBytesMax && hash.sizeBytes > beforeBytes) return tooLarge;
+  const { value, endsAtMs } = hash.stored();
+  if (hash.count === 0) space.delete(key);
+  else space.setFlagged(key, value, endsAtMs);
+  return undefined;
+}
+
+/** Removes fields of the hash that was looked up last, some of whose fields expire. Returns how many weren't there. */
+export function removeTimed(space: Keyspace, key: Key, names: Names): number {
+  const entry = space.peek(key)!;
+  const found = spanOf(entry.stored);
+  const hash = new TimedHash(entry.expiresAtMs);
+  let left = names.count;
+  new Fields(found, space).each((all, expiresAtMs) => {
+    if (names.indexOf(all.bytes, all.nameFrom, all.nameTo) < 0) hash.keep(all, expiresAtMs);
+    else left--;
+  });
+  store(space, key, hash, found.length);
+  return left;
+}
+
+/** What is set, beside the fields and their values. */
+export interface SetOptions {
+  readonly onlyIfNew: boolean;
+  /** A field that there is keeps its expiry. */
+  readonly keepsExpiry: boolean;
+}
+
+/** Sets fields of such a hash. Every second value is a field's. Returns how many are new. */
+export function setTimed(
+  space: Keyspace,
+  key: Key,
+  fields: Names,
+  values: readonly Span[],
+  { onlyIfNew, keepsExpiry }: SetOptions,
+): number | Failure {
+  const entry = space.peek(key)!;
+  const found = spanOf(entry.stored);
+  const hash = new TimedHash(entry.expiresAtMs);
+  const { last } = fields;
+  let added = fields.count;
+  new Fields(found, space).each((all, expiresAtMs) => {
+    const i = fields.indexOf(all.bytes, all.nameFrom, all.nameTo);
+    if (i < 0) {
+      hash.keep(all, expiresAtMs);
+      return;
+    }
+    if (onlyIfNew) hash.keep(all, expiresAtMs);
+    else hash.add(fields.at(i), values[2 * last[i]! + 1]!, keepsExpiry ? expiresAtMs : 0);
+    last[i] = -1;
+    added--;
+  });
+  if (onlyIfNew && added === 0) return 0;
+  for (let i = 0; i < fields.length; i++) {
+    if (last[i]! >= 0) hash.add(fields.at(i), values[2 * last[i]! + 1]!, 0);
+  }
+  return store(space, key, hash, found.length) ?? added;
+}

@@ -1,0 +1,146 @@
+/** Operations on hashes. Their results and failures are those of the Redis commands that they stand for. */
+import { Type } from "../../../storage/extension.ts";
+import { integerOf, smallIntegerAt, sumOf } from "../../../storage/integer.ts";
+import { type Key, Span, spanOf } from "../../../storage/span.ts";
+import type { Keyspace } from "../../keyspace/keyspace.ts";
+import { Names } from "../../keyspace/names.ts";
+import { answerBytesMax, Edit, Members, tooMany } from "../../keyspace/packed.ts";
+import { type Failure, type Result, wrongType } from "../../keyspace/result.ts";
+import { change, collectionOf, collectionWith } from "./collections.ts";
+import { addDecimals, decimalBytesMax } from "./decimal.ts";
+import { type SetOptions, setTimed } from "./field-expiry.ts";
+import { changeEach, Large, readEach } from "./large.ts";
+import type { Execute } from "./strings.ts";
+
+/** Of {@link hashSet}: only those that there aren't. */
+export const onlyIfNewField = 1;
+
+const edit = new Edit();
+
+/** Values: fields, each with its value behind it. How many of the fields are new. */
+export const hashSet: Execute = (space, { keys, values, flags }) =>
+  setFields(space, keys[0]!, values, { onlyIfNew: flags === onlyIfNewField, keepsExpiry: false });
+
+function setFields(
+  space: Keyspace,
+  key: Key,
+  values: readonly Span[],
+  options: SetOptions,
+): number | Failure {
+  const found = collectionOf(space, key, Type.hash);
+  if (found === undefined) return wrongType;
+  if (space.isLarge) {
+    return changeEach(Large.of(space, key, Type.hash, found), values, 2, 1, (fragment, some) =>
+      setFields(space, fragment, some, options),
+    );
+  }
+  if (values.length === 2 && !space.isTimed && !options.onlyIfNew)
+    return setOne(space, key, found, values[0]!, values[1]!);
+  const fields = new Names(values, space.store.seed, 2);
+  if (space.isTimed) return setTimed(space, key, fields, values, options);
+  const { last } = fields;
+  const all = new Members(Type.hash, found);
+  edit.of(found);
+  let added = fields.count;
+  for (; added > 0; added--) {
+    const i = fields.next(all);
+    if (i < 0) break;
+    if (!options.onlyIfNew) {
+      edit.replace(all.valueAt, all.end);
+      edit.putText(values[2 * last[i]! + 1]!);
+    }
+    last[i] = -1;
+  }
+  if (options.onlyIfNew && added === 0) return 0;
+  if (added > 0) edit.replace(found.to, found.to);
+  for (let i = 0; i < fields.length; i++) {
+    if (last[i]! < 0) continue;
+    edit.putText(fields.at(i));
+    edit.putText(values[2 * last[i]! + 1]!);
+  }
+  return change(space, key, Type.hash, found, edit) ?? added;
+}
+
+function setOne(space: Keyspace, key: Key, found: Span, field: Span, value: Span): number | Failure {
+  const all = new Members(Type.hash, found);
+  const isThere = all.find(field);
+  edit.of(found).replace(isThere ? all.valueAt : found.to, all.end);
+  if (!isThere) edit.putText(field);
+  edit.putText(value);
+  return change(space, key, Type.hash, found, edit) ?? (isThere ? 0 : 1);
+}
+
+/** Value: a field. Its value, or null. */
+export const hashGet: Execute = (space, { keys, values }) => fieldOf(space, keys[0]!, values[0]!);
+
+/** The same: how many bytes its value has, or null. */
+export const hashLength: Execute = (space, { keys, values }) => {
+  const value = fieldOf(space, keys[0]!, values[0]!);
+  return value instanceof Span ? value.length : value;
+};
+
+function fieldOf(space: Keyspace, key: Key, field: Span): Span | Failure | null {
+  const found = collectionWith(space, key, Type.hash, field);
+  if (found === undefined) return wrongType;
+  const all = new Members(Type.hash, found);
+  // What was found may name a place that the next look-up names anew.
+  return all.find(field) ? found.of(all.bytes, all.valueFrom, all.end) : null;
+}
+
+/** Values: fields. The value of each, or null. */
+export const hashGetEach: Execute = (space, operation) => {
+  const { keys, values } = operation;
+  const found = collectionOf(space, keys[0]!, Type.hash);
+  if (found === undefined) return wrongType;
+  if (space.isLarge) return readEach(Large.of(space, keys[0]!, Type.hash, found), hashGetEach, operation);
+  const fields = new Names(values, space.store.seed);
+  const results: Result[] = values.map(() => null);
+  const all = new Members(Type.hash, found);
+  for (let left = fields.count; left > 0; left--) {
+    const i = fields.next(all);
+    if (i < 0) break;
+    results[i] = new Span().of(all.bytes, all.valueFrom, all.end);
+  }
+  const each = fields.eachOf(results);
+  let sizeBytes = 0;
+  for (const value of each) if (value instanceof Span) sizeBytes += value.length;
+  return sizeBytes > answerBytesMax ? tooMany : each;
+};
+
+/** Value: a field, and what to add to its value, in decimal digits. The sum. */
+export const hashAdd: Execute = (space, { keys, values }) => {
+  const value = fieldOf(space, keys[0]!, values[0]!);
+  if (value !== null && !(value instanceof Span)) return value;
+  const small = (value === null ? 0 : smallIntegerOf(value)) + smallIntegerOf(values[1]!);
+  if (!Number.isNaN(small)) return setField(space, keys[0]!, values[0]!, String(small)) ?? small;
+  const sum = sumOf(value?.buffer, integerOf(values[1]!.buffer)!);
+  if (sum === "not-an-integer") return { failure: "ERR hash value is not an integer" };
+  if (sum === "out-of-range") return { failure: "ERR increment or decrement would overflow" };
+  return setField(space, keys[0]!, values[0]!, `${sum}`) ?? sum;
+};
+
+/** As {@link hashAdd}, of decimal numbers with fractions; the sum as bytes. */
+export const hashAddFloat: Execute = (space, { keys, values }) => {
+  const value = fieldOf(space, keys[0]!, values[0]!);
+  if (value !== null && !(value instanceof Span)) return value;
+  if ((value?.length ?? 0) > decimalBytesMax) return notAFloat;
+  const sum = addDecimals(value?.latin1 ?? "0", values[1]!.latin1);
+  if (sum === undefined) return notAFloat;
+  if (sum === "infinite") return { failure: "ERR increment would produce NaN or Infinity" };
+  return setField(space, keys[0]!, values[0]!, sum) ?? spanOf(Buffer.from(sum, "latin1"));
+};
+
+function smallIntegerOf({ bytes, from, to }: Span): number {
+  return smallIntegerAt(bytes, from, to);
+}
+
+const notAFloat: Failure = { failure: "ERR hash value is not a float" };
+
+/** What has kept it from being stored. */
+function setField(space: Keyspace, key: Key, field: Span, value: string): Failure | undefined {
+  const result = setFields(space, key, [field, spanOf(Buffer.from(value, "latin1"))], {
+    onlyIfNew: false,
+    keepsExpiry: true,
+  });
+  return typeof result === "number" ? undefined : result;
+}

@@ -1,0 +1,20 @@
+/** Lets a command that takes several writes send the keyspace notifications of a single one. */
+import { isReserved } from "../../keyspace/fragments.ts";
+import { Code, type Operation, operation } from "../../keyspace/operation.ts";
+import type { Execute } from "./strings.ts";
+
+/** Event names; an empty one sends nothing. */
+export type Events = readonly [ifWritten: string, ifDeleted: string];
+
+/** Follows a write in its run. Without `events`, the write keeps its own. */
+export function labelOf({ keys }: Operation, events?: Events): Operation {
+  return { ...operation(Code.label, [], { values: events?.map((name) => Buffer.from(name)) ?? [] }), keys };
+}
+
+/** Values: {@link Events}, or none. Results in the number of changes that the run has made. */
+export const label: Execute = (space, by) => {
+  if (by.values.length > 0) {
+    space.effects = space.effects.map((effect) => (isReserved(effect.key) ? effect : { ...effect, by }));
+  }
+  return space.changes;
+};

@@ -1,0 +1,91 @@
+/** Members of a collection that chance chooses. */
+import { type Span, spanOf } from "../../../storage/span.ts";
+import { answerBytesMax, answerMembersMax, placesOf, tooMany } from "../../keyspace/packed.ts";
+import { type Failure, wrongType } from "../../keyspace/result.ts";
+import { collectionOf } from "./collections.ts";
+import { Large } from "./large.ts";
+import type { Execute } from "./strings.ts";
+
+const hashes = 2 ** 32;
+/** Of members that are asked for again and again. */
+const repeatedMax = 100_000;
+/** Of a large collection: each takes one or two microseconds. */
+export const drawnMax = 16_384;
+
+/**
+ * Numbers: how many, if negative any member any number of times; and what chance has drawn, from 0 to 1. Some of the members, as `cache/keyspace/packed.ts` has
+ * them.
+ */
+export const randomMembers: Execute = (space, { keys, numbers, flags }) => {
+  const found = collectionOf(space, keys[0]!, flags);
+  if (found === undefined) return wrongType;
+  const [count, drawn] = numbers as [number, number];
+  if (space.isLarge) return drawFrom(Large.of(space, keys[0]!, flags, found), count, drawn);
+  return choose(flags, found, count, drawn);
+};
+
+function choose(type: number, found: Span, count: number, drawn: number): Span | Failure {
+  const places = placesOf(type, found);
+  const all = places.length - 1;
+  if (all === 0 || count >= all) return found;
+  if (count < -repeatedMax) return tooMany;
+  const parts: Uint8Array[] = [];
+  let sizeBytes = 0;
+  for (const i of chosenOf(all, count, drawn)) {
+    const [from, to] = [places[i]!, places[i + 1]!];
+    parts.push(found.bytes.subarray(from, to));
+    sizeBytes += to - from;
+    if (sizeBytes > answerBytesMax) return tooMany;
+  }
+  return spanOf(Buffer.concat(parts, sizeBytes));
+}
+
+/** The same of a large collection: it looks at members near places that chance has chosen, and at all only if half of them are wanted. */
+export function drawFrom(large: Large, count: number, drawn: number): Span | Failure {
+  const { head, type } = large;
+  if (2 * count >= head.count) {
+    const isOver = head.count > answerMembersMax || head.sizeBytes > answerBytesMax;
+    return isOver ? tooMany : choose(type, large.whole(), count, drawn);
+  }
+  if (Math.abs(count) > drawnMax) return tooMany;
+  const next = chance(drawn);
+  const names = new Set<string>();
+  const parts: Uint8Array[] = [];
+  for (let sizeBytes = 0; parts.length < Math.abs(count); ) {
+    const near = large.near(next(hashes));
+    const places = placesOf(type, near);
+    if (places.length === 1) continue;
+    const i = next(places.length - 1);
+    const member = near.bytes.subarray(places[i]!, places[i + 1]!);
+    if (count > 0 && names.size === names.add(Buffer.from(member).toString("latin1")).size) continue;
+    sizeBytes += member.length;
+    if (sizeBytes > answerBytesMax) return tooMany;
+    parts.push(member);
+  }
+  return spanOf(Buffer.concat(parts));
+}
+
+/** Numbers below `all`: as many different ones as `count` says, or, if that is negative, so many of which some may be the same. */
+export function chosenOf(all: number, count: number, drawn: number): number[] {
+  const next = chance(drawn);
+  if (count < 0) return Array.from({ length: -count }, () => next(all));
+  // The first steps of a shuffle; what has moved is remembered. (Fisher and Yates)
+  const moved = new Map<number, number>();
+  return Array.from({ length: count }, (_, i) => {
+    const place = i + next(all - i);
+    const chosen = moved.get(place) ?? place;
+    moved.set(place, moved.get(i) ?? i);
+    return chosen;
+  });
+}
+
+/** Whole numbers below a bound, all from one drawn between 0 and 1. (Mulberry32, Tommy Ettinger) */
+function chance(drawn: number): (below: number) => number {
+  let state = Math.floor(drawn * hashes) | 0;
+  return (below) => {
+    state = (state + 0x6d2b79f5) | 0;
+    let mixed = Math.imul(state ^ (state >>> 15), 1 | state);
+    mixed = (mixed + Math.imul(mixed ^ (mixed >>> 7), 61 | mixed)) ^ mixed;
+    return Math.floor((((mixed ^ (mixed >>> 14)) >>> 0) / hashes) * below);
+  };
+}

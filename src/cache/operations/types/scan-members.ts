@@ -1,0 +1,115 @@
+/** Going through a collection page by page, and what Redis would keep it in. */
+import { Type } from "../../../storage/extension.ts";
+import { integerBytesMax, integerOf } from "../../../storage/integer.ts";
+import { Span, spanOf } from "../../../storage/span.ts";
+import { countOf, Members } from "../../keyspace/packed.ts";
+import { type Result, wrongType } from "../../keyspace/result.ts";
+import { liveFieldsOf } from "../../keyspace/timed-hash.ts";
+import { collectionOf } from "./collections.ts";
+import { globOf, globWork } from "./glob.ts";
+import { Large } from "./large.ts";
+import type { Execute } from "./strings.ts";
+
+/** A page of a scan has at least so many members, and a 64th of all but of a large collection; see {@link scanMembers}. */
+const pageMembersMin = 512;
+const pagesMax = 64;
+const pageBytesMax = 1024 * 1024;
+/** Of {@link globWork}: about a millisecond. */
+const workMax = 1_000_000;
+const hashes = 2 ** 32;
+const listpackBytesMax = 8 * 1024;
+
+/**
+ * Numbers: cursor, 0 at first; about how many. Value: a glob pattern, empty: all. The next cursor, 0 at the end, and members, as `cache/keyspace/packed.ts`
+ * has them: those whose hashes lie between the two cursors, so whatever changes meanwhile, who is there throughout comes. A small collection
+ * comes whole, whatever the cursor, as Redis does it.
+ */
+export const scanMembers: Execute = (space, { keys, numbers, values, flags }) => {
+  const found = collectionOf(space, keys[0]!, flags);
+  if (found === undefined) return wrongType;
+  const [cursor, wanted] = numbers as [number, number];
+  const pattern = values[0]!.buffer;
+  if (space.isLarge) return scanLarge(Large.of(space, keys[0]!, flags, found), cursor, wanted, pattern);
+  const count = countOf(flags, found);
+  const pageMembers = Math.max(wanted, pageMembersMin, count / pagesMax);
+  const pages = Math.ceil(Math.max(count / pageMembers, globWork(pattern, found.length) / workMax, 1));
+  if (pages === 1 && pattern.length === 0) return [0, found];
+  const [first, next] =
+    pages === 1 ? [0, hashes] : [cursor, Math.min(cursor + Math.ceil(hashes / pages), hashes)];
+  const all = new Members(flags, found);
+  const matches = globOf(pattern);
+  const parts: Uint8Array[] = [];
+  while (all.next()) {
+    const { bytes, nameFrom, nameTo } = all;
+    const hash = pages === 1 ? 0 : space.store.access.hash(bytes, nameFrom, nameTo) >>> 0;
+    if (hash < first || hash >= next) continue;
+    if (pattern.length > 0 && !matches(textOf(all))) continue;
+    parts.push(bytes.subarray(all.from, all.end));
+  }
+  return [next === hashes ? 0 : next, spanOf(Buffer.concat(parts))];
+};
+
+function scanLarge(large: Large, cursor: number, wanted: number, pattern: Buffer): Result {
+  const matches = globOf(pattern);
+  const parts: Uint8Array[] = [];
+  let [count, sizeBytes] = [0, 0];
+  const visit = (all: Members): void => {
+    count++;
+    sizeBytes += all.end - all.from;
+    if (pattern.length === 0 || matches(textOf(all))) parts.push(all.bytes.subarray(all.from, all.end));
+  };
+  const goesOn = (): boolean =>
+    count < Math.max(wanted, pageMembersMin) &&
+    sizeBytes < pageBytesMax &&
+    globWork(pattern, sizeBytes) < workMax;
+  const next = large.scan(cursor, visit, goesOn);
+  return [next === hashes ? 0 : next, spanOf(Buffer.concat(parts))];
+}
+
+/** Null, or a word: what Redis would keep the value in as it is. */
+export const encoding: Execute = (space, { keys }) => {
+  const value = space.read(keys[0]!);
+  if (value === null) return null;
+  const { type } = space;
+  if (type === Type.string) return { word: encodingOfValue(value) };
+  if (space.isLarge) {
+    const { count, sizeBytes } = Large.of(space, keys[0]!, type, value).head;
+    const mayBeShort = count <= 512 && sizeBytes <= 512 * 150;
+    const members = mayBeShort ? Large.of(space, keys[0]!, type, value).whole() : undefined;
+    return { word: members === undefined ? tableNameOf(type) : encodingOfMembers(type, members) };
+  }
+  if (!space.isTimed) return { word: encodingOfMembers(type, value) };
+  const word = encodingOfMembers(type, liveFieldsOf(value, space.nowMs));
+  return { word: word === "listpack" ? "listpackex" : word };
+};
+
+/** Of a string that was set at once. */
+export function encodingOfValue(value: Span): string {
+  if (value.length <= integerBytesMax && integerOf(value.buffer) !== undefined) return "int";
+  return value.length <= 44 ? "embstr" : "raw";
+}
+
+/** With the usual settings of Redis 7.4. */
+function encodingOfMembers(type: number, value: Span): string {
+  const all = new Members(type, value);
+  let [count, longest, isWhole] = [0, 0, type === Type.set];
+  for (; all.next(); count++) {
+    const { nameFrom, nameTo, valueFrom, end } = all;
+    longest = Math.max(longest, nameTo - nameFrom, type === Type.hash ? end - valueFrom : 0);
+    isWhole &&= nameTo - nameFrom <= integerBytesMax && integerOf(textOf(all)) !== undefined;
+  }
+  // A byte for each tells where it begins when the list is read backwards.
+  if (type === Type.list) return value.length + count <= listpackBytesMax ? "listpack" : "quicklist";
+  if (isWhole && count <= 512) return "intset";
+  if (count <= (type === Type.hash ? 512 : 128) && longest <= 64) return "listpack";
+  return tableNameOf(type);
+}
+
+function tableNameOf(type: number): string {
+  if (type === Type.list) return "quicklist";
+  return type === Type.sortedSet ? "skiplist" : "hashtable";
+}
+
+function textOf({ bytes, nameFrom, nameTo }: Members): Buffer {
+  return new Span().of(bytes, nameFrom, nameTo).buffer;
+}

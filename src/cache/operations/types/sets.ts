@@ -1,0 +1,96 @@
+/** Operations on sets. Their results and failures are those of the Redis commands that they stand for. */
+import { Type } from "../../../storage/extension.ts";
+import { type Key, Span, spanOf } from "../../../storage/span.ts";
+import type { Keyspace } from "../../keyspace/keyspace.ts";
+import { Names } from "../../keyspace/names.ts";
+import { Code } from "../../keyspace/operation.ts";
+import { Edit, Members, placesOf, tooMany } from "../../keyspace/packed.ts";
+import { type Failure, type Result, wrongType } from "../../keyspace/result.ts";
+import { change, collectionOf, removeMembers } from "./collections.ts";
+import { changeEach, Large, touchedMax } from "./large.ts";
+import { chosenOf, drawFrom } from "./random-members.ts";
+import type { Execute } from "./strings.ts";
+
+const edit = new Edit();
+
+/** Values: names. How many of them are new members. */
+export const setAdd: Execute = (space, { keys, values }) => addMembers(space, keys[0]!, values);
+
+function addMembers(space: Keyspace, key: Key, values: readonly Span[]): number | Failure {
+  const found = collectionOf(space, key, Type.set);
+  if (found === undefined) return wrongType;
+  if (space.isLarge) {
+    return changeEach(Large.of(space, key, Type.set, found), values, 1, 1, (fragment, some) =>
+      addMembers(space, fragment, some),
+    );
+  }
+  const names = new Names(values, space.store.seed);
+  const { last } = names;
+  const all = new Members(Type.set, found);
+  let added = names.count;
+  for (; added > 0; added--) {
+    const i = names.next(all);
+    if (i < 0) break;
+    last[i] = -1;
+  }
+  if (added === 0) return 0;
+  edit.of(found).replace(found.to, found.to);
+  for (let i = 0; i < names.length; i++) if (last[i]! >= 0) edit.putText(names.at(i));
+  return change(space, key, Type.set, found, edit) ?? added;
+}
+
+/** Numbers: how many, and what chance has drawn, from 0 to 1. Takes members out, and answers with them, as `cache/keyspace/packed.ts` has them. */
+export const setPop: Execute = (space, { keys, numbers }) => {
+  const found = collectionOf(space, keys[0]!, Type.set);
+  if (found === undefined) return wrongType;
+  const [count, drawn] = numbers as [number, number];
+  if (space.isLarge) return popFrom(Large.of(space, keys[0]!, Type.set, found), keys[0]!, count, drawn);
+  const places = placesOf(Type.set, found);
+  const all = places.length - 1;
+  if (all === 0 || count === 0) return new Span();
+  const popped = Buffer.from(found.buffer);
+  if (count >= all) {
+    space.delete(keys[0]!);
+    return spanOf(popped);
+  }
+  const first = found.from;
+  const chosen = chosenOf(all, count, drawn).sort((a, b) => a - b);
+  edit.of(found);
+  const parts = chosen.map((i) => popped.subarray(places[i]! - first, places[i + 1]! - first));
+  for (const i of chosen) edit.replace(places[i]!, places[i + 1]!);
+  change(space, keys[0]!, Type.set, found, edit);
+  return spanOf(Buffer.concat(parts));
+};
+
+function popFrom(large: Large, key: Key, count: number, drawn: number): Result {
+  const { space } = large;
+  const popped = drawFrom(large, count, drawn);
+  if (!(popped instanceof Span) || count === 0) return popped;
+  if (count >= large.head.count) {
+    space.delete(key);
+    return popped;
+  }
+  if (count > touchedMax) return tooMany;
+  const names: Span[] = [];
+  const all = new Members(Type.set, popped);
+  while (all.next()) names.push(new Span().of(all.bytes, all.nameFrom, all.nameTo));
+  const { keys, values, flags } = { keys: [key], values: names, flags: Type.set };
+  removeMembers(space, { code: Code.removeMembers, keys, values, numbers: [], flags });
+  return popped;
+}
+
+/** Keys: from, to. Value: a name. 1 if it was a member of the one and is one of the other now, else 0. */
+export const setMove: Execute = (space, operation) => {
+  const [from, to] = operation.keys as readonly [Key, Key];
+  const { values } = operation;
+  const source = collectionOf(space, from, Type.set);
+  if (source === undefined) return wrongType;
+  if (source.length === 0) return 0;
+  const near = space.isLarge ? Large.of(space, from, Type.set, source).with(values[0]!) : source;
+  const isMember = new Members(Type.set, near).find(values[0]!);
+  if (collectionOf(space, to, Type.set) === undefined) return wrongType;
+  if (!isMember || from.buffer.equals(to.buffer)) return isMember ? 1 : 0;
+  const added = addMembers(space, to, values);
+  if (typeof added !== "number") return added;
+  return removeMembers(space, { ...operation, keys: [from], flags: Type.set });
+};

@@ -1,0 +1,283 @@
+/** Members of a sorted set that follow one another: by rank, by score or by name. They lie together, so a range is a part of the set's bytes. */
+import { Type } from "../../../storage/extension.ts";
+import { type Key, Span, spanOf } from "../../../storage/span.ts";
+import { boundaryAtScore } from "../../keyspace/boundaries.ts";
+import { compareNames } from "../../keyspace/names.ts";
+import type { Operation } from "../../keyspace/operation.ts";
+import {
+  answerBytesMax,
+  answerMembersMax,
+  countOf,
+  Edit,
+  Members,
+  placesOf,
+  scoreAt,
+  tooMany,
+} from "../../keyspace/packed.ts";
+import { type Failure, type Result, wrongType } from "../../keyspace/result.ts";
+import { change, collectionOf, removeMembers } from "./collections.ts";
+import { storeMembers } from "./combining.ts";
+import { changeEach, Large, touchedMax } from "./large.ts";
+import type { Execute } from "./strings.ts";
+
+/** By what the members are chosen, else by rank; `reverse`: ranks and limits count from the last; `count`: only how many there are is wanted. */
+export const RangeFlag = { byScore: 1, byName: 2, reverse: 4, aboveMin: 8, belowMax: 16, count: 32 } as const;
+
+const edit = new Edit();
+
+interface Range {
+  readonly members: Span;
+  readonly count: number;
+}
+
+/**
+ * Numbers: the first and the last rank, negative ones counted from the end, or the lowest and the highest score, which {@link RangeFlag} may leave out; how many to
+ * leave out at the beginning, and how many to take, all if negative. Values, by name: the bounds, as Redis has them. The members, as `cache/keyspace/packed.ts` has them, in their
+ * order.
+ */
+export const sortedRange: Execute = (space, operation) => {
+  const found = collectionOf(space, operation.keys[0]!, Type.sortedSet);
+  if (found === undefined) return wrongType;
+  if (!space.isLarge) return resultOf(rangeOf(found, operation), operation);
+  const large = Large.of(space, operation.keys[0]!, Type.sortedSet, found);
+  const [first, end] = limited(largeBoundsOf(large, operation), large.head.count, operation);
+  if ((operation.flags & RangeFlag.count) !== 0) return end - first;
+  return (end > first ? large.ranks.view(first, end - first) : undefined) ?? sliceOf(large, first, end);
+};
+
+function sliceOf({ ranks }: Large, first: number, end: number): Span | Failure {
+  if (end - first > answerMembersMax) return tooMany;
+  const members = ranks.slice(first, end - first, answerBytesMax);
+  return members.length > answerBytesMax ? tooMany : members;
+}
+
+/** The same, and takes them out. */
+export const sortedTake: Execute = (space, operation) => {
+  const [key] = operation.keys;
+  const found = collectionOf(space, key!, Type.sortedSet);
+  if (found === undefined) return wrongType;
+  if (space.isLarge) return takeFrom(Large.of(space, key!, Type.sortedSet, found), key!, operation);
+  const range = rangeOf(found, operation);
+  if (range.count === 0) return resultOf(range, operation);
+  const isCounted = (operation.flags & RangeFlag.count) !== 0;
+  const taken = isCounted ? range.count : spanOf(Buffer.from(range.members.buffer));
+  edit.of(found).replace(range.members.from, range.members.to);
+  change(space, key!, Type.sortedSet, found, edit);
+  return taken;
+};
+
+function takeFrom(large: Large, key: Key, operation: Operation): Result {
+  const { space, head, ranks } = large;
+  const [first, end] = limited(largeBoundsOf(large, operation), head.count, operation);
+  const isCounted = (operation.flags & RangeFlag.count) !== 0;
+  const isAll = end - first === head.count;
+  if (!isAll && end - first > touchedMax) return tooMany;
+  const members = isAll && isCounted ? new Span() : sliceOf(large, first, end);
+  if (!(members instanceof Span)) return members;
+  if (isAll) space.delete(key);
+  else if (end > first) {
+    ranks.remove(first, end - first);
+    const names: Span[] = [];
+    const all = new Members(Type.sortedSet, members);
+    while (all.next()) names.push(new Span().of(all.bytes, all.nameFrom, all.nameTo));
+    changeEach(large, names, 1, -1, (fragment, values) =>
+      removeMembers(space, { ...operation, keys: [fragment], values, flags: Type.sortedSet }),
+    );
+  }
+  return isCounted ? end - first : members;
+}
+
+/**
+ * Number: how many; {@link RangeFlag} `reverse`: the last ones. Takes members out of the first of these sorted sets that is there. Null if none is, else which one, and the
+ * members, as `cache/keyspace/packed.ts` has them.
+ */
+export const sortedPop: Execute = (space, operation) => {
+  for (const [i, key] of operation.keys.entries()) {
+    const numbers = [0, operation.numbers[0]! - 1];
+    const taken = sortedTake(space, { ...operation, keys: [key], numbers });
+    if (!(taken instanceof Span)) return taken;
+    if (taken.length > 0) return [i, taken];
+  }
+  return null;
+};
+
+/** Keys: to, from. Gives the one those members of the other, and no others; how many there are. */
+export const storeSortedRange: Execute = (space, operation) => {
+  const [to, from] = operation.keys;
+  const found = collectionOf(space, from!, Type.sortedSet);
+  if (found === undefined) return wrongType;
+  const members = space.isLarge
+    ? sortedRange(space, { ...operation, keys: [from!] })
+    : rangeOf(found, operation).members;
+  return members instanceof Span ? storeMembers(space, to!, Type.sortedSet, members) : members;
+};
+
+function resultOf({ members, count }: Range, { flags }: Operation): Span | number {
+  return (flags & RangeFlag.count) === 0 ? members : count;
+}
+
+function rangeOf(found: Span, operation: Operation): Range {
+  if ((operation.flags & (RangeFlag.byScore | RangeFlag.byName)) === 0) return rangeByRank(found, operation);
+  const places = placesOf(Type.sortedSet, found);
+  const [first, end] = limited(boundsOf(found, places, operation), places.length - 1, operation);
+  if (end <= first) return { members: new Span(), count: 0 };
+  return { members: new Span().of(found.bytes, places[first]!, places[end]!), count: end - first };
+}
+
+/** Nobody has to know where each member lies. */
+function rangeByRank(found: Span, operation: Operation): Range {
+  const count = countOf(Type.sortedSet, found);
+  const [first, end] = limited(ranksIn(operation.numbers, count, operation.flags), count, operation);
+  if (end <= first) return { members: new Span(), count: 0 };
+  const all = new Members(Type.sortedSet, found);
+  all.skip(first);
+  const from = all.end;
+  all.skip(end - first);
+  return { members: new Span().of(found.bytes, from, all.end), count: end - first };
+}
+
+/** What is left of the ranks once so many are left out, and no more than so many are taken. */
+function limited(
+  bounds: readonly [number, number],
+  all: number,
+  { numbers, flags }: Operation,
+): [number, number] {
+  const offset = numbers[2] ?? 0;
+  const count = numbers[3] ?? -1;
+  let first = bounds[0];
+  let end = bounds[1];
+  const taken = count < 0 ? all : count;
+  if (offset < 0) end = first;
+  else if ((flags & RangeFlag.reverse) !== 0) {
+    end -= offset;
+    first = Math.max(first, end - taken);
+  } else {
+    first += offset;
+    end = Math.min(end, first + taken);
+  }
+  return [first, Math.max(first, end)];
+}
+
+/** The ranks of the first one, and of the one behind the last. */
+function boundsOf(
+  found: Span,
+  places: readonly number[],
+  { numbers, values, flags }: Operation,
+): [number, number] {
+  const all = places.length - 1;
+  const { bytes } = found;
+  if ((flags & RangeFlag.byScore) !== 0) {
+    const [min, max] = numbers as readonly [number, number];
+    const isBelow = (score: number): boolean =>
+      score < min || (score === min && (flags & RangeFlag.aboveMin) !== 0);
+    const isWithin = (score: number): boolean =>
+      score < max || (score === max && (flags & RangeFlag.belowMax) === 0);
+    return [
+      firstOf(all, (i) => !isBelow(scoreAt(bytes, places[i]!))),
+      firstOf(all, (i) => !isWithin(scoreAt(bytes, places[i]!))),
+    ];
+  }
+  if ((flags & RangeFlag.byName) !== 0) {
+    return boundsByName(all, nameReader(found, places), values, (flags & RangeFlag.reverse) !== 0);
+  }
+  return [0, all];
+}
+
+/** The same of a large one, which isn't gone through. */
+function largeBoundsOf({ ranks, head }: Large, { numbers, values, flags }: Operation): [number, number] {
+  if ((flags & RangeFlag.byScore) !== 0) {
+    const [low, high] = numbers as readonly [number, number];
+    return [
+      ranks.before(boundaryAtScore(low, (flags & RangeFlag.aboveMin) === 0)),
+      ranks.before(boundaryAtScore(high, (flags & RangeFlag.belowMax) !== 0)),
+    ];
+  }
+  if ((flags & RangeFlag.byName) === 0) return ranksIn(numbers, head.count, flags);
+  const [min, max] = values as readonly [Span, Span];
+  if (isNothing(min, max)) return [0, 0];
+  const name = new Span();
+  const nameOf = ({ bytes, nameFrom, nameTo }: Members): Span => name.of(bytes, nameFrom, nameTo);
+  return [
+    ranks.before({ isBehind: (member) => isFrom(nameOf(member), min), isBehindScore: () => undefined }),
+    ranks.before({ isBehind: (member) => !isUpTo(nameOf(member), max), isBehindScore: () => undefined }),
+  ];
+}
+
+/** Of so many members: the rank of the first one, and of the one behind the last, which may come before it. */
+export function ranksIn(numbers: readonly number[], all: number, flags = 0): [number, number] {
+  const min = numbers[0]!;
+  const max = numbers[1]!;
+  const first = Math.max(min < 0 ? min + all : min, 0);
+  const end = Math.min(max < 0 ? max + all : max, all - 1) + 1;
+  return (flags & RangeFlag.reverse) === 0 ? [first, end] : [all - end, all - first];
+}
+
+/** One name after the other, as Redis does: where members have different scores their names have no order, and it shows. */
+function boundsByName(
+  all: number,
+  nameAt: (i: number) => Span,
+  [min, max]: Operation["values"],
+  isReverse: boolean,
+): [number, number] {
+  const isIn = all > 0 && !isNothing(min!, max!) && isFrom(nameAt(all - 1), min!) && isUpTo(nameAt(0), max!);
+  if (!isIn) return [0, 0];
+  let [first, end] = [0, all];
+  if (isReverse) {
+    while (end > 0 && !isUpTo(nameAt(end - 1), max!)) end--;
+    first = end;
+    while (first > 0 && isFrom(nameAt(first - 1), min!)) first--;
+  } else {
+    while (first < all && !isFrom(nameAt(first), min!)) first++;
+    end = first;
+    while (end < all && isUpTo(nameAt(end), max!)) end++;
+  }
+  return [first, end];
+}
+
+/** No name is between the two. */
+function isNothing(min: Span, max: Span): boolean {
+  const signs = [min.bytes[min.from], max.bytes[max.from]];
+  if (signs.includes(lowest) || signs.includes(highest)) return false;
+  const order = against(new Span().of(min.bytes, min.from + 1, min.to), max);
+  return order > 0 || (order === 0 && signs.includes(without));
+}
+
+/** The first number up to `all` from which on it holds. */
+function firstOf(all: number, holds: (i: number) => boolean): number {
+  let [low, high] = [0, all];
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if (holds(middle)) high = middle;
+    else low = middle + 1;
+  }
+  return low;
+}
+
+function nameReader(found: Span, places: readonly number[]): (i: number) => Span {
+  const member = new Members(Type.sortedSet, found);
+  const name = new Span();
+  return (i) => {
+    member.end = places[i]!;
+    member.next();
+    return name.of(member.bytes, member.nameFrom, member.nameTo);
+  };
+}
+
+const [lowest, highest, without] = [..."-+("].map((sign) => sign.charCodeAt(0));
+
+/** How the name stands to that of a bound, which begins with a sign: above 0 if it comes behind. */
+function against(name: Span, bound: Span): number {
+  const sign = bound.bytes[bound.from];
+  if (sign === lowest || sign === highest) return sign === lowest ? 1 : -1;
+  return compareNames(name, new Span().of(bound.bytes, bound.from + 1, bound.to));
+}
+
+function isFrom(name: Span, bound: Span): boolean {
+  const order = against(name, bound);
+  return order > 0 || (order === 0 && bound.bytes[bound.from] !== without);
+}
+
+function isUpTo(name: Span, bound: Span): boolean {
+  const order = against(name, bound);
+  return order < 0 || (order === 0 && bound.bytes[bound.from] !== without);
+}

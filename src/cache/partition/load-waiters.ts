@@ -1,0 +1,55 @@
+/** Answers of one partition that wait for a value which somebody else is making: see `cache/keyspace/single-flight.ts`. */
+
+import type { Keyspace, Landed } from "../keyspace/keyspace.ts";
+import { type Request, runCode } from "../keyspace/operation.ts";
+import type { Result } from "../keyspace/result.ts";
+import type { Waiter } from "../keyspace/single-flight.ts";
+import { askAgain } from "../operations/types/load-completion.ts";
+import type { Answer } from "../protocol/answers.ts";
+
+export class LoadWaiters {
+  readonly #space: Keyspace;
+  readonly #answer: (answer: Answer, result: Result) => void;
+
+  /** `answer`: lets a result out as soon as what it rests on is where it must be. */
+  constructor(space: Keyspace, answer: (answer: Answer, result: Result) => void) {
+    this.#space = space;
+    this.#answer = answer;
+  }
+
+  /** The present request has to wait for others. */
+  wait(request: Request, answer: Answer): void {
+    const { what, waitMs } = this.#space.awaited!;
+    const { flights } = this.#space;
+    const waiter = {
+      isLate: typeof what === "object" && what.isLate,
+      untilMs: Math.min(answer.waits([]), flights.nowMs + waitMs),
+      told: (result: Result) => this.#answer(answer, request.code === runCode ? [result] : result),
+    };
+    if (typeof what === "string") flights.watch(what, waiter);
+    else flights.wait(what, waiter);
+  }
+
+  /** Something has happened to keys for which somebody waits. */
+  free(waiters: readonly Waiter[]): void {
+    this.land({ waiters, result: askAgain });
+  }
+
+  close(): void {
+    this.free(this.#space.flights.close());
+  }
+
+  land({ waiters, result }: Landed): void {
+    for (const waiter of waiters) waiter.told(result);
+  }
+
+  /** `nowMs`: on the monotonic clock. */
+  expire(nowMs: number): void {
+    this.free(this.#space.flights.expire(nowMs));
+  }
+
+  /** Whoever is gone makes nothing any more. */
+  review(isMember: (incarnation: string) => boolean): void {
+    this.free(this.#space.flights.review(isMember));
+  }
+}

@@ -1,0 +1,516 @@
+/**
+ * A partition that this node owns: applies its commands, numbers its writes, sends them to the backups and lets an answer
+ * out only when all of them have what it rests on. The order in which a command is dealt with is: apply, replicate,
+ * acknowledge. (PacificA: the primary's side of replication.)
+ */
+
+import { messageOf, RingcacheError } from "../../base/errors.ts";
+import { invariant } from "../../base/invariant.ts";
+import { mutants } from "../../base/mutants.ts";
+import { slotOf } from "../../ring/partition-map/slots.ts";
+import { type Key, keyOf } from "../../storage/span.ts";
+import { deletionOf, type Effect, EffectKind } from "../keyspace/effects.ts";
+import { dropFragments } from "../keyspace/fragments.ts";
+import { Keyspace, type ScriptRunner } from "../keyspace/keyspace.ts";
+import { Code, type Operation, type Request } from "../keyspace/operation.ts";
+import { kept, type Result } from "../keyspace/result.ts";
+import { UndoLog, type UndoMemory } from "../keyspace/undo-log.ts";
+import type { PartitionReaders } from "../near/partition-readers.ts";
+import { execute, fits, mayAdd, partsOf } from "../operations/execute.ts";
+import type { Answer } from "../protocol/answers.ts";
+import { lockOperationOf, refused } from "../protocol/lock-wire.ts";
+import { type RefusalCode, refusalOf } from "../protocol/refusals.ts";
+import { resultOf, type WriteAnswer, writeAnswerOf } from "../protocol/wire.ts";
+import type { Cause, DedupRecord } from "../protocol/write-wire.ts";
+import type { Follower } from "../replication/follower.ts";
+import { isOnlyBackup, oneWrite } from "../replication/one-write.ts";
+import { ReplicaStream, type StreamOwner } from "../replication/replica-stream.ts";
+import type { HotKeys } from "./hot-keys.ts";
+import { LazyFree } from "./lazy-free.ts";
+import { LoadWaiters } from "./load-waiters.ts";
+import type { Partition } from "./partition.ts";
+import { Progress } from "./progress.ts";
+import { SlotLocks } from "./slot-locks.ts";
+import type { Sweeps } from "./sweeps.ts";
+import { anyHash, Uncommitted, waitingMax } from "./uncommitted.ts";
+
+/** What a partition needs from the node that owns it. */
+export interface OwnerHost {
+  readonly nodeId: string;
+  /** Whether this node or one of the partition's replicas has no memory for more. */
+  isMemoryFull(owned: OwnedPartition): boolean;
+  /** The same for their disks. */
+  isDiskFull(owned: OwnedPartition): boolean;
+  /** A request has added about that many bytes. */
+  written(sizeBytes: number): void;
+  /** Absent on a node without a Redis server. */
+  scripts?: ScriptRunner;
+  /** For the undo logs of slot locks. */
+  readonly undoMemory: UndoMemory;
+  /** Requests that wait for a slot lock should try again. */
+  unlocked(partition: number): void;
+  /** A required replica reports that it has no copy. */
+  replicaBroken(): void;
+  /** An operation has thrown. */
+  internalError(thrown: unknown, partition: number): void;
+}
+
+export class OwnedPartition implements StreamOwner {
+  readonly partition: number;
+  readonly since: number;
+  readonly data: Partition;
+  /** Keys whose last write, as a backup, isn't known to be on all copies; only what a new owner begins with. */
+  tail: readonly Buffer[];
+  term: number;
+  /** Undefined: nobody keeps near copies. */
+  readonly readers: PartitionReaders | undefined;
+  readonly locks: SlotLocks;
+  /** The backups among its followers. */
+  streams: readonly ReplicaStream[] = [];
+  /** Everybody who follows it knows `EffectKind.patch`. */
+  mayPatch = false;
+  serving = false;
+  /** Of the node; undefined: nobody wants to know. */
+  hotKeys: HotKeys | undefined;
+  sweeps: Sweeps | undefined;
+  /** Entries that were removed after their expiry, and before it for want of memory. */
+  expired = 0;
+  evicted = 0;
+  readonly #host: OwnerHost;
+  readonly #space: Keyspace;
+  readonly #lazyFree: LazyFree;
+  readonly #arrivals: LoadWaiters;
+  readonly #progress = new Progress();
+  readonly #uncommitted = new Uncommitted();
+  #followers: readonly Follower[] = [];
+  #settled: number;
+  #closed = false;
+
+  constructor(
+    host: OwnerHost,
+    partition: number,
+    since: number,
+    data: Partition,
+    tail: readonly Buffer[] = [],
+    readers?: PartitionReaders,
+  ) {
+    this.#host = host;
+    this.partition = partition;
+    this.since = since;
+    this.term = since;
+    this.data = data;
+    this.tail = tail;
+    this.readers = readers;
+    this.#settled = data.lsn;
+    this.#space = new Keyspace(data.store, data.born ?? since, since, readers);
+    this.#space.host = host;
+    this.#arrivals = new LoadWaiters(this.#space, (answer, result) =>
+      this.#answer(answer, result, this.#settled < data.lsn, undefined),
+    );
+    this.locks = new SlotLocks({
+      since,
+      newUndoLog: () => new UndoLog(data.store, host.undoMemory),
+      released: () => {
+        host.unlocked(partition);
+        this.#progress.step();
+      },
+    });
+    this.#lazyFree = new LazyFree(this.#space, (nowMs, change) => this.#write(nowMs, change, "tidying"));
+  }
+
+  /** Whether nothing may be added. */
+  isFull(): boolean {
+    return this.#host.isMemoryFull(this);
+  }
+
+  /** Keys that were looked up and there, or not there. */
+  get hits(): number {
+    return this.#space.hits;
+  }
+
+  get misses(): number {
+    return this.#space.misses;
+  }
+
+  /** How many answers wait. */
+  get waiting(): number {
+    return this.#uncommitted.waiting + (this.readers?.waiting ?? 0);
+  }
+
+  /** Every write up to this one is on all backups. */
+  get settled(): number {
+    return this.#settled;
+  }
+
+  /** Tells it of every write from the next one on. */
+  follow(follower: Follower): void {
+    this.#setFollowers([...this.#followers, follower]);
+  }
+
+  unfollow(follower: Follower): void {
+    this.#setFollowers(this.#followers.filter((other) => other !== follower));
+    follower.close();
+  }
+
+  #setFollowers(followers: readonly Follower[]): void {
+    this.#followers = followers;
+    this.streams = followers.filter((follower) => follower instanceof ReplicaStream);
+  }
+
+  /** Somebody wants to know what becomes of entries. */
+  #isFollowed(): boolean {
+    return (
+      this.#followers.length > 0 ||
+      this.data.history !== undefined ||
+      this.readers?.isRead === true ||
+      !this.#space.absent.isEmpty
+    );
+  }
+
+  /** Too much waits for its followers: no request is taken for now. */
+  get isCongested(): boolean {
+    if (this.waiting >= waitingMax) return true;
+    for (const follower of this.#followers) if (follower.isCongested) return true;
+    return false;
+  }
+
+  /** Whether what is read under the key is on all backups, and no reader has an older copy, and it isn't locked. */
+  isClean(key: Key): boolean {
+    if (!this.locks.isEmpty && this.locks.isLocked(slotOf(key.bytes, key.from, key.to))) return false;
+    return this.#isSettled(key) && this.readers?.isClean(key) !== false;
+  }
+
+  #isSettled(key: Key): boolean {
+    return (
+      this.#uncommitted.isEmpty || mutants.readUnreplicated || !this.#uncommitted.has(this.#space.hash(key))
+    );
+  }
+
+  /** Everything is where it must be. */
+  get isSettled(): boolean {
+    const { lsn } = this.data;
+    return this.#settled === lsn && this.#followers.every(({ required, acked }) => !required || acked >= lsn);
+  }
+
+  /** Some required backup says that it has no copy. */
+  get broken(): readonly ReplicaStream[] {
+    return this.streams.filter((stream) => stream.required && stream.broken);
+  }
+
+  /**
+   * The one way in: carries the request out and answers it, once all backups have what the answer rests on. True: in this turn.
+   * Only while this node serves the partition, and {@link locks} don't block the request. `wallMs`: this node's wall clock; `receipt`: of a write that its router may send again;
+   * `isAdmitted`: whoever asks has made sure that there is memory for it. Errors: OVERLOADED, MEMORY_FULL, OPERATION_TOO_LARGE, DEADLINE_EXCEEDED,
+   * all with outcome `none`; once the answer waits, what {@link expire} and {@link close} say.
+   */
+  submit(
+    request: Request,
+    answer: Answer,
+    wallMs: number,
+    receipt?: DedupRecord,
+    isAdmitted = false,
+  ): boolean {
+    const { data } = this;
+    if (this.sweeps?.isResting === true) this.sweeps.wake();
+    if (this.locks.blocks(request)) return this.#refuse(answer, "OVERLOADED");
+    const locking = lockOperationOf(request);
+    if (locking !== undefined && partsOf(request).length === 1) {
+      answer.done([this.#changeLock(locking, request, wallMs)]);
+      return true;
+    }
+    if (this.#followers.length > 0 && this.isCongested) return this.#refuse(answer, "OVERLOADED");
+    if (request.code === Code.get && this.#readPlain(request.keys[0]!, answer, wallMs)) return true;
+    if (receipt !== undefined) {
+      const before = data.receipts.find(receipt.origin, receipt.sequence);
+      if (before === "over") return this.#refuse(answer, "DEADLINE_EXCEEDED");
+      if (before !== "new") {
+        return this.#answer(answer, resultOf(request, before), this.#settled < data.lsn, undefined);
+      }
+    }
+    if (locking === undefined)
+      return this.#execute(request, answer, wallMs + data.clockOffsetMs, receipt, isAdmitted, undefined);
+    // After deduplication: a write that survived a failover has happened, although its lock is gone.
+    const lock = this.locks.use(locking, request);
+    if (lock !== undefined) return this.#execute(request, answer, lock.nowMs, receipt, isAdmitted, lock.undo);
+    answer.done([refused]);
+    return true;
+  }
+
+  /** Answers the most common request, which changes nothing and waits for nothing. False: it is no such read. */
+  #readPlain(key: Key, answer: Answer, wallMs: number): boolean {
+    if (!this.#isSettled(key) || this.readers?.isClean(key) === false) return false;
+    const value = this.#space.readPlain(key, wallMs + this.data.clockOffsetMs);
+    if (value === undefined) return false;
+    this.#sample(key);
+    answer.done(value);
+    return true;
+  }
+
+  #sample(key: Key | undefined): void {
+    if (this.hotKeys !== undefined && --this.hotKeys.left === 0) this.hotKeys.add(key);
+  }
+
+  /** Acquires, renews or releases a slot lock. */
+  #changeLock(operation: Operation, request: Request, wallMs: number): number {
+    const { locks } = this;
+    if (operation.code === Code.lock) return locks.lock(operation, wallMs + this.data.clockOffsetMs);
+    if (operation.code === Code.token) return locks.renew(operation, request);
+    locks.unlock(operation);
+    return 1;
+  }
+
+  /** Grants no new slot locks, and resolves when none is held. */
+  async drainLocks(): Promise<void> {
+    this.locks.isDraining = true;
+    await this.until(() => this.locks.isEmpty);
+  }
+
+  #execute(
+    request: Request,
+    answer: Answer,
+    nowMs: number,
+    receipt: DedupRecord | undefined,
+    isAdmitted: boolean,
+    undo: UndoLog | undefined,
+  ): boolean {
+    const { data } = this;
+    const adds = mayAdd(request);
+    if (adds && this.#host.isDiskFull(this)) return this.#refuse(answer, "DISK_FULL");
+    if (adds && !isAdmitted && this.isFull()) return this.#refuse(answer, "MEMORY_FULL");
+    if (!fits(request, data.store, nowMs)) return this.#refuse(answer, "OPERATION_TOO_LARGE");
+    this.#sample(request.keys[0]);
+    const space = this.#space;
+    space.begin(nowMs, data.lsn + 1, this.#isFollowed(), this.mayPatch);
+    space.undo = undo;
+    let result: Result;
+    try {
+      result = execute(space, request);
+    } catch (thrown) {
+      return this.#failed(answer, thrown);
+    }
+    if (space.awaited !== undefined) {
+      this.#arrivals.wait(request, answer);
+      return false;
+    }
+    const hasChanged = space.changes > 0;
+    let written: WriteAnswer | undefined;
+    if (receipt !== undefined) {
+      written = writeAnswerOf(request, result);
+      data.receipts.record(receipt.origin, receipt.sequence, receipt.oldest, written);
+    }
+    if (hasChanged) this.#changed(space.effects, receipt, written);
+    const waits = this.#settled < data.lsn && (hasChanged || this.#isDirty(request));
+    // Whoever is told may ask for something else at once.
+    const addedBytes = adds && hasChanged ? space.addedBytes : 0;
+    const { used, landed } = space;
+    const isAnswered = this.#answer(
+      answer,
+      result,
+      waits && !(hasChanged && mutants.ackBeforeBackups),
+      request,
+    );
+    // Last: to make room moves entries, and the result may name one.
+    if (addedBytes > 0) this.#host.written(addedBytes);
+    if (used.length > 0 && !this.#closed) this.#prolong(used, nowMs);
+    if (landed.length > 0) for (const one of landed) this.#arrivals.land(one);
+    space.end();
+    const { freed } = space.flights;
+    if (freed.length > 0) this.#arrivals.free(freed);
+    return isAnswered;
+  }
+
+  /** Entries live on as they were used. No answer waits for that. */
+  #prolong(used: Keyspace["used"], nowMs: number): void {
+    const prolong = (): void => {
+      for (const { key, expiresAtMs } of used) {
+        if (this.#space.has(key)) this.#space.retime(key, expiresAtMs);
+      }
+    };
+    this.#write(nowMs, prolong, "use");
+  }
+
+  /** Changes entries as one write of the owner's own. */
+  #write(nowMs: number, change: () => void, cause: Cause): void {
+    const space = this.#space;
+    space.begin(nowMs, this.data.lsn + 1, this.#isFollowed(), this.mayPatch);
+    change();
+    if (space.changes > 0) this.#changed(space.effects, undefined, undefined, cause);
+  }
+
+  /** Removes what has expired, or what invalidations have ended, as a write of the owner's own; returns how many entries were looked at. */
+  sweep(wallMs: number, limit: number): number {
+    const nowMs = wallMs + this.data.clockOffsetMs;
+    const looked = this.data.store.sweep(this.locks.expirableUntil(nowMs), limit, (key) =>
+      this.#removed(key, "expiry"),
+    );
+    return looked || this.#lazyFree.step(nowMs, limit);
+  }
+
+  /** When {@link sweep} or {@link expire} has something to do next, on this node's wall clock; in the past: nobody knows. */
+  get dueAtMs(): number {
+    if (this.waiting > 0 || !this.#space.flights.isEmpty || !this.locks.isEmpty) return 0;
+    return Math.min(this.data.store.dueAtMs, this.#lazyFree.dueAtMs) - this.data.clockOffsetMs;
+  }
+
+  /** Evicts as a write of the owner's own; see `PartitionStore.evict`. Returns how many entries were looked at. */
+  evict(limit: number, wallMs: number): number {
+    return this.data.store.evict(
+      limit,
+      wallMs + this.data.clockOffsetMs,
+      (key, hasExpired) => this.#removed(key, hasExpired ? "expiry" : "eviction"),
+      this.locks.isEmpty ? undefined : (key) => this.locks.isLocked(slotOf(key)),
+    );
+  }
+
+  /** Those who aren't members any more make no values for others, and lose their locks. */
+  reviewFlights(isMember: (incarnation: string) => boolean): void {
+    this.#arrivals.review(isMember);
+    this.locks.review(isMember);
+  }
+
+  /** Fails the answers whose time is over: the writes themselves go on. */
+  expire(nowMs: number): void {
+    this.#arrivals.expire(nowMs);
+    this.locks.expire(nowMs);
+    this.#space.absent.expire(nowMs);
+    if (this.waiting === 0) return;
+    const why = `the replicas of partition ${this.partition} did not confirm in time`;
+    this.#uncommitted.expire(
+      nowMs,
+      () => new RingcacheError("DEADLINE_EXCEEDED", why, { outcome: "unknown" }),
+    );
+  }
+
+  /** Resolves once `holds`, looked at whenever a backup has made progress; false if the partition was closed. */
+  until(holds: () => boolean): Promise<boolean> {
+    return this.#progress.until(holds);
+  }
+
+  /** Calls `told` once nobody can be told otherwise of what has been written up to now; never if the partition is closed before. */
+  whenKnown(told: () => void): void {
+    const answer = { waits: () => Number.POSITIVE_INFINITY, done: told, failed: () => {} };
+    this.#answer(answer, null, this.#settled < this.data.lsn, undefined);
+  }
+
+  progressed(): void {
+    // Closing the followers commits nothing: a later delta sync starts from the last committed write.
+    if (this.#closed) return;
+    const { lsn } = this.data;
+    let settled = lsn;
+    for (const { required, acked } of this.#followers) if (required && acked < settled) settled = acked;
+    invariant(this.#settled <= lsn, "more writes are committed than were applied");
+    if (settled > this.#settled) this.#settled = settled;
+    this.#uncommitted.settle(this.#settled);
+    this.#progress.step();
+  }
+
+  refusedBy(stream: ReplicaStream): void {
+    this.progressed();
+    if (stream.required) this.#host.replicaBroken();
+  }
+
+  /** This node owns it no more: what wasn't acknowledged has an unknown outcome. */
+  close(error: RingcacheError): void {
+    if (this.#closed) return;
+    this.#closed = true;
+    this.serving = false;
+    if (!mutants.handBeforeReaders) this.readers?.dropAll();
+    this.#arrivals.close();
+    this.locks.close();
+    // First: a stream that closes is needed no more, and what waits for it must not be acknowledged therefore.
+    const waiting = this.#uncommitted.clear();
+    for (const follower of this.#followers) follower.close();
+    this.#setFollowers([]);
+    for (const one of waiting) one.failed(error);
+    this.#progress.end();
+  }
+
+  /** True: `answer` was told, in this turn. `request`: what it is to; undefined: it may rest on anything. */
+  #answer(answer: Answer, result: Result, waits: boolean, request: Request | undefined): boolean {
+    const told = this.readers?.gated(answer, request) ?? answer;
+    if (!waits || this.#closed) {
+      told.done(result);
+      return told === answer;
+    }
+    this.#uncommitted.wait(this.data.lsn, told, kept(result), told.waits(this.streams));
+    return false;
+  }
+
+  /** A defect. What it has changed until then has happened, here and for all followers. */
+  #failed(answer: Answer, thrown: unknown): true {
+    const { changes, effects } = this.#space;
+    if (changes > 0) this.#changed(effects, undefined, undefined);
+    this.#host.internalError(thrown, this.partition);
+    const outcome = changes > 0 ? "unknown" : "none";
+    answer.failed(new RingcacheError("INTERNAL", messageOf(thrown), { cause: thrown, outcome }));
+    return true;
+  }
+
+  #refuse(answer: Answer, code: RefusalCode): true {
+    answer.failed(new RingcacheError(code, refusalOf(code, this.#host.nodeId)));
+    return true;
+  }
+
+  /** Whether the request has read what not all backups have. */
+  #isDirty(request: Request): boolean {
+    const parts = partsOf(request);
+    // What names no key is about all of the partition.
+    if (parts.every(({ keys }) => keys.length === 0)) return true;
+    // The version of a missing key is an LSN, which a failover must not reuse.
+    return parts.some(({ code, keys }) => code === Code.watch || keys.some((key) => !this.#isSettled(key)));
+  }
+
+  #removed(key: Buffer, cause: "expiry" | "eviction"): void {
+    if (cause === "expiry") this.expired++;
+    else this.evicted++;
+    const effects = [keyOf(key), ...dropFragments(this.data.store, keyOf(key))].map(deletionOf);
+    this.#changed(this.#isFollowed() ? effects : noEffects, undefined, undefined, cause);
+  }
+
+  /**
+   * The one way out: entries have changed, by a request or by the node itself, as one write. `effects` are empty if nobody follows the partition;
+   * `written` is what the request that `receipt` is of was answered.
+   */
+  #changed(
+    effects: readonly Effect[],
+    receipt: DedupRecord | undefined,
+    written: WriteAnswer | undefined,
+    cause?: Cause,
+  ): void {
+    const lsn = ++this.data.lsn;
+    if (effects.length === 0) {
+      this.#settled = lsn;
+      return;
+    }
+    const isRead = cause !== "use" && this.readers?.changed(effects) === true;
+    const { absent } = this.#space;
+    if (!absent.isEmpty) {
+      for (const { kind, key } of effects)
+        if (kind !== EffectKind.delete) absent.written(this.#space.hash(key));
+    }
+    const { history } = this.data;
+    if (history !== undefined) {
+      for (const { kind, key } of effects)
+        if (kind === EffectKind.delete) history.removals.add(lsn, key.buffer);
+    }
+    if (this.#followers.length === 0) {
+      this.#settled = lsn;
+      return;
+    }
+    const completes = receipt !== undefined && !isRead && isOnlyBackup(this.#followers, receipt.origin);
+    const write = oneWrite(effects, receipt, written, completes, cause);
+    let mustWait = false;
+    for (const follower of this.#followers) {
+      follower.write(this.partition, lsn, this.#settled, write);
+      mustWait ||= follower.required && follower.acked < lsn;
+    }
+    if (!mustWait) this.#settled = lsn;
+    else {
+      for (const { key } of effects) {
+        this.#uncommitted.add(lsn, key.length === 0 ? anyHash : this.#space.hash(key));
+      }
+    }
+  }
+}
+
+const noEffects: readonly Effect[] = [];

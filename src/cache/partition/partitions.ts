@@ -1,0 +1,163 @@
+/** The partitions that this node owns, whether it may serve them just now or not. */
+import { RingcacheError } from "../../base/errors.ts";
+import { invariant } from "../../base/invariant.ts";
+import { mutants } from "../../base/mutants.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import { HotKeys } from "./hot-keys.ts";
+import type { OwnedPartition } from "./owned-partition.ts";
+import { discard } from "./partition.ts";
+import { Sweeps } from "./sweeps.ts";
+
+/** What lies in the partitions that a node owns, and what has happened in those that it owned since it started. */
+export interface PartitionTotals {
+  readonly entries: number;
+  /** Those of {@link entries} that expire. */
+  readonly entriesWithTtl: number;
+  /** Memory that they take. */
+  readonly sizeBytes: number;
+  readonly expired: number;
+  readonly evicted: number;
+  /** Keys that were asked for and there, or not there. */
+  readonly hits: number;
+  readonly misses: number;
+  /** Entries that went with partitions that are here no more. */
+  readonly cleaned: number;
+  /** Partitions that came without the entries that they had. */
+  readonly lost: number;
+}
+
+export function callOff(partition: number): RingcacheError {
+  return new RingcacheError("CLOSED", `this node no longer owns partition ${partition}`);
+}
+
+export class Partitions {
+  readonly hotKeys: HotKeys;
+  readonly #runtime: Runtime;
+  readonly #partitions: (OwnedPartition | undefined)[];
+  readonly #stale = new Map<number, OwnedPartition>();
+  readonly #sweeps: Sweeps;
+  /** Of the partitions that are here no more. */
+  #expired = 0;
+  #evicted = 0;
+  #hits = 0;
+  #misses = 0;
+  #cleaned = 0;
+  #lost = 0;
+
+  constructor(runtime: Runtime, partitions: number) {
+    this.#runtime = runtime;
+    this.hotKeys = new HotKeys(runtime.monotonicMs());
+    this.#partitions = new Array<OwnedPartition | undefined>(partitions).fill(undefined);
+    this.#sweeps = new Sweeps(runtime, this.#partitions);
+  }
+
+  close(): void {
+    this.#sweeps.close();
+  }
+
+  /** A partition that this node owns. */
+  get(partition: number): OwnedPartition {
+    const found = this.#partitions[partition];
+    invariant(found !== undefined, "the requested partition isn't on this node");
+    return found;
+  }
+
+  /** As {@link get}, where it may have been lost meanwhile: throws CLOSED. */
+  present(partition: number): OwnedPartition {
+    const found = this.#partitions[partition];
+    if (found === undefined) throw callOff(partition);
+    return found;
+  }
+
+  *all(): Generator<OwnedPartition> {
+    for (const owned of this.#partitions) if (owned !== undefined) yield owned;
+  }
+
+  find(partition: number): OwnedPartition | undefined {
+    return this.#partitions[partition];
+  }
+
+  open(owned: OwnedPartition): void {
+    // What it measures from now on it measures on this clock.
+    owned.expire(this.#runtime.monotonicMs());
+    owned.hotKeys = this.hotKeys;
+    owned.sweeps = this.#sweeps;
+    this.#partitions[owned.partition] = owned;
+  }
+
+  /** Takes the partition out; see {@link OwnedPartition.close}. */
+  remove(partition: number, error: RingcacheError): OwnedPartition | undefined {
+    const removed = this.#partitions[partition];
+    if (removed === undefined) return undefined;
+    this.#cleaned += removed.data.store.size;
+    this.#expired += removed.expired;
+    this.#evicted += removed.evicted;
+    this.#hits += removed.hits;
+    this.#misses += removed.misses;
+    this.#partitions[partition] = undefined;
+    if (mutants.serveStaleCopy) this.#stale.set(partition, removed);
+    removed.close(error);
+    return removed;
+  }
+
+  /** Only if that bug is planted. */
+  stale(partition: number): OwnedPartition | undefined {
+    return mutants.serveStaleCopy ? this.#stale.get(partition) : undefined;
+  }
+
+  removeAll(error: RingcacheError): void {
+    for (let partition = 0; partition < this.#partitions.length; partition++) {
+      discard(this.remove(partition, error)?.data);
+    }
+  }
+
+  /** Counts partitions that came here without the entries that they had. */
+  lost(partitions: readonly number[]): void {
+    this.#lost += partitions.length;
+  }
+
+  /** Whoever has died or left makes no values for others any more. */
+  reviewFlights(departed: ReadonlySet<string>): void {
+    for (const owned of this.#partitions) owned?.reviewFlights((holder) => !departed.has(holder));
+  }
+
+  reviewReceipts(isMember: (origin: string) => boolean, nowMs: number): void {
+    for (const owned of this.#partitions) owned?.data.receipts.review(isMember, nowMs);
+  }
+
+  totals(): PartitionTotals {
+    let entries = 0;
+    let entriesWithTtl = 0;
+    let expired = this.#expired;
+    let evicted = this.#evicted;
+    let hits = this.#hits;
+    let misses = this.#misses;
+    let sizeBytes = 0;
+    for (const owned of this.all()) {
+      const { size, fragments, sizeWithTtl } = owned.data.store;
+      entries += size - fragments;
+      entriesWithTtl += sizeWithTtl;
+      expired += owned.expired;
+      evicted += owned.evicted;
+      hits += owned.hits;
+      misses += owned.misses;
+      sizeBytes += owned.data.store.allocatedBytes;
+    }
+    const counted = { expired, evicted, hits, misses, cleaned: this.#cleaned, lost: this.#lost };
+    return { entries, entriesWithTtl, sizeBytes, ...counted };
+  }
+
+  /** Changes with every lookup and write. */
+  get activity(): number {
+    let sum = 0;
+    for (const { hits, misses, data } of this.all()) sum += hits + misses + data.lsn;
+    return sum;
+  }
+
+  /** The most answers of one partition that wait for its backups. */
+  get waiting(): number {
+    let most = 0;
+    for (const owned of this.#partitions) if (owned !== undefined) most = Math.max(most, owned.waiting);
+    return most;
+  }
+}

@@ -1,0 +1,206 @@
+/** One value is made for all who ask, and what was overtaken meanwhile is for those only who had asked before. */
+import { beforeEach, expect, test } from "vitest";
+import { testHost } from "../../../tests/support/owner-host.ts";
+import { testStores } from "../../../tests/support/stores.ts";
+import { RingcacheError } from "../../base/errors.ts";
+import { Invalidation } from "../../storage/invalidations.ts";
+import { fromNow } from "../keyspace/expiry.ts";
+import { Code, ofKey, operation, type Request, runOf, setOf } from "../keyspace/operation.ts";
+import { kept, type Result } from "../keyspace/result.ts";
+import { type Found, foundOf, putOf, storedOf } from "../operations/types/entries.ts";
+import { Status, type Token } from "../operations/types/load-completion.ts";
+import {
+  abandonOf,
+  type Load,
+  type Loaded,
+  loadedOf,
+  loadOf,
+  waitWhileThere,
+} from "../operations/types/loads.ts";
+import { DedupRecords } from "./deduplication.ts";
+import { OwnedPartition } from "./owned-partition.ts";
+
+const bytes = (text: string): Buffer => Buffer.from(text);
+const key = bytes("k");
+let owned: OwnedPartition;
+let clockMs = 0;
+let calls = 0;
+
+beforeEach(() => {
+  owned = partitionOf(3);
+  calls = 0;
+  clockMs = 1_000;
+  owned.expire(clockMs);
+});
+
+function partitionOf(since: number): OwnedPartition {
+  const data = { store: testStores().create(), receipts: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
+  return new OwnedPartition(testHost("a"), 0, since, data);
+}
+
+function ask(request: Request, told: (result: Result) => void, at = owned): void {
+  const failed = (error: Error): void => {
+    throw error;
+  };
+  const answer = { waits: () => clockMs + 60_000, done: (result: Result) => told(kept(result)), failed };
+  at.submit(request, answer, clockMs);
+}
+
+function now(request: Request, at = owned): Result {
+  let answer: { result: Result } | undefined;
+  ask(request, (result) => (answer = { result }), at);
+  expect(answer, "it had to wait").toBeDefined();
+  return answer!.result;
+}
+
+/** Loads the key as another caller; what it is told, once it is. */
+function load(given: Partial<Load> = {}): { told: Loaded | undefined } {
+  const caller: { told: Loaded | undefined } = { told: undefined };
+  const own = { holder: "h", call: ++calls, lifeMs: 5_000, waitMs: 2_000, eager: 0, isPatient: false };
+  ask(loadOf(key, { ...own, ...given }), (result) => (caller.told = loadedOf(result)));
+  return caller;
+}
+
+function grant(given?: Partial<Load>): Token {
+  const { told } = load(given);
+  expect(told?.status).toBe(Status.granted);
+  return told!.token;
+}
+
+const bring = (token: Token, value = "made", tags: string[] = []): boolean =>
+  storedOf(now(putOf(key, bytes(value), { token, tags: tags.map(bytes) }))).stored;
+const text = (found: Found | undefined): string | undefined => found?.value.toString();
+const present = (): string | undefined => text(foundOf(now(ofKey(Code.find, key))));
+
+test("one caller makes the value, and all others wait for it", () => {
+  const token = grant();
+  const others = [load(), load(), load()];
+  expect(others.map(({ told }) => told)).toEqual([undefined, undefined, undefined]);
+  expect(bring(token)).toBe(true);
+  for (const { told } of others) expect([told?.status, text(told?.found)]).toEqual([Status.made, "made"]);
+  expect([load().told?.status, present()]).toEqual([Status.hit, "made"]);
+});
+
+test("whoever asks again gets the token again, and nobody else", () => {
+  const token = grant({ call: 77 });
+  expect(grant({ call: 77 })).toEqual(token);
+  expect(load({ call: 77, holder: "other" }).told).toBeUndefined();
+});
+
+test("what was overtaken is for those only who had asked before", () => {
+  const overtake: (() => void)[] = [
+    () => now(setOf(key, bytes("newer"))),
+    () => now(ofKey(Code.delete, key)),
+    () => now(ofKey(Code.outdate, key)),
+    () => now(operation(Code.append, [key], { values: [bytes("newer")] })),
+    () => now(runOf([operation(Code.invalidate, [], { flags: Invalidation.clear, values: [bytes("")] })])),
+  ];
+  for (const write of overtake) {
+    owned = partitionOf(3);
+    // One that stays as a stale one when it is outdated.
+    now(putOf(key, bytes("old"), { expiry: 1, staleMs: 1e12 }));
+    const token = grant();
+    const before = load({ isPatient: true });
+    write();
+    const isThere = present() === "newer" || present() === "oldnewer";
+    const after = load({ isPatient: true });
+    expect(after.told?.status).toBe(isThere ? Status.hit : Status.granted);
+    const { told } = after;
+    expect(bring(token, "from before")).toBe(false);
+    expect(text(before.told?.found)).toBe("from before");
+    expect(present()).not.toBe("from before");
+    if (!isThere) expect(bring(told!.token, "new")).toBe(true);
+  }
+});
+
+test("a value with a tag that was invalidated while it was made isn't kept", () => {
+  const invalidate = (tag: string): Result =>
+    now(runOf([operation(Code.invalidate, [], { flags: Invalidation.deleteTag, values: [bytes(tag)] })]));
+  const token = grant();
+  invalidate("red");
+  expect(bring(token, "v", ["blue", "red"])).toBe(false);
+  const second = grant();
+  expect(bring(second, "v", ["red"])).toBe(true);
+  invalidate("red");
+  const third = grant();
+  invalidate("blue");
+  expect([bring(third, "v", ["red"]), present()]).toEqual([true, "v"]);
+});
+
+test("a token of another owner, or of one that is over, is worth nothing", () => {
+  const token = grant();
+  const next = partitionOf(4);
+  const own = { holder: "h", call: 1, lifeMs: 5_000, waitMs: 0, eager: 0, isPatient: false };
+  expect(loadedOf(now(loadOf(key, own), next)).token.id).toBe(token.id);
+  expect(storedOf(now(putOf(key, bytes("v"), { token }), next)).stored).toBe(false);
+  expect([bring(token), bring(token)]).toEqual([true, false]);
+});
+
+test("who waits asks again when the maker is gone, takes too long, or the partition goes", () => {
+  for (const end of [
+    () => owned.reviewFlights((holder) => holder !== "dead"),
+    () => owned.expire(clockMs + 5_001),
+    () => owned.close(Object.assign(new Error("over"), { code: "CLOSED" }) as never),
+  ]) {
+    owned = partitionOf(3);
+    owned.expire(clockMs);
+    grant({ holder: "dead" });
+    const waiter = load({ waitMs: 50_000 });
+    end();
+    expect(waiter.told?.status).toBe(Status.again);
+  }
+});
+
+test("who has waited long enough is told so, and the value still comes to the others", () => {
+  const token = grant();
+  const [short, long] = [load({ waitMs: 100 }), load({ waitMs: 1_000 })];
+  owned.expire(clockMs + 500);
+  expect([short.told?.status, long.told]).toEqual([Status.again, undefined]);
+  bring(token);
+  expect(long.told?.status).toBe(Status.made);
+});
+
+test("a stale value is for all but the one that makes the next, and after a failure for all", () => {
+  now(putOf(key, bytes("old"), { expiry: -10, staleMs: 60_000 }));
+  clockMs += 10;
+  const token = grant();
+  const other = load().told;
+  expect([other?.status, text(other?.found), other?.found?.isStale]).toEqual([Status.others, "old", true]);
+  const patient = load({ isPatient: true });
+  now(abandonOf(key, token, "no database", 3_000));
+  expect([patient.told?.status, patient.told?.message, text(patient.told?.found)]).toEqual([
+    Status.failed,
+    "no database",
+    "old",
+  ]);
+  expect(load().told?.status).toBe(Status.others);
+  owned.expire(clockMs + 3_001);
+  grant();
+});
+
+test("one caller makes a new value before the present one ends", () => {
+  now(putOf(key, bytes("v"), { expiry: -1_000, isDated: true }));
+  clockMs += 700;
+  expect(load({ eager: 800 }).told?.status).toBe(Status.hit);
+  clockMs += 100;
+  expect(load({ eager: 800 }).told).toMatchObject({ status: Status.granted, found: { isStale: false } });
+  expect(load({ eager: 800 }).told?.status).toBe(Status.others);
+  expect(load().told?.status).toBe(Status.hit);
+});
+
+test.each<[string, () => unknown]>([
+  ["it is removed", () => now(ofKey(Code.delete, key))],
+  ["its life is ended", () => now(ofKey(Code.outdate, key))],
+  ["its life ends", () => owned.expire(clockMs + 501)],
+  ["its partition is another node's", () => owned.close(new RingcacheError("CLOSED", "moved"))],
+])("whoever waits while there is an entry is told when %s, and not before", (_what, happen) => {
+  now(putOf(key, bytes("held"), { expiry: fromNow(500) }));
+  let told: Result | undefined;
+  ask(waitWhileThere(key, 60_000), (result) => (told = result));
+  now(setOf(bytes("other"), bytes("v")));
+  owned.expire(clockMs);
+  expect(told).toBeUndefined();
+  happen();
+  expect(loadedOf(told!).status).toBe(Status.again);
+  expect(owned.waiting).toBe(0);
+});

@@ -1,0 +1,200 @@
+/**
+ * The slot locks of one owned partition. They exist only in the owner's memory. Blocked requests wait in the router's
+ * waiting room, which retries them in arrival order whenever a lock is released.
+ */
+import { mutants } from "../../base/mutants.ts";
+import { Code, type Operation, type Request } from "../keyspace/operation.ts";
+import type { UndoLog } from "../keyspace/undo-log.ts";
+import {
+  allSlots,
+  contended,
+  departedLeaseMs,
+  holderOf,
+  LockMode,
+  lockOperationOf,
+  refused,
+  slotsOf,
+  slotsToLock,
+} from "../protocol/lock-wire.ts";
+
+const cancelledMax = 256;
+const tokensPerEpoch = 2 ** 24;
+
+export interface SlotLock {
+  readonly name: string;
+  readonly token: number;
+  readonly slots: Set<number>;
+  /** The partition's clock stands still for the holder, so its keys don't expire. */
+  readonly nowMs: number;
+  readonly undo: UndoLog;
+  readonly leaseMs: number;
+  /** On the monotonic clock; undefined: it was used since the last check. */
+  idleSinceMs: number | undefined;
+}
+
+export interface SlotLocksOptions {
+  /** The ownership epoch. */
+  readonly since: number;
+  newUndoLog(): UndoLog;
+  /** Blocked requests should try again. */
+  released(): void;
+}
+
+export class SlotLocks {
+  isEmpty = true;
+  /** No new lock is granted, because the partition is about to move. */
+  isDraining = false;
+  readonly #options: SlotLocksOptions;
+  readonly #byName = new Map<string, SlotLock>();
+  readonly #bySlot = new Map<number, SlotLock>();
+  /** Slots that blocked requests need. Later locks queue behind them, so that wide requests don't starve. */
+  readonly #wanted = new Set<number>();
+  /** Locks whose release overtook their request. */
+  readonly #cancelled = new Set<string>();
+  /** The last departed holder whose lock expired. Each of its queued requests would block the others again. */
+  #deadHolder: string | undefined;
+  #isMember: (incarnation: string) => boolean = () => true;
+  #grants = 0;
+
+  constructor(options: SlotLocksOptions) {
+    this.#options = options;
+  }
+
+  isLocked(slot: number): boolean {
+    return !this.isEmpty && overlaps(this.#bySlot, slot);
+  }
+
+  /** The latest time up to which expired entries may be removed. */
+  expirableUntil(nowMs: number): number {
+    let untilMs = nowMs;
+    for (const lock of this.#byName.values()) untilMs = Math.min(untilMs, lock.nowMs);
+    return untilMs;
+  }
+
+  /** Whether the request has to wait before it is submitted. If so, it now has a place in the queue. */
+  blocks(request: Request): boolean {
+    return (!this.isEmpty || this.isDraining) && this.#blocks(request);
+  }
+
+  #blocks(request: Request): boolean {
+    const first = lockOperationOf(request);
+    if (first === undefined) {
+      const slots = slotsOf(request);
+      return !mutants.bypassSlotLock && slots.some((slot) => this.isLocked(slot)) && this.#want(slots);
+    }
+    if (first.code !== Code.lock || first.flags === LockMode.try) return false;
+    const held = this.#byName.get(nameIn(first));
+    if (this.isDraining && held === undefined) return first.flags === LockMode.wait;
+    const slots = slotsToLock(first);
+    return this.#conflicts(slots, held) && this.#want(slots);
+  }
+
+  /** Returns the token, or `refused`. `nowMs`: on the partition's clock. */
+  lock(operation: Operation, nowMs: number): number {
+    const name = nameIn(operation);
+    const slots = slotsToLock(operation);
+    const held = this.#byName.get(name);
+    if (held === undefined && (this.isDraining || this.#cancelled.has(name))) return refused;
+    if (operation.flags !== LockMode.try && holderOf(name) === this.#deadHolder) return refused;
+    if (this.#conflicts(slots, held)) return refused;
+    const lock = held ?? this.#grant(name, nowMs, operation.numbers[0]!);
+    for (const slot of slots) {
+      lock.slots.add(slot);
+      this.#bySlot.set(slot, lock);
+    }
+    return lock.token;
+  }
+
+  unlock(operation: Operation): void {
+    const name = nameIn(operation);
+    const lock = this.#byName.get(name);
+    if (lock !== undefined) this.#release(lock);
+    else if (this.#cancelled.add(name).size > cancelledMax) {
+      this.#cancelled.delete(this.#cancelled.values().next().value!);
+    }
+  }
+
+  /** Renews and returns the token's lock, if it is still held and covers the request. */
+  use(token: Operation, request: Request): SlotLock | undefined {
+    const lock = this.#byName.get(nameIn(token));
+    if (lock === undefined || lock.token !== token.numbers[0]) return undefined;
+    lock.idleSinceMs = undefined;
+    return lock.slots.has(allSlots) || slotsOf(request).every((slot) => lock.slots.has(slot))
+      ? lock
+      : undefined;
+  }
+
+  renew(token: Operation, request: Request): number {
+    const lock = this.use(token, request);
+    if (lock === undefined) return refused;
+    return [...lock.slots].some((slot) => overlaps(this.#wanted, slot)) ? contended : 1;
+  }
+
+  /** Releases the locks of stalled holders. `nowMs`: on the monotonic clock. */
+  expire(nowMs: number): void {
+    for (const lock of this.#byName.values()) {
+      lock.idleSinceMs ??= nowMs;
+      const holder = holderOf(lock.name);
+      const hasLeft = !this.#isMember(holder);
+      if (nowMs - lock.idleSinceMs < (hasLeft ? departedLeaseMs : lock.leaseMs)) continue;
+      if (hasLeft) this.#deadHolder = holder;
+      this.#release(lock);
+    }
+  }
+
+  review(isMember: (incarnation: string) => boolean): void {
+    this.#isMember = isMember;
+  }
+
+  close(): void {
+    for (const { undo } of this.#byName.values()) undo.discard();
+  }
+
+  #grant(name: string, nowMs: number, leaseMs: number): SlotLock {
+    const { since, newUndoLog } = this.#options;
+    const token = since * tokensPerEpoch + (this.#grants++ % tokensPerEpoch) + 1;
+    const lock: SlotLock = {
+      name,
+      token,
+      slots: new Set(),
+      nowMs,
+      undo: newUndoLog(),
+      leaseMs,
+      idleSinceMs: undefined,
+    };
+    this.#byName.set(name, lock);
+    this.isEmpty = false;
+    return lock;
+  }
+
+  /** A holder doesn't queue behind waiters, because they may be waiting for it. */
+  #conflicts(slots: readonly number[], held: SlotLock | undefined): boolean {
+    if (held === undefined) return slots.some((slot) => this.isLocked(slot) || overlaps(this.#wanted, slot));
+    return slots.some((slot) =>
+      slot === allSlots ? this.#byName.size > 1 : (this.#bySlot.get(slot) ?? held) !== held,
+    );
+  }
+
+  #want(slots: readonly number[]): true {
+    for (const slot of slots) this.#wanted.add(slot);
+    return true;
+  }
+
+  #release({ name, slots, undo }: SlotLock): void {
+    undo.discard();
+    this.#byName.delete(name);
+    for (const slot of slots) this.#bySlot.delete(slot);
+    this.isEmpty = this.#byName.size === 0;
+    // Requests that are still blocked add their slots again, in order.
+    if (this.#wanted.size > 0) this.#wanted.clear();
+    this.#options.released();
+  }
+}
+
+function nameIn({ values }: Operation): string {
+  return values[0]!.latin1;
+}
+
+function overlaps(slots: Pick<ReadonlySet<number>, "has" | "size">, slot: number): boolean {
+  return slot === allSlots ? slots.size > 0 : slots.has(slot) || slots.has(allSlots);
+}

@@ -1,0 +1,59 @@
+/** Makes the stores of one node: they share its memory, and each has a hash seed of its own unless it is a copy of another. */
+
+import { machineMemoryBytes } from "../../base/machine.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import type { EvictionPolicy } from "../../config/config.ts";
+import { type HashSeed, seedBytes, seedOf } from "../../storage/hash.ts";
+import { StoreMemory } from "../../storage/memory.ts";
+import { PartitionStore } from "../../storage/partition-store.ts";
+import { UndoMemory } from "../keyspace/undo-log.ts";
+import type { Ancestry } from "./ancestry.ts";
+import { LargeAnswers } from "./deduplication.ts";
+import { History, Removals } from "./history.ts";
+
+export interface StoresOptions {
+  readonly runtime: Runtime;
+  /** For all stores together; 0: half of what the machine or its container has. */
+  readonly maxMemoryBytes: number;
+  readonly eviction: EvictionPolicy;
+  readonly partitions?: number;
+}
+
+/** Of the memory, for the keys that were removed lately; each partition has at least {@link removalsBytesMin}. */
+const removalsShare = 64;
+const removalsBytesMin = 4 * 1024;
+const lineageBytes = 8;
+
+export class Stores {
+  readonly memory: StoreMemory;
+  readonly eviction: EvictionPolicy;
+  readonly answers = new LargeAnswers();
+  readonly undo = new UndoMemory();
+  readonly #runtime: Runtime;
+  readonly #partitions: number;
+
+  constructor({ runtime, maxMemoryBytes, eviction, partitions = 1 }: StoresOptions) {
+    this.#partitions = partitions;
+    this.#runtime = runtime;
+    this.memory = new StoreMemory(maxMemoryBytes || Math.floor(machineMemoryBytes() / 2));
+    this.eviction = eviction;
+  }
+
+  /** Of a partition of which there may be copies on disks; they have nothing that was removed up to `lsn`. */
+  history(lsn: number, { lineage = this.#newLineage(), ancestors = [] }: Partial<Ancestry> = {}): History {
+    const sizeBytesMax = Math.max(
+      this.memory.limitBytes / removalsShare / this.#partitions,
+      removalsBytesMin,
+    );
+    return new History({ lineage, ancestors }, new Removals(sizeBytesMax, lsn));
+  }
+
+  #newLineage(): string {
+    return this.#runtime.randomBytes(lineageBytes).toString("hex");
+  }
+
+  /** A copy is given the seed of what it is a copy of: then a scan can go on in it. */
+  create(seed: HashSeed = seedOf(this.#runtime.randomBytes(seedBytes))): PartitionStore {
+    return new PartitionStore({ memory: this.memory, seed, eviction: this.eviction });
+  }
+}

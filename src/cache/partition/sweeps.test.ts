@@ -1,0 +1,84 @@
+/** What expires goes soon, and a node whose partitions are left alone hardly wakes up for them. */
+import { beforeEach, expect, test } from "vitest";
+import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { testHost } from "../../../tests/support/owner-host.ts";
+import { testStores } from "../../../tests/support/stores.ts";
+import { type Request, setOf } from "../keyspace/operation.ts";
+import { loadOf } from "../operations/types/loads.ts";
+import { DedupRecords } from "./deduplication.ts";
+import { OwnedPartition } from "./owned-partition.ts";
+import { Partitions } from "./partitions.ts";
+
+const bytes = (text: string): Buffer => Buffer.from(text);
+let runtime: CountingRuntime;
+let partitions: Partitions;
+let owned: OwnedPartition;
+let calls = 0;
+
+/** Counts how often something runs. */
+class CountingRuntime extends ManualRuntime {
+  runs = 0;
+
+  override after(delayMs: number, fn: () => void): ReturnType<ManualRuntime["after"]> {
+    return super.after(delayMs, () => {
+      this.runs++;
+      fn();
+    });
+  }
+}
+
+beforeEach(async () => {
+  runtime = new CountingRuntime();
+  partitions = new Partitions(runtime, 4);
+  const data = { store: testStores().create(), receipts: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
+  owned = new OwnedPartition(testHost("a"), 2, 1, data);
+  owned.serving = true;
+  partitions.open(owned);
+  await runtime.advance(60_000);
+  runtime.runs = 0;
+});
+
+function submit(request: Request, done = (): void => {}): void {
+  const failed = (error: Error): void => {
+    throw error;
+  };
+  const answer = { waits: () => runtime.nowMs + 60_000, done, failed };
+  owned.submit(request, answer, runtime.wallMs());
+}
+
+const set = (key: string, ttlMs: number): void =>
+  submit(setOf(bytes(key), bytes("value"), ttlMs === 0 ? 0 : runtime.wallMs() + ttlMs));
+
+test("partitions in which nothing is due are looked at once a second", async () => {
+  set("lasts", 0);
+  set("expires tomorrow", 86_400_000);
+  await runtime.advance(60_000);
+  expect(runtime.runs).toBeLessThanOrEqual(62);
+});
+
+test.each([10, 990, 5_000])(
+  "an entry that lives for %i ms is removed within 100 ms of its end",
+  async (ttlMs) => {
+    set("short", ttlMs);
+    await runtime.advance(ttlMs - 1);
+    expect(owned.data.store.size).toBe(1);
+    await runtime.advance(101);
+    expect(owned.data.store.size).toBe(0);
+    expect(partitions.totals().expired).toBe(1);
+  },
+);
+
+test("whoever has to wait after a rest waits as long as it asked for", async () => {
+  await runtime.advance(990);
+  const told: number[] = [];
+  const load = (): void => {
+    const how = { holder: "h", call: ++calls, lifeMs: 5_000, waitMs: 500, eager: 0, isPatient: false };
+    submit(loadOf(bytes("key"), how), () => told.push(runtime.nowMs));
+  };
+  load();
+  load();
+  const askedAtMs = runtime.nowMs;
+  await runtime.advance(700);
+  expect(told).toHaveLength(2);
+  expect(told[1]! - askedAtMs).toBeGreaterThanOrEqual(500);
+});

@@ -1,0 +1,63 @@
+/** Moves copies to the attic in the background, one at a time. Until a copy is there, its original stays on the disk. */
+
+import { messageOf } from "../../base/errors.ts";
+import { type Runtime, sleep } from "../../base/runtime.ts";
+import { isFullError } from "../../disk/disk.ts";
+import type { Log } from "../../telemetry/log.ts";
+import { discard } from "../partition/partition.ts";
+import type { Replica } from "../sync/replica.ts";
+import type { Attic } from "./attic.ts";
+
+const retryMs = 2_000;
+
+export interface AtticQueueOptions {
+  readonly attic: Attic;
+  readonly runtime: Runtime;
+  readonly log: Log;
+  /** False once the folder is closed or has failed: then nothing in it is replaced any more. */
+  isOn(): boolean;
+  /** The original may go. */
+  moved(partition: number): void;
+  failed(error: unknown): void;
+}
+
+export class AtticQueue {
+  /** By partition. */
+  readonly pending = new Map<number, { readonly copy: Replica; readonly done: Promise<void> }>();
+  /** Resolves when everything added so far has ended. */
+  idle: Promise<void> = Promise.resolve();
+  readonly #options: AtticQueueOptions;
+
+  constructor(options: AtticQueueOptions) {
+    this.#options = options;
+  }
+
+  add(partition: number, copy: Replica): void {
+    this.idle = this.idle.then(async () => {
+      await this.#move(partition, copy).catch(this.#options.failed);
+      this.pending.delete(partition);
+      discard(copy);
+    });
+    this.pending.set(partition, { copy, done: this.idle });
+  }
+
+  async #move(partition: number, copy: Replica): Promise<void> {
+    const { attic, isOn, log, moved, runtime } = this.#options;
+    for (let isFirst = true; isOn(); isFirst = false) {
+      try {
+        await attic.addDiverged(partition, copy);
+        if (isOn()) moved(partition);
+        return;
+      } catch (error) {
+        if (!isFullError(error)) throw error;
+        if (isFirst) {
+          log.error(
+            { event: "salvage-failed", partitions: this.pending.size, error: messageOf(error) },
+            `no disk space for the attic: ${this.pending.size} partitions are blocked until space is freed`,
+          );
+        }
+        await sleep(runtime, retryMs);
+      }
+    }
+  }
+}

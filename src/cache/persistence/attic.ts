@@ -1,0 +1,165 @@
+/**
+ * Keeps copies that can't be served but may hold the only trace of acknowledged writes. They become backup files in
+ * `attic/`, which only the operator restores or deletes.
+ */
+import { createHash } from "node:crypto";
+import { RingcacheError } from "../../base/errors.ts";
+import type { Runtime, Timer } from "../../base/runtime.ts";
+import { thisRelease } from "../../config/release.ts";
+import { BackupWriter } from "../../disk/backup-file.ts";
+import { atticFolder } from "../../disk/checkpoints.ts";
+import { type Disk, isFullError, listIfPresent } from "../../disk/disk.ts";
+import type { Log } from "../../telemetry/log.ts";
+import { type ExportedAbout, imagesOf, tidy } from "../exports/exported-partition.ts";
+import { type Partition, positionOf } from "../partition/partition.ts";
+
+/** How soon the status shows that the operator has emptied the attic. */
+const measureEveryMs = 5_000;
+/** Outside the attic, which holds only complete files. */
+const draftPath = "attic.part";
+
+export interface AtticOptions {
+  readonly disk: Disk;
+  readonly runtime: Runtime;
+  readonly log: Log;
+  readonly platform: string;
+  readonly sizeBytesMax: number;
+  /** The operator prefers losing further copies to a node that waits for room. */
+  readonly mayDiscard: boolean;
+}
+
+type Copies = readonly (readonly [partition: number, copy: Partition])[];
+
+export class Attic {
+  sizeBytes = 0;
+  readonly #options: AtticOptions;
+  #names = new Set<string>();
+  #timer: Timer | undefined;
+  #isClosed = false;
+
+  constructor(options: AtticOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Changes nothing on the disk. Throws ATTIC_FULL. A node that has joined must be able to set all its copies aside, so
+   * the limit is enforced here.
+   */
+  async open(): Promise<void> {
+    const { disk, mayDiscard, sizeBytesMax } = this.#options;
+    await this.#measure();
+    if (this.sizeBytes < sizeBytesMax || mayDiscard) return;
+    throw new RingcacheError(
+      "ATTIC_FULL",
+      `${disk.location}/${atticFolder} holds ${this.sizeBytes} bytes; the limit is ${sizeBytesMax}. Move or delete its files, raise --attic-max, or set --attic-full discard.`,
+    );
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#timer?.cancel();
+  }
+
+  /** A copy from which the partition's present history doesn't descend. Resolves when the original may go. One call at a time. */
+  addDiverged(partition: number, copy: Partition): Promise<void> {
+    const copies: Copies = [[partition, copy]];
+    return this.#add(
+      `partition-${partition}-${idOf(copies)}.bak`,
+      copies,
+      `partition ${partition} continues without this node's replica`,
+    );
+  }
+
+  /** The same for copies that end at a damaged part of the journal. */
+  addDamaged(copies: Copies): Promise<void> {
+    const name = this.#names.has("damaged.bak") ? `damaged-${idOf(copies)}.bak` : "damaged.bak";
+    return this.#add(name, copies, "the journal is damaged");
+  }
+
+  async #add(name: string, all: Copies, why: string): Promise<void> {
+    const { log, runtime } = this.#options;
+    for (const [, { store, lsn, clockOffsetMs }] of all) tidy(store, lsn, runtime.wallMs() + clockOffsetMs);
+    const copies = all.filter(([, { store }]) => store.size > 0);
+    if (copies.length === 0) return;
+    const entries = copies.reduce((sum, [, { store }]) => sum + store.size - store.fragments, 0);
+    const counts = { partitions: copies.length, entries };
+    const file = `${atticFolder}/${name}`;
+    if (await this.#store(file, copies)) {
+      log.error(
+        { event: "entries-salvaged", ...counts, file },
+        `${why}: moved ${entries} entries to ${file}; \`ringcache restore\` brings them back`,
+      );
+    } else {
+      log.error(
+        { event: "entries-discarded", ...counts },
+        `${why}, and the attic is full: discarded ${entries} entries`,
+      );
+    }
+  }
+
+  /** False: there is no room, and the copies may be discarded. */
+  async #store(path: string, copies: Copies): Promise<boolean> {
+    const { disk, mayDiscard, sizeBytesMax } = this.#options;
+    if (mayDiscard && this.sizeBytes >= sizeBytesMax) return false;
+    try {
+      const sizeBytes = await this.#writeDraft(copies);
+      // The operator may have removed the folder with its files.
+      await disk.makeFolder(atticFolder);
+      await disk.syncFolder("");
+      await disk.rename(draftPath, path);
+      await disk.syncFolder(atticFolder);
+      this.sizeBytes += sizeBytes;
+      this.measureSoon();
+      return true;
+    } catch (error) {
+      await disk.remove(draftPath);
+      if (mayDiscard && isFullError(error)) return false;
+      throw error;
+    }
+  }
+
+  /** Returns its size in bytes. */
+  async #writeDraft(copies: Copies): Promise<number> {
+    const { disk, platform, runtime } = this.#options;
+    const file = await disk.open(draftPath, "write");
+    try {
+      const writer = new BackupWriter(file);
+      const atMs = runtime.wallMs();
+      await writer.begin({ platform, partitions: copies.length, release: thisRelease.release, atMs });
+      for (const [partition, { store, lsn, clockOffsetMs }] of copies) {
+        const about: ExportedAbout = { lsn, entries: store.size - store.fragments, clockOffsetMs };
+        await writer.add(partition, atMs, Buffer.from(JSON.stringify(about)), imagesOf(store));
+      }
+      await writer.end();
+      await file.sync();
+      return writer.sizeBytes;
+    } finally {
+      await file.close();
+    }
+  }
+
+  /** Measures the attic again and again until it is empty. */
+  measureSoon(): void {
+    this.#timer?.cancel();
+    if (this.#isClosed) return;
+    this.#timer = this.#options.runtime.after(measureEveryMs, () => {
+      // A failed listing only leaves the size stale until the next one.
+      this.#measure().then(
+        () => this.sizeBytes > 0 && this.measureSoon(),
+        () => this.measureSoon(),
+      );
+    });
+  }
+
+  async #measure(): Promise<void> {
+    const files = await listIfPresent(this.#options.disk, atticFolder);
+    this.#names = new Set(files.map(({ name }) => name));
+    this.sizeBytes = files.reduce((sum, { sizeBytes }) => sum + sizeBytes, 0);
+  }
+}
+
+/** Derived from the positions, so that repeating the move after a crash writes the same file. */
+function idOf(copies: Copies): string {
+  const positions = copies.map(([partition, copy]) => [partition, positionOf(copy)]);
+  return createHash("sha256").update(JSON.stringify(positions)).digest("hex").slice(0, 16);
+}

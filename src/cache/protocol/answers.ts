@@ -1,0 +1,35 @@
+/** Who is told what requests result in. */
+import type { RingcacheError } from "../../base/errors.ts";
+import type { Result } from "../keyspace/result.ts";
+
+/** A replica that an answer may be waiting for. */
+export interface AwaitedReplica {
+  readonly to: { readonly id: string };
+  readonly required: boolean;
+}
+
+/** Whoever waits for what a request results in. One of `done` and `failed` is called, once. */
+export interface Answer {
+  /** The request was carried out, and its result rests on what not all backups have. Returns until when it may wait, on the monotonic clock. */
+  waits(streams: readonly AwaitedReplica[]): number;
+  /** `result` is valid during the call only. */
+  done(result: Result): void;
+  failed(error: RingcacheError): void;
+}
+
+/** Called exactly once, in the same turn when this node owns the key. The result is valid during the call only; `node` has carried the request out. */
+export type Done = (error: RingcacheError | undefined, result: Result, node: string) => void;
+
+/** Who has asked for operations, each with a number: for each of these exactly one method is called. */
+export interface Listener {
+  /** `result` is valid during the call only. `node`: who has carried the operation out, if it was another one. */
+  done(number: number, result: Result, node?: string): void;
+  failed(number: number, error: RingcacheError): void;
+  /** A read that was asked for along with others has to go alone: it is large, or has to wait. Absent: it does. */
+  elsewhere?(number: number): void;
+}
+
+export function doneFor(listener: Listener, number: number): Done {
+  return (error, result, node) =>
+    error === undefined ? listener.done(number, result, node) : listener.failed(number, error);
+}

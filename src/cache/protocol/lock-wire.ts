@@ -1,0 +1,95 @@
+/** Slot locks as requests. Each is a run whose first operation names the lock: see `docs/internals/transactions.md`. */
+import { slotCount, slotOf } from "../../ring/partition-map/slots.ts";
+import {
+  Code,
+  type Operation,
+  operation,
+  type Request,
+  type Run,
+  runCode,
+  runOf,
+} from "../keyspace/operation.ts";
+import { partsOf } from "../operations/execute.ts";
+
+/** In place of a slot: all slots of the partition. */
+export const allSlots: number = slotCount;
+
+/** What a lock request does if it can't be granted at once. */
+export const LockMode = {
+  /** It is refused. */
+  try: 0,
+  /** It waits for other holders, but not for a handover, because its sender holds other locks. */
+  queue: 1,
+  /** It waits for both. */
+  wait: 2,
+} as const;
+export type LockMode = (typeof LockMode)[keyof typeof LockMode];
+
+/** The first result of a request whose lock was not granted, or has ended. Nothing was executed. */
+export const refused = 0;
+/** The result of a renewal, instead of 1, if other requests wait for the lock. */
+export const contended = 2;
+
+/** The lease of a holder that is no longer a member. After a graceful leave it may still be finishing commands. */
+export const departedLeaseMs = 200;
+
+export interface LockId {
+  readonly partition: number;
+  /** The holder's incarnation, a slash and a number. It identifies retries and cancels requests in flight. */
+  readonly name: Buffer;
+  /** Issued by the owner, so that a lock that was granted anew is not mistaken for the old one. 0: not granted yet. */
+  readonly token: number;
+}
+
+export function holderOf(name: string): string {
+  return name.slice(0, name.lastIndexOf("/"));
+}
+
+/** Results in the token. If the lock is held already, it is extended to these slots. */
+export function lockOf(
+  { partition, name }: LockId,
+  slots: ReadonlySet<number>,
+  mode: LockMode,
+  leaseMs: number,
+): Run {
+  const encoded = Buffer.allocUnsafe(2 * slots.size);
+  let at = 0;
+  for (const slot of slots) at = encoded.writeUInt16BE(slot, at);
+  return runOf(
+    [operation(Code.lock, [], { flags: mode, numbers: [leaseMs], values: [name, encoded] })],
+    partition,
+  );
+}
+
+export function slotsToLock({ values }: Operation): number[] {
+  const encoded = values[1]!.buffer;
+  return Array.from({ length: encoded.length / 2 }, (_, i) => encoded.readUInt16BE(2 * i));
+}
+
+export function unlockOf({ partition, name }: LockId): Run {
+  return runOf([operation(Code.unlock, [], { values: [name] })], partition);
+}
+
+/** Executes the operations under the lock, and renews it. Their results follow the token's. */
+export function underLock({ partition, name, token }: LockId, parts: readonly Operation[]): Run {
+  return runOf([operation(Code.token, [], { numbers: [token], values: [name] }), ...parts], partition);
+}
+
+/** The leading `lock`, `unlock` or `token` operation, if there is one. */
+export function lockOperationOf(request: Request): Operation | undefined {
+  const first = request.code === runCode ? request.parts[0] : undefined;
+  return first !== undefined && first.code >= Code.lock && first.code <= Code.token ? first : undefined;
+}
+
+/** Every other operation without a key covers its whole partition. */
+const markers: ReadonlySet<Code> = new Set([Code.limit, Code.token, Code.rollback, Code.atomic]);
+
+/** The slots that the request can read or write. */
+export function slotsOf(request: Request): number[] {
+  const slots: number[] = [];
+  for (const { code, keys } of partsOf(request)) {
+    if (keys.length === 0 && !markers.has(code)) return [allSlots];
+    for (const { bytes, from, to } of keys) slots.push(slotOf(bytes, from, to));
+  }
+  return slots;
+}

@@ -1,0 +1,362 @@
+/** Requests and their answers as bytes between nodes. All integers are big-endian. */
+
+import { firstReleases } from "../../config/release.ts";
+import { unknownRequest } from "../../peers/frames.ts";
+import { isAlone } from "../../storage/free-buffer.ts";
+import { copyBytes, Key, Span } from "../../storage/span.ts";
+import { Code, type Operation, type Request, runCode, runOf } from "../keyspace/operation.ts";
+import {
+  decodeResult,
+  isFailure,
+  ok,
+  putResult,
+  type Result,
+  resultSizeBytes,
+  wrongType,
+} from "../keyspace/result.ts";
+import { decodeOperations, operationsSizeBytes, putOperations } from "../operations/codec.ts";
+import { partsOf } from "../operations/execute.ts";
+import { makesCollections } from "../operations/scripts/scripts.ts";
+import { collectionsLevel, table } from "../operations/table.ts";
+
+/** Frames up to this size are written into one place, over and over. */
+const scratchBytes = 64 * 1024;
+const scratch = Buffer.allocUnsafeSlow(scratchBytes);
+/** The view that was given out last: sizes tend to repeat, and a view costs more than what is written into it. */
+let lastScratch = scratch;
+
+/** A frame to be filled. It is valid until the next one is made: the link copies it before its `call` returns. */
+function frameOf(sizeBytes: number): Buffer {
+  if (sizeBytes > scratchBytes) return Buffer.allocUnsafe(sizeBytes);
+  if (lastScratch.length !== sizeBytes) lastScratch = scratch.subarray(0, sizeBytes);
+  return lastScratch;
+}
+
+/** How a request is written: the most common ones in a short form of their own, everything else as a run. */
+const Form = { get: 1, set: 2, delete: 3, exists: 4, compareAndSet: 5, run: 6 } as const;
+type Form = (typeof Form)[keyof typeof Form];
+
+function formOf(request: Request): Form {
+  if (request.code === runCode || request.keys.length !== 1) return Form.run;
+  switch (request.code) {
+    case Code.get:
+    case Code.entry:
+      return Form.get;
+    case Code.set: {
+      // By the short form, the first releases keep an entry whose time is over already.
+      const namesTime = (request.numbers[0] ?? 0) > 0;
+      return request.flags === 0 && !namesTime ? Form.set : Form.run;
+    }
+    case Code.delete:
+      return Form.delete;
+    case Code.exists:
+      return Form.exists;
+    case Code.compareAndSet:
+      return Form.compareAndSet;
+    default:
+      return Form.run;
+  }
+}
+
+/**
+ * u8 {@link Form}, u8 {@link Has}, u16 partition, u48 sender's epoch, u32 milliseconds left, f64 expiry, u48
+ * sequence, u48 oldest, u32 key length, key; if a value is expected: u32 its length, its bytes; if there is a trace: u16 its length, its bytes;
+ * the same for an origin, and for each further bit of {@link Has}, which a later release may set; value, or the operations of a run.
+ */
+const requestHeaderBytes = 38;
+const expectedHeaderBytes = 4;
+const fieldHeaderBytes = 2;
+
+/** What there is between key and value. */
+const Has = { expected: 1, trace: 2, origin: 4 } as const;
+
+/** The feature level from which every member honours {@link Sending.origin}. */
+export const originLevel = 3;
+
+export interface Sending {
+  readonly partition: number;
+  /** The sender's table: a receiver whose own is older waits until it has caught up. */
+  readonly epoch: number;
+  /** How long the sender still waits, from the arrival on. */
+  readonly leftMs: number;
+  /** The sender's number of this write, from 1; 0 for what changes nothing and so may be carried out twice. */
+  readonly sequence: number;
+  /** The lowest number of the sender's writes that it still waits for. */
+  readonly oldest: number;
+  /** The context of the sender's span: at most 64 KiB; undefined if there is none. */
+  readonly trace: Buffer | undefined;
+  /** The sender's earlier incarnation under which this write may have been executed; undefined: the present one. */
+  readonly origin?: string | undefined;
+}
+
+export interface SentRequest extends Sending {
+  readonly request: Request;
+}
+
+const nothing = new Span();
+
+/** Of a request's frame, at most: without a trace context and an origin. */
+export function requestSizeBytes(request: Request): number {
+  const key = request.keys[0] ?? nothing;
+  let sizeBytes = requestHeaderBytes + key.length;
+  if (formOf(request) === Form.run) return sizeBytes + operationsSizeBytes(partsOf(request));
+  for (const { length } of (request as Operation).values) sizeBytes += expectedHeaderBytes + length;
+  return sizeBytes;
+}
+
+function putSpan(frame: Buffer, at: number, { bytes, from, to }: Span): void {
+  copyBytes(bytes, from, to, frame, at);
+}
+
+export function encodeRequest(request: Request, sending: Sending): Buffer {
+  const { trace, origin } = sending;
+  const form = formOf(request);
+  const key = request.keys[0] ?? nothing;
+  const isRun = form === Form.run;
+  const [value = nothing, expected] = isRun ? [] : (request as Operation).values;
+  const expectedBytes = expected === undefined ? 0 : expectedHeaderBytes + expected.length;
+  const traceBytes = trace === undefined ? 0 : fieldHeaderBytes + trace.length;
+  const originBytes = origin === undefined ? 0 : fieldHeaderBytes + Buffer.byteLength(origin);
+  const valueBytes = isRun ? operationsSizeBytes(partsOf(request)) : value.length;
+  const frame = frameOf(
+    requestHeaderBytes + key.length + expectedBytes + traceBytes + originBytes + valueBytes,
+  );
+  frame[0] = form;
+  frame[1] =
+    (expected === undefined ? 0 : Has.expected) |
+    (trace === undefined ? 0 : Has.trace) |
+    (origin === undefined ? 0 : Has.origin);
+  frame.writeUInt16BE(sending.partition, 2);
+  frame.writeUIntBE(sending.epoch, 4, 6);
+  frame.writeUInt32BE(Math.ceil(sending.leftMs), 10);
+  frame.writeDoubleBE(isRun ? 0 : ((request as Operation).numbers[0] ?? 0), 14);
+  frame.writeUIntBE(sending.sequence, 22, 6);
+  frame.writeUIntBE(sending.oldest, 28, 6);
+  frame.writeUInt32BE(key.length, 34);
+  putSpan(frame, requestHeaderBytes, key);
+  let at = requestHeaderBytes + key.length;
+  if (expected !== undefined) {
+    at = frame.writeUInt32BE(expected.length, at);
+    putSpan(frame, at, expected);
+    at += expected.length;
+  }
+  if (trace !== undefined) {
+    at = frame.writeUInt16BE(trace.length, at);
+    frame.set(trace, at);
+    at += trace.length;
+  }
+  if (origin !== undefined) {
+    at = frame.writeUInt16BE(originBytes - fieldHeaderBytes, at);
+    at += frame.write(origin, at);
+  }
+  if (isRun) putOperations(frame, at, partsOf(request));
+  else putSpan(frame, at, value);
+  return frame;
+}
+
+/** The feature level below which some member may not know the request. */
+export function levelOf(request: Request): number {
+  let level = firstReleases.level;
+  if (formOf(request) !== Form.run) return level;
+  for (const { code, values } of partsOf(request)) {
+    const isOfCollections = code === Code.script && makesCollections(values[0]!.latin1);
+    level = Math.max(level, isOfCollections ? collectionsLevel : (table[code]?.level ?? 0));
+  }
+  return level;
+}
+
+/**
+ * Spans of `frame`. Only authenticated peers send requests; a frame that lies about its lengths throws, and METHOD_UNKNOWN is thrown for a
+ * request of a later release.
+ */
+export function decodeRequest(frame: Buffer): SentRequest {
+  const keyEnd = requestHeaderBytes + frame.readUInt32BE(34);
+  if (keyEnd > frame.length) throw new RangeError("truncated key in a request");
+  let valueStart = keyEnd;
+  let expected: Span | undefined;
+  let trace: Buffer | undefined;
+  let origin: string | undefined;
+  const has = frame[1]!;
+  if ((has & Has.expected) !== 0) {
+    valueStart = keyEnd + expectedHeaderBytes + frame.readUInt32BE(keyEnd);
+    expected = new Span().of(frame, keyEnd + expectedHeaderBytes, valueStart);
+  }
+  if ((has & Has.trace) !== 0) {
+    const start = valueStart + fieldHeaderBytes;
+    valueStart = start + frame.readUInt16BE(valueStart);
+    trace = frame.subarray(start, valueStart);
+  }
+  if ((has & Has.origin) !== 0) {
+    const start = valueStart + fieldHeaderBytes;
+    valueStart = start + frame.readUInt16BE(valueStart);
+    origin = frame.toString("utf8", start, valueStart);
+  }
+  for (let later = has >> 3; later !== 0; later >>= 1) {
+    if ((later & 1) !== 0) valueStart += fieldHeaderBytes + frame.readUInt16BE(valueStart);
+  }
+  if (valueStart > frame.length) throw new RangeError("truncated request");
+  const partition = frame.readUInt16BE(2);
+  const key = new Key().of(frame, requestHeaderBytes, keyEnd);
+  const value = new Span().of(frame, valueStart);
+  return {
+    request: requestOf(frame[0] as Form, key, value, expected, frame.readDoubleBE(14), partition),
+    partition,
+    epoch: frame.readUIntBE(4, 6),
+    leftMs: frame.readUInt32BE(10),
+    sequence: frame.readUIntBE(22, 6),
+    oldest: frame.readUIntBE(28, 6),
+    trace,
+    origin,
+  };
+}
+
+function requestOf(
+  form: Form,
+  key: Key,
+  value: Span,
+  expected: Span | undefined,
+  expiry: number,
+  partition: number,
+): Request {
+  switch (form) {
+    case Form.get:
+      return withKey(Code.entry, key);
+    case Form.set:
+      return withKey(Code.set, key, [value], [expiry]);
+    case Form.delete:
+      return withKey(Code.delete, key);
+    case Form.exists:
+      return withKey(Code.exists, key);
+    case Form.compareAndSet: {
+      const values = expected === undefined ? [value] : [value, expected];
+      return withKey(Code.compareAndSet, key, values, [expiry]);
+    }
+    case Form.run:
+      return runOf(decodeOperations(value.buffer), partition);
+    default:
+      throw unknownRequest("this node");
+  }
+}
+
+function withKey(
+  code: Code,
+  key: Key,
+  values: readonly Span[] = [],
+  numbers: readonly number[] = [],
+): Operation {
+  return { code, keys: [key], values, numbers, flags: 0 };
+}
+
+/** The first byte of an answer. */
+export const AnswerCode = {
+  /** Carried out, and the key was there, or the value stored: f64 how many milliseconds it lives yet, and its value or a run's results follow. */
+  found: 1,
+  /** Carried out, and the key was not there, or the value not stored. */
+  absent: 2,
+  /** Not carried out: another node owns the partition; u48 epoch of the table that says so follows. */
+  notOwner: 3,
+  /** Not carried out: the time that the sender gave is over. */
+  late: 4,
+  /** Not carried out: too much is waiting here. */
+  overloaded: 5,
+  /** Not carried out: the node is closing. */
+  closed: 6,
+  /** Carried out here, but perhaps not for good: to be sent again under its number. A read: to be asked again. */
+  unsettled: 7,
+  /** Not carried out: there is no memory for it. */
+  full: 8,
+  /** Not carried out, here or anywhere: it would be too much at once. */
+  tooLarge: 9,
+  /** A defect has ended it there. */
+  failed: 10,
+  /** Not carried out: its disk is full. */
+  diskFull: 11,
+  /** Not carried out: what is there is a collection. */
+  wrongType: 12,
+} as const;
+
+const foundHeaderBytes = 9;
+
+/** What a write was answered, as copies keep it and the wire says it: whether the key was there, or a run's results. */
+export type WriteAnswer = boolean | Buffer;
+
+/** `result` of that request, which changes something. The bytes are the caller's own. */
+export function writeAnswerOf(request: Request, result: Result): WriteAnswer {
+  if (formOf(request) !== Form.run) return result !== 0 && result !== null;
+  const results = resultsOf(request, result);
+  const bytes = Buffer.allocUnsafe(resultSizeBytes(results));
+  putResult(bytes, 0, results);
+  return bytes;
+}
+
+/** The reverse of {@link writeAnswerOf}. */
+export function resultOf(request: Request, answer: WriteAnswer): Result {
+  if (Buffer.isBuffer(answer)) {
+    const results = decodeResult(answer) as Result[];
+    return request.code === runCode ? results : (results[0] ?? null);
+  }
+  if (request.code === Code.set) return ok;
+  return answer ? 1 : 0;
+}
+
+/** On the wire, and in receipts, one operation that has no form of its own is a run of one. */
+function resultsOf(request: Request, result: Result): Result {
+  return request.code === runCode ? result : [result];
+}
+
+/** Whether the bytes of what {@link encodeAnswer} has returned become those of the next answer. */
+export function isUsedAgain(answer: Buffer): boolean {
+  return answer.buffer === scratch.buffer;
+}
+
+export function encodeAnswer(request: Request, result: Result): Buffer {
+  const form = formOf(request);
+  if (form === Form.run) {
+    const results = resultsOf(request, result);
+    const frame = foundFrame(0, resultSizeBytes(results));
+    putResult(frame, foundHeaderBytes, results);
+    return frame;
+  }
+  if (result === null || result === 0) return absentAnswer;
+  if (form !== Form.get) return foundFrame(0, 0);
+  if (isFailure(result)) return wrongTypeAnswer;
+  const [value, ttlMs] = Array.isArray(result) ? (result as [Span, number]) : [result as Span, 0];
+  const frame = foundFrame(ttlMs, value.length);
+  putSpan(frame, foundHeaderBytes, value);
+  return frame;
+}
+
+function foundFrame(ttlMs: number, valueBytes: number): Buffer {
+  const frame = frameOf(foundHeaderBytes + valueBytes);
+  frame[0] = AnswerCode.found;
+  frame.writeDoubleBE(ttlMs, 1);
+  return frame;
+}
+
+/** Of an answer that says `found`, `absent` or `wrongType`. Spans of `frame`. */
+export function decodeAnswer(request: Request, frame: Buffer): Result {
+  const isFound = frame[0] === AnswerCode.found;
+  const form = formOf(request);
+  if (form === Form.run) return resultOf(request, frame.subarray(foundHeaderBytes));
+  if (form !== Form.get) return resultOf(request, isFound);
+  if (frame[0] === AnswerCode.wrongType) return wrongType;
+  if (!isFound) return null;
+  const value = new Span().of(frame, foundHeaderBytes);
+  value.isOwn = isAlone(frame);
+  return request.code === Code.entry ? [value, frame.readDoubleBE(1)] : value;
+}
+
+export const absentAnswer: Buffer = Buffer.from([AnswerCode.absent]);
+
+const wrongTypeAnswer: Buffer = Buffer.from([AnswerCode.wrongType]);
+
+export function encodeNotOwner(epoch: number): Buffer {
+  const frame = Buffer.allocUnsafe(7);
+  frame[0] = AnswerCode.notOwner;
+  frame.writeUIntBE(epoch, 1, 6);
+  return frame;
+}
+
+export function decodeNotOwner(frame: Buffer): number {
+  return frame.readUIntBE(1, 6);
+}

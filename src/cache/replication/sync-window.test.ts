@@ -1,0 +1,146 @@
+import { expect, test } from "vitest";
+import type { Runtime } from "../../base/runtime.ts";
+import { pieceBytes, SyncWindow } from "./sync-window.ts";
+
+const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+
+class Clock {
+  nowMs = 0;
+  readonly runtime = { monotonicMs: () => this.nowMs } as Runtime;
+}
+
+/** Fills that always have more to send, to a node that answers each message `wayMs` after it was sent, or after the one before and `workMs`. */
+class Node {
+  readonly clock = new Clock();
+  readonly window = new SyncWindow(this.clock.runtime);
+  readonly #answers: { readonly atMs: number; readonly left: (isAnswered: boolean) => void }[] = [];
+  answered = 0;
+  isOver = false;
+  readonly wayMs: number;
+  readonly workMs: number;
+
+  constructor(wayMs: number, workMs: number) {
+    this.wayMs = wayMs;
+    this.workMs = workMs;
+  }
+
+  get inFlight(): number {
+    return this.#answers.length;
+  }
+
+  async fill(): Promise<void> {
+    for (;;) {
+      await this.window.enter();
+      this.window.leave(this.isOver);
+      if (this.isOver) return;
+      const freeMs = (this.#answers.at(-1)?.atMs ?? 0) + this.workMs;
+      const atMs = Math.max(this.clock.nowMs + this.wayMs + this.workMs, freeMs);
+      this.#answers.push({ atMs, left: this.window.sent(pieceBytes) });
+    }
+  }
+
+  async answer(count: number): Promise<void> {
+    for (let i = 0; i < count; i++) {
+      const { atMs, left } = this.#answers.shift()!;
+      this.clock.nowMs = atMs;
+      this.answered++;
+      left(true);
+      await turn();
+    }
+  }
+}
+
+test("a node that is near has a few milliseconds of work on its way, however many fills there are", async () => {
+  const node = new Node(0.1, 0.5);
+  for (let i = 0; i < 8; i++) void node.fill();
+  await turn();
+  await node.answer(500);
+  expect(node.inFlight).toBeGreaterThanOrEqual(3);
+  expect(node.inFlight * node.workMs).toBeLessThan(5);
+});
+
+test("a node that answers several at once, as it was busy otherwise, isn't taken for a faster one", async () => {
+  const clock = new Clock();
+  const window = new SyncWindow(clock.runtime);
+  for (let i = 0; i < 100; i++) {
+    const sent: ((isAnswered: boolean) => void)[] = [];
+    for (let piece = 0; piece < 6; piece++) {
+      clock.nowMs += 0.5;
+      sent.push(window.sent(pieceBytes));
+    }
+    clock.nowMs += 0.1;
+    for (const left of sent) left(true);
+  }
+  let entered = 0;
+  const enterAll = async (): Promise<void> => {
+    for (;;) {
+      await window.enter();
+      entered++;
+    }
+  };
+  void enterAll();
+  await turn();
+  expect(entered).toBeGreaterThanOrEqual(3);
+  expect(entered).toBeLessThan(9);
+});
+
+test("a node that is far away is kept busy all the same", async () => {
+  const node = new Node(20, 0.5);
+  for (let i = 0; i < 8; i++) void node.fill();
+  await turn();
+  await node.answer(500);
+  const fromMs = node.clock.nowMs;
+  await node.answer(200);
+  expect(node.clock.nowMs - fromMs).toBeLessThan(200 * node.workMs * 1.2);
+});
+
+test("never more than eight megabytes are on their way", async () => {
+  const node = new Node(1_000, 0.01);
+  for (let i = 0; i < 8; i++) void node.fill();
+  await turn();
+  for (let i = 0; i < 500; i++) {
+    await node.answer(1);
+    expect(node.inFlight * pieceBytes).toBeLessThanOrEqual(8 * 1024 * 1024);
+  }
+});
+
+test("a fill that was called off while it waited leaves its place to the next", async () => {
+  const window = new SyncWindow(new Clock().runtime);
+  const sent: ((isAnswered: boolean) => void)[] = [];
+  for (let i = 0; i < 4; i++) {
+    await window.enter();
+    window.leave(false);
+    sent.push(window.sent(pieceBytes));
+  }
+  const woken: string[] = [];
+  void window.enter().then(() => {
+    woken.push("called off");
+    window.leave(true);
+  });
+  void window.enter().then(() => woken.push("next"));
+  await turn();
+  expect(woken).toEqual([]);
+  sent[0]!(false);
+  await turn();
+  expect(woken).toEqual(["called off", "next"]);
+});
+
+test("a fill that ends without using its place lets the next one in", async () => {
+  const window = new SyncWindow(new Clock().runtime);
+  const entered: number[] = [];
+  const enter = async (fill: number): Promise<void> => {
+    await window.enter();
+    entered.push(fill);
+  };
+  for (let fill = 0; fill < 8; fill++) void enter(fill);
+  await turn();
+  const first = entered.length;
+  expect(first).toBeLessThan(8);
+  // All of them fail before they send anything.
+  for (let fill = 0; fill < 8; fill++) {
+    window.leave(false);
+    window.wake();
+    await turn();
+  }
+  expect(entered).toEqual([0, 1, 2, 3, 4, 5, 6, 7]);
+});

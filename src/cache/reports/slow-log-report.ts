@@ -1,0 +1,66 @@
+/** The slow logs of all members and clients, merged on request. */
+import { livingMembers } from "../../ring/partition-map/partition-map.ts";
+import type { Ring } from "../../ring/ring.ts";
+import { type SlowLog, slowEntriesMax } from "../../telemetry/slow-log.ts";
+import { keyText } from "../keyspace/key-name.ts";
+
+const method = "cache.slowLog";
+const methodLevel = 3;
+const timeoutMs = 800;
+
+export interface SlowOperationReport {
+  readonly node: string;
+  readonly id: number;
+  readonly at_ms: number;
+  readonly duration_seconds: number;
+  readonly interface: string;
+  readonly command: string;
+  readonly db: number;
+  /** Ends with `…` if it is truncated. */
+  readonly key: string | null;
+  readonly client: string | null;
+}
+
+/** The body of `GET /slowlog`. */
+export interface SlowLogReport {
+  /** Of the responding node. */
+  readonly threshold_seconds: number;
+  /** Newest first. */
+  readonly entries: readonly SlowOperationReport[];
+  /** Nodes whose logs could not be read. */
+  readonly missing_nodes: readonly string[];
+}
+
+export function serveSlowLog(ring: Ring, log: SlowLog): void {
+  ring.handle(method, (): SlowOperationReport[] =>
+    log.entries().map(({ key, ...entry }) => ({
+      node: ring.nodeId,
+      id: entry.id,
+      at_ms: Math.round(entry.atMs),
+      duration_seconds: Math.round(entry.durationMs * 1_000) / 1e6,
+      interface: entry.interface,
+      command: entry.command,
+      db: entry.database,
+      key: key === undefined ? null : keyText(key) + (key.length < entry.keyBytes ? "…" : ""),
+      client: entry.client ?? null,
+    })),
+  );
+}
+
+export async function collectSlowLogs(ring: Ring, { thresholdMs }: SlowLog): Promise<SlowLogReport> {
+  const known = [...livingMembers(ring.table), ...ring.clients].map(({ id }) => id);
+  const nodes = [...new Set([ring.nodeId, ...known])];
+  const logs = await Promise.all(
+    nodes.map((node) =>
+      node === ring.nodeId || ring.featureLevel >= methodLevel
+        ? ring.call<SlowOperationReport[]>(node, method, undefined, timeoutMs).catch(() => undefined)
+        : undefined,
+    ),
+  );
+  const entries = logs.flatMap((log) => log ?? []).sort((a, b) => b.at_ms - a.at_ms);
+  return {
+    threshold_seconds: thresholdMs / 1_000,
+    entries: entries.slice(0, slowEntriesMax),
+    missing_nodes: nodes.filter((_, i) => logs[i] === undefined),
+  };
+}

@@ -1,0 +1,34 @@
+/** Describes requests of the library and the HTTP API for the slow log. */
+import { clientKey, databaseOf } from "../../storage/databases.ts";
+import type { Span } from "../../storage/span.ts";
+import { doors, type Via } from "../../telemetry/metrics/operations.ts";
+import type { SlowOperation } from "../../telemetry/slow-log.ts";
+import { Code, type Request, runCode } from "../keyspace/operation.ts";
+
+/** By code. Where a method of the library has another name than its operation, users know the method's. */
+const names: ReadonlyMap<number, string> = new Map<number, string>([
+  ...Object.entries(Code).map(([name, code]): [number, string] => [code, name]),
+  [Code.find, "get"],
+  [Code.nearFind, "get"],
+  [Code.entry, "get"],
+  [Code.put, "set"],
+  [Code.load, "getOrSet"],
+  [Code.add, "increment"],
+  [Code.exists, "has"],
+]);
+
+const nameOf = ({ code }: Request): string => names.get(code) ?? "";
+
+export function slowOperationOf(request: Request, via: Via): SlowOperation {
+  const command =
+    request.code === runCode ? [...new Set(request.parts.map(nameOf))].join("+") : nameOf(request);
+  const { key, database = 0 } = slowKeyOf(request.keys[0]);
+  return { interface: doors[via], command, database, key };
+}
+
+/** A stored key as its client knows it. */
+export function slowKeyOf(stored: Span | undefined): { key: Buffer | undefined; database?: number } {
+  if (stored === undefined) return { key: undefined };
+  const bytes = Buffer.from(stored.bytes.buffer, stored.bytes.byteOffset + stored.from, stored.length);
+  return { key: clientKey(bytes), database: databaseOf(bytes) };
+}

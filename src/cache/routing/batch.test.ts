@@ -1,0 +1,131 @@
+/** Requests that are prepared together keep every promise that requests alone keep. */
+import { afterEach, beforeEach, expect, test } from "vitest";
+import { plain } from "../../../tests/support/ask.ts";
+import { a, b } from "../../../tests/support/owner.ts";
+import { ServedPartition } from "../../../tests/support/served-partition.ts";
+import { emptyTable } from "../../ring/partition-map/partition-map.ts";
+import { Via } from "../../telemetry/metrics/operations.ts";
+import { Code, ofKey } from "../keyspace/operation.ts";
+import { Batch } from "./batch.ts";
+import { ClientAnswer } from "./client-answer.ts";
+
+const key = Buffer.from("k");
+const value = Buffer.from("v");
+
+let isLeased: boolean;
+let partition: ServedPartition;
+let batch: Batch;
+let told: [number: number, what: unknown][];
+
+const listener = {
+  done: (number: number, result: Parameters<typeof plain>[0]) => void told.push([number, plain(result)]),
+  failed: (number: number, { code }: { code: string }) => void told.push([number, code]),
+};
+
+beforeEach(() => {
+  isLeased = true;
+  told = [];
+  const ring = {
+    nodeId: a.id,
+    config: { partitions: 1, requestDeadlineMs: 5_000 },
+    table: { ...emptyTable(1), members: [a, b] },
+    get leaseLeftMs() {
+      return isLeased ? 1 : 0;
+    },
+    serves: (_partition: number, leased: boolean) => leased,
+    partitionFor: () => 0,
+    nodeForPartition: () => a.id,
+    on: () => {},
+    relay: { handle: () => {}, reaches: () => false },
+  };
+  partition = new ServedPartition(ring);
+  batch = new Batch(partition.router, Via.redis);
+});
+afterEach(() => partition.close());
+
+function set(): void {
+  batch.add(Code.set, Buffer.concat([key, value]), 0, key.length);
+  batch.giveValue(key.length, key.length + value.length);
+}
+
+test("a write, and a read of what it has stored, are answered only when the backup has it", () => {
+  const backup = partition.addBackup();
+  set();
+  batch.add(Code.get, key, 0, key.length);
+  batch.add(Code.get, value, 0, value.length);
+  batch.prepare();
+  expect([0, 1, 2].map((i) => batch.submit(i, listener, i) === undefined)).toEqual([false, false, true]);
+  expect([batch.mayRead(1), batch.mayRead(2)]).toEqual([false, true]);
+  expect(batch.end()).toBe(true);
+  expect(told).toEqual([[2, null]]);
+  backup.confirmed(1);
+  expect(told.slice(1)).toEqual([
+    [0, "OK"],
+    [1, "v"],
+  ]);
+});
+
+test("keys of one slot aren't written one by one where a backup could take over in between", () => {
+  const names = ["{k}1", "{k}2", "other"].map((name) => Buffer.from(name));
+  const mayWriteEach = (): boolean[] => {
+    for (const name of names) batch.add(Code.set, name, 0, name.length);
+    batch.prepare();
+    const found = [batch.mayWriteEach(0, 1), batch.mayWriteEach(0, 2), batch.mayWriteEach(0, 3)];
+    batch.end();
+    return found;
+  };
+  expect(mayWriteEach()).toEqual([true, true, true]);
+  partition.addBackup();
+  expect(mayWriteEach()).toEqual([true, false, true]);
+});
+
+test("whoever is told of an answer that waits can still be changed", () => {
+  const backup = partition.addBackup();
+  set();
+  batch.prepare();
+  batch.submit(0, listener, 0)!.redirect(listener, 7);
+  batch.end();
+  backup.confirmed(1);
+  expect(told).toEqual([[7, "OK"]]);
+});
+
+test("nothing is written while the memory is full", () => {
+  partition.owned.isFull = () => true;
+  set();
+  batch.prepare();
+  expect([batch.isHere(0), batch.mayAdd(0)]).toEqual([true, false]);
+  batch.submit(0, listener, 0);
+  batch.end();
+  expect([told, partition.owned.data.store.size]).toEqual([[[0, "MEMORY_FULL"]], 0]);
+});
+
+test("what the disk hasn't taken nobody may see", () => {
+  partition.router.save = () => false;
+  set();
+  batch.prepare();
+  batch.submit(0, listener, 0);
+  expect(batch.end()).toBe(false);
+  const answer = new ClientAnswer(
+    partition.router,
+    ofKey(Code.get, key),
+    Via.http,
+    1_000,
+    (error) => void told.push([9, error?.code]),
+    undefined,
+  );
+  answer.done(null);
+  expect(told.at(-1)).toEqual([9, "DISK_FULL"]);
+});
+
+test("a node without a lease carries nothing out, and one that loses it meanwhile lets nobody see what it has done", () => {
+  set();
+  batch.prepare();
+  expect(batch.isHere(0)).toBe(true);
+  batch.submit(0, listener, 0);
+  isLeased = false;
+  expect(batch.end()).toBe(false);
+  set();
+  batch.prepare();
+  expect(batch.isHere(0)).toBe(false);
+  batch.end();
+});

@@ -1,0 +1,309 @@
+/**
+ * Many requests of one turn, prepared together: the slot and hash of each key are worked out once, and the memory of all entries is asked
+ * for at once instead of one after the other. Then each is an ordinary operation, carried out as any other. What a later one finds may have been
+ * moved by an earlier one, so nothing else is prepared.
+ */
+
+import { mutants } from "../../base/mutants.ts";
+import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
+import { Key, Span } from "../../storage/span.ts";
+import { WarmUp } from "../../storage/warm-up.ts";
+import type { Via } from "../../telemetry/metrics/operations.ts";
+import { batchOperationsMax, keySizeBytesMax, noBytes } from "../keyspace/limits.ts";
+import { Code, type Operation } from "../keyspace/operation.ts";
+import { table } from "../operations/table.ts";
+import type { OwnedPartition } from "../partition/owned-partition.ts";
+import type { Listener } from "../protocol/answers.ts";
+import type { DedupRecord } from "../protocol/write-wire.ts";
+import { PreparedAnswer } from "./client-answer.ts";
+import type { Router } from "./router.ts";
+
+/** In place of where a value ends: there is none. */
+const none = -1;
+
+/** So many reads take about as long as a message. */
+const ownReadsMin = 16;
+/** Of this node's values, for those who can ask for them one by one. */
+const valuesBytesMax = 1024 * 1024;
+
+/** The operation that is being carried out. It is used again for the next one: whoever needs it longer takes a {@link copy}. */
+class Current implements Operation {
+  code: Code = Code.get;
+  readonly keys: readonly [Key] = [new Key()];
+  values: readonly Span[] = noValues;
+  readonly numbers: [number] = [0];
+  readonly flags = 0;
+  readonly value: readonly [Span] = [new Span()];
+  readonly two: readonly [Span, Span] = [this.value[0], new Span()];
+
+  get key(): Key {
+    return this.keys[0];
+  }
+
+  /** It names nothing any more, and so keeps nothing in memory. */
+  forget(): void {
+    this.key.of(noBytes);
+    for (const value of this.two) value.of(noBytes);
+  }
+
+  copy(): Operation {
+    const { code, key, values, numbers, flags } = this;
+    const spans = values.map(({ bytes, from, to }) => new Span().of(bytes, from, to));
+    const keys = [new Key().of(key.bytes, key.from, key.to)];
+    // Between nodes an operation has what its form says, and no more.
+    return { code, keys, values: spans, numbers: /[ni]/.test(table[code]!.form) ? [...numbers] : [], flags };
+  }
+}
+
+const noValues: readonly Span[] = [];
+
+export class Batch {
+  /** How many operations are named. */
+  count = 0;
+  readonly #router: Router;
+  readonly #via: Via | undefined;
+  // By number, packed: an object for each would take ten times the memory, and the processor as much longer to fetch it.
+  readonly #codes = new Uint8Array(batchOperationsMax);
+  readonly #bytes: Uint8Array[] = new Array<Uint8Array>(batchOperationsMax).fill(noBytes);
+  readonly #from = new Int32Array(batchOperationsMax);
+  readonly #to = new Int32Array(batchOperationsMax);
+  readonly #valueFrom = new Int32Array(batchOperationsMax);
+  readonly #valueTo = new Int32Array(batchOperationsMax);
+  readonly #secondFrom = new Int32Array(batchOperationsMax);
+  readonly #secondTo = new Int32Array(batchOperationsMax);
+  readonly #numbers = new Float64Array(batchOperationsMax);
+  readonly #hash = new Int32Array(batchOperationsMax);
+  /** Those that were named whole; the others are in the packed columns. */
+  readonly #whole: (Operation | undefined)[] = new Array<undefined>(batchOperationsMax).fill(undefined);
+  readonly #current = new Current();
+  readonly #slot = new Int32Array(batchOperationsMax);
+  readonly #owned: (OwnedPartition | undefined)[] = new Array<undefined>(batchOperationsMax).fill(undefined);
+  readonly #warmUp = new WarmUp(batchOperationsMax);
+  readonly #spare: PreparedAnswer[] = [];
+  /** Which operation {@link #current} is, or -1. */
+  #currentIndex = -1;
+  #nowMs = 0;
+  #monotonicMs = 0;
+  #leased = false;
+
+  /** `via`: as whose operations are counted; undefined: as other nodes'. */
+  constructor(router: Router, via: Via | undefined) {
+    this.#router = router;
+    this.#via = via;
+  }
+
+  /** Names the next operation, on the key `bytes[from..to)`; there are at most {@link batchOperationsMax}. Its number is {@link count} before. */
+  add(code: Code, bytes: Uint8Array, from: number, to: number, number = 0): void {
+    const i = this.count++;
+    this.#codes[i] = code;
+    this.#bytes[i] = bytes;
+    this.#from[i] = from;
+    this.#to[i] = to;
+    this.#valueTo[i] = none;
+    this.#secondTo[i] = none;
+    this.#numbers[i] = number;
+  }
+
+  /** The same of any operation on one key. */
+  addWhole(operation: Operation): void {
+    const { bytes, from, to } = operation.keys[0]!;
+    this.#whole[this.count] = operation;
+    this.add(operation.code, bytes, from, to);
+  }
+
+  /** The operation that was named last is given a value, which lies in the same bytes as its key. */
+  giveValue(from: number, to: number): void {
+    const i = this.count - 1;
+    this.#valueFrom[i] = from;
+    this.#valueTo[i] = to;
+  }
+
+  /** The same, a second one. */
+  giveSecond(from: number, to: number): void {
+    const i = this.count - 1;
+    this.#secondFrom[i] = from;
+    this.#secondTo[i] = to;
+  }
+
+  /** All are named: what follows up to {@link end} is in this turn. */
+  prepare(): void {
+    const { ring, runtime, partitions } = this.#router;
+    this.#nowMs = runtime.wallMs();
+    this.#monotonicMs = runtime.monotonicMs();
+    // Looked at once for all: what follows takes a fraction of a millisecond, and is looked at again at its end.
+    this.#leased = ring.leaseLeftMs > 0 || mutants.batchWithoutLease;
+    const { count } = this;
+    for (let i = 0; i < count; i++) {
+      const bytes = this.#bytes[i]!;
+      const from = this.#from[i]!;
+      const to = this.#to[i]!;
+      const slot = slotOf(bytes, from, to);
+      this.#slot[i] = slot;
+      const partition = partitionOf(slot, ring.config.partitions);
+      const isHere = to - from <= keySizeBytesMax && to > from && ring.serves(partition, this.#leased);
+      const found = isHere ? partitions.find(partition) : undefined;
+      // The router queues operations on locked slots.
+      const owned = found?.locks.isLocked(slot) === true ? undefined : found;
+      this.#owned[i] = owned;
+      if (owned === undefined) continue;
+      const { access } = owned.data.store;
+      const hash = access.hash(bytes, from, to);
+      this.#hash[i] = hash;
+      this.#warmUp.add(access, hash);
+    }
+    this.#warmUp.run();
+  }
+
+  /** Prepares all that was named, which are reads, and has them made; if there is much to read here, other nodes work meanwhile. Then as {@link end}. */
+  read(listener: Listener): boolean {
+    this.prepare();
+    const { count } = this;
+    let here = 0;
+    for (let i = 0; i < count; i++) {
+      if (this.isHere(i)) here++;
+      else this.route(i, listener, i);
+    }
+    // With little to do here, whatever else is asked for in this turn goes along.
+    if (here >= ownReadsMin) this.#router.reads(this.#via!).send();
+    let leftBytes = listener.elsewhere === undefined ? Number.POSITIVE_INFINITY : valuesBytesMax;
+    for (let i = 0; i < count; i++) {
+      if (!this.isHere(i)) continue;
+      if (listener.elsewhere !== undefined) leftBytes -= this.valueBytes(i);
+      if (leftBytes < 0) listener.elsewhere!(i);
+      else this.submit(i, listener, i);
+    }
+    return this.end();
+  }
+
+  /** Forgets the operations. False: nobody may see what was carried out, as this node was held up meanwhile and may serve no more, or the disk hasn't taken it. */
+  end(): boolean {
+    const isSaved = this.#router.save();
+    for (let i = 0; i < this.count; i++) {
+      this.#owned[i] = undefined;
+      this.#bytes[i] = noBytes;
+      this.#whole[i] = undefined;
+    }
+    this.count = 0;
+    this.#current.forget();
+    this.#currentIndex = -1;
+    const isLeased = !this.#leased || this.#router.ring.leaseLeftMs > 0 || mutants.batchWithoutLease;
+    return isSaved && isLeased;
+  }
+
+  /** Points the span at an operation's key. */
+  keyInto(i: number, key: Span): void {
+    key.of(this.#bytes[i]!, this.#from[i]!, this.#to[i]!);
+  }
+
+  slotOf(i: number): number {
+    return this.#slot[i]!;
+  }
+
+  /** The operation with that number, until the next one is asked for. */
+  operation(i: number): Operation {
+    const whole = this.#whole[i];
+    if (whole !== undefined) {
+      this.#prepareKey(i, whole.keys[0]!);
+      return whole;
+    }
+    const current = this.#current;
+    if (i === this.#currentIndex) return current;
+    this.#currentIndex = i;
+    const bytes = this.#bytes[i]!;
+    current.code = this.#codes[i] as Code;
+    this.#prepareKey(i, current.key.of(bytes, this.#from[i]!, this.#to[i]!));
+    current.numbers[0] = this.#numbers[i]!;
+    const valueTo = this.#valueTo[i]!;
+    const secondTo = this.#secondTo[i]!;
+    if (valueTo !== none) current.value[0].of(bytes, this.#valueFrom[i]!, valueTo);
+    if (secondTo !== none) current.two[1].of(bytes, this.#secondFrom[i]!, secondTo);
+    current.values = valueTo === none ? noValues : secondTo === none ? current.value : current.two;
+    return current;
+  }
+
+  /** The same, to be kept. */
+  ownOperation(i: number): Operation {
+    return this.#whole[i] ?? (this.operation(i) as Current).copy();
+  }
+
+  #prepareKey(i: number, key: Key): void {
+    key.hash = this.#hash[i]!;
+    key.seed = this.#owned[i]?.data.store.seed;
+  }
+
+  /** Whether this node serves the key. */
+  isHere(i: number): boolean {
+    return this.#owned[i] !== undefined;
+  }
+
+  /** Whether the keys from `first` up to, but without, `end` are of one slot: what is done to them is done as one. */
+  isOneSlot(first: number, end: number): boolean {
+    for (let i = first + 1; i < end; i++) if (this.#slot[i] !== this.#slot[first]) return false;
+    return true;
+  }
+
+  /**
+   * Whether these keys may be written one by one. Those of one slot may not if there are backups: one that takes over could have some of the
+   * writes and lack the others.
+   */
+  mayWriteEach(first: number, end: number): boolean {
+    const hasBackups = (this.#owned[first]?.streams.length ?? 0) > 0;
+    return end - first === 1 || !hasBackups || !this.isOneSlot(first, end);
+  }
+
+  /** Of the key's value, if it is here. */
+  valueBytes(i: number): number {
+    const key = this.operation(i).keys[0]!;
+    const access = this.#owned[i]?.data.store.access;
+    const ref = access?.find(key.hash, key, this.#nowMs) ?? 0;
+    return ref === 0 ? 0 : access!.valueBytes(ref);
+  }
+
+  /** Whether the key can be read here without waiting for backups. */
+  mayRead(i: number): boolean {
+    return this.#owned[i]?.isClean(this.operation(i).keys[0]!) === true;
+  }
+
+  /** Whether the key is here, and there is memory for its value. */
+  mayAdd(i: number): boolean {
+    return this.#owned[i]?.isFull() === false;
+  }
+
+  /**
+   * Carries the operation out, whose key {@link isHere}. Undefined: the listener was told, in this turn. Else it will be, and what is
+   * returned may still be given another listener. `isAdmitted`: {@link mayAdd} has said so.
+   */
+  submit(
+    i: number,
+    listener: Listener,
+    number: number,
+    isAdmitted = false,
+    receipt?: DedupRecord,
+  ): PreparedAnswer | undefined {
+    const operation = this.operation(i);
+    const answer = this.#spare.pop() ?? this.#newAnswer();
+    answer.of(operation, listener, number, this.#monotonicMs);
+    const isAnswered = this.#owned[i]!.submit(operation, answer, this.#nowMs, receipt, isAdmitted);
+    return isAnswered ? undefined : answer;
+  }
+
+  #newAnswer(): PreparedAnswer {
+    const { requestDeadlineMs } = this.#router.ring.config;
+    return new PreparedAnswer(this.#router, this.#via, requestDeadlineMs, this.#spare);
+  }
+
+  /**
+   * Has another node carry the operation out, or this one later. The listener is told in a later turn, or in this one if it fails.
+   */
+  route(i: number, listener: Listener, number: number): void {
+    const operation = this.operation(i);
+    const { config } = this.#router.ring;
+    const partition = partitionOf(this.#slot[i]!, config.partitions);
+    if (this.#router.sendBatched(operation, partition, this.#via!, listener, number)) return;
+    if (operation.code === Code.get && !this.isHere(i) && listener.elsewhere !== undefined)
+      listener.elsewhere(number);
+    else {
+      this.#router.executeFor(listener, number, this.ownOperation(i), config.requestDeadlineMs, this.#via!);
+    }
+  }
+}

@@ -1,0 +1,35 @@
+/** One operation for all partitions: a write of its own in each. */
+import { RingcacheError } from "../../base/errors.ts";
+import { type Operation, type Run, runOf } from "../keyspace/operation.ts";
+
+const partitionsShownMax = 10;
+
+/**
+ * Has `run` carry the operation out in each partition. Rejects with the first error if one couldn't be reached: there it may not have been done. So it has to be one
+ * that may be repeated.
+ */
+export async function everywhere(
+  partitions: number,
+  part: Operation,
+  run: (request: Run) => Promise<unknown>,
+): Promise<void> {
+  const failed: number[] = [];
+  let cause: unknown;
+  const one = async (partition: number): Promise<void> => {
+    try {
+      await run(runOf([part], partition));
+    } catch (error) {
+      cause ??= error;
+      failed.push(partition);
+    }
+  };
+  await Promise.all(Array.from({ length: partitions }, (_, partition) => one(partition)));
+  if (cause === undefined) return;
+  const which = failed.slice(0, partitionsShownMax).join(", ");
+  const more = failed.length > partitionsShownMax ? ` and ${failed.length - partitionsShownMax} more` : "";
+  const code = cause instanceof RingcacheError ? cause.code : "INTERNAL";
+  throw new RingcacheError(code, `partitions ${which}${more} couldn't be reached: retry the operation`, {
+    cause,
+    outcome: "unknown",
+  });
+}

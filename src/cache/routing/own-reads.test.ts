@@ -1,0 +1,72 @@
+/** Reads that are answered in the turn in which they are asked for show no more than others would. */
+import { afterEach, beforeEach, expect, test } from "vitest";
+import { a } from "../../../tests/support/owner.ts";
+import { ServedPartition } from "../../../tests/support/served-partition.ts";
+import type { Span } from "../../storage/span.ts";
+import { Via } from "../../telemetry/metrics/operations.ts";
+import { setOf } from "../keyspace/operation.ts";
+import { elsewhere, OwnReads } from "./own-reads.ts";
+
+const text = (value: Span): string => value.text;
+
+let serves: boolean;
+let partition: ServedPartition;
+let reads: OwnReads;
+
+beforeEach(() => {
+  serves = true;
+  const ring = {
+    nodeId: a.id,
+    config: { partitions: 1, requestDeadlineMs: 5_000 },
+    serves: () => serves,
+    on: () => {},
+    relay: { handle: () => {} },
+  };
+  partition = new ServedPartition(ring);
+  reads = new OwnReads(partition.router, Via.library);
+});
+afterEach(() => partition.close());
+
+function set(key: string, value: string): void {
+  const answer = { waits: () => Number.POSITIVE_INFINITY, done: () => {}, failed: () => {} };
+  partition.owned.submit(setOf(Buffer.from(key), Buffer.from(value)), answer, 0);
+}
+
+test("a key is read at once, whether it is there or not, and whatever characters it has", () => {
+  for (const key of ["k", "schlüssel", "long".repeat(200)]) {
+    expect(reads.read(key, text)).toBeUndefined();
+    set(key, `value of ${key}`);
+    expect(reads.read(key, text)).toBe(`value of ${key}`);
+  }
+});
+
+test("a key that this node doesn't serve isn't read, and neither is what the disk hasn't taken", () => {
+  set("k", "v");
+  partition.router.save = () => false;
+  expect(reads.read("k", text)).toBe(elsewhere);
+  partition.router.save = () => true;
+  serves = false;
+  expect(reads.read("k", text)).toBe(elsewhere);
+  serves = true;
+  expect(reads.read("k", text)).toBe("v");
+});
+
+test("a value that a backup doesn't have yet isn't shown", () => {
+  const backup = partition.addBackup();
+  set("k", "v");
+  expect([reads.read("k", text), reads.read("other", text)]).toEqual([elsewhere, undefined]);
+  backup.confirmed(partition.owned.data.lsn);
+  expect(reads.read("k", text)).toBe("v");
+});
+
+test("a decoder may throw, and may read another key, which then goes the way of all others", () => {
+  set("k", "v");
+  const nested = (value: Span): unknown[] => [reads.read("other", text), value.text];
+  expect(reads.read("k", nested)).toEqual([elsewhere, "v"]);
+  const defect = new TypeError("no such thing");
+  const throwing = (): never => {
+    throw defect;
+  };
+  expect(() => reads.read("k", throwing)).toThrow(defect);
+  expect(reads.read("k", text)).toBe("v");
+});

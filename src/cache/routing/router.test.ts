@@ -1,0 +1,149 @@
+/** A router's answers when a link is lost, with a ring and links that do what a test says. */
+import { expect, test } from "vitest";
+import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { a, b } from "../../../tests/support/owner.ts";
+import { RingcacheError } from "../../base/errors.ts";
+import { unknownRequest } from "../../peers/frames.ts";
+import type { CallHandler } from "../../peers/messages.ts";
+import { emptyTable, type Table } from "../../ring/partition-map/partition-map.ts";
+import type { Ring } from "../../ring/ring.ts";
+import { countOf, sumOf } from "../../telemetry/metrics/histogram.ts";
+import { Kind, OperationCounters, Path, Via } from "../../telemetry/metrics/operations.ts";
+import { Code, ofKey } from "../keyspace/operation.ts";
+import type { Result } from "../keyspace/result.ts";
+import { Partitions } from "../partition/partitions.ts";
+import { absentAnswer, decodeRequest, type SentRequest } from "../protocol/wire.ts";
+import { Router } from "./router.ts";
+
+const deadlineMs = 5_000;
+const remove = ofKey(Code.delete, Buffer.from("k"));
+const linkLost = new RingcacheError("LINK_LOST", "the link was lost", { outcome: "unknown" });
+
+/** As node `a`; node `b` owns everything. */
+class FakeRing {
+  incarnation = a.incarnation;
+  featureLevel = 3;
+  readonly nodeId = a.id;
+  readonly config = { partitions: 1 };
+  readonly table: Table = { ...emptyTable(1), epoch: 1, members: [a, b] };
+  readonly calls: CallHandler[] = [];
+  readonly sent: SentRequest[] = [];
+  readonly relay = {
+    handle: (): void => {},
+    call: (_to: unknown, _kind: unknown, frame: Buffer, _ms: unknown, handler: CallHandler): void => {
+      this.calls.push(handler);
+      this.sent.push(decodeRequest(Buffer.from(frame)));
+    },
+  };
+
+  on(): void {}
+  nodeForPartition(): string {
+    return b.id;
+  }
+  serves(): boolean {
+    return false;
+  }
+}
+
+function setUp(): {
+  router: Router;
+  ring: FakeRing;
+  runtime: ManualRuntime;
+  answers: (RingcacheError | Result)[];
+  counters: OperationCounters;
+} {
+  const ring = new FakeRing();
+  const runtime = new ManualRuntime();
+  const counters = new OperationCounters(runtime);
+  const router = new Router(ring as unknown as Ring, runtime, new Partitions(runtime, 1), counters);
+  const answers: (RingcacheError | Result)[] = [];
+  router.execute(remove, (error, result) => answers.push(error ?? result), deadlineMs, Via.redis);
+  return { router, ring, runtime, answers, counters };
+}
+
+test("a write whose link broke is sent again, and its answer counts", async () => {
+  const { ring, runtime, answers } = setUp();
+  ring.calls[0]!.failed(linkLost);
+  await runtime.advance(100);
+  expect(ring.calls).toHaveLength(2);
+  ring.calls[1]!.reply(absentAnswer);
+  expect(answers).toEqual([0]);
+});
+
+test("a write keeps its first origin and number however often its node is fenced", async () => {
+  const { ring, runtime, answers } = setUp();
+  for (const incarnation of ["a2", "a3"]) {
+    ring.incarnation = incarnation;
+    ring.calls.at(-1)!.failed(linkLost);
+    await runtime.advance(100);
+  }
+  const origins = [undefined, a.incarnation, a.incarnation];
+  expect(ring.sent).toMatchObject(origins.map((origin) => ({ origin, sequence: 1 })));
+  ring.calls[2]!.reply(absentAnswer);
+  expect(answers).toEqual([0]);
+});
+
+test("below feature level 3, a write that was sent under an earlier incarnation isn't sent again", async () => {
+  const { ring, runtime, answers } = setUp();
+  ring.featureLevel = 2;
+  // The node became another incarnation, and that is why its links broke.
+  ring.incarnation = "a2";
+  ring.calls[0]!.failed(linkLost);
+  await runtime.advance(100);
+  expect(ring.calls).toHaveLength(1);
+  await runtime.advance(deadlineMs);
+  expect(ring.calls).toHaveLength(1);
+  expect(answers).toMatchObject([{ code: "LINK_LOST", outcome: "unknown" }]);
+});
+
+test("a routed operation is counted once, as of its door, and timed from its beginning to its end", async () => {
+  const { ring, runtime, counters } = setUp();
+  ring.calls[0]!.failed(linkLost);
+  await runtime.advance(100);
+  expect(countOf(counters.read().latency[Via.redis]![Path.routed]!)).toBe(0);
+  ring.calls[1]!.reply(absentAnswer);
+  const { counts, latency } = counters.read();
+  expect(counts[Via.redis]![Kind.delete]).toEqual([1, 0, 0, 0, 0, 0, 0]);
+  expect(sumOf(latency.flat())).toEqual(latency[Via.redis]![Path.routed]);
+  expect(latency[Via.redis]![Path.routed]!.sumMs).toBeCloseTo(100, 0);
+});
+
+test("one that its owner doesn't know, as that is of an older release, fails at once and says so", async () => {
+  const { ring, runtime, answers } = setUp();
+  ring.calls[0]!.failed(unknownRequest("b"));
+  expect(answers).toMatchObject([{ code: "UPGRADE_INCOMPLETE", outcome: "none" }]);
+  await runtime.advance(deadlineMs);
+  expect(ring.calls).toHaveLength(1);
+});
+
+test("one that fails is counted by its error", () => {
+  const { ring, counters } = setUp();
+  const late = new RingcacheError("DEADLINE_EXCEEDED", "b didn't answer in time", { outcome: "unknown" });
+  ring.calls[0]!.failed(late);
+  expect(counters.read().counts[Via.redis]![Kind.delete]).toEqual([0, 1, 0, 0, 0, 0, 0]);
+});
+
+test("a write that this node's own copy completes is answered at once, and the owner's answer is nothing new", async () => {
+  const { router, ring, runtime, answers } = setUp();
+  router.unanswered.completed(2, true);
+  expect(answers).toEqual([]);
+  router.unanswered.completed(1, true);
+  expect(answers).toEqual([1]);
+  router.unanswered.completed(1, true);
+  ring.calls[0]!.reply(absentAnswer);
+  ring.calls[0]!.failed(linkLost);
+  await runtime.advance(2 * deadlineMs);
+  expect(answers).toHaveLength(1);
+  expect(ring.calls).toHaveLength(1);
+  expect(router.unanswered.oldest).toBe(2);
+});
+
+test("a write that waits to be sent again isn't completed by the attempt before: that one's answer is", async () => {
+  const { router, ring, runtime, answers } = setUp();
+  ring.calls[0]!.failed(linkLost);
+  router.unanswered.completed(1, true);
+  expect(answers).toEqual([]);
+  await runtime.advance(100);
+  router.unanswered.completed(1, true);
+  expect(answers).toEqual([1]);
+});

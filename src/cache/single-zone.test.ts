@@ -1,0 +1,30 @@
+import { expect, onTestFinished, test, vi } from "vitest";
+import { systemRuntime as runtime } from "../base/runtime.ts";
+import { defaultNodeConfig } from "../config/config.ts";
+import { MemoryCoordination, MemoryStore } from "../coordination/memory.ts";
+import { MemoryTransport } from "../peers/memory-transport.ts";
+import { silentLog } from "../telemetry/log.ts";
+import { CacheNode } from "./node.ts";
+
+test("status and the log warn while all members are in one zone", async () => {
+  const store = new MemoryStore(runtime);
+  const transport = new MemoryTransport(runtime);
+  const warn = vi.fn();
+  const join = async (node: string, zone: string): Promise<CacheNode> => {
+    const cache = await CacheNode.start({
+      config: { ...defaultNodeConfig, node, zone, partitions: 2, peerHost: "h", advertiseHost: "h" },
+      coordination: new MemoryCoordination(store),
+      runtime,
+      transport,
+      log: { ...silentLog, warn },
+    });
+    onTestFinished(() => cache.close());
+    return cache;
+  };
+  expect((await join("a", "east")).status().warnings).toEqual([]);
+  expect((await join("b", "east")).status().warnings).toEqual([
+    expect.stringContaining("no partition has a replica"),
+  ]);
+  expect(warn).toHaveBeenCalledWith(expect.objectContaining({ event: "single-zone" }), expect.any(String));
+  expect((await join("c", "west")).status().warnings).toEqual([]);
+});

@@ -1,0 +1,60 @@
+import { expect, test } from "vitest";
+import type { Runtime } from "../../base/runtime.ts";
+import { Pace } from "./pace.ts";
+
+/** An event loop whose turns are taken by hand. */
+class Loop {
+  nowMs = 0;
+  #soon: (() => void)[] = [];
+  readonly runtime = {
+    monotonicMs: () => this.nowMs,
+    soon: (fn: () => void) => void this.#soon.push(fn),
+  } as unknown as Runtime;
+
+  /** A turn in which others work for so long. */
+  async turn(othersMs: number): Promise<void> {
+    this.nowMs += othersMs;
+    const fns = this.#soon;
+    this.#soon = [];
+    for (const fn of fns) fn();
+    await new Promise((resolve) => setImmediate(resolve));
+  }
+}
+
+/** So many fills, whose pieces take that long each; `pieces` counts them. */
+function filling(loop: Loop, fills: number, pieceMs: number, isHurried = false): { pieces: number } {
+  const pace = new Pace(loop.runtime, () => isHurried);
+  const done = { pieces: 0 };
+  const fill = async (): Promise<void> => {
+    for (;;) {
+      await pace.turn();
+      const fromMs = loop.nowMs;
+      loop.nowMs += pieceMs;
+      done.pieces++;
+      pace.worked(fromMs);
+    }
+  };
+  for (let i = 0; i < fills; i++) void fill();
+  return done;
+}
+
+test("while nobody else has anything to do, fills work a millisecond in every turn, whatever their number", async () => {
+  for (const fills of [1, 8]) {
+    const loop = new Loop();
+    const done = filling(loop, fills, 0.25);
+    for (let i = 0; i < 100; i++) await loop.turn(0.01);
+    expect(done.pieces / 400).toBeCloseTo(1, 1);
+  }
+});
+
+test("others who have something to do get as much time as all fills, a quarter of it while a node leaves", async () => {
+  for (const [isHurried, share] of [
+    [false, 0.5],
+    [true, 0.8],
+  ] as const) {
+    const loop = new Loop();
+    const done = filling(loop, 8, 0.5, isHurried);
+    for (let i = 0; i < 1_000; i++) await loop.turn(0.25);
+    expect((done.pieces * 0.5) / loop.nowMs).toBeCloseTo(share, 1);
+  }
+});

@@ -1,0 +1,733 @@
+/** An owner and its backups over links that lose connections: what is acknowledged is everywhere, whatever happens. */
+import fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import { plain } from "../../../tests/support/ask.ts";
+import { testHost } from "../../../tests/support/owner-host.ts";
+import { contentsOf, testStores } from "../../../tests/support/stores.ts";
+import { RingcacheError } from "../../base/errors.ts";
+import { type Runtime, systemRuntime } from "../../base/runtime.ts";
+import { thisRelease } from "../../config/release.ts";
+import type { CallHandler, PeerAddress } from "../../peers/messages.ts";
+import type { Peers } from "../../peers/peers.ts";
+import type { Member } from "../../ring/partition-map/partition-map.ts";
+import { PeerKind } from "../../ring/rpc/calls.ts";
+import { Invalidation } from "../../storage/invalidations.ts";
+import { PartitionStore } from "../../storage/partition-store.ts";
+import { keyOf, spanOf } from "../../storage/span.ts";
+import { silentLog } from "../../telemetry/log.ts";
+import { Code, type Operation, ofKey, operation, type Request, runOf, setOf } from "../keyspace/operation.ts";
+import type { Result } from "../keyspace/result.ts";
+import { putOf } from "../operations/types/entries.ts";
+import { DedupRecords } from "../partition/deduplication.ts";
+import { OwnedPartition } from "../partition/owned-partition.ts";
+import type { Partition } from "../partition/partition.ts";
+import type { DedupRecord } from "../protocol/write-wire.ts";
+import { ReplicaLink } from "../replication/replica-link.ts";
+import { ReplicaStream } from "../replication/replica-stream.ts";
+import { Pace } from "./pace.ts";
+import { copyToKeep, type Replica } from "./replica.ts";
+import { Replicas } from "./replicas.ts";
+import { CopyTraffic, fill, resume, type TransferOptions } from "./transfer.ts";
+import { encodeBegin, encodeMessage, no, TransferStage } from "./transfer-wire.ts";
+
+const partition = 3;
+const stores = testStores();
+
+function memberOf(id: string): Member {
+  return {
+    id,
+    incarnation: `${id}-1`,
+    host: "h",
+    port: 1,
+    http: "",
+    zone: "",
+    leaving: false,
+    dead: "",
+    about: thisRelease,
+  };
+}
+
+class BackupNode {
+  readonly member: Member;
+  readonly copies: Replicas;
+  /** What its router was told of writes that are complete. */
+  readonly completed: [sequence: number, found: boolean | string][] = [];
+  /** The epoch of the owner that its table knows. */
+  since = 0;
+  /** By how much the owner's clock is ahead, as measured. */
+  ownerAheadMs: number | undefined;
+  /** Called after every message. */
+  served: () => void = () => {};
+
+  constructor(id: string) {
+    this.member = memberOf(id);
+    this.copies = new Replicas({
+      ancestry: () => undefined,
+      log: silentLog,
+      stores,
+      refuses: () => false,
+      wallMs: () => systemRuntime.wallMs(),
+      aheadMs: () => this.ownerAheadMs,
+      since: () => this.since,
+      needs: () => false,
+      self: () => this.member.incarnation,
+      completed: (sequence, found) =>
+        void this.completed.push([sequence, typeof found === "boolean" ? found : String(found)]),
+    });
+  }
+
+  get copy(): Replica | undefined {
+    return this.copies.get(partition);
+  }
+
+  serve(from: string, kind: number, payload: Buffer): Buffer {
+    let answer: Buffer | undefined;
+    const request = {
+      from: { id: from, incarnation: `${from}-1` },
+      payload,
+      hasRoom: () => true,
+      reply: (bytes: Uint8Array) => {
+        expect(answer).toBeUndefined();
+        answer = Buffer.from(bytes);
+      },
+    };
+    if (kind === PeerKind.replica) this.copies.serveWrites(request);
+    else this.copies.serveTransfer(request);
+    this.served();
+    return answer!;
+  }
+}
+
+/** `trouble`: what happens to the next message: it is lost, or its answer is, with all that are under way. */
+class Network {
+  readonly nodes = new Map<string, BackupNode>();
+  trouble: () => "none" | "lost" | "unanswered" = () => "none";
+  /** No message gets through. */
+  cut = false;
+  /** None gets through to this one. */
+  cutFrom = "";
+  /** Messages with writes that are still on their way. */
+  held: (() => void)[] | undefined;
+  messages = 0;
+  /** Of all messages. */
+  bytes = 0;
+
+  add(id: string): BackupNode {
+    const node = new BackupNode(id);
+    this.nodes.set(id, node);
+    return node;
+  }
+
+  peersOf(from: string): Peers {
+    const connections = new Map<string, number>();
+    const call = (
+      peer: PeerAddress,
+      kind: number,
+      payload: Uint8Array,
+      _timeoutMs: number,
+      handler: CallHandler,
+    ) => {
+      this.messages++;
+      this.bytes += payload.length;
+      const bytes = Buffer.from(payload);
+      const connection = connections.get(peer.id) ?? 0;
+      const fails = (): void => {
+        connections.set(peer.id, connection + 1);
+        handler.failed(new RingcacheError("LINK_LOST", "broken", { outcome: "unknown" }));
+      };
+      const isOpen = (): boolean =>
+        (connections.get(peer.id) ?? 0) === connection && !this.cut && this.cutFrom !== peer.id;
+      const trouble = this.trouble();
+      const deliver = (): void => {
+        setImmediate(() => {
+          if (!isOpen() || trouble === "lost") return setImmediate(fails);
+          const answer = this.nodes.get(peer.id)!.serve(from, kind, bytes);
+          setImmediate(() => (trouble === "unanswered" || !isOpen() ? fails() : handler.reply(answer)));
+        });
+      };
+      if (kind === PeerKind.replica && this.held !== undefined) this.held.push(deliver);
+      else deliver();
+    };
+    const requestPromise = (peer: PeerAddress, kind: number, payload: Uint8Array, timeoutMs: number) =>
+      new Promise<Buffer>((resolve, failed) =>
+        call(peer, kind, payload, timeoutMs, { reply: resolve, failed }),
+      );
+    const atTurnEnd = (_peer: PeerAddress, fn: () => void): void => void setImmediate(fn);
+    return { call, requestPromise, atTurnEnd } as unknown as Peers;
+  }
+}
+
+const runtime: Runtime = {
+  ...systemRuntime,
+  // Pauses before a retry are not what is tested.
+  after: (delayMs, fn) => systemRuntime.after(Math.min(delayMs, 1), fn),
+};
+
+/** What all fills of a node share. */
+function shared(): Pick<TransferOptions, "pace" | "traffic"> {
+  return { pace: new Pace(runtime, () => false), traffic: new CopyTraffic() };
+}
+
+class Owner {
+  readonly defects: unknown[] = [];
+  readonly owned: OwnedPartition;
+  readonly peers: Peers;
+  readonly #links = new Map<string, ReplicaLink>();
+  #sessions = 0;
+
+  constructor(
+    network: Network,
+    id: string,
+    since: number,
+    data: Partition = empty(),
+    tail: readonly Buffer[] = [],
+  ) {
+    this.owned = new OwnedPartition(
+      testHost(id, { internalError: (thrown) => void this.defects.push(thrown) }),
+      partition,
+      since,
+      data,
+      tail,
+    );
+    this.owned.mayPatch = true;
+    this.peers = network.peersOf(id);
+  }
+
+  stream(to: Member): ReplicaStream {
+    const link = this.#links.get(to.id) ?? new ReplicaLink({ peers: this.peers, runtime, to });
+    this.#links.set(to.id, link);
+    const stream = new ReplicaStream(this.owned, ++this.#sessions, to, link);
+    this.owned.follow(stream);
+    return stream;
+  }
+
+  drop(stream: ReplicaStream): void {
+    this.owned.unfollow(stream);
+  }
+
+  /** As often as it takes. */
+  async fill(to: Member): Promise<ReplicaStream> {
+    for (let attempt = 0; ; attempt++) {
+      const stream = this.stream(to);
+      try {
+        await fill({ peers: this.peers, runtime, owned: this.owned, stream, ...shared() });
+        return stream;
+      } catch (error) {
+        if (attempt > 200) throw error;
+        this.drop(stream);
+      }
+    }
+  }
+
+  async resume(to: Member): Promise<ReplicaStream> {
+    const stream = this.stream(to);
+    stream.required = true;
+    await resume({ peers: this.peers, runtime, owned: this.owned, stream, ...shared() });
+    return stream;
+  }
+
+  /** Carries out a request; resolves with what it was answered, or the error. */
+  run(request: Request, deadlineMs = 60_000, receipt?: DedupRecord): Promise<unknown> {
+    return new Promise((resolve) => {
+      const answer = {
+        waits: () => performance.now() + deadlineMs,
+        done: (result: Result) => resolve(plain(result)),
+        failed: resolve,
+      };
+      this.owned.submit(request, answer, Date.now(), receipt);
+    });
+  }
+}
+
+function empty(): Partition {
+  return { store: stores.create(), receipts: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
+}
+
+const set = (key: string, value: string): Operation => setOf(Buffer.from(key), Buffer.from(value));
+const get = (key: string): Operation => ofKey(Code.get, Buffer.from(key));
+const append = (key: string, value: string): Operation =>
+  operation(Code.append, [Buffer.from(key)], { values: [Buffer.from(value)] });
+const del = (key: string): Operation => ofKey(Code.delete, Buffer.from(key));
+
+function contents({ store }: Partition): string[] {
+  return contentsOf(store);
+}
+
+/** What is there, and what is known to have been answered. */
+function stateOf(data: Partition): { entries: string[]; receipts: string[] } {
+  const receipts = data.receipts.encode().map((origin) => origin.toString("hex"));
+  return { entries: contents(data), receipts: receipts.sort() };
+}
+
+const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
+
+test("a copy judges its entries by the owner's clock, as exactly as that was measured", async () => {
+  const network = new Network();
+  const [node, other] = [network.add("b"), network.add("c")];
+  const owner = new Owner(network, "a", 1);
+  owner.owned.data.clockOffsetMs = -5_000;
+  node.ownerAheadMs = 300.4;
+  await Promise.all([owner.fill(node.member), owner.fill(other.member)]);
+  expect(node.copy!.clockOffsetMs).toBe(-4_700);
+  // Not measured: what the message has taken is in it.
+  expect(Math.abs(other.copy!.clockOffsetMs + 5_000)).toBeLessThan(5_000);
+});
+
+describe("a partition and its backups", () => {
+  test("no answer leaves before the backup has the write, nor one that rests on it", async () => {
+    const network = new Network();
+    const node = network.add("b");
+    const owner = new Owner(network, "a", 1);
+    await owner.fill(node.member);
+    network.cut = true;
+    const answers: string[] = [];
+    const note = (name: string) => (): void => void answers.push(name);
+    void owner.run(set("k", "v")).then(note("set k"));
+    void owner.run(get("k")).then(note("get k"));
+    void owner.run(get("other")).then(note("get other"));
+    void owner.run(del("k")).then(note("delete k"));
+    for (let i = 0; i < 20; i++) await turn();
+    expect(answers).toEqual(["get other"]);
+    network.cut = false;
+    await owner.owned.until(() => owner.owned.isSettled);
+    await turn();
+    expect(answers).toEqual(["get other", "set k", "get k", "delete k"]);
+    expect(contents(node.copy!)).toEqual([]);
+    expect(node.copy!.lsn).toBe(2);
+  });
+
+  test("a write of a kind that only a later release knows isn't taken for a deletion: the backup says that it needs a new copy", async () => {
+    const network = new Network();
+    const node = network.add("b");
+    const owner = new Owner(network, "a", 1);
+    await owner.run(set("k", "v"));
+    const stream = await owner.fill(node.member);
+    const { lsn } = owner.owned.data;
+    const [key, value] = [keyOf(Buffer.from("k")), spanOf(Buffer.alloc(0))];
+    const write = { kind: 9, completes: false, key, value, expiresAtMs: 0, receipt: undefined };
+    stream.write(partition, lsn + 1, lsn, write);
+    while (!stream.broken) await turn();
+    expect(contents(node.copy!)).toEqual(["k=v@0"]);
+    expect(node.copy!.lsn).toBe(lsn);
+  });
+
+  test("a part of an entry that the backup should have, but hasn't, isn't taken for all of it", async () => {
+    const network = new Network();
+    const node = network.add("b");
+    const owner = new Owner(network, "a", 1);
+    await owner.run(set("k", "0123456789"));
+    const stream = await owner.fill(node.member);
+    node.copy!.store.delete(Buffer.from("k"), 0);
+    void owner.run(append("k", "+"));
+    while (!stream.broken) await turn();
+    expect(contents(node.copy!)).toEqual([]);
+  });
+
+  test("an operation that a defect ends fails alone: its error says so, and the backup stays the same", async () => {
+    const network = new Network();
+    const node = network.add("b");
+    const store = new PartitionStore({ seed: { low: 1, high: 2 }, segmentBytesMax: 1_024 });
+    const owner = new Owner(network, "a", 1, { ...empty(), store });
+    await owner.fill(node.member);
+    const { defects } = owner;
+    await owner.run(set("k", "v"));
+    // More segments than an entry can have: nothing of production's makes such a store.
+    expect(await owner.run(set("k", "v".repeat(17 * 1024 * 1024)))).toMatchObject({
+      code: "INTERNAL",
+      outcome: "none",
+    });
+    expect(defects).toEqual([expect.any(RangeError)]);
+    expect(await owner.run(set("other", "v"))).toBe("OK");
+    expect([contents(owner.owned.data), contents(node.copy!)]).toEqual([
+      ["k=v@0", "other=v@0"],
+      ["k=v@0", "other=v@0"],
+    ]);
+  });
+
+  test("a router that holds the only backup is told with the write that it is complete, and nobody else is", async () => {
+    const network = new Network();
+    const [b, c] = [network.add("b"), network.add("c")];
+    const owner = new Owner(network, "a", 1);
+    let sequence = 0;
+    const write = async (key: string, origin: string): Promise<void> => {
+      sequence++;
+      await owner.run(set(key, "v"), 60_000, { origin, sequence, oldest: sequence });
+    };
+    const toB = await owner.fill(b.member);
+    await write("not named by the table yet", "b-1");
+    toB.named = true;
+    await write("complete", "b-1");
+    await write("another router's", "c-1");
+    await write("of an incarnation before", "b-0");
+    await owner.run(set("of the owner's own", "v"));
+    expect(b.completed).toEqual([[2, true]]);
+    const gone = del("complete");
+    await owner.run(gone, 60_000, { origin: "b-1", sequence: 5, oldest: 5 });
+    expect(b.completed).toEqual([
+      [2, true],
+      [5, true],
+    ]);
+    const toC = await owner.fill(c.member);
+    toC.named = true;
+    sequence = 5;
+    await write("waits for two", "b-1");
+    await write("waits for two", "c-1");
+    owner.drop(toB);
+    await write("waits for one", "c-1");
+    expect(b.completed).toEqual([
+      [2, true],
+      [5, true],
+    ]);
+    expect(c.completed).toEqual([[8, true]]);
+  });
+
+  test("a write that a backup refuses, or has already, completes nothing", async () => {
+    const network = new Network();
+    const b = network.add("b");
+    const owner = new Owner(network, "a", 1);
+    (await owner.fill(b.member)).named = true;
+    let lost = 0;
+    // Its confirmation is lost, and it is sent again.
+    network.trouble = () => (lost++ === 0 ? "unanswered" : "none");
+    await owner.run(set("k", "v"), 60_000, { origin: "b-1", sequence: 1, oldest: 1 });
+    expect(lost).toBeGreaterThan(1);
+    expect(b.completed).toEqual([[1, true]]);
+    // It knows of a later owner.
+    b.since = 2;
+    void owner.run(set("k", "w"), 60_000, { origin: "b-1", sequence: 2, oldest: 2 });
+    for (let i = 0; i < 20; i++) await turn();
+    expect(b.completed).toEqual([[1, true]]);
+  });
+
+  test("a copy made while another backup lacks a write is complete only when that one has it too", async () => {
+    const network = new Network();
+    const [b, c] = [network.add("b"), network.add("c")];
+    const owner = new Owner(network, "a", 1);
+    await owner.fill(b.member);
+    await owner.run(set("k", "v"));
+    network.cutFrom = "b";
+    void owner.run(del("k"));
+    let filled = false;
+    const fills = owner.fill(c.member).then(() => {
+      filled = true;
+    });
+    while (c.copy?.whole !== true) await turn();
+    for (let i = 0; i < 20; i++) await turn();
+    expect([filled, contents(b.copy!)]).toEqual([false, ["k=v@0"]]);
+    network.cutFrom = "";
+    await fills;
+    expect(contents(b.copy!)).toEqual([]);
+  });
+
+  test("a copy is complete only when it has what was acknowledged without it and is still on its way", async () => {
+    const network = new Network();
+    const node = network.add("b");
+    const owner = new Owner(network, "a", 1);
+    const stream = owner.stream(node.member);
+    const filled = fill({ peers: owner.peers, runtime, owned: owner.owned, stream, ...shared() });
+    while (node.copy?.whole !== true) await turn();
+    // The answer that says so is on its way back: until it is here, nothing waits for this copy.
+    expect(stream.required).toBe(false);
+    const held: (() => void)[] = [];
+    network.held = held;
+    expect(await owner.run(set("k", "v"))).toBe("OK");
+    while (!stream.required || held.length === 0) await turn();
+    expect(owner.owned.isSettled).toBe(false);
+    let isFilled = false;
+    void filled.then(() => {
+      isFilled = true;
+    });
+    for (let i = 0; i < 20; i++) await turn();
+    expect([isFilled, contents(node.copy!)]).toEqual([false, []]);
+    network.held = undefined;
+    for (const deliver of held) deliver();
+    await filled;
+    expect(contents(node.copy!)).toEqual(["k=v@0"]);
+  });
+
+  test("a backup that is dropped holds nothing up any more", async () => {
+    const network = new Network();
+    const owner = new Owner(network, "a", 1);
+    const stream = await owner.fill(network.add("b").member);
+    network.cut = true;
+    const answer = owner.run(set("k", "v"));
+    await turn();
+    owner.drop(stream);
+    expect(await answer).toBe("OK");
+  });
+
+  test("an answer whose time is over says that its outcome is unknown; what is lost with the ownership too", async () => {
+    const network = new Network();
+    const owner = new Owner(network, "a", 1);
+    await owner.fill(network.add("b").member);
+    network.cut = true;
+    const late = owner.run(set("k", "v"), -1);
+    const lost = owner.run(set("k", "w"));
+    owner.owned.expire(performance.now());
+    expect(await late).toMatchObject({ code: "DEADLINE_EXCEEDED", outcome: "unknown" });
+    owner.owned.close(new RingcacheError("LINK_LOST", "gone", { outcome: "unknown" }));
+    expect(await lost).toMatchObject({ code: "LINK_LOST", outcome: "unknown" });
+  });
+
+  test("a backup takes nothing from an owner of an earlier epoch", async () => {
+    const network = new Network();
+    const node = network.add("b");
+    const owner = new Owner(network, "a", 1);
+    const stream = await owner.fill(node.member);
+    node.since = 2;
+    let settled = false;
+    void owner.run(set("k", "v")).then(() => (settled = true));
+    while (!stream.broken) await turn();
+    expect(settled).toBe(false);
+    expect(contents(node.copy!)).toEqual([]);
+    const begin = {
+      step: TransferStage.begin,
+      partition,
+      since: 1,
+      session: 9,
+      body: encodeBegin({ lsn: 0, seed: { low: 1, high: 2 }, nowMs: 0, entries: 0 }),
+    };
+    expect(node.serve("a", PeerKind.handoff, encodeMessage(begin))).toEqual(no);
+  });
+
+  test("a fill of another session is not mixed in, and its late messages are refused", async () => {
+    const network = new Network();
+    const node = network.add("b");
+    const begin = (session: number) =>
+      node.serve(
+        "a",
+        PeerKind.handoff,
+        encodeMessage({
+          step: TransferStage.begin,
+          partition,
+          since: 1,
+          session,
+          body: encodeBegin({ lsn: 0, seed: { low: 1, high: 2 }, nowMs: 0, entries: 0 }),
+        }),
+      );
+    begin(2);
+    expect(begin(1)).toEqual(no);
+    const final = { step: TransferStage.final, partition, since: 1, session: 1, body: Buffer.alloc(16) };
+    expect(node.serve("a", PeerKind.handoff, encodeMessage(final))).toEqual(no);
+    expect(node.copy!.whole).toBe(false);
+  });
+});
+
+const key = fc.integer({ min: 0, max: 12 }).map((n) => `k${n}`);
+const step = fc.oneof(
+  { weight: 6, arbitrary: fc.tuple(fc.constant("set" as const), key) },
+  { weight: 3, arbitrary: fc.tuple(fc.constant("append" as const), key) },
+  { weight: 2, arbitrary: fc.tuple(fc.constant("delete" as const), key) },
+  { weight: 2, arbitrary: fc.tuple(fc.constant("turn" as const), key) },
+);
+
+function command([kind, name]: readonly ["set" | "append" | "delete", string], i: number): Operation {
+  if (kind === "append") return append(name, `+${i}`);
+  return kind === "delete" ? del(name) : set(name, `the value of step ${i}`);
+}
+
+test("a node that was stopped for a while is sent what has changed, and has the same then, whatever happened on either side", async () => {
+  await fc.assert(
+    fc.asyncProperty(
+      fc.array(step, { maxLength: 60 }),
+      fc.array(step, { maxLength: 60 }),
+      fc.array(step, { maxLength: 20 }),
+      async (before, meanwhile, during) => {
+        const network = new Network();
+        const node = network.add("b");
+        const member = { ...node.member, about: { ...thisRelease, disk: "1" } };
+        const owner = new Owner(network, "a", 1, { ...empty(), history: stores.history(0) });
+        for (let i = 0; i < 400; i++) await owner.run(set(`k${i}`, "x".repeat(100)));
+        const stream = await owner.fill(member);
+        const play = async (steps: typeof before): Promise<void> => {
+          for (const [i, [kind, name]] of steps.entries()) {
+            if (kind === "turn") await turn();
+            else void owner.run(command([kind, name], i));
+          }
+        };
+        await play(before);
+        await turn();
+        // As it comes back from a disk.
+        const copy = node.copies.take(partition)!;
+        owner.drop(stream);
+        node.copies.keep(partition, Object.assign(copy, { isOfBefore: true }));
+        await play(meanwhile);
+        network.bytes = 0;
+        const filled = owner.fill(member);
+        await play(during);
+        await filled;
+        await owner.run(set("last", "v"));
+        expect(contents(node.copy!)).toEqual(contents(owner.owned.data));
+        expect(network.bytes).toBeLessThan(20_000);
+      },
+    ),
+    { numRuns: 60 },
+  );
+}, 60_000);
+
+test("whatever is written while a copy is made, and however often the link breaks, the copy ends up the same", async () => {
+  await fc.assert(
+    fc.asyncProperty(
+      fc.array(step, { maxLength: 120 }),
+      fc.integer({ min: 0, max: 300 }),
+      fc.nat(),
+      async (steps, before, seed) => {
+        const network = new Network();
+        const node = network.add("b");
+        const owner = new Owner(network, "a", 1);
+        for (let i = 0; i < before; i++)
+          await owner.run(set(`k${i % 40}`, "x".repeat(i % 7 === 0 ? 30_000 : i)));
+        let random = seed;
+        network.trouble = () => {
+          random = (random * 1_103_515_245 + 12_345) % 2 ** 31;
+          return random % 11 === 0 ? "lost" : random % 13 === 0 ? "unanswered" : "none";
+        };
+        const filled = owner.fill(node.member);
+        const answers: Promise<unknown>[] = [];
+        for (const [i, [kind, name]] of steps.entries()) {
+          if (kind === "turn") await turn();
+          else answers.push(owner.run(command([kind, name], i)));
+        }
+        await filled;
+        answers.push(owner.run(set("last", "v")));
+        await Promise.all(answers);
+        expect(contents(node.copy!)).toEqual(contents(owner.owned.data));
+        expect(node.copy!.lsn).toBe(owner.owned.data.lsn);
+        expect(owner.owned.waiting).toBe(0);
+      },
+    ),
+    { numRuns: 60 },
+  );
+}, 60_000);
+
+test("after the owner's death a backup takes over: nothing acknowledged is missing, and the other backup is the same", async () => {
+  await fc.assert(
+    fc.asyncProperty(
+      fc.array(step, { minLength: 1, maxLength: 80 }),
+      fc.nat(),
+      fc.boolean(),
+      async (steps, seed, first) => {
+        const network = new Network();
+        const nodes = [network.add("b"), network.add("c")];
+        const owner = new Owner(network, "a", 1);
+        for (const node of nodes) await owner.fill(node.member);
+        let random = seed;
+        network.trouble = () => {
+          random = (random * 1_103_515_245 + 12_345) % 2 ** 31;
+          return random % 4 === 0 ? "lost" : random % 5 === 0 ? "unanswered" : "none";
+        };
+        /** By key, what its commands leave behind, from the last one that was acknowledged on. */
+        const possible = new Map<string, { step: number; value: string | undefined }[]>();
+        for (const [i, [kind, name]] of steps.entries()) {
+          if (kind === "turn") await turn();
+          else {
+            const now = command([kind, name], i);
+            const before = possible.get(name) ?? [{ step: -1, value: undefined }];
+            const given = now.values[0]?.buffer.toString();
+            const value = kind === "append" ? (before.at(-1)!.value ?? "") + given : given;
+            possible.set(name, [...before, { step: i, value }]);
+            // One of the routers has only ever written once.
+            const receipt = { origin: i === 3 ? "r" : `r${i % 2}`, sequence: i + 1, oldest: 0 };
+            void owner.run(now, undefined, receipt).then((answer) => {
+              if (answer instanceof RingcacheError) return;
+              possible.set(
+                name,
+                possible.get(name)!.filter((one) => one.step >= i),
+              );
+            });
+          }
+        }
+        owner.owned.close(new RingcacheError("CLOSED", "dead", { outcome: "unknown" }));
+        network.trouble = () => "none";
+        await turn();
+        network.trouble = () => {
+          random = (random * 1_103_515_245 + 12_345) % 2 ** 31;
+          return random % 5 === 0 ? "lost" : random % 7 === 0 ? "unanswered" : "none";
+        };
+        const [next, other] = first ? [nodes[0]!, nodes[1]!] : [nodes[1]!, nodes[0]!];
+        const copy = next.copies.take(partition)!;
+        const successor = new Owner(network, next.member.id, 2, copy, copy.tail);
+        other.since = 2;
+        const before = stateOf(other.copy!);
+        const after = stateOf(copy);
+        other.served = () => expect([before, after]).toContainEqual(stateOf(other.copy!));
+        await successor.resume(other.member);
+        other.served = () => {};
+        network.trouble = () => "none";
+        expect(stateOf(other.copy!)).toEqual(after);
+        expect(successor.owned.isSettled).toBe(true);
+        for (const [name, values] of possible) {
+          const entry = successor.owned.data.store.get(Buffer.from(name), 0);
+          expect(values.map(({ value }) => value)).toContain(entry?.value.toString());
+        }
+        await successor.run(set("last", "v"));
+        expect(contents(other.copy!)).toEqual(contents(successor.owned.data));
+      },
+    ),
+    { numRuns: 150 },
+  );
+}, 60_000);
+
+test("an owner that handed its partition over is resumed as a backup of the next", async () => {
+  const network = new Network();
+  const a = network.add("a");
+  const b = network.add("b");
+  const owner = new Owner(network, "a", 1);
+  await owner.fill(b.member);
+  for (let i = 0; i < 50; i++) void owner.run(set(`k${i % 7}`, `v${i}`));
+  await owner.owned.until(() => owner.owned.isSettled);
+  a.copies.keep(partition, copyToKeep(owner.owned.data, 1));
+  const copy = b.copies.take(partition)!;
+  const next = new Owner(network, "b", 2, copy, copy.tail);
+  await next.resume(a.member);
+  await next.run(set("k1", "new"));
+  expect(contents(a.copy!)).toEqual(contents(next.owned.data));
+});
+
+const tagged = (key: string): Operation =>
+  putOf(Buffer.from(key), Buffer.from("v"), { tags: [Buffer.from("t")] });
+const invalidate = runOf([
+  operation(Code.invalidate, [], { flags: Invalidation.deleteTag, values: [Buffer.from("t")] }),
+]);
+const isThere = ({ store }: Partition, key: string): boolean => store.has(Buffer.from(key), 1);
+
+test("a copy that is made after a tag was invalidated shows nothing of what that has ended", async () => {
+  const network = new Network();
+  const node = network.add("b");
+  const owner = new Owner(network, "a", 1);
+  await owner.run(tagged("old"));
+  await owner.run(invalidate);
+  await owner.run(tagged("new"));
+  await owner.fill(node.member);
+  expect([isThere(node.copy!, "old"), isThere(node.copy!, "new")]).toEqual([false, true]);
+  expect(node.copy!.store.digest()).toBe(owner.owned.data.store.digest());
+  owner.owned.sweep(Date.now(), 100);
+  await owner.owned.until(() => owner.owned.isSettled);
+  expect([node.copy!.store.size, node.copy!.store.invalidations.last]).toEqual([1, 0]);
+});
+
+test.each(["the invalidation", "nothing of it"])(
+  "a new owner that has %s makes the other backup the same",
+  async (what) => {
+    const network = new Network();
+    const [b, c] = [network.add("b"), network.add("c")];
+    const owner = new Owner(network, "a", 1);
+    for (const node of [b, c]) await owner.fill(node.member);
+    await owner.run(tagged("k"));
+    network.cutFrom = "c";
+    const answers: unknown[] = [];
+    void owner.run(invalidate).then((answer) => answers.push(answer));
+    void owner.run(get("k")).then((answer) => answers.push(answer));
+    while (isThere(b.copy!, "k")) await turn();
+    expect([isThere(c.copy!, "k"), answers]).toEqual([true, []]);
+    owner.owned.close(new RingcacheError("CLOSED", "dead", { outcome: "unknown" }));
+    network.cutFrom = "";
+    const [next, other] = what === "the invalidation" ? [b, c] : [c, b];
+    const copy = next.copies.take(partition)!;
+    const successor = new Owner(network, next.member.id, 2, copy, copy.tail);
+    other.since = 2;
+    await successor.resume(other.member);
+    expect(isThere(other.copy!, "k")).toBe(next === c);
+    expect(other.copy!.store.digest()).toBe(copy.store.digest());
+  },
+);

@@ -1,0 +1,165 @@
+/** The locks of one attempt of a transaction, on the node that has the client. */
+import { RingcacheError } from "../../base/errors.ts";
+import type { Runtime, Timer } from "../../base/runtime.ts";
+import { Code, operation, type Run } from "../keyspace/operation.ts";
+import {
+  allSlots,
+  contended,
+  departedLeaseMs,
+  type LockId,
+  LockMode,
+  lockOf,
+  refused,
+  underLock,
+  unlockOf,
+} from "../protocol/lock-wire.ts";
+import type { LockScope } from "./lock-scope.ts";
+
+/** How long a transaction waits for a lock while it holds others. It doubles after each timeout, for slow networks. */
+const holdingWaitMs = { first: 250, max: 1_000 } as const;
+const rollback = operation(Code.rollback, []);
+
+export interface LockContext {
+  readonly runtime: Runtime;
+  readonly leaseMs: number;
+  /** This node has left the cluster, so its locks have the short lease. */
+  readonly hasLeft: boolean;
+  newName(): Buffer;
+  /** Resolves with the last result, or with the error. */
+  send(request: Run, timeoutMs?: number): Promise<number | RingcacheError>;
+}
+
+interface HeldLock extends LockId {
+  token: number;
+  readonly slots: Set<number>;
+}
+
+export class LockSet {
+  /** Set by the transaction. Locks are renewed only while it makes progress. */
+  hasProgressed = false;
+  /** At the last renewal, other requests were waiting for these locks. */
+  isContended = false;
+  readonly #context: LockContext;
+  /** By partition, including those that are only requested. */
+  readonly #locks = new Map<number, HeldLock>();
+  #waitMs: number = holdingWaitMs.first;
+  #renewal: Timer | undefined;
+
+  constructor(context: LockContext) {
+    this.#context = context;
+  }
+
+  /** The partition's lock, if it covers the slots. */
+  covering(partition: number, slots: readonly number[]): LockId | undefined {
+    const lock = this.#locks.get(partition);
+    if (lock === undefined) return undefined;
+    return lock.slots.has(allSlots) || slots.every((slot) => lock.slots.has(slot)) ? lock : undefined;
+  }
+
+  /** Throws if the locks aren't granted by `deadlineAtMs`, on the monotonic clock. */
+  async acquire({ byPartition }: LockScope, deadlineAtMs: number): Promise<void> {
+    this.#scheduleRenewal();
+    const wanted = [...byPartition].sort(([a], [b]) => a - b);
+    for (
+      let missing = await this.#lockAll(wanted);
+      missing !== undefined;
+      missing = await this.#lockAll(wanted)
+    ) {
+      // An unavailable partition must not block healthy ones.
+      this.#unlockFrom(0);
+      const leftMs = deadlineAtMs - this.#context.runtime.monotonicMs();
+      if (leftMs <= 0) throw new RingcacheError("DEADLINE_EXCEEDED", "the keys could not be locked in time");
+      const outcome = await this.#lock(missing, byPartition.get(missing)!, LockMode.wait, leftMs);
+      if (outcome instanceof RingcacheError) throw new RingcacheError(outcome.code, outcome.message);
+      this.#waitMs = Math.min(2 * this.#waitMs, holdingWaitMs.max);
+    }
+  }
+
+  /** Locks more slots, without waiting for other holders: out of order, that could deadlock. */
+  async extend(partition: number, slots: readonly number[]): Promise<boolean> {
+    return (await this.#lock(partition, new Set(slots), LockMode.try)) === true;
+  }
+
+  /** Resolves with the partitions whose locks have ended. */
+  async renew(): Promise<number[]> {
+    const held = [...this.#locks.values()].filter(({ token }) => token !== 0);
+    const results = await Promise.all(held.map((lock) => this.#context.send(underLock(lock, []))));
+    this.isContended = results.includes(contended);
+    return held
+      .filter((_, i) => results[i] !== 1 && results[i] !== contended)
+      .map(({ partition }) => partition);
+  }
+
+  /** Whether the writes under the partition's lock were undone. */
+  async rollBack(partition: number): Promise<boolean> {
+    this.hasProgressed = true;
+    return (await this.#context.send(underLock(this.#locks.get(partition)!, [rollback]))) === 1;
+  }
+
+  release(): void {
+    this.#renewal?.cancel();
+    this.#unlockFrom(0);
+  }
+
+  /** Tries all locks in parallel, then queues in partition order from the first conflict. Resolves with a partition that it didn't get. */
+  async #lockAll(wanted: readonly (readonly [number, Set<number>])[]): Promise<number | undefined> {
+    const tried = await Promise.all(
+      wanted.map(([partition, slots]) => this.#lock(partition, slots, LockMode.try)),
+    );
+    const unavailable = tried.findIndex((outcome) => outcome instanceof RingcacheError);
+    if (unavailable !== -1) return wanted[unavailable]![0];
+    const conflict = tried.indexOf(false);
+    if (conflict === -1) return undefined;
+    this.#unlockFrom(wanted[conflict]![0]);
+    for (const [partition, slots] of wanted.slice(conflict)) {
+      // With no other lock held, a timeout would only cost it its place in the queue.
+      const timeoutMs = this.#locks.size === 0 ? this.#context.leaseMs : this.#waitMs;
+      if ((await this.#lock(partition, slots, LockMode.queue, timeoutMs)) !== true) return partition;
+    }
+    return undefined;
+  }
+
+  async #lock(
+    partition: number,
+    slots: ReadonlySet<number>,
+    mode: LockMode,
+    timeoutMs: number = this.#waitMs,
+  ): Promise<boolean | RingcacheError> {
+    const context = this.#context;
+    const lock = this.#locks.get(partition) ?? {
+      partition,
+      name: context.newName(),
+      token: 0,
+      slots: new Set(),
+    };
+    this.#locks.set(partition, lock);
+    const token = await context.send(lockOf(lock, slots, mode, context.leaseMs), timeoutMs);
+    if (token instanceof RingcacheError) return token;
+    if (token === refused || (lock.token !== 0 && lock.token !== token)) return false;
+    lock.token = token;
+    for (const slot of slots) lock.slots.add(slot);
+    this.hasProgressed = true;
+    return true;
+  }
+
+  #unlockFrom(first: number): void {
+    for (const [partition, lock] of this.#locks) {
+      if (partition < first) continue;
+      this.#locks.delete(partition);
+      void this.#context.send(unlockOf(lock));
+    }
+  }
+
+  #scheduleRenewal(renewedAtMs: number = this.#context.runtime.monotonicMs()): void {
+    const context = this.#context;
+    this.#renewal = context.runtime.after(departedLeaseMs / 3, () => {
+      const nowMs = context.runtime.monotonicMs();
+      const isDue = context.hasLeft || (this.hasProgressed && nowMs - renewedAtMs >= context.leaseMs / 3);
+      if (isDue) {
+        this.hasProgressed = false;
+        void this.renew();
+      }
+      this.#scheduleRenewal(isDue ? nowMs : renewedAtMs);
+    });
+  }
+}

@@ -1,0 +1,46 @@
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterAll, expect, test } from "vitest";
+import { withFiles } from "./environment.ts";
+import { type Environment, parse } from "./parse.ts";
+
+const folder = mkdtempSync(join(tmpdir(), "ringcache-environment-"));
+const secret = join(folder, "secret");
+writeFileSync(secret, "hunter2\n");
+afterAll(() => rmSync(folder, { recursive: true }));
+
+function valuesOf(env: Environment) {
+  const request = parse(["start"], withFiles(env));
+  if (request.kind !== "run") throw new Error("not a command to run");
+  return request.values;
+}
+
+test("a variable that ends in _FILE names the file that holds the value, without the end of its line", () => {
+  expect(valuesOf({ RINGCACHE_REDIS_PASSWORD_FILE: secret })["redis-password"]).toBe("hunter2");
+  expect(
+    valuesOf({ RINGCACHE_REDIS_PASSWORD_FILE: "", RINGCACHE_REDIS_PASSWORD: "x" })["redis-password"],
+  ).toBe("x");
+});
+
+test("of an option that takes a file it names just that", () => {
+  expect(valuesOf({ RINGCACHE_USERS_FILE: secret }).users).toBe(secret);
+});
+
+test("a file that can't be read ends the command that needs it, and no other", () => {
+  const none = join(folder, "none");
+  expect(() => valuesOf({ RINGCACHE_NATS_FILE: none })).toThrow(/^Cannot read RINGCACHE_NATS_FILE: ENOENT/);
+  expect(valuesOf({ RINGCACHE_URL_FILE: none }).node).toBe("node-1");
+});
+
+test("what a file holds isn't shown if it is no good", () => {
+  writeFileSync(secret, "nats://user:hunter2@host:port\n");
+  let message = "";
+  try {
+    valuesOf({ RINGCACHE_NATS_FILE: secret });
+  } catch (error) {
+    message = String(error);
+  }
+  expect(message).toContain("RINGCACHE_NATS must be a NATS address");
+  expect(message).not.toContain("hunter2");
+});

@@ -1,0 +1,226 @@
+/** From the words of the command line and the environment to validated values. */
+import * as v from "valibot";
+import { nearest } from "../../config/options.ts";
+import { CommandError } from "./command-error.ts";
+import {
+  type CommandName,
+  commands,
+  type Option,
+  type OptionName,
+  optionNames,
+  options,
+  type Values,
+} from "./options.ts";
+import { cleanVariable } from "./variable.ts";
+
+export interface CommandLine {
+  readonly command: CommandName;
+  readonly operands: readonly string[];
+  readonly values: Values;
+  /** The options that were on the command line. */
+  readonly flags: ReadonlySet<OptionName>;
+  /** What the list of processes should show in place of the command line; undefined: that holds no password. */
+  readonly title: string | undefined;
+}
+
+/** What is asked for instead of running a command. */
+export type Request =
+  | ({ readonly kind: "run" } & CommandLine)
+  | { readonly kind: "help"; readonly command: CommandName | undefined }
+  | { readonly kind: "version" };
+
+export type Environment = Readonly<Record<string, string | undefined>>;
+
+/** `env`: see {@link withFiles}. Throws a {@link CommandError} of one sentence. */
+export function parse(args: readonly string[], env: Environment): Request {
+  const { words, given, help, version } = split(args);
+  const asksHelp = words[0] === "help";
+  const [word, ...operands] = asksHelp ? words.slice(1) : words;
+  // A password with a space in it leaves its second half among the arguments.
+  const mayShow = !holdsSecrets(given);
+  const command = word === undefined ? undefined : commandNamed(word, mayShow);
+  if (help || asksHelp) return { kind: "help", command };
+  if (version) return { kind: "version" };
+  const run = command ?? "start";
+  checkOperands(run, operands, mayShow);
+  const title = mayShow ? undefined : titleOf(run, given);
+  return {
+    kind: "run",
+    command: run,
+    operands,
+    values: resolve(run, given, env),
+    flags: new Set(given.keys()),
+    title,
+  };
+}
+
+function holdsSecrets(given: ReadonlyMap<OptionName, string>): boolean {
+  return [...given.keys()].some((name) => isSecret(name));
+}
+
+function isSecret(name: OptionName): boolean {
+  const { kind }: Option<unknown> = options[name];
+  return kind.isSecret === true;
+}
+
+function titleOf(command: CommandName, given: ReadonlyMap<OptionName, string>): string {
+  const shown = [...given].map(([name, value]) => `--${name}=${isSecret(name) ? "***" : value}`);
+  return ["ringcache", command, ...shown].join(" ");
+}
+
+interface Split {
+  readonly words: string[];
+  readonly given: Map<OptionName, string>;
+  help: boolean;
+  version: boolean;
+}
+
+/** A word that starts with `-` and a digit is a value, so that `set n -5` works; after `--` everything is. */
+function isFlag(word: string): boolean {
+  return /^--?[^-\d.]/.test(word);
+}
+
+function split(args: readonly string[]): Split {
+  const result: Split = { words: [], given: new Map(), help: false, version: false };
+  for (let i = 0; i < args.length; i++) {
+    const word = args[i]!;
+    if (word === "--") {
+      for (const operand of args.slice(i + 1)) result.words.push(operand);
+      break;
+    }
+    if (!isFlag(word)) {
+      result.words.push(word);
+      continue;
+    }
+    const [, flag = "", inline] = /^--?([^=]*)(?:=([\s\S]*))?$/.exec(word) ?? [];
+    if (flag === "help" || flag === "h") result.help = true;
+    else if (flag === "version" || flag === "v") result.version = true;
+    else {
+      const option = optionNamed(flag);
+      const next = args[i + 1];
+      if (options[option].kind.placeholder === "") {
+        result.given.set(option, inline ?? "true");
+      } else if (inline !== undefined) {
+        result.given.set(option, inline);
+      } else if (next !== undefined && next !== "--" && !isFlag(next)) {
+        result.given.set(option, next);
+        i++;
+      } else if (!args.some((other) => /^--?(h|help)$/.test(other))) {
+        throw new CommandError(`--${option} needs a value: ${options[option].kind.bound}.`, 2);
+      }
+    }
+  }
+  return result;
+}
+
+function optionNamed(flag: string): OptionName {
+  if (Object.hasOwn(options, flag)) return flag as OptionName;
+  const near = nearest(flag, ["help", "version", ...optionNames]);
+  const advice = near === undefined ? "`ringcache --help` lists the options" : `did you mean --${near}?`;
+  // Without a space or an equals sign the value is in it.
+  const hasValue = !/^[a-z-]{1,32}$/i.test(flag) || /^(redis-password|user)/.test(flag);
+  throw new CommandError(
+    `Unknown option${hasValue ? "" : ` --${flag}`}; ${advice}`.replace(/[^?]$/, "$&."),
+    2,
+  );
+}
+
+function commandNamed(word: string, mayShow: boolean): CommandName {
+  if (Object.hasOwn(commands, word)) return word as CommandName;
+  const near = nearest(word, Object.keys(commands));
+  const advice = near === undefined ? "`ringcache --help` lists the commands" : `did you mean "${near}"?`;
+  throw new CommandError(`Unknown command${shown(word, mayShow, " ")}; ${advice}`.replace(/[^?]$/, "$&."), 2);
+}
+
+function checkOperands(command: CommandName, operands: readonly string[], mayShow: boolean): void {
+  const wanted: readonly string[] = commands[command].operands;
+  const missing = wanted[operands.length];
+  if (wanted.at(-1)?.endsWith("...]")) return;
+  if (missing !== undefined && !missing.startsWith("[")) {
+    throw new CommandError(`\`ringcache ${[command, ...wanted].join(" ")}\`: the ${missing} is missing.`, 2);
+  }
+  const excess = operands[wanted.length];
+  if (excess !== undefined) {
+    const takes = wanted.length === 0 ? "no arguments" : `only ${wanted.join(" and ")}`;
+    throw new CommandError(
+      `\`ringcache ${command}\` takes ${takes}; ${shown(excess, mayShow) || "one"} is unexpected.`,
+      2,
+    );
+  }
+}
+
+function resolve(command: CommandName, given: ReadonlyMap<OptionName, string>, env: Environment): Values {
+  for (const name of given.keys()) {
+    const option: Option<unknown> = options[name];
+    if (!option.commands.includes(command)) {
+      const where = option.commands.map((other) => `\`${other}\``).join(", ");
+      throw new CommandError(
+        `--${name} is not an option of \`ringcache ${command}\`; it applies to ${where}.`,
+        2,
+      );
+    }
+  }
+  const values = Object.fromEntries(optionNames.map((name) => [name, readOption(name, command, given, env)]));
+  // Each entry was made by the schema of its own option.
+  const checked = values as unknown as Values;
+  if (checked.lease < 2 * checked.heartbeat) {
+    throw new CommandError(
+      `--lease (${checked.lease}ms) must be at least twice --heartbeat (${checked.heartbeat}ms).`,
+      2,
+    );
+  }
+  if (checked.users !== "" && checked["redis-password"] !== "") {
+    throw new CommandError(
+      "--redis-password can't be combined with --users: add the user `default` instead.",
+      2,
+    );
+  }
+  if (checked.role === "client" && checked.data !== "") {
+    throw new CommandError("A node with --role client stores no entries: remove --data.", 2);
+  }
+  checkTls(checked);
+  return { ...checked, json: checked.json || checked.output === "json" };
+}
+
+function checkTls(values: Values): void {
+  const { "tls-cert": cert, "tls-key": key, "tls-ca": ca, "tls-client-auth": clientAuth } = values;
+  if ((cert === "") !== (key === "")) {
+    throw new CommandError("--tls-cert and --tls-key must be set together.", 2);
+  }
+  if (values["peer-tls"] === "certificate" && (cert === "" || ca === "")) {
+    throw new CommandError("--peer-tls certificate needs --tls-cert, --tls-key and --tls-ca.", 2);
+  }
+  if (clientAuth !== "none" && (cert === "" || ca === "")) {
+    const needs = "--tls-cert, --tls-key and --tls-ca (the CA for client certificates)";
+    throw new CommandError(`--tls-client-auth ${clientAuth} needs ${needs}.`, 2);
+  }
+}
+
+function readOption(
+  name: OptionName,
+  command: CommandName,
+  given: ReadonlyMap<OptionName, string>,
+  env: Environment,
+): unknown {
+  const option: Option<unknown> = options[name];
+  // An option of another command keeps its default: a stray variable must not stop a command that ignores it.
+  const applies = option.commands.includes(command);
+  const fromEnv =
+    applies && option.env !== undefined
+      ? cleanVariable(env[option.env], option.kind) || undefined
+      : undefined;
+  const text = given.get(name) ?? fromEnv ?? option.defaultIn?.[command] ?? option.default;
+  const result = v.safeParse(option.kind.schema, text);
+  if (result.success) return result.output;
+  const source = given.has(name) ? `--${name}` : option.env;
+  throw new CommandError(
+    `${source} must be ${option.kind.bound}${shown(text, !isSecret(name), ", not ")}.`,
+    option.refusedWith ?? 2,
+  );
+}
+
+/** What was typed, in quotes after `before`. Empty if it may be a secret: with an @ it may be a URL that got to the wrong place. */
+function shown(text: string, mayShow: boolean, before = ""): string {
+  if (!mayShow || text.includes("@")) return "";
+  return before + JSON.stringify(text.length > 80 ? `${text.slice(0, 80)}…` : text);
+}

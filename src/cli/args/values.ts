@@ -1,0 +1,323 @@
+/** The kinds of value that an option can take: how each is written, read and bounded. */
+import { isIPv6 } from "node:net";
+import * as v from "valibot";
+import { machinePattern, maxMemoryBytesMin } from "../../config/config.ts";
+import type { Syntax } from "../../coordination/names.ts";
+import { parseBoolean, parseChoice } from "../../input/choice.ts";
+import { parseDurationMs, parseSeconds } from "../../input/duration.ts";
+import { parseSizeBytes } from "../../input/size.ts";
+import { withHost } from "../../input/url.ts";
+import type { Address } from "../../net/addresses.ts";
+import { buffersBytesMin } from "../../net/buffer-budget.ts";
+import { isPattern, patternsMax } from "../../users/user.ts";
+import { isUserName } from "../../users/user-lines.ts";
+
+export interface Kind<T> {
+  /** Stands for the value in the help; empty for a switch, which takes none. */
+  readonly placeholder: string;
+  readonly unit: string;
+  /** Completes the sentence "the option must be …". */
+  readonly bound: string;
+  readonly schema: v.GenericSchema<string, T>;
+  /** A value may be or contain a password: none is ever shown. */
+  readonly isSecret?: boolean;
+}
+
+export const toggle: Kind<boolean> = {
+  placeholder: "",
+  unit: "",
+  bound: "true or false",
+  schema: v.pipe(
+    v.string(),
+    v.transform((text): unknown => parseBoolean(text)),
+    v.boolean(),
+  ),
+};
+
+export function matching({ pattern, bound }: Syntax): Kind<string> {
+  return { placeholder: "NAME", unit: "", bound, schema: v.pipe(v.string(), v.regex(pattern)) };
+}
+
+/** A name that is safe inside a bucket's or a key's name; `extra` are the punctuation marks allowed. */
+export function name(extra: string, words: string): Kind<string> {
+  return {
+    placeholder: "NAME",
+    unit: "",
+    bound: `1 to 64 letters, digits, ${words}`,
+    schema: v.pipe(v.string(), v.regex(new RegExp(`^[A-Za-z0-9${extra}]{1,64}$`))),
+  };
+}
+
+export const optionalName: Kind<string> = {
+  placeholder: "NAME",
+  unit: "",
+  bound: "empty, or 1 to 64 letters, digits, `-`, `_` or `.`",
+  schema: v.pipe(v.string(), v.regex(/^[A-Za-z0-9_.-]{0,64}$/)),
+};
+
+export const optionalMachine: Kind<string> = {
+  ...optionalName,
+  bound: "empty, or 1 to 253 letters, digits, `-`, `_` or `.`",
+  schema: v.pipe(v.string(), v.regex(machinePattern)),
+};
+
+export function whole(min: number, max: number): Kind<number> {
+  return {
+    placeholder: "N",
+    unit: "",
+    bound: `a whole number from ${min} to ${max}`,
+    schema: v.pipe(v.string(), v.regex(/^\d{1,9}$/), v.transform(Number), v.minValue(min), v.maxValue(max)),
+  };
+}
+
+/** Seconds, with a fraction if need be; the server bounds the other end by the range of dates. */
+export const seconds: Kind<number> = {
+  placeholder: "SECONDS",
+  unit: "s",
+  bound: "a number of seconds, 0 or more, or a duration such as 10m",
+  schema: v.pipe(v.string(), v.transform(parseSeconds), v.finite(), v.minValue(0)),
+};
+
+/** Milliseconds from `500ms`, `1.5s` or `1m`. A number without a unit is refused: it would be read two ways. */
+export function duration(min: string, max: string): Kind<number> {
+  return {
+    placeholder: "DURATION",
+    unit: "ms, s, m or h",
+    bound: `a duration with a unit, such as 500ms, 3s or 1m, from ${min} to ${max}`,
+    schema: v.pipe(
+      v.string(),
+      v.transform((text) => Math.round(parseDurationMs(text))),
+      v.minValue(parseDurationMs(min)),
+      v.maxValue(parseDurationMs(max)),
+    ),
+  };
+}
+
+/** Bytes from `512mb`, `2gb` or, of what the machine or its container has, `50%`. */
+export const memory: Kind<number> = {
+  placeholder: "SIZE",
+  unit: "mb, gb or %",
+  bound: "a size with a unit, such as 512mb or 2gb, at least 4mb, or a percentage from 1% to 90%",
+  schema: v.pipe(v.string(), v.transform(parseSizeBytes), v.minValue(maxMemoryBytesMin)),
+};
+
+/** A size of at least {@link buffersBytesMin}, or 0 for `auto`. */
+export const buffers: Kind<number> = {
+  placeholder: "SIZE|auto",
+  unit: "mb, gb or %",
+  bound: "a size with a unit, such as 512mb or 2gb, at least 32mb, or auto",
+  schema: v.union([
+    v.pipe(
+      oneOf("auto").schema,
+      v.transform(() => 0),
+    ),
+    v.pipe(memory.schema, v.minValue(buffersBytesMin)),
+  ]),
+};
+
+export function oneOf<const T extends string>(...words: readonly T[]): Kind<T> {
+  return {
+    placeholder: words.join("|"),
+    unit: "",
+    bound: `one of ${words.join(", ")}`,
+    schema: v.pipe(
+      v.string(),
+      v.transform((text) => parseChoice(text, words)),
+      v.picklist(words),
+    ),
+  };
+}
+
+/** `:8080`, `8080`, `host:8080` or `[::1]:8080`. */
+export const address: Kind<Address> = {
+  placeholder: "[HOST]:PORT",
+  unit: "",
+  bound: "an address such as :8080, host:8080 or [::1]:8080, with a port from 0 to 65535 (0: any free port)",
+  schema: v.pipe(
+    v.string(),
+    v.transform(readAddress),
+    v.object({
+      host: v.pipe(
+        v.string(),
+        v.check((host) => host === "" || isHost(host)),
+      ),
+      port: v.pipe(v.number(), v.integer(), v.maxValue(65_535)),
+    }),
+  ),
+};
+
+/** An address to listen on, or none. */
+export const addressOrOff: Kind<Address | undefined> = {
+  ...address,
+  placeholder: "[HOST]:PORT|off",
+  bound: `${address.bound}, or off`,
+  schema: v.union([
+    // First, because 0 is a port.
+    address.schema,
+    v.pipe(
+      oneOf("off").schema,
+      v.transform(() => undefined),
+    ),
+  ]),
+};
+
+/** A separate address, or a mode of the `--redis` port. Empty: an address derived from `--redis`. */
+export const redisCluster: Kind<Address | "off" | "never" | "always" | "auto" | ""> = {
+  ...addressOrOff,
+  bound: `${address.bound}, or one of off, never, always, auto`,
+  schema: v.union([address.schema, oneOf("off", "never", "always", "auto", "").schema]),
+};
+
+/** Classes of events, as Redis has them in `notify-keyspace-events`. */
+export const eventLetters: Kind<string> = {
+  placeholder: "LETTERS",
+  unit: "",
+  bound: "`notify-keyspace-events` flags",
+  schema: v.pipe(v.string(), v.regex(/^[KEg$lshzxetdAmn]*$/)),
+};
+
+/** Anything, kept out of what is printed. */
+export const secret: Kind<string> = {
+  placeholder: "TEXT",
+  unit: "",
+  bound: "a string of up to 512 characters",
+  schema: v.pipe(v.string(), v.maxLength(512)),
+  isSecret: true,
+};
+
+function readAddress(text: string): Address {
+  const match = /^(?:\[([^\]]+)\]:|([^:[\]]*):)?(\d{1,5})$/.exec(text);
+  const [, bracketed, plain, port] = match ?? [];
+  if (bracketed !== undefined && !isIPv6(bracketed)) return { host: "", port: Number.NaN };
+  return { host: bracketed ?? plain ?? "", port: port === undefined ? Number.NaN : Number(port) };
+}
+
+function listOf(text: string): string[] {
+  return text === "" ? [] : text.split(",").map((item) => item.trim());
+}
+
+function isHost(text: string): boolean {
+  // A misplaced port, which the resolver would read as an IPv4 address.
+  if (/^[1-9]\d{0,4}$/.test(text)) return false;
+  return /^[A-Za-z0-9]([A-Za-z0-9._-]{0,251}[A-Za-z0-9])?$/.test(text) || isIPv6(text);
+}
+
+/** A folder, which is made if it isn't there; empty: none. */
+export const folder: Kind<string> = {
+  placeholder: "DIR",
+  unit: "",
+  bound: "the path of a folder",
+  schema: v.pipe(
+    v.string(),
+    v.check((path) => !path.includes("\0")),
+  ),
+};
+
+/** A file that there is; empty: none. */
+export const file: Kind<string> = { ...folder, placeholder: "FILE", bound: "the path of a file" };
+
+/** Those of keys or channels that a user may use. */
+export const patterns: Kind<readonly string[]> = {
+  placeholder: "PATTERNS",
+  unit: "",
+  bound: `up to ${patternsMax} comma-separated patterns without spaces`,
+  schema: v.pipe(
+    v.string(),
+    v.transform(listOf),
+    v.check((list) => list.length <= patternsMax && list.every(isPattern)),
+  ),
+};
+
+/** A host without a port; empty: it is chosen. */
+export const optionalHost: Kind<string> = {
+  placeholder: "HOST",
+  unit: "",
+  bound: "a host name or an IP address, without a port",
+  schema: v.pipe(
+    v.string(),
+    v.transform((text) => text.replace(/^\[(.*)\]$/, "$1")),
+    v.check((host) => host === "" || isHost(host)),
+  ),
+};
+
+/** Who calls, and perhaps the password. */
+export const credentials: Kind<string> = {
+  placeholder: "NAME[:PASSWORD]",
+  unit: "",
+  bound: "NAME or NAME:PASSWORD",
+  schema: v.pipe(
+    v.string(),
+    v.check((text) => text === "" || isUserName(text.split(":")[0]!)),
+  ),
+  isSecret: true,
+};
+
+/** Host names without ports. */
+export const hostNames: Kind<readonly string[]> = {
+  placeholder: "NAMES",
+  unit: "",
+  bound: "comma-separated host names without ports, or *",
+  schema: v.pipe(
+    v.string(),
+    v.transform(listOf),
+    v.check((names) => names.every((name) => name === "*" || isHost(name))),
+  ),
+};
+
+/** One NATS server or several, with commas between them. */
+export const natsServers: Kind<string> = {
+  placeholder: "URL",
+  unit: "",
+  bound: "a NATS address such as nats://localhost:4222, or a comma-separated list",
+  schema: v.pipe(
+    v.string(),
+    v.check((text) => text.split(",").every((server) => natsHost(server) !== undefined)),
+  ),
+  isSecret: true,
+};
+
+/** The host that a NATS server's address names; undefined if it isn't such an address. */
+function natsHost(server: string): string | undefined {
+  const match = /^(?:(?:nats|tls):\/\/)?([^/\s]+)\/?$/.exec(withHost(server.trim()));
+  if (match === null || !URL.canParse(`http://${match[1]}`)) return undefined;
+  return new URL(`http://${match[1]}`).hostname.replace(/^\[(.*)\]$/, "$1");
+}
+
+/** The address of a node's HTTP door; `localhost:8080`, `:8080` and `8080` are understood too. */
+export const httpUrl: Kind<string> = {
+  placeholder: "URL",
+  unit: "",
+  bound: "the HTTP address of a node, such as http://localhost:8080",
+  schema: v.pipe(
+    v.string(),
+    v.transform((text) => withHost(text.trim())),
+    v.transform((text) => (text.includes("://") ? text : `http://${text}`)),
+    v.check((text) => URL.canParse(text) && /^https?:\/\//i.test(text)),
+    v.transform((text) => new URL(text).href.replace(/\/+$/, "")),
+  ),
+  isSecret: true,
+};
+
+/** A valid URL as it may be shown: without user, password and query. */
+export function shownUrl(url: string): string {
+  const { protocol, host, pathname } = new URL(url);
+  return `${protocol}//${host}${pathname}`.replace(/\/+$/, "");
+}
+
+export const optionalAddress: Kind<Address | undefined> = {
+  ...address,
+  schema: v.union([
+    v.pipe(
+      v.literal(""),
+      v.transform(() => undefined),
+    ),
+    address.schema,
+  ]),
+};
+
+export const keyPattern: Kind<string> = {
+  placeholder: "PATTERN",
+  unit: "",
+  bound: "a glob pattern of 1 to 1024 bytes",
+  schema: v.pipe(v.string(), v.minLength(1), v.maxBytes(1_024)),
+};

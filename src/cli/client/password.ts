@@ -1,0 +1,67 @@
+/** A password as it is typed, which nobody else is to see, or as a program gives it. */
+
+import { toUtf8 } from "../../input/text-file.ts";
+import { passwordBytesMax } from "../../users/password.ts";
+import { CommandError } from "../args/command-error.ts";
+import type { Terminal } from "../terminal/terminal.ts";
+
+const enter = new Set(["\r", "\n", "\x04"]);
+const interrupt = "\x03";
+const erase = new Set(["\x7f", "\b"]);
+
+/** The first line of the standard input; on a terminal it is asked for, twice if it is `isNew`. Throws a {@link CommandError}. */
+export async function askPassword(terminal: Terminal, question: string, isNew = false): Promise<Buffer> {
+  if (!terminal.stdin.isTTY) return await firstLine(terminal.stdin);
+  const password = await typed(terminal, question);
+  if (isNew && password !== (await typed(terminal, "Repeat password: "))) {
+    throw new CommandError("The passwords don't match.", 1);
+  }
+  return Buffer.from(password);
+}
+
+async function firstLine(stdin: NodeJS.ReadStream): Promise<Buffer> {
+  let received: Buffer = Buffer.alloc(0);
+  let text = received;
+  for await (const chunk of stdin as AsyncIterable<Buffer>) {
+    received = Buffer.concat([received, chunk]);
+    text = toUtf8(received);
+    // Too long is too long, however much follows.
+    if (text.includes("\n") || text.length > passwordBytesMax + 2) break;
+  }
+  const end = text.indexOf("\n");
+  const line = end === -1 ? text : text.subarray(0, end);
+  return line.at(-1) === 0x0d ? line.subarray(0, -1) : line;
+}
+
+/** Without an echo. */
+function typed({ stdin, stderr }: Terminal, question: string): Promise<string> {
+  return new Promise((resolve, reject) => {
+    let password = "";
+    const end = (): void => {
+      stdin.off("data", take);
+      stdin.setRawMode(false);
+      stdin.pause();
+      stderr.write("\n");
+    };
+    const take = (bytes: Buffer): void => {
+      for (const character of bytes.toString("utf8")) {
+        if (character === interrupt) {
+          end();
+          reject(new CommandError("Nothing was changed.", 1));
+          return;
+        }
+        if (enter.has(character)) {
+          end();
+          resolve(password);
+          return;
+        }
+        password = erase.has(character) ? [...password].slice(0, -1).join("") : password + character;
+      }
+    };
+    // First: who types at once isn't to see it either.
+    stdin.setRawMode(true);
+    stdin.on("data", take);
+    stdin.resume();
+    stderr.write(question);
+  });
+}

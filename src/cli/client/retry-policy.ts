@@ -1,0 +1,57 @@
+/** Asks again, of whichever member answers, for as long as what went wrong may pass: long work outlives restarts of nodes. */
+import { messageOf } from "../../base/errors.ts";
+import { sleep } from "../../base/runtime.ts";
+import { CommandError } from "../args/command-error.ts";
+import { type ClientContext, exchange, jsonAnswer, UnreachableError } from "./client.ts";
+import { Members } from "./members.ts";
+
+const pauseMsMin = 50;
+const pauseMsMax = 1_000;
+
+/** It may go well the next time. */
+export class TransientError extends CommandError {}
+
+type Asking = Pick<ClientContext, "values" | "runtime">;
+
+export class RetryPolicy {
+  readonly #context: Asking;
+  readonly #members: Members;
+  #hasAnswered = false;
+
+  constructor(context: Asking) {
+    this.#context = context;
+    this.#members = new Members(context);
+  }
+
+  /** What `step` gives, with the address of a member; tried again until `--timeout` is over, unless nobody has ever answered. */
+  async until<T>(step: (url: string) => Promise<T>): Promise<T> {
+    const { runtime, values } = this.#context;
+    const endMs = runtime.monotonicMs() + values.timeout;
+    for (let pauseMs = pauseMsMin; ; pauseMs = Math.min(2 * pauseMs, pauseMsMax)) {
+      try {
+        return await step(this.#members.url);
+      } catch (error) {
+        const leftMs = endMs - runtime.monotonicMs();
+        const mayPass =
+          error instanceof TransientError || (error instanceof UnreachableError && this.#hasAnswered);
+        if (!mayPass || leftMs <= 0) throw error;
+        await sleep(runtime, Math.min(pauseMs, leftMs));
+        // Somebody else may answer.
+        if (error instanceof UnreachableError) await this.#members.status(leftMs).catch(() => undefined);
+      }
+    }
+  }
+
+  /** The body of the answer, 200. Throws a {@link TransientError} if the node says that it can't just now. */
+  async ask(url: string, path: string, body?: Buffer): Promise<Buffer> {
+    const answer = await exchange(this.#context, "POST", path, body, { url });
+    this.#hasAnswered = true;
+    if (answer.status === 200) return answer.body;
+    try {
+      jsonAnswer(this.#context, answer.status, answer.body, { url });
+    } catch (error) {
+      throw answer.status === 503 ? new TransientError(messageOf(error), 1) : error;
+    }
+    throw new CommandError(`The node answered with HTTP status ${answer.status}.`, 1);
+  }
+}

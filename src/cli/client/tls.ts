@@ -1,0 +1,68 @@
+/** TLS as the command line asks for it: at a node's doors, between nodes, and for the calls to them. */
+import { readFile } from "node:fs/promises";
+import type { RequestOptions } from "node:https";
+import { messageOf } from "../../base/errors.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import { normalizeLines } from "../../input/text-file.ts";
+import { openCertificates } from "../../net/tls/certificates.ts";
+import type { ServerTls } from "../../net/tls/secure-port.ts";
+import { openLinks } from "../../peers/links.ts";
+import type { Transport } from "../../peers/transport.ts";
+import type { Log } from "../../telemetry/log.ts";
+import { CommandError } from "../args/command-error.ts";
+import type { Values } from "../args/options.ts";
+
+/** What the connections of a node are protected with. */
+export interface NodeTls {
+  /** Undefined: the doors speak plain HTTP and Redis. */
+  readonly door: ServerTls | undefined;
+  readonly transport: Transport;
+  close(): void;
+}
+
+/** Throws OPTION_INVALID for files that are no good. */
+export async function openTls(values: Values, runtime: Runtime, log: Log): Promise<NodeTls> {
+  const door = await openDoorTls(values, runtime, log);
+  const { "peer-tls": peerTls, "secret-file": secretFile } = values;
+  const links = await openLinks({ peerTls, certificates: door?.certificates, secretFile, runtime, log });
+  if (secretFile !== "") process.on("SIGHUP", () => void links.reload());
+  return { door, transport: links.transport, close: links.close };
+}
+
+/** Undefined: the doors speak plain HTTP and Redis. Throws OPTION_INVALID for files that are no good. */
+export async function openDoorTls(
+  values: Values,
+  runtime: Runtime,
+  log: Log,
+): Promise<ServerTls | undefined> {
+  const { "tls-cert": cert, "tls-key": key, "tls-ca": ca, "tls-client-auth": clientAuth } = values;
+  if (cert === "") return undefined;
+  const certificates = await openCertificates({ cert, key, ca }, runtime, log);
+  // Without this the signal would end the process.
+  process.on("SIGHUP", () => void certificates.reload());
+  return { certificates, clientAuth };
+}
+
+/** What the address of a door begins with. */
+export function schemeOf(door: "http" | "redis", values: Values): string {
+  const isSecure = values["tls-cert"] !== "";
+  return `${door}${isSecure ? "s" : ""}://`;
+}
+
+/** The files for a TLS client, from the options that start with `prefix`. */
+export async function callTls(
+  values: Values,
+  prefix: "tls" | "remote" = "tls",
+): Promise<Pick<RequestOptions, "ca" | "cert" | "key">> {
+  const read = async (part: "ca" | "cert" | "key"): Promise<Buffer | undefined> => {
+    const name = `${prefix}-${part}` as const;
+    if (values[name] === "") return undefined;
+    try {
+      return normalizeLines(await readFile(values[name]));
+    } catch (cause) {
+      throw new CommandError(`--${name} can't be read: ${messageOf(cause)}.`, 1, { cause });
+    }
+  };
+  const [ca, cert, key] = await Promise.all([read("ca"), read("cert"), read("key")]);
+  return { ...(ca && { ca }), ...(cert && key && { cert, key }) };
+}

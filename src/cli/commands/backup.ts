@@ -1,0 +1,102 @@
+import { keepAlive } from "../../base/runtime.ts";
+import { decodePiece, type ExportBegin } from "../../cache/exports/chunk.ts";
+import { ExportedPartition } from "../../cache/exports/exported-partition.ts";
+import { thisRelease } from "../../config/release.ts";
+import { BackupWriter } from "../../disk/backup-file.ts";
+import { StoreMemory } from "../../storage/memory.ts";
+import { openTarget } from "../client/backup-files.ts";
+import { answer, type ClientContext } from "../client/client.ts";
+import { RetryPolicy, TransientError } from "../client/retry-policy.ts";
+import { formatDuration, Progress } from "../terminal/progress.ts";
+import { formatBytes } from "../terminal/status-view.ts";
+
+/** `ringcache backup FILE|-`: all entries of the cluster. */
+export async function backup(context: ClientContext): Promise<number> {
+  const [path = ""] = context.operands;
+  const target = await openTarget(path, context);
+  const release = keepAlive();
+  const { runtime, terminal } = context;
+  const progress = new Progress({ stream: terminal.stderr, runtime, env: terminal.env });
+  const fromMs = runtime.monotonicMs();
+  try {
+    const saved = await save(context, new BackupWriter(target.file), progress);
+    await target.done();
+    progress.clear();
+    const { entries, partitions, sizeBytes } = saved;
+    const tookMs = runtime.monotonicMs() - fromMs;
+    const what = `${entries.toLocaleString("en-US")} entries of ${partitions} partitions, ${formatBytes(sizeBytes)}`;
+    // The standard output may be the backup itself.
+    const out = target.isStdout ? context.err : context.out;
+    const data = { entries, partitions, size_bytes: sizeBytes };
+    await answer({ ...context, out }, data, `Saved ${what} in ${formatDuration(tookMs)}.\n`);
+    return 0;
+  } catch (error) {
+    await target.abandon();
+    throw error;
+  } finally {
+    progress.clear();
+    release();
+  }
+}
+
+interface Saved {
+  readonly entries: number;
+  readonly partitions: number;
+  readonly sizeBytes: number;
+}
+
+/** One partition after the other: the next is asked for when this one is written. */
+async function save(context: ClientContext, writer: BackupWriter, progress: Progress): Promise<Saved> {
+  const { runtime } = context;
+  const patience = new RetryPolicy(context);
+  const memory = new StoreMemory();
+  let entries = 0;
+  let partitions = 1;
+  for (let partition = 0; partition < partitions; partition++) {
+    const atMs = runtime.wallMs();
+    const { begin, exported } = await patience.until((url) =>
+      read(context, patience, url, partition, memory),
+    );
+    if (partition === 0) {
+      partitions = begin.partitions;
+      await writer.begin({ platform: begin.platform, partitions, release: thisRelease.release, atMs });
+    }
+    const { about } = exported;
+    await writer.add(partition, atMs, Buffer.from(JSON.stringify(about)), exported.images());
+    exported.clear();
+    entries += about.entries;
+    const text = `partitions, ${entries.toLocaleString("en-US")} entries, ${formatBytes(writer.sizeBytes)}`;
+    progress.step({ done: partition + 1, total: partitions, text });
+  }
+  await writer.end();
+  return { entries, partitions, sizeBytes: writer.sizeBytes };
+}
+
+async function read(
+  { runtime }: ClientContext,
+  patience: RetryPolicy,
+  url: string,
+  partition: number,
+  memory: StoreMemory,
+): Promise<{ begin: ExportBegin; exported: ExportedPartition }> {
+  const exported = new ExportedPartition(runtime, memory);
+  let begin: ExportBegin | undefined;
+  try {
+    for (let id = ""; ; ) {
+      const path = `/export?partition=${partition}${id === "" ? "" : `&id=${id}`}`;
+      const piece = decodePiece(await patience.ask(url, path));
+      if (piece.kind === "failed") {
+        throw new TransientError(`Partition ${partition} can't be read: ${piece.bytes.toString("utf8")}.`, 1);
+      }
+      if (piece.begin !== undefined) {
+        begin = piece.begin;
+        exported.begin(begin);
+      }
+      if (exported.add(piece)) return { begin: begin!, exported };
+      id = piece.id;
+    }
+  } catch (error) {
+    exported.clear();
+    throw error;
+  }
+}

@@ -1,0 +1,294 @@
+import type { Runtime } from "../../base/runtime.ts";
+import { CacheNode } from "../../cache/node.ts";
+import { defaultNodeConfig, maxMemoryBytesMin } from "../../config/config.ts";
+import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
+import { dashboardPages } from "../../dashboard/pages.ts";
+import { type HttpApi, startHttp } from "../../http/server.ts";
+import { type Address, formatAddress } from "../../net/addresses.ts";
+import { BufferBudget, buffersBytesOf } from "../../net/buffer-budget.ts";
+import { tcpTransport } from "../../peers/tcp.ts";
+import type { RingView } from "../../redis/cluster/ring-view.ts";
+import type { RedisServer } from "../../redis/server/server.ts";
+import type { Log } from "../../telemetry/log.ts";
+import { ProcessExposition } from "../../telemetry/metrics/process.ts";
+import { findSpans } from "../../telemetry/tracing.ts";
+import { CommandError } from "../args/command-error.ts";
+import type { Values } from "../args/options.ts";
+import { openDoorTls, schemeOf } from "../client/tls.ts";
+import { nodeControl } from "../node/control.ts";
+import { dataOf, returningNodes } from "../node/data.ts";
+import { fixHeapGrowth } from "../node/heap.ts";
+import { exitOnDefect, listenForStop, stopWithin } from "../node/lifecycle.ts";
+import { explainLoading } from "../node/loading.ts";
+import { createLog, type RootLog } from "../node/log.ts";
+import { clientsPerDoor, httpLimits } from "../node/node-config.ts";
+import { isOpen, warnIfProtected } from "../node/protected.ts";
+import { openRedis } from "../node/redis-server.ts";
+import { type ServiceSlots, slotsOf } from "../node/service-slot.ts";
+import { openUsers } from "../node/users-file.ts";
+import { LogSink } from "../terminal/log-sink.ts";
+
+const closingMs = 10_000;
+
+/** How long the nodes may take to find each other before the addresses are printed all the same. */
+const settleMs = 10_000;
+
+type Close = () => Promise<void>;
+
+/** What has been opened so far. The doors are closed first: what is under way in them needs the nodes. */
+interface Opened {
+  readonly doors: Close[];
+  readonly nodes: Close[];
+}
+
+async function closeAll({ doors, nodes }: Opened): Promise<void> {
+  await Promise.all(doors.map((close) => close()));
+  await Promise.all(nodes.map((close) => close()));
+}
+
+/** `ringcache dev`: a whole cluster in this process, for trying out and for development. */
+export async function dev(values: Values, runtime: Runtime): Promise<number> {
+  const outlet = new LogSink(1, runtime);
+  const log = await createLog({ level: values["log-level"], format: values["log-format"], outlet });
+  for (const name of ["http", "redis", "redis-cluster"] as const) {
+    const address = values[name];
+    const port = typeof address === "object" ? address.port : 0;
+    if (port + values.nodes - 1 > 65_535) {
+      throw new CommandError(`--${name} ${port} leaves no room for ${values.nodes} ports.`, 2);
+    }
+  }
+  exitOnDefect(log);
+  const stop = listenForStop(runtime, log);
+  const opened: Opened = { doors: [], nodes: [] };
+  let nodes: Reached[];
+  try {
+    nodes = await startNodes(values, runtime, log, outlet, opened);
+  } catch (error) {
+    await closeAll(opened);
+    throw error;
+  }
+  warnIfProtected(values, log);
+  outlet.write(whatToTry(nodes, values["tls-ca"]));
+  fixHeapGrowth();
+  await stop.asked;
+  await stopWithin(runtime, log, closingMs, () => closeAll(opened));
+  const left = values.data === "" ? "gone" : `in ${values.data}`;
+  outlet.write(`Stopped ${values.nodes} ${values.nodes === 1 ? "node" : "nodes"}; the data is ${left}.\n`);
+  return 0;
+}
+
+async function startNodes(
+  values: Values,
+  runtime: Runtime,
+  log: RootLog,
+  outlet: LogSink,
+  opened: Opened,
+): Promise<Reached[]> {
+  const spans = await findSpans(log);
+  const users = await openUsers(values.users, runtime, log);
+  const store = new MemoryStore(runtime);
+  const open: (HttpApi | RedisServer)[] = [];
+  const ofProcess = new ProcessExposition(runtime, { log: outlet, doors: open });
+  const doors: Doors[] = [];
+  const pages = dashboardPages(runtime);
+  const tls = await openDoorTls(values, runtime, log);
+  const clientsMax = clientsPerDoor(values.nodes * (values.redis === undefined ? 1 : 2));
+  // All ports first: with one of them taken, no node should have started.
+  for (let i = 0; i < values.nodes; i++) {
+    const slots = slotsOf(`node-${i + 1}`);
+    const { host, port } = values.http;
+    const sizeBytesMax = buffersBytesOf(values["max-buffers"], values["max-memory"] / values.nodes);
+    const budget = new BufferBudget({ sizeBytesMax, runtime, log });
+    const doorsOfNode: Doors = {
+      slots,
+      budget,
+      port: 0,
+      redis: undefined,
+      node: undefined,
+      closings: [],
+    };
+    const node = (): CacheNode | undefined => doorsOfNode.node;
+    const http = await startHttp({
+      host,
+      port: port === 0 ? 0 : port + i,
+      budget,
+      door: slots.http,
+      log,
+      runtime,
+      users,
+      isInsecure: isOpen(values),
+      hosts: values.host,
+      isDev: true,
+      limits: httpLimits(values["request-deadline"], clientsMax),
+      moreMetrics: () => ofProcess.text(),
+      pages,
+      control: nodeControl(
+        values,
+        node,
+        () => void leave(doorsOfNode, log.child({ node: slots.http.nodeId })),
+      ),
+      spans,
+      tls,
+    });
+    open.push(http);
+    opened.doors.push(() => http.close());
+    doorsOfNode.port = http.port;
+    doorsOfNode.closings.push(() => http.close());
+    doors.push(doorsOfNode);
+    const ring = (): RingView | undefined => node()?.ring;
+    const redis = await openRedis(
+      values,
+      runtime,
+      log,
+      slots.redis,
+      ring,
+      { clientsMax, budget, tls, users },
+      i,
+    );
+    if (redis === undefined) continue;
+    slots.http.redisPort = redis.port;
+    open.push(redis);
+    opened.doors.push(() => redis.close());
+    doorsOfNode.closings.push(() => redis.close());
+    doorsOfNode.redis = redis;
+  }
+  const host = values.http.host === "" ? "localhost" : values.http.host;
+  const start = async (doorsOfNode: Doors): Promise<void> => {
+    const { slots, budget, port, redis } = doorsOfNode;
+    const coordination = new MemoryCoordination(store);
+    const node = await CacheNode.start({
+      config: {
+        ...defaultNodeConfig,
+        node: slots.http.nodeId,
+        platform: values.platform,
+        partitions: values.partitions,
+        backups: values.backups,
+        maxMemoryBytes: Math.max(Math.floor(values["max-memory"] / values.nodes), maxMemoryBytesMin),
+        eviction: values.eviction,
+        peerHost: "127.0.0.1",
+        advertiseHost: "127.0.0.1",
+        advertiseHttp: formatAddress({ host, port }),
+        advertiseRedisCluster: reachedHere(redis?.cluster),
+        requestDeadlineMs: values["request-deadline"],
+        heartbeatMs: values.heartbeat,
+        leaseMs: values.lease,
+        drainTimeoutMs: values["drain-timeout"],
+        recoveryWaitMs: values["recovery-wait"],
+        readyTimeoutMs: values["ready-timeout"],
+        slowLogThresholdMs: values["slow-log-threshold"],
+      },
+      coordination,
+      runtime,
+      transport: tcpTransport,
+      spans,
+      budget,
+      log: log.child({ node: slots.http.nodeId }),
+      data: dataOf(values, slots.http.nodeId, log, (look) => explainLoading(slots, look)),
+    });
+    opened.nodes.push(async () => {
+      // Nothing to hand over to: all nodes end together.
+      await node.close();
+      await coordination.close();
+    });
+    slots.fill(node);
+    doorsOfNode.node = node;
+  };
+  const returning = await returningNodes(
+    values,
+    doors.map(({ slots }) => slots.http.nodeId),
+  );
+  // A new node that came first would found another cluster.
+  for (const isReturning of [true, false]) {
+    const group = doors.filter(({ slots }) => returning.has(slots.http.nodeId) === isReturning);
+    // Every start has ended, well or not, before anything is closed again.
+    const failed = (await Promise.allSettled(group.map(start))).find(
+      (result) => result.status === "rejected",
+    );
+    if (failed !== undefined) throw failed.reason;
+  }
+  const first = doors[0]?.node;
+  await first?.ring.waitForNodes(values.nodes, settleMs).catch(() => undefined);
+  await first?.ring.waitForPartitions(settleMs).catch(() => undefined);
+  return doors.map(({ port, redis }) => ({
+    url: `${schemeOf("http", values)}${formatAddress({ host, port })}`,
+    redis: reachedHere(redis),
+  }));
+}
+
+/** Empty if there is no such door. */
+function reachedHere(door: Address | undefined): string {
+  return door === undefined ? "" : formatAddress({ host: door.host || "localhost", port: door.port });
+}
+
+/** The doors of one node, opened before it; and the node. */
+interface Doors {
+  readonly slots: ServiceSlots;
+  readonly budget: BufferBudget;
+  port: number;
+  redis: RedisServer | undefined;
+  node: CacheNode | undefined;
+  readonly closings: Close[];
+}
+
+/** One node leaves, and the others go on. */
+async function leave({ node, closings }: Doors, log: Log): Promise<void> {
+  if (node === undefined || node.ring.state !== "open") return;
+  log.info({ event: "stopping", by: "drain" }, "leaving the ring");
+  await node.evacuate();
+  await Promise.all(closings.map((close) => close()));
+  await node.leave();
+  log.info({ event: "stopped" }, "stopped");
+}
+
+/** Where a node is reached; `redis` `host:port`, empty if it has no such door. */
+interface Reached {
+  readonly url: string;
+  readonly redis: string;
+}
+
+/** The walk-through of a running cluster, with addresses that can be pasted. `ca`: whom to trust if its doors speak TLS. */
+function whatToTry(nodes: readonly Reached[], ca: string): string {
+  const urls = nodes.map(({ url }) => url);
+  const [first = ""] = urls;
+  const second = urls[1] ?? first;
+  const third = urls[2] ?? second;
+  const redis = nodes.find((node) => node.redis !== "")?.redis;
+  const isSecure = first.startsWith("https:");
+  const curl = isSecure && ca !== "" ? `curl --cacert ${ca}` : "curl";
+  const redisCli = isSecure ? `redis-cli --tls${ca === "" ? "" : ` --cacert ${ca}`}` : "redis-cli";
+  return `
+A cluster of ${urls.length} ${urls.length === 1 ? "node" : "nodes"} runs in this process:
+${nodes.map(({ url, redis }, i) => `  node-${i + 1}  ${url}${redis === "" ? "" : `  redis${isSecure ? "s" : ""}://${redis}`}`).join("\n")}
+
+The dashboard: ${first}/
+
+Try, in another terminal:
+
+  # Set a value (any node will do: it routes to the owner of the key)
+  ${curl} -X POST ${first}/set \\
+    -H "Content-Type: application/json" \\
+    -d '{"key":"user:1","value":"Alice"}'
+
+  # Get the value (from any node)
+  ${curl} ${second}/get?key=user:1
+
+  # Check which node owns a key
+  ${curl} ${first}/owner?key=user:1
+
+  # Delete a value
+  ${curl} -X DELETE ${third}/delete?key=user:1
+
+  # View cache statistics
+  ${curl} ${first}/stats
+${
+  redis === undefined
+    ? ""
+    : `
+  # The same cache, with any Redis client
+  ${redisCli} -p ${redis.slice(redis.lastIndexOf(":") + 1)} set user:2 Bob
+`
+}
+Ctrl-C stops it.
+
+`;
+}

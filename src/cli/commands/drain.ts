@@ -1,0 +1,164 @@
+import { keepAlive, sleep } from "../../base/runtime.ts";
+import type { StatusReport } from "../../cache/reports/report.ts";
+import { CommandError } from "../args/command-error.ts";
+import { answer, ask, type ClientContext, UnreachableError } from "../client/client.ts";
+import { Members } from "../client/members.ts";
+import { formatDuration, Progress } from "../terminal/progress.ts";
+
+const pollMs = 200;
+/** How long members are looked for that say how far it is. */
+const lookMsMax = 10_000;
+/** How long one request waits for the end; the node closes what waits for two minutes. */
+const waitMsMax = 60_000;
+/** How long the node's last word is waited for once it has left: it was sent before. */
+const lastWordMs = 1_000;
+
+/** What the node says when it is asked to leave. */
+interface Accepted {
+  readonly node: string;
+  readonly partitions: number;
+  readonly backups: number;
+}
+
+/** The node's last word: whether it had handed everything over; `unknown`: it ended without one. */
+type LastWord = "drained" | "cut-short" | "unknown";
+
+/** `ringcache drain`: exit code 0 once the node has left with nothing left to hand over. */
+export async function drain(context: ClientContext): Promise<number> {
+  const release = keepAlive();
+  const operation = new Drain(context);
+  try {
+    return await operation.run();
+  } finally {
+    operation.end();
+    release();
+  }
+}
+
+class Drain {
+  readonly #context: ClientContext;
+  readonly #members: Members;
+  readonly #progress: Progress;
+  readonly #fromMs: number;
+  #node = "";
+  /** How much there was to hand over, and how much there was when it was looked at last. */
+  #total = 0;
+  #left = 0;
+  #over = false;
+
+  constructor(context: ClientContext) {
+    const { runtime, terminal } = context;
+    this.#context = context;
+    this.#members = new Members(context);
+    this.#progress = new Progress({ stream: terminal.stderr, runtime, env: terminal.env });
+    this.#fromMs = runtime.monotonicMs();
+  }
+
+  get #elapsedMs(): number {
+    return this.#context.runtime.monotonicMs() - this.#fromMs;
+  }
+
+  async run(): Promise<number> {
+    const { values, runtime } = this.#context;
+    // Before it is asked: it may be gone by the time that its answer has been read.
+    const first = await this.#members.status(values.timeout);
+    const isAlone = first.members.filter(({ dead, leaving }) => dead === "" && !leaving).length <= 1;
+    const { body } = await ask(this.#context, "POST", "/drain", { accepted: [202] });
+    const { node, partitions, backups } = body as unknown as Accepted;
+    this.#node = node;
+    this.#total = partitions + backups;
+    const word = this.#lastWord();
+    await this.#untilItHasLeft(memberOf(first, node)?.peer);
+    const said = await Promise.race([word, sleep(runtime, lastWordMs).then((): LastWord => "unknown")]);
+    this.#progress.clear();
+    if (first.clients?.some(({ id }) => id === node) === true) {
+      await answer(
+        this.#context,
+        { node, left: true },
+        `${node} has left: it was a client and held no data.\n`,
+      );
+      return 0;
+    }
+    if (!isAlone) this.#check(said);
+    const what = isAlone
+      ? `it was the last node, so its entries are ${memberOf(first, node)?.disk ? "on its disk only" : "gone"}`
+      : `${held(this.#total)} handed over in ${formatDuration(this.#elapsedMs)}`;
+    const handedOver = isAlone ? 0 : this.#total;
+    await answer(
+      this.#context,
+      { node, left: true, handed_over: handedOver },
+      `${node} has left: ${what}.\n`,
+    );
+    return 0;
+  }
+
+  end(): void {
+    this.#over = true;
+    this.#progress.clear();
+  }
+
+  /** Throws unless it had handed everything over. */
+  #check(said: LastWord): void {
+    if (said === "drained" || (said === "unknown" && this.#left === 0)) return;
+    throw new CommandError(
+      said === "cut-short"
+        ? `${this.#node} has left, but its --drain-timeout expired before everything was handed over: ${held(this.#left)} left.`
+        : `${this.#node} exited before completing the handover: ${held(this.#left)} left at its last report.`,
+      1,
+    );
+  }
+
+  /** Resolves when it is no member any more, or nobody answers any more. */
+  async #untilItHasLeft(peer: string | undefined): Promise<void> {
+    const { values, runtime } = this.#context;
+    this.#left = this.#total;
+    for (;;) {
+      const report = await this.#look();
+      const self = report && memberOf(report, this.#node);
+      // One that is there again at another address is a new process, and one that is dead hands nothing over.
+      if (self === undefined || self.peer !== peer || self.dead !== "") return;
+      this.#left = self.partitions + self.backups;
+      const done = Math.max(this.#total - this.#left, 0);
+      this.#progress.step({ done, total: this.#total, text: "partitions and replicas handed over" });
+      if (this.#elapsedMs >= values.timeout) {
+        const time = formatDuration(values.timeout);
+        throw new CommandError(
+          `${this.#node} has not left within ${time}: ${held(this.#left)} left to hand over. The drain continues in the background.`,
+          1,
+        );
+      }
+      await sleep(runtime, pollMs);
+    }
+  }
+
+  /** Undefined: nobody answers any more. */
+  async #look(): Promise<StatusReport | undefined> {
+    try {
+      return await this.#members.status(lookMsMax);
+    } catch (error) {
+      if (error instanceof CommandError) return undefined;
+      throw error;
+    }
+  }
+
+  async #lastWord(): Promise<LastWord> {
+    while (!this.#over) {
+      try {
+        const { body } = await ask(this.#context, "POST", "/drain?wait=true", { timeoutMs: waitMsMax });
+        return body.drained === true ? "drained" : "cut-short";
+      } catch (error) {
+        if (!(error instanceof CommandError)) throw error;
+        if (!(error instanceof UnreachableError) || !error.timedOut) break;
+      }
+    }
+    return "unknown";
+  }
+}
+
+function memberOf(report: StatusReport, node: string): StatusReport["members"][number] | undefined {
+  return report.members.find(({ id }) => id === node);
+}
+
+function held(count: number): string {
+  return `${count} ${count === 1 ? "partition or replica" : "partitions and replicas"}`;
+}

@@ -1,0 +1,59 @@
+import { createInterface } from "node:readline/promises";
+import type { StatusReport } from "../../cache/reports/report.ts";
+import { answer, ask, type ClientContext } from "../client/client.ts";
+
+/**
+ * `ringcache recover [--accept-loss] [NODE...]`: says for whom partitions wait, or that those nodes never come back. Exit code 0 if no partition waits, or once
+ * those nodes aren't waited for any more.
+ */
+export async function recover(context: ClientContext): Promise<number> {
+  const { operands, values } = context;
+  const { body } = await ask(context, "GET", "/status");
+  const { members, unowned_partitions: waiting } = body as unknown as StatusReport;
+  const dead = members
+    .filter((member) => member.dead !== "")
+    .map(({ id }) => id)
+    .sort();
+  if (waiting === 0 && operands.length === 0) {
+    await answer(context, { waiting_partitions: 0, dead }, "No partitions are waiting for a node.\n");
+    return 0;
+  }
+  const state = `${waiting} partitions are unavailable, waiting for ${listOf(dead) || "a node that may have just died"}.`;
+  if (!values["accept-loss"]) {
+    await answer(
+      context,
+      { waiting_partitions: waiting, dead },
+      `${state}\nStart those nodes with their disks. \`ringcache recover --accept-loss [NODE...]\` abandons nodes that are permanently lost.\n`,
+    );
+    return 1;
+  }
+  const lost = operands.length > 0 ? operands : dead;
+  if (!(await isMeant(context, state, lost))) return 1;
+  for (const node of lost) {
+    const { body } = await ask(context, "POST", `/forget?node=${encodeURIComponent(node)}`);
+    await answer(context, body, `The cluster no longer waits for ${node}.\n`);
+  }
+  return lost.length > 0 ? 0 : 1;
+}
+
+/** Asks whoever sits at a terminal; a script has said all that there is to say. */
+async function isMeant(
+  { terminal: { stdin, stderr } }: ClientContext,
+  state: string,
+  lost: readonly string[],
+): Promise<boolean> {
+  if (lost.length === 0 || !stdin.isTTY || !stderr.isTTY) return true;
+  const terminal = createInterface({ input: stdin, output: stderr });
+  try {
+    const answer = await terminal.question(
+      `${state}\nIf you give up ${listOf(lost)}, partitions with no other replica restart empty. Their entries are lost to the cluster.\nGive up ${listOf(lost)}? Type yes: `,
+    );
+    return answer.trim().toLowerCase() === "yes";
+  } finally {
+    terminal.close();
+  }
+}
+
+function listOf(ids: readonly string[]): string {
+  return new Intl.ListFormat("en").format(ids);
+}

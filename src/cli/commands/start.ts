@@ -1,0 +1,192 @@
+import type { Runtime } from "../../base/runtime.ts";
+import { CacheNode } from "../../cache/node.ts";
+import type { DataOptions } from "../../cache/persistence/persistence.ts";
+import type { NodeConfig } from "../../config/config.ts";
+import { dashboardPages } from "../../dashboard/pages.ts";
+import { type HttpApi, startHttp } from "../../http/server.ts";
+import { BufferBudget, buffersBytesOf } from "../../net/buffer-budget.ts";
+import type { RedisServer } from "../../redis/server/server.ts";
+import { openHosts, openNats, partitionsOf, ringBucketOf } from "../../ring/join.ts";
+import { Startup } from "../../ring/startup.ts";
+import type { Log } from "../../telemetry/log.ts";
+import { ProcessExposition } from "../../telemetry/metrics/process.ts";
+import { findSpans } from "../../telemetry/tracing.ts";
+import type { Values } from "../args/options.ts";
+import { openTls, schemeOf } from "../client/tls.ts";
+import { nodeControl } from "../node/control.ts";
+import { dataOf } from "../node/data.ts";
+import { fixHeapGrowth } from "../node/heap.ts";
+import { exitOnDefect, listenForStop, stopWithin } from "../node/lifecycle.ts";
+import { explainLoading, showLoading } from "../node/loading.ts";
+import { createLog } from "../node/log.ts";
+import { natsOptionsOf } from "../node/nats-options.ts";
+import { clientsPerDoor, httpLimits, nodeConfig, reachedAt } from "../node/node-config.ts";
+import { isOpen, warnIfProtected } from "../node/protected.ts";
+import { openRedis } from "../node/redis-server.ts";
+import { slotsOf } from "../node/service-slot.ts";
+import { openUsers } from "../node/users-file.ts";
+import { LogSink } from "../terminal/log-sink.ts";
+
+/** What has asked the node to stop, and with which code it ends then: EX_IOERR of `sysexits.h`. */
+const diskFailed = "disk";
+const drainAsked = "drain";
+const diskFailedCode = 74;
+/** Beyond the drain itself: writes to a NATS that is gone run into their time-outs, HTTP answers what is under way. */
+const closingMs = 30_000;
+
+/** `ringcache start`: joins the cluster and serves until a signal, then hands everything over and leaves. */
+export async function start(values: Values, runtime: Runtime): Promise<number> {
+  const outlet = new LogSink(1, runtime);
+  const { "log-level": level, "log-format": format } = values;
+  const log = (await createLog({ level, format, outlet })).child({ node: values.node });
+  exitOnDefect(log);
+  const stop = listenForStop(runtime, log);
+  const startup = new Startup({ runtime, log, timeoutMs: values["start-timeout"] });
+  void stop.asked.then(() => startup.abort());
+  let running: Running;
+  try {
+    running = await startNode(values, runtime, log, outlet, startup, (by) => stop.ask(by));
+  } catch (error) {
+    if (!startup.isAborted) throw error;
+    log.info({ event: "stopped" }, "stopped before the node had joined");
+    return 0;
+  }
+  const { config, redis } = running;
+  const { advertiseHttp: http, advertiseRedisCluster: redisCluster, platform } = config;
+  const doors = {
+    http,
+    ...(redis !== undefined && { redis: reachedAt(redis, config.advertiseHost) }),
+    ...(redisCluster !== "" && { redisCluster }),
+  };
+  log.info(
+    { event: "serving", ...doors, platform, nats: running.location },
+    `serving on ${schemeOf("http", values)}${http}${doors.redis === undefined ? "" : ` and ${schemeOf("redis", values)}${doors.redis}`}`,
+  );
+  warnIfProtected(values, log);
+  void running.ready.then(tellSupervisor);
+  fixHeapGrowth();
+  const by = await stop.asked;
+  const isDiskFailure = by === diskFailed;
+  log.info({ event: "stopping", by }, "leaving the ring; a second signal stops at once");
+  await stopWithin(runtime, log, config.drainTimeoutMs + closingMs, () => running.stop(by === drainAsked));
+  log.info({ event: "stopped" }, "stopped");
+  return isDiskFailure ? diskFailedCode : 0;
+}
+
+/** PM2's `wait_ready` waits for this message; without such a parent there is no channel. */
+function tellSupervisor(): void {
+  if (process.connected) process.send?.("ready");
+}
+
+interface Running {
+  readonly config: NodeConfig;
+  readonly redis: RedisServer | undefined;
+  readonly location: string;
+  /** See {@link CacheNode.whenReady}. */
+  readonly ready: Promise<void>;
+  /** `isForGood`: what its disk has is handed over, too. */
+  stop(isForGood: boolean): Promise<void>;
+}
+
+/** Whatever was opened is closed again if a later step fails. */
+async function startNode(
+  values: Values,
+  runtime: Runtime,
+  log: Log,
+  outlet: LogSink,
+  startup: Startup,
+  leave: (by: string) => void,
+): Promise<Running> {
+  const opened: (() => Promise<void>)[] = [];
+  let node: CacheNode | undefined;
+  try {
+    const spans = await findSpans(log);
+    const users = await openUsers(values.users, runtime, log);
+    const tls = await openTls(values, runtime, log);
+    opened.push(async () => tls.close());
+    const coordination = await openNats({ ...natsOptionsOf(values), runtime, log }, startup);
+    opened.push(() => coordination.close());
+    const doors = slotsOf(values.node);
+    const clientsMax = clientsPerDoor(values.redis === undefined ? 1 : 2);
+    const open: (HttpApi | RedisServer)[] = [];
+    const ofProcess = new ProcessExposition(runtime, { log: outlet, doors: open });
+    const sizeBytesMax = buffersBytesOf(values["max-buffers"], values["max-memory"]);
+    const budget = new BufferBudget({ sizeBytesMax, runtime, log });
+    const http = await startHttp({
+      ...values.http,
+      budget,
+      door: doors.http,
+      log,
+      runtime,
+      users,
+      isInsecure: isOpen(values),
+      hosts: values.host,
+      limits: httpLimits(values["request-deadline"], clientsMax),
+      pages: dashboardPages(runtime),
+      control: nodeControl(
+        values,
+        () => node,
+        () => leave(drainAsked),
+      ),
+      moreMetrics: () => ofProcess.text(),
+      spans,
+      tls: tls.door,
+    });
+    open.push(http);
+    opened.push(() => http.close());
+    const redis = await openRedis(values, runtime, log, doors.redis, () => node?.ring, {
+      clientsMax,
+      budget,
+      tls: tls.door,
+      users,
+    });
+    doors.http.redisPort = redis?.port;
+    if (redis !== undefined) open.push(redis);
+    opened.push(async () => redis?.close());
+    const given = { advertiseHost: values.advertise, peerHost: values["peer-port"].host };
+    const hosts = await openHosts(given, coordination, startup);
+    const asked = nodeConfig(values, { host: values.http.host, port: http.port }, redis?.cluster, hosts);
+    const isClient = asked.role === "client";
+    const partitions = isClient
+      ? await partitionsOf(asked.platform, coordination, startup)
+      : asked.partitions;
+    const config = { ...asked, partitions };
+    if (users !== undefined) {
+      const bucket = await ringBucketOf(config.platform, coordination, startup);
+      await startup.within("the list of revoked tokens", users.signOuts.follow(bucket));
+    }
+    const loading: DataOptions["loading"] = (look) => {
+      explainLoading(doors, look);
+      void showLoading(look, outlet, runtime);
+    };
+    const joined = await CacheNode.start({
+      config,
+      coordination,
+      runtime,
+      transport: tls.transport,
+      log,
+      spans,
+      startup,
+      data: dataOf(values, "", log, loading, () => leave(diskFailed)),
+    });
+    node = joined;
+    doors.fill(node);
+    return {
+      config,
+      redis,
+      location: coordination.location,
+      ready: joined.whenReady(),
+      async stop(isForGood) {
+        // The doors stay open while the node drains: what still comes in is carried out at the new owners.
+        await (isForGood ? joined.evacuate() : joined.drain());
+        await Promise.all([http.close(), redis?.close()]);
+        await joined.leave();
+        await coordination.close();
+        tls.close();
+      },
+    };
+  } catch (error) {
+    for (const close of opened.reverse()) await close();
+    throw error;
+  }
+}

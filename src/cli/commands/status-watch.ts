@@ -1,0 +1,194 @@
+/** `ringcache status --watch`: the same, refreshed in place, for as long as any member answers and longer. */
+import { keepAlive, sleep } from "../../base/runtime.ts";
+import { CommandError } from "../args/command-error.ts";
+import { shownUrl } from "../args/values.ts";
+import type { ClientContext } from "../client/client.ts";
+import type { Members } from "../client/members.ts";
+import { viewOfNode } from "../terminal/node-view.ts";
+import { formatDuration, hasColours } from "../terminal/progress.ts";
+import { type Choice, type Key, Screen } from "../terminal/screen.ts";
+import { asJson, isHealthy, type Shown, type View, viewOf } from "../terminal/status-view.ts";
+
+const everyMs = 1_000;
+/** How long members are looked for before the screen says that none answers. */
+const lookMsMax = 4_000;
+
+const keysOfNodes = "l load  m memory  p latency  n name  h hottest keys  ↑ ↓ Enter one node  q quit";
+const keysOfNode = "Esc back  q quit";
+
+export interface Notice {
+  /** For how long nobody has answered; 0: somebody does. */
+  readonly silentMs: number;
+  /** Who answers, and who was asked for it. */
+  readonly url: string;
+  readonly askedUrl: string;
+}
+
+/** What is above the table when something is to be said about who answers. */
+export function noticeLine({ silentMs, url, askedUrl }: Notice): string {
+  if (silentMs > 0) return `NO RESPONSE since ${formatDuration(silentMs)}; showing stale data; retrying`;
+  return url === askedUrl
+    ? `from ${shownUrl(url)}`
+    : `from ${shownUrl(url)}, as ${shownUrl(askedUrl)} doesn't answer`;
+}
+
+/**
+ * At most `height` lines: the facts, the less important ones only if there is room, and as much of the table as fits, with the row `at` in it. That one is marked;
+ * -1: none is.
+ */
+export function screenLines(
+  header: readonly string[],
+  { facts, brief, head, rows }: View,
+  at: number,
+  height: number,
+): readonly string[] {
+  const kept = [...facts];
+  const above = (): string[] => [...header, ...kept, "", head];
+  for (let i = kept.length - 1; i >= 0 && above().length + rows.length > height; i--) {
+    if (!brief.includes(kept[i]!)) kept.splice(i, 1);
+  }
+  const marked = rows.map((row, i) => (i === at ? `\x1b[7m${row}\x1b[0m` : row));
+  const room = height - above().length;
+  if (rows.length <= room) return [...above(), ...marked];
+  const count = Math.max(room - 1, 0);
+  const from = Math.min(Math.max(at - Math.floor(count / 2), 0), rows.length - count);
+  const where =
+    count === 0 ? `${rows.length} lines don't fit` : `${from + 1} to ${from + count} of ${rows.length}`;
+  const lines = [...above().slice(0, Math.max(height - 1, 0)), ...marked.slice(from, from + count), where];
+  return lines.slice(0, height);
+}
+
+export class StatusWatch {
+  readonly #context: ClientContext;
+  readonly #members: Members;
+  readonly #askedUrl: string;
+  #shown: Shown;
+  #answeredMs: number;
+  #silent = false;
+  /** The row of the table that is marked; -1: none. */
+  #at = -1;
+  #choice: Choice | undefined;
+  /** The node that is shown alone. */
+  #node: string | undefined;
+  #quit: () => void = () => {};
+  #screen: Screen | undefined;
+
+  constructor(context: ClientContext, members: Members, shown: Shown) {
+    this.#context = context;
+    this.#members = members;
+    this.#askedUrl = context.values.url;
+    this.#shown = shown;
+    this.#answeredMs = context.runtime.monotonicMs();
+  }
+
+  /** Resolves when it is told to quit, with the exit code of the last report. */
+  async run(): Promise<number> {
+    const quit = new Promise<void>((resolve) => {
+      this.#quit = resolve;
+    });
+    let over = false;
+    const screen = new Screen(this.#context.terminal, {
+      key: (key) => this.#key(key),
+      resized: () => this.#draw(),
+    });
+    this.#screen = screen;
+    const release = keepAlive();
+    try {
+      this.#draw();
+      const refreshing = (async () => {
+        while (!over) {
+          await sleep(this.#context.runtime, everyMs);
+          if (!over) await this.#refresh();
+        }
+      })();
+      await Promise.race([quit, refreshing]);
+    } finally {
+      over = true;
+      screen.close();
+      release();
+    }
+    return isHealthy(this.#shown.report) && !this.#silent ? 0 : 1;
+  }
+
+  async #refresh(): Promise<void> {
+    try {
+      this.#shown = await this.#members.look(lookMsMax);
+      this.#answeredMs = this.#context.runtime.monotonicMs();
+      this.#silent = false;
+    } catch (error) {
+      if (!(error instanceof CommandError)) throw error;
+      this.#silent = true;
+    }
+    this.#draw();
+  }
+
+  #key(key: Key): void {
+    const page = Math.max((this.#screen?.rows ?? 24) - 20, 1);
+    const steps: Partial<Record<Key, number>> = { up: -1, down: 1, "page-up": -page, "page-down": page };
+    const { nodes, rows } = this.#view();
+    if (key === "quit") this.#quit();
+    else if (key === "back") this.#node = undefined;
+    else if (key === "open") this.#node ??= nodes[Math.max(this.#at, 0)];
+    else if (key === "top") this.#at = 0;
+    else if (steps[key] !== undefined) {
+      this.#at = Math.min(Math.max(this.#at + steps[key], 0), rows.length - 1);
+    } else {
+      this.#choice = key as Choice;
+      this.#node = undefined;
+      this.#at = -1;
+    }
+    this.#draw();
+  }
+
+  /** A line that fills the last column would be wrapped, or lose its end. */
+  get #columns(): number {
+    return Math.max((this.#screen?.columns ?? 80) - 1, 20);
+  }
+
+  #view(): View {
+    const { stdout, env } = this.#context.terminal;
+    const options = { colours: hasColours(stdout, env), columns: this.#columns, choice: this.#choice };
+    return this.#node === undefined
+      ? viewOf(this.#shown, options)
+      : viewOfNode(this.#shown, this.#node, options);
+  }
+
+  #draw(): void {
+    const screen = this.#screen;
+    if (screen === undefined) return;
+    const silentMs = this.#silent ? this.#context.runtime.monotonicMs() - this.#answeredMs : 0;
+    const notice = noticeLine({ silentMs, url: this.#members.url, askedUrl: this.#askedUrl });
+    const header = [notice, this.#node === undefined ? keysOfNodes : keysOfNode, ""];
+    const cut = header.map((line) => line.slice(0, this.#columns));
+    screen.draw(screenLines(cut, this.#view(), this.#node === undefined ? this.#at : -1, screen.rows));
+  }
+}
+
+/** `--watch --output json`: a line a second. Ends with the signal or the pipe that ends the process. */
+export async function watchLines(context: ClientContext, members: Members, first: Shown): Promise<number> {
+  const release = keepAlive();
+  let open = true;
+  let healthy = true;
+  context.terminal.stdout.on("error", () => {
+    open = false;
+  });
+  const stop = (): void => {
+    open = false;
+  };
+  process.on("SIGINT", stop);
+  process.on("SIGTERM", stop);
+  for (let shown: Shown | undefined = first; open; ) {
+    healthy = shown !== undefined && isHealthy(shown.report);
+    const line = shown === undefined ? { healthy: false, error: "no member is responding" } : asJson(shown);
+    await context.out(`${JSON.stringify(line)}\n`);
+    await sleep(context.runtime, everyMs);
+    try {
+      shown = await members.look(lookMsMax);
+    } catch (error) {
+      if (!(error instanceof CommandError)) throw error;
+      shown = undefined;
+    }
+  }
+  release();
+  return healthy ? 0 : 1;
+}

@@ -1,0 +1,32 @@
+import { CommandError } from "../args/command-error.ts";
+import { answer, type ClientContext } from "../client/client.ts";
+import { Members } from "../client/members.ts";
+import { hasColours, isTerminal } from "../terminal/progress.ts";
+import { asJson, formatStatus, isHealthy } from "../terminal/status-view.ts";
+import { StatusWatch, watchLines } from "./status-watch.ts";
+
+/** `ringcache status [--watch]`: exit code 1 if partitions have no owner or too few copies. */
+export async function status(context: ClientContext): Promise<number> {
+  const { values, terminal } = context;
+  const { stdout, env } = terminal;
+  if (values.watch && !values.json && !isTerminal(stdout, env)) {
+    throw new CommandError(
+      "The live view needs a terminal; use --output json for one line per second instead.",
+      2,
+    );
+  }
+  const members = new Members(context);
+  const shown = await members.look(values.timeout);
+  if (values.watch) {
+    return values.json ? watchLines(context, members, shown) : new StatusWatch(context, members, shown).run();
+  }
+  // What is read by a program, or cut off by no terminal's edge, is whole.
+  const columns = isTerminal(stdout, env) ? stdout.columns || undefined : undefined;
+  await answer(context, asJson(shown), formatStatus(shown, { colours: hasColours(stdout, env), columns }));
+  return isHealthy(shown.report) ? 0 : 1;
+}
+
+/** `ringcache top`: the same as `status --watch`, for who looks for it under that name. */
+export function top(context: ClientContext): Promise<number> {
+  return status({ ...context, values: { ...context.values, watch: true } });
+}

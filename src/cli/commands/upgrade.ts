@@ -1,0 +1,42 @@
+import type { StatusReport } from "../../cache/reports/report.ts";
+import { firstReleases } from "../../config/release.ts";
+import { answer, ask, type ClientContext } from "../client/client.ts";
+import { Members } from "../client/members.ts";
+
+/** `ringcache upgrade [--finish]` */
+export async function upgrade(context: ClientContext): Promise<number> {
+  const { values } = context;
+  if (values.finish) {
+    const { body } = await ask(context, "POST", "/upgrade");
+    const words = `The cluster uses feature level ${body.feature_level}: nodes that don't support it can no longer join.\n`;
+    await answer(context, body, words);
+    return 0;
+  }
+  const report = await new Members(context).status(values.timeout);
+  const { feature_level, members, clients } = report;
+  await answer(context, { feature_level, members, clients }, formatUpgrade(report));
+  return 0;
+}
+
+/** Who is of which release, and what is next. */
+export function formatUpgrade(report: StatusReport): string {
+  const { members, clients = [], feature_level: used = firstReleases.level } = report;
+  const idsOf = new Map<string, string[]>();
+  const levels = [...members, ...clients].map(
+    ({ id, release = firstReleases.release, feature_level = firstReleases.level }) => {
+      idsOf.set(release, [...(idsOf.get(release) ?? []), id]);
+      return feature_level;
+    },
+  );
+  levels.sort((a, b) => a - b);
+  const [lowest = used, highest = used] = [levels[0], levels.at(-1)];
+  const lines = [...idsOf].sort().map(([release, ids]) => `${release.padEnd(16)}${ids.join(", ")}`);
+  const next =
+    lowest < highest
+      ? "The cluster runs two releases. You can upgrade the remaining nodes or roll back."
+      : highest > used
+        ? `Every node supports feature level ${highest}. It is enabled an hour after the last older node has left, or now with --finish; ` +
+          "until then you can roll back to the previous release."
+        : "There is nothing to finish.";
+  return `${[...lines, `${"feature level".padEnd(16)}${used}`, "", next].join("\n")}\n`;
+}

@@ -1,9 +1,0 @@
-import { answer, ask, type ClientContext } from "./client.ts";
-
-/** `ringcache del KEY` */
-export async function del(context: ClientContext): Promise<number> {
-  const [key = ""] = context.operands;
-  const { body } = await ask(context, "DELETE", `/delete?key=${encodeURIComponent(key)}`);
-  await answer(context, body, body.deleted === true ? `deleted on ${body.node}\n` : "not there\n");
-  return 0;
-}

@@ -1,0 +1,69 @@
+/**
+ * Finds entries that lose something in Redis. The Redis port shows them as plain strings, so this reads their flags
+ * from the stream that backups use, one piece at a time.
+ */
+import { decodePiece } from "../../cache/exports/chunk.ts";
+import { Entry } from "../../cache/keyspace/entry.ts";
+import { Flag, serializerOf } from "../../storage/extension.ts";
+import { seedBytes, seedOf } from "../../storage/hash.ts";
+import { cursorEnd } from "../../storage/key-index.ts";
+import { StoreMemory } from "../../storage/memory.ts";
+import { PartitionStore } from "../../storage/partition-store.ts";
+import { CommandError } from "../args/command-error.ts";
+import type { ClientContext } from "../client/client.ts";
+import { RetryPolicy } from "../client/retry-policy.ts";
+
+export interface LibraryEntry {
+  /** As stored, with its database prefix. */
+  readonly key: Buffer;
+  readonly loss: string;
+}
+
+const entriesPerScan = 1_000;
+
+/** Includes entries that have expired or were invalidated, but are not freed yet. */
+export async function* libraryEntries(context: ClientContext): AsyncGenerator<LibraryEntry[]> {
+  const { runtime, values } = context;
+  const http = new RetryPolicy(context);
+  const store = new PartitionStore({
+    memory: new StoreMemory(),
+    seed: seedOf(runtime.randomBytes(seedBytes)),
+  });
+  for (let partition = 0, partitions = 1; partition < partitions; partition++) {
+    for (let query = ""; ; ) {
+      const piece = decodePiece(await http.ask(values.url, `/export?partition=${partition}${query}`));
+      if (piece.kind === "failed")
+        throw new CommandError(`Partition ${partition} can't be read: ${piece.bytes}.`, 1);
+      partitions = piece.begin?.partitions ?? partitions;
+      if (piece.kind === "image") {
+        store.apply(piece.bytes);
+        yield entriesOf(store);
+        store.clear();
+      }
+      if (piece.end !== undefined) break;
+      query = `&id=${piece.id}`;
+    }
+  }
+}
+
+function entriesOf(store: PartitionStore): LibraryEntry[] {
+  const entries: LibraryEntry[] = [];
+  for (let cursor = 0; cursor < cursorEnd; ) {
+    cursor = store.scan(cursor, entriesPerScan, -Infinity, (key, stored) => {
+      const loss = lossOf(new Entry(stored));
+      if (loss !== undefined) entries.push({ key: Buffer.from(key), loss });
+      return true;
+    });
+  }
+  return entries;
+}
+
+function lossOf(entry: Entry): string | undefined {
+  if ((entry.flags & Flag.collection) !== 0) return undefined;
+  if ((entry.flags & Flag.pinned) !== 0) return "a library lock becomes a plain string";
+  if (serializerOf(entry.flags) !== 0) return "a serialized value becomes plain bytes";
+  const { tags, staleMs, idleMs } = entry.extension;
+  return tags.length > 0 || staleMs > 0 || idleMs > 0
+    ? "Redis has no tags, stale periods or sliding expiry"
+    : undefined;
+}

@@ -1,0 +1,56 @@
+/** What may be asked of a node that the command line starts. */
+
+import { RingcacheError } from "../../base/errors.ts";
+import type { CacheNode } from "../../cache/node.ts";
+import type { NodeControl } from "../../http/handlers/control.ts";
+import { finishUpgradeMethod, forgetMethod, planMethod } from "../../ring/coordinator/coordinator-calls.ts";
+import { memberOf } from "../../ring/partition-map/partition-map.ts";
+import { requireUpgraded } from "../../ring/partition-map/upgrade.ts";
+import type { Values } from "../args/options.ts";
+
+/** `node`: undefined until it has joined. `leave` is called when somebody may and does ask for it, perhaps again. */
+export function nodeControl(
+  values: Values,
+  node: () => CacheNode | undefined,
+  leave: () => void,
+): NodeControl {
+  const joined = (): CacheNode => {
+    const found = node();
+    if (found === undefined) throw new RingcacheError("NOT_READY", "This node is still joining the ring.");
+    return found;
+  };
+  const askCoordinator = async <R = void>(method: string, payload?: unknown): Promise<R> => {
+    const { ring } = joined();
+    if (ring.coordinator === "") {
+      throw new RingcacheError("NOT_READY", "The cluster currently has no known coordinator.");
+    }
+    return await ring.call<R>(ring.coordinator, method, payload);
+  };
+  return {
+    drainFrom: values["drain-from"],
+    drainTimeoutMs: values["drain-timeout"],
+    drain() {
+      const found = joined();
+      leave();
+      return found.evacuate();
+    },
+    plan: () => askCoordinator(planMethod),
+    async forget(id) {
+      const member = memberOf(joined().ring.table, id);
+      if (member === undefined) throw new RingcacheError("NODE_UNKNOWN", `No member has the id "${id}".`);
+      if (member.dead === "") {
+        throw new RingcacheError(
+          "NODE_ALIVE",
+          `${id} is alive or has only just died: stop it, or retry shortly.`,
+        );
+      }
+      const { incarnation } = member;
+      await askCoordinator(forgetMethod, { id, incarnation });
+    },
+    async finishUpgrade() {
+      const { ring } = joined();
+      requireUpgraded([...ring.table.members, ...ring.clients], ring.inside().about);
+      return await askCoordinator<number>(finishUpgradeMethod);
+    },
+  };
+}

@@ -1,0 +1,68 @@
+/** From the options of the command line to where a node keeps its entries. */
+import { join, resolve } from "node:path";
+import { messageOf } from "../../base/errors.ts";
+import type { DataOptions } from "../../cache/persistence/persistence.ts";
+import { readSavedState } from "../../cache/persistence/saved-state.ts";
+import { NodeDisk } from "../../disk/node-disk.ts";
+import { isHeldBy, livingMembers, type Table } from "../../ring/partition-map/partition-map.ts";
+import type { Log } from "../../telemetry/log.ts";
+import { CommandError } from "../args/command-error.ts";
+import type { Values } from "../args/options.ts";
+
+/**
+ * Undefined: in memory only. `subfolder`: this node's own, if several share the folder; `stop`: called if the disk fails, unless the node is to go on without;
+ * `loading`: see {@link DataOptions}.
+ */
+export function dataOf(
+  values: Values,
+  subfolder: string,
+  log: Log,
+  loading: NonNullable<DataOptions["loading"]>,
+  stop?: () => void,
+): DataOptions | undefined {
+  if (values.data === "") return undefined;
+  const goesOn = stop === undefined || values["disk-error"] === "go-on";
+  const failed = (error: unknown): void => {
+    const what = goesOn ? "this node keeps serving from memory" : "this node is draining and will exit";
+    log.error({ event: "disk-failed", error: messageOf(error) }, `the disk is no longer writable: ${what}`);
+    if (!goesOn) stop();
+  };
+  return {
+    disk: diskOf(values, subfolder),
+    fsync: values.fsync,
+    atticBytesMax: values["attic-max"],
+    atticFull: values["attic-full"],
+    loading,
+    failed,
+  };
+}
+
+function diskOf(values: Values, subfolder: string): NodeDisk {
+  return new NodeDisk(join(resolve(values.data), subfolder));
+}
+
+/** Those of `ringcache dev`'s nodes whose folders remember a cluster. Throws if they are too few to serve all its data. */
+export async function returningNodes(values: Values, nodes: readonly string[]): Promise<Set<string>> {
+  const returning = new Set<string>();
+  if (values.data === "") return returning;
+  let newest: Table | undefined;
+  for (const node of nodes) {
+    const { table } = await readSavedState(diskOf(values, node), { ...values, node });
+    if (table === undefined) continue;
+    returning.add(node);
+    if (table.epoch > (newest?.epoch ?? 0)) newest = table;
+  }
+  if (newest === undefined) return returning;
+  const started = new Set(nodes);
+  const members = livingMembers(newest);
+  const missing = members.filter(({ id }) => !started.has(id)).map(({ id }) => id);
+  // The map is restored by most of its members, or by half of them with the oldest.
+  const surplus = members.length - 2 * missing.length;
+  const hasQuorum = surplus > 0 || (surplus === 0 && started.has(members[0]?.id ?? ""));
+  if (missing.length === 0 || (hasQuorum && newest.rows.every((row) => isHeldBy(row, started))))
+    return returning;
+  throw new CommandError(
+    `The cluster in ${values.data} also needs ${missing.join(", ")}. Raise --nodes; to shrink the cluster, run \`ringcache drain\` on those nodes first.`,
+    1,
+  );
+}

@@ -1,0 +1,35 @@
+/** What is seen of a node while it reads its disk: a bar on a terminal, and the reason why it isn't ready. */
+
+import { type Runtime, sleep } from "../../base/runtime.ts";
+import { describeLoading, type LoadProgress } from "../../cache/persistence/loading.ts";
+import type { LogSink } from "../terminal/log-sink.ts";
+import { isTerminal, Progress } from "../terminal/progress.ts";
+import type { ServiceSlots } from "./service-slot.ts";
+
+const lookEveryMs = 200;
+const mib = 1024 ** 2;
+
+/** See `DataOptions.loading`. */
+type Look = () => LoadProgress | undefined;
+
+export function explainLoading(doors: ServiceSlots, look: Look): void {
+  doors.explain(() => {
+    const progress = look();
+    return progress && describeLoading(progress);
+  });
+}
+
+/** Nothing if there is no terminal. `log`: where lines go to the same terminal. */
+export async function showLoading(look: Look, log: LogSink, runtime: Runtime): Promise<void> {
+  const { stderr, env } = process;
+  if (!isTerminal(stderr, env) || look()?.totalBytes === 0) return;
+  const progress = new Progress({ stream: stderr, runtime, env });
+  log.before = () => progress.clear();
+  for (let read = look(); read !== undefined; read = look()) {
+    const { entries, readBytes, totalBytes } = read;
+    const text = `MB read from the disk, ${entries.toLocaleString("en-US")} entries`;
+    progress.step({ done: Math.floor(readBytes / mib), total: Math.ceil(totalBytes / mib), text });
+    await sleep(runtime, lookEveryMs);
+  }
+  progress.clear();
+}

@@ -1,0 +1,23 @@
+/** Says once, at the start, whom the doors of this process refuse. */
+import { isExposed } from "../../net/addresses.ts";
+import type { Log } from "../../telemetry/log.ts";
+import type { Values } from "../args/options.ts";
+
+/** Whether the doors need not tell where a client comes from. */
+export function isOpen(values: Values): boolean {
+  return values.insecure || values["tls-client-auth"] === "require";
+}
+
+export function warnIfProtected(values: Values, log: Log): void {
+  const { http, redis, users, "redis-password": password } = values;
+  if (isOpen(values) || users !== "") return;
+  const doors = [
+    ...(isExposed(http.host) ? ["http"] : []),
+    ...(redis !== undefined && isExposed(redis.host) && password === "" ? ["redis"] : []),
+  ];
+  if (doors.length === 0) return;
+  log.warn(
+    { event: "protected", doors: doors.join(", ") },
+    "no users are configured, so only local clients are served; set --users, or --insecure to allow unauthenticated access",
+  );
+}

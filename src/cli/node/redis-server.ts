@@ -1,0 +1,69 @@
+/** The Redis door of a node that the command line starts. */
+
+import type { Runtime } from "../../base/runtime.ts";
+import type { Address } from "../../net/addresses.ts";
+import type { BufferBudget } from "../../net/buffer-budget.ts";
+import type { ServerTls } from "../../net/tls/secure-port.ts";
+import type { RingView } from "../../redis/cluster/ring-view.ts";
+import { defaultRedisLimits } from "../../redis/resp/limits.ts";
+import type { RedisServer } from "../../redis/server/server.ts";
+import type { Log } from "../../telemetry/log.ts";
+import { defaultUser } from "../../users/user.ts";
+import { Users } from "../../users/users.ts";
+import type { Values } from "../args/options.ts";
+import { isOpen } from "./protected.ts";
+import type { ServiceSlot } from "./service-slot.ts";
+
+export interface SharedResources {
+  readonly clientsMax: number;
+  readonly budget: BufferBudget;
+  readonly tls: ServerTls | undefined;
+  readonly users: Users | undefined;
+}
+
+/** Undefined if none is wanted. `ring`: undefined until the node has joined. `nth`: of several nodes, each a port above the one before. */
+export async function openRedis(
+  values: Values,
+  runtime: Runtime,
+  log: Log,
+  door: ServiceSlot,
+  ring: () => RingView | undefined,
+  { clientsMax, budget, tls, users }: SharedResources,
+  nth = 0,
+): Promise<RedisServer | undefined> {
+  const { redis, "redis-cluster": cluster, "redis-password": password } = values;
+  if (redis === undefined) return undefined;
+  // A node without this door starts sooner without its commands.
+  const [{ startRedis }, { tlsServer }] = await Promise.all([
+    import("../../redis/server/server.ts"),
+    import("../../redis/resp/client-socket.ts"),
+  ]);
+  const above = ({ host, port }: Address): Address => ({ host, port: port === 0 ? 0 : port + nth });
+  if (cluster === "auto" && nth === 0) {
+    log.warn(
+      { event: "redis-cluster-auto" },
+      "with --redis-cluster auto, a cluster client that scans every node sees each key once per node: omit the option to give cluster clients their own port",
+    );
+  }
+  return startRedis({
+    ...above(redis),
+    door,
+    ring,
+    log,
+    runtime,
+    budget,
+    ...(tls !== undefined && { createServer: tlsServer({ tls, runtime, log }) }),
+    users: users ?? (password === "" ? undefined : new Users([defaultUser(password)], runtime, log)),
+    isInsecure: isOpen(values),
+    disableLua: values["disable-lua"],
+    notify: values.notify,
+    ...(cluster === "" && { cluster: { host: redis.host } }),
+    ...(typeof cluster === "object" && { cluster: above(cluster) }),
+    ...((cluster === "always" || cluster === "auto") && { cluster }),
+    limits: {
+      clientsMax: Math.min(defaultRedisLimits.clientsMax, clientsMax),
+      // Whatever was accepted before the door closes is answered.
+      closeTimeoutMs: values["request-deadline"] + defaultRedisLimits.closeTimeoutMs,
+    },
+  });
+}

@@ -1,0 +1,171 @@
+import { RingcacheError } from "../../base/errors.ts";
+import type { CacheService, LookedUp, ScriptSetup } from "../../cache/cache-service.ts";
+import type { Request } from "../../cache/keyspace/operation.ts";
+import type { Done } from "../../cache/protocol/answers.ts";
+import type {
+  ClusterReport,
+  ClusterWatcher,
+  OwnerReport,
+  StatsReport,
+  StatusReport,
+} from "../../cache/reports/report.ts";
+import type { SlowLogReport } from "../../cache/reports/slow-log-report.ts";
+import type { StorageState } from "../../cache/reports/storage-state.ts";
+import type { Batch } from "../../cache/routing/batch.ts";
+import type { Filter } from "../../cache/watches/change.ts";
+import type { Watcher } from "../../cache/watches/watcher.ts";
+import { Via } from "../../telemetry/metrics/operations.ts";
+
+/**
+ * What a front door is given before its node exists: the port is taken first, so that an unusable one is refused
+ * before the cluster has been disturbed. Until {@link fill}, everything is NOT_READY. What is carried out counts as of `via`.
+ */
+export class ServiceSlot implements CacheService {
+  readonly nodeId: string;
+  /** Reported in the status, where `ringcache import` and `export` look for it. */
+  redisPort: number | undefined;
+  readonly #via: Via;
+  #door: CacheService | undefined;
+  #scriptSetup: ScriptSetup | undefined;
+  /** What the node is doing until it joins; undefined: nothing that takes long. */
+  #doing: () => string | undefined = () => undefined;
+
+  constructor(nodeId: string, via: Via) {
+    this.nodeId = nodeId;
+    this.#via = via;
+  }
+
+  fill(door: CacheService): void {
+    this.#door = door;
+    if (this.#scriptSetup !== undefined) door.serveScripts?.(this.#scriptSetup);
+  }
+
+  /** Says from now on what the node is doing until {@link fill}. */
+  explain(doing: () => string | undefined): void {
+    this.#doing = doing;
+  }
+
+  get partitionCount(): number {
+    return this.#filled().partitionCount;
+  }
+
+  get slowLog(): CacheService["slowLog"] {
+    return this.#door?.slowLog;
+  }
+
+  get transactions(): CacheService["transactions"] {
+    return this.#door?.transactions;
+  }
+
+  requireReady(): void {
+    this.#filled().requireReady();
+  }
+
+  execute(request: Request, done: Done, deadlineMs?: number): void {
+    if (this.#door === undefined) done(this.#notReady(), null, this.nodeId);
+    else this.#door.execute(request, done, deadlineMs, this.#via);
+  }
+
+  batch(): Batch | undefined {
+    return this.#door?.batch(this.#via);
+  }
+
+  watchKeys(filter: Filter): Watcher {
+    return this.#filled().watchKeys(filter);
+  }
+
+  serveScripts(setup: ScriptSetup): void {
+    this.#scriptSetup = setup;
+    this.#door?.serveScripts?.(setup);
+  }
+
+  owner(key: Buffer): OwnerReport {
+    return this.#filled().owner(key);
+  }
+
+  stats(): StatsReport {
+    return this.#filled().stats();
+  }
+
+  storageState(): StorageState | undefined {
+    return this.#door?.storageState();
+  }
+
+  status(): StatusReport {
+    return {
+      ...this.#filled().status(),
+      ...(this.redisPort !== undefined && { redis_port: this.redisPort }),
+    };
+  }
+
+  async metrics(): Promise<string> {
+    return await this.#filled().metrics();
+  }
+
+  async cluster(): Promise<ClusterReport> {
+    return await this.#filled().cluster();
+  }
+
+  async slowOperations(): Promise<SlowLogReport> {
+    return await this.#filled().slowOperations();
+  }
+
+  async watch(watcher: ClusterWatcher): Promise<void> {
+    await this.#filled().watch(watcher);
+  }
+
+  unwatch(watcher: ClusterWatcher): void {
+    this.#door?.unwatch(watcher);
+  }
+
+  sign(text: string): readonly Buffer[] {
+    return this.#filled().sign(text);
+  }
+
+  httpAddresses(): Iterable<string> {
+    return this.#filled().httpAddresses();
+  }
+
+  async exportPartition(partition: number, id: string | undefined): Promise<Buffer> {
+    return await this.#filled().exportPartition(partition, id);
+  }
+
+  lookUp(key: Buffer, done: LookedUp): void {
+    if (this.#door === undefined) done(this.#notReady(), undefined);
+    else this.#door.lookUp(key, done);
+  }
+
+  #filled(): CacheService {
+    if (this.#door === undefined) throw this.#notReady();
+    return this.#door;
+  }
+
+  #notReady(): RingcacheError {
+    return new RingcacheError("NOT_READY", `${this.nodeId} is still ${this.#doing() ?? "joining the ring"}.`);
+  }
+}
+
+/** What a node's front doors are given. */
+export interface ServiceSlots {
+  readonly http: ServiceSlot;
+  readonly redis: ServiceSlot;
+  explain(doing: () => string | undefined): void;
+  fill(door: CacheService): void;
+}
+
+export function slotsOf(nodeId: string): ServiceSlots {
+  const http = new ServiceSlot(nodeId, Via.http);
+  const redis = new ServiceSlot(nodeId, Via.redis);
+  return {
+    http,
+    redis,
+    explain(doing) {
+      http.explain(doing);
+      redis.explain(doing);
+    },
+    fill(door) {
+      http.fill(door);
+      redis.fill(door);
+    },
+  };
+}

@@ -1,0 +1,72 @@
+/** What `ringcache top` shows of one node. */
+import type { NodeSample } from "../../cache/reports/report.ts";
+import { formatDuration } from "./progress.ts";
+import {
+  cutterTo,
+  type Fact,
+  factLine,
+  formatBytes,
+  formatCount,
+  formatDisk,
+  formatSeconds,
+  formatShare,
+  hottestKeys,
+  type Member,
+  type Shown,
+  stateOf,
+  type View,
+  type ViewOptions,
+} from "./status-view.ts";
+
+const briefly: ReadonlySet<string> = new Set(["node", "load", "memory"]);
+
+/** With the keys of its own that are asked for most. */
+export function viewOfNode({ report, samples }: Shown, id: string, { columns }: ViewOptions): View {
+  const cut = cutterTo(columns);
+  const member = report.members.find((one) => one.id === id);
+  const sample = samples[id];
+  const facts: Fact[] = [
+    ["node", `${id} ${member === undefined ? "has left" : stateOf(member)}`.trimEnd()],
+    ...(member === undefined ? [] : toldOf(member)),
+    ...(sample === undefined ? [] : measured(sample)),
+  ];
+  const [head = "", ...rows] = hottestKeys(sample === undefined ? {} : { [id]: sample }).map(cut);
+  return {
+    facts: facts.map((fact) => cut(factLine(fact))),
+    brief: facts.filter(([name]) => briefly.has(name)).map((fact) => cut(factLine(fact))),
+    head,
+    rows,
+    nodes: [],
+  };
+}
+
+function toldOf(member: Member): Fact[] {
+  return [
+    ["release", member.release ?? "-"],
+    ["HTTP", member.http || "-"],
+    ["peer", member.peer],
+    ["zone", member.zone || "-"],
+    ["partitions", `${member.partitions}, and replicas of ${member.backups} others`],
+  ];
+}
+
+function measured(sample: NodeSample): Fact[] {
+  const { latency_p50_seconds: p50, latency_p99_seconds: p99 } = sample;
+  return [
+    [
+      "load",
+      `${formatCount(sample.operations_per_second)} operations/s, hits ${formatShare(sample.hit_ratio)}`,
+    ],
+    ["latency", `p50 ${formatSeconds(p50)}, p99 ${formatSeconds(p99)}`],
+    ["event loop", `lag up to ${formatSeconds(sample.event_loop_delay_seconds)}`],
+    ["entries", `${formatCount(sample.entries)}, and ${formatCount(sample.backup_entries)} in replicas`],
+    ["evicted", `${formatCount(sample.evicted_per_second)} entries/s`],
+    [
+      "memory",
+      `${formatBytes(sample.memory_bytes)} of ${formatBytes(sample.memory_max_bytes)}, process total ${formatBytes(sample.rss_bytes)}`,
+    ],
+    ...(sample.disk === undefined ? [] : [["disk", formatDisk(sample)] as const]),
+    ["running for", formatDuration(sample.uptime_seconds * 1_000)],
+    ...(sample.warnings ?? []).map((warning): Fact => ["warning", warning]),
+  ];
+}

@@ -1,0 +1,324 @@
+/** What `ringcache status` shows, as lines of text: pure functions of what the nodes have answered. */
+
+import { isAtticWarning } from "../../cache/reports/attic-warning.ts";
+import type { NodeSample, Samples, StatusReport } from "../../cache/reports/report.ts";
+import { firstReleases } from "../../config/release.ts";
+import type { Choice } from "./screen.ts";
+
+/** The answers that are shown together. */
+export interface Shown {
+  readonly report: StatusReport;
+  /** By node; empty if nobody could tell. */
+  readonly samples: Samples;
+}
+
+export interface ViewOptions {
+  readonly colours: boolean;
+  /** Columns of the terminal: what doesn't fit is left out. Undefined: everything is shown. */
+  readonly columns?: number | undefined;
+  /** `keys`: the hottest of them instead of the nodes. Undefined: nodes in the order of their joining. */
+  readonly choice?: Choice | undefined;
+}
+
+/** The lines above the table of nodes, and the table. */
+export interface View {
+  readonly facts: readonly string[];
+  /** Those of them that matter most, where there is little room. */
+  readonly brief: readonly string[];
+  readonly head: string;
+  /** One per node; those with something to say about them first. */
+  readonly rows: readonly string[];
+  /** Whom the rows are about; empty if it isn't a node each. */
+  readonly nodes: readonly string[];
+}
+
+export type Member = StatusReport["members"][number];
+
+const clientsShownMax = 10;
+
+/** Partitions without an owner, or with fewer copies than they are to have. */
+export function isHealthy(report: StatusReport): boolean {
+  return report.unowned_partitions === 0 && report.under_replicated_partitions === 0;
+}
+
+export function viewOf({ report, samples }: Shown, options: ViewOptions): View {
+  const { colours, columns, choice } = options;
+  const cut = cutterTo(columns);
+  const all = factsOf(report, samples);
+  const facts = all.map((fact) => cut(factLine(fact)));
+  const brief = all.filter(([name]) => briefly.has(name)).map((fact) => cut(factLine(fact)));
+  const amountOf = choice === undefined || choice === "keys" ? () => 0 : orders[choice];
+  const members = [...report.members].sort(
+    (a, b) =>
+      rankOf(a) - rankOf(b) ||
+      amountOf(samples[b.id]) - amountOf(samples[a.id]) ||
+      (choice === "name" ? a.id.localeCompare(b.id, "en", { numeric: true }) : 0),
+  );
+  const table = choice === "keys" ? hottestKeys(samples) : tableOf(members, samples, columns);
+  const [head = "", ...rows] = table.map(cut);
+  if (choice === "keys") return { facts, brief, head, rows, nodes: [] };
+  const nodes = members.map(({ id }) => id);
+  if (!colours) return { facts, brief, head, rows, nodes };
+  const state = paint(facts[0]!, isHealthy(report) ? green : red);
+  return {
+    facts: [state, ...facts.slice(1)],
+    brief: [state, ...brief.slice(1)],
+    head: paint(head, bold),
+    rows: rows.map((row, i) => (rankOf(members[i]!) < fine ? paint(row, yellow) : row)),
+    nodes,
+  };
+}
+
+export type Fact = readonly [name: string, value: string];
+
+export function factLine([name, value]: Fact): string {
+  return `${name.padEnd(16)}${value}`;
+}
+
+/** Undefined: nothing is cut off. */
+export function cutterTo(columns: number | undefined): (line: string) => string {
+  return (line) =>
+    columns === undefined || line.length <= columns ? line : `${line.slice(0, columns - 1)}…`;
+}
+
+/** For `--output json`: what the nodes say, and whether that is well. */
+export function asJson({ report, samples }: Shown): object {
+  return { ...report, healthy: isHealthy(report), samples };
+}
+
+const [bold, red, green, yellow] = [1, 31, 32, 33];
+
+function paint(text: string, code: number): string {
+  return `\x1b[${code}m${text}\x1b[0m`;
+}
+
+/** The whole view as one text. */
+export function formatStatus(shown: Shown, options: ViewOptions): string {
+  const { facts, head, rows } = viewOf(shown, options);
+  return `${[...facts, "", head, ...rows].join("\n")}\n`;
+}
+
+/** Those of the node that was asked, and every other member's attic. */
+function warningsOf(report: StatusReport, samples: Samples): string[] {
+  const ofAll = Object.values(samples).flatMap((sample) => sample?.warnings ?? []);
+  return [...new Set([...report.warnings, ...ofAll.filter(isAtticWarning)])];
+}
+
+function factsOf(report: StatusReport, samples: Samples): [string, string][] {
+  return [
+    ["state", stateOfAll(report)],
+    ...awaitedDisksOf(report),
+    ["platform", report.platform],
+    ["coordination", report.coordination],
+    ...warningsOf(report, samples).map((warning): [string, string] => ["warning", warning]),
+    ["coordinator", report.coordinator || "none known"],
+    ["epoch", String(report.epoch)],
+    ["release", formatReleases(report)],
+    ...clientsOf(report),
+    ["copies", formatCopies(report)],
+    ...onDisksOf(report),
+    ["need replicas", partitions(report.under_replicated_partitions)],
+    ["syncing", partitions(report.copying_partitions)],
+    ["moving", partitions(report.moving_partitions)],
+    ["unowned", partitions(report.unowned_partitions)],
+    ...ratesOf(Object.values(samples)),
+  ];
+}
+
+function awaitedDisksOf({ awaited_disks: nodes }: StatusReport): [string, string][] {
+  if (nodes === undefined) return [];
+  return [["awaited disks", `${nodes.join(", ")}: start these nodes, or see \`ringcache recover\``]];
+}
+
+const briefly: ReadonlySet<string> = new Set(["state", "awaited disks", "copies", "load"]);
+
+function stateOfAll(report: StatusReport): string {
+  const { unowned_partitions: unowned, under_replicated_partitions: lacking } = report;
+  if (unowned > 0) return `UNAVAILABLE: ${partitions(unowned)} without an owner`;
+  if (lacking > 0) return `DEGRADED: ${partitions(lacking)} with too few replicas`;
+  return report.unsettled_partitions > 0 ? "healthy, partitions or replicas are moving" : "healthy";
+}
+
+function largest(values: readonly number[]): number {
+  return values.reduce((most, value) => Math.max(most, value), 0);
+}
+
+/** Of all nodes that have answered. */
+function ratesOf(samples: readonly NodeSample[]): [string, string][] {
+  if (samples.length === 0) return [];
+  const sum = (pick: (sample: NodeSample) => number | null): number =>
+    samples.reduce((total, sample) => total + (pick(sample) ?? 0), 0);
+  const slowest = largest(samples.map(({ latency_p99_seconds: p99 }) => p99 ?? 0));
+  const used = sum((sample) => sample.memory_bytes);
+  const most = sum((sample) => sample.memory_max_bytes);
+  const load = [`${formatCount(sum((sample) => sample.operations_per_second))} operations/s`];
+  if (slowest > 0) load.push(`p99 of the slowest node ${formatSeconds(slowest)}`);
+  return [
+    ["load", load.join(", ")],
+    ["memory", `${formatBytes(used)} of ${formatBytes(most)}`],
+  ];
+}
+
+/** Who is of which `ringcache upgrade` says. */
+function formatReleases({ members, feature_level: level = firstReleases.level }: StatusReport): string {
+  const releases = new Set(members.map(({ release }) => release ?? firstReleases.release));
+  return `${[...releases].sort().join(" and ")}, feature level ${level}`;
+}
+
+/** Nothing if there are none. */
+function clientsOf({ clients = [] }: StatusReport): [string, string][] {
+  if (clients.length === 0) return [];
+  const names = clients.slice(0, clientsShownMax).map(({ id }) => id);
+  const more = clients.length - names.length;
+  return [["clients", `${clients.length}: ${names.join(", ")}${more > 0 ? ` and ${more} more` : ""}`]];
+}
+
+/** The partitions with the fewest copies first: they are what one looks for. */
+function formatCopies({ backups, copies }: StatusReport): string {
+  const groups = Object.entries(copies).sort(([a], [b]) => Number(a) - Number(b));
+  if (groups.length === 0) return "none";
+  return groups.map(([number, count]) => `${number} of ${backups + 1}: ${partitions(count)}`).join(", ");
+}
+
+/** Nothing if no node has one. */
+function onDisksOf({ on_disks: onDisks = {}, backups }: StatusReport): [string, string][] {
+  const groups = Object.entries(onDisks).sort(([a], [b]) => Number(a) - Number(b));
+  if (groups.length === 0) return [];
+  return [
+    [
+      "on disks",
+      groups.map(([disks, count]) => `${disks} of ${backups + 1}: ${partitions(count)}`).join(", "),
+    ],
+  ];
+}
+
+function partitions(count: number): string {
+  return `${count} ${count === 1 ? "partition" : "partitions"}`;
+}
+
+interface Column {
+  readonly title: string;
+  /** Left out first where there is little room; 0: never. */
+  readonly spare: number;
+  readonly right?: boolean;
+  cell(member: Member, sample: NodeSample | undefined): string;
+}
+
+const unknown = "-";
+
+const columnsOfTable: readonly Column[] = [
+  { title: "NODE", spare: 0, cell: ({ id }) => id },
+  { title: "PARTITIONS", spare: 1, right: true, cell: (member) => String(member.partitions) },
+  { title: "BACKUPS", spare: 2, right: true, cell: (member) => String(member.backups) },
+  { title: "OPS/S", spare: 0, right: true, cell: (_, sample) => formatCount(sample?.operations_per_second) },
+  { title: "HITS", spare: 3, right: true, cell: (_, sample) => formatShare(sample?.hit_ratio) },
+  { title: "P99", spare: 4, right: true, cell: (_, sample) => formatSeconds(sample?.latency_p99_seconds) },
+  { title: "MEMORY", spare: 5, right: true, cell: (_, sample) => formatMemory(sample) },
+  { title: "DISK", spare: 6, right: true, cell: (_, sample) => formatDisk(sample) },
+  { title: "ZONE", spare: 7, cell: ({ zone }) => zone || unknown },
+  { title: "HTTP", spare: 8, cell: ({ http }) => http || unknown },
+  { title: "PEER", spare: 9, cell: ({ peer }) => peer },
+  { title: "", spare: 0, cell: stateOf },
+];
+
+/** Whoever has most comes first. */
+const orders: Readonly<Record<Exclude<Choice, "keys">, (sample: NodeSample | undefined) => number>> = {
+  load: (sample) => sample?.operations_per_second ?? 0,
+  memory: (sample) => sample?.memory_bytes ?? 0,
+  latency: (sample) => sample?.latency_p99_seconds ?? 0,
+  name: () => 0,
+};
+
+/** Of all nodes in `samples`. Each tells of its own. */
+export function hottestKeys(samples: Samples): string[] {
+  const all = Object.entries(samples).flatMap(([node, { hot_keys: keys = [] }]) =>
+    keys.map(({ key, operations_per_second: rate }) => ({ node, rate, key })),
+  );
+  if (all.length === 0) return ["HOTTEST KEYS", "no hot keys"];
+  const width = largest(all.map(({ node }) => node.length));
+  const lines = all
+    .sort((a, b) => b.rate - a.rate)
+    .map(({ node, rate, key }) => `${formatCount(rate).padStart(9)}  ${node.padEnd(width)}  ${key}`);
+  return [`${"OPS/S".padStart(9)}  ${"NODE".padEnd(width)}  KEY`, ...lines];
+}
+
+function tableOf(members: readonly Member[], samples: Samples, width: number | undefined): string[] {
+  const hasDisks = members.some(({ disk }) => disk);
+  let shown = columnsOfTable
+    .filter(({ title }) => title !== "DISK" || hasDisks)
+    .map((column) => ({
+      ...column,
+      cells: [column.title, ...members.map((member) => column.cell(member, samples[member.id]))],
+    }));
+  const widthOf = ({ cells }: { cells: readonly string[] }): number =>
+    largest(cells.map((cell) => cell.length));
+  const total = (): number => shown.reduce((sum, column) => sum + widthOf(column) + 2, -2);
+  while (width !== undefined && total() > width) {
+    const last = largest(shown.map(({ spare }) => spare));
+    if (last === 0) break;
+    shown = shown.filter(({ spare }) => spare !== last);
+  }
+  return Array.from({ length: members.length + 1 }, (_, row) =>
+    shown
+      .map((column) => {
+        const cell = column.cells[row]!;
+        return column.right === true ? cell.padStart(widthOf(column)) : cell.padEnd(widthOf(column));
+      })
+      .join("  ")
+      .trimEnd(),
+  );
+}
+
+export function stateOf({ leaving, dead }: Member): string {
+  if (dead !== "") return dead === "gone" ? "dead" : "silent";
+  return leaving ? "leaving" : "";
+}
+
+const fine = 3;
+
+/** Where there are many, those that something is the matter with come first. */
+function rankOf({ leaving, dead }: Member): number {
+  if (dead !== "") return dead === "silent" ? 0 : 1;
+  return leaving ? 2 : fine;
+}
+
+export function formatCount(count: number | null | undefined): string {
+  if (count === null || count === undefined) return unknown;
+  return (count < 10 ? Number(count.toFixed(1)) : Math.round(count)).toLocaleString("en-US");
+}
+
+export function formatShare(share: number | null | undefined): string {
+  return share === null || share === undefined ? unknown : `${(share * 100).toFixed(1)}%`;
+}
+
+export function formatSeconds(seconds: number | null | undefined): string {
+  if (seconds === null || seconds === undefined) return unknown;
+  if (seconds < 0.001) return `${Math.round(seconds * 1e6)} µs`;
+  return seconds < 1 ? `${Number((seconds * 1_000).toPrecision(2))} ms` : `${seconds.toFixed(1)} s`;
+}
+
+const units = ["B", "kB", "MB", "GB", "TB"] as const;
+
+/** In units of 1,024, as options write them. */
+export function formatBytes(bytes: number): string {
+  let amount = bytes;
+  let unit = 0;
+  while (amount >= 1_024 && unit < units.length - 1) {
+    amount /= 1_024;
+    unit++;
+  }
+  return `${unit > 0 && amount < 10 ? amount.toFixed(1) : Math.round(amount)} ${units[unit]}`;
+}
+
+/** What it uses, and what is free. */
+export function formatDisk({ disk }: Partial<NodeSample> = {}): string {
+  if (disk === undefined) return unknown;
+  const free = disk.free_bytes === null ? "" : `, ${formatBytes(disk.free_bytes)} free`;
+  return `${formatBytes(disk.used_bytes)}${free}`;
+}
+
+function formatMemory(sample: NodeSample | undefined): string {
+  if (sample === undefined) return unknown;
+  const { memory_bytes: used, memory_max_bytes: most } = sample;
+  return `${formatBytes(used)} ${most > 0 ? `${Math.floor((used * 100) / most)}%` : ""}`.trimEnd();
+}

@@ -1,0 +1,148 @@
+/** Checks of what an application hands over: a wrong name or type is one clear error or warning, not a setting that silently doesn't hold. */
+import { RingcacheError } from "../base/errors.ts";
+import { parseChoice } from "../input/choice.ts";
+
+/**
+ * Throws OPTION_INVALID unless `options` is a plain object that has no other names than `known`. `whose` completes "the options of …",
+ * `example` shows what they look like.
+ */
+export function requireOptions(
+  options: unknown,
+  known: readonly string[],
+  whose: string,
+  example: string,
+): void {
+  if (!isPlainObject(options))
+    throw new RingcacheError("OPTION_INVALID", notOptions(options, whose, example));
+  for (const name of Object.keys(options)) {
+    if (!known.includes(name)) throw new RingcacheError("OPTION_INVALID", unknownOption(name, known, whose));
+  }
+}
+
+/**
+ * The lenient counterpart of {@link requireOptions}, for the functions of 0.1.0. Returns the `known` options as a plain object,
+ * inherited ones and getters included, and warns of unknown names.
+ */
+export function pickOptions<T extends object>(options: T, known: readonly string[], whose: string): T {
+  let isClean = isPlainObject(options);
+  for (const name of Object.keys(options)) {
+    if (known.includes(name)) continue;
+    isClean = false;
+    warnOnce(`${whose}.${name}`, () => unknownOption(name, known, whose));
+  }
+  if (isClean) return options;
+  const given = known.filter((name) => name in options);
+  return Object.fromEntries(given.map((name) => [name, options[name as keyof T]])) as T;
+}
+
+/** A plain object, a class instance or a module, but no array, Date or other built-in. */
+export function canHoldOptions(value: unknown): value is object {
+  return isPlainObject(value) || Object.prototype.toString.call(value) === "[object Object]";
+}
+
+export function notOptions(value: unknown, whose: string, example: string): string {
+  return `the options of ${whose} must be an object such as ${example}, not ${described(value)}`;
+}
+
+function unknownOption(name: string, known: readonly string[], whose: string): string {
+  const near = nearest(name, known);
+  const advice = near === undefined ? `valid options: ${known.join(", ")}` : `did you mean "${near}"?`;
+  return `${whose} has no option "${name}"; ${advice}`;
+}
+
+/** Option names may come from data, so their number is bounded. */
+const warningsMax = 100;
+const warned = new Set<string>();
+
+/** Emits one process warning per `topic`. The logger is no alternative: it is silent by default. */
+export function warnOnce(topic: string, message: () => string): void {
+  if (warned.has(topic) || warned.size >= warningsMax) return;
+  warned.add(topic);
+  process.emitWarning(message(), { type: "RingcacheWarning", code: "RINGCACHE_OPTION" });
+}
+
+/** The defaults, with the options that were given in place of theirs. One that is undefined wasn't given. */
+export function withDefaults<T extends object>(defaults: T | undefined, options: T | undefined): T {
+  const all = { ...defaults } as Record<string, unknown>;
+  for (const [name, value] of Object.entries(options ?? {})) if (value !== undefined) all[name] = value;
+  return all as T;
+}
+
+/** Throws OPTION_INVALID unless `value` can be gone through and isn't a text, whose letters would pass for its parts. */
+export function requireIterable(value: unknown, method: string, example: string): void {
+  if (typeof Object(value)[Symbol.iterator] === "function" && typeof value !== "string") return;
+  throw new RingcacheError(
+    "OPTION_INVALID",
+    `${method} takes an array or another iterable such as ${example}, not ${described(value)}`,
+  );
+}
+
+/** The choice that `value` names. Throws OPTION_INVALID. */
+export function requireChoice<T extends string>(value: unknown, choices: readonly T[], name: string): T {
+  const choice = parseChoice(value, choices);
+  if (choice !== undefined) return choice;
+  throw new RingcacheError(
+    "OPTION_INVALID",
+    `${name} must be one of ${choices.join(", ")}, not ${described(value)}`,
+  );
+}
+
+/** Throws OPTION_INVALID unless `value` is a function. */
+export function requireFunction(value: unknown, name: string): void {
+  if (typeof value === "function") return;
+  throw new RingcacheError("OPTION_INVALID", `${name} must be a function, not ${described(value)}`);
+}
+
+/** Not a Date, an array or an instance of a class, whose fields would pass for options. Objects of other realms are fine. */
+function isPlainObject(value: unknown): value is object {
+  if (typeof value !== "object" || value === null) return false;
+  const prototype: unknown = Object.getPrototypeOf(value);
+  return prototype === null || Object.getPrototypeOf(prototype) === null;
+}
+
+/** A value of any type as a message names it. */
+export function described(value: unknown): string {
+  if (typeof value === "string") return JSON.stringify(value.length > 80 ? `${value.slice(0, 80)}…` : value);
+  if (typeof value === "bigint") return `${value}n`;
+  if (typeof value === "function") return "a function";
+  if (typeof value !== "object" || value === null) return String(value);
+  if (Array.isArray(value)) return "an array";
+  // "[object Date]"
+  const type = Object.prototype.toString.call(value).slice(8, -1);
+  return type === "Object" ? "an object" : `a ${type}`;
+}
+
+/**
+ * The candidate that is at most two edits away (one for short words) or, if there is none, that the word begins with: `delete` is near `del`. Upper and lower
+ * case are the same.
+ */
+export function nearest(word: string, candidates: readonly string[]): string | undefined {
+  const distances = candidates.map((candidate) => ({
+    candidate,
+    edits: editDistance(word.toLowerCase(), candidate.toLowerCase()),
+  }));
+  distances.sort((a, b) => a.edits - b.edits);
+  const best = distances[0];
+  if (best !== undefined && best.edits <= (word.length < 4 ? 1 : 2)) return best.candidate;
+  return candidates.find((candidate) => candidate.length > 2 && word.startsWith(candidate));
+}
+
+/** Levenshtein's distance, over rows of the table; two neighbours that have changed places are one edit. */
+function editDistance(a: string, b: string): number {
+  // Anything this long is no misspelling, and the work grows with the product of the lengths.
+  if (a.length > 64) return Number.POSITIVE_INFINITY;
+  let before: number[] = [];
+  let previous = Array.from({ length: b.length + 1 }, (_, j) => j);
+  for (let i = 1; i <= a.length; i++) {
+    const row = [i];
+    for (let j = 1; j <= b.length; j++) {
+      const replaced = previous[j - 1]! + (a[i - 1] === b[j - 1] ? 0 : 1);
+      const isSwapped = i > 1 && j > 1 && a[i - 1] === b[j - 2] && a[i - 2] === b[j - 1];
+      const swapped = isSwapped ? before[j - 2]! + 1 : replaced;
+      row.push(Math.min(replaced, swapped, previous[j]! + 1, row[j - 1]! + 1));
+    }
+    before = previous;
+    previous = row;
+  }
+  return previous[b.length]!;
+}

@@ -1,0 +1,15 @@
+// @ts-check
+/** Requests to the node that the page is connected to. */
+
+/**
+ * Resolves with the JSON response. Throws an error whose message is meant for the user.
+ * @param {import("./feed.js").Feed} feed @param {string} path @param {RequestInit} [init] @returns {Promise<any>}
+ */
+export async function request(feed, path, init) {
+  const response = await fetch(feed.url(path), { credentials: "include", ...init }).catch(() => undefined);
+  const body = await response?.json().catch(() => undefined);
+  if (response === undefined || body === undefined) throw new Error("The node is not responding.");
+  if (response.ok) return body;
+  const { message = "The node rejected the request.", code = response.status } = body.error ?? {};
+  throw new Error(`${message} (${code})`);
+}

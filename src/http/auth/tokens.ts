@@ -1,0 +1,61 @@
+/**
+ * What a browser keeps in place of a password: who it is, until when, and a signature that only nodes of the platform can make. So every node takes it, and none has to
+ * remember it. It is over when anything about its user changes, or the user signs out.
+ */
+import { timingSafeEqual } from "node:crypto";
+import type { IncomingHttpHeaders } from "node:http";
+import type { Runtime } from "../../base/runtime.ts";
+import type { CacheService } from "../../cache/cache-service.ts";
+import { type SignIn, signInIdBytes } from "../../users/sign-outs.ts";
+import type { User } from "../../users/user.ts";
+import type { Users } from "../../users/users.ts";
+
+export const tokenSeconds: number = 12 * 3_600;
+
+const cookieName = "ringcache";
+const form = /^(\d{1,12})\.([A-Za-z0-9_-]{16})\.([A-Za-z0-9_-]{43})\.([A-Za-z0-9_.@-]{1,64})$/;
+
+export class Tokens {
+  readonly #door: CacheService;
+  readonly #runtime: Runtime;
+
+  constructor(door: CacheService, runtime: Runtime) {
+    this.#door = door;
+    this.#runtime = runtime;
+  }
+
+  /** Throws NOT_READY. */
+  issue(user: User): string {
+    const endSeconds = Math.floor(this.#runtime.wallMs() / 1000) + tokenSeconds;
+    const id = this.#runtime.randomBytes(signInIdBytes).toString("base64url");
+    const [signature] = this.#sign({ endSeconds, id, user: user.name }, user);
+    return `${endSeconds}.${id}.${signature!.toString("base64url")}.${user.name}`;
+  }
+
+  /** Undefined if it is no token, or its time is over. It may have been ended before: see `SignOuts`. Throws NOT_READY. */
+  signInOf(token: string, users: Users): SignIn | undefined {
+    const [, end, id = "", signature = "", name = ""] = form.exec(token) ?? [];
+    const user = users.find(name);
+    const signIn = { endSeconds: Number(end), id, user: name };
+    if (user === undefined || signIn.endSeconds * 1000 <= this.#runtime.wallMs()) return undefined;
+    const given = Buffer.from(signature, "base64url");
+    const isRight = this.#sign(signIn, user).some((right) => timingSafeEqual(given, right));
+    return isRight ? signIn : undefined;
+  }
+
+  #sign({ endSeconds, id }: SignIn, { name, version }: User): readonly Buffer[] {
+    return this.#door.sign(`${endSeconds} ${id} ${name} ${version}`);
+  }
+}
+
+/** The token of a request: in the header Authorization, or the one that a browser sends. */
+export function tokenOf({ authorization = "", cookie = "" }: IncomingHttpHeaders): string | undefined {
+  const bearer = /^bearer +(\S+)$/i.exec(authorization)?.[1];
+  return bearer ?? new RegExp(`(?:^|; *)${cookieName}=([^;]*)`).exec(cookie)?.[1];
+}
+
+/** No script sees it, and no page of another site has it sent. Empty: the browser is to forget it. */
+export function setCookie(token: string, isSecure: boolean): string {
+  const seconds = token === "" ? 0 : tokenSeconds;
+  return `${cookieName}=${token}; Path=/; Max-Age=${seconds}; HttpOnly; SameSite=Strict${isSecure ? "; Secure" : ""}`;
+}

@@ -1,0 +1,140 @@
+/** Receives request bodies within their bounds. */
+import { AsyncResource } from "node:async_hooks";
+import type { IncomingMessage } from "node:http";
+import type { Readable } from "node:stream";
+import { createUnzip, type Unzip } from "node:zlib";
+import { RingcacheError } from "../../base/errors.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import { keySizeBytesMax, valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
+import { type BufferBudget, unreportedBytesMax } from "../../net/buffer-budget.ts";
+import { codingOf } from "./content-coding.ts";
+import { connectionOf } from "./http-connection.ts";
+import { valueTooLarge } from "./request.ts";
+
+/** Takes a body as it arrives, and keeps what it needs of it. */
+export interface BodySink {
+  /** The memory that it takes. */
+  readonly heldBytes: number;
+  add(piece: Buffer): void;
+}
+
+/** So many pieces of a body are taken in a turn: a client may send every byte as a piece of its own. */
+const piecesAtOnce = 1_000;
+
+export interface BodyReaderOptions {
+  readonly runtime: Runtime;
+  /** One request body; beyond it: BODY_TOO_LARGE. */
+  readonly bodySizeBytesMax: number;
+  readonly budget: BufferBudget;
+  /** The end of a body is told in another asynchronous context than that of its request's trace. */
+  readonly isTraced: boolean;
+}
+
+export class BodyReader {
+  readonly #options: BodyReaderOptions;
+
+  constructor(options: BodyReaderOptions) {
+    this.#options = options;
+  }
+
+  /** The error of a request whose headers already show that its body can't be accepted. */
+  refusalByHeaders(req: IncomingMessage): RingcacheError | undefined {
+    if (req.headers["content-range"] !== undefined) {
+      return new RingcacheError("HEADER_INVALID", "Content-Range is not supported: send the whole value.");
+    }
+    if (codingOf(req) === "unsupported") {
+      return new RingcacheError("ENCODING_UNSUPPORTED", "Content-Encoding must be gzip or deflate.");
+    }
+    const length = Number(req.headers["content-length"] ?? 0);
+    const tooLarge = this.#tooLarge(req, length);
+    if (tooLarge !== undefined || length < unreportedBytesMax) return tooLarge;
+    // Of JSON no more is kept than a key and a value.
+    const keptBytes = Math.min(length, valueSizeBytesMax + keySizeBytesMax);
+    return this.#options.budget.hasRoomFor(keptBytes) ? undefined : noRoom();
+  }
+
+  /**
+   * Calls `told` once, when `sink` has the whole decoded body, or with the reason for refusing it as soon as that is
+   * known; what still comes is then dropped. A client that disconnects before the end: `told` isn't called.
+   */
+  read(req: IncomingMessage, sink: BodySink, told: (error: RingcacheError | undefined) => void): void {
+    const { runtime, budget, isTraced } = this.#options;
+    const done = isTraced ? AsyncResource.bind(told) : told;
+    const announced = this.refusalByHeaders(req);
+    if (announced) {
+      req.resume();
+      done(announced);
+      return;
+    }
+    const connection = connectionOf(req.socket);
+    let pieces = 0;
+    let sizeBytes = 0;
+    let reportedBytes = 0;
+    let settled = false;
+    const settle = (error: RingcacheError | undefined): void => {
+      if (settled) return;
+      settled = true;
+      connection.body = undefined;
+      if (decoder !== undefined) {
+        req.unpipe(decoder).resume();
+        decoder.destroy();
+      }
+      done(error);
+    };
+    const decoder = codingOf(req) === "zlib" ? this.#decode(req, settle) : undefined;
+    const body: Readable = decoder ?? req;
+    connection.body = { sink, refuse: () => settle(noRoom()) };
+    body.on("data", (piece: Buffer) => {
+      if (++pieces % piecesAtOnce === 0) {
+        body.pause();
+        runtime.soon(() => body.resume());
+      }
+      if (settled) return;
+      sizeBytes += piece.length;
+      sink.add(piece);
+      const error = this.#tooLarge(req, sizeBytes);
+      if (error !== undefined) settle(error);
+      else if (sink.heldBytes > reportedBytes + unreportedBytesMax) {
+        reportedBytes = sink.heldBytes;
+        budget.grown(connection);
+      }
+    });
+    body.on("end", () => settle(undefined));
+  }
+
+  /** The size limit applies to the encoded bytes too, which may decode to nothing. */
+  #decode(req: IncomingMessage, fail: (error: RingcacheError) => void): Unzip {
+    const decoder = createUnzip();
+    let sizeBytes = 0;
+    decoder.on("error", (cause) => {
+      fail(
+        new RingcacheError("ENCODING_INVALID", `The request body can't be decompressed: ${cause.message}.`, {
+          cause,
+        }),
+      );
+    });
+    req.on("close", () => {
+      if (!req.readableEnded) decoder.destroy();
+    });
+    req.pipe(decoder);
+    req.on("data", (piece: Buffer) => {
+      sizeBytes += piece.length;
+      const error = this.#tooLarge(req, sizeBytes);
+      if (error !== undefined) fail(error);
+    });
+    return decoder;
+  }
+
+  /** The body of a PUT is a value; another one has it in JSON. */
+  #tooLarge(req: IncomingMessage, sizeBytes: number): RingcacheError | undefined {
+    if (req.method === "PUT") return sizeBytes > valueSizeBytesMax ? valueTooLarge(sizeBytes) : undefined;
+    const { bodySizeBytesMax } = this.#options;
+    if (sizeBytes <= bodySizeBytesMax) return undefined;
+    return new RingcacheError("BODY_TOO_LARGE", `The request body is larger than ${bodySizeBytesMax} bytes.`);
+  }
+}
+
+/** There is no room for what a client sends or asks for. */
+export function noRoom(): RingcacheError {
+  return new RingcacheError("OVERLOADED", "Not enough buffer memory for this request; try again.");
+}

@@ -1,0 +1,114 @@
+import { afterEach, beforeEach, describe, expect, it } from "vitest";
+import { RawClient } from "../../../tests/support/raw-http.ts";
+import { until } from "../../../tests/support/recorder.ts";
+import { StoreDoor } from "../../../tests/support/store-door.ts";
+import { systemRuntime } from "../../base/runtime.ts";
+import { setOf } from "../../cache/keyspace/operation.ts";
+import { silentLog } from "../../telemetry/log.ts";
+import { type HttpApi, startHttp } from "../server.ts";
+
+let door: StoreDoor;
+let http: HttpApi;
+let client: RawClient;
+
+function store(key: string, value: Buffer): void {
+  door.execute(setOf(Buffer.from(key), value), () => {});
+}
+
+beforeEach(async () => {
+  door = new StoreDoor(systemRuntime);
+  store("k", Buffer.from("v"));
+  const own = { door, log: silentLog, runtime: systemRuntime, limits: { closeGraceMs: 0 } };
+  http = await startHttp({ host: "127.0.0.1", port: 0, ...own });
+  client = new RawClient(http.port);
+});
+afterEach(async () => {
+  door.release();
+  client.close();
+  await http.close();
+});
+
+describe("a client that ends its side after its requests", () => {
+  const put = "PUT /entries/n HTTP/1.1\r\nContent-Length: 1\r\n\r\nv";
+  const post = 'POST /set HTTP/1.1\r\nContent-Length: 23\r\n\r\n{"key":"n","value":"v"}';
+
+  it.each([
+    ["GET /get?key=k", "GET /get?key=k HTTP/1.1\r\n\r\n"],
+    ["GET /entries/k", "GET /entries/k HTTP/1.1\r\n\r\n"],
+    ["DELETE /delete?key=k", "DELETE /delete?key=k HTTP/1.1\r\n\r\n"],
+    ["PUT /entries/n", put],
+    ["POST /set", post],
+  ])("gets its answer to %s, though the operation waits", async (_what, request) => {
+    door.hold();
+    client.socket.end(request);
+    await door.untilHeld(1);
+    // Its end has been seen by now.
+    for (let i = 0; i < 20; i++) await new Promise(setImmediate);
+    door.release();
+    expect((await client.answer()).status).toBe(200);
+    expect(await client.untilClosed()).toBe("");
+  });
+
+  it.each(["/cluster", "/metrics", "/lookup?key=k", "/health", "/stats"])(
+    "gets its answer to GET %s",
+    async (path) => {
+      client.socket.end(`GET ${path} HTTP/1.1\r\n\r\n`);
+      expect((await client.answer()).status).toBe(200);
+      expect(await client.untilClosed()).toBe("");
+    },
+  );
+
+  it("gets all answers to many", async () => {
+    door.hold();
+    client.socket.end(`${post}${"GET /get?key=k HTTP/1.1\r\n\r\n".repeat(500)}`);
+    await door.untilHeld(1);
+    door.release();
+    for (let i = 0; i <= 500; i++) expect((await client.answer()).status).toBe(200);
+    expect(await client.untilClosed()).toBe("");
+  });
+
+  it("goes on being told what happens", async () => {
+    client.socket.end("GET /events HTTP/1.1\r\n\r\n");
+    await until(() => door.watchers.size === 1, "it watches");
+    for (const watcher of door.watchers)
+      watcher.happened([{ id: 7, at_ms: 1, kind: "joined", node: "late" }]);
+    await http.close();
+    expect(await client.untilClosed()).toContain('"node":"late"');
+  });
+
+  it("in the middle of a request is told that it wasn't one", async () => {
+    client.socket.end(post.slice(0, -1));
+    expect((await client.answer()).status).toBe(400);
+    expect(await client.untilClosed()).toBe("");
+  });
+});
+
+describe("a client that sends requests without reading the answers", () => {
+  it("has few of them carried out at a time, and then gets all answers in their order", async () => {
+    const count = 5_000;
+    for (let i = 0; i < count; i++) store(`${i}`, Buffer.from(`${i}`));
+    door.hold();
+    const sent = client.send(
+      Array.from({ length: count }, (_, i) => `GET /get?key=${i} HTTP/1.1\r\n\r\n`).join(""),
+    );
+    await door.untilHeld(64);
+    for (let i = 0; i < 20; i++) await new Promise(setImmediate);
+    expect(door.heldCount).toBe(64);
+    door.release();
+    for (let i = 0; i < count; i++) expect(JSON.parse((await client.answer()).body).value).toBe(`${i}`);
+    await sent;
+  });
+
+  it("has one large value at a time prepared for it", async () => {
+    store("large", Buffer.alloc(16 * 1024 * 1024));
+    const before = door.executed;
+    client.socket.pause();
+    await client.send("GET /entries/large HTTP/1.1\r\n\r\n".repeat(1_000));
+    await until(() => door.executed > before, "the first is carried out");
+    for (let i = 0; i < 20; i++) await new Promise(setImmediate);
+    expect(door.executed).toBe(before + 1);
+    client.socket.resume();
+    expect((await client.answer()).body.length).toBe(16 * 1024 * 1024);
+    expect((await client.answer()).body.length).toBe(16 * 1024 * 1024);
+  });
+});

@@ -1,0 +1,132 @@
+/** Answers that hold a value: as it is, or as JSON. A large one is made into JSON piece by piece, as fast as its client reads. */
+
+import type { Runtime } from "../../base/runtime.ts";
+import type { BufferBudget } from "../../net/buffer-budget.ts";
+import { noRoom } from "./body.ts";
+import type { HttpAnswer } from "./http-connection.ts";
+import type { Outbox } from "./outbox.ts";
+import { contentType, nodeJson, noSniff, sendAscii, sendError, sendJson } from "./reply.ts";
+
+export interface ValueContext {
+  readonly runtime: Runtime;
+  readonly outbox: Outbox;
+  readonly budget: BufferBudget;
+}
+
+/** Making this much into JSON takes about a millisecond. */
+const pieceSizeBytesMax = 256 * 1024;
+
+/** Anything but printable ASCII without `"` and `\`: what doesn't stand for itself in a JSON string. */
+const mustEscape = /[^\x20\x21\x23-\x5b\x5d-\x7e]/;
+
+/**
+ * As JSON; bytes that aren't UTF-8 show as U+FFFD. Takes what it needs out of `value` at once: it may be a view that is
+ * valid during the call only. Undefined: there is none.
+ */
+export function sendText(
+  context: ValueContext,
+  res: HttpAnswer,
+  value: Buffer | undefined,
+  of: string,
+): void {
+  const { outbox } = context;
+  const node = nodeJson(of);
+  if (value === undefined) {
+    outbox.add(res, 404, `{"found":false,"node":${node}}`, sendJson);
+    return;
+  }
+  if (value.length > pieceSizeBytesMax) {
+    const headers = { "Content-Type": contentType, "Cache-Control": "no-store", ...noSniff };
+    sendPieces(context, res, value, headers, (bytes) => jsonPieces(bytes, node));
+    return;
+  }
+  const text = value.toString("latin1");
+  if (!mustEscape.test(text)) {
+    outbox.add(res, 200, `{"found":true,"value":"${text}","node":${node}}`, sendAscii);
+    return;
+  }
+  const json = JSON.stringify(value.toString("utf8"));
+  outbox.add(res, 200, `{"found":true,"value":${json},"node":${node}}`, sendJson);
+}
+
+function* jsonPieces(value: Buffer, node: string): Generator<string, void> {
+  yield '{"found":true,"value":"';
+  const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
+  for (let start = 0; start < value.length; start += pieceSizeBytesMax) {
+    const end = start + pieceSizeBytesMax;
+    const text = decoder.decode(value.subarray(start, end), { stream: end < value.length });
+    yield JSON.stringify(text).slice(1, -1);
+  }
+  yield `","node":${node}}`;
+}
+
+function* bytePieces(value: Buffer): Generator<Buffer, void> {
+  for (let start = 0; start < value.length; start += pieceSizeBytesMax) {
+    yield value.subarray(start, start + pieceSizeBytesMax);
+  }
+}
+
+/** One piece a turn, and the next once the client has taken it: so it can be seen who reads. `value` is copied. */
+function sendPieces(
+  { runtime, budget }: ValueContext,
+  res: HttpAnswer,
+  value: Buffer,
+  headers: Readonly<Record<string, string | number>>,
+  piecesOf: (value: Buffer) => Iterator<string | Buffer, void>,
+): void {
+  if (!budget.hasRoomFor(value.length)) {
+    sendError(res, noRoom(), true);
+    return;
+  }
+  const pieces = piecesOf(Buffer.from(value));
+  res.writeHead(200, headers);
+  res.holdValue(value.length);
+  const next = (): void => {
+    if (res.destroyed) return;
+    const piece = pieces.next();
+    if (piece.done) {
+      res.holdValue(0);
+      res.end();
+    } else if (res.write(piece.value)) runtime.soon(next);
+    else res.once("drain", () => runtime.soon(next));
+  };
+  next();
+}
+
+export interface EntryMetadata {
+  readonly etag: string | undefined;
+  /** Not positive: no expiry. */
+  readonly ttlMs: number;
+  readonly node: string;
+}
+
+function entryHeaders({ etag, ttlMs, node }: EntryMetadata): Record<string, string | number> {
+  return {
+    // An entry can change before it expires, so clients must revalidate.
+    "Cache-Control": "private, no-cache",
+    ...(etag !== undefined && { ETag: etag }),
+    "Ringcache-Node": node,
+    ...(ttlMs > 0 && { "Ringcache-Ttl": ttlMs / 1000 }),
+  };
+}
+
+export function sendNotModified(res: HttpAnswer, entry: EntryMetadata): void {
+  res.writeHead(304, entryHeaders(entry));
+  res.end();
+}
+
+/** The bytes as they are; otherwise as {@link sendText}. */
+export function sendValue(context: ValueContext, res: HttpAnswer, value: Buffer, entry: EntryMetadata): void {
+  const headers = {
+    "Content-Type": "application/octet-stream",
+    "Content-Length": value.length,
+    ...noSniff,
+    ...entryHeaders(entry),
+  };
+  if (value.length > pieceSizeBytesMax) {
+    sendPieces(context, res, value, headers, bytePieces);
+    return;
+  }
+  res.writeHead(200, headers);
+  res.end(Buffer.from(value));
+}

@@ -1,0 +1,182 @@
+/** `/entries/KEY`, as curl uses it. */
+import { spawn } from "node:child_process";
+import { randomBytes } from "node:crypto";
+import { once } from "node:events";
+import { setFlagsFromString } from "node:v8";
+import { runInNewContext } from "node:vm";
+import { afterAll, expect, test } from "vitest";
+import { RawClient, rawRequest } from "../../../tests/support/raw-http.ts";
+import { beforeAllWith } from "../../../tests/support/requirements.ts";
+import { StoreDoor } from "../../../tests/support/store-door.ts";
+import { systemRuntime } from "../../base/runtime.ts";
+import { Code, ofKey } from "../../cache/keyspace/operation.ts";
+import { foundOf } from "../../cache/operations/types/entries.ts";
+import { silentLog } from "../../telemetry/log.ts";
+import { type HttpApi, startHttp } from "../server.ts";
+
+const mebi = 1024 * 1024;
+const door = new StoreDoor(systemRuntime);
+let http: HttpApi;
+
+beforeAllWith(["curl"], async () => {
+  const own = { door, log: silentLog, runtime: systemRuntime, limits: { closeGraceMs: 0 } };
+  http = await startHttp({ host: "127.0.0.1", port: 0, ...own });
+});
+afterAll(() => http?.close());
+
+/** Runs curl against `/entries/KEY`; throws unless it ends well. */
+async function curl(
+  path: string,
+  args: readonly string[] = [],
+  input: Buffer = Buffer.alloc(0),
+): Promise<Buffer> {
+  const url = `http://127.0.0.1:${http.port}/entries/${path}`;
+  const child = spawn("curl", ["-sS", "--max-time", "60", "--path-as-is", ...args, url]);
+  const chunks: Buffer[] = [];
+  const complaints: Buffer[] = [];
+  child.stdout.on("data", (chunk: Buffer) => chunks.push(chunk));
+  child.stderr.on("data", (chunk: Buffer) => complaints.push(chunk));
+  // It needn't read all of its input.
+  child.stdin.on("error", () => {});
+  child.stdin.end(input);
+  const [code] = (await once(child, "close")) as [number];
+  if (code !== 0) throw new Error(`curl ended with ${code}: ${Buffer.concat(complaints)}`);
+  return Buffer.concat(chunks);
+}
+
+const upload = ["-T", "-"];
+
+test("a value of any bytes is stored, read, asked about and deleted", async () => {
+  const value = Buffer.from(Array.from({ length: 256 }, (_, byte) => byte));
+  expect((await curl("some%00key", upload, value)).toString()).toBe('{"success":true,"node":"node-1"}');
+  expect(await curl("some%00key")).toEqual(value);
+  const head = (await curl("some%00key", ["-I"])).toString();
+  expect(head).toMatch(
+    /^HTTP\/1.1 200 OK\r\nContent-Type: application\/octet-stream\r\nContent-Length: 256\r\n/,
+  );
+  expect(head).toContain("Ringcache-Node: node-1");
+  expect(head).not.toContain("Ringcache-Ttl");
+  expect((await curl("some%00key", ["-X", "DELETE"])).toString()).toBe('{"deleted":true,"node":"node-1"}');
+  const gone = await curl("some%00key", ["-w", " %{http_code}"]);
+  expect(gone.toString()).toBe('{"found":false,"node":"node-1"} 404');
+});
+
+test("an entry is given tags, and a time for which it is kept as a stale one", async () => {
+  const stored = await curl("tagged?ttl=0.001&stale=60&tag=org%3A7&tag=vip", upload, Buffer.from("v"));
+  expect(stored.toString()).toBe('{"success":true,"node":"node-1"}');
+  const found = await new Promise((resolve) => {
+    door.execute(ofKey(Code.find, Buffer.from("tagged")), (_error, result) => {
+      const { value, tags, isStale } = foundOf(result)!;
+      resolve([value.toString(), tags.map(String), isStale]);
+    });
+  });
+  expect(found).toEqual(["v", ["org:7", "vip"], true]);
+  for (const wrong of ["tag=", "stale=soon", `tag=${"x".repeat(256)}`]) {
+    expect((await curl(`tagged?${wrong}`, upload, Buffer.from("w"))).toString()).toContain("FIELD_INVALID");
+  }
+});
+
+test("a value of 16 MiB is taken with and without its length said before, and one byte more is refused at once", async () => {
+  const value = randomBytes(16 * mebi);
+  const announced = ["-T", "-", "-H", `Content-Length: ${value.length}`, "-H", "Transfer-Encoding:"];
+  for (const args of [upload, announced]) {
+    await curl("large", args, value);
+    expect((await curl("large")).equals(value)).toBe(true);
+    await curl("large", ["-X", "DELETE"]);
+  }
+  const client = new RawClient(http.port);
+  await client.send(
+    `PUT /entries/large HTTP/1.1\r\nContent-Length: ${value.length + 1}\r\nExpect: 100-continue\r\n\r\n`,
+  );
+  const refused = await client.answer();
+  expect([refused.status, JSON.parse(refused.body).error.code]).toEqual([413, "VALUE_TOO_LARGE"]);
+  expect(await client.untilClosed()).toBe("");
+  const counted = await curl(
+    "large",
+    [...upload, "-w", " %{http_code}"],
+    Buffer.concat([value, Buffer.of(1)]),
+  );
+  expect(counted.toString()).toMatch(/"VALUE_TOO_LARGE".* 413$/);
+});
+
+test("a key may be any bytes, with slashes as they are", async () => {
+  for (const key of ["a/b//c", "a+b", "%FF%00%2F", "%E2%82%AC", "get?ttl=0"]) {
+    await curl(key, upload, Buffer.from(key));
+    expect((await curl(key)).toString()).toBe(key);
+  }
+  // The same entry as for those who speak JSON.
+  const answer = await rawRequest(http.port, "GET /get?key=%E2%82%AC HTTP/1.1\r\n\r\n");
+  expect(JSON.parse(answer.body).value).toBe("%E2%82%AC");
+});
+
+test("a ttl is set in seconds, and what is left of it is told", async () => {
+  await curl("brief?ttl=90.5", upload, Buffer.from("v"));
+  const left = Number(/^Ringcache-Ttl: ([\d.]+)\r$/m.exec((await curl("brief", ["-I"])).toString())?.[1]);
+  expect(left).toBeGreaterThan(30);
+  expect(left).toBeLessThanOrEqual(90.5);
+  const refused = await curl("brief?ttl=soon", [...upload, "-w", " %{http_code}"], Buffer.from("w"));
+  expect(refused.toString()).toMatch(/"FIELD_INVALID".* 400$/);
+  expect((await curl("brief")).toString()).toBe("v");
+});
+
+test.each([
+  ["POST", "k", 405, "METHOD_NOT_ALLOWED"],
+  ["GET", "", 400, "KEY_MISSING"],
+  ["GET", "%zz", 400, "URL_INVALID"],
+  ["PUT", "k".repeat(65_537), 400, "KEY_TOO_LONG"],
+])("%s of /entries/%.5s: %i %s", async (method, key, status, code) => {
+  const answer = await rawRequest(
+    http.port,
+    `${method} /entries/${key} HTTP/1.1\r\nContent-Length: 1\r\n\r\nx`,
+  );
+  expect([answer.status, JSON.parse(answer.body).error.code]).toEqual([status, code]);
+});
+
+/** What isn't used any more would hide what is. */
+setFlagsFromString("--expose-gc");
+const collectGarbage = runInNewContext("gc") as () => void;
+
+function usedBytes(): number {
+  collectGarbage();
+  const { heapUsed, external } = process.memoryUsage();
+  return heapUsed + external;
+}
+
+test("a body that comes in chunks of one byte costs no more than its bytes", async () => {
+  const client = new RawClient(http.port);
+  await client.send("PUT /entries/slow HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n");
+  const chunks = Buffer.from("1\r\nx\r\n".repeat(10_000));
+  const before = usedBytes();
+  for (let i = 0; i < 20; i++) await client.send(chunks);
+  expect(usedBytes() - before).toBeLessThan(20_000_000);
+  await client.send("0\r\n\r\n");
+  expect((await client.answer()).status).toBe(200);
+  client.close();
+  expect((await curl("slow")).length).toBe(200_000);
+});
+
+test("entries with a tag end at once, and whoever names none is told so", async () => {
+  await curl("tagged?tag=org%3A7&tag=b", upload, Buffer.from("v"));
+  await curl("other?tag=c", upload, Buffer.from("v"));
+  const invalidate = async (body: string): Promise<unknown> => {
+    const response = await fetch(`http://127.0.0.1:${http.port}/invalidate`, { method: "POST", body });
+    const answer = (await response.json()) as { error?: { code: string } };
+    return [response.status, answer.error?.code];
+  };
+  expect(await invalidate('{"tag":"org:7"}')).toEqual([200, undefined]);
+  expect((await curl("tagged")).toString()).toBe('{"found":false,"node":"node-1"}');
+  expect((await curl("other")).toString()).toBe("v");
+  const long = JSON.stringify({ tag: "t".repeat(256) });
+  for (const body of [
+    "{}",
+    '{"tag":""}',
+    '{"tag":7}',
+    '{"tag":"c","mode":"drop"}',
+    '{"tag":"c","mode":1}',
+    long,
+  ]) {
+    expect(await invalidate(body)).toEqual([400, "FIELD_INVALID"]);
+  }
+  expect(await invalidate("[]")).toEqual([400, "BODY_NOT_JSON"]);
+  expect((await curl("other")).toString()).toBe("v");
+});

@@ -1,0 +1,180 @@
+/** Operations on entries: `/get`, `/set` and `/delete`, which speak JSON, and `/entries/KEY`, which takes and gives any bytes. */
+import type { IncomingMessage, ServerResponse } from "node:http";
+import { RingcacheError } from "../../base/errors.ts";
+import type { CacheService } from "../../cache/cache-service.ts";
+import { valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
+import { Code, type Operation, ofKey, runOf, setOf } from "../../cache/keyspace/operation.ts";
+import { isFailure, type Result, wrongTypeError } from "../../cache/keyspace/result.ts";
+import { hasMore, type Put, putOf } from "../../cache/operations/types/entries.ts";
+import type { Span } from "../../storage/span.ts";
+import { Kind } from "../../telemetry/metrics/operations.ts";
+import type { Role } from "../../users/role.ts";
+import type { BodyReader } from "../connection/body.ts";
+import { roleFor } from "../connection/caller.ts";
+import { codingOf } from "../connection/content-coding.ts";
+import type { HttpAnswer } from "../connection/http-connection.ts";
+import {
+  etagOf,
+  failedHeader,
+  isConditional,
+  type Preconditions,
+  preconditionFailed,
+  preconditionsOf,
+} from "../connection/preconditions.ts";
+import { sendDeleted, sendError, sendNotAllowed, sendStored } from "../connection/reply.ts";
+import { entryOptionsOf, keyOfPath, newSetBody, type SetRequest, setOfBody } from "../connection/request.ts";
+import { sendNotModified, sendText, sendValue, type ValueContext } from "../connection/value-reply.ts";
+import { BoundedBytes } from "../json/bounded-bytes.ts";
+import { writeVersioned } from "./versioned-write.ts";
+
+export interface EntryContext extends ValueContext {
+  readonly door: CacheService;
+  readonly bodies: BodyReader;
+  /** Answers a request whose body is still coming, and ends its connection. */
+  refuse(req: IncomingMessage, res: ServerResponse, error: RingcacheError): void;
+  /** Answers with what a route threw. */
+  fail(res: ServerResponse, thrown: unknown): void;
+}
+
+export const entriesPath = "/entries/";
+export const entryRoles: Readonly<Record<"GET" | "PUT" | "DELETE", Role>> = {
+  GET: roleFor(Code.get),
+  PUT: roleFor(Code.put),
+  DELETE: roleFor(Code.delete),
+};
+const allow = "GET, HEAD, PUT, DELETE";
+
+// A client that has disconnected meanwhile: Node drops what is written, so no reply needs to ask.
+
+export function get(context: EntryContext, res: HttpAnswer, key: Buffer): void {
+  res.caller.mayUse(key);
+  context.door.execute(ofKey(Code.get, key), (error, value, node) => {
+    if (error !== undefined) sendError(res, error, true);
+    else if (isFailure(value)) sendError(res, wrongTypeError());
+    else sendText(context, res, (value as Span | null)?.buffer, node);
+  });
+}
+
+export function remove(context: EntryContext, res: HttpAnswer, key: Buffer): void {
+  const { door, outbox } = context;
+  res.caller.mayUse(key);
+  if (isConditional(res.req)) {
+    writeVersioned(door, key, preconditionsOf(res.req), () => ofKey(Code.delete, key)).then(
+      ({ result, node }) => sendDeleted(outbox, res, result === 1, node),
+      (thrown: unknown) => failOperation(context, res, thrown),
+    );
+    return;
+  }
+  door.execute(ofKey(Code.delete, key), (error, count, node) => {
+    if (error === undefined) sendDeleted(outbox, res, count === 1, node);
+    else sendError(res, error, true);
+  });
+}
+
+export function set(context: EntryContext, req: IncomingMessage, res: HttpAnswer, query: string): void {
+  const body = newSetBody();
+  context.bodies.read(req, body, (refused) => {
+    if (refused !== undefined) {
+      context.refuse(req, res, refused);
+      return;
+    }
+    try {
+      const request = setOfBody(body, query, context.runtime.wallMs());
+      res.caller.mayUse(request.key);
+      if (isConditional(req)) storeVersioned(context, res, request, preconditionsOf(req));
+      else store(context, res, writeOf(request));
+    } catch (thrown) {
+      context.fail(res, thrown);
+    }
+  });
+}
+
+/** `path` begins with {@link entriesPath}. Throws RingcacheErrors. */
+export function handleEntry(
+  context: EntryContext,
+  req: IncomingMessage,
+  res: HttpAnswer,
+  path: string,
+  query: string,
+): void {
+  const key = keyOfPath(path, entriesPath.length);
+  if (req.method === "GET" || req.method === "HEAD") {
+    res.caller.may(entryRoles.GET);
+    getBytes(context, res, key);
+  } else if (req.method === "PUT") {
+    res.caller.may(entryRoles.PUT);
+    put(context, req, res, key, entryOptionsOf(query, context.runtime.wallMs()));
+  } else if (req.method === "DELETE") {
+    res.caller.may(entryRoles.DELETE);
+    remove(context, res, key);
+  } else {
+    const error = new RingcacheError("METHOD_NOT_ALLOWED", `${entriesPath}KEY supports only ${allow}.`);
+    sendNotAllowed(res, error, allow);
+  }
+}
+
+function getBytes(context: EntryContext, res: HttpAnswer, key: Buffer): void {
+  res.caller.mayUse(key);
+  const preconditions = preconditionsOf(res.req);
+  const read = runOf([ofKey(Code.version, key), ofKey(Code.get, key), ofKey(Code.expiry, key)]);
+  context.door.execute({ ...read, kind: Kind.get }, (error, results, node) => {
+    try {
+      if (error !== undefined) throw error;
+      const [version, value, ttlMs] = results as readonly [Result, Result, number];
+      if (isFailure(value)) throw wrongTypeError();
+      // A 404 takes precedence over preconditions.
+      if (value === null) return sendText(context, res, undefined, node);
+      const entry = { etag: etagOf(context.door, version), ttlMs, node };
+      const failed = failedHeader(preconditions, entry.etag);
+      if (failed === "If-Match") throw preconditionFailed(failed);
+      if (failed === "If-None-Match") sendNotModified(res, entry);
+      else sendValue(context, res, (value as Span).buffer, entry);
+    } catch (thrown) {
+      failOperation(context, res, thrown);
+    }
+  });
+}
+
+function put(context: EntryContext, req: IncomingMessage, res: HttpAnswer, key: Buffer, options: Put): void {
+  res.caller.mayUse(key);
+  const preconditions = preconditionsOf(req);
+  const value = new BoundedBytes(valueSizeBytesMax);
+  context.bodies.read(req, value, (refused) => {
+    if (refused !== undefined) context.refuse(req, res, refused);
+    else storeVersioned(context, res, { key, value: value.bytes(), options }, preconditions);
+  });
+}
+
+/** A plain set where that suffices, because a put needs feature level 2. */
+function writeOf({ key, value, options }: SetRequest, condition?: "present"): Operation {
+  if (condition === undefined && !hasMore(options)) return setOf(key, value, options.expiry ?? 0);
+  return putOf(key, value, { ...options, if: condition });
+}
+
+function storeVersioned(
+  context: EntryContext,
+  res: HttpAnswer,
+  request: SetRequest,
+  preconditions: Preconditions,
+): void {
+  writeVersioned(context.door, request.key, preconditions, (condition) => writeOf(request, condition)).then(
+    ({ etag, node }) => {
+      // RFC 9110, section 9.3.4: no validator if the content was transformed.
+      if (etag !== undefined && codingOf(res.req) === undefined) res.setHeader("ETag", etag);
+      sendStored(context.outbox, res, node);
+    },
+    (thrown: unknown) => failOperation(context, res, thrown),
+  );
+}
+
+export function failOperation(context: EntryContext, res: HttpAnswer, thrown: unknown): void {
+  if (thrown instanceof RingcacheError) sendError(res, thrown, true);
+  else context.fail(res, thrown);
+}
+
+function store({ door, outbox }: EntryContext, res: HttpAnswer, request: Operation): void {
+  door.execute(request, (error, _result, node) => {
+    if (error === undefined) sendStored(outbox, res, node);
+    else sendError(res, error, true);
+  });
+}

@@ -1,0 +1,157 @@
+import { afterEach, beforeEach, expect, test } from "vitest";
+import { RawClient, rawRequest } from "../../../tests/support/raw-http.ts";
+import { until } from "../../../tests/support/recorder.ts";
+import { StoreDoor } from "../../../tests/support/store-door.ts";
+import { RingcacheError } from "../../base/errors.ts";
+import { systemRuntime } from "../../base/runtime.ts";
+import { watchersMax } from "../../cache/reports/cluster-view.ts";
+import type { ClusterEvent } from "../../cache/reports/report.ts";
+import { silentLog } from "../../telemetry/log.ts";
+import { type HttpApi, startHttp } from "../server.ts";
+
+let door: StoreDoor;
+let http: HttpApi;
+const clients: RawClient[] = [];
+
+beforeEach(async () => {
+  door = new StoreDoor(systemRuntime);
+  const own = { door, log: silentLog, runtime: systemRuntime };
+  http = await startHttp({ host: "127.0.0.1", port: 0, ...own, limits: { closeGraceMs: 0 } });
+});
+
+afterEach(async () => {
+  for (const client of clients.splice(0)) client.close();
+  await http.close();
+});
+
+async function watch(read: (text: string) => void = () => {}): Promise<RawClient> {
+  const client = new RawClient(http.port);
+  clients.push(client);
+  client.socket.on("data", (chunk: Buffer) => read(chunk.toString("latin1")));
+  const { size } = door.watchers;
+  await client.send("GET /events HTTP/1.1\r\nHost: x\r\n\r\n");
+  await until(() => door.watchers.size > size, "it watches");
+  return client;
+}
+
+const get = (target: string, headers = ""): ReturnType<typeof rawRequest> =>
+  rawRequest(http.port, Buffer.from(`GET ${target} HTTP/1.1\r\nHost: x\r\n${headers}\r\n`));
+
+function tell(events: readonly ClusterEvent[]): void {
+  for (const watcher of door.watchers) watcher.happened(events);
+}
+
+test("a stream begins with the state, tells what happens, and ends when the node stops", async () => {
+  const client = await watch();
+  tell([{ id: 1, at_ms: 5, kind: "joined", node: "node-2" }]);
+  await http.close();
+  const sent = await client.untilClosed();
+  expect(sent).toMatch(/^HTTP\/1\.1 200 OK\r\nContent-Type: text\/event-stream; charset=utf-8\r\n/);
+  const state = sent.indexOf('event: state\ndata: {"node":"node-1"');
+  const happened = sent.indexOf(
+    'event: happened\ndata: [{"id":1,"at_ms":5,"kind":"joined","node":"node-2"}]\n\n',
+  );
+  expect(state).toBeGreaterThan(0);
+  expect(happened).toBeGreaterThan(state);
+  // The last chunk of a body that is complete.
+  expect(sent.endsWith("0\r\n\r\n")).toBe(true);
+  expect(door.watchers.size).toBe(0);
+});
+
+test("a client that doesn't read costs a bounded amount of memory, gets the state anew when it does, and is closed if it never does", async () => {
+  let states = 0;
+  const client = await watch((text) => {
+    states += text.split("event: state").length - 1;
+  });
+  await until(() => states === 1, "a state");
+  client.socket.pause();
+  const large: ClusterEvent[] = Array.from({ length: 20_000 }, (_, id) => ({
+    ...{ id, at_ms: 1, kind: "joined", node: "a node with a name" },
+  }));
+  // Each is more than a megabyte: after some the kernel takes no more.
+  for (let i = 0; i < 20; i++) {
+    tell([...large]);
+    await new Promise((resolve) => setTimeout(resolve, 5));
+  }
+  client.socket.resume();
+  await until(() => {
+    tell([]);
+    return states === 2;
+  }, "a second state");
+  client.socket.pause();
+  await until(() => {
+    tell([...large]);
+    return door.watchers.size === 0;
+  }, "it is given up");
+});
+
+test("a client that has gone is forgotten with the next things that it is told", async () => {
+  const client = await watch();
+  client.close();
+  await until(() => {
+    tell([]);
+    return door.watchers.size === 0;
+  }, "it has gone");
+});
+
+test("whoever leaves many streams open keeps nobody out: the oldest of them is replaced, and told so", async () => {
+  const request = "GET /events HTTP/1.1\r\nHost: x\r\n\r\n";
+  const other = new RawClient(http.port, "127.0.0.2");
+  clients.push(other);
+  await other.send(request);
+  await until(() => door.watchers.size === 1, "it watches");
+  let told = "";
+  await watch((text) => {
+    told += text;
+  });
+  const open = async (count: number): Promise<void> => {
+    const opened = Array.from({ length: count }, () => new RawClient(http.port));
+    clients.push(...opened);
+    await Promise.all(opened.map((client) => client.send(request)));
+  };
+  await open(watchersMax - 2);
+  await until(() => door.watchers.size === watchersMax, "all watch");
+  await open(1);
+  await until(() => told.includes('event: replaced\ndata: {"watchers_max":256}'), "the oldest is told");
+  await until(() => door.watchers.size === watchersMax, "the new one watches");
+  // It came before all the others, from another machine.
+  expect(other.socket.readableEnded).toBe(false);
+});
+
+test("a node that can't tell refuses", async () => {
+  door.failure = new RingcacheError("NOT_READY", "It is still joining.");
+  const refused = await get("/events");
+  expect([refused.status, JSON.parse(refused.body).error.code]).toEqual([503, "NOT_READY"]);
+  door.failure = undefined;
+});
+
+test("only pages of members may read across origins", async () => {
+  door.http = "127.0.0.1:8081";
+  const allowed = async (origin: string): Promise<string | undefined> => {
+    const { headers } = await get("/lookup?key=a", `Origin: ${origin}\r\n`);
+    expect(headers.vary).toBe("Origin");
+    return headers["access-control-allow-origin"];
+  };
+  expect(await allowed("http://127.0.0.1:8081")).toBe("http://127.0.0.1:8081");
+  // The same machine by another name.
+  expect(await allowed("http://localhost:8081")).toBe("http://localhost:8081");
+  expect(await allowed("http://localhost:8082")).toBeUndefined();
+  expect(await allowed("http://evil.example:8081")).toBeUndefined();
+  expect(await allowed("https://127.0.0.1:8081")).toBeUndefined();
+  expect(await allowed("null")).toBeUndefined();
+  const cluster = await get("/cluster", "Origin: http://127.0.0.1:8081\r\n");
+  expect(cluster.headers["access-control-allow-origin"]).toBe("http://127.0.0.1:8081");
+  expect(JSON.parse(cluster.body)).toMatchObject({ node: "node-1", table: { epoch: 1 } });
+  // What changes or shows values is for no page at all.
+  const value = await get("/get?key=a", "Origin: http://127.0.0.1:8081\r\n");
+  expect(value.headers["access-control-allow-origin"]).toBeUndefined();
+});
+
+test("looks up where a key is", async () => {
+  const found = await get("/lookup?key=%C3%A9");
+  expect(JSON.parse(found.body)).toEqual({
+    ...{ key: "é", slot: 0, partition: 0, owner: "node-1", backups: [], incoming: "" },
+    ...{ found: false, ttl_seconds: null, value_bytes: null, memory_bytes: null },
+  });
+  expect((await get("/lookup")).status).toBe(400);
+});

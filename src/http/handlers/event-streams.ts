@@ -1,0 +1,211 @@
+/**
+ * `GET /events`: the cluster as server-sent events. The streams of one door share what is told: it is made into text once. A stream
+ * whose client doesn't read gets no more until it has read what waits for it, then a whole new state; or is closed.
+ */
+import type { IncomingMessage } from "node:http";
+import { messageOf, RingcacheError } from "../../base/errors.ts";
+import type { CacheService } from "../../cache/cache-service.ts";
+import { watchersMax } from "../../cache/reports/cluster-view.ts";
+import type {
+  ClientReport,
+  ClusterEvent,
+  ClusterState,
+  ClusterWatcher,
+  Samples,
+  TableChange,
+} from "../../cache/reports/report.ts";
+import type { Log } from "../../telemetry/log.ts";
+import type { Caller } from "../connection/caller.ts";
+import type { HttpAnswer } from "../connection/http-connection.ts";
+import { noSniff, sendError } from "../connection/reply.ts";
+
+/** Written and not sent; past it the client is behind. */
+const waitingBytesMax = 256 * 1024;
+/** Messages in a row, at least one a second, after which a client that is behind is given up. */
+const missedMax = 30;
+
+/** HTTP headers for the streams, beside those of the answer itself. */
+export type Headers = Readonly<Record<string, string>>;
+
+export class EventStreams {
+  readonly #door: CacheService;
+  readonly #log: Log;
+  readonly #streams = new Set<EventStream>();
+  #closed = false;
+
+  constructor(door: CacheService, log: Log) {
+    this.#door = door;
+    this.#log = log;
+  }
+
+  open(req: IncomingMessage, res: HttpAnswer, headers: Headers): void {
+    if (this.#closed) throw new RingcacheError("CLOSED", "This node is closing.");
+    if (req.method === "HEAD") {
+      res.writeHead(200, { ...streamHeaders, ...headers });
+      res.end();
+      return;
+    }
+    if (this.#streams.size >= watchersMax) this.#replaceOne();
+    const address = req.socket.remoteAddress ?? "";
+    const stream = new EventStream(res, address, headers, () => void this.#begin(stream));
+    this.#streams.add(stream);
+    res.on("close", () => this.#forget(stream));
+    void this.#begin(stream);
+  }
+
+  #forget(stream: EventStream): void {
+    this.#streams.delete(stream);
+    this.#door.unwatch(stream);
+    stream.ended = true;
+  }
+
+  /** The oldest of the address that has the most: whoever leaves many open doesn't keep others out. */
+  #replaceOne(): void {
+    const counts = new Map<string, number>();
+    for (const { address } of this.#streams) counts.set(address, (counts.get(address) ?? 0) + 1);
+    let most = 0;
+    for (const count of counts.values()) most = Math.max(most, count);
+    for (const stream of this.#streams) {
+      if (counts.get(stream.address) !== most) continue;
+      stream.replace();
+      this.#forget(stream);
+      return;
+    }
+  }
+
+  /** Ends those whose caller may not have them any more. */
+  review(may: (caller: Caller) => boolean): void {
+    for (const stream of this.#streams) if (!may(stream.caller)) stream.end();
+  }
+
+  /** Ends all streams: their clients are to look for another node. */
+  close(): void {
+    this.#closed = true;
+    for (const stream of this.#streams) stream.end();
+  }
+
+  async #begin(stream: EventStream): Promise<void> {
+    try {
+      await this.#door.watch(stream);
+    } catch (thrown) {
+      if (!(thrown instanceof RingcacheError)) {
+        this.#log.error(
+          { event: "defect-survived", where: "http", err: thrown },
+          `internal error in the cluster event stream: ${messageOf(thrown)}`,
+        );
+      }
+      stream.fail(
+        thrown instanceof RingcacheError ? thrown : new RingcacheError("INTERNAL", "Internal error."),
+      );
+    }
+    // It has gone meanwhile.
+    if (stream.ended || this.#closed) this.#door.unwatch(stream);
+  }
+}
+
+const streamHeaders = {
+  "Content-Type": "text/event-stream; charset=utf-8",
+  "Cache-Control": "no-store",
+  // A proxy that collects what it passes on would make a live view of nothing.
+  "X-Accel-Buffering": "no",
+  ...noSniff,
+};
+
+class EventStream implements ClusterWatcher {
+  ended = false;
+  readonly address: string;
+  readonly #res: HttpAnswer;
+  readonly #headers: Headers;
+  readonly #again: () => void;
+  /** Messages in a row that it didn't get because it is behind. */
+  #missed = 0;
+  /** Among them was one on which later ones rest. */
+  #isTorn = false;
+  #asking = true;
+
+  /** `again`: has it told the whole state. */
+  constructor(res: HttpAnswer, address: string, headers: Headers, again: () => void) {
+    this.#res = res;
+    this.address = address;
+    this.#headers = headers;
+    this.#again = again;
+  }
+
+  get caller(): Caller {
+    return this.#res.caller;
+  }
+
+  began(state: ClusterState): void {
+    this.#asking = false;
+    this.#isTorn = false;
+    if (!this.#res.headersSent) {
+      this.#res.writeHead(200, { ...streamHeaders, ...this.#headers });
+      this.#res.write("retry: 1000\n\n");
+    }
+    this.#write("state", state);
+  }
+
+  changed(change: TableChange): void {
+    this.#tell("change", change);
+  }
+
+  clientsChanged(clients: readonly ClientReport[]): void {
+    this.#tell("clients", clients);
+  }
+
+  sampled(samples: Samples): void {
+    this.#tell("samples", samples);
+  }
+
+  happened(events: readonly ClusterEvent[]): void {
+    this.#tell("happened", events);
+  }
+
+  fail(error: RingcacheError): void {
+    if (this.#res.headersSent) this.end();
+    else sendError(this.#res, error);
+  }
+
+  /** Ends it in favour of another one, and says so: its client shouldn't come back at once. */
+  replace(): void {
+    if (this.#res.headersSent) this.#write("replaced", { watchers_max: watchersMax });
+    this.end();
+  }
+
+  end(): void {
+    this.ended = true;
+    if (this.#res.headersSent) this.#res.end();
+    else sendError(this.#res, new RingcacheError("CLOSED", "This node is closing."));
+  }
+
+  #tell(name: string, content: object): void {
+    if (this.ended || this.#asking) return;
+    if (this.#res.writableLength > waitingBytesMax) {
+      // Samples come anew anyway.
+      this.#isTorn ||= name !== "samples";
+      if (++this.#missed > missedMax) this.#res.destroy();
+      return;
+    }
+    this.#missed = 0;
+    if (this.#isTorn) {
+      this.#asking = true;
+      this.#again();
+    } else this.#write(name, content);
+  }
+
+  #write(name: string, content: object): void {
+    this.#res.write(`event: ${name}\ndata: ${textOf(content)}\n\n`);
+  }
+}
+
+/** All streams are told the same object in the same turn. */
+let lastContent: object | undefined;
+let lastText = "";
+
+function textOf(content: object): string {
+  if (content !== lastContent) {
+    lastContent = content;
+    lastText = JSON.stringify(content);
+  }
+  return lastText;
+}

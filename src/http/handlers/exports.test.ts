@@ -1,0 +1,125 @@
+import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
+import { StoreDoor } from "../../../tests/support/store-door.ts";
+import { systemRuntime } from "../../base/runtime.ts";
+import { decodePiece } from "../../cache/exports/chunk.ts";
+import { imagesOf } from "../../cache/exports/exported-partition.ts";
+import { Keyspace } from "../../cache/keyspace/keyspace.ts";
+import { Code, operation, runOf } from "../../cache/keyspace/operation.ts";
+import { execute } from "../../cache/operations/execute.ts";
+import { Type } from "../../storage/extension.ts";
+import { PartitionStore } from "../../storage/partition-store.ts";
+import { silentLog } from "../../telemetry/log.ts";
+import { type HttpApi, startHttp } from "../server.ts";
+
+const door = new StoreDoor(systemRuntime);
+let http: HttpApi;
+let store: PartitionStore;
+
+beforeAll(async () => {
+  const own = { door, log: silentLog, runtime: systemRuntime, limits: { closeGraceMs: 0 } };
+  http = await startHttp({ host: "127.0.0.1", port: 0, ...own });
+});
+afterAll(() => http.close());
+beforeEach(() => {
+  store = new PartitionStore({ seed: { low: 1, high: 2 } });
+});
+
+async function post(path: string, body?: Buffer): Promise<{ status: number; bytes: Buffer }> {
+  const response = await fetch(`http://127.0.0.1:${http.port}${path}`, { method: "POST", body });
+  return { status: response.status, bytes: Buffer.from(await response.arrayBuffer()) };
+}
+
+const imageOf = (entries: PartitionStore): Buffer => entries.image(0, Number.POSITIVE_INFINITY).image;
+
+test("an image is written but for what has expired by its clock, and what is there stays unless it is to be replaced", async () => {
+  // A clock that is years behind.
+  store.set(Buffer.from("a"), Buffer.from("1"), 0);
+  store.set(Buffer.from("b"), Buffer.from("2"), 5_000);
+  store.set(Buffer.from("c"), Buffer.from("3"), 1_000);
+  const first = await post("/import?now=2000", imageOf(store));
+  expect([first.status, JSON.parse(first.bytes.toString())]).toEqual([
+    200,
+    { stored: 2, kept: 0, expired: 1 },
+  ]);
+  const leftMs = door.expiresAtMs("b")! - Date.now();
+  expect(leftMs).toBeGreaterThan(1_000);
+  expect(leftMs).toBeLessThanOrEqual(3_000);
+  store.set(Buffer.from("a"), Buffer.from("4"), 0);
+  expect(JSON.parse((await post("/import?now=2000", imageOf(store))).bytes.toString())).toMatchObject({
+    kept: 2,
+  });
+  const replaced = await post("/import?now=2000&replace=true", imageOf(store));
+  expect(JSON.parse(replaced.bytes.toString())).toMatchObject({ stored: 2, kept: 0 });
+  const piece = decodePiece((await post("/export?partition=0")).bytes);
+  expect([piece.kind, piece.end?.entries]).toEqual(["image", 2]);
+  expect(piece.bytes.includes("a4")).toBe(true);
+});
+
+test("a large collection comes in parts, in whatever order, and is whole again", async () => {
+  const space = new Keyspace(store);
+  space.begin(0, 1, false);
+  const names = Array.from({ length: 9_000 }, (_, i) => Buffer.from(`member ${i}`));
+  const score = Buffer.alloc(8, 0x81);
+  const fill = (code: Code, key: string, values: Buffer[]): unknown =>
+    execute(space, operation(code, [Buffer.from(key)], { values }));
+  fill(
+    Code.hashSet,
+    "hash",
+    names.flatMap((name) => [name, name]),
+  );
+  fill(Code.setAdd, "set", names);
+  fill(
+    Code.sortedAdd,
+    "sorted",
+    names.flatMap((name) => [name, score]),
+  );
+  fill(Code.listPush, "list", names);
+  const images = [...imagesOf(store)].reverse();
+  expect(images.length).toBeGreaterThan(6);
+  let stored = 0;
+  for (const image of [...images, images[0]!]) {
+    const { bytes } = await post("/import?now=0", image);
+    stored += (JSON.parse(bytes.toString()) as { stored: number }).stored;
+  }
+  expect(stored).toBe(4);
+  const counts = [
+    ["hash", Type.hash],
+    ["set", Type.set],
+    ["sorted", Type.sortedSet],
+    ["list", Type.list],
+  ].map(([key, flags]) =>
+    operation(Code.countMembers, [Buffer.from(key as string)], { flags: flags as number }),
+  );
+  const results = await new Promise((resolve) => {
+    door.execute(runOf(counts), (_, found) => resolve(found));
+  });
+  expect(results).toEqual([9_000, 9_000, 9_000, 9_000]);
+});
+
+test.each([
+  ["no image", "/import?now=1", () => Buffer.from("no image of anything")],
+  [
+    "too many entries",
+    "/import?now=1",
+    () => {
+      for (let i = 0; i < 10_000; i++) store.set(Buffer.from(`${i}`), Buffer.alloc(0), 0);
+      return imageOf(store);
+    },
+  ],
+  [
+    "a key that is too long",
+    "/import?now=1",
+    () => {
+      store.set(Buffer.alloc(70_000, "k"), Buffer.alloc(0), 0);
+      return imageOf(store);
+    },
+  ],
+  ["no clock", "/import", () => imageOf(store)],
+  ["no partition", "/export?partition=-1", () => Buffer.alloc(0)],
+  ["a partition that the cluster lacks", "/export?partition=197", () => Buffer.alloc(0)],
+])("%s: refused, and nothing was written", async (_, path, body) => {
+  const before = door.stats().entries;
+  const { status, bytes } = await post(path, body());
+  expect([status, JSON.parse(bytes.toString())]).toMatchObject([400, { error: { code: "FIELD_INVALID" } }]);
+  expect(door.stats().entries).toBe(before);
+});

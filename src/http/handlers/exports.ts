@@ -1,0 +1,82 @@
+/**
+ * `POST /export` and `POST /import`, for `ringcache backup` and `restore`. A partition is read out piece by piece, whenever its reader asks for the next one; entries
+ * come in as images of a store, and are written as any others.
+ */
+import type { IncomingMessage } from "node:http";
+import { isRangeError, RingcacheError } from "../../base/errors.ts";
+import { type Imported, importBatch, importImage } from "../../cache/import.ts";
+import { keySizeBytesMax, valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
+import { Flag } from "../../storage/extension.ts";
+import type { HttpAnswer } from "../connection/http-connection.ts";
+import { sendError, sendJson } from "../connection/reply.ts";
+import { sendValue } from "../connection/value-reply.ts";
+import { BoundedBytes } from "../json/bounded-bytes.ts";
+import type { EntryContext } from "./entries.ts";
+
+/** An entry of the largest size comes alone, with a few bytes of its own. */
+const imageSizeBytesMax = valueSizeBytesMax + Flag.length + keySizeBytesMax + 64;
+
+/** `query`: `partition`, and `id` of the piece before. Throws FIELD_INVALID. */
+export function sendPiece(context: EntryContext, res: HttpAnswer, query: string): void {
+  res.caller.mayUse(undefined);
+  const parameters = new URLSearchParams(query);
+  const partition = wholeOf(parameters, "partition");
+  const { door } = context;
+  if (partition >= door.partitionCount)
+    throw new RingcacheError("FIELD_INVALID", `"partition" must be less than ${door.partitionCount}.`);
+  door.exportPartition(partition, parameters.get("id") ?? undefined).then(
+    (piece) => sendValue(context, res, piece, { etag: undefined, ttlMs: 0, node: door.nodeId }),
+    (thrown: unknown) => context.fail(res, thrown),
+  );
+}
+
+/** Responds with {@link Imported}. Throws FIELD_INVALID. */
+export function importEntries(
+  context: EntryContext,
+  req: IncomingMessage,
+  res: HttpAnswer,
+  query: string,
+): void {
+  res.caller.mayUse(undefined);
+  const write = importerOf(context, new URLSearchParams(query));
+  const image = new BoundedBytes(imageSizeBytesMax);
+  context.bodies.read(req, image, (refused) => {
+    if (refused !== undefined || image.isCut) {
+      context.refuse(req, res, refused ?? new RingcacheError("BODY_TOO_LARGE", "The image is too large."));
+      return;
+    }
+    write(image.bytes()).then(
+      (imported) => sendJson(res, 200, JSON.stringify(imported)),
+      (thrown: unknown) => {
+        if (thrown instanceof RingcacheError) sendError(res, thrown, true);
+        else if (!isRangeError(thrown)) context.fail(res, thrown);
+        else
+          context.fail(res, new RingcacheError("FIELD_INVALID", "The body is not a valid image of entries."));
+      },
+    );
+  });
+}
+
+/**
+ * An image comes with `now` and `replace`; a batch with `staging`, `at`, `replace` and, if it is the last, `count`.
+ * Its clock has another name so that a node of 0.2.0 rejects a batch instead of merging it into the key.
+ */
+function importerOf(
+  { door }: EntryContext,
+  parameters: URLSearchParams,
+): (image: Buffer) => Promise<Imported> {
+  const replace = parameters.get("replace") === "true";
+  const id = parameters.get("staging");
+  const nowMs = wholeOf(parameters, id === null ? "now" : "at");
+  if (id === null) return (image) => importImage(door, image, { nowMs, replace });
+  if (!/^[0-9a-f]{16}$/.test(id))
+    throw new RingcacheError("FIELD_INVALID", '"staging" must be 16 hexadecimal digits.');
+  const count = parameters.has("count") ? wholeOf(parameters, "count") : undefined;
+  return (image) => importBatch(door, image, { nowMs, replace, id, count });
+}
+
+function wholeOf(parameters: URLSearchParams, name: string): number {
+  const value = Number(parameters.get(name) ?? Number.NaN);
+  if (Number.isSafeInteger(value) && value >= 0) return value;
+  throw new RingcacheError("FIELD_INVALID", `The query parameter "${name}" must be a whole number.`);
+}

@@ -1,0 +1,60 @@
+/** `POST /invalidate`: ends all entries with a tag, in every partition. */
+import type { IncomingMessage } from "node:http";
+import { RingcacheError } from "../../base/errors.ts";
+import { Code, operation, type Run } from "../../cache/keyspace/operation.ts";
+import { everywhere } from "../../cache/routing/everywhere.ts";
+import { parseChoice } from "../../input/choice.ts";
+import { tagBytesMax } from "../../storage/extension.ts";
+import { Invalidation } from "../../storage/invalidations.ts";
+import type { HttpAnswer } from "../connection/http-connection.ts";
+import { sendJson } from "../connection/reply.ts";
+import { isNull, JsonFields } from "../json/json-fields.ts";
+import type { EntryContext } from "./entries.ts";
+
+const fields: ReadonlyMap<string, number> = new Map([
+  ["tag", tagBytesMax],
+  ["mode", "delete".length],
+]);
+
+const modes: ReadonlyMap<string, Invalidation> = new Map([
+  ["delete", Invalidation.deleteTag],
+  ["expire", Invalidation.expireTag],
+]);
+
+export function invalidate(context: EntryContext, req: IncomingMessage, res: HttpAnswer): void {
+  res.caller.mayUse(undefined);
+  const body = new JsonFields(fields);
+  context.bodies.read(req, body, (refused) => {
+    if (refused !== undefined) context.refuse(req, res, refused);
+    else {
+      invalidateBy(context, body).then(
+        () => sendJson(res, 200, JSON.stringify({ success: true, node: context.door.nodeId })),
+        (thrown: unknown) => context.fail(res, thrown),
+      );
+    }
+  });
+}
+
+/** Throws BODY_NOT_JSON and FIELD_INVALID, and what {@link everywhere} throws. */
+async function invalidateBy({ door }: EntryContext, body: JsonFields): Promise<void> {
+  body.end();
+  if (body.error !== undefined) throw new RingcacheError("BODY_NOT_JSON", body.error);
+  const tag = body.get("tag");
+  if (tag?.type !== "string" || tag.hasLoneSurrogate || tag.bytes.isCut || tag.bytes.sizeBytes === 0) {
+    throw new RingcacheError("FIELD_INVALID", `"tag" must be a string of 1 to ${tagBytesMax} bytes.`);
+  }
+  const flags = modes.get(parseChoice(modeOf(body), [...modes.keys()]) ?? "");
+  if (flags === undefined) throw new RingcacheError("FIELD_INVALID", '"mode" must be "delete" or "expire".');
+  const part = operation(Code.invalidate, [], { flags, values: [tag.bytes.bytes()] });
+  const run = (request: Run): Promise<void> =>
+    new Promise((resolve, reject) => {
+      door.execute(request, (error) => (error === undefined ? resolve() : reject(error)));
+    });
+  await everywhere(door.partitionCount, part, run);
+}
+
+function modeOf(body: JsonFields): string {
+  const mode = body.get("mode");
+  if (mode === undefined || isNull(mode)) return "delete";
+  return mode.type === "string" && !mode.bytes.isCut ? mode.bytes.bytes().toString() : "";
+}

@@ -1,0 +1,31 @@
+import { expect, test, vi } from "vitest";
+import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { StoreDoor } from "../../../tests/support/store-door.ts";
+import { Reports } from "./reports.ts";
+
+test("a report is made once for all who ask in a turn, and anew for whoever asks later", async () => {
+  const runtime = new ManualRuntime();
+  const door = new StoreDoor(runtime);
+  const reports = new Reports(runtime, door, async () => "more\n");
+  for (const name of ["stats", "status", "cluster", "metrics"] as const) {
+    const made = vi.spyOn(door, name);
+    const answers = await Promise.all(Array.from({ length: 100 }, () => reports[name]()));
+    expect(new Set(answers).size).toBe(1);
+    expect(made).toHaveBeenCalledTimes(1);
+    await reports[name]();
+    expect(made).toHaveBeenCalledTimes(2);
+  }
+  expect(await reports.metrics()).toMatch(/more\n$/);
+});
+
+test("all who have asked for a report that fails are told, and the next one is made anew", async () => {
+  const runtime = new ManualRuntime();
+  const door = new StoreDoor(runtime);
+  const reports = new Reports(runtime, door);
+  vi.spyOn(door, "stats").mockImplementationOnce(() => {
+    throw new Error("not now");
+  });
+  const answers = await Promise.allSettled([reports.stats(), reports.stats()]);
+  expect(answers.map(({ status }) => status)).toEqual(["rejected", "rejected"]);
+  expect(await reports.stats()).toContain("entries");
+});

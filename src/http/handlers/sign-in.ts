@@ -1,0 +1,72 @@
+/** `POST /login` and `/logout`, and `GET /whoami`: how the dashboard's page signs its user in. */
+import type { IncomingMessage, ServerResponse } from "node:http";
+import { RingcacheError } from "../../base/errors.ts";
+import { passwordBytesMax } from "../../users/password.ts";
+import type { Authenticator } from "../auth/authenticator.ts";
+import { setCookie, type Tokens, tokenSeconds } from "../auth/tokens.ts";
+import type { HttpAnswer } from "../connection/http-connection.ts";
+import { sendReport } from "../connection/reply.ts";
+import { JsonFields } from "../json/json-fields.ts";
+import type { EntryContext } from "./entries.ts";
+
+export interface SignInContext extends EntryContext {
+  readonly doorkeeper: Authenticator;
+  readonly tokens: Tokens;
+}
+
+export const nameBytesMax = 64;
+const fields: ReadonlyMap<string, number> = new Map([
+  ["user", nameBytesMax],
+  ["password", passwordBytesMax],
+]);
+
+export function logIn(context: SignInContext, req: IncomingMessage, res: HttpAnswer): void {
+  const { doorkeeper, tokens, bodies } = context;
+  const body = new JsonFields(fields);
+  bodies.read(req, body, (refused) => {
+    if (refused !== undefined) {
+      context.refuse(req, res, refused);
+      return;
+    }
+    const enter = async (): Promise<void> => {
+      const credentials = { name: String(fieldOf(body, "user")), password: fieldOf(body, "password") };
+      const user = await doorkeeper.signIn(credentials, req);
+      const token = tokens.issue(user);
+      answer(res, { user: user.name, role: user.rights.role, token, expires_in: tokenSeconds }, token);
+    };
+    enter().catch((thrown: unknown) => context.fail(res, thrown));
+  });
+}
+
+/** Answers when no node takes the token any more. */
+export function logOut({ doorkeeper, fail }: SignInContext, req: IncomingMessage, res: HttpAnswer): void {
+  doorkeeper.signOut(req).then(
+    () => answer(res, { user: null }, ""),
+    (thrown: unknown) => fail(res, thrown),
+  );
+}
+
+/** `user` is null for somebody who is none, and `role` for somebody who has yet to sign in. */
+export function whoAmI(res: HttpAnswer): void {
+  const { user, role = null, hasAllKeys } = res.caller;
+  sendReport(res, JSON.stringify({ user: user || null, role, all_keys: hasAllKeys }), {});
+}
+
+function answer(res: ServerResponse, body: object, token: string): void {
+  const isSecure = "encrypted" in res.req.socket;
+  sendReport(res, JSON.stringify(body), { "Set-Cookie": setCookie(token, isSecure) });
+}
+
+/** Throws BODY_NOT_JSON and FIELD_INVALID. */
+function fieldOf(body: JsonFields, name: string): Buffer {
+  body.end();
+  if (body.error !== undefined) throw new RingcacheError("BODY_NOT_JSON", body.error);
+  const field = body.get(name);
+  if (field?.type !== "string" || field.hasLoneSurrogate || field.bytes.isCut) {
+    throw new RingcacheError(
+      "FIELD_INVALID",
+      `"${name}" must be a string of up to ${fields.get(name)} bytes.`,
+    );
+  }
+  return field.bytes.bytes();
+}

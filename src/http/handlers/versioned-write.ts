@@ -1,0 +1,71 @@
+/** Writes that are atomic with their preconditions and report the new ETag. */
+
+import { RingcacheError } from "../../base/errors.ts";
+import type { CacheService } from "../../cache/cache-service.ts";
+import { Code, type Operation, ofKey, operation, type Run, runOf } from "../../cache/keyspace/operation.ts";
+import { isFailure, type Result } from "../../cache/keyspace/result.ts";
+import { kindOf } from "../../cache/operations/execute.ts";
+import { storedOf } from "../../cache/operations/types/entries.ts";
+import { etagOf, failedHeader, type Preconditions, preconditionFailed } from "../connection/preconditions.ts";
+
+/** A retry needs a concurrent write after which the preconditions still hold. */
+const attemptsMax = 16;
+
+export interface Written {
+  readonly result: Result;
+  readonly etag: string | undefined;
+  readonly node: string;
+}
+
+/** `writeOf("present")` must be a put or a delete that affects only an existing entry. Throws PRECONDITION_FAILED and the door's errors. */
+export async function writeVersioned(
+  door: CacheService,
+  key: Buffer,
+  preconditions: Preconditions,
+  writeOf: (condition?: "present") => Operation,
+): Promise<Written> {
+  const { ifMatch, ifNoneMatch } = preconditions;
+  if (ifNoneMatch !== undefined || typeof ifMatch === "object")
+    return await writeGuarded(door, key, preconditions, writeOf());
+  // `If-Match: *` holds for any version, so a guard would only make it lose races.
+  const write = writeOf(ifMatch && "present");
+  const [node, result = null, version] = await execute(door, {
+    ...runOf([write, ofKey(Code.version, key)]),
+    kind: kindOf(write),
+  });
+  if (ifMatch === "*" && !(write.code === Code.delete ? result === 1 : storedOf(result).stored))
+    throw preconditionFailed("If-Match");
+  return { result, etag: etagOf(door, version!), node };
+}
+
+async function writeGuarded(
+  door: CacheService,
+  key: Buffer,
+  preconditions: Preconditions,
+  write: Operation,
+): Promise<Written> {
+  const readVersion = ofKey(Code.version, key);
+  for (let attempt = 0; attempt < attemptsMax; attempt++) {
+    const [, before] = await execute(door, runOf([readVersion]));
+    const failed = failedHeader(preconditions, etagOf(door, before!));
+    if (failed !== undefined) throw preconditionFailed(failed);
+    const guard = operation(Code.guard, [key], { numbers: before as number[] });
+    const [node, held, result = null, after] = await execute(door, {
+      ...runOf([guard, write, readVersion]),
+      kind: kindOf(write),
+    });
+    if (held === 1) return { result, etag: etagOf(door, after!), node };
+  }
+  throw new RingcacheError("OVERLOADED", "The entry changes too often to check the precondition; try again.");
+}
+
+function execute(door: CacheService, run: Run): Promise<[node: string, ...results: Result[]]> {
+  return new Promise((resolve, reject) => {
+    door.execute(run, (error, results, node) => {
+      if (error !== undefined) return reject(error);
+      const failed = (results as Result[]).find(isFailure);
+      if (failed === undefined) resolve([node, ...(results as Result[])]);
+      else reject(new RingcacheError("FIELD_INVALID", failed.failure));
+    });
+  });
+}

@@ -1,0 +1,257 @@
+/**
+ * Reads one JSON object (RFC 8259) as its bytes arrive, and keeps nothing of it but the top-level fields that are asked for. So the
+ * time grows with the bytes alone and is spread over the turns in which they come, whatever is nested in them.
+ */
+
+import { utf8Bom } from "../../input/text-file.ts";
+import { BoundedBytes } from "./bounded-bytes.ts";
+import { isNumber, isScalar, scalarStart, scalarStep } from "./json-scalar.ts";
+import { JsonString } from "./json-string.ts";
+import { Utf8Check } from "./utf8.ts";
+
+/** How deep arrays and objects may be nested. */
+export const jsonDepthMax = 1_000;
+
+export interface JsonField {
+  type: "string" | "number" | "other";
+  /** Of a string: what it says, as UTF-8; of a number: its text. */
+  readonly bytes: BoundedBytes;
+  /** Half of a surrogate pair stands alone in the string; U+FFFD is in its place. */
+  hasLoneSurrogate: boolean;
+  /** Of an array: its first elements. */
+  items?: JsonField[];
+}
+
+export function isNull({ type, bytes }: JsonField): boolean {
+  return type === "other" && bytes.bytes().toString("latin1") === "null";
+}
+
+function newField(sizeBytesMax: number): JsonField {
+  return { type: "other", bytes: new BoundedBytes(sizeBytesMax), hasLoneSurrogate: false };
+}
+
+/** What may come next, beside white space. */
+const Next = {
+  object: 0,
+  value: 1,
+  name: 2,
+  colon: 3,
+  valueOrEnd: 4,
+  nameOrEnd: 5,
+  commaOrEnd: 6,
+  nothing: 7,
+  /** The rest of a string, and that of a number or a word. */
+  string: 8,
+  scalar: 9,
+} as const;
+type Next = (typeof Next)[keyof typeof Next];
+
+const quote = 0x22;
+const comma = 0x2c;
+const colon = 0x3a;
+const openBracket = 0x5b;
+const closeBracket = 0x5d;
+const openBrace = 0x7b;
+const closeBrace = 0x7d;
+
+const notJson = "The request body isn't valid JSON.";
+
+export class JsonFields {
+  /** Why it isn't a JSON object, in a sentence. */
+  error: string | undefined;
+  /** By name: how much is kept of it. */
+  readonly #sizesMax: ReadonlyMap<string, number>;
+  /** The last of each name, as `JSON.parse` has it. */
+  readonly #fields = new Map<string, JsonField>();
+  /** Fields whose name matched only when case was ignored. They never replace an exact match. */
+  #inexact: WeakSet<JsonField> | undefined;
+  readonly #itemsMax: ReadonlyMap<string, number> | undefined;
+  /** Of the current top-level field, in lower case. */
+  #fieldName = "";
+  /** Of the current top-level field, if its elements are kept. */
+  #items: JsonField[] | undefined;
+  #bomBytes = 0;
+  readonly #utf8 = new Utf8Check();
+  readonly #string = new JsonString();
+  #next: Next = Next.object;
+  #scalar = scalarStart;
+  /** The string that is being read is a name. */
+  #isName = false;
+  /** Of a top-level field. */
+  readonly #name = new BoundedBytes(16);
+  /** The one whose value is being read, if it is asked for. */
+  #field: JsonField | undefined;
+  #depth = 0;
+  #isInObject = false;
+  /** By depth: 1 for an object, 0 for an array. What is at depth 1 is an object. */
+  #nested: Uint8Array | undefined;
+
+  /** `sizesMax` has lower-case names. `itemsMax`: for fields that may be arrays, how many elements are kept. */
+  constructor(sizesMax: ReadonlyMap<string, number>, itemsMax?: ReadonlyMap<string, number>) {
+    this.#itemsMax = itemsMax;
+    this.#sizesMax = sizesMax;
+  }
+
+  get heldBytes(): number {
+    let sum = 0;
+    for (const { bytes } of this.#fields.values()) sum += bytes.heldBytes;
+    return sum;
+  }
+
+  get(name: string): JsonField | undefined {
+    return this.#fields.get(name);
+  }
+
+  add(piece: Buffer): void {
+    if (this.error !== undefined) return;
+    if (!this.#utf8.add(piece)) this.error = "The request body isn't UTF-8.";
+    const { length } = piece;
+    for (let i = 0; i < length && this.error === undefined; ) {
+      if (this.#next === Next.string) i = this.#readString(piece, i);
+      else if (this.#next === Next.scalar) i = this.#readScalar(piece, i);
+      else {
+        while (i < length && isSpace(piece[i]!)) i++;
+        if (i < length) this.#read(piece[i++]!);
+      }
+    }
+  }
+
+  /** Nothing more comes. */
+  end(): void {
+    if (this.#next !== Next.nothing) this.error ??= notJson;
+  }
+
+  #read(byte: number): void {
+    const next = this.#next;
+    if (next === Next.commaOrEnd) {
+      if (byte === comma) this.#next = this.#isInObject ? Next.name : Next.value;
+      else this.#close(byte);
+    } else if (next === Next.value) this.#begin(byte);
+    else if (next === Next.valueOrEnd) {
+      if (byte === closeBracket) this.#close(byte);
+      else this.#begin(byte);
+    } else if (next === Next.colon && byte === colon) this.#next = Next.value;
+    else if (byte === quote && (next === Next.name || next === Next.nameOrEnd)) this.#beginName();
+    else if (next === Next.nameOrEnd) this.#close(byte);
+    else if (next !== Next.object) this.error = notJson;
+    else if (byte === openBrace) this.#open(true);
+    else if (byte === utf8Bom[this.#bomBytes]) this.#bomBytes++;
+    else this.error = "The request body isn't a JSON object.";
+  }
+
+  #beginName(): void {
+    this.#isName = true;
+    this.#name.clear();
+    this.#string.begin(this.#depth === 1 ? this.#name : undefined);
+    this.#next = Next.string;
+  }
+
+  #begin(byte: number): void {
+    if (this.#depth === 2) this.#beginItem();
+    const field = this.#field;
+    if (byte === quote) {
+      if (field !== undefined) field.type = "string";
+      this.#string.begin(field?.bytes);
+      this.#next = Next.string;
+    } else if (byte === openBrace || byte === openBracket) {
+      if (field !== undefined && byte === openBracket && this.#depth === 1) {
+        this.#items = [];
+        field.items = this.#items;
+      }
+      this.#open(byte === openBrace);
+    } else {
+      this.#scalar = scalarStep(scalarStart, byte);
+      if (this.#scalar === scalarStart) this.error = notJson;
+      field?.bytes.add(Buffer.of(byte));
+      this.#next = Next.scalar;
+    }
+  }
+
+  #open(isObject: boolean): void {
+    this.#field = undefined;
+    if (++this.#depth > jsonDepthMax) {
+      this.error = `The request body is nested more than ${jsonDepthMax} deep.`;
+      return;
+    }
+    if (this.#depth > 1) {
+      this.#nested ??= new Uint8Array(jsonDepthMax + 1);
+      this.#nested[this.#depth] = isObject ? 1 : 0;
+    }
+    this.#isInObject = isObject;
+    this.#next = isObject ? Next.nameOrEnd : Next.valueOrEnd;
+  }
+
+  #close(byte: number): void {
+    if (byte !== (this.#isInObject ? closeBrace : closeBracket)) this.error = notJson;
+    this.#depth--;
+    this.#isInObject = this.#depth === 1 || this.#nested?.[this.#depth] === 1;
+    this.#endValue();
+  }
+
+  #endValue(): void {
+    this.#field = undefined;
+    this.#next = this.#depth === 0 ? Next.nothing : Next.commaOrEnd;
+  }
+
+  #readString(piece: Buffer, start: number): number {
+    const string = this.#string;
+    const end = string.read(piece, start);
+    if (string.isWrong) this.error = notJson;
+    if (!string.isWhole) return end;
+    if (this.#isName) {
+      this.#isName = false;
+      this.#next = Next.colon;
+      if (this.#depth === 1) this.#beginField(this.#name.bytes().toString("latin1"));
+    } else {
+      if (this.#field !== undefined) this.#field.hasLoneSurrogate = string.hasLoneSurrogate;
+      this.#endValue();
+    }
+    return end;
+  }
+
+  #beginField(given: string): void {
+    const name = given.toLowerCase();
+    this.#fieldName = name;
+    this.#items = undefined;
+    const sizeMax = this.#sizesMax.get(name);
+    if (sizeMax === undefined) return;
+    const field = newField(sizeMax);
+    if (name !== given) {
+      this.#inexact ??= new WeakSet();
+      const earlier = this.#fields.get(name);
+      if (earlier !== undefined && !this.#inexact.has(earlier)) return;
+      this.#inexact.add(field);
+    }
+    this.#field = field;
+    this.#fields.set(name, field);
+  }
+
+  #beginItem(): void {
+    const items = this.#items;
+    if (items === undefined || items.length >= (this.#itemsMax?.get(this.#fieldName) ?? 0)) return;
+    this.#field = newField(this.#sizesMax.get(this.#fieldName)!);
+    items.push(this.#field);
+  }
+
+  #readScalar(piece: Buffer, start: number): number {
+    let i = start;
+    let at = this.#scalar;
+    for (; i < piece.length; i++) {
+      const next = scalarStep(at, piece[i]!);
+      if (next === scalarStart) break;
+      at = next;
+    }
+    this.#scalar = at;
+    const field = this.#field;
+    field?.bytes.append(piece, start, i);
+    if (i === piece.length) return i;
+    if (!isScalar(at)) this.error = notJson;
+    if (field !== undefined && isNumber(at)) field.type = "number";
+    this.#endValue();
+    return i;
+  }
+}
+
+function isSpace(byte: number): boolean {
+  return byte <= 0x20 && (byte === 0x20 || byte === 0x0a || byte === 0x0d || byte === 0x09);
+}

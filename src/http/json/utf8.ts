@@ -1,0 +1,51 @@
+/** Checks UTF-8 that arrives in pieces, which may end within a character. */
+import { isUtf8 } from "node:buffer";
+import { noBytes } from "../../cache/keyspace/limits.ts";
+
+export class Utf8Check {
+  /** The beginning of a character whose rest is yet to come. */
+  #begun: Buffer = noBytes;
+
+  /** Whether nothing so far is wrong. */
+  add(piece: Buffer): boolean {
+    let bytes = piece;
+    if (this.#begun.length > 0) {
+      const missing = charSizeBytes(this.#begun[0]!) - this.#begun.length;
+      const joined = Buffer.concat([this.#begun, piece.subarray(0, missing)]);
+      if (piece.length < missing) {
+        this.#begun = joined;
+        return true;
+      }
+      this.#begun = noBytes;
+      if (!isUtf8(joined)) return false;
+      bytes = piece.subarray(missing);
+    }
+    const wholeBytes = endOfWhole(bytes);
+    if (wholeBytes === bytes.length) return isUtf8(bytes);
+    this.#begun = Buffer.from(bytes.subarray(wholeBytes));
+    return isUtf8(bytes.subarray(0, wholeBytes));
+  }
+
+  /** Whether it ends with a whole character. */
+  get isWhole(): boolean {
+    return this.#begun.length === 0;
+  }
+}
+
+/** Of the character that begins with this byte; 1 if none does. */
+function charSizeBytes(first: number): number {
+  if (first >= 0xf0 && first <= 0xf4) return 4;
+  if (first >= 0xe0) return first < 0xf0 ? 3 : 1;
+  return first >= 0xc2 ? 2 : 1;
+}
+
+/** Where the character begins whose rest is missing at the end of `bytes`; their length if none is. */
+function endOfWhole(bytes: Buffer): number {
+  const { length } = bytes;
+  for (let back = 1; back <= Math.min(3, length); back++) {
+    const byte = bytes[length - back]!;
+    const isContinuation = byte >= 0x80 && byte < 0xc0;
+    if (!isContinuation) return charSizeBytes(byte) > back ? length - back : length;
+  }
+  return length;
+}

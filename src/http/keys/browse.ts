@@ -1,0 +1,189 @@
+/** Reads pages of keys and values from their owners. Keys are stored keys, which include their database. */
+import { RingcacheError } from "../../base/errors.ts";
+import type { CacheService } from "../../cache/cache-service.ts";
+import { keyText } from "../../cache/keyspace/key-name.ts";
+import { noBytes } from "../../cache/keyspace/limits.ts";
+import { Code, type Operation, operation, runOf } from "../../cache/keyspace/operation.ts";
+import { Members, scoreAt } from "../../cache/keyspace/packed.ts";
+import { isFailure, isOverLimit, isWrongType, kept, type Result } from "../../cache/keyspace/result.ts";
+import { scanOf } from "../../cache/operations/databases.ts";
+import type { Description } from "../../cache/operations/types/describe.ts";
+import { clientKey, storedKey } from "../../storage/databases.ts";
+import { Type, typeNameOf } from "../../storage/extension.ts";
+import { cursorEnd } from "../../storage/key-index.ts";
+import { Span } from "../../storage/span.ts";
+import { type Excerpt, excerptOf } from "./excerpt.ts";
+
+/** A page of keys ends at the first of these limits. */
+const pageKeys = 100;
+const pageKeyBytes = 256 * 1024;
+const pageScans = 128;
+const scanEntries = 256;
+const pageMembers = 100;
+const stringBytesMax = 128 * 1024;
+const memberBytesMax = 4 * 1024;
+
+export interface KeySummary {
+  /** The stored key in hex. */
+  readonly id: string;
+  readonly key: string;
+  readonly type: string;
+  readonly size_bytes: number;
+  readonly ttl_seconds: number | null;
+  readonly tags: readonly string[];
+  readonly owner: string;
+}
+
+export interface KeyPage {
+  readonly keys: readonly KeySummary[];
+  /** 0 after the last page. */
+  readonly cursor: number;
+}
+
+export interface Member {
+  readonly value: Excerpt;
+  readonly field?: Excerpt;
+  readonly index?: number;
+  /** Text, because JSON has no infinity. */
+  readonly score?: string;
+}
+
+/** A string has `value`; a collection has `length` and `members`. */
+export interface ValuePage extends KeySummary {
+  readonly value?: Excerpt;
+  readonly length?: number;
+  readonly members?: readonly Member[];
+  readonly cursor: number;
+}
+
+export interface Search {
+  readonly database: number;
+  readonly pattern: Buffer;
+  readonly cursor: number;
+  isVisible(key: Buffer): boolean;
+}
+
+export async function readKeys(service: CacheService, search: Search): Promise<KeyPage> {
+  const { database, pattern, isVisible } = search;
+  const keys: KeySummary[] = [];
+  const end = service.partitionCount * cursorEnd;
+  let { cursor } = search;
+  let keyBytes = 0;
+  for (let scans = 0; cursor < end && scans < pageScans; scans++) {
+    const partition = Math.floor(cursor / cursorEnd);
+    const scan = scanOf(database, cursor % cursorEnd, scanEntries, pattern);
+    const [[next, found]] = await run<[[number, Span[]]]>(service, [scan], partition);
+    cursor = partition * cursorEnd + next;
+    const visible = found
+      .filter(({ buffer }) => isVisible(buffer))
+      .map(({ buffer }) => storedKey(database, buffer));
+    if (visible.length === 0) continue;
+    const descriptions = await run<(Description | null)[]>(
+      service,
+      visible.map((key) => describeOf(key, 0)),
+    );
+    for (const [i, key] of visible.entries()) {
+      const description = descriptions[i];
+      if (description) keys.push(summaryOf(service, key, description));
+      keyBytes += key.length;
+    }
+    if (keys.length >= pageKeys || keyBytes >= pageKeyBytes) break;
+  }
+  return { keys, cursor: cursor < end ? cursor : 0 };
+}
+
+/** Undefined if the key doesn't exist. */
+export async function readValue(
+  service: CacheService,
+  key: Buffer,
+  cursor: number,
+): Promise<ValuePage | undefined> {
+  const [description] = await run<[Description | null]>(service, [describeOf(key, stringBytesMax)]);
+  if (description === null) return undefined;
+  const summary = summaryOf(service, key, description);
+  const [type, sizeBytes, , , start] = description;
+  if (type === Type.string) return { ...summary, value: excerptOf(start.buffer, sizeBytes), cursor: 0 };
+  const [length] = await run<[number]>(service, [operation(Code.countMembers, [key], { flags: type })]);
+  if (type === Type.hash || type === Type.set) {
+    const scan = operation(Code.scanMembers, [key], {
+      flags: type,
+      numbers: [cursor, pageMembers],
+      values: [noBytes],
+    });
+    const [[next, packed]] = await run<[[number, Span]]>(service, [scan]);
+    return { ...summary, length, members: membersOf(type, packed, 0), cursor: next };
+  }
+  const code = type === Type.list ? Code.listRange : Code.sortedRange;
+  const members = membersOf(type, await readRange(service, code, key, cursor), cursor);
+  const next = cursor + members.length;
+  return { ...summary, length, members, cursor: next < length ? next : 0 };
+}
+
+/** Asks for fewer members while they exceed the size of one reply. */
+async function readRange(service: CacheService, code: Code, key: Buffer, first: number): Promise<Span> {
+  for (let count = pageMembers; ; count = Math.ceil(count / 8)) {
+    try {
+      const [packed] = await run<[Span]>(service, [
+        operation(code, [key], { numbers: [first, first + count - 1] }),
+      ]);
+      return packed;
+    } catch (error) {
+      if (count === 1 || !(error instanceof RingcacheError) || error.code !== "OPERATION_TOO_LARGE")
+        throw error;
+    }
+  }
+}
+
+function membersOf(type: number, packed: Span, firstIndex: number): Member[] {
+  const part = (from: number, to: number): Excerpt =>
+    excerptOf(new Span().of(packed.bytes, from, Math.min(to, from + memberBytesMax)).buffer, to - from);
+  const members: Member[] = [];
+  for (const all = new Members(type, packed); all.next(); ) {
+    const name = part(all.nameFrom, all.nameTo);
+    if (type === Type.hash) members.push({ field: name, value: part(all.valueFrom, all.end) });
+    else if (type === Type.list) members.push({ index: firstIndex + members.length, value: name });
+    else if (type === Type.set) members.push({ value: name });
+    else members.push({ score: String(scoreAt(all.bytes, all.from)), value: name });
+  }
+  return members;
+}
+
+function describeOf(key: Buffer, valueBytes: number): Operation {
+  return operation(Code.describe, [key], { numbers: [valueBytes] });
+}
+
+function summaryOf(
+  service: CacheService,
+  key: Buffer,
+  [type, sizeBytes, ttlMs, tags]: Description,
+): KeySummary {
+  return {
+    id: key.toString("hex"),
+    key: keyText(clientKey(key)),
+    type: typeNameOf(type),
+    size_bytes: sizeBytes,
+    ttl_seconds: ttlMs > 0 ? ttlMs / 1000 : null,
+    tags: tags.map(({ text }) => text),
+    owner: service.owner(key).owner,
+  };
+}
+
+/** Executes the operations atomically and copies their results. Throws if one of them fails. */
+export function run<T extends readonly Result[]>(
+  service: CacheService,
+  parts: readonly Operation[],
+  partition?: number,
+): Promise<T> {
+  return new Promise((resolve, reject) => {
+    service.execute(runOf(parts, partition), (error, results) => {
+      if (error !== undefined) return reject(error);
+      const failed = (results as T).find(isFailure);
+      if (failed === undefined) resolve(kept(results) as T);
+      else if (isWrongType(failed)) reject(new RingcacheError("WRONG_TYPE", "The key's type has changed."));
+      else
+        reject(
+          new RingcacheError(isOverLimit(failed) ? "OPERATION_TOO_LARGE" : "FIELD_INVALID", failed.failure),
+        );
+    });
+  });
+}

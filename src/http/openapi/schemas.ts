@@ -1,0 +1,206 @@
+/** JSON Schemas of the HTTP API's bodies. Objects stay open, because later releases may add fields. */
+import { eventKinds, type LookUpReport, type StatsReport } from "../../cache/reports/report.ts";
+import type { SlowOperationReport } from "../../cache/reports/slow-log-report.ts";
+import type { KeySummary } from "../keys/browse.ts";
+
+export type Schema = Readonly<Record<string, unknown>>;
+export type Fields = Readonly<Record<string, Schema>>;
+
+export const text: Schema = { type: "string" };
+export const flag: Schema = { type: "boolean" };
+export const count: Schema = { type: "integer", minimum: 0 };
+export const number: Schema = { type: "number" };
+
+export function object(required: Fields, optional: Fields = {}): Schema {
+  return { type: "object", required: Object.keys(required), properties: { ...required, ...optional } };
+}
+
+export function list(items: Schema): Schema {
+  return { type: "array", items };
+}
+
+export function nullable(schema: Schema): Schema {
+  return { ...schema, type: [schema.type, "null"].flat() };
+}
+
+function map(values: Schema): Schema {
+  return { type: "object", additionalProperties: values };
+}
+
+export const error: Schema = object({
+  error: object({ code: text, message: text }, { outcome: { enum: ["none", "unknown"] } }),
+});
+
+export const stats: Schema = object({
+  node_id: text,
+  entries: count,
+  entries_with_ttl: count,
+  partitions: list(count),
+  partition_count: count,
+  partition_copies: list(count),
+  backup_partitions: list(count),
+  backup_partition_count: count,
+  backup_entries: count,
+  under_replicated: list(count),
+  memory_bytes: count,
+  memory_max_bytes: count,
+  total_hits: count,
+  total_misses: count,
+  total_expired_by_ttl: count,
+  total_evicted: count,
+  total_cleaned_by_release: count,
+  total_partitions_lost: count,
+  ring: object({
+    num_partitions: count,
+    num_nodes: count,
+    owned_partitions: count,
+    is_coordinator: flag,
+    is_rebalancing: flag,
+    partitions_by_node: map(count),
+  }),
+} satisfies Record<keyof StatsReport, Schema>);
+
+const clients = list(object({ id: text, http: text, release: text, feature_level: count }));
+const members = list(
+  object(
+    { id: text, peer: text, http: text, zone: text, leaving: flag, dead: { enum: ["", "gone", "silent"] } },
+    { release: text, feature_level: count, disk: flag, partitions: count, backups: count },
+  ),
+);
+
+export const status: Schema = object(
+  {
+    platform: text,
+    epoch: count,
+    coordinator: text,
+    coordination: text,
+    warnings: list(text),
+    feature_level: count,
+    backups: count,
+    members,
+    clients,
+    copies: map(count),
+    under_replicated_partitions: count,
+    copying_partitions: count,
+    moving_partitions: count,
+    unowned_partitions: count,
+    unsettled_partitions: count,
+  },
+  { on_disks: map(count), on_one_disk_partitions: count, awaited_disks: list(text), redis_port: count },
+);
+
+const measured = nullable(number);
+const sample = object(
+  {
+    at_ms: count,
+    operations_per_second: measured,
+    hit_ratio: measured,
+    latency_p50_seconds: measured,
+    latency_p99_seconds: measured,
+    event_loop_delay_seconds: measured,
+    memory_bytes: count,
+    memory_max_bytes: count,
+    entries: count,
+    backup_entries: count,
+    evicted_per_second: number,
+    rss_bytes: count,
+    uptime_seconds: count,
+    coordination: text,
+  },
+  {
+    executed_per_second: measured,
+    errors_per_second: measured,
+    warnings: list(text),
+    hot_keys: list(object({ key: text, operations_per_second: number })),
+    namespaces: list(
+      object({ namespace: text, reads_per_second: number, hit_ratio: number, loads_per_second: number }),
+    ),
+    disk: object({
+      used_bytes: count,
+      free_bytes: measured,
+      lag_seconds: measured,
+      checkpoint_age_seconds: number,
+    }),
+  },
+);
+const memberIndex = { type: "integer", minimum: -1 };
+
+export const cluster: Schema = object({
+  node: text,
+  platform: text,
+  now_ms: count,
+  backup_count: count,
+  clients,
+  table: object({
+    epoch: count,
+    coordinator: text,
+    feature_level: count,
+    members,
+    owners: list(memberIndex),
+    backups: list(list(memberIndex)),
+    terms: list(count),
+    incoming: map(memberIndex),
+    wanted: map(list(memberIndex)),
+  }),
+  samples: map(sample),
+  events: list(
+    object(
+      { id: count, at_ms: count, kind: { enum: eventKinds }, node: text },
+      { from: text, more_nodes: count, more_from: count, partitions: count, reason: text },
+    ),
+  ),
+});
+
+export const lookUp: Schema = object({
+  key: text,
+  slot: count,
+  partition: count,
+  owner: text,
+  backups: list(text),
+  incoming: text,
+  found: flag,
+  ttl_seconds: nullable(number),
+  value_bytes: nullable(count),
+  memory_bytes: nullable(count),
+} satisfies Record<keyof LookUpReport | "key", Schema>);
+
+const keySummary: Record<keyof KeySummary, Schema> = {
+  id: text,
+  key: text,
+  type: { enum: ["string", "hash", "list", "set", "zset"] },
+  size_bytes: count,
+  ttl_seconds: nullable(number),
+  tags: list(text),
+  owner: text,
+};
+const excerpt = object({
+  encoding: { enum: ["text", "hex"] },
+  data: text,
+  size_bytes: count,
+  truncated: flag,
+});
+const member = object({ value: excerpt }, { field: excerpt, index: count, score: text });
+
+export const keyPage: Schema = object({ keys: list(object(keySummary)), cursor: count });
+export const valuePage: Schema = object(
+  { found: flag },
+  { ...keySummary, value: excerpt, length: count, members: list(member), cursor: count },
+);
+
+const slowOperation: Record<keyof SlowOperationReport, Schema> = {
+  node: text,
+  id: count,
+  at_ms: count,
+  duration_seconds: number,
+  interface: text,
+  command: text,
+  db: count,
+  key: nullable(text),
+  client: nullable(text),
+};
+
+export const slowLog: Schema = object({
+  threshold_seconds: number,
+  entries: list(object(slowOperation)),
+  missing_nodes: list(text),
+});

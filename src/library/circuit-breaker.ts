@@ -1,0 +1,126 @@
+/**
+ * Tells an outage from a failover, so that loads stop waiting for a cluster that is down.
+ *
+ * Counting failures would trip on every failover of a busy cluster. Instead, a slow request starts background probes. In a
+ * failover some member stays reachable, and all probes are answered within the request deadline. The first answer
+ * closes a circuit again, so no application call serves as a trial.
+ */
+
+import { type Outcome, RingcacheError } from "../base/errors.ts";
+import type { Runtime, Timer } from "../base/runtime.ts";
+import { Code, operation, runOf } from "../cache/keyspace/operation.ts";
+import type { CacheNode } from "../cache/node.ts";
+import { livingMembers } from "../ring/partition-map/partition-map.ts";
+
+const slowMsMax = 250;
+const outageMsMax = 1_000;
+const sampledPartitionsMax = 64;
+const probeRetryMs = 50;
+const unavailableCodes: ReadonlySet<string> = new Set(["DEADLINE_EXCEEDED", "OVERLOADED", "LINK_LOST"]);
+
+export function isUnavailable(error: unknown): error is RingcacheError {
+  return error instanceof RingcacheError && unavailableCodes.has(error.code);
+}
+
+export class CircuitBreaker {
+  /** A request that takes longer starts the probes. */
+  readonly slowMs: number;
+  /** All circuits open when no probe at all is answered for this long and no member is reachable. */
+  readonly #clusterOutageMs: number;
+  /** One partition's circuit opens after this long: just before the slow request reaches its deadline. */
+  readonly #partitionOutageMs: number;
+  readonly #node: CacheNode;
+  readonly #runtime: Runtime;
+  /** When each unanswered probe began, by partition. */
+  readonly #probes = new Map<number, number>();
+  #sampledAtMs = Number.NEGATIVE_INFINITY;
+  /** No probe has been answered since the last sample began. */
+  #isSilent = false;
+  /** Nor has any member accepted a connection since then. */
+  #areMembersDown = false;
+
+  constructor(node: CacheNode, runtime: Runtime) {
+    const { requestDeadlineMs } = node.ring.config;
+    this.#node = node;
+    this.#runtime = runtime;
+    this.slowMs = Math.min(slowMsMax, requestDeadlineMs / 4);
+    this.#partitionOutageMs = requestDeadlineMs - 2 * this.slowMs;
+    this.#clusterOutageMs = Math.min(outageMsMax, this.#partitionOutageMs);
+  }
+
+  /** Whether some partition may be unavailable. */
+  get isProbing(): boolean {
+    return this.#probes.size > 0;
+  }
+
+  isOpen(key: Buffer): boolean {
+    if (!this.isProbing) return false;
+    const nowMs = this.#runtime.monotonicMs();
+    const silenceMsMax = this.#areMembersDown ? this.#clusterOutageMs : this.#partitionOutageMs;
+    if (this.#isSilent && nowMs - this.#sampledAtMs >= silenceMsMax) return true;
+    const sinceMs = this.#probes.get(this.#node.ring.partitionFor(key));
+    return sinceMs !== undefined && nowMs - sinceMs >= this.#partitionOutageMs;
+  }
+
+  /** As `request`, but rejects once the key's circuit is open, with that `outcome`. `blockingMs`: how long a healthy owner may hold the request. */
+  guard<T>(key: Buffer, request: Promise<T>, outcome: Outcome = "unknown", blockingMs = 0): Promise<T> {
+    return new Promise((resolve, reject) => {
+      let timer: Timer | undefined;
+      const check = (delayMs: number): void => {
+        if (this.isOpen(key)) {
+          reject(circuitOpenError(outcome));
+          return;
+        }
+        timer = this.#runtime.after(delayMs, () => {
+          this.#suspect(key);
+          check(this.slowMs);
+        });
+      };
+      check(blockingMs + this.slowMs);
+      void request.then(resolve, reject).then(() => timer?.cancel());
+    });
+  }
+
+  #suspect(key: Buffer): void {
+    const nowMs = this.#runtime.monotonicMs();
+    if (!this.#isSilent && nowMs - this.#sampledAtMs >= this.#clusterOutageMs) {
+      this.#sampledAtMs = nowMs;
+      this.#isSilent = true;
+      this.#areMembersDown = false;
+      this.#runtime.after(this.slowMs, () => void this.#dialMembers(nowMs));
+      const { partitionCount } = this.#node;
+      const step = Math.ceil(partitionCount / sampledPartitionsMax);
+      for (let partition = 0; partition < partitionCount; partition += step) this.#probe(partition);
+    }
+    this.#probe(this.#node.ring.partitionFor(key));
+  }
+
+  /** Silence alone may be a failover: the failed member may have owned every partition. A member knows of one survivor, itself. */
+  async #dialMembers(sampledAtMs: number): Promise<void> {
+    const { config, peers, table } = this.#node.ring;
+    if (!this.#isSilent || config.role !== "client") return;
+    const results = await Promise.all(livingMembers(table).map((member) => peers.probe(member, outageMsMax)));
+    if (this.#sampledAtMs === sampledAtMs) this.#areMembersDown = !results.includes("alive");
+  }
+
+  /** Repeats a cheap read until the partition answers or the node closes. Does not keep the process alive. */
+  #probe(partition: number): void {
+    if (this.#probes.has(partition)) return;
+    this.#probes.set(partition, this.#runtime.monotonicMs());
+    const send = (): void =>
+      this.#node.execute(runOf([operation(Code.size, [])], partition), (error) => {
+        if (isUnavailable(error)) {
+          this.#runtime.after(probeRetryMs, send);
+          return;
+        }
+        this.#probes.delete(partition);
+        this.#isSilent = false;
+      });
+    send();
+  }
+}
+
+export function circuitOpenError(outcome: Outcome): RingcacheError {
+  const message = "the key's owner is not responding, and the circuit breaker is open";
+  return new RingcacheError("DEADLINE_EXCEEDED", message, { outcome });
+}

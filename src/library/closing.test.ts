@@ -1,0 +1,25 @@
+import { expect, onTestFinished, test, vi } from "vitest";
+import { RingcacheError } from "../base/errors.ts";
+import { createCache, Embedded } from "../index.ts";
+import { PeerKind } from "../ring/rpc/calls.ts";
+
+test.each([
+  ["plain", {}],
+  ["compressed", { compress: { aboveBytes: 10 } }],
+])("close() finishes a %s write that has to be retried", async (_, options) => {
+  const nats = new Embedded();
+  const member = await createCache({ nats, node: "member" });
+  onTestFinished(() => member.close());
+  const client = await createCache({ nats, node: "client", role: "client", ...options });
+  const { peers } = client.node.ring;
+  const call = peers.call.bind(peers);
+  let failures = 5;
+  vi.spyOn(peers, "call").mockImplementation((peer, kind, payload, timeoutMs, handler) => {
+    const isLost = (kind === PeerKind.writes || kind === PeerKind.command) && failures-- > 0;
+    if (isLost) setImmediate(() => handler.failed(new RingcacheError("LINK_LOST", "cut")));
+    else call(peer, kind, payload, timeoutMs, handler);
+  });
+  const value = "v".repeat(1_000);
+  await Promise.all([client.set("key", value), client.close()]);
+  expect(await member.get("key")).toBe(value);
+});

@@ -1,0 +1,129 @@
+/** From values to what the cluster keeps, and back: serialized, and compressed if that makes them smaller. */
+import { promisify } from "node:util";
+import { deflateRaw, inflateRaw } from "node:zlib";
+import { RingcacheError } from "../../base/errors.ts";
+import { Compression } from "../../cache/keyspace/entry.ts";
+import { valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
+import { wrongTypeError } from "../../cache/keyspace/result.ts";
+import type { Found } from "../../cache/operations/types/entries.ts";
+import { described, requireOptions } from "../../config/options.ts";
+import { compressionOf, Type, typeOf } from "../../storage/extension.ts";
+import { type Span, spanOf } from "../../storage/span.ts";
+import {
+  decodeError,
+  decoderOf,
+  type Serializer,
+  type SerializerName,
+  serializerOf,
+  structuredSerializer,
+} from "./serializers.ts";
+
+export interface CompressOptions {
+  /** Size threshold. Smaller values are stored uncompressed. */
+  readonly aboveBytes: number;
+}
+
+export interface CodecOptions<V> {
+  /**
+   * `"json"` (the default), `"structured"` (adds Map, Set, Date, BigInt and more), `"string"`, `"bytes"`, or a custom
+   * serializer.
+   */
+  readonly serializer?: Serializer<V> | SerializerName;
+  /** Compresses stored values, transparently to library, HTTP and Redis readers. Default: disabled. */
+  readonly compress?: CompressOptions;
+}
+
+export const codecOptionNames = ["serializer", "compress"] as const satisfies (keyof CodecOptions<unknown>)[];
+
+/** A value as it is stored; `flags` and `plainBytes` go with it, see `storage/extension.ts`. */
+export interface Encoded {
+  readonly bytes: Buffer;
+  readonly flags: number;
+  readonly plainBytes: number;
+}
+
+const deflate = promisify(deflateRaw);
+const inflate = promisify(inflateRaw);
+const deflated = Compression.deflate << 24;
+/** In an entry's flags: doors don't change such values byte by byte. */
+const structured = 1 << 16;
+
+export class Codec<V> {
+  readonly options: CodecOptions<V>;
+  readonly #decode: (value: Span) => V;
+  /** Above how many bytes values are compressed; undefined: never. */
+  readonly compressAboveBytes: number | undefined;
+  readonly serializer: Serializer<V>;
+  readonly #flags: number;
+
+  /** Throws OPTION_INVALID. */
+  constructor(options: CodecOptions<V>) {
+    const { serializer = "json", compress } = options;
+    this.options = options;
+    this.serializer = serializerOf(serializer);
+    this.#decode = decoderOf(this.serializer);
+    this.#flags = (this.serializer as Serializer<unknown>) === structuredSerializer ? structured : 0;
+    if (compress !== undefined) this.compressAboveBytes = aboveBytesOf(compress);
+  }
+
+  /** Throws VALUE_TOO_LARGE, and what the serializer throws. */
+  encode(value: V): Encoded {
+    const given: unknown = this.serializer.encode(value);
+    if (!(given instanceof Uint8Array)) {
+      throw new RingcacheError(
+        "FIELD_INVALID",
+        `the serializer must return a Uint8Array, not ${described(given)}`,
+      );
+    }
+    const bytes = Buffer.isBuffer(given) ? given : Buffer.from(given.buffer, given.byteOffset, given.length);
+    if (bytes.length <= valueSizeBytesMax) return { bytes, flags: this.#flags, plainBytes: 0 };
+    throw new RingcacheError(
+      "VALUE_TOO_LARGE",
+      `a value must be at most ${valueSizeBytesMax} bytes, not ${bytes.length}`,
+    );
+  }
+
+  /** The same value, smaller if that is asked for and possible; undefined: as it is. */
+  compress({ bytes, flags }: Encoded): Promise<Encoded> | undefined {
+    const { compressAboveBytes = Number.POSITIVE_INFINITY } = this;
+    if (bytes.length <= compressAboveBytes) return undefined;
+    return deflate(bytes).then((smaller) =>
+      smaller.length < bytes.length
+        ? { bytes: smaller, flags: flags | deflated, plainBytes: bytes.length }
+        : { bytes, flags, plainBytes: 0 },
+    );
+  }
+
+  /** `value` is valid during the call only. Throws VALUE_UNDECODABLE, which names `key`, or what a custom serializer throws. */
+  decode(value: Span, key: string): V {
+    try {
+      return this.#decode(value);
+    } catch (cause) {
+      throw decodeError(this.serializer, key, value.buffer, cause);
+    }
+  }
+
+  /** The value of what was found: its bytes must be the caller's own. */
+  async decodeFound(found: Found, key: string): Promise<V> {
+    return this.decode(spanOf(await this.unpack(found)), key);
+  }
+
+  /** What the serializer has written. */
+  async unpack({ value, flags, plainBytes }: Found): Promise<Buffer> {
+    if (typeOf(flags) !== Type.string) throw wrongTypeError();
+    if (compressionOf(flags) === Compression.none) return value;
+    // What is larger than it says is damaged, and mustn't fill the memory.
+    const maxOutputLength = Math.min(Math.max(plainBytes, 1), valueSizeBytesMax);
+    return await inflate(value, { maxOutputLength });
+  }
+}
+
+function aboveBytesOf(compress: CompressOptions): number {
+  requireOptions(compress, ["aboveBytes"], "compress", "{ aboveBytes: 1024 }");
+  const { aboveBytes } = compress;
+  if (Number.isSafeInteger(aboveBytes) && aboveBytes >= 0) return aboveBytes;
+  throw new RingcacheError(
+    "OPTION_INVALID",
+    `compress.aboveBytes must be a whole number of bytes, not ${described(aboveBytes)}`,
+  );
+}

@@ -1,0 +1,131 @@
+/** How values become bytes, and bytes values again. */
+import { isUtf8 } from "node:buffer";
+import { DefaultDeserializer, DefaultSerializer } from "node:v8";
+import { RingcacheError } from "../../base/errors.ts";
+import { described, requireFunction } from "../../config/options.ts";
+import type { Span } from "../../storage/span.ts";
+
+/** Turns values into bytes and back. `decode` gets a view that is valid only during the call. */
+export interface Serializer<V> {
+  encode(value: V): Uint8Array;
+  decode(bytes: Buffer): V;
+}
+
+/** In front of what `structured` writes. No text in UTF-8 has this byte, so JSON and structured values can be told apart. */
+const structuredMark = 0xc1;
+
+/**
+ * Stores any JSON value, but not a top-level `undefined`. Also reads values written by {@link
+ * structuredSerializer}.
+ */
+export const jsonSerializer: Serializer<unknown> = {
+  encode(value) {
+    let text: string | undefined;
+    let cause: unknown;
+    try {
+      text = JSON.stringify(value);
+    } catch (thrown) {
+      cause = thrown;
+    }
+    if (text !== undefined) return Buffer.from(text);
+    throw new RingcacheError("FIELD_INVALID", "the value can't be serialized as JSON", { cause });
+  },
+  decode: (bytes) => (bytes[0] === structuredMark ? unstructured(bytes) : JSON.parse(bytes.toString("utf8"))),
+};
+
+/**
+ * Stores values that `structuredClone` supports, including Map, Set, Date, BigInt, RegExp, typed arrays and
+ * circular references. Also reads JSON.
+ */
+export const structuredSerializer: Serializer<unknown> = {
+  encode(value) {
+    const serializer = new DefaultSerializer();
+    serializer.writeRawBytes(Buffer.of(structuredMark));
+    serializer.writeHeader();
+    try {
+      serializer.writeValue(value);
+    } catch (cause) {
+      throw new RingcacheError(
+        "FIELD_INVALID",
+        `the value can't be serialized as a structured clone: ${String(cause)}`,
+        {
+          cause,
+        },
+      );
+    }
+    return serializer.releaseBuffer();
+  },
+  decode: jsonSerializer.decode,
+};
+
+function unstructured(bytes: Buffer): unknown {
+  // Typed arrays in the value are views of what it is read from, and the bytes given are somebody else's.
+  const deserializer = new DefaultDeserializer(new Uint8Array(bytes.subarray(1)));
+  deserializer.readHeader();
+  return deserializer.readValue();
+}
+
+/** Stores raw bytes. */
+export const bytesSerializer: Serializer<Uint8Array> = {
+  encode: (value) => value,
+  decode: (bytes) => Buffer.from(bytes),
+};
+
+/** Plain UTF-8 text, as the command line, the HTTP API and Redis clients store it. */
+export const stringSerializer: Serializer<string> = {
+  encode(value) {
+    if (typeof value === "string" && value.isWellFormed()) return Buffer.from(value);
+    throw new RingcacheError(
+      "FIELD_INVALID",
+      `the "string" serializer stores well-formed strings, not ${described(value)}`,
+    );
+  },
+  decode(bytes) {
+    if (isUtf8(bytes)) return bytes.toString("utf8");
+    throw new TypeError("invalid UTF-8");
+  },
+};
+
+export type SerializerName = "json" | "string" | "bytes" | "structured";
+
+const named = {
+  json: jsonSerializer,
+  bytes: bytesSerializer,
+  structured: structuredSerializer,
+  string: stringSerializer,
+} satisfies Record<SerializerName, unknown>;
+
+/** Throws OPTION_INVALID. */
+export function serializerOf<V>(given: Serializer<V> | SerializerName): Serializer<V> {
+  if (typeof given === "string") {
+    if (Object.hasOwn(named, given)) return named[given] as Serializer<unknown> as Serializer<V>;
+    const names = Object.keys(named).join(", ");
+    throw new RingcacheError("OPTION_INVALID", `serializer must be one of ${names}, not ${described(given)}`);
+  }
+  requireFunction(Object(given).encode, "serializer.encode");
+  requireFunction(Object(given).decode, "serializer.decode");
+  return given;
+}
+
+/** What to throw when decoding the key's value has failed. A custom serializer's error is passed on unchanged. */
+export function decodeError(serializer: object, key: string, value: Buffer, cause: unknown): unknown {
+  const [name] = Object.entries(named).find(([, builtIn]) => builtIn === serializer) ?? [];
+  if (name === undefined) return cause;
+  const isStructured = name === "string" && value[0] === structuredMark;
+  const fitting = isUtf8(value) ? "string" : isStructured ? "structured" : "bytes";
+  return new RingcacheError(
+    "VALUE_UNDECODABLE",
+    `the value of ${described(key)} is not ${name === "string" ? "UTF-8 text" : "JSON"}: read it with { serializer: "${fitting}" }, or overwrite it`,
+    { cause },
+  );
+}
+
+/** As `decode`, of bytes that lie within others: a view of them would cost as much as a look-up. */
+export function decoderOf<V>(serializer: Serializer<V>): (value: Span) => V {
+  const isOwn = (serializer as Serializer<unknown>).decode === jsonSerializer.decode;
+  if (!isOwn) return ({ buffer }) => serializer.decode(buffer);
+  return (value) =>
+    value.bytes[value.from] === structuredMark
+      ? (unstructured(value.buffer) as V)
+      : (JSON.parse(value.text) as V);
+}

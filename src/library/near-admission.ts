@@ -1,0 +1,78 @@
+/**
+ * Keeps keys out of the near cache that change too often to gain from it. Fetching and invalidating a value costs as
+ * much as several ordinary reads, and delays the writer.
+ */
+import type { Runtime } from "../base/runtime.ts";
+
+/** A value that is invalidated after fewer hits was wasted. */
+const usefulHits = 8;
+/** So little waste isn't worth a miss. */
+const toleratedPerSecond = 100;
+/** A key is tried again after so many reads, or after so many seconds with little waste. */
+const bypassedReads = 1_000;
+const quietSecondsMax = 60;
+/** Keys that share a counter bypass the near cache together. */
+const counters = 65_536;
+/** Waste that is spread over too many keys to tell them apart reduces admission to one in so many misses. */
+const intervalMax = 256;
+
+export class NearAdmission {
+  /** By hash: how many more reads bypass the near cache. */
+  #bypasses: Uint16Array | undefined;
+  readonly #runtime: Pick<Runtime, "after">;
+  #wasted = 0;
+  #misses = 0;
+  /** One in so many misses is admitted. */
+  #interval = 1;
+  #isCounting = false;
+
+  constructor(runtime: Pick<Runtime, "after">) {
+    this.#runtime = runtime;
+  }
+
+  /** Call it once per miss. */
+  admits(prefix: string, name: string): boolean {
+    if (this.#bypasses === undefined) return true;
+    const counter = counterOf(prefix, name);
+    if (this.#bypasses[counter] === 0) return ++this.#misses % this.#interval === 0;
+    this.#bypasses[counter]!--;
+    return false;
+  }
+
+  invalidated(prefix: string, name: string, hits: number): void {
+    if (hits >= usefulHits) return;
+    if (!this.#isCounting) this.#countSecond(0);
+    if (++this.#wasted <= toleratedPerSecond) return;
+    this.#bypasses ??= new Uint16Array(counters);
+    this.#bypasses[counterOf(prefix, name)] = bypassedReads;
+    if (this.#wasted % (3 * toleratedPerSecond) === 0)
+      this.#interval = Math.min(2 * this.#interval, intervalMax);
+  }
+
+  /** Admission recovers while reads cause little waste. */
+  #countSecond(quietSeconds: number): void {
+    const misses = this.#misses;
+    this.#isCounting = true;
+    this.#runtime.after(1_000, () => {
+      const isQuiet = this.#wasted <= toleratedPerSecond;
+      if (this.#wasted * intervalMax < this.#misses - misses) this.#interval = Math.ceil(this.#interval / 2);
+      this.#wasted = 0;
+      if (isQuiet && quietSeconds === quietSecondsMax) {
+        this.#bypasses = undefined;
+        this.#interval = 1;
+      }
+      if (this.#bypasses === undefined) this.#isCounting = false;
+      else this.#countSecond(isQuiet ? quietSeconds + 1 : 0);
+    });
+  }
+}
+
+function counterOf(prefix: string, name: string): number {
+  return (fnv1a(name, fnv1a(prefix, 0x811c9dc5)) >>> 0) % counters;
+}
+
+function fnv1a(text: string, seed: number): number {
+  let hash = seed;
+  for (let i = 0; i < text.length; i++) hash = Math.imul(hash ^ text.charCodeAt(i), 0x01000193);
+  return hash;
+}

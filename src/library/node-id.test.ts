@@ -1,0 +1,43 @@
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test } from "vitest";
+import { type Cache, type CreateCacheOptions, createCache, Embedded } from "../index.ts";
+import { joinRing } from "../ring/index.ts";
+
+async function open(options: CreateCacheOptions<unknown>): Promise<Cache> {
+  const cache = await createCache({ partitions: 4, ...options });
+  onTestFinished(() => cache.close());
+  return cache;
+}
+
+test("unnamed caches that start together get distinct ids, and an explicit id that is taken fails", async () => {
+  const nats = new Embedded();
+  const caches = await Promise.all([open({ nats }), open({ nats }), open({ nats })]);
+  const ids = new Set(caches.map(({ node }) => node.nodeId));
+  expect([ids.size, ids.has("node-1")]).toEqual([3, true]);
+  await caches[0].set("k", 1);
+  await expect(open({ nats, node: "node-1" })).rejects.toMatchObject({ code: "NODE_ID_IN_USE" });
+  for (const cache of caches) expect(await cache.get("k")).toBe(1);
+});
+
+test("a second unnamed ring gets a generated id", async () => {
+  const nats = new Embedded();
+  const rings = [await joinRing({ nats }), await joinRing({ nats })];
+  expect(rings.map(({ nodeId }) => nodeId)).toEqual(["node-1", expect.stringMatching(/-[0-9a-f]{8}$/)]);
+  for (const ring of rings) await ring.close();
+});
+
+test("a data folder keeps its generated id and its entries, and accepts no other id", async () => {
+  const data = { dir: mkdtempSync(join(tmpdir(), "ringcache-id-")) };
+  onTestFinished(() => rmSync(data.dir, { recursive: true }));
+  const nats = new Embedded();
+  const first = await open({ nats });
+  const second = await open({ nats, data });
+  await second.set("k", 1);
+  await first.close();
+  await second.close();
+  await expect(open({ nats, data, node: "other" })).rejects.toMatchObject({ code: "DATA_DIR_FOREIGN" });
+  const restarted = await open({ nats, data });
+  expect([restarted.node.nodeId, await restarted.get("k")]).toEqual([second.node.nodeId, 1]);
+});

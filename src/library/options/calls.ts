@@ -1,0 +1,128 @@
+/** How the library's methods have a node carry operations out. */
+
+import { type Outcome, RingcacheError } from "../../base/errors.ts";
+import { type Runtime, unlessLate } from "../../base/runtime.ts";
+import type { CacheService } from "../../cache/cache-service.ts";
+import type { Request } from "../../cache/keyspace/operation.ts";
+import type { Result } from "../../cache/keyspace/result.ts";
+import { mayChange } from "../../cache/operations/execute.ts";
+import type { Done } from "../../cache/protocol/answers.ts";
+import { described, requireOptions } from "../../config/options.ts";
+import { type Duration, durationMs, requireDuration } from "./durations.ts";
+
+/** Limits how long the caller waits. An operation that was already sent may still be executed. */
+export interface CallOptions {
+  /** Rejects the call with ABORTED. The abort reason is the error's `cause`. */
+  readonly signal?: AbortSignal;
+  /**
+   * Rejects the call with DEADLINE_EXCEEDED after this time, at most 10 minutes. Default: the node's
+   * `requestDeadlineMs`.
+   */
+  readonly timeout?: Duration;
+}
+
+export const callOptionNames: readonly string[] = ["signal", "timeout"] satisfies (keyof CallOptions)[];
+const timeoutBounds = { minMs: 1, maxMs: 600_000 };
+
+/** In milliseconds. Throws OPTION_INVALID. */
+export function timeoutMsOf(timeout: Duration): number {
+  return requireDuration(timeout, "timeout", timeoutBounds);
+}
+
+/** Throws OPTION_INVALID. */
+export function checkCall(call: CallOptions | undefined, method: string): void {
+  if (call !== undefined) requireOptions(call, callOptionNames, method, "{ signal }");
+}
+
+interface Executor {
+  readonly node: Pick<CacheService, "execute">;
+  readonly runtime: Runtime;
+}
+
+/** Resolves with what `of` makes of the result, which is valid during that call only. What `of` throws is passed on. */
+export function run<T>(
+  host: Executor,
+  request: Request,
+  of: (result: Result) => T,
+  call?: CallOptions,
+): Promise<T> {
+  if (call === undefined) return carryOut(host, request, of);
+  const { signal, timeout } = call;
+  const deadlineMs = timeout === undefined ? undefined : timeoutMsOf(timeout);
+  throwIfAborted(signal);
+  const carriedOut = carryOut(host, request, of, deadlineMs);
+  return signal === undefined
+    ? carriedOut
+    : unlessAborted(carriedOut, signal, mayChange(request) ? "unknown" : "none");
+}
+
+function carryOut<T>(
+  { node, runtime }: Executor,
+  request: Request,
+  of: (result: Result) => T,
+  deadlineMs?: number,
+): Promise<T> {
+  return new Promise((resolve, reject) => {
+    let isDone = false;
+    let release: (() => void) | undefined;
+    const done: Done = (error, result) => {
+      if (!isDone) release?.();
+      isDone = true;
+      if (error !== undefined) return reject(error);
+      try {
+        resolve(of(result));
+      } catch (thrown) {
+        reject(thrown);
+      }
+    };
+    node.execute(request, done, deadlineMs);
+    // The hot path: `keptAlive` would add promises, even to operations that complete synchronously.
+    if (!isDone) release = runtime.keepAlive?.();
+  });
+}
+
+/** The node looks only now and then at what is due, but knows whether it was carried out: it may be that much late. */
+const timeoutGraceMs = 20;
+
+/** As `work`, an operation with that timeout, but rejects soon after it in any case. */
+export function unlessDue<T>(
+  runtime: Runtime,
+  work: Promise<T>,
+  timeout: Duration,
+  request: Request,
+): Promise<T> {
+  const outcome = mayChange(request) ? "unknown" : "none";
+  return unlessLate(runtime, work, durationMs(timeout) + timeoutGraceMs, () => {
+    const message = `the operation exceeded its timeout of ${described(timeout)}`;
+    throw new RingcacheError("DEADLINE_EXCEEDED", message, { outcome });
+  });
+}
+
+/** As `work`, but rejects with ABORTED when the signal comes first; `outcome` is then that of the work. */
+export function unlessAborted<T>(work: Promise<T>, signal: AbortSignal, outcome: Outcome): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const abort = (): void => reject(abortedError(signal, outcome));
+    signal.addEventListener("abort", abort, { once: true });
+    work.then(resolve, reject).finally(() => signal.removeEventListener("abort", abort));
+  });
+}
+
+/** Throws ABORTED, or OPTION_INVALID for what isn't a signal. */
+export function throwIfAborted(signal: AbortSignal | undefined): void {
+  if (signal === undefined) return;
+  if (!(signal instanceof AbortSignal)) {
+    throw new RingcacheError("OPTION_INVALID", `signal must be an AbortSignal, not ${described(signal)}`);
+  }
+  if (signal.aborted) throw abortedError(signal, "none");
+}
+
+function abortedError(signal: AbortSignal, outcome: Outcome): RingcacheError {
+  return new RingcacheError("ABORTED", "the operation was aborted by the caller's signal", {
+    cause: signal.reason,
+    outcome,
+  });
+}
+
+export function isOne(result: Result): boolean {
+  return result === 1;
+}

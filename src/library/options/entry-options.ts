@@ -1,0 +1,104 @@
+/** What an entry is stored with beside its value. */
+
+import { RingcacheError } from "../../base/errors.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import { fromNow } from "../../cache/keyspace/expiry.ts";
+import { expiresAtMsMax } from "../../cache/keyspace/limits.ts";
+import type { Put } from "../../cache/operations/types/entries.ts";
+import { described, requireOptions, withDefaults } from "../../config/options.ts";
+import { tagBytesMax, tagsMax } from "../../storage/extension.ts";
+import { type CallOptions, callOptionNames } from "./calls.ts";
+import { type Duration, durationMs, requireDuration } from "./durations.ts";
+
+export interface EntryOptions {
+  /** Time to live. Omitted or 0 means no expiry. */
+  readonly ttl?: Duration;
+  /** Maximum random time added to the ttl, so that entries stored together don't expire together. */
+  readonly jitter?: Duration;
+  /** Expires the entry after this long without a read. The `ttl` still applies. */
+  readonly idle?: Duration;
+  /** How long the entry is kept as a stale value after its `ttl`. */
+  readonly stale?: Duration;
+  /** Tags for `invalidateTag`: up to 64 strings of at most 255 bytes each. */
+  readonly tags?: readonly string[];
+}
+
+/** Stores only if the entry is absent, is present, or still has the version returned by `entry()`. */
+export type Condition = "absent" | "present" | { readonly version: string };
+
+export interface SetOptions extends EntryOptions, CallOptions {}
+
+export const entryOptionNames = [
+  "ttl",
+  "jitter",
+  "idle",
+  "stale",
+  "tags",
+] as const satisfies (keyof EntryOptions)[];
+const setOptionNames: readonly string[] = [...entryOptionNames, ...callOptionNames];
+const conditionalOptionNames: readonly string[] = [...setOptionNames, "if"];
+const none: Put = {};
+
+export function setOptionNamesOf(method: string): readonly string[] {
+  return method === "set" ? conditionalOptionNames : setOptionNames;
+}
+
+/** What the entry is to have, by the options of that method and, for what they don't say, the defaults. Throws OPTION_INVALID and TTL_INVALID. */
+export function putWith(
+  options: SetOptions | undefined,
+  defaults: EntryOptions | undefined,
+  method: string,
+  runtime: Runtime,
+): Put {
+  if (options !== undefined) requireOptions(options, setOptionNamesOf(method), method, "{ ttl: 60 }");
+  if (defaults !== undefined) return putFrom(withDefaults<EntryOptions>(defaults, options), runtime);
+  return options === undefined ? none : putFrom(options, runtime);
+}
+
+/** Throws OPTION_INVALID and TTL_INVALID. */
+export function putFrom({ ttl = 0, jitter, idle, stale, tags }: EntryOptions, runtime: Runtime): Put {
+  const lifeMs = lifeMsOf(ttl, jitter, runtime);
+  const expiry = lifeMs === 0 ? 0 : fromNow(lifeMs);
+  if (idle === undefined && stale === undefined && tags === undefined) return { expiry };
+  return {
+    expiry,
+    idleMs: idle === undefined ? 0 : requireDuration(idle, "idle"),
+    // What never ends is never stale, but for `expire`.
+    staleMs: stale === undefined ? 0 : requireDuration(stale, "stale"),
+    tags: tags === undefined ? [] : tagBytesOf(tags),
+  };
+}
+
+function lifeMsOf(ttl: Duration, jitter: Duration | undefined, runtime: Runtime): number {
+  const ttlMs = durationMs(ttl);
+  const jitterMs = jitter === undefined ? 0 : requireDuration(jitter, "jitter");
+  if (ttlMs === 0) return 0;
+  if (runtime.wallMs() + ttlMs + jitterMs <= expiresAtMsMax) {
+    return jitterMs === 0 ? ttlMs : ttlMs + Math.floor(runtime.random() * (jitterMs + 1));
+  }
+  throw new RingcacheError(
+    "TTL_INVALID",
+    `ttl must be a non-negative number of seconds within the date range, or a duration such as "10m", not ${described(ttl)}`,
+  );
+}
+
+/** Throws OPTION_INVALID. */
+function tagBytesOf(tags: readonly string[]): Buffer[] {
+  if (!Array.isArray(tags) || tags.length > tagsMax) {
+    throw new RingcacheError(
+      "OPTION_INVALID",
+      `tags must be an array of at most ${tagsMax} strings, not ${Array.isArray(tags) ? `${tags.length} of them` : described(tags)}`,
+    );
+  }
+  return [...new Set(tags)].map(tagBytes);
+}
+
+/** Throws OPTION_INVALID. */
+export function tagBytes(tag: string): Buffer {
+  const bytes = typeof tag === "string" && tag.isWellFormed() ? Buffer.from(tag) : undefined;
+  if (bytes !== undefined && bytes.length > 0 && bytes.length <= tagBytesMax) return bytes;
+  throw new RingcacheError(
+    "OPTION_INVALID",
+    `a tag must be a string of 1 to ${tagBytesMax} bytes, not ${described(tag)}`,
+  );
+}

@@ -1,0 +1,44 @@
+/** `get`, `has`, `delete`, `set` and `compareAndSet` accept the arguments that they accepted in 0.1.0, and warn of suspect ones. */
+import { canHoldOptions, described, notOptions, pickOptions, warnOnce } from "../../config/options.ts";
+import { type CallOptions, callOptionNames } from "./calls.ts";
+import { type Duration, durationMs } from "./durations.ts";
+import { type Condition, type SetOptions, setOptionNamesOf } from "./entry-options.ts";
+
+type WriteOptions = SetOptions & { readonly if?: Condition };
+
+export function callOptionsOf(given: unknown, method: string): CallOptions | undefined {
+  // A number is the index that `keys.map(cache.get, cache)` passes.
+  return typeof given === "number" ? undefined : optionsOf(given, callOptionNames, method, "{ signal }");
+}
+
+export function setOptionsOf(given: unknown, method: string): WriteOptions | undefined {
+  if (given === undefined) return undefined;
+  if (typeof given === "number" || isSecondsText(given) || !Number.isNaN(durationMs(given))) {
+    warnOnce(
+      `${method}(ttl)`,
+      () => `${method} reads ${described(given)} as the ttl (a number is seconds); write { ttl: 60 }`,
+    );
+    return { ttl: isSecondsText(given) ? Number(given) : (given as Duration) };
+  }
+  const options: WriteOptions | undefined = optionsOf(given, setOptionNamesOf(method), method, "{ ttl: 60 }");
+  const ttl = options?.ttl;
+  if (!isSecondsText(ttl)) return options;
+  warnOnce("ttl", () => `the ttl ${described(ttl)} has no unit and is read as seconds`);
+  return { ...options, ttl: Number(ttl) };
+}
+
+function optionsOf(
+  given: unknown,
+  known: readonly string[],
+  method: string,
+  example: string,
+): object | undefined {
+  if (given === undefined || given === null) return undefined;
+  if (canHoldOptions(given)) return pickOptions(given, known, method);
+  warnOnce(method, () => `${notOptions(given, method, example)}; the argument is ignored`);
+  return undefined;
+}
+
+function isSecondsText(value: unknown): boolean {
+  return typeof value === "string" && Number(value) > 0;
+}

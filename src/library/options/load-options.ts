@@ -1,0 +1,129 @@
+/** How `getOrSet` goes about a value that isn't there, or isn't fresh. */
+import { RingcacheError } from "../../base/errors.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import { described, requireFunction, requireOptions, withDefaults } from "../../config/options.ts";
+import { type CallOptions, callOptionNames, throwIfAborted, timeoutMsOf } from "./calls.ts";
+import { type Duration, requireDuration } from "./durations.ts";
+import { type EntryOptions, entryOptionNames, putWith } from "./entry-options.ts";
+import type { ErrorHandler } from "./hidden-errors.ts";
+
+/** Defaults that individual calls can override. */
+export interface DefaultOptions extends EntryOptions {
+  /** When the value is stale: wait for a fresh one (the default), or return it and refresh in the background. */
+  readonly revalidate?: "wait" | "background";
+  /** Returns the stale value, if any, when the factory takes longer than this. The factory keeps running. */
+  readonly softTimeout?: Duration;
+  /** Fails the load with FACTORY_TIMEOUT when the factory takes longer than this. Default: 30 s. */
+  readonly hardTimeout?: Duration;
+  /** Cluster-wide delay before a failed factory is retried, while a stale value exists. Default: 5 s. */
+  readonly retryAfter?: Duration;
+  /**
+   * Fraction of the ttl, from 0 to 1, after which a read triggers a background refresh. Callers get the current value
+   * meanwhile.
+   */
+  readonly eager?: number;
+  /** How long to cache a factory result of undefined. Default: not cached. */
+  readonly negativeTtl?: Duration;
+  /** While the cache can't be reached: run the factory once for this process and store nothing (the default), or throw. */
+  readonly whenUnavailable?: "factory" | "throw";
+  /** Called with failures that a stale value or the fallback hides from the caller. */
+  readonly onError?: ErrorHandler;
+}
+
+export interface LoadOptions extends DefaultOptions, CallOptions {
+  /** Runs the factory even if a fresh value is stored. Others read the old value meanwhile. If the factory fails, the call rejects and that value stays. */
+  readonly forceFresh?: boolean;
+}
+
+/** {@link LoadOptions} beside those of the entry and the signal; durations in milliseconds. */
+export interface LoadRules {
+  readonly revalidate: "wait" | "background";
+  readonly softTimeoutMs: number | undefined;
+  readonly hardTimeoutMs: number;
+  readonly retryAfterMs: number;
+  /** In thousandths. */
+  readonly eager: number;
+  readonly negativeTtlMs: number;
+  readonly forceFresh: boolean;
+  readonly onError: ErrorHandler | undefined;
+  readonly timeoutMs: number | undefined;
+  readonly whenUnavailable: "factory" | "throw";
+}
+
+const defaultNames: readonly string[] = [
+  ...entryOptionNames,
+  ...["revalidate", "softTimeout", "hardTimeout", "retryAfter", "eager", "negativeTtl", "whenUnavailable"],
+  "onError",
+];
+const names = [...defaultNames, ...callOptionNames, "forceFresh"];
+const hardTimeoutBounds = { minMs: 1, maxMs: 3_600_000 };
+
+/** Throws OPTION_INVALID and TTL_INVALID. */
+export function checkDefaults(defaults: DefaultOptions, runtime: Runtime): void {
+  requireOptions(defaults, defaultNames, "defaults", '{ ttl: "10m" }');
+  putWith(undefined, defaults, "defaults", runtime);
+  loadRulesOf(defaults, undefined);
+}
+
+/** Throws OPTION_INVALID, and ABORTED if nobody waits any more. */
+export function checkLoad(options: LoadOptions, method: string): void {
+  requireOptions(options, names, method, '{ ttl: "10m" }');
+  if (options.timeout !== undefined) timeoutMsOf(options.timeout);
+  const { forceFresh = false } = options;
+  if (typeof forceFresh !== "boolean") {
+    throw new RingcacheError(
+      "OPTION_INVALID",
+      `forceFresh must be true or false, not ${described(forceFresh)}`,
+    );
+  }
+  throwIfAborted(options.signal);
+}
+
+/** The options apart: those of the entry, of the call, and of the load. Throws OPTION_INVALID. */
+export function loadRulesOf(
+  options: LoadOptions,
+  defaults: DefaultOptions | undefined,
+): {
+  entry: EntryOptions;
+  call: Pick<CallOptions, "signal">;
+  rules: LoadRules;
+} {
+  const {
+    revalidate = "wait",
+    softTimeout,
+    hardTimeout = 30,
+    retryAfter = 5,
+    eager = 0,
+    forceFresh = false,
+    onError,
+    ...others
+  }: LoadOptions = defaults === undefined ? options : withDefaults<LoadOptions>(defaults, options);
+  const { negativeTtl = 0, whenUnavailable = "factory", signal, timeout, ...entry } = others;
+  requireOneOf(revalidate, ["wait", "background"], "revalidate");
+  requireOneOf(whenUnavailable, ["factory", "throw"], "whenUnavailable");
+  if (onError !== undefined) requireFunction(onError, "onError");
+  if (typeof eager !== "number" || !(eager >= 0 && eager <= 1)) {
+    throw new RingcacheError("OPTION_INVALID", `eager must be a number from 0 to 1, not ${described(eager)}`);
+  }
+  return {
+    entry,
+    call: { ...(signal && { signal }) },
+    rules: {
+      revalidate,
+      softTimeoutMs: softTimeout === undefined ? undefined : requireDuration(softTimeout, "softTimeout"),
+      hardTimeoutMs: requireDuration(hardTimeout, "hardTimeout", hardTimeoutBounds),
+      retryAfterMs: requireDuration(retryAfter, "retryAfter"),
+      eager: Math.round(eager * 1_000),
+      forceFresh,
+      onError,
+      timeoutMs: timeout === undefined ? undefined : timeoutMsOf(timeout),
+      negativeTtlMs: requireDuration(negativeTtl, "negativeTtl"),
+      whenUnavailable,
+    },
+  };
+}
+
+function requireOneOf(given: unknown, all: readonly string[], name: string): void {
+  if (typeof given === "string" && all.includes(given)) return;
+  throw new RingcacheError("OPTION_INVALID", `${name} must be ${all.join(" or ")}, not ${described(given)}`);
+}

@@ -1,0 +1,206 @@
+/** How this process takes part in loads: what it makes for others, and what others make for it. All callers of one key share each. */
+
+import { RingcacheError } from "../base/errors.ts";
+import { microtask, type Runtime } from "../base/runtime.ts";
+import { nameOf } from "../cache/keyspace/key-name.ts";
+import type { Operation } from "../cache/keyspace/operation.ts";
+import type { Result } from "../cache/keyspace/result.ts";
+import type { CacheNode } from "../cache/node.ts";
+import {
+  copyOfFound,
+  type Found,
+  removalOf,
+  storedOf,
+  type Version,
+} from "../cache/operations/types/entries.ts";
+import { Status, type Token } from "../cache/operations/types/load-completion.ts";
+import {
+  abandonOf,
+  forcedLoadLevel,
+  type Load,
+  type Loaded,
+  loadedOf,
+  loadOf,
+} from "../cache/operations/types/loads.ts";
+import { CircuitBreaker, circuitOpenError } from "./circuit-breaker.ts";
+import { type CallOptions, run } from "./options/calls.ts";
+
+/** What has become of somebody's wait for a value. `again`: nobody makes it any more. */
+export type Outcome =
+  | { readonly kind: "found"; readonly found: Found }
+  | { readonly kind: "nothing" | "again" | "full" }
+  | { readonly kind: "failed"; readonly message: string; readonly error?: RingcacheError };
+
+/** A request waits at the owner for so long; then the next one does. */
+const waitMs = 2_000;
+const waitSeconds = 10;
+
+export class FlightRoom {
+  readonly breaker: CircuitBreaker;
+  readonly #host: { readonly node: CacheNode; readonly runtime: Runtime };
+  readonly #waits = new Map<string, Promise<Outcome>>();
+  /** What this process makes without the cluster, by key, and since when. */
+  readonly #alone = new Map<string, { readonly fromMs: number; readonly outcome: Promise<Outcome> }>();
+  /** Asked for in this very moment. */
+  readonly #asked = new Map<string, Promise<Loaded>>();
+  #calls = 0;
+
+  constructor(node: CacheNode, runtime: Runtime) {
+    this.#host = { node, runtime };
+    this.breaker = new CircuitBreaker(node, runtime);
+  }
+
+  /** Equal for all caches of one cluster. */
+  get clusterId(): string {
+    const { ring } = this.#host.node;
+    return ring.table.history?.id ?? ring.incarnation;
+  }
+
+  /** What there is, or who makes it. Waits for nobody. Who asks for the same at once is answered together, and one of them makes the value. */
+  ask(key: Buffer, lifeMs: number, eager: number, reader?: number): Promise<Loaded> {
+    const name = `${lifeMs}:${eager}:${nameOf({ buffer: key })}`;
+    const asked = this.#asked.get(name);
+    if (asked !== undefined) return asked.then(asOthers);
+    const answer = this.#load(key, {
+      call: ++this.#calls,
+      lifeMs,
+      waitMs: 0,
+      eager,
+      isPatient: false,
+      reader,
+    });
+    this.#asked.set(name, answer);
+    // Whoever is told of a write from now on runs behind this, and may not be given what was read before it.
+    microtask(() => this.#asked.delete(name));
+    return answer;
+  }
+
+  /** Asks for the right to load the value, whatever is stored or being loaded. Throws UPGRADE_INCOMPLETE. */
+  async force(key: Buffer, lifeMs: number): Promise<Loaded> {
+    if (this.#host.node.ring.featureLevel < forcedLoadLevel) {
+      throw new RingcacheError(
+        "UPGRADE_INCOMPLETE",
+        `forceFresh needs feature level ${forcedLoadLevel}: see \`ringcache upgrade\``,
+      );
+    }
+    return await this.#load(key, {
+      call: ++this.#calls,
+      lifeMs,
+      waitMs: 0,
+      eager: 0,
+      isPatient: false,
+      isForced: true,
+    });
+  }
+
+  /** The caller no longer waits for `answer`. A late grant is returned, or it would block the key until the hard timeout. */
+  decline(key: Buffer, answer: Promise<Loaded>): void {
+    answer
+      .then(({ status, token }) =>
+        status === Status.granted ? this.abandon(key, token, undefined, 0, true) : undefined,
+      )
+      .catch(() => {});
+  }
+
+  /** What the maker with that token has made, for everybody here who waits for it. */
+  others(key: Buffer, { token, isLate }: Loaded): Promise<Outcome> {
+    const name = waitOf(key, token, isLate);
+    let wait = this.#waits.get(name);
+    if (wait === undefined) {
+      wait = this.#await(key).finally(() => this.#waits.delete(name));
+      this.#waits.set(name, wait);
+    }
+    return wait;
+  }
+
+  /** This process makes the value: whoever waits for it here needs no message. */
+  make(key: Buffer, token: Token, made: Promise<Outcome>): void {
+    const name = waitOf(key, token);
+    this.#waits.set(
+      name,
+      made.finally(() => this.#waits.delete(name)),
+    );
+  }
+
+  /** What this process has begun to make without the cluster, at that time or later; undefined: nothing. */
+  madeAlone(key: Buffer, sinceMs: number): Promise<Outcome> | undefined {
+    const one = this.#alone.get(nameOf({ buffer: key }));
+    return one !== undefined && one.fromMs >= sinceMs ? one.outcome : undefined;
+  }
+
+  /** This process makes the value without the cluster. `outcome` never rejects. */
+  makeAlone(key: Buffer, fromMs: number, outcome: Promise<Outcome>): void {
+    const name = nameOf({ buffer: key });
+    const one = { fromMs, outcome };
+    this.#alone.set(name, one);
+    void outcome.then(() => {
+      if (this.#alone.get(name) === one) this.#alone.delete(name);
+    });
+  }
+
+  /** Whether it was kept: it wasn't if something has overtaken it. */
+  bring(key: Buffer, put: Operation): Promise<boolean> {
+    return this.breaker.guard(
+      key,
+      run(this.#host, put, (result) => storedOf(result).stored),
+    );
+  }
+
+  /** Removes the entry, unless somebody has changed it. */
+  forget(key: Buffer, version: Version): Promise<void> {
+    return this.breaker.guard(
+      key,
+      run(this.#host, removalOf(key, version), () => undefined),
+    );
+  }
+
+  abandon(key: Buffer, token: Token, why?: string, restMs?: number, isRefused?: boolean): Promise<void> {
+    const request = abandonOf(key, token, why, restMs, isRefused);
+    return this.breaker.guard(
+      key,
+      run(this.#host, request, () => undefined),
+    );
+  }
+
+  async #await(key: Buffer): Promise<Outcome> {
+    const waiting = { call: ++this.#calls, lifeMs: 0, waitMs, eager: 0, isPatient: true };
+    const { status, found, message } = await this.#load(key, waiting, { timeout: waitSeconds });
+    switch (status) {
+      case Status.hit:
+      case Status.made:
+        return { kind: "found", found: found! };
+      case Status.nothing:
+        return { kind: "nothing" };
+      case Status.failed:
+        return { kind: "failed", message };
+      case Status.full:
+        return { kind: "full" };
+      default:
+        return { kind: "again" };
+    }
+  }
+
+  #load(key: Buffer, load: Omit<Load, "holder">, call?: CallOptions): Promise<Loaded> {
+    if (this.breaker.isOpen(key)) return Promise.reject(circuitOpenError("none"));
+    const request = loadOf(key, { ...load, holder: this.#host.node.ring.incarnation });
+    const loadedAs = (result: Result): Loaded => {
+      const { found, ...loaded } = loadedOf(result);
+      // Nobody else may keep the bytes of a result.
+      return { ...loaded, found: found && copyOfFound(found) };
+    };
+    const answer = run(this.#host, request, loadedAs, call);
+    return this.breaker.guard(key, answer, "none", load.waitMs).catch((error: unknown) => {
+      this.decline(key, answer);
+      throw error;
+    });
+  }
+}
+
+/** Somebody else in this process was told to make the value. */
+function asOthers(loaded: Loaded): Loaded {
+  return loaded.status === Status.granted ? { ...loaded, status: Status.others } : loaded;
+}
+
+function waitOf(key: Buffer, { reign, id }: Token, isLate = false): string {
+  return `${reign}:${id}:${isLate}:${nameOf({ buffer: key })}`;
+}

@@ -1,0 +1,131 @@
+import { once } from "node:events";
+import { Server, type Socket } from "node:net";
+import { Worker } from "node:worker_threads";
+import { expect, test } from "vitest";
+import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
+import { systemRuntime } from "../base/runtime.ts";
+import { type Log, silentLog } from "../telemetry/log.ts";
+import { ClientListener } from "./client-listener.ts";
+
+interface TestGuest {
+  readonly name: string;
+  silent: boolean;
+  idle: boolean;
+  destroyed: boolean;
+  destroy(): void;
+}
+
+function guest(name: string, { silent = false, idle = false } = {}): TestGuest {
+  return {
+    ...{ name, silent, idle, destroyed: false },
+    destroy() {
+      this.destroyed = true;
+    },
+  };
+}
+
+function frontDoor(connectionsMax: number) {
+  const runtime = new ManualRuntime();
+  const refused: string[] = [];
+  const told: unknown[] = [];
+  const log: Log = { ...silentLog, warn: (fields) => void told.push(fields) };
+  const guests = new ClientListener<TestGuest>({
+    ...{ door: "http", who: "HTTP", connectionsMax, runtime, log, closeTimeoutMs: 0, closeGraceMs: 0 },
+    receivedBytes: ({ silent }) => (silent ? 0 : 1),
+    isIdle: ({ idle }) => idle,
+    isBusy: ({ idle }) => !idle,
+    refuse: ({ name }) => void refused.push(name),
+  });
+  return { runtime, refused, told, guests };
+}
+
+test("a full door refuses the oldest connection that has sent nothing, then an idle one, then the newcomer", () => {
+  const { guests, refused } = frontDoor(4);
+  const early = guest("early", { silent: true });
+  guests.enter(early);
+  guests.enter(guest("silent 1", { silent: true }));
+  guests.enter(guest("silent 2", { silent: true }));
+  guests.enter(guest("idle", { idle: true }));
+  early.silent = false;
+  for (const name of ["a", "b", "c", "d"]) guests.enter(guest(name));
+  expect(refused).toEqual(["silent 1", "silent 2", "idle", "d"]);
+});
+
+test("an idle connection is found however many busy ones are older", () => {
+  const { guests, refused } = frontDoor(100);
+  for (let i = 0; i < 99; i++) guests.enter(guest(`busy ${i}`));
+  guests.enter(guest("idle", { idle: true }));
+  for (let i = 0; i < 10 && !refused.includes("idle"); i++) guests.enter(guest(`new ${i}`));
+  expect(refused).toContain("idle");
+});
+
+test("a connection that has closed leaves its place to another", () => {
+  const { guests, refused } = frontDoor(1);
+  const first = guest("first");
+  guests.enter(first);
+  guests.left(first);
+  guests.enter(guest("second"));
+  expect(refused).toEqual([]);
+});
+
+test("of many refused connections that don't go, the oldest are closed at once", () => {
+  const { guests, refused } = frontDoor(8);
+  const many = Array.from({ length: 20 }, (_, i) => guest(`g${i}`, { silent: true }));
+  for (const each of many) guests.enter(each);
+  expect(refused).toHaveLength(12);
+  expect(many.filter(({ destroyed }) => destroyed).map(({ name }) => name)).toEqual(
+    many.slice(0, 10).map(({ name }) => name),
+  );
+});
+
+test("the log has at most one line a minute, with the number of those refused", async () => {
+  const { guests, told, runtime } = frontDoor(1);
+  for (let i = 0; i < 10; i++) guests.enter(guest(`g${i}`));
+  expect(told).toEqual([{ event: "door-full", door: "http", connectionsMax: 1, refused: 1 }]);
+  await runtime.advance(60_000);
+  guests.enter(guest("late"));
+  expect(told).toHaveLength(2);
+  expect(told[1]).toMatchObject({ refused: 9 });
+});
+
+/** Opens connections, says when the kernel has them all, sends a request on each, and tells how many were answered. */
+const clients = `
+  const { connect } = require("node:net");
+  const { workerData: { port, count, opened }, parentPort } = require("node:worker_threads");
+  let [open, ended, answered] = [0, 0, 0];
+  for (let i = 0; i < count; i++) {
+    const socket = connect(port, "127.0.0.1", () => {
+      socket.write("request");
+      if (++open < count) return;
+      Atomics.store(opened, 0, 1);
+      Atomics.notify(opened, 0);
+    });
+    socket.on("data", () => answered++);
+    socket.on("error", () => {});
+    socket.on("close", () => ++ended === count && parentPort.postMessage(answered));
+  }
+`;
+
+test("clients that the kernel has let in when the door closes are answered", async () => {
+  const door = new ClientListener<Socket>({
+    ...{ door: "http", who: "HTTP", connectionsMax: 1_000, runtime: systemRuntime, log: silentLog },
+    ...{ closeTimeoutMs: 60_000, closeGraceMs: 100 },
+    receivedBytes: ({ bytesRead }) => bytesRead,
+    isIdle: () => false,
+    isBusy: ({ writableLength }) => writableLength > 0,
+    refuse: (socket) => socket.destroy(),
+  });
+  const server = new Server((socket) => {
+    socket.on("data", () => socket.write("answer"));
+    socket.on("close", () => door.left(socket));
+    door.enter(socket);
+  });
+  const port = await door.open(server, "127.0.0.1", 0);
+  const opened = new Int32Array(new SharedArrayBuffer(4));
+  const worker = new Worker(clients, { eval: true, workerData: { port, count: 200, opened } });
+  const answered = once(worker, "message");
+  // This thread accepts nothing meanwhile.
+  Atomics.wait(opened, 0, 0);
+  await door.drain();
+  expect(await answered).toEqual([200]);
+});

@@ -1,0 +1,67 @@
+/** What TLS needs of files: a certificate with its private key, and whose signatures are trusted. */
+import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
+import { createSecureContext } from "node:tls";
+import { messageOf } from "../../base/errors.ts";
+import { type Runtime, wallMsOf } from "../../base/runtime.ts";
+import type { Log } from "../../telemetry/log.ts";
+import { LiveFiles } from "./live-files.ts";
+
+/** All are paths of PEM files. */
+export interface CertificateFiles {
+  /** This node's certificate, followed by those that lead to its authority, if any. */
+  readonly cert: string;
+  /** Its private key, without a passphrase. */
+  readonly key: string;
+  /** Certificates of the authorities that may sign those of others; absent or empty: whom this machine trusts. */
+  readonly ca?: string;
+}
+
+/** As `node:tls` takes them. */
+export interface Certificates {
+  readonly cert: Buffer;
+  readonly key: Buffer;
+  readonly ca?: Buffer;
+}
+
+/** Throws OPTION_INVALID for files that are missing, don't go together or have expired. */
+export function openCertificates(
+  files: CertificateFiles,
+  runtime: Runtime,
+  log: Log,
+): Promise<LiveFiles<Certificates>> {
+  const { cert, key, ca = "" } = files;
+  const paths = ca === "" ? [cert, key] : [cert, key, ca];
+  const parse = (contents: readonly Buffer[]): Certificates => checked(files, contents, runtime.wallMs());
+  return LiveFiles.open({ what: "the TLS certificate", paths, parse, runtime, log });
+}
+
+function checked(files: CertificateFiles, contents: readonly Buffer[], nowMs: number): Certificates {
+  const [cert, key, ca] = contents as readonly [Buffer, Buffer, Buffer?];
+  const own = certificateIn(files.cert, cert);
+  if (!own.checkPrivateKey(privateKeyIn(files.key, key))) {
+    throw new Error(`the private key in ${files.key} doesn't match the certificate in ${files.cert}`);
+  }
+  if (nowMs > wallMsOf(own.validTo)) throw new Error(`${files.cert} expired on ${own.validTo}`);
+  if (nowMs < wallMsOf(own.validFrom)) throw new Error(`${files.cert} isn't valid before ${own.validFrom}`);
+  if (ca !== undefined) certificateIn(files.ca!, ca);
+  const certificates = { cert, key, ...(ca !== undefined && { ca }) };
+  // Whatever else OpenSSL has to say against them, such as a key that is too weak.
+  createSecureContext(certificates);
+  return certificates;
+}
+
+function certificateIn(path: string, pem: Buffer): X509Certificate {
+  try {
+    return new X509Certificate(pem);
+  } catch (cause) {
+    throw new Error(`${path} contains no PEM certificate`, { cause });
+  }
+}
+
+function privateKeyIn(path: string, pem: Buffer): KeyObject {
+  try {
+    return createPrivateKey(pem);
+  } catch (cause) {
+    throw new Error(`${path} contains no readable PEM private key: ${messageOf(cause)}`, { cause });
+  }
+}

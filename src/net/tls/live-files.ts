@@ -1,0 +1,148 @@
+/**
+ * Small files that a running process reads again when they change: certificates, keys and secrets. What can't be used is told once, and what was
+ * there before stays in force.
+ */
+import { createReadStream } from "node:fs";
+import { stat } from "node:fs/promises";
+import { messageOf, RingcacheError } from "../../base/errors.ts";
+import type { Runtime, Timer } from "../../base/runtime.ts";
+import { normalizeLines } from "../../input/text-file.ts";
+import type { Log } from "../../telemetry/log.ts";
+
+const fileSizeBytesMax = 1024 * 1024;
+/** Files that belong together are replaced one after the other: they count once two looks have found the same. */
+const lookEveryMs = 1_000;
+
+/** How their contents, in the order of the paths, become what is used. Throws a sentence for what can't be. */
+export type Parse<T> = (contents: readonly Buffer[]) => T;
+
+export interface LiveFilesOptions<T> {
+  /** What they are, for messages: "the certificate for TLS". */
+  readonly what: string;
+  readonly paths: readonly string[];
+  readonly parse: Parse<T>;
+  readonly runtime: Runtime;
+  readonly log: Log;
+}
+
+/** What was found: `text` tells one finding from another, an error included. */
+interface Finding {
+  readonly text: string;
+  readonly contents: readonly Buffer[];
+  readonly error?: unknown;
+  readonly isOnce: boolean;
+}
+
+export class LiveFiles<T> {
+  readonly #options: LiveFilesOptions<T>;
+  readonly #listeners = new Set<(value: T) => void>();
+  #value: T;
+  /** Of the last look. */
+  #last: string;
+  /** Of what was last taken, or refused. */
+  #judged: string;
+  #timer: Timer | undefined;
+  #isClosed = false;
+  /** What a pipe has given is there once. */
+  readonly #isOnce: boolean;
+
+  /** Throws OPTION_INVALID if they can't be read or used. */
+  static async open<T>(options: LiveFilesOptions<T>): Promise<LiveFiles<T>> {
+    const found = await find(options.paths, true);
+    return new LiveFiles(options, found, parsed(options, found));
+  }
+
+  private constructor(options: LiveFilesOptions<T>, { text, isOnce }: Finding, value: T) {
+    this.#isOnce = isOnce;
+    this.#options = options;
+    this.#value = value;
+    this.#last = text;
+    this.#judged = text;
+    if (!isOnce) this.#arm();
+  }
+
+  get value(): T {
+    return this.#value;
+  }
+
+  /** Calls `listener` with each value that comes into force from now on. */
+  onChange(listener: (value: T) => void): void {
+    this.#listeners.add(listener);
+  }
+
+  /** Reads them now: whoever asks has replaced them all. */
+  async reload(): Promise<void> {
+    if (!this.#isOnce) this.#judge(await find(this.#options.paths));
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#timer?.cancel();
+    this.#listeners.clear();
+  }
+
+  #arm(): void {
+    if (this.#isClosed) return;
+    this.#timer = this.#options.runtime.after(lookEveryMs, () => void this.#look());
+  }
+
+  async #look(): Promise<void> {
+    const found = await find(this.#options.paths);
+    if (found.text === this.#last) this.#judge(found);
+    this.#last = found.text;
+    this.#arm();
+  }
+
+  #judge(found: Finding): void {
+    if (this.#isClosed || found.text === this.#judged) return;
+    this.#judged = found.text;
+    const { what, log } = this.#options;
+    try {
+      const value = parsed(this.#options, found);
+      for (const listener of this.#listeners) listener(value);
+      this.#value = value;
+      log.info({ event: "file-reloaded", what }, `reloaded ${what}`);
+    } catch (error) {
+      const message = `cannot reload ${what}: keeping the previous version`;
+      log.error({ event: "file-refused", what, error: messageOf(error) }, message);
+    }
+  }
+}
+
+function parsed<T>({ what, parse }: LiveFilesOptions<T>, { contents, error }: Finding): T {
+  try {
+    if (error !== undefined) throw error;
+    return parse(contents.map(normalizeLines));
+  } catch (cause) {
+    throw new RingcacheError("OPTION_INVALID", `${what} can't be used: ${messageOf(cause)}`, { cause });
+  }
+}
+
+/** `mayBePipe`: also what can be read only once, as a shell gives it with `<(…)`. */
+async function find(paths: readonly string[], mayBePipe = false): Promise<Finding> {
+  let isOnce = false;
+  try {
+    const contents: Buffer[] = [];
+    for (const path of paths) {
+      // To open a pipe at whose other end nobody is takes for ever.
+      const isFile = (await stat(path)).isFile();
+      if (!isFile && !mayBePipe) throw new Error(`${path} isn't a regular file`);
+      isOnce ||= !isFile;
+      contents.push(await readSmall(path));
+    }
+    return { text: contents.map((bytes) => bytes.toString("latin1")).join("\0"), contents, isOnce };
+  } catch (error) {
+    return { text: messageOf(error), contents: [], error, isOnce };
+  }
+}
+
+async function readSmall(path: string): Promise<Buffer> {
+  const chunks: Buffer[] = [];
+  let sizeBytes = 0;
+  for await (const chunk of createReadStream(path) as AsyncIterable<Buffer>) {
+    chunks.push(chunk);
+    sizeBytes += chunk.length;
+    if (sizeBytes > fileSizeBytesMax) throw new Error(`${path} is larger than 1 MiB`);
+  }
+  return Buffer.concat(chunks);
+}

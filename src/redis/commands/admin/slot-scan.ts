@@ -1,0 +1,56 @@
+/** The keys of one slot: partitions hold many slots and keep no list per slot, so all of the partition's keys are looked at. */
+
+import { RingcacheError } from "../../../base/errors.ts";
+import { runOf } from "../../../cache/keyspace/operation.ts";
+import { scanOf } from "../../../cache/operations/databases.ts";
+import { partitionOf, slotOf } from "../../../ring/partition-map/slots.ts";
+import { cursorEnd } from "../../../storage/key-index.ts";
+import type { Span } from "../../../storage/span.ts";
+import type { Call } from "../../execution/call.ts";
+
+/** Entries per turn of the owner. */
+const pageEntries = 1_000;
+
+export interface ScannedKeys {
+  readonly count: number;
+  readonly keys: readonly Buffer[];
+}
+
+const nothing: ScannedKeys = { count: 0, keys: [] };
+
+/** Looks for up to `max` keys; `keep`: they are wanted themselves, not only their number. A key may be missed or come twice while it is written. */
+export function keysInSlot(
+  { context, database }: Call,
+  slot: number,
+  max: number,
+  keep: boolean,
+  done: (error: RingcacheError | undefined, found: ScannedKeys) => void,
+): void {
+  const { door, ring } = context;
+  if (ring === undefined) {
+    done(new RingcacheError("NOT_READY", "the node has not joined"), nothing);
+    return;
+  }
+  const partition = partitionOf(slot, ring.table.rows.length);
+  const keys: Buffer[] = [];
+  let count = 0;
+  const page = (cursor: number): void => {
+    const scan = scanOf(database, cursor, pageEntries);
+    door.execute(runOf([scan], partition), (error, results) => {
+      if (error !== undefined) {
+        done(error, nothing);
+        return;
+      }
+      const [[next, some]] = results as [[number, Span[]]];
+      for (const { buffer: key } of some) {
+        if (count >= max || slotOf(key) !== slot) continue;
+        count++;
+        if (keep) keys.push(Buffer.from(key));
+      }
+      if (count >= max || next >= cursorEnd) done(undefined, { count, keys });
+      // In another turn: a partition that is here answers at once.
+      else context.runtime.soon(() => page(next));
+    });
+  };
+  page(0);
+}

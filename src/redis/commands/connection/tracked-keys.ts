@@ -1,0 +1,335 @@
+/**
+ * CLIENT TRACKING: clients that keep what they have read are told when it changes, wherever in the cluster that happens. The door watches all changes while any of its clients wants to
+ * know of some. It remembers which keys each has read, and forgets a key once it has told of it. After a gap in what it hears every client is told to forget everything.
+ */
+
+import { messageOf } from "../../../base/errors.ts";
+import { ChangeKind } from "../../../cache/watches/change.ts";
+import type { Watcher } from "../../../cache/watches/watcher.ts";
+import { clientKey } from "../../../storage/databases.ts";
+import type { RedisContext } from "../../execution/context.ts";
+import type { KeyTracking, Queued, Session, Tracking } from "../../execution/session.ts";
+import { keyPositions } from "../../registry/key-positions.ts";
+
+/** What a key takes beside its name, and each client that has read it: about so much. */
+const keyBytes = 224;
+const readerBytes = 24;
+/** Beyond this, or a quarter of `--max-buffers`, the oldest tracked keys are invalidated. */
+const trackedBytesMax = 64 * 1024 * 1024;
+/** Of keys whose readers aren't told yet. */
+const untoldBytesMax = 8 * 1024 * 1024;
+/** One request's keys are remembered one by one up to so many. */
+const keysAtOnceMax = 1_024;
+/** Clients that are told in one piece: a fraction of a millisecond. */
+const tellsAtOnce = 64;
+/** In one message. */
+const keysToldAtOnce = 256;
+const channel = Buffer.from("__redis__:invalidate");
+const invalidate = Buffer.from("invalidate");
+
+/** What clients are still to be told. */
+interface News {
+  /** Undefined: that they are to forget everything. */
+  readonly keys: readonly string[] | undefined;
+  readonly clients: Iterator<Session>;
+  readonly sizeBytes: number;
+}
+
+/** Which clients want to know of keys that begin like this. */
+class TrackedPrefixes {
+  readonly #clients = new Map<string, Set<Session>>();
+  /** How many prefixes there are of each length. */
+  readonly #lengths = new Map<number, number>();
+
+  get size(): number {
+    return this.#clients.size;
+  }
+
+  /** Instead of those that the client has. */
+  set(client: Session, prefixes: readonly string[]): void {
+    for (const prefix of client.tracking?.prefixes ?? []) this.#remove(client, prefix);
+    for (const prefix of prefixes) {
+      const clients = this.#clients.get(prefix) ?? new Set();
+      if (clients.size === 0) this.#count(prefix, 1);
+      this.#clients.set(prefix, clients.add(client));
+    }
+  }
+
+  /** By prefix. */
+  *of(key: string): Generator<ReadonlySet<Session>> {
+    for (const length of this.#lengths.keys()) {
+      const clients = length <= key.length ? this.#clients.get(key.slice(0, length)) : undefined;
+      if (clients !== undefined) yield clients;
+    }
+  }
+
+  #remove(client: Session, prefix: string): void {
+    const clients = this.#clients.get(prefix);
+    if (clients?.delete(client) !== true || clients.size > 0) return;
+    this.#clients.delete(prefix);
+    this.#count(prefix, -1);
+  }
+
+  #count({ length }: string, more: number): void {
+    const count = (this.#lengths.get(length) ?? 0) + more;
+    if (count === 0) this.#lengths.delete(length);
+    else this.#lengths.set(length, count);
+  }
+}
+
+export class TrackedKeys implements KeyTracking {
+  readonly #context: RedisContext;
+  /** By key, one character for each byte, the ids of the clients that have read it. */
+  readonly #readers = new Map<string, Set<number>>();
+  /** Clients that have read more than is remembered: they are to forget everything at the next change of whatever. */
+  readonly #forgetful = new Set<Session>();
+  readonly #clients = new Set<Session>();
+  readonly #prefixes = new TrackedPrefixes();
+  /** The same for a client each time: it may ask again and again. */
+  readonly #forgets = new WeakMap<Session, () => void>();
+  #sizeBytes = 0;
+  #news: News[] = [];
+  /** Keys that have changed in this turn, for those who want to know by prefix: they are told of several at once, as by Redis. */
+  #changedKeys: string[] = [];
+  #untoldBytes = 0;
+  #isTelling = false;
+  #allTold: () => void = () => {};
+  #watch: { readonly watcher: Watcher; readonly begun: Promise<void> } | undefined;
+
+  constructor(context: RedisContext) {
+    this.#context = context;
+  }
+
+  get clients(): number {
+    return this.#clients.size;
+  }
+
+  get keys(): number {
+    return this.#readers.size;
+  }
+
+  async track(session: Session, tracking: Tracking): Promise<void> {
+    this.#prefixes.set(session, tracking.prefixes);
+    session.tracking = tracking;
+    this.#clients.add(session);
+    let forget = this.#forgets.get(session);
+    if (forget === undefined) {
+      forget = () => this.untrack(session);
+      this.#forgets.set(session, forget);
+    }
+    session.cleanups.add(forget);
+    this.#watch ??= this.#begin();
+    await this.#watch.begun;
+  }
+
+  untrack(session: Session): void {
+    this.#prefixes.set(session, []);
+    session.tracking = undefined;
+    this.#clients.delete(session);
+    this.#forgetful.delete(session);
+    if (this.#clients.size > 0) return;
+    this.#watch?.watcher.close();
+    this.#watch = undefined;
+    this.#readers.clear();
+    this.#sizeBytes = 0;
+  }
+
+  sees(session: Session, request: Queued): void {
+    const tracking = session.tracking!;
+    const { name } = request.spec;
+    if (name === "client|caching") return;
+    const queued = name === "exec" ? (session.transaction?.queued ?? []) : [];
+    let seen = 0;
+    for (const one of [request, ...queued]) {
+      seen += one.args.length;
+      if (seen <= keysAtOnceMax) this.#sees(session, tracking, one);
+      else if (!tracking.isBroadcast) this.#forgetful.add(session);
+    }
+    // What CLIENT CACHING has said of a transaction is about all that is in it.
+    if (name !== "multi") tracking.caching = undefined;
+  }
+
+  #sees(session: Session, tracking: Tracking, { spec, args }: Queued): void {
+    const { caching, isBroadcast, mode, noLoop } = tracking;
+    if (isBroadcast || !spec.hasKeys) return;
+    const isRead = spec.flags.has("readonly");
+    const isWanted = mode === "all" || (mode === "optin" ? caching === "yes" : caching !== "no");
+    if (isRead ? !isWanted : !noLoop) return;
+    for (const position of keyPositions(spec, args) ?? []) {
+      const key = clientKey(args[position]!).toString("latin1");
+      if (isRead) this.#add(key, session);
+      else if (this.#readers.get(key)?.delete(session.id) === true) this.#sizeBytes -= readerBytes;
+    }
+  }
+
+  #add(key: string, session: Session): void {
+    if (this.#untoldBytes > untoldBytesMax) {
+      this.#forgetful.add(session);
+      return;
+    }
+    let readers = this.#readers.get(key);
+    if (readers === undefined) {
+      readers = new Set();
+      this.#readers.set(key, readers);
+      this.#sizeBytes += keyBytes + key.length;
+    }
+    if (!readers.has(session.id)) this.#sizeBytes += readerBytes;
+    readers.add(session.id);
+    const sizeBytesMax = Math.min(trackedBytesMax, this.#context.budget.sizeBytesMax / 4);
+    while (this.#sizeBytes > sizeBytesMax) this.#changed(this.#readers.keys().next().value!);
+  }
+
+  #begin(): { readonly watcher: Watcher; readonly begun: Promise<void> } {
+    const watcher = this.#context.door.watchKeys({ prefix: "" });
+    const begun = new Promise<void>((resolve) => void this.#listen(watcher, resolve));
+    return { watcher, begun };
+  }
+
+  async #listen(watcher: Watcher, begun: () => void): Promise<void> {
+    let isFirst = true;
+    try {
+      for (let change = await watcher.next(); change !== undefined; change = await watcher.next()) {
+        // Nobody has read anything yet.
+        if (!isFirst) this.#heard(change.kind, change.name);
+        isFirst = false;
+        begun();
+        // Meanwhile the owners keep what changes, up to their bound.
+        if (this.#untoldBytes > untoldBytesMax) await new Promise<void>((told) => (this.#allTold = told));
+      }
+    } catch (error) {
+      const { log } = this.#context;
+      log.warn({ event: "tracking-ended", error: messageOf(error) }, "client tracking was interrupted");
+      // They mustn't rest on what they keep, and may ask again.
+      this.#forgetAll();
+      for (const client of [...this.#clients]) this.untrack(client);
+    }
+    begun();
+  }
+
+  #heard(kind: ChangeKind, stored: string): void {
+    if (kind < ChangeKind.set || kind > ChangeKind.evict) {
+      this.#forgetAll();
+      return;
+    }
+    if (this.#forgetful.size > 0) {
+      this.#announce(undefined, [...this.#forgetful].values());
+      this.#forgetful.clear();
+    }
+    // As in Redis, tracking goes by name, whatever the database.
+    const name = clientKey(Buffer.from(stored, "latin1")).toString("latin1");
+    this.#changed(name);
+    if (this.#prefixes.size === 0) return;
+    this.#changedKeys.push(name);
+    if (this.#changedKeys.length === 1) this.#context.runtime.soon(() => this.#broadcast());
+    else if (this.#changedKeys.length === keysToldAtOnce) this.#broadcast();
+  }
+
+  #broadcast(): void {
+    const keys = this.#changedKeys;
+    this.#changedKeys = [];
+    const byPrefix = new Map<ReadonlySet<Session>, string[]>();
+    for (const key of keys) {
+      for (const clients of this.#prefixes.of(key)) {
+        const told = byPrefix.get(clients);
+        if (told === undefined) byPrefix.set(clients, [key]);
+        else told.push(key);
+      }
+    }
+    for (const [clients, told] of byPrefix) this.#announce(told, clients.values(), keyBytes * told.length);
+  }
+
+  #changed(key: string): void {
+    const readers = this.#readers.get(key);
+    if (readers === undefined) return;
+    this.#readers.delete(key);
+    const sizeBytes = keyBytes + key.length + readerBytes * readers.size;
+    this.#sizeBytes -= sizeBytes;
+    this.#announce([key], this.#sessionsOf(readers), sizeBytes);
+  }
+
+  *#sessionsOf(readers: ReadonlySet<number>): Generator<Session> {
+    for (const id of readers) {
+      const client = this.#context.sessions.get(id);
+      if (client?.tracking?.isBroadcast === false) yield client;
+    }
+  }
+
+  #forgetAll(): void {
+    this.#readers.clear();
+    this.#forgetful.clear();
+    this.#sizeBytes = 0;
+    // That says all that they haven't been told yet.
+    this.#news = [];
+    this.#changedKeys = [];
+    this.#untoldBytes = 0;
+    this.#announce(undefined, this.#clients.values());
+  }
+
+  #announce(keys: readonly string[] | undefined, clients: Iterator<Session>, sizeBytes = keyBytes): void {
+    this.#news.push({ keys, clients, sizeBytes });
+    this.#untoldBytes += sizeBytes;
+    if (!this.#isTelling) this.#goOnTelling();
+  }
+
+  #goOnTelling(): void {
+    this.#isTelling = this.#news.length > 0;
+    if (this.#isTelling) this.#context.scheduler.run(this, this.#tellSome, this.#failed);
+    else this.#allTold();
+  }
+
+  readonly #failed = (err: unknown): void => {
+    const { log } = this.#context;
+    log.error(
+      { event: "defect-survived", where: "redis", err },
+      "internal error while sending an invalidation",
+    );
+    this.#goOnTelling();
+  };
+
+  readonly #tellSome = (): void => {
+    for (let left = tellsAtOnce; left > 0 && this.#news.length > 0; left--) {
+      const { keys, clients, sizeBytes } = this.#news[0]!;
+      const { done, value: client } = clients.next();
+      if (done !== true) this.#tell(client, keys);
+      else {
+        this.#news.shift();
+        this.#untoldBytes -= sizeBytes;
+      }
+    }
+    this.#goOnTelling();
+  };
+
+  /** `keys` undefined: it is to forget everything. */
+  #tell(client: Session, keys: readonly string[] | undefined): void {
+    const { tracking } = client;
+    if (tracking === undefined) return;
+    const target = tracking.redirect === 0 ? client : this.#context.sessions.get(tracking.redirect);
+    if (target === undefined) {
+      if (!tracking.isBroken && client.protocol === 3) {
+        client.push((out) => {
+          out.push(2);
+          out.bulk(Buffer.from("tracking-redir-broken"));
+          out.integer(tracking.redirect);
+        });
+      }
+      tracking.isBroken = true;
+      return;
+    }
+    // Who speaks RESP2 hears of nothing but its subscriptions.
+    if (target.protocol === 2 && target.subscriptions === 0) return;
+    target.push((out) => {
+      out.push(target.protocol === 3 ? 2 : 3);
+      if (target.protocol === 3) out.bulk(invalidate);
+      else {
+        out.bulk(Buffer.from("message"));
+        out.bulk(channel);
+      }
+      if (keys === undefined) {
+        out.nullArray();
+        return;
+      }
+      out.array(keys.length);
+      for (const key of keys) out.bulk(Buffer.from(key, "latin1"));
+    });
+  }
+}

@@ -1,0 +1,107 @@
+/** Commands whose one operation can be too large. It then runs in chunks under the slot's lock, with the same result. */
+import { Code, type Operation } from "../../../../cache/keyspace/operation.ts";
+import { storedBytesMax } from "../../../../cache/keyspace/packed.ts";
+import { type Result, resultSizeBytes } from "../../../../cache/keyspace/result.ts";
+import { mayChange } from "../../../../cache/operations/execute.ts";
+import { transactionsLevel } from "../../../../cache/operations/table.ts";
+import { touchedMax } from "../../../../cache/operations/types/large.ts";
+import type { Span } from "../../../../storage/span.ts";
+import type { Call, Handler } from "../../../execution/call.ts";
+import type { Isolation } from "../../../execution/isolation.ts";
+import { type Plan, type Planner, planOf, writeReply } from "../../../execution/reply-plan.ts";
+import { ChunkWriter, checked, type Steps, stepwise } from "../../../execution/steps.ts";
+import { pageBytes, pageMembers } from "./pages.ts";
+
+/** Part of a command definition. */
+export interface Chunked {
+  readonly plan: Planner;
+  readonly across: Handler;
+  readonly isolation?: Isolation;
+}
+
+export interface Chunking {
+  /** Whether the operation needs chunks. `maybe`: that depends on the stored data. */
+  isNeeded(operation: Operation): boolean | "maybe";
+  execute(operation: Operation, call: Call): Steps<Result>;
+}
+
+export function chunked(planner: Planner, { isNeeded, execute }: Chunking): Chunked {
+  return {
+    plan: (args, nowMs, ring, runtime) => {
+      const plan = planner(args, nowMs, ring, runtime);
+      if (typeof plan !== "object" || ring.featureLevel < transactionsLevel) return plan;
+      const needed = isNeeded(plan.operations.at(0)!);
+      if (needed === "maybe") return escalating(plan, ring);
+      return needed ? undefined : plan;
+    },
+    across: handlerOf(planner, execute),
+  };
+}
+
+/** Without locks, chunks would not be atomic. */
+export function escalating(plan: Plan, { featureLevel }: Parameters<Planner>[2]): Plan {
+  return featureLevel < transactionsLevel ? plan : { ...plan, mayEscalate: true };
+}
+
+/** Planning validates all arguments before the first chunk. */
+export function handlerOf(planner: Planner, execute: Chunking["execute"]): Handler {
+  return stepwise(function* (call) {
+    const plan = planOf(call, planner, call.args)!;
+    yield;
+    if (typeof plan === "string") call.out.error(plan);
+    else writeReply(call, plan, yield* execute(plan.operations.at(0)!, call));
+  });
+}
+
+/** For a command with any number of members as arguments. */
+export function variadic(planner: Planner): Chunked {
+  return {
+    plan: (args, nowMs, ring, runtime) =>
+      isLong(args) && ring.featureLevel >= transactionsLevel
+        ? undefined
+        : planner(args, nowMs, ring, runtime),
+    across: handlerOf(planner, byValues),
+    isolation: "resumable",
+  };
+}
+
+function isLong(args: readonly Buffer[]): boolean {
+  if (args.length > touchedMax) return true;
+  let sizeBytes = 0;
+  for (const { length } of args) sizeBytes += length;
+  // Leaves room for lengths and scores.
+  return sizeBytes > storedBytesMax - pageBytes;
+}
+
+/** Results per member are concatenated, and counts are added up. A push results in the final length. */
+function* byValues(operation: Operation): Steps<Result> {
+  const { code } = operation;
+  const writer = mayChange(operation) ? new ChunkWriter() : undefined;
+  const results: Result[] = [];
+  let count = 0;
+  for (const values of chunksOf(operation.values, code === Code.hashSet || code === Code.sortedAdd ? 2 : 1)) {
+    const chunk = { ...operation, values };
+    const result = yield* checked(writer === undefined ? yield chunk : yield* writer.write(chunk));
+    if (values.length === operation.values.length) return result;
+    if (typeof result === "number") count = code === Code.listPush ? result : count + result;
+    else {
+      yield { holdBytes: resultSizeBytes(result) };
+      for (const one of result as readonly Result[]) results.push(one);
+    }
+  }
+  return results.length > 0 ? results : count;
+}
+
+/** `step`: values per member. */
+function* chunksOf(values: readonly Span[], step: 1 | 2): Generator<readonly Span[]> {
+  let [from, sizeBytes] = [0, 0];
+  for (let i = 0; i < values.length; i += step) {
+    const memberBytes = values[i]!.length + (step === 2 ? values[i + 1]!.length : 0);
+    if (i > from && (i - from === pageMembers * step || sizeBytes + memberBytes > pageBytes)) {
+      yield values.slice(from, i);
+      [from, sizeBytes] = [i, 0];
+    }
+    sizeBytes += memberBytes;
+  }
+  yield values.slice(from);
+}

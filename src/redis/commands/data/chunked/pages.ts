@@ -1,0 +1,159 @@
+/** Reads and replaces whole collections, page by page. A page is a run of packed members that one operation can handle. */
+import { noBytes } from "../../../../cache/keyspace/limits.ts";
+import { Code, type Operation, ofKey, operation } from "../../../../cache/keyspace/operation.ts";
+import { Members, scoreBytes } from "../../../../cache/keyspace/packed.ts";
+import { isOverLimit, type Result } from "../../../../cache/keyspace/result.ts";
+import { putOf } from "../../../../cache/operations/types/entries.ts";
+import { ListFlag } from "../../../../cache/operations/types/lists.ts";
+import { Type } from "../../../../storage/extension.ts";
+import { Span, spanOf } from "../../../../storage/span.ts";
+import type { Call } from "../../../execution/call.ts";
+import { ask, ChunkWriter, checked, type Steps } from "../../../execution/steps.ts";
+
+/** Up to about 10 ms of work at the owner. A larger member gets a page of its own. */
+export const pageMembers = 1_024;
+export const pageBytes: number = 256 * 1024;
+
+export interface Collection {
+  readonly key: Buffer;
+  readonly type: number;
+}
+
+export function countMembers({ key, type }: Collection): Operation {
+  return operation(Code.countMembers, [key], { flags: type });
+}
+
+export function* pagesOf(type: number, members: Span): Generator<Span> {
+  const all = new Members(type, members);
+  let [from, count] = [members.from, 0];
+  for (; all.next(); count++) {
+    if (count === 0 || (count < pageMembers && all.end - from <= pageBytes)) continue;
+    yield new Span().of(members.bytes, from, all.from);
+    [from, count] = [all.from, 0];
+  }
+  if (count > 0) yield new Span().of(members.bytes, from, members.to);
+}
+
+/** Chooses how many members to ask for when only the owner knows their sizes. */
+export class Pager {
+  /** Members requested so far. */
+  offset = 0;
+  readonly #total: number;
+  #count = pageMembers;
+
+  constructor(total: number) {
+    this.#total = total;
+  }
+
+  get isDone(): boolean {
+    return this.offset >= this.#total;
+  }
+
+  /** Retries with fewer members while the attempt exceeds a limit. */
+  *next<T extends Result>(attempt: (count: number) => Steps<Result>): Steps<T> {
+    for (;;) {
+      const count = Math.min(this.#count, this.#total - this.offset);
+      const result = yield* attempt(count);
+      if (isOverLimit(result) && count > 1) this.#count = Math.ceil(count / 8);
+      else {
+        this.offset += count;
+        const fitting = result instanceof Span ? Math.ceil((count * pageBytes) / result.length) : 2 * count;
+        this.#count = Math.min(fitting, pageMembers);
+        return yield* checked<T>(result);
+      }
+    }
+  }
+}
+
+/** Returning false ends the iteration. */
+type Visit = (page: Span) => Steps<unknown>;
+
+/** Visits lists and sorted sets in order. Without a lock, only a single read is consistent. */
+export function* eachPage(call: Call, source: Collection, count: number, visit: Visit): Steps {
+  const { key, type } = source;
+  function* visitAll(members: Span): Steps<boolean> {
+    for (const page of pagesOf(type, members)) if ((yield* visit(page)) === false) return false;
+    return true;
+  }
+  if (count === 0) return;
+  if (call.attempt === undefined)
+    yield* visitAll(yield* ask<Span>(operation(Code.members, [key], { flags: type })));
+  else if (type === Type.list || type === Type.sortedSet) {
+    const code = type === Type.list ? Code.listRange : Code.sortedRange;
+    for (const pager = new Pager(count); !pager.isDone; ) {
+      const members = yield* pager.next<Span>(function* (wanted) {
+        return yield operation(code, [key], { numbers: [pager.offset, pager.offset + wanted - 1] });
+      });
+      if (!(yield* visitAll(members))) return;
+    }
+  } else {
+    for (let cursor = 0; ; ) {
+      const given = { flags: type, numbers: [cursor, pageMembers / 2], values: [noBytes] };
+      const [next, members] = yield* ask<[number, Span]>(operation(Code.scanMembers, [key], given));
+      if (!(yield* visitAll(members)) || next === 0) return;
+      cursor = next;
+    }
+  }
+}
+
+const addCodes: Readonly<Record<number, Code>> = {
+  [Type.hash]: Code.hashSet,
+  [Type.set]: Code.setAdd,
+  [Type.sortedSet]: Code.sortedAdd,
+  [Type.list]: Code.listPush,
+};
+
+export function additionOf({ key, type }: Collection, page: Span): Operation {
+  const values: Span[] = [];
+  for (const all = new Members(type, page); all.next(); ) {
+    values.push(new Span().of(all.bytes, all.nameFrom, all.nameTo));
+    if (type === Type.hash) values.push(new Span().of(all.bytes, all.valueFrom, all.end));
+    else if (type === Type.sortedSet) values.push(new Span().of(all.bytes, all.from, all.from + scoreBytes));
+  }
+  return { ...ofKey(addCodes[type]!, key), values, flags: type === Type.list ? ListFlag.last : 0 };
+}
+
+export interface Destination extends Collection {
+  readonly notification: string;
+  /** See `cache/keyspace/expiry.ts`. */
+  readonly expiry?: number;
+}
+
+/** Under a lock, the first page replaces whatever the key holds, and the others are added. */
+export function replacing(destination: Destination): Visit {
+  const { key, type, notification, expiry = 0 } = destination;
+  const writer = new ChunkWriter(notification);
+  let isFirst = true;
+  return function* (page) {
+    const write = isFirst
+      ? putOf(key, page.buffer, { flags: type << 16, expiry })
+      : additionOf(destination, page);
+    yield* checked(yield* writer.write(write));
+    const mayHaveExpired = isFirst && expiry > 0;
+    isFirst = false;
+    return !mayHaveExpired || (yield* ask(ofKey(Code.exists, key))) === 1;
+  };
+}
+
+/** Replaces the key's value; no pages delete it. Without a lock, they have to fit in one write. */
+export function* storePages(call: Call, destination: Destination, pages: Iterable<Span>): Steps {
+  const { key, type, expiry = 0 } = destination;
+  if (call.attempt === undefined) {
+    const { buffer } = joinPages([...pages]);
+    yield* ask(
+      buffer.length === 0 ? ofKey(Code.delete, key) : putOf(key, buffer, { flags: type << 16, expiry }),
+    );
+    return;
+  }
+  const store = replacing(destination);
+  let isEmpty = true;
+  for (const page of pages) {
+    isEmpty = false;
+    if ((yield* store(page)) === false) return;
+  }
+  if (isEmpty) yield* ask(ofKey(Code.delete, key));
+}
+
+export function joinPages(pages: readonly Span[]): Span {
+  return spanOf(Buffer.concat(pages.map(({ buffer }) => buffer)));
+}

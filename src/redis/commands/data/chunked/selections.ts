@@ -1,0 +1,179 @@
+/** Chunked forms of the operations that select members by count or range. */
+import { Code, type Operation, operation } from "../../../../cache/keyspace/operation.ts";
+import { answerMembersMax, countOf, Members, tooMany } from "../../../../cache/keyspace/packed.ts";
+import type { Result } from "../../../../cache/keyspace/result.ts";
+import { touchedMax } from "../../../../cache/operations/types/large.ts";
+import { drawnMax } from "../../../../cache/operations/types/random-members.ts";
+import { RangeFlag, ranksIn } from "../../../../cache/operations/types/sorted-ranges.ts";
+import { Type } from "../../../../storage/extension.ts";
+import { Span, spanOf } from "../../../../storage/span.ts";
+import type { Call } from "../../../execution/call.ts";
+import { ask, ChunkWriter, checked, type Steps } from "../../../execution/steps.ts";
+import type { Chunking } from "./chunked.ts";
+import { countMembers, eachPage, joinPages, Pager, pageMembers, pagesOf, storePages } from "./pages.ts";
+
+function sizeOf({ keys }: Operation, type: number): Steps<number> {
+  return ask<number>(countMembers({ key: keys[0]!.buffer, type }));
+}
+
+/** Gets `total` members in several parts. */
+function* collect(total: number, attempt: (count: number, offset: number) => Steps<Result>): Steps<Span[]> {
+  const parts: Span[] = [];
+  for (const pager = new Pager(total); !pager.isDone; ) {
+    const members = yield* pager.next<Span>((count) => attempt(count, pager.offset));
+    yield { holdBytes: members.length };
+    parts.push(members);
+  }
+  return parts;
+}
+
+/** SPOP. */
+export const setPops: Chunking = {
+  isNeeded: ({ numbers }) => numbers[0]! > touchedMax,
+  *execute(pop, { context: { runtime } }) {
+    const total = Math.min(pop.numbers[0]!, yield* sizeOf(pop, Type.set));
+    if (total > answerMembersMax) return tooMany;
+    const writer = new ChunkWriter();
+    return joinPages(
+      yield* collect(total, (count) => writer.write({ ...pop, numbers: [count, runtime.random()] })),
+    );
+  },
+};
+
+/** SRANDMEMBER, HRANDFIELD and ZRANDMEMBER. */
+export const samples: Chunking = {
+  isNeeded: ({ numbers }) => Math.abs(numbers[0]!) > drawnMax,
+  *execute(draw, call) {
+    const size = yield* sizeOf(draw, draw.flags);
+    if (size === 0) return new Span();
+    const wanted = Math.min(draw.numbers[0]!, size);
+    if (Math.abs(wanted) > answerMembersMax) return tooMany;
+    if (wanted > 0) return yield* distinctSample(call, draw, wanted, size);
+    const parts = yield* collect(-wanted, function* (count) {
+      return yield { ...draw, numbers: [-count, call.context.runtime.random()] };
+    });
+    return joinPages(parts);
+  },
+};
+
+/** Selection sampling (Knuth, TAOCP 3.4.2, Algorithm S). */
+function* distinctSample(
+  call: Call,
+  { keys, flags: type }: Operation,
+  count: number,
+  size: number,
+): Steps<Span> {
+  const parts: Span[] = [];
+  let [wanted, unseen] = [count, size];
+  yield* eachPage(call, { key: keys[0]!.buffer, type }, size, function* (page) {
+    const chosen: Uint8Array[] = [];
+    for (const all = new Members(type, page); all.next(); unseen--) {
+      if (call.context.runtime.random() * unseen >= wanted) continue;
+      chosen.push(all.bytes.subarray(all.from, all.end));
+      wanted--;
+    }
+    parts.push(spanOf(Buffer.concat(chosen)));
+    yield { holdBytes: parts.at(-1)!.length };
+  });
+  return joinPages(parts);
+}
+
+/** LREM. */
+export const listRemovals: Chunking = {
+  isNeeded: ({ numbers: [count] }) => (count === 0 || Math.abs(count!) > touchedMax) && "maybe",
+  *execute(remove) {
+    const [given] = remove.numbers as [number];
+    const total = Math.abs(given) || Number.POSITIVE_INFINITY;
+    const writer = new ChunkWriter();
+    for (let removed = 0; ; ) {
+      const count = Math.min(total - removed, pageMembers);
+      const found = yield* checked<number>(
+        yield* writer.write({ ...remove, numbers: [given < 0 ? -count : count] }),
+      );
+      removed += found;
+      if (found < count || removed === total) return removed;
+    }
+  },
+};
+
+interface Range {
+  readonly total: number;
+  /** The operation for `count` of its members, after skipping `offset` in its direction. */
+  part(count: number, offset: number): Operation;
+}
+
+function* rangeOf(range: Operation): Steps<Range> {
+  const { flags, numbers } = range;
+  if ((flags & (RangeFlag.byScore | RangeFlag.byName)) === 0) {
+    // Negative ranks would move as members are removed.
+    const [first, end] = ranksIn(numbers, yield* sizeOf(range, Type.sortedSet));
+    return {
+      total: Math.max(end - first, 0),
+      part: (count, offset) => ({ ...range, numbers: [first + offset, first + offset + count - 1] }),
+    };
+  }
+  const [min, max, skipped] = numbers as [number, number, number];
+  return {
+    total: yield* ask<number>({ ...range, code: Code.sortedRange, flags: flags | RangeFlag.count }),
+    part: (count, offset) => ({ ...range, numbers: [min, max, skipped + offset, count] }),
+  };
+}
+
+function ascending(parts: Span[], { flags }: Operation): Span[] {
+  return (flags & RangeFlag.reverse) === 0 ? parts : parts.reverse();
+}
+
+/** ZREMRANGEBYRANK, ZREMRANGEBYSCORE and ZREMRANGEBYLEX. */
+export const rangeRemovals: Chunking = {
+  isNeeded: () => "maybe",
+  *execute(remove) {
+    const { total, part } = yield* rangeOf(remove);
+    const writer = new ChunkWriter();
+    let removed = 0;
+    for (const pager = new Pager(total); !pager.isDone; ) {
+      removed += yield* pager.next<number>((count) => writer.write(part(count, 0)));
+    }
+    return removed;
+  },
+};
+
+/** ZPOPMIN and ZPOPMAX. */
+export const sortedPops: Chunking = {
+  isNeeded: ({ numbers }) => numbers[1]! >= touchedMax,
+  *execute(pop) {
+    const { total, part } = yield* rangeOf(pop);
+    if (total > answerMembersMax) return tooMany;
+    const writer = new ChunkWriter();
+    return joinPages(ascending(yield* collect(total, (count) => writer.write(part(count, 0))), pop));
+  },
+};
+
+/** ZMPOP, on one key that exists. */
+export function* popSorted({ keys, flags, numbers }: Operation, call: Call): Steps<Result> {
+  const pop = operation(Code.sortedTake, [keys[0]!.buffer], { flags, numbers: [0, numbers[0]! - 1] });
+  return [0, yield* checked(yield* sortedPops.execute(pop, call))];
+}
+
+/** ZRANGESTORE. It reads the whole range first, because the destination may be the source. */
+export function* storeRange(store: Operation, call: Call): Steps<Result> {
+  const type = Type.sortedSet;
+  const read = { ...store, code: Code.sortedRange, keys: store.keys.slice(1) };
+  const parts = call.attempt === undefined ? [yield* ask<Span>(read)] : yield* readRange(read);
+  let count = 0;
+  function* pages(): Generator<Span> {
+    for (const members of parts) {
+      count += countOf(type, members);
+      yield* pagesOf(type, members);
+    }
+  }
+  yield* storePages(call, { key: store.keys[0]!.buffer, type, notification: "zrangestore" }, pages());
+  return count;
+}
+
+function* readRange(read: Operation): Steps<Span[]> {
+  const { total, part } = yield* rangeOf(read);
+  const parts = yield* collect(total, function* (count, offset) {
+    return yield part(count, offset);
+  });
+  return ascending(parts, read);
+}

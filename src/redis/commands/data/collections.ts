@@ -1,0 +1,190 @@
+/** What commands on hashes, sets, sorted sets and lists have in common: how they read arguments and write members. */
+import { noBytes } from "../../../cache/keyspace/limits.ts";
+import { Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
+import { countOf, Members, placesOf } from "../../../cache/keyspace/packed.ts";
+import type { Result } from "../../../cache/keyspace/result.ts";
+import { patternSizeBytesMax } from "../../../cache/operations/types/glob.ts";
+import { Type } from "../../../storage/extension.ts";
+import { integerMin, integerOf } from "../../../storage/integer.ts";
+import { type Key, keyOf, Span } from "../../../storage/span.ts";
+import type { OperationDecoder } from "../../execution/command-definition.ts";
+import { type Plan, type Planner, planOfOne } from "../../execution/reply-plan.ts";
+import { doubleText, longPattern, notAnInteger, syntaxError, wordOf } from "../../resp/numbers.ts";
+import type { ReplyWriter } from "../../resp/writer.ts";
+
+/** Members that a page of a scan has: more than anybody can mean. */
+const scanCountMax = 100_000;
+
+const cursorMax = 2 ** 32;
+
+/** What a reply says of each member; `texts`: both, and a score as text also to clients that know numbers. */
+export type Part = "name" | "value" | "both" | "texts";
+
+/** Writes the members in a result, behind a header of that kind. */
+export function writeMembers(
+  out: ReplyWriter,
+  result: Result,
+  type: Type,
+  part: Part = "name",
+  header: "array" | "map" | "set" | "pairs" | "nested" = "array",
+  isReverse = false,
+): void {
+  const span = result as Span;
+  const count = countOf(type, span);
+  // In RESP2 pairs lie one behind the other.
+  const isNested = header === "nested" || (header === "pairs" && out.protocol === 3);
+  if (header === "map") out.map(count);
+  else if (header === "set") out.set(count);
+  else out.array((part === "both" || part === "texts") && !isNested ? 2 * count : count);
+  const members = new Members(type, span);
+  const places = isReverse ? placesOf(type, span).slice(0, -1) : [];
+  for (let i = count; i > 0; i--) {
+    if (isReverse) members.end = places[i - 1]!;
+    members.next();
+    if (isNested) out.array(2);
+    writeMember(out, members, type, part);
+  }
+}
+
+export function writeMember(out: ReplyWriter, members: Members, type: Type, part: Part): void {
+  if (part !== "value") out.bulkOf(members.bytes, members.nameFrom, members.nameTo);
+  if (part === "name") return;
+  if (type === Type.sortedSet && part === "texts") out.text(doubleText(members.score));
+  else if (type === Type.sortedSet) out.double(members.score);
+  else out.bulkOf(members.bytes, members.valueFrom, members.end);
+}
+
+/** All members. */
+export function all(
+  type: Type,
+  part?: Part,
+  header?: "map" | "set",
+): { plan: Planner; decoder: OperationDecoder } {
+  const reply = (out: ReplyWriter, result: Result): void => writeMembers(out, result, type, part, header);
+  const of = (key: Key): Operation => ({
+    code: Code.members,
+    keys: [key],
+    values: [],
+    numbers: [],
+    flags: type,
+  });
+  return {
+    plan: ([, key]) => planOfOne(of(keyOf(key!)), reply),
+    decoder: { operation: (key, { argc }) => (argc === 2 ? of(key) : undefined), reply },
+  };
+}
+
+export function size(type: Type): Planner {
+  return ([, key]) => planOfOne(operation(Code.countMembers, [key!], { flags: type }));
+}
+
+/** Names of members follow the key. */
+export function remove(type: Type): Planner {
+  return ([, key, ...values]) => planOfOne(operation(Code.removeMembers, [key!], { flags: type, values }));
+}
+
+/** Whether there is one member. */
+export function has(type: Type): Planner {
+  return ([, key, name]) =>
+    planOfOne(operation(Code.hasMembers, [key!], { flags: type, values: [name!] }), (out, result) =>
+      out.integer((result as readonly number[])[0]!),
+    );
+}
+
+export const notInRange =
+  "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807";
+
+/** One member by chance; or, with a count, several, with what `word` asks for. */
+export function random(type: Type, word?: string): Planner {
+  return (args, _nowMs, _ring, runtime) => {
+    const [, key, given, option] = args;
+    if (word === undefined && option !== undefined) return syntaxError;
+    const pick = (count: number, write: (out: ReplyWriter, result: Result) => void): Plan => {
+      const numbers = [count, runtime.random()];
+      return planOfOne(operation(Code.randomMembers, [key!], { flags: type, numbers }), write);
+    };
+    if (given === undefined) {
+      return pick(1, (out, result) => writeFirstName(out, result as Span, type));
+    }
+    const count = integerOf(given);
+    if (count === undefined) return notAnInteger;
+    if (count === integerMin) return notInRange;
+    if (args.length > 4 || (option !== undefined && wordOf(option) !== word)) return syntaxError;
+    const isBoth = option !== undefined;
+    if (isBoth && (count > integerMaxHalf || count < -integerMaxHalf)) return "ERR value is out of range";
+    return pick(Number(count), (out, result) =>
+      writeMembers(out, result, type, isBoth ? "both" : "name", isBoth ? "pairs" : "array"),
+    );
+  };
+}
+
+const integerMaxHalf = 2n ** 62n - 1n;
+
+export function writeFirstName(out: ReplyWriter, span: Span, type: Type): void {
+  const members = new Members(type, span);
+  if (members.next()) writeMember(out, members, type, "name");
+  else out.null();
+}
+
+/** Goes through the members, page by page. */
+export function scan(type: Type): Planner {
+  return (args) => {
+    const text = args[2]!.toString("latin1");
+    if (!/^\d{1,20}$/.test(text)) return "ERR invalid cursor";
+    const key = args[1]!;
+    const options = scanOptions(args, type);
+    if (typeof options === "string") {
+      // The key is looked at first.
+      return planOfOne(operation(Code.countMembers, [key], { flags: type }), (out, result) => {
+        if (result === 0) writePage(out, "0", new Span(), type);
+        else out.error(options);
+      });
+    }
+    const cursor = Math.min(Number(text), cursorMax);
+    const numbers = [cursor, options.count];
+    const given = { flags: type, numbers, values: [options.pattern] };
+    return planOfOne(operation(Code.scanMembers, [key], given), (out, result) => {
+      const [next, found] = result as [number, Span];
+      writePage(out, String(next), found, type, options.hasValues);
+    });
+  };
+}
+
+function writePage(out: ReplyWriter, next: string, found: Result, type: Type, hasValues = true): void {
+  out.array(2);
+  out.text(next);
+  writeMembers(out, found, type, type === Type.set || !hasValues ? "name" : "texts");
+}
+
+interface ScanOptions {
+  readonly pattern: Buffer;
+  readonly count: number;
+  readonly hasValues: boolean;
+}
+
+function scanOptions(args: readonly Buffer[], type: Type): ScanOptions | string {
+  let pattern: Buffer = noBytes;
+  let count = 10;
+  let hasValues = true;
+  for (let i = 3; i < args.length; i += 2) {
+    if (wordOf(args[i]) === "NOVALUES") {
+      if (type !== Type.hash) return "ERR NOVALUES option can only be used in HSCAN";
+      hasValues = false;
+      i--;
+      continue;
+    }
+    const value = args[i + 1];
+    const word = wordOf(args[i]);
+    if (value === undefined || (word !== "COUNT" && word !== "MATCH")) return syntaxError;
+    if (word === "MATCH") {
+      if (value.length > patternSizeBytesMax) return longPattern;
+      pattern = value;
+    } else {
+      const given = integerOf(value);
+      if (given === undefined) return notAnInteger;
+      if (given < 1n) return syntaxError;
+      count = Math.min(Number(given), scanCountMax);
+    }
+  }
+  return { pattern, count, hasValues };
+}

@@ -1,0 +1,113 @@
+/** Commands that combine sets or sorted sets: as one operation if they are small and in one partition, otherwise in chunks. */
+
+import { Code, operation } from "../../../cache/keyspace/operation.ts";
+import { countOf, Members } from "../../../cache/keyspace/packed.ts";
+import type { Result } from "../../../cache/keyspace/result.ts";
+import { aggregateFlag, storeEventOf } from "../../../cache/operations/types/combining.ts";
+import { Type } from "../../../storage/extension.ts";
+import type { Span } from "../../../storage/span.ts";
+import type { Call, Handler } from "../../execution/call.ts";
+import { type Planner, planOfOne } from "../../execution/reply-plan.ts";
+import { type Steps, stepwise } from "../../execution/steps.ts";
+import type { ReplyWriter } from "../../resp/writer.ts";
+import { escalating } from "./chunked/chunked.ts";
+import { combined, inputsOf, intersectionSize, type Operands } from "./chunked/combination.ts";
+import { storePages } from "./chunked/pages.ts";
+import { writeMember } from "./collections.ts";
+
+/** What a request asks for. */
+export interface Combining extends Operands {
+  /** The key that is to have what comes out; absent: the reply has it. */
+  readonly to?: Buffer;
+  /** Of a text that follows the keys and is wrong: they are looked at first. */
+  readonly refusal?: string;
+  /** The reply is the size of the intersection, up to this. */
+  readonly countMax?: number;
+  readonly withScores?: boolean;
+}
+
+/** An error's text if it can't be told what the keys are. */
+export type Read = (args: readonly Buffer[]) => Combining | string;
+
+export function combining(read: Read): { readonly plan: Planner; readonly across: Handler } {
+  return {
+    plan: (args, _nowMs, ring) => {
+      const asked = read(args);
+      if (typeof asked === "string") return asked;
+      const { keys, to, weights = [] } = asked;
+      const all = to === undefined ? keys : [to, ...keys];
+      if (all.some((key) => ring.partitionFor(key) !== ring.partitionFor(all[0]!))) return undefined;
+      // What is refused changes nothing.
+      const code = to === undefined || asked.refusal !== undefined ? Code.combineSets : Code.storeCombined;
+      const names = code === Code.combineSets ? keys : all;
+      const combine = operation(code, names, { flags: flagsOf(asked), numbers: weights });
+      return escalating(
+        planOfOne(combine, (out, result) => write(out, asked, result)),
+        ring,
+      );
+    },
+    across: stepwise((call) => inChunks(call, read(call.args) as Combining)),
+  };
+}
+
+function flagsOf({ kind, aggregate }: Combining): number {
+  return kind + (aggregate === undefined ? 0 : aggregateFlag * (aggregate + 1));
+}
+
+function resultTypeOf({ aggregate }: Combining): Type {
+  return aggregate === undefined ? Type.set : Type.sortedSet;
+}
+
+function write(out: ReplyWriter, asked: Combining, result: Result): void {
+  if (asked.refusal !== undefined) out.error(asked.refusal);
+  else if (asked.to !== undefined) out.integer(result as number);
+  else {
+    const count = countOf(resultTypeOf(asked), result as Span);
+    if (asked.countMax !== undefined) out.integer(Math.min(count, asked.countMax));
+    else {
+      writeHeader(out, asked, count);
+      writePage(out, asked, result as Span);
+    }
+  }
+}
+
+function writeHeader(out: ReplyWriter, asked: Combining, count: number): void {
+  if (resultTypeOf(asked) === Type.set) out.set(count);
+  else out.array(asked.withScores === true && out.protocol === 2 ? 2 * count : count);
+}
+
+function writePage(out: ReplyWriter, asked: Combining, page: Span): void {
+  const type = resultTypeOf(asked);
+  const { withScores = false } = asked;
+  for (const all = new Members(type, page); all.next(); ) {
+    if (withScores && out.protocol === 3) out.array(2);
+    writeMember(out, all, type, withScores ? "both" : "name");
+  }
+}
+
+/** The result is complete before it is stored, because the destination may be an input. */
+function* inChunks(call: Call, asked: Combining): Steps {
+  const { to, refusal, countMax } = asked;
+  const inputs = yield* inputsOf(asked);
+  if (refusal !== undefined) return call.out.error(refusal);
+  if (countMax !== undefined) {
+    const count = yield* intersectionSize(call, inputs, countMax);
+    return call.out.integer(count);
+  }
+  const type = resultTypeOf(asked);
+  const result = yield* combined(call, asked, inputs);
+  if (type === Type.sortedSet) yield* result.sort();
+  if (to !== undefined) {
+    yield* storePages(
+      call,
+      { key: to, type, notification: storeEventOf(flagsOf(asked)) },
+      result.pages(type),
+    );
+    return call.out.integer(result.count);
+  }
+  writeHeader(call.out, asked, result.count);
+  for (const page of result.pages(type)) {
+    writePage(call.out, asked, page);
+    yield;
+  }
+}

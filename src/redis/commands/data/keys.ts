@@ -1,0 +1,337 @@
+/** Commands on keys, whatever their values. */
+
+import { Code, type Operation, ofKey, operation } from "../../../cache/keyspace/operation.ts";
+import type { Result, Word } from "../../../cache/keyspace/result.ts";
+import { collectionsLevel } from "../../../cache/operations/table.ts";
+import { asTime, ExpireFlag } from "../../../cache/operations/types/keys.ts";
+import { encodingOfValue } from "../../../cache/operations/types/scan-members.ts";
+import { clientKey, storedKey } from "../../../storage/databases.ts";
+import { Type, typeNameOf } from "../../../storage/extension.ts";
+import { integerOf } from "../../../storage/integer.ts";
+import { Span } from "../../../storage/span.ts";
+import { ByPartition, isAtOnce, sumOf } from "../../execution/by-partition.ts";
+import type { Handler } from "../../execution/call.ts";
+import { defineCommands } from "../../execution/command-definition.ts";
+import { executePlan, type Planner, planOfOne } from "../../execution/reply-plan.ts";
+import { writeResult } from "../../execution/write-result.ts";
+import { keyAt, keysFrom } from "../../registry/command-metadata.ts";
+import { parseDatabase } from "../../registry/stored-keys.ts";
+import { expiryOf, notAnInteger, syntaxError, wordOf } from "../../resp/numbers.ts";
+
+/** The reply is a number of keys. */
+function counted(code: Code): Planner {
+  return (args) => (isAtOnce(args) ? planOfOne(operation(code, args.slice(1))) : undefined);
+}
+
+function countedApart(code: Code): Handler {
+  return (call) => {
+    const { args } = call;
+    const make = (places: readonly number[]): Operation =>
+      operation(
+        code,
+        places.map((i) => args[i]!),
+      );
+    new ByPartition(call, 1, make, (error, counts) => {
+      if (error === undefined) call.integer(sumOf(counts));
+      else call.fail(error);
+    }).begin();
+  };
+}
+
+const expireFlags: Readonly<Record<string, number>> = {
+  NX: ExpireFlag.ifNone,
+  XX: ExpireFlag.ifAny,
+  GT: ExpireFlag.ifLater,
+  LT: ExpireFlag.ifSooner,
+};
+
+function expire(command: string, unitMs: 1 | 1_000, isFromNow: boolean): Planner {
+  return (args, nowMs) => {
+    let flags = 0;
+    for (const option of args.slice(3)) {
+      const flag = expireFlags[wordOf(option)];
+      if (flag === undefined) return `ERR Unsupported option ${option.toString("latin1")}`;
+      flags |= flag;
+    }
+    const orders = flags & (ExpireFlag.ifLater | ExpireFlag.ifSooner);
+    if ((flags & ExpireFlag.ifNone) !== 0 && flags !== ExpireFlag.ifNone) {
+      return "ERR NX and XX, GT or LT options at the same time are not compatible";
+    }
+    if (orders === (ExpireFlag.ifLater | ExpireFlag.ifSooner)) {
+      return "ERR GT and LT options at the same time are not compatible";
+    }
+    const amount = integerOf(args[2]!);
+    if (amount === undefined) return notAnInteger;
+    const expiresAtMs = expiryOf(amount, unitMs, isFromNow, nowMs);
+    if (expiresAtMs === undefined) return `ERR invalid expire time in '${command}' command`;
+    return planOfOne(operation(Code.expire, [args[1]!], { numbers: [expiresAtMs], flags }));
+  };
+}
+
+/** When an expiry that there is comes, or in how long; `of`: how that is said. */
+function expiry(isTime: boolean, of: (ms: number) => number): Planner {
+  return ([, key]) =>
+    planOfOne(operation(Code.expiry, [key!], { flags: isTime ? asTime : 0 }), (out, result) => {
+      const ms = Number(result);
+      out.integer(ms < 0 ? ms : of(ms));
+    });
+}
+
+const inSeconds = (ms: number): number => Math.floor((ms + 500) / 1_000);
+
+/** Entries record how often they were used, not when. This is Redis's text for that. */
+const noIdleTime =
+  "ERR An LFU maxmemory policy is selected, idle time not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.";
+
+/** One figure of what is known of the entry under the second argument. */
+function inspected(i: number): Planner {
+  return ([, , key]) =>
+    planOfOne(ofKey(Code.inspect, key!), (out, result) =>
+      writeResult(out, result === null ? null : (result as readonly Result[])[i]!),
+    );
+}
+
+export const keyCommands = defineCommands("generic", {
+  del: {
+    summary: "Removes keys and counts those that existed",
+    since: "1.0.0",
+    arity: -2,
+    flags: "write",
+    categories: "keyspace write slow",
+    tips: "request_policy:multi_shard response_policy:agg_sum",
+    keys: [keysFrom(1, "RM delete")],
+    plan: counted(Code.delete),
+    across: countedApart(Code.delete),
+    isolation: "perKey",
+  },
+  unlink: {
+    summary: "Same as DEL",
+    since: "4.0.0",
+    arity: -2,
+    flags: "write fast",
+    categories: "keyspace write fast",
+    tips: "request_policy:multi_shard response_policy:agg_sum",
+    keys: [keysFrom(1, "RM delete")],
+    plan: counted(Code.delete),
+    across: countedApart(Code.delete),
+    isolation: "perKey",
+  },
+  exists: {
+    summary: "Counts how many of the named keys are present",
+    since: "1.0.0",
+    arity: -2,
+    flags: "readonly fast",
+    categories: "keyspace read fast",
+    tips: "request_policy:multi_shard response_policy:agg_sum",
+    keys: [keysFrom(1, "RO")],
+    plan: counted(Code.exists),
+    across: countedApart(Code.exists),
+    isolation: "perKey",
+  },
+  touch: {
+    summary: "Same as EXISTS",
+    since: "3.2.1",
+    arity: -2,
+    flags: "readonly fast",
+    categories: "keyspace read fast",
+    tips: "request_policy:multi_shard response_policy:agg_sum",
+    keys: [keysFrom(1, "RO")],
+    plan: counted(Code.exists),
+    across: countedApart(Code.exists),
+    isolation: "perKey",
+  },
+  type: {
+    summary: "Names the data type of a value",
+    since: "1.0.0",
+    arity: 2,
+    flags: "readonly fast",
+    categories: "keyspace read fast",
+    keys: [keyAt(1, "RO")],
+    plan: ([, key]) =>
+      planOfOne(ofKey(Code.inspect, key!), (out, result) =>
+        // An owner of the release before says nothing of types, as it knows only one.
+        out.simple(result === null ? "none" : typeNameOf((result as readonly number[])[3] ?? Type.string)),
+      ),
+  },
+  expire: {
+    summary: "Makes a key expire after a number of seconds",
+    since: "1.0.0",
+    arity: -3,
+    flags: "write fast",
+    categories: "keyspace write fast",
+    keys: [keyAt(1, "RW update")],
+    plan: expire("expire", 1_000, true),
+  },
+  pexpire: {
+    summary: "Makes a key expire after a number of milliseconds",
+    since: "2.6.0",
+    arity: -3,
+    flags: "write fast",
+    categories: "keyspace write fast",
+    keys: [keyAt(1, "RW update")],
+    plan: expire("pexpire", 1, true),
+  },
+  expireat: {
+    summary: "Makes a key expire at a time in epoch seconds",
+    since: "1.2.0",
+    arity: -3,
+    flags: "write fast",
+    categories: "keyspace write fast",
+    keys: [keyAt(1, "RW update")],
+    plan: expire("expireat", 1_000, false),
+  },
+  pexpireat: {
+    summary: "Makes a key expire at a time in epoch milliseconds",
+    since: "2.6.0",
+    arity: -3,
+    flags: "write fast",
+    categories: "keyspace write fast",
+    keys: [keyAt(1, "RW update")],
+    plan: expire("pexpireat", 1, false),
+  },
+  ttl: {
+    summary: "Reports the seconds left until a key expires",
+    since: "1.0.0",
+    arity: 2,
+    flags: "readonly fast",
+    categories: "keyspace read fast",
+    tips: "nondeterministic_output",
+    keys: [keyAt(1, "RO access")],
+    plan: expiry(false, inSeconds),
+  },
+  pttl: {
+    summary: "Reports the milliseconds left until a key expires",
+    since: "2.6.0",
+    arity: 2,
+    flags: "readonly fast",
+    categories: "keyspace read fast",
+    tips: "nondeterministic_output",
+    keys: [keyAt(1, "RO access")],
+    plan: expiry(false, (ms) => ms),
+  },
+  expiretime: {
+    summary: "Reports when a key expires, in epoch seconds",
+    since: "7.0.0",
+    arity: 2,
+    flags: "readonly fast",
+    categories: "keyspace read fast",
+    keys: [keyAt(1, "RO access")],
+    plan: expiry(true, inSeconds),
+  },
+  pexpiretime: {
+    summary: "Reports when a key expires, in epoch milliseconds",
+    since: "7.0.0",
+    arity: 2,
+    flags: "readonly fast",
+    categories: "keyspace read fast",
+    keys: [keyAt(1, "RO access")],
+    plan: expiry(true, (ms) => ms),
+  },
+  persist: {
+    summary: "Clears a key's TTL",
+    since: "2.2.0",
+    arity: 2,
+    flags: "write fast",
+    categories: "keyspace write fast",
+    keys: [keyAt(1, "RW update")],
+    plan: ([, key]) => planOfOne(operation(Code.expire, [key!], { numbers: [0] })),
+  },
+  move: {
+    summary: "Transfers a key to another database unless it exists there",
+    since: "1.0.0",
+    arity: 3,
+    flags: "write fast",
+    categories: "keyspace write fast",
+    keys: [keyAt(1, "RW access delete")],
+    runsAlone: true,
+    plan: ([, from, target]) => {
+      const database = parseDatabase(target!);
+      if (typeof database === "string") return database;
+      const to = storedKey(database, clientKey(from!));
+      if (to.equals(from!)) return "ERR source and destination objects are the same";
+      return planOfOne(operation(Code.move, [from!, to]));
+    },
+  },
+  "object|encoding": {
+    summary: "Names the encoding that Redis would use for a value",
+    syntax: "<key>",
+    since: "2.2.3",
+    arity: 3,
+    flags: "readonly",
+    categories: "keyspace read slow",
+    tips: "nondeterministic_output",
+    keys: [keyAt(2, "RO")],
+    plan: ([, , key], _nowMs, ring) => {
+      if (ring.featureLevel >= collectionsLevel) {
+        return planOfOne(ofKey(Code.encoding, key!), (out, result) => {
+          if (result === null) out.null();
+          else out.text((result as Word).word);
+        });
+      }
+      return planOfOne(ofKey(Code.get, key!), (out, result) => {
+        if (result instanceof Span) out.text(encodingOfValue(result));
+        else out.null();
+      });
+    },
+  },
+  "object|freq": {
+    summary: "Reports how often an entry is used, as eviction counts it",
+    syntax: "<key>",
+    since: "4.0.0",
+    arity: 3,
+    flags: "readonly",
+    categories: "keyspace read slow",
+    tips: "nondeterministic_output",
+    keys: [keyAt(2, "RO")],
+    plan: inspected(1),
+  },
+  "object|idletime": {
+    summary: "Not available: idle time is not tracked",
+    syntax: "<key>",
+    since: "2.2.3",
+    arity: 3,
+    flags: "readonly",
+    categories: "keyspace read slow",
+    tips: "nondeterministic_output",
+    keys: [keyAt(2, "RO")],
+    handle(call) {
+      const isLfu = call.context.door.storageState()?.eviction === "s3-fifo";
+      executePlan(call, ([, , key]) =>
+        planOfOne(ofKey(Code.expiry, key!), (out, result) =>
+          result === -2 ? out.null() : out.error(isLfu ? noIdleTime : "ERR idle time is not tracked"),
+        ),
+      );
+    },
+  },
+  "object|refcount": {
+    summary: "Always 1 for an existing key: values are not shared",
+    syntax: "<key>",
+    since: "2.2.3",
+    arity: 3,
+    flags: "readonly",
+    categories: "keyspace read slow",
+    tips: "nondeterministic_output",
+    keys: [keyAt(2, "RO")],
+    plan: ([, , key]) =>
+      planOfOne(ofKey(Code.expiry, key!), (out, result) => (result === -2 ? out.null() : out.integer(1))),
+  },
+  "memory|usage": {
+    summary: "Reports the bytes an entry occupies",
+    syntax: "<key> [SAMPLES <count>]",
+    group: "server",
+    since: "4.0.0",
+    arity: -3,
+    flags: "readonly",
+    categories: "read slow",
+    keys: [keyAt(2, "RO")],
+    plan: (args, nowMs, ring, runtime) => {
+      for (let i = 3; i < args.length; i += 2) {
+        if (wordOf(args[i]) !== "SAMPLES" || args[i + 1] === undefined) return syntaxError;
+        const samples = integerOf(args[i + 1]!);
+        if (samples === undefined) return notAnInteger;
+        if (samples < 0n) return syntaxError;
+      }
+      return inspected(2)(args, nowMs, ring, runtime);
+    },
+  },
+});

@@ -1,0 +1,405 @@
+/** Commands on all keys: they go through the partitions, wherever these are. */
+
+import type { RingcacheError } from "../../../base/errors.ts";
+import { Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
+import { kept, type Result } from "../../../cache/keyspace/result.ts";
+import { clearAll, clearOf, scanOf, sizeOf } from "../../../cache/operations/databases.ts";
+import { collectionsLevel, databasesLevel, invalidateLevel } from "../../../cache/operations/table.ts";
+import { patternSizeBytesMax } from "../../../cache/operations/types/glob.ts";
+import { clientAddress } from "../../../net/addresses.ts";
+import { slotCount } from "../../../ring/partition-map/slots.ts";
+import { Type, typeNamed } from "../../../storage/extension.ts";
+import { integerOf } from "../../../storage/integer.ts";
+import { cursorEnd } from "../../../storage/key-index.ts";
+import type { Span } from "../../../storage/span.ts";
+import type { PartitionSet } from "../../cluster/mastership.ts";
+import { type Ended, runTogether } from "../../execution/atomic-batch.ts";
+import type { Call } from "../../execution/call.ts";
+import { defineCommands } from "../../execution/command-definition.ts";
+import { isolated } from "../../execution/isolation.ts";
+import { longPattern, notAnInteger, syntaxError, wordOf } from "../../resp/numbers.ts";
+import { ReplyWriter } from "../../resp/writer.ts";
+
+/** Partitions that are asked at the same time. */
+const partitionsAtOnce = 8;
+/** Entries that a partition looks at in one turn. */
+const entriesAtOnce = 500;
+/**
+ * Above every cursor of a partition: a SCAN's cursor is the partition times this, and the partition's own. At the cluster door the
+ * number of {@link Mastership.beginScan}, times {@link scanFactor}, is added: all of it stays below 2^53.
+ */
+const cursorFactor = 2 ** 33;
+const scanFactor = cursorFactor * slotCount;
+/** Entries among which RANDOMKEY chooses. */
+const sampleEntries = 64;
+const scanCountMax = 100_000;
+/** Of the keys that KEYS gives, and of those after which a SCAN ends early. */
+const keysBytesMax = 64 * 1024 * 1024;
+const scanBytesMax = 1024 * 1024;
+
+/** Asks one partition; `next` is called with its results, or the call fails. */
+type Ask = (partition: number, what: Operation, next: (result: Result) => void) => void;
+
+/** Asks those partitions, some at a time; `visit` goes on with its partition by `ask`, or calls `done`. */
+function overPartitions(
+  call: Call,
+  partitions: readonly number[],
+  visit: (partition: number, ask: Ask, done: () => void) => void,
+  ended: () => void,
+): void {
+  const count = partitions.length;
+  let begun = 0;
+  let left = count;
+  let failed = false;
+  const fail = (error: RingcacheError): void => {
+    if (!failed) call.fail(error);
+    failed = true;
+  };
+  const ask: Ask = (partition, what, next) => {
+    if (failed) return;
+    const ended: Ended = (error, [result]) => {
+      if (error !== undefined) fail(error);
+      // A piece of its own: a partition that is here answers at once.
+      else if (!failed) {
+        const own = kept(result!);
+        call.work(() => next(own));
+      }
+    };
+    runTogether(call, [what], ended, partition);
+  };
+  const begin = (): void => {
+    if (begun === count) return;
+    visit(partitions[begun++]!, ask, () => {
+      if (--left === 0) ended();
+      else begin();
+    });
+  };
+  if (count === 0) ended();
+  for (let i = 0; i < Math.min(partitionsAtOnce, count); i++) begin();
+}
+
+/** Those that the request is about: all; at the cluster door those for which this node answers. */
+function partitionsOf(call: Call, set = setOf(call)): number[] {
+  const all = Array.from({ length: partitionCount(call) }, (_, partition) => partition);
+  return set === undefined ? all : all.filter((partition) => set[partition] === 1);
+}
+
+function setOf({ session, context }: Call): PartitionSet | undefined {
+  return session.atClusterDoor ? context.mastership?.served : undefined;
+}
+
+/** What is counted or chosen from is nobody else's at the same time. */
+function ownPartitionsOf(call: Call): number[] {
+  return partitionsOf(call, call.session.atClusterDoor ? call.context.mastership?.own : undefined);
+}
+
+function partitionCount({ context }: Call): number {
+  return context.ring?.table.rows.length ?? 1;
+}
+
+/** Those that the client's user may use. An empty pattern matches only the empty key, but owners take it for none. */
+function visible(
+  { session: { user } }: Call,
+  found: readonly Span[],
+  pattern: Buffer | undefined,
+): readonly Span[] {
+  const matching = pattern?.length === 0 ? found.filter(({ length }) => length === 0) : found;
+  return user!.hasAllKeys ? matching : matching.filter(({ buffer }) => user!.mayUse(buffer));
+}
+
+function keys(call: Call): void {
+  const pattern = call.args[1]!;
+  if (pattern.length > patternSizeBytesMax) {
+    call.error(longPattern);
+    return;
+  }
+  const found = new ReplyWriter(call.context.buffers, call.session.protocol, 4_096);
+  let count = 0;
+  overPartitions(
+    call,
+    partitionsOf(call),
+    (partition, ask, done) => {
+      const from = (cursor: number): void =>
+        ask(partition, scanOf(call.database, cursor, entriesAtOnce, pattern), (result) => {
+          const [next, some] = result as [number, Span[]];
+          if (call.ended) return;
+          const own = visible(call, some, pattern);
+          for (const { bytes, from, to } of own) found.bulkOf(bytes, from, to);
+          count += own.length;
+          if (found.size > keysBytesMax) {
+            found.reset();
+            call.error(`ERR OPERATION_TOO_LARGE the keys exceed ${keysBytesMax} bytes: use SCAN`);
+          } else if (next < cursorEnd) from(next);
+          else done();
+        });
+      from(0);
+    },
+    () => {
+      const { out } = call;
+      out.array(count);
+      out.take(found);
+      call.end();
+    },
+  );
+}
+
+function writeKeys(call: Call, found: readonly Buffer[]): void {
+  const { out } = call;
+  out.array(found.length);
+  for (const key of found) out.bulk(key);
+  call.end();
+}
+
+interface ScanOptions {
+  readonly pattern: Buffer | undefined;
+  readonly count: number;
+  /** See `Type`. Undefined: any. */
+  readonly type: number | undefined;
+  /** There can't be such keys. */
+  readonly nothing: boolean;
+}
+
+/** `hasTypes`: all members know other types than strings. */
+function scanOptions(args: readonly Buffer[], hasTypes: boolean): ScanOptions | string {
+  let pattern: Buffer | undefined;
+  let count = 10;
+  let type: number | undefined;
+  let nothing = false;
+  for (let i = 2; i < args.length; i += 2) {
+    const value = args[i + 1];
+    if (value === undefined) return syntaxError;
+    const word = wordOf(args[i]);
+    if (word === "COUNT") {
+      const given = integerOf(value);
+      if (given === undefined) return notAnInteger;
+      if (given < 1n) return syntaxError;
+      count = Number(given);
+    } else if (word === "MATCH") {
+      if (value.length > patternSizeBytesMax) return longPattern;
+      pattern = value;
+    } else if (word === "TYPE") {
+      type = typeNamed(wordOf(value).toLowerCase());
+      nothing ||= type === undefined || (type !== Type.string && !hasTypes);
+    } else return syntaxError;
+  }
+  return { pattern, count: Math.min(count, scanCountMax), type, nothing };
+}
+
+/** Goes on through partitions until as many keys have been looked at as were asked for. */
+function scan(call: Call): void {
+  const text = call.args[1]!.toString("latin1");
+  const given = /^\d{1,20}$/.test(text) ? Number(text) : Number.NaN;
+  if (Number.isNaN(given)) {
+    call.error("ERR invalid cursor");
+    return;
+  }
+  const options = scanOptions(call.args, (call.context.ring?.featureLevel ?? 0) >= collectionsLevel);
+  if (typeof options === "string") {
+    call.error(options);
+    return;
+  }
+  const { mastership } = call.session.atClusterDoor ? call.context : { mastership: undefined };
+  const number = given === 0 ? (mastership?.beginScan() ?? 0) : Math.floor(given / scanFactor);
+  const set = mastership?.ofScan(number);
+  const found: Buffer[] = [];
+  let looked = 0;
+  let foundBytes = 0;
+  const end = (next: number): void => {
+    const { out } = call;
+    out.array(2);
+    out.text(String(next));
+    writeKeys(call, options.nothing ? [] : found);
+  };
+  const from = (first: number, cursor: number): void => {
+    let partition = first;
+    while (set?.[partition] === 0) partition++;
+    if (partition >= partitionCount(call)) {
+      end(0);
+      return;
+    }
+    if (looked >= options.count) {
+      end(number * scanFactor + partition * cursorFactor + cursor);
+      return;
+    }
+    const asked = Math.min(options.count - looked, entriesAtOnce);
+    const ended: Ended = (error, results) => {
+      if (error !== undefined) {
+        call.fail(error);
+        return;
+      }
+      const [[next, some], entries] = results as [[number, Span[]], number];
+      for (const key of visible(call, some, options.pattern)) {
+        found.push(Buffer.from(key.buffer));
+        foundBytes += key.length;
+      }
+      // What the pattern has held back was looked at all the same; an empty partition costs a look too, a small one.
+      looked += next < cursorEnd ? asked : Math.min(entries, asked) + 0.1;
+      if (foundBytes > scanBytesMax) looked = options.count;
+      call.work(() => (next < cursorEnd ? from(partition, next) : from(partition + 1, 0)));
+    };
+    const page = scanOf(call.database, cursor, asked, options.pattern, options.type);
+    runTogether(call, [page, sizeOf(call.database)], ended, partition);
+  };
+  from(Math.floor((given % scanFactor) / cursorFactor), given % cursorFactor);
+}
+
+function dbsize(call: Call): void {
+  let sum = 0;
+  overPartitions(
+    call,
+    ownPartitionsOf(call),
+    (partition, ask, done) =>
+      ask(partition, sizeOf(call.database), (entries) => {
+        sum += entries as number;
+        done();
+      }),
+    () => call.integer(sum),
+  );
+}
+
+function flush(call: Call): void {
+  const mode = wordOf(call.args[1]);
+  if (call.args.length > 2 || (call.args.length === 2 && mode !== "ASYNC" && mode !== "SYNC")) {
+    call.error(syntaxError);
+    return;
+  }
+  const { session, context } = call;
+  const { users, log } = context;
+  const user = users === undefined ? "" : session.user!.name;
+  log.info(
+    { event: "flush", user, address: clientAddress(session.socket) },
+    call.spec!.name === "flushall"
+      ? "flush of all entries requested"
+      : `flush of database ${call.database} requested`,
+  );
+  // Without locks, a concurrent RENAME could move a key into a partition that is already flushed.
+  (session.atClusterDoor ? flushPartitions : isolated(flushPartitions, "resumable"))(call);
+}
+
+function flushPartitions(call: Call): void {
+  const level = call.context.ring?.featureLevel ?? databasesLevel;
+  const clear = call.spec!.name === "flushall" ? clearAll : clearOf(call.database, level);
+  overPartitions(
+    call,
+    partitionsOf(call),
+    (partition, ask, done) => {
+      if (level >= invalidateLevel) {
+        ask(partition, clear, done);
+        return;
+      }
+      const from = (cursor: number): void =>
+        ask(partition, operation(Code.flush, [], { numbers: [cursor, entriesAtOnce] }), (next) =>
+          (next as number) < cursorEnd ? from(next as number) : done(),
+        );
+      from(0);
+    },
+    () => call.ok(),
+  );
+}
+
+/** Scans from a random position, wrapping around, until a page has keys. */
+function randomkey(call: Call): void {
+  const { runtime } = call.context;
+  const partitions = ownPartitionsOf(call);
+  const count = partitions.length;
+  const first = Math.floor(runtime.random() * count);
+  const from = (i: number, cursor: number): void => {
+    if (i > count || count === 0) {
+      call.null();
+      return;
+    }
+    const ended: Ended = (error, [page]) => {
+      if (error !== undefined) return call.fail(error);
+      const [next, found] = page as [number, Span[]];
+      if (found.length > 0) call.bulk(found[Math.floor(runtime.random() * found.length)]!.buffer);
+      else call.work(() => (next < cursorEnd ? from(i, next) : from(i + 1, 0)));
+    };
+    runTogether(
+      call,
+      [scanOf(call.database, cursor, sampleEntries)],
+      ended,
+      partitions[(first + i) % count]!,
+    );
+  };
+  from(0, Math.floor(runtime.random() * cursorEnd));
+}
+
+export const keyspaceCommands = defineCommands("generic", {
+  keys: {
+    summary: "Names, in one reply, every key that fits a glob",
+    since: "1.0.0",
+    arity: 2,
+    flags: "readonly",
+    categories: "keyspace read slow dangerous",
+    tips: "request_policy:all_shards nondeterministic_output_order",
+    runsAlone: true,
+    handle: keys,
+  },
+  scan: {
+    summary: "Pages through the keys with a cursor",
+    since: "2.8.0",
+    arity: -2,
+    flags: "readonly",
+    categories: "keyspace read slow",
+    tips: "nondeterministic_output request_policy:special",
+    runsAlone: true,
+    handle: scan,
+  },
+  dbsize: {
+    summary: "Counts the stored keys",
+    group: "server",
+    since: "1.0.0",
+    arity: 1,
+    flags: "readonly fast",
+    categories: "keyspace read fast",
+    tips: "request_policy:all_shards response_policy:agg_sum",
+    runsAlone: true,
+    handle: dbsize,
+  },
+  randomkey: {
+    summary: "Names one key, chosen at random",
+    since: "1.0.0",
+    arity: 1,
+    flags: "readonly",
+    categories: "keyspace read slow",
+    tips: "request_policy:all_shards nondeterministic_output",
+    runsAlone: true,
+    needsAllKeys: true,
+    handle: randomkey,
+  },
+  flushdb: {
+    summary: "Empties the selected database",
+    group: "server",
+    since: "1.0.0",
+    arity: -1,
+    flags: "write",
+    categories: "keyspace write slow dangerous",
+    tips: "request_policy:all_shards response_policy:all_succeeded",
+    runsAlone: true,
+    needsAllKeys: true,
+    handle: flush,
+  },
+  flushall: {
+    summary: "Empties all databases",
+    group: "server",
+    since: "1.0.0",
+    arity: -1,
+    flags: "write",
+    categories: "keyspace write slow dangerous",
+    tips: "request_policy:all_shards response_policy:all_succeeded",
+    runsAlone: true,
+    needsAllKeys: true,
+    handle: flush,
+  },
+  swapdb: {
+    summary: "Accepts only database 0",
+    group: "server",
+    since: "4.0.0",
+    arity: 3,
+    flags: "write fast",
+    categories: "keyspace write fast dangerous",
+    runsAlone: true,
+    needsAllKeys: true,
+    handle: (call) => call.ok(),
+  },
+});

@@ -1,0 +1,159 @@
+/**
+ * Copies a large collection page by page while the cluster has no slot locks, below feature level 3. The pages go to a key that no client asks for, in the partition of the other one,
+ * whose place that takes at once when it is whole.
+ */
+
+import type { RingcacheError } from "../../../base/errors.ts";
+import { fromNow } from "../../../cache/keyspace/expiry.ts";
+import { noBytes } from "../../../cache/keyspace/limits.ts";
+import { Code, type Operation, ofKey, operation } from "../../../cache/keyspace/operation.ts";
+import { isFailure, type Result } from "../../../cache/keyspace/result.ts";
+import { onlyIfNew } from "../../../cache/operations/types/keys.ts";
+import { Type } from "../../../storage/extension.ts";
+import { type Span, spanOf } from "../../../storage/span.ts";
+import { runTogether } from "../../execution/atomic-batch.ts";
+import type { Call } from "../../execution/call.ts";
+import { additionOf, pageBytes, pageMembers, pagesOf } from "./chunked/pages.ts";
+
+/** If this node dies, what it has copied is gone after so long. */
+const unfinishedMs = 60_000;
+const hasChanged = "TRYAGAIN the collection changed while being copied";
+
+export interface LargeSource {
+  readonly key: Buffer;
+  readonly type: number;
+  /** As `guard` compares it. */
+  readonly versions: readonly number[];
+  /** How long it lives yet, in milliseconds; 0 for ever. */
+  readonly lifeMs: number;
+}
+
+/** False: there was something under the key. Else an error's text, or what a partition could not do. */
+export type Copied = (outcome: boolean | string | RingcacheError) => void;
+
+export class LargeCopy {
+  readonly #call: Call;
+  readonly #from: LargeSource;
+  readonly #to: Buffer;
+  readonly #isNew: boolean;
+  readonly #ended: Copied;
+  readonly #unfinished: Buffer;
+  /** Of a list its rank, else as `scanMembers` has it. */
+  #cursor = 0;
+  #count = 0;
+  #listPage = pageMembers;
+
+  /** `isNew`: only if there is nothing under `to`. */
+  constructor(call: Call, from: LargeSource, to: Buffer, isNew: boolean, ended: Copied) {
+    this.#call = call;
+    this.#from = from;
+    this.#to = to;
+    this.#isNew = isNew;
+    this.#ended = ended;
+    this.#unfinished = unfinishedFor(call, to);
+  }
+
+  begin(): void {
+    const { key, type } = this.#from;
+    const asked = [operation(Code.countMembers, [key], { flags: type }), ofKey(Code.inspect, key)];
+    this.#read(asked, ([count, inspected]) => {
+      this.#count = count as number;
+      const [sizeBytes] = inspected as readonly [number];
+      this.#listPage = Math.max(Math.min(Math.floor((pageBytes / sizeBytes) * this.#count), pageMembers), 1);
+      this.#next();
+    });
+  }
+
+  #next(): void {
+    const { key, type } = this.#from;
+    if (type === Type.list) {
+      const numbers = [this.#cursor, this.#cursor + this.#listPage - 1];
+      this.#read([operation(Code.listRange, [key], { numbers })], ([members]) => {
+        this.#cursor += this.#listPage;
+        this.#store(members as Span, this.#cursor >= this.#count);
+      });
+      return;
+    }
+    const asked = { flags: type, numbers: [this.#cursor, pageMembers], values: [noBytes] };
+    this.#read([operation(Code.scanMembers, [key], asked)], ([page]) => {
+      const [next, members] = page as readonly [number, Span];
+      this.#cursor = next;
+      this.#store(members, next === 0);
+    });
+  }
+
+  /** Of the collection as it was at first. */
+  #read(operations: readonly Operation[], then: (results: readonly Result[]) => void): void {
+    const { key, versions } = this.#from;
+    const isSame = operation(Code.guard, [key], { numbers: [...versions] });
+    this.#run([isSame, ...operations], ([same, ...results]) => {
+      if (same === 1) then(results);
+      else this.#fail(hasChanged);
+    });
+  }
+
+  #run(operations: readonly Operation[], then: (results: readonly Result[]) => void): void {
+    runTogether(this.#call, operations, (error, results) => {
+      const failed = results.find(isFailure);
+      if (error !== undefined) this.#fail(error);
+      else if (failed !== undefined) this.#fail(failed.failure);
+      else then(results);
+    });
+  }
+
+  #store(members: Span, isLast: boolean): void {
+    const { type } = this.#from;
+    const pages = pagesOf(type, spanOf(Buffer.from(members.buffer)));
+    const operations = Array.from(pages, (page) => additionOf({ key: this.#unfinished, type }, page));
+    const next = (i: number): void => {
+      const add = operations[i];
+      if (add === undefined) {
+        if (isLast) this.#finish();
+        else this.#next();
+        return;
+      }
+      const expire = operation(Code.expire, [this.#unfinished], { numbers: [fromNow(unfinishedMs)] });
+      this.#run([add, expire], () => this.#call.work(() => next(i + 1)));
+    };
+    next(0);
+  }
+
+  #finish(): void {
+    const { type, lifeMs } = this.#from;
+    const [unfinished, to] = [this.#unfinished, this.#to];
+    const asked = [
+      ofKey(Code.version, unfinished),
+      operation(Code.countMembers, [unfinished], { flags: type }),
+    ];
+    this.#run(asked, ([versions, count]) => {
+      // It can have been evicted, or somebody has found it.
+      if (count !== this.#count) {
+        this.#fail(hasChanged);
+        return;
+      }
+      const take = [
+        operation(Code.guard, [unfinished], { numbers: [...(versions as readonly number[])] }),
+        operation(Code.expire, [unfinished], { numbers: [lifeMs === 0 ? 0 : fromNow(lifeMs)] }),
+        operation(Code.rename, [unfinished, to], { flags: this.#isNew ? onlyIfNew : 0 }),
+        ofKey(Code.delete, unfinished),
+      ];
+      this.#run(take, ([same, , renamed]) => {
+        if (same === 1) this.#ended(renamed !== 0);
+        else this.#fail(hasChanged);
+      });
+    });
+  }
+
+  #fail(why: string | RingcacheError): void {
+    runTogether(this.#call, [ofKey(Code.delete, this.#unfinished)], () => this.#ended(why));
+  }
+}
+
+/** A key in the same partition. */
+function unfinishedFor({ context: { ring, runtime } }: Call, to: Buffer): Buffer {
+  const name = `ringcache:copy:${Math.floor(runtime.random() * 2 ** 48).toString(16)}`;
+  for (let i = 0; ; i++) {
+    const key = Buffer.from(`${name}:${i}`);
+    if (ring!.partitionFor(key) === ring!.partitionFor(to)) return key;
+  }
+}

@@ -1,0 +1,348 @@
+/** Commands on lists. Those that wait for a member aren't there. */
+
+import { Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
+import { Members } from "../../../cache/keyspace/packed.ts";
+import { isFailure, type Result } from "../../../cache/keyspace/result.ts";
+import { ListFlag } from "../../../cache/operations/types/lists.ts";
+import { Type } from "../../../storage/extension.ts";
+import { integerMin, integerOf } from "../../../storage/integer.ts";
+import type { Span } from "../../../storage/span.ts";
+import { runTogether } from "../../execution/atomic-batch.ts";
+import type { Call } from "../../execution/call.ts";
+import { defineCommands } from "../../execution/command-definition.ts";
+import { type Plan, type Planner, planOfOne } from "../../execution/reply-plan.ts";
+import { writeResult } from "../../execution/write-result.ts";
+import { countedKeys, keyAt } from "../../registry/command-metadata.ts";
+import { notAnInteger, numberOf, syntaxError, wordOf } from "../../resp/numbers.ts";
+import type { ReplyWriter } from "../../resp/writer.ts";
+import { chunked, variadic } from "./chunked/chunked.ts";
+import { listRemovals } from "./chunked/selections.ts";
+import { notInRange, size, writeFirstName, writeMembers } from "./collections.ts";
+import { poppingOfMany } from "./pop-of-many.ts";
+
+const { last, ifPresent, toLast } = ListFlag;
+const notPositive = "ERR value is out of range, must be positive";
+
+const push =
+  (flags: number): Planner =>
+  ([, key, ...values]) =>
+    planOfOne(operation(Code.listPush, [key!], { flags, values }));
+
+/** Its own bytes. */
+function firstOf(found: Span): Buffer | undefined {
+  const members = new Members(Type.list, found);
+  return members.next() ? Buffer.from(members.bytes.subarray(members.nameFrom, members.nameTo)) : undefined;
+}
+
+function pop(command: string, flags: number): Planner {
+  return ([, key, given, ...more]) => {
+    if (more.length > 0) return `ERR wrong number of arguments for '${command}' command`;
+    const count = given === undefined ? 1n : integerOf(given);
+    if (count === undefined || count < 0n) return notPositive;
+    return planOfOne(operation(Code.listTake, [key!], { flags, numbers: [Number(count)] }), (out, result) => {
+      const members = (result as readonly [number, Span] | null)?.[1];
+      if (given !== undefined) writeTaken(out, members, flags);
+      else if (members === undefined) out.null();
+      else writeFirstName(out, members, Type.list);
+    });
+  };
+}
+
+/** In the order in which they were taken. */
+function writeTaken(out: ReplyWriter, members: Span | undefined, flags: number): void {
+  if (members === undefined) out.nullArray();
+  else writeMembers(out, members, Type.list, "name", "array", flags === last);
+}
+
+/** Two ranks follow the key. */
+const ranks =
+  (code: Code, write?: (out: ReplyWriter, result: Result) => void): Planner =>
+  ([, key, from, to]) => {
+    const numbers = [numberOf(from!), numberOf(to!)];
+    if (numbers[0] === undefined || numbers[1] === undefined) return notAnInteger;
+    return planOfOne(operation(code, [key!], { numbers: numbers as number[] }), write);
+  };
+
+/** A rank follows the key, which is looked at first. */
+const rank =
+  (
+    plan: (key: Buffer, rank: number, value?: Buffer) => Plan,
+    writeNothing: (out: ReplyWriter) => void,
+  ): Planner =>
+  ([, key, given, value]) => {
+    const number = numberOf(given!);
+    if (number !== undefined) return plan(key!, number, value);
+    return planOfOne(operation(Code.countMembers, [key!], { flags: Type.list }), (out, count) =>
+      count === 0 ? writeNothing(out) : out.error(notAnInteger),
+    );
+  };
+
+const insert: Planner = ([, key, where, ...values]) => {
+  const word = wordOf(where);
+  if (word !== "BEFORE" && word !== "AFTER") return syntaxError;
+  return planOfOne(operation(Code.listInsert, [key!], { flags: word === "AFTER" ? last : 0, values }));
+};
+
+const remove: Planner = ([, key, given, value]) => {
+  const count = integerOf(given!);
+  if (count === undefined) return notAnInteger;
+  if (count === integerMin) return notInRange;
+  return planOfOne(operation(Code.listRemove, [key!], { numbers: [Number(count)], values: [value!] }));
+};
+
+/** LPOS key value [RANK rank] [COUNT count] [MAXLEN length]. */
+const find: Planner = (args) => {
+  const given = { RANK: 1n, COUNT: undefined as bigint | undefined, MAXLEN: 0n };
+  for (let i = 3; i < args.length; i += 2) {
+    const word = wordOf(args[i]);
+    if ((word !== "RANK" && word !== "COUNT" && word !== "MAXLEN") || args[i + 1] === undefined)
+      return syntaxError;
+    const number = integerOf(args[i + 1]!);
+    if (word !== "RANK" && (number === undefined || number < 0n)) return `ERR ${word} can't be negative`;
+    if (number === undefined) return notAnInteger;
+    if (number === integerMin) return notInRange;
+    if (word === "RANK" && number === 0n) return zeroRank;
+    given[word] = number;
+  }
+  const numbers = [given.RANK, given.COUNT ?? 1n, given.MAXLEN].map(Number);
+  const asked = operation(Code.listFind, [args[1]!], { numbers, values: [args[2]!] });
+  if (given.COUNT !== undefined) return planOfOne(asked);
+  return planOfOne(asked, (out, found) => writeResult(out, (found as readonly number[])[0] ?? null));
+};
+
+const zeroRank =
+  "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list";
+
+/** Of `LEFT` and `RIGHT`; undefined: it is neither. */
+function endOf(argument: Buffer | undefined, flag: number): number | undefined {
+  const word = wordOf(argument);
+  return word === "LEFT" ? 0 : word === "RIGHT" ? flag : undefined;
+}
+
+/** From where to where; undefined if the words say nothing. */
+function directionOf([name, , , from, to]: readonly Buffer[]): number | undefined {
+  if (wordOf(name) === "RPOPLPUSH") return last;
+  const [taken, put] = [endOf(from, last), endOf(to, toLast)];
+  return taken === undefined || put === undefined ? undefined : taken | put;
+}
+
+const move: Planner = (args, _nowMs, ring) => {
+  const [, from, to] = args;
+  const flags = directionOf(args);
+  if (flags === undefined) return syntaxError;
+  if (ring.partitionFor(from!) !== ring.partitionFor(to!)) return undefined;
+  return planOfOne(operation(Code.listMove, [from!, to!], { flags }));
+};
+
+type Then = (results: readonly Result[]) => void;
+
+/** To another partition: it is there before it is taken away. Without locks, somebody else may take it meanwhile: then it is taken back, and the next one is moved. */
+function moveApart(call: Call): void {
+  const [, from, to] = call.args as [Buffer, Buffer, Buffer];
+  const flags = directionOf(call.args)!;
+  const ask = (asked: Operation, then: Then): void =>
+    runTogether(call, [asked], (error, results) => {
+      const failed = results.find(isFailure);
+      if (error !== undefined) call.fail(error);
+      else if (failed !== undefined) call.error(failed.failure);
+      else then(results);
+    });
+  const isLast = (flags & last) !== 0;
+  const end = isLast ? -1 : 0;
+  const next = (): void =>
+    ask(operation(Code.listRange, [from], { numbers: [end, end] }), ([found]) => {
+      const value = firstOf(found as Span);
+      if (value === undefined) {
+        call.null();
+        return;
+      }
+      const removal = (key: Buffer, isFromLast: boolean): Operation =>
+        operation(Code.listRemove, [key], { numbers: [isFromLast ? -1 : 1], values: [value] });
+      const isToLast = (flags & toLast) !== 0;
+      const put = operation(Code.listPush, [to], { flags: isToLast ? last : 0, values: [value] });
+      const pop = operation(Code.listTake, [from], { flags: flags & last, numbers: [1] });
+      ask(put, () =>
+        ask(call.attempt === undefined ? removal(from, isLast) : pop, ([removed]) => {
+          if (removed === 0) ask(removal(to, isToLast), next);
+          else call.bulk(value);
+        }),
+      );
+    });
+  next();
+}
+
+const popOfMany = poppingOfMany({
+  code: Code.listTake,
+  ends: { LEFT: 0, RIGHT: last },
+  write: writeTaken,
+});
+
+export const listCommands = defineCommands("list", {
+  lpush: {
+    summary: "Adds items at a list's head",
+    since: "1.0.0",
+    arity: -3,
+    flags: "write denyoom fast",
+    categories: "write list fast",
+    keys: [keyAt(1, "RW insert")],
+    ...variadic(push(0)),
+  },
+  rpush: {
+    summary: "Adds items at a list's tail",
+    since: "1.0.0",
+    arity: -3,
+    flags: "write denyoom fast",
+    categories: "write list fast",
+    keys: [keyAt(1, "RW insert")],
+    ...variadic(push(last)),
+  },
+  lpushx: {
+    summary: "Like LPUSH, but never creates the list",
+    since: "2.2.0",
+    arity: -3,
+    flags: "write denyoom fast",
+    categories: "write list fast",
+    keys: [keyAt(1, "RW insert")],
+    ...variadic(push(ifPresent)),
+  },
+  rpushx: {
+    summary: "Like RPUSH, but never creates the list",
+    since: "2.2.0",
+    arity: -3,
+    flags: "write denyoom fast",
+    categories: "write list fast",
+    keys: [keyAt(1, "RW insert")],
+    ...variadic(push(last | ifPresent)),
+  },
+  lpop: {
+    summary: "Takes items from a list's head",
+    since: "1.0.0",
+    arity: -2,
+    flags: "write fast",
+    categories: "write list fast",
+    keys: [keyAt(1, "RW access delete")],
+    plan: pop("lpop", 0),
+  },
+  rpop: {
+    summary: "Takes items from a list's tail",
+    since: "1.0.0",
+    arity: -2,
+    flags: "write fast",
+    categories: "write list fast",
+    keys: [keyAt(1, "RW access delete")],
+    plan: pop("rpop", last),
+  },
+  llen: {
+    summary: "Counts a list's items",
+    since: "1.0.0",
+    arity: 2,
+    flags: "readonly fast",
+    categories: "read list fast",
+    keys: [keyAt(1, "RO")],
+    plan: size(Type.list),
+  },
+  lrange: {
+    summary: "Reads the list items between two positions",
+    since: "1.0.0",
+    arity: 4,
+    flags: "readonly",
+    categories: "read list slow",
+    keys: [keyAt(1, "RO access")],
+    plan: ranks(Code.listRange, (out, result) => writeMembers(out, result, Type.list)),
+  },
+  ltrim: {
+    summary: "Keeps only the list items between two positions",
+    since: "1.0.0",
+    arity: 4,
+    flags: "write",
+    categories: "write list slow",
+    keys: [keyAt(1, "RW delete")],
+    plan: ranks(Code.listTrim),
+  },
+  lindex: {
+    summary: "Reads the list item at a position",
+    since: "1.0.0",
+    arity: 3,
+    flags: "readonly",
+    categories: "read list slow",
+    keys: [keyAt(1, "RO access")],
+    plan: rank(
+      (key, at) =>
+        planOfOne(operation(Code.listRange, [key], { numbers: [at, at] }), (out, result) =>
+          writeFirstName(out, result as Span, Type.list),
+        ),
+      (out) => out.null(),
+    ),
+  },
+  lset: {
+    summary: "Replaces the list item at a position",
+    since: "1.0.0",
+    arity: 4,
+    flags: "write denyoom",
+    categories: "write list slow",
+    keys: [keyAt(1, "RW update")],
+    plan: rank(
+      (key, at, value) => planOfOne(operation(Code.listSet, [key], { numbers: [at], values: [value!] })),
+      (out) => out.error("ERR no such key"),
+    ),
+  },
+  linsert: {
+    summary: "Places a list item next to the first occurrence of a pivot",
+    since: "2.2.0",
+    arity: 5,
+    flags: "write denyoom",
+    categories: "write list slow",
+    keys: [keyAt(1, "RW insert")],
+    plan: insert,
+  },
+  lrem: {
+    summary: "Drops occurrences of a value from a list",
+    since: "1.0.0",
+    arity: 4,
+    flags: "write",
+    categories: "write list slow",
+    keys: [keyAt(1, "RW delete")],
+    ...chunked(remove, listRemovals),
+  },
+  lpos: {
+    summary: "Finds the positions of a value in a list",
+    since: "6.0.6",
+    arity: -3,
+    flags: "readonly",
+    categories: "read list slow",
+    keys: [keyAt(1, "RO access")],
+    plan: find,
+  },
+  lmove: {
+    summary: "Transfers an item from either end of one list to either end of another",
+    since: "6.2.0",
+    arity: 5,
+    flags: "write denyoom",
+    categories: "write list slow",
+    keys: [keyAt(1, "RW access delete"), keyAt(2, "RW insert")],
+    runsAlone: true,
+    plan: move,
+    across: moveApart,
+  },
+  rpoplpush: {
+    summary: "Same as LMOVE with RIGHT LEFT",
+    since: "1.2.0",
+    arity: 3,
+    flags: "write denyoom",
+    categories: "write list slow",
+    keys: [keyAt(1, "RW access delete"), keyAt(2, "RW insert")],
+    runsAlone: true,
+    plan: move,
+    across: moveApart,
+  },
+  lmpop: {
+    summary: "Takes items from the first non-empty list of several",
+    since: "7.0.0",
+    arity: -4,
+    flags: "write movablekeys",
+    categories: "write list slow",
+    keys: [countedKeys(1, "RW access delete")],
+    runsAlone: true,
+    ...popOfMany,
+  },
+});

@@ -1,0 +1,87 @@
+/** MGET of keys in several slots, which needn't be read at once: in one message to each node that owns some of them. */
+import { batchOperationsMax } from "../../../cache/keyspace/limits.ts";
+import { Code } from "../../../cache/keyspace/operation.ts";
+import { kept, type Result } from "../../../cache/keyspace/result.ts";
+import type { Listener } from "../../../cache/protocol/answers.ts";
+import type { Batch } from "../../../cache/routing/batch.ts";
+import { Span } from "../../../storage/span.ts";
+import { isAtOnce } from "../../execution/by-partition.ts";
+import type { Call, Handler } from "../../execution/call.ts";
+import { writeValue } from "../../execution/write-result.ts";
+
+/** Of the values that are read so. */
+const valuesBytesMax = 8 * 1024 * 1024;
+
+/** `piecemeal` carries out what is too much for that, or has to wait. */
+export function mgetOr(piecemeal: Handler): Handler {
+  return (call) => {
+    const { args, context } = call;
+    const batch =
+      call.attempt !== undefined || args.length > batchOperationsMax || isAtOnce(args)
+        ? undefined
+        : context.reads;
+    if (batch === undefined) piecemeal(call);
+    else new Values(call, piecemeal).read(batch);
+  };
+}
+
+class Values implements Listener {
+  readonly #call: Call;
+  readonly #piecemeal: Handler;
+  readonly #results: Result[];
+  #sizeBytes = 0;
+  /** The last one is that all have been asked for. */
+  #left: number;
+  #isVoid = false;
+
+  constructor(call: Call, piecemeal: Handler) {
+    this.#call = call;
+    this.#piecemeal = piecemeal;
+    this.#results = new Array<Result>(call.args.length - 1).fill(null);
+    this.#left = call.args.length;
+  }
+
+  read(batch: Batch): void {
+    const { args } = this.#call;
+    for (let i = 1; i < args.length; i++) batch.add(Code.get, args[i]!, 0, args[i]!.length);
+    if (!batch.read(this)) this.#isVoid = true;
+    this.#end();
+  }
+
+  done(number: number, result: Result): void {
+    const sizeBytes = result instanceof Span ? result.length : 0;
+    if (this.#sizeBytes + sizeBytes > valuesBytesMax) this.#isVoid = true;
+    if (!this.#isVoid) {
+      this.#results[number] = kept(result);
+      this.#hold(sizeBytes);
+    }
+    this.#end();
+  }
+
+  failed(): void {
+    this.elsewhere();
+  }
+
+  elsewhere(): void {
+    this.#isVoid = true;
+    this.#end();
+  }
+
+  #hold(sizeBytes: number): void {
+    this.#sizeBytes += sizeBytes;
+    this.#call.hold(sizeBytes);
+  }
+
+  #end(): void {
+    if (--this.#left > 0) return;
+    this.#hold(-this.#sizeBytes);
+    if (this.#isVoid) {
+      this.#piecemeal(this.#call);
+      return;
+    }
+    const { out } = this.#call;
+    out.array(this.#results.length);
+    for (const result of this.#results) writeValue(out, result);
+    this.#call.end();
+  }
+}

@@ -1,0 +1,198 @@
+/** RENAME and COPY: in one partition an operation; from one partition to another the entry is read, written there and, for a RENAME, removed if it is still the same. */
+
+import { fromNow } from "../../../cache/keyspace/expiry.ts";
+import { Code, type Operation, ofKey, operation, setOf } from "../../../cache/keyspace/operation.ts";
+import { isFailure, type Result } from "../../../cache/keyspace/result.ts";
+import { collectionsLevel } from "../../../cache/operations/table.ts";
+import { foundOf, putOf, storedOf } from "../../../cache/operations/types/entries.ts";
+import { SetFlag } from "../../../cache/operations/types/strings.ts";
+import { Flag, isLarge, typeOf } from "../../../storage/extension.ts";
+import type { Span } from "../../../storage/span.ts";
+import { runTogether } from "../../execution/atomic-batch.ts";
+import type { Call, Handler } from "../../execution/call.ts";
+import { defineCommands } from "../../execution/command-definition.ts";
+import { type Plan, type Planner, planOfOne } from "../../execution/reply-plan.ts";
+import { ask, labelled, runSteps, type Steps } from "../../execution/steps.ts";
+import { keyAt } from "../../registry/command-metadata.ts";
+import { parseDatabase } from "../../registry/stored-keys.ts";
+import { syntaxError, wordOf } from "../../resp/numbers.ts";
+import { type Collection, countMembers, type Destination, eachPage, replacing } from "./chunked/pages.ts";
+import { LargeCopy } from "./large-copy.ts";
+
+/** Undefined if the keys are in several partitions. */
+function ofTwo(
+  code: Code,
+  [, from, to]: readonly Buffer[],
+  flag: boolean,
+  ring: Parameters<Planner>[2],
+): Plan | undefined {
+  if (ring.partitionFor(from!) !== ring.partitionFor(to!)) return undefined;
+  return planOfOne(operation(code, [from!, to!], { flags: flag ? 1 : 0 }));
+}
+
+/** COPY's options, or an error's text. */
+function copyOptions(args: readonly Buffer[]): { replaces: boolean } | string {
+  let replaces = false;
+  for (let i = 3; i < args.length; i++) {
+    const word = wordOf(args[i]);
+    if (word === "REPLACE") replaces = true;
+    else if (word === "DB" && args[i + 1] !== undefined) {
+      // `storedArgs` has applied it to the destination.
+      const database = parseDatabase(args[++i]!);
+      if (typeof database === "string") return database;
+    } else return syntaxError;
+  }
+  if (args[1]!.equals(args[2]!)) return "ERR source and destination objects are the same";
+  return { replaces };
+}
+
+/** How an entry is read, and stored again with all that it has. */
+interface Way {
+  readonly read: readonly Code[];
+  /** Undefined: there was none. */
+  write(results: readonly Result[], to: Buffer, onlyIfNew: boolean): Operation | undefined;
+  wasWritten(result: Result): boolean;
+}
+
+const wayOfAll: Way = {
+  read: [Code.find],
+  write([result], to, onlyIfNew) {
+    const found = foundOf(result!);
+    if (found === undefined || found.isStale || (found.flags & Flag.nothing) !== 0) return undefined;
+    const { lifeMs, value, tags } = found;
+    return putOf(to, Buffer.from(value), {
+      ...found,
+      tags: tags.map((tag) => Buffer.from(tag)),
+      expiry: lifeMs === 0 ? 0 : fromNow(lifeMs),
+      ...(onlyIfNew && { if: "absent" }),
+    });
+  },
+  wasWritten: (result) => storedOf(result).stored,
+};
+
+/** While members may be of a release that knows strings only. */
+const wayOfStrings: Way = {
+  read: [Code.get, Code.expiry],
+  write([value, ttlMs], to, onlyIfNew) {
+    if (value === null) return undefined;
+    const expiry = Number(ttlMs) > 0 ? fromNow(Number(ttlMs)) : 0;
+    return setOf(to, Buffer.from((value as Span).buffer), expiry, onlyIfNew ? SetFlag.ifAbsent : 0);
+  },
+  wasWritten: (result) => result !== null,
+};
+
+/** Under locks. Returns whether the destination was written. */
+function* copyPages(call: Call, source: Collection, to: Destination, onlyIfNew: boolean): Steps<boolean> {
+  if (onlyIfNew && (yield* ask(ofKey(Code.exists, to.key))) === 1) return false;
+  yield* eachPage(call, source, yield* ask<number>(countMembers(source)), replacing(to));
+  return true;
+}
+
+function moveApart(keepsSource: boolean, onlyIfNew: (call: Call) => boolean): Handler {
+  return (call) => {
+    const [, from, to] = call.args as [Buffer, Buffer, Buffer];
+    const isNew = onlyIfNew(call);
+    const way = (call.context.ring?.featureLevel ?? 0) >= collectionsLevel ? wayOfAll : wayOfStrings;
+    const end = (): void => (keepsSource || isNew ? call.integer(1) : call.ok());
+    const notification = keepsSource ? "copy_to" : "rename_to";
+    const read = [Code.version, ...way.read].map((code) => ofKey(code, from));
+    runTogether(call, read, (error, [versions, ...results]) => {
+      if (error !== undefined) {
+        call.fail(error);
+        return;
+      }
+      const numbers = versions as readonly number[];
+      const removeSource = (): void => {
+        const remove = [
+          operation(Code.guard, [from], { numbers }),
+          ...labelled(call, ofKey(Code.delete, from), ["", "rename_from"]),
+        ];
+        runTogether(call, remove, (lost) => (lost === undefined ? end() : call.fail(lost)));
+      };
+      const ended = (wasWritten: boolean): void => {
+        if (!wasWritten) call.integer(0);
+        else if (keepsSource) end();
+        else removeSource();
+      };
+      const found = way === wayOfAll ? foundOf(results[0]!) : undefined;
+      if (found !== undefined && isLarge(found.flags)) {
+        const source = { key: from, type: typeOf(found.flags), versions: numbers, lifeMs: found.lifeMs };
+        if (call.attempt !== undefined) {
+          const destination = {
+            key: to,
+            type: source.type,
+            notification,
+            expiry: found.lifeMs && fromNow(found.lifeMs),
+          };
+          runSteps(call, copyPages(call, source, destination, isNew), ended);
+          return;
+        }
+        new LargeCopy(call, source, to, isNew, (outcome) => {
+          if (typeof outcome === "boolean") ended(outcome);
+          else if (typeof outcome === "string") call.error(outcome);
+          else call.fail(outcome);
+        }).begin();
+        return;
+      }
+      const write = way.write(results, to, isNew);
+      if (write === undefined) {
+        if (keepsSource) call.integer(0);
+        else call.error("ERR no such key");
+        return;
+      }
+      runTogether(call, labelled(call, write, [notification, "del"]), (failure, [written]) => {
+        if (failure !== undefined) call.fail(failure);
+        else if (isFailure(written!)) call.error(written.failure);
+        else ended(way.wasWritten(written!));
+      });
+    });
+  };
+}
+
+const copyApart = moveApart(true, (call) => {
+  const options = copyOptions(call.args);
+  return typeof options === "string" || !options.replaces;
+});
+
+const planCopy: Planner = (args, _nowMs, ring) => {
+  const options = copyOptions(args);
+  if (typeof options === "string") return options;
+  const plan = ofTwo(Code.copy, args, options.replaces, ring);
+  return plan && { ...plan, mayEscalate: true };
+};
+
+export const moveCommands = defineCommands("generic", {
+  rename: {
+    summary: "Moves a value to another name, replacing what is there",
+    since: "1.0.0",
+    arity: 3,
+    flags: "write",
+    categories: "keyspace write slow",
+    keys: [keyAt(1, "RW access delete"), keyAt(2, "OW update")],
+    runsAlone: true,
+    plan: (args, _nowMs, ring) => ofTwo(Code.rename, args, false, ring),
+    across: moveApart(false, () => false),
+  },
+  renamenx: {
+    summary: "Moves a value to another name unless that name is taken",
+    since: "1.0.0",
+    arity: 3,
+    flags: "write fast",
+    categories: "keyspace write fast",
+    keys: [keyAt(1, "RW access delete"), keyAt(2, "OW insert")],
+    runsAlone: true,
+    plan: (args, _nowMs, ring) => ofTwo(Code.rename, args, true, ring),
+    across: moveApart(false, () => true),
+  },
+  copy: {
+    summary: "Duplicates a value and its TTL under another name",
+    since: "6.2.0",
+    arity: -3,
+    flags: "write denyoom",
+    categories: "keyspace write slow",
+    keys: [keyAt(1, "RO access"), keyAt(2, "OW update")],
+    runsAlone: true,
+    plan: planCopy,
+    across: copyApart,
+  },
+});

@@ -1,0 +1,85 @@
+/** LMPOP and ZMPOP: count key [key ...] end [COUNT count]. They take members from the first of these collections that is there. */
+import { type Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
+import { isOverLimit, type Result } from "../../../cache/keyspace/result.ts";
+import { touchedMax } from "../../../cache/operations/types/large.ts";
+import { clientKey } from "../../../storage/databases.ts";
+import { integerOf } from "../../../storage/integer.ts";
+import type { Span } from "../../../storage/span.ts";
+import type { Handler } from "../../execution/call.ts";
+import { type Planner, planOfOne } from "../../execution/reply-plan.ts";
+import { checked, stepwise } from "../../execution/steps.ts";
+import { syntaxError, wordOf } from "../../resp/numbers.ts";
+import type { ReplyWriter } from "../../resp/writer.ts";
+import { type Chunking, escalating } from "./chunked/chunked.ts";
+
+interface Popping {
+  /** Of an operation on several keys, with the flags of an end and how many are taken. */
+  readonly code: Code;
+  /** By word: from which end, as the operation's flags. */
+  readonly ends: Readonly<Record<string, number>>;
+  /** Takes over when the operation on one key exceeds a limit. */
+  readonly inChunks?: Chunking["execute"];
+  write(out: ReplyWriter, members: Span, flags: number): void;
+}
+
+interface Asked {
+  readonly keys: readonly Buffer[];
+  readonly flags: number;
+  readonly count: number;
+}
+
+export function poppingOfMany(popping: Popping): { readonly plan: Planner; readonly across: Handler } {
+  const takeOf = ({ keys, flags, count }: Asked): Operation =>
+    operation(popping.code, keys, { flags, numbers: [count] });
+  const write = (out: ReplyWriter, { keys, flags }: Asked, result: Result): void => {
+    if (result === null) {
+      out.nullArray();
+      return;
+    }
+    const [which, members] = result as readonly [number, Span];
+    out.array(2);
+    out.bulk(clientKey(keys[which]!));
+    popping.write(out, members, flags);
+  };
+  return {
+    plan: (args, _nowMs, ring) => {
+      const asked = read(args, popping.ends);
+      if (typeof asked === "string") return asked;
+      const { keys } = asked;
+      if (keys.some((key) => ring.partitionFor(key) !== ring.partitionFor(keys[0]!))) return undefined;
+      const plan = planOfOne(takeOf(asked), (out, result) => write(out, asked, result));
+      return keys.length > 1 || asked.count > touchedMax ? escalating(plan, ring) : plan;
+    },
+    // From several partitions: one collection after the other is looked at.
+    across: stepwise(function* (call) {
+      const asked = read(call.args, popping.ends) as Asked;
+      for (const key of asked.keys) {
+        const one = { ...asked, keys: [key] };
+        let result = yield takeOf(one);
+        if (result === null) continue;
+        if (isOverLimit(result) && call.attempt !== undefined && popping.inChunks !== undefined) {
+          result = yield* popping.inChunks(takeOf(one), call);
+        }
+        yield* checked(result);
+        write(call.out, one, result);
+        return;
+      }
+      call.out.nullArray();
+    }),
+  };
+}
+
+function read(args: readonly Buffer[], ends: Popping["ends"]): Asked | string {
+  const keyCount = integerOf(args[1]!);
+  if (keyCount === undefined || keyCount < 1n) return "ERR numkeys should be greater than 0";
+  if (keyCount > args.length - 3) return syntaxError;
+  const [end, word, given, ...more] = args.slice(2 + Number(keyCount));
+  const flags = ends[wordOf(end)];
+  if (flags === undefined) return syntaxError;
+  const keys = args.slice(2, 2 + Number(keyCount));
+  if (word === undefined) return { keys, flags, count: 1 };
+  if (wordOf(word) !== "COUNT" || given === undefined) return syntaxError;
+  const count = integerOf(given);
+  if (count === undefined || count < 1n) return "ERR count should be greater than 0";
+  return more.length > 0 ? syntaxError : { keys, flags, count: Number(count) };
+}

@@ -1,0 +1,419 @@
+/** Commands on values. */
+
+import type { RingcacheError } from "../../../base/errors.ts";
+import { fromNow } from "../../../cache/keyspace/expiry.ts";
+import { Code, type Operation, ofKey, operation, setOf } from "../../../cache/keyspace/operation.ts";
+import { isFailure } from "../../../cache/keyspace/result.ts";
+import { setEachLevel } from "../../../cache/operations/table.ts";
+import { boundedNumber, deltaOf, SetFlag } from "../../../cache/operations/types/strings.ts";
+import { integerMin, integerOf, smallIntegerAt } from "../../../storage/integer.ts";
+import { ByPartition, isAtOnce, sumOf } from "../../execution/by-partition.ts";
+import type { Call } from "../../execution/call.ts";
+import { runEach } from "../../execution/chunked-operations.ts";
+import { defineCommands } from "../../execution/command-definition.ts";
+import { forEachKey } from "../../execution/operation-list.ts";
+import { executePlan, type Planner, planOfOne } from "../../execution/reply-plan.ts";
+import { writeResult } from "../../execution/write-result.ts";
+import { keyAt, keysFrom } from "../../registry/command-metadata.ts";
+import {
+  expiryOf,
+  floatOf,
+  notAFloat,
+  notAnInteger,
+  numberOf,
+  syntaxError,
+  wordOf,
+} from "../../resp/numbers.ts";
+import { mgetOr } from "./mget.ts";
+
+/** Units of an expiry's options, and whether what is given is a time to live. */
+const expiryOptions: Readonly<Record<string, readonly [unitMs: 1 | 1_000, isFromNow: boolean]>> = {
+  EX: [1_000, true],
+  PX: [1, true],
+  EXAT: [1_000, false],
+  PXAT: [1, false],
+};
+
+/** A positive time, or an error's text. */
+function positiveExpiry(
+  bytes: Buffer,
+  [unitMs, isFromNow]: readonly [1 | 1_000, boolean],
+  command: string,
+  nowMs: number,
+): number | string {
+  const amount = integerOf(bytes);
+  if (amount === undefined) return notAnInteger;
+  const expiresAtMs = amount <= 0n ? undefined : expiryOf(amount, unitMs, isFromNow, nowMs);
+  return expiresAtMs ?? `ERR invalid expire time in '${command}' command`;
+}
+
+/** An expiry as it was asked for: the last one counts, but they are all of one kind. */
+interface GivenExpiry {
+  readonly word: string;
+  readonly bytes: Buffer;
+}
+
+const set: Planner = (args, nowMs) => {
+  let flags = 0;
+  let expiry: GivenExpiry | undefined;
+  for (let i = 3; i < args.length; i++) {
+    const word = wordOf(args[i]);
+    const next = args[i + 1];
+    if (word === "NX" && (flags & SetFlag.ifPresent) === 0) flags |= SetFlag.ifAbsent;
+    else if (word === "XX" && (flags & SetFlag.ifAbsent) === 0) flags |= SetFlag.ifPresent;
+    else if (word === "GET") flags |= SetFlag.get;
+    else if (word === "KEEPTTL" && expiry === undefined) flags |= SetFlag.keepExpiry;
+    else if (mayFollow(expiry, word, next) && (flags & SetFlag.keepExpiry) === 0) {
+      expiry = { word, bytes: next! };
+      i++;
+    } else return syntaxError;
+  }
+  const expiresAtMs =
+    expiry === undefined ? 0 : positiveExpiry(expiry.bytes, expiryOptions[expiry.word]!, "set", nowMs);
+  if (typeof expiresAtMs === "string") return expiresAtMs;
+  return planOfOne(setOf(args[1]!, args[2]!, expiresAtMs, flags));
+};
+
+function mayFollow(before: GivenExpiry | undefined, word: string, next: Buffer | undefined): boolean {
+  const isExpiry = expiryOptions[word] !== undefined && next !== undefined;
+  return isExpiry && (before === undefined || before.word === word);
+}
+
+const setWithTtl =
+  (command: string, unitMs: 1 | 1_000): Planner =>
+  ([, key, ttl, value], nowMs) => {
+    const expiresAtMs = positiveExpiry(ttl!, [unitMs, true], command, nowMs);
+    return typeof expiresAtMs === "string" ? expiresAtMs : planOfOne(setOf(key!, value!, expiresAtMs));
+  };
+
+const getex: Planner = (args, nowMs) => {
+  const key = args[1]!;
+  let expiry: GivenExpiry | undefined;
+  let persists = false;
+  for (let i = 2; i < args.length; i++) {
+    const word = wordOf(args[i]);
+    const next = args[i + 1];
+    if (word === "PERSIST" && expiry === undefined) persists = true;
+    else if (!persists && mayFollow(expiry, word, next)) {
+      expiry = { word, bytes: next! };
+      i++;
+    } else return syntaxError;
+  }
+  const expireAt = (at: number): Operation => operation(Code.getExpire, [key], { numbers: [at] });
+  if (persists) return planOfOne(expireAt(0));
+  if (expiry === undefined) return planOfOne(ofKey(Code.get, key));
+  const expiresAtMs = positiveExpiry(expiry.bytes, expiryOptions[expiry.word]!, "getex", nowMs);
+  if (typeof expiresAtMs === "number") return planOfOne(expireAt(expiresAtMs));
+  // The key is looked at first.
+  return planOfOne(ofKey(Code.get, key), (out, found) =>
+    found === null ? out.null() : out.error(expiresAtMs),
+  );
+};
+
+const add =
+  (sign: 1n | -1n): Planner =>
+  ([, key, by]) => {
+    const small = by === undefined ? 1 : smallIntegerAt(by, 0, by.length);
+    // Nothing is taken from 0: there is no -0.
+    if (!Number.isNaN(small))
+      return planOfOne(operation(Code.add, [key!], { numbers: [sign === 1n ? small : 0 - small] }));
+    const delta = integerOf(by!);
+    if (delta === undefined) return notAnInteger;
+    if (sign === -1n && delta === integerMin) return "ERR decrement would overflow";
+    return planOfOne(operation(Code.add, [key!], deltaOf(sign * delta)));
+  };
+
+/** For commands whose arguments are pairs of key and value: one operation on all of them, or on those at some places. */
+function ofPairs(code: Code, args: readonly Buffer[], places?: readonly number[]): Operation {
+  const keys: Buffer[] = [];
+  const values: Buffer[] = [];
+  const add = (i: number): void => {
+    keys.push(args[i]!);
+    values.push(args[i + 1]!);
+  };
+  if (places !== undefined) places.forEach(add);
+  else for (let i = 1; i < args.length; i += 2) add(i);
+  return operation(code, keys, { values });
+}
+
+const mset: Planner = (args, _nowMs, ring) => {
+  if (args.length % 2 === 0) return "ERR wrong number of arguments for 'mset' command";
+  if (ring.featureLevel >= setEachLevel) {
+    return isAtOnce(args, 2) ? planOfOne(ofPairs(Code.setEach, args)) : undefined;
+  }
+  return {
+    operations: forEachKey(args, setOf, 2),
+    reply: (out, results) => {
+      const failed = results.find(isFailure);
+      if (failed === undefined) out.ok();
+      else writeResult(out, failed);
+    },
+  };
+};
+
+/** Sets the keys of a request, wherever they are. */
+function setApart(call: Call, ended: (error: RingcacheError | undefined) => void): void {
+  const { args, context } = call;
+  const isKnown = (context.ring?.featureLevel ?? setEachLevel) >= setEachLevel;
+  if (!isKnown) runEach(call, forEachKey(args, setOf, 2), ended);
+  else new ByPartition(call, 2, (places) => ofPairs(Code.setEach, args, places), ended).begin();
+}
+
+const msetApart = (call: Call): void =>
+  setApart(call, (error) => (error === undefined ? call.ok() : call.fail(error)));
+
+const msetnx: Planner = (args) => {
+  if (args.length % 2 === 0) return "ERR wrong number of arguments for 'msetnx' command";
+  return isAtOnce(args, 2) ? planOfOne(ofPairs(Code.setAll, args)) : undefined;
+};
+
+/** Keys of several slots: first whether any of them is there, then they are set. */
+function msetnxApart(call: Call): void {
+  const { args } = call;
+  const exist = (places: readonly number[]): Operation =>
+    operation(
+      Code.exists,
+      places.map((i) => args[i]!),
+    );
+  new ByPartition(call, 2, exist, (error, counts) => {
+    if (error !== undefined) call.fail(error);
+    else if (sumOf(counts) > 0) call.integer(0);
+    else setApart(call, (failed) => (failed === undefined ? call.integer(1) : call.fail(failed)));
+  }).begin();
+}
+
+const getrange: Planner = ([, key, from, to]) => {
+  const [first, last] = [numberOf(from!), numberOf(to!)];
+  if (first === undefined || last === undefined) return notAnInteger;
+  return planOfOne(operation(Code.getRange, [key!], { numbers: [first, last] }));
+};
+
+const setrange: Planner = ([, key, offset, value]) => {
+  const place = numberOf(offset!);
+  if (place === undefined) return notAnInteger;
+  if (place < 0) return "ERR offset is out of range";
+  const numbers = [boundedNumber(place)];
+  return planOfOne(operation(Code.setRange, [key!], { numbers, values: [value!] }));
+};
+
+const mget: Planner = (args) => ({
+  operations: forEachKey(args, (key) => ofKey(Code.get, key)),
+  reply: "values",
+});
+
+export const stringCommands = defineCommands("string", {
+  get: {
+    summary: "Reads a string",
+    since: "1.0.0",
+    arity: 2,
+    flags: "readonly fast",
+    categories: "read string fast",
+    keys: [keyAt(1, "RO access")],
+    plan: ([, key]) => planOfOne(ofKey(Code.get, key!)),
+    decoder: { code: Code.get },
+  },
+  set: {
+    summary: "Writes a string, optionally with a TTL or a condition",
+    since: "1.0.0",
+    arity: -3,
+    flags: "write denyoom",
+    categories: "write string slow",
+    keys: [keyAt(1, "RW access update variable_flags")],
+    plan: set,
+    decoder: { code: Code.set, values: 1, takesTtl: true },
+  },
+  setex: {
+    summary: "Writes a string with a TTL in seconds",
+    since: "2.0.0",
+    arity: 4,
+    flags: "write denyoom",
+    categories: "write string slow",
+    keys: [keyAt(1, "OW update")],
+    plan: setWithTtl("setex", 1_000),
+    decoder: { code: Code.set, values: 1, hasAmount: true, sign: fromNow(1_000) },
+  },
+  psetex: {
+    summary: "Writes a string with a TTL in milliseconds",
+    since: "2.6.0",
+    arity: 4,
+    flags: "write denyoom",
+    categories: "write string slow",
+    keys: [keyAt(1, "OW update")],
+    plan: setWithTtl("psetex", 1),
+    decoder: { code: Code.set, values: 1, hasAmount: true, sign: fromNow(1) },
+  },
+  setnx: {
+    summary: "Writes a string unless the key is present",
+    since: "1.0.0",
+    arity: 3,
+    flags: "write denyoom fast",
+    categories: "write string fast",
+    keys: [keyAt(1, "OW insert")],
+    plan: ([, key, value]) =>
+      planOfOne(setOf(key!, value!, 0, SetFlag.ifAbsent), (out, result) =>
+        out.integer(result === null ? 0 : 1),
+      ),
+  },
+  getset: {
+    summary: "Swaps a string for a new one and replies with the previous one",
+    since: "1.0.0",
+    arity: 3,
+    flags: "write denyoom fast",
+    categories: "write string fast",
+    keys: [keyAt(1, "RW access update")],
+    plan: ([, key, value]) => planOfOne(setOf(key!, value!, 0, SetFlag.get)),
+  },
+  getdel: {
+    summary: "Reads a string and removes it atomically",
+    since: "6.2.0",
+    arity: 2,
+    flags: "write fast",
+    categories: "write string fast",
+    keys: [keyAt(1, "RW access delete")],
+    plan: ([, key]) => planOfOne(ofKey(Code.getDelete, key!)),
+  },
+  getex: {
+    summary: "Reads a string and can change or clear its TTL",
+    since: "6.2.0",
+    arity: -2,
+    flags: "write fast",
+    categories: "write string fast",
+    keys: [keyAt(1, "RW access update")],
+    plan: getex,
+  },
+  mget: {
+    summary: "Reads several strings",
+    since: "1.0.0",
+    arity: -2,
+    flags: "readonly fast",
+    categories: "read string fast",
+    tips: "request_policy:multi_shard",
+    keys: [keysFrom(1, "RO access")],
+    plan: mget,
+    handle: mgetOr((call) => executePlan(call, mget)),
+    decoder: { code: Code.get, repeats: true },
+  },
+  mset: {
+    summary: "Writes several strings",
+    since: "1.0.1",
+    arity: -3,
+    flags: "write denyoom",
+    categories: "write string slow",
+    tips: "request_policy:multi_shard response_policy:all_succeeded",
+    keys: [keysFrom(1, "OW update", 2)],
+    plan: mset,
+    across: msetApart,
+    isolation: "bulk",
+    decoder: { code: Code.set, values: 1, repeats: true },
+  },
+  msetnx: {
+    summary: "Writes several strings unless any of the keys is present",
+    since: "1.0.1",
+    arity: -3,
+    flags: "write denyoom",
+    categories: "write string slow",
+    tips: "request_policy:multi_shard response_policy:agg_min",
+    keys: [keysFrom(1, "OW insert", 2)],
+    runsAlone: true,
+    plan: msetnx,
+    across: msetnxApart,
+  },
+  append: {
+    summary: "Extends a string at its end and replies with the new length",
+    since: "2.0.0",
+    arity: 3,
+    flags: "write denyoom fast",
+    categories: "write string fast",
+    keys: [keyAt(1, "RW insert")],
+    plan: ([, key, tail]) => planOfOne(operation(Code.append, [key!], { values: [tail!] })),
+  },
+  strlen: {
+    summary: "Measures a string in bytes",
+    since: "2.2.0",
+    arity: 2,
+    flags: "readonly fast",
+    categories: "read string fast",
+    keys: [keyAt(1, "RO")],
+    plan: ([, key]) => planOfOne(ofKey(Code.length, key!)),
+  },
+  getrange: {
+    summary: "Reads the bytes of a string between two offsets",
+    since: "2.4.0",
+    arity: 4,
+    flags: "readonly",
+    categories: "read string slow",
+    keys: [keyAt(1, "RO access")],
+    plan: getrange,
+  },
+  substr: {
+    summary: "Older name of GETRANGE",
+    since: "1.0.0",
+    arity: 4,
+    flags: "readonly",
+    categories: "read string slow",
+    keys: [keyAt(1, "RO access")],
+    plan: getrange,
+  },
+  setrange: {
+    summary: "Writes bytes into a string at a position, padding with zeros",
+    since: "2.2.0",
+    arity: 4,
+    flags: "write denyoom",
+    categories: "write string slow",
+    keys: [keyAt(1, "RW update")],
+    plan: setrange,
+  },
+  incr: {
+    summary: "Adds 1 to a counter",
+    since: "1.0.0",
+    arity: 2,
+    flags: "write denyoom fast",
+    categories: "write string fast",
+    keys: [keyAt(1, "RW access update")],
+    plan: add(1n),
+    decoder: { code: Code.add, sign: 1 },
+  },
+  decr: {
+    summary: "Subtracts 1 from a counter",
+    since: "1.0.0",
+    arity: 2,
+    flags: "write denyoom fast",
+    categories: "write string fast",
+    keys: [keyAt(1, "RW access update")],
+    plan: add(-1n),
+    decoder: { code: Code.add, sign: -1 },
+  },
+  incrby: {
+    summary: "Adds an integer to a counter",
+    since: "1.0.0",
+    arity: 3,
+    flags: "write denyoom fast",
+    categories: "write string fast",
+    keys: [keyAt(1, "RW access update")],
+    plan: add(1n),
+    decoder: { code: Code.add, sign: 1, hasAmount: true },
+  },
+  decrby: {
+    summary: "Subtracts an integer from a counter",
+    since: "1.0.0",
+    arity: 3,
+    flags: "write denyoom fast",
+    categories: "write string fast",
+    keys: [keyAt(1, "RW access update")],
+    plan: add(-1n),
+    decoder: { code: Code.add, sign: -1, hasAmount: true },
+  },
+  incrbyfloat: {
+    summary: "Adds a decimal number to a counter",
+    since: "2.6.0",
+    arity: 3,
+    flags: "write denyoom fast",
+    categories: "write string fast",
+    keys: [keyAt(1, "RW access update")],
+    plan: ([, key, by]) => {
+      if (!Number.isNaN(floatOf(by!))) return planOfOne(operation(Code.addFloat, [key!], { values: [by!] }));
+      // The key is looked at first.
+      return planOfOne(ofKey(Code.length, key!), (out) => out.error(notAFloat));
+    },
+  },
+});

@@ -1,0 +1,127 @@
+/**
+ * Keyspace notifications: clients of any node that have subscribed to `__keyspace@DB__:KEY` or `__keyevent@DB__:EVENT` hear what becomes of entries, wherever they are. Each node watches
+ * all owners, and tells its own clients.
+ */
+
+import { messageOf } from "../../../base/errors.ts";
+import { ChangeKind } from "../../../cache/watches/change.ts";
+import { clientKey, databaseCount, databaseOf } from "../../../storage/databases.ts";
+import type { RedisContext } from "../../execution/context.ts";
+import type { Session } from "../../execution/session.ts";
+
+/** The letters of `notify-keyspace-events` that mean something here, with the events that each stands for. */
+const classes: Readonly<Record<string, RegExp>> = {
+  g: /^(del|expire|persist|rename_from|rename_to|move_from|move_to|copy_to|restore)$/,
+  $: /^(set|setrange|append|incrby|incrbyfloat)$/,
+  l: /^([lr](push|pop)|lset|linsert|lrem|ltrim)$/,
+  h: /^h/,
+  s: /^s(add|rem|pop|unionstore|interstore|diffstore)$/,
+  z: /^z/,
+  x: /^expired$/,
+  e: /^evicted$/,
+};
+/** Stands for all of the above, and for those of types that aren't there. */
+const all = "g$lshzxetd";
+
+/** As CONFIG GET tells it. */
+export function normalized(letters: string): string {
+  const given = new Set(letters.replace("A", all));
+  const isAll = [...all].every((letter) => given.has(letter));
+  const kinds = isAll ? "A" : [...all].filter((letter) => given.has(letter)).join("");
+  return `${kinds}${given.has("K") ? "K" : ""}${given.has("E") ? "E" : ""}`;
+}
+
+/** Meanwhile the owners keep what happens, up to their bound. */
+const waitingMax = 1_024;
+
+/** This node's subscribers. */
+interface Hub {
+  /** By name, one character for each byte. */
+  readonly channels: ReadonlyMap<string, unknown>;
+  readonly patterns: ReadonlyMap<string, unknown>;
+  /** Messages that not all of them have yet. */
+  readonly waiting: number;
+  deliver(channel: Buffer, message: Buffer, isShard: boolean): void;
+}
+
+export class Notifications {
+  /** Normalized; empty: nobody is told anything. */
+  readonly letters: string;
+  readonly #context: RedisContext;
+  readonly #wanted: readonly RegExp[];
+  readonly #hub: Hub;
+  #begun: Promise<void> | undefined;
+
+  constructor(letters: string, context: RedisContext, hub: Hub) {
+    this.letters = normalized(letters);
+    this.#context = context;
+    this.#hub = hub;
+    this.#wanted = [...this.letters.replace("A", all)].flatMap((letter) => classes[letter] ?? []);
+  }
+
+  get isOn(): boolean {
+    return this.#wanted.length > 0 && /[KE]/.test(this.letters) && this.#context.ring !== undefined;
+  }
+
+  /** Resolves when whatever happens from then on is told. A node without subscribers needn't know. */
+  begin(): Promise<void> {
+    this.#begun ??= new Promise((resolve) => void this.#listen(resolve));
+    return this.#begun;
+  }
+
+  async #listen(begun: () => void): Promise<void> {
+    try {
+      const watcher = this.#context.door.watchKeys({ prefix: "", events: true });
+      for (let change = await watcher.next(); change !== undefined; change = await watcher.next()) {
+        // Redis tells nobody what they have missed either.
+        if (change.kind === ChangeKind.gap) begun();
+        else if (change.event !== undefined) this.#tell(change.name, change.event);
+        while (this.#hub.waiting > waitingMax) {
+          await new Promise<void>((resolve) => this.#context.runtime.soon(resolve));
+        }
+      }
+    } catch (error) {
+      const { log } = this.#context;
+      log.warn(
+        { event: "notifications-ended", error: messageOf(error) },
+        "keyspace notifications stopped until the next subscription",
+      );
+    }
+    this.#begun = undefined;
+    begun();
+  }
+
+  #tell(key: string, event: string): void {
+    if (!this.#wanted.some((events) => events.test(event))) return;
+    const stored = Buffer.from(key, "latin1");
+    const name = clientKey(stored);
+    const { keyspace, keyevent } = channelPrefixes[databaseOf(stored)]!;
+    const what = Buffer.from(event);
+    if (this.letters.includes("K")) this.#deliver(Buffer.concat([keyspace, name]), what);
+    if (this.letters.includes("E")) this.#deliver(Buffer.concat([keyevent, what]), name);
+  }
+
+  #deliver(channel: Buffer, message: Buffer): void {
+    const { channels, patterns } = this.#hub;
+    if (patterns.size === 0 && !channels.has(channel.toString("latin1"))) return;
+    this.#hub.deliver(channel, message, false);
+  }
+}
+
+const channelPrefixes = Array.from({ length: databaseCount }, (_, database) => ({
+  keyspace: Buffer.from(`__keyspace@${database}__:`),
+  keyevent: Buffer.from(`__keyevent@${database}__:`),
+}));
+const channelPrefixBytesMax = channelPrefixes.at(-1)!.keyspace.length;
+
+/** Those who may hear the message: what becomes of a key is only for who may use it. */
+export function hearersOf(
+  subscribers: Iterable<Session>,
+  channel: Buffer,
+  message: Buffer,
+): Iterable<Session> {
+  const prefix = /^__key(space|event)@\d+__:/.exec(channel.toString("latin1", 0, channelPrefixBytesMax));
+  if (prefix === null) return subscribers;
+  const key = prefix[1] === "space" ? channel.subarray(prefix[0].length) : message;
+  return [...subscribers].filter(({ user }) => user?.mayUse(key) === true);
+}

@@ -1,0 +1,66 @@
+/** What nodes tell each other about who subscribes to what. */
+
+import type { Scheduler } from "../../../base/scheduler.ts";
+import { globOf, globWork } from "../../../cache/operations/types/glob.ts";
+
+export const countMethod = "redis.subscriptions";
+/** A node that doesn't answer within this is left out. */
+export const answerMsMax = 500;
+/** Of the names in another node's answer: further ones are left out. */
+export const namesBytesMax = 1024 * 1024;
+/** Names that are looked at in one piece, and how much it may take to hold them against a pattern: a fraction of a millisecond. */
+const namesAtOnce = 1_024;
+const workMax = 256 * 1024;
+
+/** `shards`: those that belong to a slot. */
+export type Channels = "channels" | "shards";
+
+/** Names are latin-1: a character for each byte. */
+export type Question =
+  | { readonly about: "channels"; readonly of: Channels; readonly like: string }
+  | { readonly about: "subscribers"; readonly of: Channels; readonly names: readonly string[] }
+  | { readonly about: "patterns" };
+
+/** Names, or how many subscribers each channel has that was asked for. */
+export type Counts = readonly (string | number)[];
+
+type Topics = ReadonlyMap<string, { readonly subscribers: ReadonlySet<unknown> }>;
+
+/** Looks at many names in pieces. */
+export async function answer(
+  topics: Readonly<Record<Channels | "patterns", Topics>>,
+  question: Question,
+  scheduler: Scheduler,
+  bytesMax: number = Number.POSITIVE_INFINITY,
+): Promise<Counts> {
+  if (question.about === "patterns") return find(topics.patterns, "", scheduler, bytesMax);
+  const channels = topics[question.of];
+  if (question.about === "channels") return find(channels, question.like, scheduler, bytesMax);
+  return question.names.map((name) => channels.get(name)?.subscribers.size ?? 0);
+}
+
+/** One that is given up and made again meanwhile may be named twice. */
+function find(topics: Topics, like: string, scheduler: Scheduler, bytesMax: number): Promise<string[]> {
+  const pattern = Buffer.from(like, "latin1");
+  const matches = globOf(pattern);
+  const names = topics.keys();
+  const found: string[] = [];
+  let leftBytes = bytesMax;
+  const isOver = (): boolean => {
+    let work = 0;
+    for (let i = 0; i < namesAtOnce && work < workMax; i++) {
+      const { done, value: name } = names.next();
+      if (done === true) return true;
+      work += globWork(pattern, name.length);
+      if (!matches(Buffer.from(name, "latin1"))) continue;
+      leftBytes -= name.length;
+      if (leftBytes < 0) return true;
+      found.push(name);
+    }
+    return false;
+  };
+  return new Promise((resolve, reject) => {
+    const goOn = (): void => scheduler.run(found, () => (isOver() ? resolve(found) : goOn()), reject);
+    goOn();
+  });
+}

@@ -1,0 +1,169 @@
+/**
+ * Executes a queued transaction: as one atomic batch if it fits in one partition, otherwise under slot locks. Commands
+ * that touch no data, such as PUBLISH, run after the commit.
+ */
+import { RingcacheError } from "../../../base/errors.ts";
+import { mutants } from "../../../base/mutants.ts";
+import { Code, operation } from "../../../cache/keyspace/operation.ts";
+import { isLimitError, isOverScriptLimit, kept, type Result } from "../../../cache/keyspace/result.ts";
+import { refusalOf } from "../../../cache/protocol/refusals.ts";
+import { runTogether } from "../../execution/atomic-batch.ts";
+import type { Call } from "../../execution/call.ts";
+import { eachResult, isOneSlot, ofOnePartition } from "../../execution/chunked-operations.ts";
+import { isolate, transactionsOf } from "../../execution/isolation.ts";
+import { joined, type OperationList } from "../../execution/operation-list.ts";
+import { type Plan, planOf } from "../../execution/reply-plan.ts";
+import { PlanWriter } from "../../execution/reply-plan-writer.ts";
+import type { Queued } from "../../execution/session.ts";
+import type { CommandSpec } from "../../registry/command-table.ts";
+import { dataCommands } from "../data/data-commands.ts";
+import type { WatchedKeys } from "./watched-keys.ts";
+
+/** About a millisecond's work. */
+const plannedAtOnce = 1_024;
+const atomic = operation(Code.atomic, []);
+
+/** Consecutive plans, which are executed together; or a request for its handler. A string is an error reply. */
+type Step = (Plan | string)[] | Queued;
+/** Gives the writer the results of the operations, and ends it. */
+type Feed = (part: Call, operations: OperationList, replies: PlanWriter) => void;
+
+export class Exec {
+  readonly #call: Call;
+  readonly #queued: readonly Queued[];
+  readonly #watched: WatchedKeys;
+  /** By position in the queue; undefined: the request has no plan. */
+  readonly #plans: (Plan | string | undefined)[] = [];
+  /** The feature level is checked once per command. */
+  readonly #hasLocks: boolean;
+
+  constructor(call: Call, queued: readonly Queued[], watched: WatchedKeys) {
+    this.#call = call;
+    this.#queued = queued;
+    this.#watched = watched;
+    this.#hasLocks = transactionsOf(call.context) !== undefined;
+  }
+
+  /** Plans the requests in chunks, then executes them. */
+  start(): void {
+    const call = this.#call;
+    const plans = this.#plans;
+    for (const { spec, args } of this.#queued.slice(plans.length, plans.length + plannedAtOnce)) {
+      const planner = dataCommands[spec.name]?.plan;
+      const plan = planner && planOf(call, planner, args);
+      if (typeof plan === "string" && isLimitError(plan)) {
+        call.error(plan);
+        return;
+      }
+      plans.push(plan);
+    }
+    if (plans.length < this.#queued.length) call.work(() => this.start());
+    else if (this.#queued.some(({ spec }, i) => plans[i] === undefined && !isDeferred(spec)))
+      this.#underLocks();
+    else this.#asBatch();
+  }
+
+  #asBatch(): void {
+    const call = this.#call;
+    const guards = this.#watched.guards();
+    const together = ofOnePartition(call, joined([guards, operationsOf(this.#plans)]));
+    if (together === undefined) {
+      this.#underLocks();
+      return;
+    }
+    const { operations, isCut } = together;
+    const tooLarge = (): void => {
+      if (this.#hasLocks || !isOneSlot(operations)) this.#underLocks();
+      else call.fail(new RingcacheError("OPERATION_TOO_LARGE", refusalOf("OPERATION_TOO_LARGE", "")));
+    };
+    const markers = this.#hasLocks ? [atomic] : [];
+    const first = markers.length + guards.length;
+    if (isCut) tooLarge();
+    else if (operations.length === 0) this.#replyWith([]);
+    else {
+      runTogether(call, [...markers, ...operations], (error, results) => {
+        const cause = results[1] ?? null;
+        if (results[0] === 0 && isOverScriptLimit(cause)) call.error(cause.failure);
+        else if (error?.code === "OPERATION_TOO_LARGE" || (this.#hasLocks && results[0] === 0)) tooLarge();
+        else if (error !== undefined) call.fail(error);
+        else if (results.slice(0, first).some((result) => result !== 1)) abort(call);
+        else this.#replyWith(results.slice(first));
+      });
+    }
+  }
+
+  #replyWith(results: readonly Result[]): void {
+    const steps = this.#steps(() => true);
+    const stable = steps.length > 1 ? results.map(kept) : results;
+    let next = 0;
+    this.#run(this.#call, steps, (_part, { length }, replies) => {
+      for (let i = 0; i < length; i++) replies.next(stable[next++]!);
+      replies.end(undefined);
+    });
+  }
+
+  #underLocks(): void {
+    const watched = this.#watched;
+    const steps = this.#steps((plan) => plan.mayEscalate !== true);
+    const execute: Feed = (part, operations, replies) =>
+      eachResult(
+        part,
+        operations,
+        (result) => replies.next(result),
+        (error) => replies.end(error),
+      );
+    const handler = (call: Call): void =>
+      watched.check(call, (isUnchanged) => (isUnchanged ? this.#run(call, steps, execute) : abort(call)));
+    const isolation = watched.size > 0 ? "strict" : "bulk";
+    if (mutants.execWithoutLocks) handler(this.#call);
+    else isolate(this.#call, { isolation, requests: this.#queued, watched: watched.keys(), handler });
+  }
+
+  /** Counts the calls of the requests that bypass their handlers. */
+  #steps(mayJoin: (plan: Plan) => boolean): Step[] {
+    const steps: Step[] = [];
+    for (const [i, request] of this.#queued.entries()) {
+      const plan = this.#plans[i];
+      const last = steps.at(-1);
+      if (plan === undefined || (typeof plan === "object" && !mayJoin(plan))) steps.push(request);
+      else {
+        this.#call.context.counts.of(request.spec.name).calls++;
+        if (Array.isArray(last)) last.push(plan);
+        else steps.push([plan]);
+      }
+    }
+    return steps;
+  }
+
+  #run(call: Call, steps: readonly Step[], feed: Feed): void {
+    const [first] = steps;
+    if (steps.length === 1 && Array.isArray(first)) {
+      feed(call, operationsOf(first), new PlanWriter(call, first, "array"));
+      return;
+    }
+    call.out.array(this.#queued.length);
+    call.inSteps(steps, (part, step) => {
+      if (Array.isArray(step)) feed(part, operationsOf(step), new PlanWriter(part, step, "items"));
+      else if (part.attempt === undefined || !isDeferred(step.spec)) part.handle(step);
+      else {
+        part.attempt.defer((later) => later.handle(step));
+        part.end();
+      }
+    });
+  }
+}
+
+/** SCRIPT keeps its place, because a later EVALSHA may depend on it. */
+function isDeferred({ hasKeys, coversKeyspace, group }: CommandSpec): boolean {
+  return !hasKeys && !coversKeyspace && group !== "scripting";
+}
+
+function operationsOf(plans: readonly (Plan | string | undefined)[]): OperationList {
+  return joined(plans.flatMap((plan) => (typeof plan === "object" ? [plan.operations] : [])));
+}
+
+/** A watched key has changed. */
+function abort(call: Call): void {
+  call.out.nullArray();
+  call.end();
+}

@@ -1,0 +1,132 @@
+/** From a request to its command, and what stands in its way, in Redis's order of checks and Redis's words. */
+import { everybody } from "../../users/user.ts";
+import type { CommandCounts } from "../registry/command-counts.ts";
+import type { CommandSpec, CommandTable } from "../registry/command-table.ts";
+import { keyPositions, positionsOf } from "../registry/key-positions.ts";
+import { keysRefusal } from "../registry/stored-keys.ts";
+import type { RequestParser } from "../resp/parser.ts";
+import { clusterRefusal } from "./cluster-refusal.ts";
+import { databaseRefusal, hasDatabases } from "./database.ts";
+import { permissionRefusal } from "./permission.ts";
+import type { Session } from "./session.ts";
+
+/** Of a request that isn't long. */
+export const argumentsMax = 64;
+/** Of a name or an argument in an error. */
+const quotedMax = 128;
+
+/** The command, or the subcommand of one that has some; or an error's text in latin1. `counts`: where it is counted that one was refused. */
+export function commandOf(
+  commands: CommandTable,
+  args: readonly Buffer[],
+  counts?: CommandCounts,
+): CommandSpec | string {
+  const command = commands.find(args[0]!);
+  if (command === undefined) return unknownCommand(args);
+  if (command.subcommands.length === 0 || args.length === 1) return withArity(command, args, counts);
+  const subcommand = commands.named(`${command.name}|${args[1]!.toString("latin1").toLowerCase()}`);
+  if (subcommand?.isServed === true) return withArity(subcommand, args, counts);
+  return `ERR unknown subcommand '${quoted(args[1]!, quotedMax)}'. Try ${args[0]!.toString("latin1").toUpperCase()} HELP.`;
+}
+
+/**
+ * Whether {@link reasonAgainst} can object only to a data command's keys. Then requests join a batch unchecked, because the
+ * batch hands back any whose keys are invalid or belong to another master.
+ */
+export function isUnrestricted({
+  user,
+  authenticated,
+  isMisplaced,
+  subscriptions,
+  protocol,
+}: Session): boolean {
+  return authenticated && user!.hasAllEntries && !isMisplaced && (subscriptions === 0 || protocol === 3);
+}
+
+/** Whether the parsed request of a restricted session may join a batch. If not, it is dispatched alone, and refused there. */
+export function isAdmitted(session: Session, parser: RequestParser): boolean {
+  if (parser.argc > argumentsMax) return false;
+  const args = parser.args();
+  const spec = commandOf(session.context.commands, args);
+  return typeof spec !== "string" && spec.hasKeys && reasonAgainst(session, spec, args) === undefined;
+}
+
+/**
+ * Closes the connection if a browser sends this: a web page could make one send requests here, with commands in their bodies. Redis, too,
+ * closes such a session.
+ */
+export function endsHttp(session: Session, name: Buffer): boolean {
+  const isOfHttp =
+    (name.length === 4 || name.length === 5) && /^(post|host:)$/i.test(name.toString("latin1"));
+  if (!isOfHttp) return false;
+  session.context.log.warn(
+    { event: "redis-http", client: session.id },
+    "rejected an HTTP request on the Redis port",
+  );
+  session.destroy();
+  return true;
+}
+
+function withArity(spec: CommandSpec, args: readonly Buffer[], counts?: CommandCounts): CommandSpec | string {
+  const { arity, isServed } = spec;
+  const fits = arity > 0 ? args.length === arity : args.length >= -arity;
+  if (fits && isServed) return spec;
+  if (counts !== undefined) counts.of(spec.name).rejected++;
+  return `ERR wrong number of arguments for '${spec.name}' command`;
+}
+
+function unknownCommand(args: readonly Buffer[]): string {
+  let list = "";
+  for (let i = 1; i < args.length && list.length < quotedMax; i++) {
+    list += `'${quoted(args[i]!, quotedMax - list.length)}' `;
+  }
+  return `ERR unknown command '${quoted(args[0]!, quotedMax)}', with args beginning with: ${list}`;
+}
+
+/** As C prints a string: up to a zero byte. */
+function quoted(bytes: Buffer, max: number): string {
+  const text = bytes.toString("latin1", 0, max);
+  const zero = text.indexOf("\0");
+  return zero === -1 ? text : text.slice(0, zero);
+}
+
+/** Why the connection may not have this carried out now: an error's text, or undefined. */
+export function refusal(session: Session, spec: CommandSpec, args: readonly Buffer[]): string | undefined {
+  const reason = reasonAgainst(session, spec, args);
+  if (reason !== undefined) session.context.counts.of(spec.name).rejected++;
+  return reason;
+}
+
+/** The admission check. */
+function reasonAgainst(session: Session, spec: CommandSpec, args: readonly Buffer[]): string | undefined {
+  if (!session.authenticated && !spec.needsNoAuth) return "NOAUTH Authentication required.";
+  const { user } = session;
+  if (user !== undefined && user !== everybody) {
+    const forbidden = permissionRefusal(user, spec, args);
+    if (forbidden !== undefined) return forbidden;
+  }
+  const otherDatabase = databaseRefusal(session, spec, args);
+  if (otherDatabase !== undefined) return otherDatabase;
+  if (session.transaction !== undefined && spec.flags.has("no_multi")) {
+    return "ERR Command not allowed inside a transaction";
+  }
+  if (spec.hasKeys) {
+    const refused = keysRefusal(spec, args, hasDatabases(session.context));
+    if (refused !== undefined) return refused;
+    if (session.isClusterAware) {
+      const keys = (keyPositions(spec, args) ?? []).map((i) => args[i]!);
+      const elsewhere = clusterRefusal(session.context, keys);
+      if (elsewhere !== undefined) return elsewhere;
+    }
+  }
+  if (session.isClusterAware && spec.channelSpec !== undefined) {
+    const channels = positionsOf(spec.channelSpec, args)!.map((i) => args[i]!);
+    const elsewhere = clusterRefusal(session.context, channels);
+    if (elsewhere !== undefined) return elsewhere;
+  }
+  if (session.subscriptions > 0 && session.protocol === 2 && !spec.runsSubscribed) {
+    const name = spec.name;
+    return `ERR Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`;
+  }
+  return undefined;
+}

@@ -1,0 +1,134 @@
+/** Where slot locks meet other APIs, slow clients, size and memory limits, and older releases. */
+import { once } from "node:events";
+import { connect } from "node:net";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { holdLocks } from "../../../tests/support/held-locks.ts";
+import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
+import { encode } from "../../../tests/support/redis-resp.ts";
+import { systemRuntime as runtime } from "../../base/runtime.ts";
+import { Code, ofKey, setOf } from "../../cache/keyspace/operation.ts";
+import type { CacheNode } from "../../cache/node.ts";
+import { levelOf } from "../../cache/protocol/wire.ts";
+import { WaitingRoom } from "../../cache/routing/waiting-room.ts";
+import type { NodeConfig } from "../../config/config.ts";
+import { thisRelease } from "../../config/release.ts";
+import { startHttp } from "../../http/server.ts";
+import { silentLog as log } from "../../telemetry/log.ts";
+
+const mib = 1024 ** 2;
+
+async function start(config: Partial<NodeConfig> = {}, size = 2): Promise<MemoryCluster> {
+  // No lock ends by itself during a test.
+  const cluster = await MemoryCluster.start(
+    { partitions: 8, leaseMs: 600_000, requestDeadlineMs: 60_000, ...config },
+    size,
+  );
+  onTestFinished(() => cluster.close());
+  return cluster;
+}
+
+function keyOf({ ring }: CacheNode): string {
+  return [..."abcdefghijklmnopqrstuvwxyz"].find((key) => ring.serves(ring.partitionFor(key)))!;
+}
+
+test("HTTP reads and writes wait for a lock", async () => {
+  const node = (await start({}, 1)).nodes[0]!;
+  const http = await startHttp({
+    host: "127.0.0.1",
+    port: 0,
+    door: node,
+    log,
+    runtime,
+    limits: { closeGraceMs: 0 },
+  });
+  onTestFinished(() => http.close());
+  const queued = vi.spyOn(WaitingRoom.prototype, "enter");
+  onTestFinished(() => queued.mockRestore());
+  const held = await holdLocks(node, "a", "b");
+  const url = `http://127.0.0.1:${http.port}`;
+  const got = fetch(`${url}/get?key=a`);
+  const body = JSON.stringify({ key: "b", value: "x" });
+  const set = fetch(`${url}/set`, { method: "POST", headers: { "content-type": "application/json" }, body });
+  await expect.poll(() => queued.mock.calls.length).toBeGreaterThanOrEqual(2);
+  await held.execute(setOf(Buffer.from("a"), Buffer.from("committed"), 0));
+  expect(await held.execute(ofKey(Code.get, Buffer.from("b")))).toBeNull();
+  held.release();
+  expect([await (await got).text(), (await set).status]).toEqual([expect.stringContaining("committed"), 200]);
+});
+
+test.each([24, 48])("a client that doesn't read a reply of %i MiB holds no lock", async (count) => {
+  const cluster = await start();
+  const client = cluster.client(1);
+  await client.set("a", Buffer.alloc(mib));
+  const reads = Array.from({ length: count }, () => ["GET", "a"]);
+  const socket = connect(cluster.servers[0]!.port, "127.0.0.1").pause();
+  onTestFinished(() => void socket.destroy());
+  await once(socket, "connect");
+  socket.write(Buffer.concat([["MULTI"], ["INCR", "b"], ...reads, ["INCR", "c"], ["EXEC"]].map(encode)));
+  await expect.poll(() => client.get("b")).toBe("1");
+  expect(await client.mset("{a}other", 1, "{b}other", 1)).toBe("OK");
+  socket.destroy();
+  await expect.poll(() => client.mget("b", "c")).toEqual(["1", "1"]);
+});
+
+test("an MSET changes nothing if one of its nodes is out of memory", async () => {
+  const cluster = await start({ backups: 0, eviction: "none", maxMemoryBytes: 4 * mib });
+  const [free, full] = cluster.nodes.map(keyOf) as [string, string];
+  const client = cluster.client();
+  await client.set(free, "old", "EX", 1_000);
+  await client.set(`{${full}}filler`, Buffer.alloc(5 * mib));
+  await expect(client.mset(free, "new", `{${free}}added`, "new", full, "new")).rejects.toThrow(
+    /^OOM .*'maxmemory'\.$/,
+  );
+  expect(await client.mget(free, `{${free}}added`, full)).toEqual(["old", null, null]);
+  expect(await client.ttl(free)).toBeGreaterThan(0);
+  await expect(
+    client
+      .multi()
+      .flushall()
+      .set(`{${full}}filler`, Buffer.alloc(5 * mib))
+      .dbsize()
+      .set(full, "x")
+      .exec(),
+  ).rejects.toThrow(/^OOM .* may /);
+});
+
+test.each([
+  { keys: 8_000, valueBytes: 1, isLocked: true },
+  { keys: 16_000, valueBytes: 1, isLocked: false },
+  { keys: 33, valueBytes: mib, isLocked: false },
+])(
+  "MSET and MULTI of $keys values of $valueBytes bytes take locks: $isLocked",
+  async ({ keys, valueBytes, isLocked }) => {
+    const cluster = await start({}, 1);
+    const client = cluster.client();
+    const locking = vi.spyOn(cluster.nodes[0]!.transactions, "run");
+    const pairs = (prefix: string) =>
+      Array.from({ length: keys }, (_, i) => [`${prefix}:${i}`, Buffer.alloc(valueBytes)]);
+    await client.mset(pairs("mset").flat());
+    await client.multi(pairs("multi").map((pair) => ["set", ...pair])).exec();
+    expect([await client.dbsize(), locking.mock.calls.length]).toEqual([2 * keys, isLocked ? 2 : 0]);
+  },
+);
+
+test("below feature level 3, commands across slots use no new operation", async () => {
+  const cluster = await start({}, 0);
+  await cluster.join({ ...thisRelease, release: "0.2.0", level: 2 });
+  const node = await cluster.join();
+  const executed = vi.spyOn(node, "execute");
+  const locking = vi.spyOn(node.transactions, "send");
+  const client = cluster.client(1);
+  await client.mset("a", 1, "b", 2);
+  await client.rename("a", "c");
+  for (const key of ["{missing}same", "other"]) {
+    await client.watch("missing");
+    expect(await client.multi().incr(key).publish("channel", "x").exec()).toEqual([
+      [null, 1],
+      [null, 0],
+    ]);
+  }
+  expect(await client.mget("a", "b", "c")).toEqual([null, "2", "1"]);
+  await client.flushall();
+  expect(Math.max(...executed.mock.calls.map(([request]) => levelOf(request)))).toBe(2);
+  expect(locking).not.toHaveBeenCalled();
+});

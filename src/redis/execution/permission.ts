@@ -1,0 +1,47 @@
+/** What a user may have carried out, in Redis's words. */
+import type { User } from "../../users/user.ts";
+import type { CommandSpec } from "../registry/command-table.ts";
+import { keyPositions } from "../registry/key-positions.ts";
+
+export const otherKeys = "NOPERM this user has no permissions to access one of the keys used as arguments";
+const otherChannels = "NOPERM this user has no permissions to access one of the channels used as arguments";
+
+const tooMany = "ERR too many keys or channels in one request for a restricted user";
+/** Of all names of a request; see `User.work`. It takes some milliseconds. */
+const workMax = 1024 * 1024;
+
+/** Why the user may not have this carried out: an error's text, or undefined. */
+export function permissionRefusal(
+  user: User,
+  spec: CommandSpec,
+  args: readonly Buffer[],
+): string | undefined {
+  if (!user.is(spec.role)) return `NOPERM this user has no permissions to run the '${spec.name}' command`;
+  if (!user.hasAllKeys) {
+    if (spec.needsAllKeys) return otherKeys;
+    const refused = spec.hasKeys ? keysRefusal(user, keyPositions(spec, args), args) : undefined;
+    if (refused !== undefined) return refused;
+  }
+  if (spec.hears === "none" || user.hasAllChannels) return undefined;
+  if (args.length * user.work > workMax) return tooMany;
+  return mayHear(user, spec, args) ? undefined : otherChannels;
+}
+
+/** `positions` undefined: the number of keys isn't valid. */
+function keysRefusal(
+  user: User,
+  positions: readonly number[] | undefined,
+  args: readonly Buffer[],
+): string | undefined {
+  if (positions === undefined) return otherKeys;
+  if (positions.length * user.work > workMax) return tooMany;
+  return positions.every((i) => user.mayUse(args[i]!)) ? undefined : otherKeys;
+}
+
+function mayHear(user: User, { hears }: CommandSpec, args: readonly Buffer[]): boolean {
+  if (hears === "first") return user.mayHear(args[1]!);
+  const names = args.slice(1);
+  return hears === "all"
+    ? names.every((name) => user.mayHear(name))
+    : names.every((name) => user.mayHearAll(name));
+}

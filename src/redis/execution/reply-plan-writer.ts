@@ -1,0 +1,90 @@
+/** Writes the replies of requests from the results of their operations, as these come. */
+
+import type { RingcacheError } from "../../base/errors.ts";
+import { kept, type Result } from "../../cache/keyspace/result.ts";
+import { errorText } from "../resp/error-text.ts";
+import type { Call } from "./call.ts";
+import type { Plan } from "./reply-plan.ts";
+import { writeValue, writeWhole } from "./write-result.ts";
+
+/** The reply is that of one plan, an array of the plans' replies, or some items of an array whose header is written. */
+type Form = "one" | "array" | "items";
+
+export class PlanWriter {
+  readonly #call: Call;
+  /** A string is an error's text. */
+  readonly #plans: readonly (Plan | string)[];
+  readonly #form: Form;
+  #hasBegun = false;
+  /** Whose reply is next, how many of its results have come, and those of them that wait for the others. */
+  #at = 0;
+  #count = 0;
+  #results: Result[] = [];
+
+  constructor(call: Call, plans: readonly (Plan | string)[], form: Form) {
+    this.#call = call;
+    this.#plans = plans;
+    this.#form = form;
+  }
+
+  /** The next operation's result, valid during the call. */
+  next(result: Result): void {
+    this.#begin();
+    const { operations, reply } = this.#plans[this.#at] as Plan;
+    const { out } = this.#call;
+    this.#count++;
+    if (reply === "values") {
+      if (this.#count === 1) out.array(operations.length);
+      writeValue(out, result);
+    } else this.#results.push(result);
+    if (this.#count === operations.length) this.#finish();
+  }
+
+  /** There are no more; `error`: because of it. What is written already can't be taken back: the error stands in place of the rest. */
+  end(error: RingcacheError | undefined): void {
+    if (error !== undefined && !this.#hasBegun && this.#form !== "items") {
+      this.#call.fail(error);
+      return;
+    }
+    this.#begin();
+    if (error !== undefined) this.#fill(errorText(error, this.#call.session.isClusterAware));
+    this.#call.end();
+  }
+
+  #begin(): void {
+    if (this.#hasBegun) return;
+    this.#hasBegun = true;
+    if (this.#form === "array") this.#call.out.array(this.#plans.length);
+    this.#skip();
+  }
+
+  #finish(): void {
+    const { reply, after } = this.#plans[this.#at] as Plan;
+    if (reply !== "values") writeWhole(this.#call, (out) => reply(out, this.#results));
+    if (after !== undefined) {
+      const results = this.#results.map(kept);
+      this.#call.afterCommit(() => after(this.#call, results));
+    }
+    this.#at++;
+    this.#count = 0;
+    this.#results = [];
+    this.#skip();
+  }
+
+  /** Replies that need no results. */
+  #skip(): void {
+    for (let plan = this.#plans[this.#at]; typeof plan === "string"; plan = this.#plans[++this.#at]) {
+      this.#call.out.error(plan);
+    }
+  }
+
+  #fill(text: string): void {
+    const { out } = this.#call;
+    for (; this.#at < this.#plans.length; this.#at++, this.#count = 0) {
+      const plan = this.#plans[this.#at]!;
+      const isHalfWritten = typeof plan !== "string" && plan.reply === "values" && this.#count > 0;
+      const missing = isHalfWritten ? plan.operations.length - this.#count : 1;
+      for (let i = 0; i < missing; i++) out.error(text);
+    }
+  }
+}

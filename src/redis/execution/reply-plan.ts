@@ -1,0 +1,107 @@
+/**
+ * What a request comes down to, apart from its connection: operations, each on keys of one partition, and a reply made of their results. So
+ * a request can be carried out by itself or, between MULTI and EXEC, together with others.
+ */
+
+import type { Runtime } from "../../base/runtime.ts";
+import type { Operation } from "../../cache/keyspace/operation.ts";
+import { isFailure, isOverLimit, type Result } from "../../cache/keyspace/result.ts";
+import { thisRelease } from "../../config/release.ts";
+import type { RingView } from "../cluster/ring-view.ts";
+import type { ReplyWriter } from "../resp/writer.ts";
+import type { Call, Handler } from "./call.ts";
+import { eachResult } from "./chunked-operations.ts";
+import type { OperationList } from "./operation-list.ts";
+import { PlanWriter } from "./reply-plan-writer.ts";
+import type { Session } from "./session.ts";
+import { type Target, writeResult, writeWhole } from "./write-result.ts";
+
+export interface Plan {
+  readonly operations: OperationList;
+  /** Writes one whole reply. `values`: it is an array of all results, written as they come; what isn't a string counts as missing. */
+  readonly reply: ((out: ReplyWriter, results: readonly Result[]) => void) | "values";
+  /**
+   * Its one operation may exceed a limit, depending on the data. It has then changed nothing, and the command's `across`
+   * handler takes over. Later requests for its keys wait for it.
+   */
+  readonly mayEscalate?: true;
+  /** What else comes of it, once the reply is written. Of one with the reply `values` nothing. */
+  readonly after?: (call: Call, results: readonly Result[]) => void;
+}
+
+/**
+ * The plan of a request, or an error's text; undefined if it needs several partitions one after the other, and so has none. `nowMs`:
+ * milliseconds since 1970. `session` is absent for a script's commands at the owner.
+ */
+export type Planner = (
+  args: readonly Buffer[],
+  nowMs: number,
+  ring: Pick<RingView, "partitionFor" | "featureLevel">,
+  runtime: Pick<Runtime, "random">,
+  session?: Session,
+) => Plan | string | undefined;
+
+/** Until the node has joined, nothing can be carried out. */
+const noRing = { partitionFor: () => 0, featureLevel: thisRelease.level };
+
+export function planOf(
+  client: Call | Session,
+  planner: Planner,
+  args: readonly Buffer[],
+): ReturnType<Planner> {
+  const session = "session" in client ? client.session : client;
+  const { ring = noRing, runtime } = session.context;
+  return planner(args, runtime.wallMs(), ring, runtime, session);
+}
+
+/** `across` executes a request that has no plan. */
+export function executePlan(call: Call, planner: Planner, across?: Handler): void {
+  const plan = planOf(call, planner, call.args);
+  if (plan === undefined) {
+    across!(call);
+    return;
+  }
+  if (typeof plan === "string") {
+    call.error(plan);
+    return;
+  }
+  if (plan.mayEscalate === true) {
+    call.isMultiStep = true;
+    call.execute(plan.operations.at(0)!, (error, result) => {
+      if (error?.code === "OPERATION_TOO_LARGE" || isOverLimit(result)) return across!(call);
+      const replies = new PlanWriter(call, [plan], "one");
+      if (error === undefined) replies.next(result);
+      replies.end(error);
+    });
+    return;
+  }
+  if (plan.reply === writeFirst && plan.after === undefined && plan.operations.length === 1) {
+    call.execute(plan.operations.at(0)!, call.onResult);
+    return;
+  }
+  const replies = new PlanWriter(call, [plan], "one");
+  eachResult(
+    call,
+    plan.operations,
+    (result) => replies.next(result),
+    (error) => replies.end(error),
+  );
+}
+
+/** Writes the reply of a plan of one operation, from its result. */
+export function writeReply(to: Target, { reply }: Plan, result: Result): void {
+  if (reply === writeFirst || reply === "values") writeResult(to.out, result);
+  else writeWhole(to, (out) => reply(out, [result]));
+}
+
+function writeFirst(out: ReplyWriter, results: readonly Result[]): void {
+  writeResult(out, results[0]!);
+}
+
+/** The plan of one operation; `reply` writes what it results in, if that isn't the reply itself. That it failed is. */
+export function planOfOne(operation: Operation, reply?: (out: ReplyWriter, result: Result) => void): Plan {
+  if (reply === undefined) return { operations: [operation], reply: writeFirst };
+  const write: Plan["reply"] = (out, [result]) =>
+    isFailure(result!) ? out.error(result.failure) : reply(out, result!);
+  return { operations: [operation], reply: write };
+}

@@ -1,0 +1,25 @@
+/** Records Redis commands in the node's slow log. */
+import { slowKeyOf } from "../../cache/reports/slow-operations.ts";
+import { formatEnd } from "../../net/addresses.ts";
+import type { Span } from "../../storage/span.ts";
+import type { Session } from "./session.ts";
+
+export function slowThresholdMs({ context }: Session): number {
+  return context.door.slowLog?.thresholdMs ?? Number.POSITIVE_INFINITY;
+}
+
+/** `stored`: the command's first key. */
+export function logSlow(
+  session: Session,
+  command: string,
+  stored: Span | undefined,
+  durationMs: number,
+): void {
+  const { context, socket, name } = session;
+  const { key, database = session.database } = slowKeyOf(stored);
+  const client = formatEnd(socket.remoteAddress, socket.remotePort);
+  context.door.slowLog?.add(
+    { interface: "redis", command, database, key, client, clientName: name },
+    durationMs,
+  );
+}

@@ -1,0 +1,83 @@
+/** Writes what operations result in as replies. */
+
+import { messageOf, type RingcacheError } from "../../base/errors.ts";
+import { isWrongType, ok, type Result } from "../../cache/keyspace/result.ts";
+import { Span } from "../../storage/span.ts";
+import { errorText } from "../resp/error-text.ts";
+import type { ReplyWriter } from "../resp/writer.ts";
+import type { RedisContext } from "./context.ts";
+
+/** An operation's result as a whole reply. `stays`: its bytes are as they are until the reply is sent. */
+export function writeResult(out: ReplyWriter, result: Result, stays = false): void {
+  // The most common ones first.
+  if (result === ok) out.ok();
+  else if (result === null) out.null();
+  else if (result instanceof Span) {
+    if (result.isOwn) out.ownBulk(result.buffer);
+    else if (stays) out.sharedBulk(result.buffer);
+    else out.bulkOf(result.bytes, result.from, result.to);
+  } else if (typeof result === "number" || typeof result === "bigint") out.integer(result);
+  else if (Array.isArray(result)) {
+    out.array(result.length);
+    for (const one of result as readonly Result[]) writeResult(out, one, stays);
+  } else if ("failure" in result) out.error(result.failure);
+  else if ("word" in result) out.simple(result.word);
+}
+
+/** One of the values of an MGET: what isn't a string counts as missing. */
+export function writeValue(out: ReplyWriter, result: Result): void {
+  writeResult(out, isWrongType(result) ? null : result);
+}
+
+/** Where a reply goes that is more than an operation's result. */
+export interface Target {
+  readonly out: ReplyWriter;
+  readonly context: Pick<RedisContext, "log">;
+}
+
+/** Makes a whole reply of an operation's result. */
+export interface Reply {
+  /** The command's name. */
+  readonly command: string;
+  /** `stays`: as of {@link writeResult}. */
+  write(to: Target, result: Result, stays?: boolean): void;
+}
+
+/** The reply is the result. */
+export class PlainReply implements Reply {
+  readonly command: string;
+
+  constructor(command: string) {
+    this.command = command;
+  }
+
+  write({ out }: Target, result: Result, stays?: boolean): void {
+    writeResult(out, result, stays);
+  }
+}
+
+/** Writes a whole reply. After a defect an error stands in its place: nobody is to wait for it, and for all that come after it, in vain. */
+export function writeWhole({ out, context }: Target, write: (out: ReplyWriter) => void): void {
+  const { size } = out;
+  try {
+    write(out);
+  } catch (thrown) {
+    out.truncate(size);
+    out.error(`ERR INTERNAL ${messageOf(thrown)}`);
+    context.log.error(
+      { event: "defect-survived", where: "redis", err: thrown },
+      "internal error while writing a Redis reply",
+    );
+  }
+}
+
+/** To whom a reply goes. */
+interface Recipient {
+  readonly out: ReplyWriter;
+  readonly isClusterAware: boolean;
+}
+
+/** What the cache layer could not do, as a whole reply. */
+export function writeFailure({ out, isClusterAware }: Recipient, error: RingcacheError): void {
+  out.error(errorText(error, isClusterAware));
+}

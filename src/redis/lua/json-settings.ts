@@ -1,0 +1,12 @@
+/** The options of `cjson`. Every run of a script starts with the defaults. */
+export class JsonSettings {
+  convertsSparse = false;
+  sparseRatio = 2;
+  sparseSafe = 10;
+  encodeDepthMax = 1_000;
+  decodeDepthMax = 1_000;
+  precision = 14;
+  keepsBuffer = true;
+  encodesInvalid: boolean | "null" = false;
+  decodesInvalid = true;
+}

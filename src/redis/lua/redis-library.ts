@@ -1,0 +1,149 @@
+/** The `redis` library, and the changes to `pcall` and coroutines that suspending a script needs. */
+import { createHash } from "node:crypto";
+import { redisVersion } from "../registry/version.ts";
+import { LuaType } from "./c-api.ts";
+import {
+  commandArguments,
+  errorReply,
+  isErrorReply,
+  pushReply,
+  pushTagged,
+  stringField,
+} from "./conversions.ts";
+import { Cost } from "./instance.ts";
+import type { HostFunction, Library, Lua } from "./lua.ts";
+import type { Run } from "./run.ts";
+
+const commandSteps = 600;
+const hashSteps = 500;
+const logSteps = 2_000;
+const wrongArguments = "ERR wrong number or type of arguments";
+const constants = {
+  LOG_DEBUG: 0,
+  LOG_VERBOSE: 1,
+  LOG_NOTICE: 2,
+  LOG_WARNING: 3,
+  REPL_NONE: 0,
+  REPL_AOF: 1,
+  REPL_SLAVE: 2,
+  REPL_REPLICA: 2,
+  REPL_ALL: 3,
+  REDIS_VERSION: redisVersion,
+  REDIS_VERSION_NUM: redisVersion.split(".").reduce((number, part) => 256 * number + Number(part), 0),
+};
+
+/** The running script. */
+export interface Current {
+  readonly run: Run;
+  /** Of its own thread, as opposed to its coroutines. */
+  readonly state: number;
+}
+
+export function redisLibrary(lua: Lua, current: () => Current): Library {
+  const execute = ({ host, protocol }: Run, args: Buffer[]) => host.call(args, protocol);
+  const hasOneString = (): boolean => lua.top === 1 && lua.type(1) === LuaType.string;
+  return {
+    ...constants,
+    call: () => request(lua, current(), execute, true),
+    pcall: () => request(lua, current(), execute, false),
+    acl_check_cmd: () => request(lua, current(), ({ host }, args) => host.isPermitted(args), true),
+    status_reply: () =>
+      hasOneString() ? pushTagged(lua, "ok", lua.string(1)) : pushTagged(lua, "err", wrongArguments),
+    error_reply() {
+      const text = hasOneString()
+        ? lua
+            .string(1)
+            .replace(/^-/, "")
+            .replace(/\r?\n$/, "")
+        : wrongArguments;
+      return pushTagged(lua, "err", text.includes(" ") ? text : `ERR ${text}`);
+    },
+    sha1hex() {
+      if (lua.top !== 1) raise(lua, "wrong number of arguments");
+      const bytes = lua.bytes(1);
+      lua.charge(hashSteps + 4 * bytes.length * Cost.copiedByte);
+      return lua.push(createHash("sha1").update(bytes).digest("hex"));
+    },
+    setresp() {
+      if (lua.top !== 1) raise(lua, "redis.setresp() requires one argument.");
+      const protocol = lua.number(1);
+      if (protocol !== 2 && protocol !== 3) raise(lua, "RESP version must be 2 or 3.");
+      current().run.protocol = protocol;
+      return 0;
+    },
+    log: () => log(lua, current().run),
+    // Every write is replicated, whatever the script asks for.
+    set_repl() {
+      if (lua.top !== 1) raise(lua, "redis.set_repl() requires one argument.");
+      if ((lua.number(1) & ~constants.REPL_ALL) === 0) return 0;
+      return raise(lua, "Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.");
+    },
+    replicate_commands: () => lua.push(true),
+    breakpoint: () => lua.push(false),
+    debug: () => 0,
+  };
+}
+
+function request(
+  lua: Lua,
+  { run, state }: Current,
+  send: (run: Run, args: Buffer[]) => Buffer | undefined,
+  raises: boolean,
+): number {
+  if (run.isSuspended) raise(lua, "suspended");
+  lua.charge(commandSteps);
+  const args = commandArguments(lua);
+  const reply = typeof args === "string" ? errorReply(args) : send(run, args);
+  if (reply === undefined) {
+    run.isSuspended = true;
+    run.raises = raises;
+    // Inside `pcall` or a callback, yielding raises an error too.
+    return lua.state === state ? lua.api.lua_yield(state, 0) : raise(lua, "suspended");
+  }
+  lua.top = 0;
+  pushReply(lua, reply);
+  return raises && isErrorReply(reply) ? lua.raise() : 1;
+}
+
+function log(lua: Lua, { host }: Run): number {
+  if (lua.top < 2) raise(lua, "redis.log() requires two arguments or more.");
+  if (lua.api.lua_isnumber(lua.state, 1) === 0) raise(lua, "First argument must be a number (log level).");
+  const level = Math.trunc(lua.number(1));
+  if (!(level >= constants.LOG_DEBUG && level <= constants.LOG_WARNING)) raise(lua, "Invalid debug level.");
+  lua.charge(logSteps + lua.top * Cost.value);
+  host.log(level, Array.from({ length: lua.top - 1 }, (_, i) => lua.string(i + 2)).join(" "));
+  return 0;
+}
+
+function raise(lua: Lua, message: string): never {
+  pushTagged(lua, "err", `ERR ${message}`);
+  lua.raise();
+}
+
+/** Hides from a script that it runs as a coroutine and can be unwound. */
+export function hideSuspension(lua: Lua, current: () => Current): void {
+  const propagate = (original: HostFunction): number => {
+    const results = original();
+    return current().run.isSuspended ? lua.raise() : results;
+  };
+  lua.wrap("_G", "xpcall", propagate);
+  lua.wrap("coroutine", "resume", propagate);
+  lua.wrap("_G", "pcall", (original) => {
+    const results = propagate(original);
+    // Redis's `pcall` returns the text of an error table.
+    const text = !lua.boolean(1) && lua.type(-1) === LuaType.table ? stringField(lua, "err") : undefined;
+    if (text !== undefined) {
+      lua.pop();
+      lua.push(text);
+    }
+    return results;
+  });
+  lua.wrap("coroutine", "running", (original) =>
+    lua.state === current().state ? lua.push(undefined) : original(),
+  );
+  lua.wrap("coroutine", "yield", (original) => {
+    if (lua.state !== current().state) return original();
+    lua.push("attempt to yield across metamethod/C-call boundary");
+    return lua.raise();
+  });
+}

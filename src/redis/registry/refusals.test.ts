@@ -1,0 +1,53 @@
+import { expect, onTestFinished, test } from "vitest";
+import { askRedis, startMemoryNode } from "../../../tests/support/redis-node.ts";
+import { systemRuntime as runtime } from "../../base/runtime.ts";
+import { type Log, silentLog } from "../../telemetry/log.ts";
+import { ProcessExposition } from "../../telemetry/metrics/process.ts";
+import { startRedis } from "../server/server.ts";
+
+test("every refusal is counted, and each kind is logged once without the client's text", async () => {
+  const logged: object[] = [];
+  const log: Log = { ...silentLog, warn: (fields) => void logged.push(fields) };
+  const node = await startMemoryNode();
+  const server = await startRedis({
+    host: "127.0.0.1",
+    port: 0,
+    door: node,
+    ring: () => node.ring,
+    log,
+    runtime,
+  });
+  onTestFinished(() => server.close().then(() => node.close()));
+  const ordinary = ["GET", "INCRBY k x", `EVALSHA ${"f".repeat(40)} 0`, "CLIENT MAINT_NOTIFICATIONS ON"];
+  for (const secret of ["swordfish", "line\nbreak"]) {
+    const lines = [
+      ...ordinary,
+      secret,
+      `BLPOP ${secret} 0`,
+      `CONFIG SET requirepass ${secret}`,
+      `SETRANGE k 20000000 ${secret}`,
+      `GET ${secret.repeat(10_000)}`,
+      "SELECT 16",
+    ];
+    await askRedis(
+      server.port,
+      lines.map((line) => line.split(" ")),
+    );
+  }
+  expect(logged).toEqual(
+    [
+      ["command", "", "unknown command"],
+      ["command", "blpop", "unknown command"],
+      ["command", "config|set", "unknown subcommand"],
+      ["limit", "setrange", "string exceeds maximum allowed size"],
+      ["limit", "", "the key is longer than 64 KiB"],
+      ["database", "", "DB index is out of range"],
+    ].map(([kind, command, reason]) => ({ event: "redis-refused", kind, command, reason })),
+  );
+  expect(server.refusals).toEqual({ command: 6, database: 2, script: 0, limit: 4 });
+  const metrics = new ProcessExposition(runtime, {
+    log: { dropped: 0, defects: { count: 0 } },
+    doors: [server],
+  });
+  expect(await metrics.text()).toContain('ringcache_redis_refusals_total{kind="command"} 6');
+});

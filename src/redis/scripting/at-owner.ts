@@ -1,0 +1,220 @@
+/**
+ * Runs a script as one operation at the owner of its keys. It may use only data commands on its declared keys: slot locks,
+ * replication waits and the user's permissions were checked for exactly those. Otherwise it is rolled back and escalates.
+ */
+import type { Keyspace, ScriptRunner } from "../../cache/keyspace/keyspace.ts";
+import { Code, type Operation } from "../../cache/keyspace/operation.ts";
+import {
+  type Failure,
+  isLimitError,
+  isOverLimit,
+  kept,
+  limitPrefix,
+  type Result,
+} from "../../cache/keyspace/result.ts";
+import { Savepoint } from "../../cache/keyspace/rollback.ts";
+import { headerBytes } from "../../cache/operations/cost.ts";
+import { execute, fits } from "../../cache/operations/execute.ts";
+import { databaseOf, hasPrefix, prefixBytes } from "../../storage/databases.ts";
+import { equalBytes, type Key, keyOf, Span, spanOf } from "../../storage/span.ts";
+import type { Plan } from "../execution/reply-plan.ts";
+import { writeValue } from "../execution/write-result.ts";
+import { errorReply } from "../lua/conversions.ts";
+import { Engine } from "../lua/engine.ts";
+import { stepsMax } from "../lua/instance.ts";
+import { Run, type ScriptHost } from "../lua/run.ts";
+import { keysRefusal, storedArgs } from "../registry/stored-keys.ts";
+import { type Protocol, ReplyWriter } from "../resp/writer.ts";
+import type { Environment } from "./environment.ts";
+import type { Evaluation } from "./evaluation.ts";
+
+const Flag = { readOnly: 1, resp3: 2, mayEscalate: 4 } as const;
+/** The scripts of one request share a budget, but each gets enough for a few commands. */
+const stepsMin = 100_000;
+/** Steps don't reflect how long a command takes. A slower script continues under locks, where it pauses. */
+const durationMsMax = 60;
+/** Added per command, so that an endless loop of fast commands reaches the step limit first. */
+const commandMs = 0.01;
+/** The changes and replies of one request must fit in a message. */
+const outputBytesMax = 24 * 1024 * 1024;
+const needsLocks = `${limitPrefix}the script does not fit in one operation`;
+
+/** Its result is the script's reply in RESP, or a limit failure. */
+export function scriptOperation(
+  { script, keys, args, isReadOnly }: Evaluation,
+  protocol: Protocol,
+  mayEscalate: boolean,
+): Operation {
+  const values = [script.shaBytes, script.source];
+  for (const arg of args) values.push(spanOf(arg));
+  return {
+    code: script.mayAdd && !isReadOnly ? Code.evaluate : Code.evaluateWithoutAdding,
+    keys: keys.map(keyOf),
+    values,
+    numbers: [],
+    flags:
+      (isReadOnly ? Flag.readOnly : 0) |
+      (protocol === 3 ? Flag.resp3 : 0) |
+      (mayEscalate ? Flag.mayEscalate : 0),
+  };
+}
+
+export class OwnerRunner implements ScriptRunner {
+  readonly #environment: Environment;
+  readonly #engine = new Engine();
+  readonly #out: ReplyWriter;
+  readonly #commandOut: ReplyWriter;
+
+  constructor(environment: Environment) {
+    this.#environment = environment;
+    this.#out = new ReplyWriter(environment.context.buffers, 2, 0);
+    this.#commandOut = new ReplyWriter(environment.context.buffers, 2, 0);
+  }
+
+  run(space: Keyspace, operation: Operation): Result {
+    const { keys, values, flags } = operation;
+    const host = new OwnerHost(this.#environment, space, operation, this.#commandOut);
+    const seed = this.#environment.context.runtime.random();
+    const run = new Run(
+      {
+        sha: values[0]!.latin1,
+        source: values[1]!,
+        keys: keys.map(withoutPrefix),
+        args: values.slice(2),
+        seed,
+      },
+      host,
+    );
+    const steps = Math.max(stepsMax - space.scriptSteps, stepsMin);
+    const out = this.#out;
+    out.protocol = (flags & Flag.resp3) === 0 ? 2 : 3;
+    const savepoint = new Savepoint(space);
+    let failure: string | undefined;
+    try {
+      failure = this.#engine.start(run, out, steps);
+    } catch (thrown) {
+      out.reset();
+      this.#commandOut.reset();
+      savepoint.rollBack();
+      throw thrown;
+    }
+    space.scriptSteps += run.steps;
+    if (run.isSuspended) failure = host.failure;
+    else if (failure === undefined ? outputBytes(space) + out.size > outputBytesMax : steps < stepsMax / 2)
+      failure = needsLocks;
+    if (failure === undefined) {
+      savepoint.release();
+      space.scriptReplyBytes += out.size;
+      return spanOf(out.drain());
+    }
+    out.reset();
+    this.#engine.abandon(run);
+    return savepoint.rollBack()
+      ? { failure }
+      : { failure: "ERR the script was stopped and is partly applied: it changed too much to roll back" };
+  }
+}
+
+class OwnerHost implements ScriptHost {
+  /** Why the script was suspended. */
+  failure = needsLocks;
+  readonly #environment: Environment;
+  readonly #space: Keyspace;
+  readonly #operation: Operation;
+  readonly #out: ReplyWriter;
+  #deadlineMs: number | undefined;
+  #declared: Set<string> | undefined;
+  #time: Buffer | undefined;
+
+  constructor(environment: Environment, space: Keyspace, operation: Operation, out: ReplyWriter) {
+    this.#environment = environment;
+    this.#space = space;
+    this.#operation = operation;
+    this.#out = out;
+  }
+
+  call(args: readonly Buffer[], protocol: Protocol): Buffer | undefined {
+    const environment = this.#environment;
+    const { ring, runtime, counts } = environment.context;
+    const { keys, flags } = this.#operation;
+    const { nowMs } = this.#space;
+    if ((flags & Flag.mayEscalate) !== 0 && this.#isLate(runtime.monotonicMs())) return undefined;
+    const spec = environment.commandOf(args, (flags & Flag.readOnly) !== 0);
+    if (typeof spec === "string") return errorReply(spec);
+    if (spec.name === "time") {
+      this.#time ??= environment.time(nowMs);
+      return this.#time;
+    }
+    const planner = environment.definitions[spec.name]!.plan;
+    if (planner === undefined || ring === undefined || spec.role === "admin" || spec.needsAllKeys)
+      return undefined;
+    const { bytes, from, to } = keys[0]!;
+    const plan =
+      keysRefusal(spec, args) ??
+      planner(storedArgs(spec, args, databaseOf(bytes, from, to)), nowMs, ring, runtime);
+    counts.of(spec.name).calls++;
+    if (typeof plan === "string") return isLimitError(plan) ? this.#stop(plan) : errorReply(plan);
+    return plan === undefined || plan.after !== undefined ? undefined : this.#execute(plan, protocol);
+  }
+
+  /** Only the client's node knows the user. */
+  isPermitted(): undefined {
+    return undefined;
+  }
+
+  log(level: number, message: string): void {
+    this.#environment.log(this.#operation.values[0]!.latin1, level, message);
+  }
+
+  #execute({ operations, reply }: Plan, protocol: Protocol): Buffer | undefined {
+    const space = this.#space;
+    const results: Result[] = [];
+    let readBytes = 0;
+    for (let i = 0; i < operations.length; i++) {
+      const operation = operations.at(i)!;
+      if (!this.#areDeclared(operation.keys) || !fits(operation, space.store, space.nowMs)) return undefined;
+      const result = execute(space, operation);
+      if (isOverLimit(result)) return this.#stop((result as Failure).failure);
+      if (result instanceof Span) readBytes += result.length;
+      if (outputBytes(space) + readBytes > outputBytesMax) return undefined;
+      results.push(operations.length === 1 ? result : kept(result));
+    }
+    const out = this.#out;
+    out.protocol = protocol;
+    if (reply === "values") {
+      out.array(results.length);
+      for (const result of results) writeValue(out, result);
+    } else reply(out, results);
+    return out.rewind();
+  }
+
+  #isLate(nowMs: number): boolean {
+    this.#deadlineMs = (this.#deadlineMs ?? nowMs + durationMsMax) + commandMs;
+    return nowMs > this.#deadlineMs;
+  }
+
+  #areDeclared(keys: readonly Key[]): boolean {
+    const declared = this.#operation.keys;
+    if (keys.length === 1 && isSame(keys[0]!, declared[0]!)) return true;
+    this.#declared ??= new Set(declared.map((key) => key.latin1));
+    return keys.length > 0 && keys.every((key) => this.#declared!.has(key.latin1));
+  }
+
+  #stop(failure: string): undefined {
+    this.failure = failure;
+    return undefined;
+  }
+}
+
+function isSame(a: Span, b: Span): boolean {
+  return a.length === b.length && equalBytes(a.buffer, 0, b);
+}
+
+function withoutPrefix(key: Key): Span {
+  const { bytes, from, to } = key;
+  return hasPrefix(bytes, from, to) ? new Span().of(bytes, from + prefixBytes, to) : key;
+}
+
+function outputBytes({ addedBytes, changes, scriptReplyBytes }: Keyspace): number {
+  return addedBytes + changes * headerBytes + scriptReplyBytes;
+}

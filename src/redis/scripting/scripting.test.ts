@@ -1,0 +1,266 @@
+import { once } from "node:events";
+import { Redlock } from "@sesamecare-oss/redlock";
+import { Redis } from "ioredis";
+import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
+import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
+import { systemRuntime as runtime } from "../../base/runtime.ts";
+import { CacheNode } from "../../cache/node.ts";
+import { Transaction } from "../../cache/transactions/transaction.ts";
+import { silentLog } from "../../telemetry/log.ts";
+import { User } from "../../users/user.ts";
+import { Users } from "../../users/users.ts";
+import { Interpreter } from "../lua/interpreter.ts";
+import { type RedisOptions, startRedis } from "../server/server.ts";
+import { shaOf } from "./script-cache.ts";
+
+const overLimit = /^ERR OPERATION_TOO_LARGE the script exceeded/;
+const increment = `local n = (redis.call("get", KEYS[1]) or 0) + 1 redis.call("set", KEYS[1], n) return n`;
+/** Of the release script that aiocache sends. */
+const nativeSha = "ae3671744a5dbb24ea37ef607b8b10ac7856d43e";
+const upTo = (length: number): number[] => Array.from({ length }, (_, i) => i + 1);
+
+let cluster: MemoryCluster;
+let clients: Redis[];
+let redis: Redis;
+
+beforeAll(async () => {
+  cluster = await MemoryCluster.start({ partitions: 16, advertiseRedisCluster: "127.0.0.1:1" });
+  clients = [0, 1, 2].map((node) => cluster.client(node));
+  redis = clients[0]!;
+});
+beforeEach(() => redis.flushall());
+afterAll(() => cluster.close());
+
+/** A node of its own, whose server has these options. */
+async function startWith(options: Partial<RedisOptions>, password?: string) {
+  const own = await MemoryCluster.start({ partitions: 16 }, 1);
+  const door = own.nodes[0]!;
+  const server = await startRedis({
+    host: "127.0.0.1",
+    port: 0,
+    door,
+    ring: () => door.ring,
+    log: silentLog,
+    runtime,
+    ...options,
+  });
+  const client = new Redis(server.port, "127.0.0.1", { password, enableReadyCheck: false });
+  onTestFinished(async () => {
+    client.disconnect();
+    await server.close();
+    await own.close();
+  });
+  return { server, client };
+}
+
+describe.each([
+  { place: "at the owner", keys: ["{a}1", "{a}2"] },
+  { place: "under locks", keys: ["a", "b"] },
+])("$place", ({ keys }) => {
+  test.each([
+    "while true do end",
+    "while true do pcall(function() while true do end end) end",
+    `string.find(("a"):rep(5000), ".-.-.-.-b")`,
+    `string.rep("x", 2^29)`,
+    `local s = "x" while true do s = s .. s end`,
+    `while true do cjson.decode("[1]") end`,
+    `cmsgpack.unpack(("\\145"):rep(1e5))`,
+    "local t = {} t[1] = t t[2] = t return t",
+    `while true do redis.call("incr", KEYS[1]) end`,
+  ])("a greedy script fails and changes nothing: %s", async (greedy) => {
+    await redis.set(keys[0]!, 1);
+    const refusals = cluster.servers[0]!.refusals.script!;
+    const script = `redis.call("incr", KEYS[1]) redis.call("set", KEYS[2], 1) ${greedy}`;
+    await expect(redis.eval(script, 2, ...keys)).rejects.toThrow(overLimit);
+    expect(await redis.mget(keys)).toEqual(["1", null]);
+    expect(cluster.servers[0]!.refusals.script).toBe(refusals + 1);
+    expect(await redis.eval(increment, 2, ...keys)).toBe(2);
+  });
+
+  test("an endless script runs once, and rolls its transaction back", async () => {
+    const start = vi.spyOn(Interpreter.prototype, "start");
+    onTestFinished(() => start.mockRestore());
+    await expect(redis.eval("while true do end", 2, ...keys)).rejects.toThrow(overLimit);
+    await expect(
+      redis
+        .multi()
+        .set(keys[0]!, 1)
+        .eval("while true do end", 2, ...keys)
+        .exec(),
+    ).rejects.toThrow(overLimit);
+    expect(start).toHaveBeenCalledTimes(2);
+    expect(await redis.exists(keys)).toBe(0);
+  });
+
+  test("concurrent scripts at all nodes are serialized", async () => {
+    const script = `local n = redis.call("get", KEYS[1]) or 0
+      redis.call("set", KEYS[1], n + 1) assert(redis.call("incr", KEYS[2]) == n + 1) return n + 1`;
+    const seen = (await Promise.all(
+      upTo(150).map((i) => clients[i % 3]!.eval(script, 2, ...keys)),
+    )) as number[];
+    expect(seen.sort((a, b) => a - b)).toEqual(upTo(150));
+  });
+
+  test("a script may call thousands of commands, and hundreds inside pcall", async () => {
+    await redis.eval(`for i = 1, 3000 do redis.call("incr", KEYS[1]) end`, 2, ...keys);
+    await redis.eval(`for i = 1, 200 do pcall(redis.call, "incr", KEYS[2]) end`, 2, ...keys);
+    expect(await redis.mget(keys)).toEqual(["3000", "200"]);
+  });
+
+  test("large values and commands pass through a script", async () => {
+    const value = Buffer.alloc(8 * 1024 * 1024, "\xfe\0", "latin1");
+    const echo = `redis.call("set", KEYS[1], ARGV[1]) return redis.call("get", KEYS[1])`;
+    expect(value.equals((await redis.callBuffer("eval", echo, 2, ...keys, value)) as Buffer)).toBe(true);
+    const add = `redis.call("sadd", KEYS[2], unpack(ARGV, 1, 2000)) return redis.call("sadd", KEYS[2], unpack(ARGV))`;
+    expect(await redis.eval(add, 2, ...keys, ...upTo(7_000))).toBe(5_000);
+  });
+});
+
+test("scripts that take undeclared keys in opposite orders are serialized", async () => {
+  const script = `local n = redis.call("incr", KEYS[1]) return redis.call("incr", ARGV[1]) - n`;
+  const gaps = await Promise.all(
+    upTo(90).map((i) => clients[i % 3]!.eval(script, 1, ...(i % 2 ? ["a", "b"] : ["b", "a"]))),
+  );
+  expect(new Set(gaps)).toEqual(new Set([0]));
+  expect(await redis.mget("a", "b")).toEqual(["90", "90"]);
+});
+
+test("pipelined scripts keep their order, with declared and undeclared keys", async () => {
+  for (const client of clients) {
+    const pipeline = client.pipeline().set("k", 0);
+    for (let i = 0; i < 20; i++) {
+      pipeline.incr("k").eval(`return redis.call("incr", "k")`, 1, "other").eval(increment, 1, "k");
+      pipeline.eval(increment, 2, "k", "b").eval(`repeat ${increment} until true`, 1, "k");
+    }
+    expect((await pipeline.exec())!.slice(1)).toEqual(upTo(100).map((n) => [null, n]));
+  }
+});
+
+test("a script that misleads the key analysis gets an error", async () => {
+  const script = `do local _VERSION = KEYS[1] end return redis.call("incr", _VERSION)`;
+  await expect(redis.eval(script, 2, "a", "b")).rejects.toThrow(/undeclared key/);
+  await expect(redis.eval(script, 1, "a")).rejects.toThrow(/^ERR/);
+  expect(await redis.dbsize()).toBe(0);
+});
+
+test("a suspended script lets others run, and survives the loss of its interpreter", async () => {
+  const other = cluster.client(0);
+  await other.ping();
+  const resume = vi.spyOn(Interpreter.prototype, "resume");
+  onTestFinished(() => resume.mockRestore());
+  const long = redis.eval(`for i = 1, 3000 do redis.call("incr", ARGV[1]) end return ARGV[1]`, 0, "a");
+  await expect.poll(() => resume.mock.calls.length, { interval: 1 }).toBeGreaterThan(0);
+  await expect(Promise.race([long, other.eval("while true do end", 0, "b")])).rejects.toThrow(overLimit);
+  expect([await long, await redis.get("a")]).toEqual(["a", "3000"]);
+});
+
+test("a script can scan and delete the keys of its database", async () => {
+  const client = cluster.client(1);
+  await client.select(1);
+  await Promise.all([redis.set("k1", 1), client.mset(upTo(500).flatMap((i) => [`k${i}`, "v"]))]);
+  const script = `local cursor = "0" repeat
+      local page = redis.call("scan", cursor, "match", "k*", "count", 100) cursor = page[1]
+      for _, key in ipairs(page[2]) do redis.call("del", key) end
+    until cursor == "0"`;
+  await client.eval(script, 0);
+  expect([await redis.dbsize(), await client.dbsize()]).toEqual([1, 0]);
+});
+
+test("a script's messages are published only if it commits", async () => {
+  const subscriber = cluster.client(0);
+  await subscriber.subscribe("news");
+  const first = once(subscriber, "message");
+  await expect(redis.eval(`redis.call("publish", "news", "lost") while true do end`, 1, "a")).rejects.toThrow(
+    overLimit,
+  );
+  expect(await redis.eval(`return redis.call("publish", "news", "kept")`, 1, "a")).toBe(1);
+  expect(await first).toEqual(["news", "kept"]);
+});
+
+test("SCRIPT LOAD and FLUSH reach all nodes, also from a transaction", async () => {
+  const sha = shaOf(Buffer.from(increment));
+  const known = () => Promise.all(clients.map((client) => client.script("EXISTS", sha, nativeSha)));
+  await clients[1]!.eval(increment, 1, "b");
+  await redis.script("FLUSH");
+  expect(await known()).toEqual(clients.map(() => [0, 1]));
+  expect(await redis.multi().script("LOAD", increment).evalsha(sha, 1, "a").exec()).toEqual([
+    [null, sha],
+    [null, 1],
+  ]);
+  expect(await known()).toEqual(clients.map(() => [1, 1]));
+});
+
+test("a native script runs as Lua when its keys are in several slots", async () => {
+  const [first, second] = clients.map((client) => new Redlock([client], { retryCount: 0 }));
+  const lock = await first!.acquire(["a", "b"], 600_000);
+  await expect(second!.acquire(["c", "b"], 600_000)).rejects.toThrow();
+  expect(await redis.exists("a", "b", "c")).toBe(2);
+  await lock.release();
+  expect(await redis.dbsize()).toBe(0);
+});
+
+test.each([0, 2])("a native script that selects database %i locks there, like its Lua", async (db) => {
+  const other = cluster.client(1);
+  await other.select(5);
+  const [first, second] = [redis, other].map((client) => new Redlock([client], { retryCount: 0, db }));
+  const lock = await first!.acquire(["a"], 600_000);
+  await expect(second!.acquire(["a"], 600_000)).rejects.toThrow();
+  await expect(second!.acquire(["a", "b"], 600_000)).rejects.toThrow();
+  await other.select(db);
+  expect(await other.keys("*")).toEqual(["a"]);
+  await lock.release();
+  expect(await other.keys("*")).toEqual([]);
+});
+
+test("scripts work on the keys of nodes that run no Lua", async () => {
+  const serve = vi.spyOn(CacheNode.prototype, "serveScripts").mockReturnValue();
+  const own = await MemoryCluster.start({ partitions: 16 }, 2).finally(() => serve.mockRestore());
+  onTestFinished(() => own.close());
+  const client = own.client();
+  expect(await Promise.all(upTo(5).map(() => client.eval(increment, 1, "a")))).toEqual(upTo(5));
+});
+
+test("each command is checked against the user's rights", async () => {
+  const user = new User("default", { role: "write", keys: ["{a}own*"], channels: [] }, "", async () => true);
+  const { client } = await startWith({ users: new Users([user], runtime, silentLog) }, "secret");
+  const run = (name: string, args: string[]) =>
+    client.eval(`return redis.${name}(unpack(ARGV))`, 1, "{a}own", ...args);
+  expect(await run("call", ["incr", "{a}own2"])).toBe(1);
+  for (const command of ["get {a}other", "copy {a}own {a}other", "keys *", "flushall", "publish c m"]) {
+    await expect(run("call", command.split(" "))).rejects.toThrow(/^ERR ACL failure in script/);
+    expect(await run("acl_check_cmd", command.split(" "))).toBeNull();
+  }
+});
+
+test("with Lua disabled, only native scripts run", async () => {
+  const { client, server } = await startWith({ disableLua: true });
+  await expect(client.eval("return 1", 0)).rejects.toThrow(/--disable-lua/);
+  await expect(client.script("LOAD", "return 1")).rejects.toThrow(/--disable-lua/);
+  expect(server.refusals.script).toBe(2);
+  expect(await client.evalsha(nativeSha, 1, "lock", "token")).toBe(0);
+});
+
+test("the engine is loaded by the first Lua script, whose warnings are logged", async () => {
+  const webAssembly = Reflect.get(globalThis, "WebAssembly");
+  let uses = 0;
+  vi.stubGlobal("WebAssembly", new Proxy(webAssembly, { get: (target, name) => ++uses && target[name] }));
+  onTestFinished(() => void vi.unstubAllGlobals());
+  const warn = vi.fn();
+  const { client } = await startWith({ log: { ...silentLog, warn } });
+  await client.evalsha(nativeSha, 1, "lock", "token");
+  expect(uses).toBe(0);
+  await client.eval(`redis.log(redis.LOG_WARNING, "né", 1) pcall(redis.call, "ping")`, 0);
+  expect(uses).toBeGreaterThan(0);
+  expect(warn.mock.calls).toMatchObject([[{ event: "script-warning", text: "né 1" }, expect.any(String)]]);
+});
+
+test("an endless loop under locks is stopped early for a client that waits for its key", async () => {
+  const resume = vi.spyOn(Interpreter.prototype, "resume");
+  const poll = vi.spyOn(Transaction.prototype, "pollContention");
+  onTestFinished(() => void vi.restoreAllMocks());
+  const endless = redis.eval(`while true do redis.call("incr", KEYS[1]) end`, 2, "a", "b").catch(String);
+  await vi.waitUntil(() => resume.mock.calls.length > 0);
+  expect(await clients[1]!.get("a")).toBeNull();
+  expect(await endless).toContain("time limit");
+  expect(poll).toHaveLastReturnedWith(true);
+});

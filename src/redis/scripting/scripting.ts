@@ -1,0 +1,71 @@
+/** A Redis server's scripts: its cache, and the two places where they run. See `docs/internals/scripts.md`. */
+import type { Table } from "../../ring/partition-map/partition-map.ts";
+import type { Call } from "../execution/call.ts";
+import type { CommandDefinitions } from "../execution/command-definition.ts";
+import type { RedisContext } from "../execution/context.ts";
+import { Engine } from "../lua/engine.ts";
+import { OwnerRunner } from "./at-owner.ts";
+import { Environment } from "./environment.ts";
+import type { Evaluation } from "./evaluation.ts";
+import { ScriptCache, shaOf } from "./script-cache.ts";
+import { runUnderLocks } from "./under-locks.ts";
+
+/** The payload is a script in Latin-1, or null to flush the cache. */
+const cacheMethod = "redis.scripts";
+const broadcastTimeoutMs = 500;
+
+const byContext = new WeakMap<RedisContext, Scripting>();
+
+export function enableScripting(context: RedisContext, definitions: CommandDefinitions): void {
+  byContext.set(context, new Scripting(new Environment(context, definitions)));
+}
+
+/** Undefined if scripting is disabled. */
+export function scriptingOf(context: RedisContext): Scripting | undefined {
+  return byContext.get(context);
+}
+
+export class Scripting {
+  readonly cache: ScriptCache;
+  readonly #environment: Environment;
+  readonly #engine = new Engine();
+  #table: Table | undefined;
+  #runsEverywhere = false;
+
+  constructor(environment: Environment) {
+    this.#environment = environment;
+    this.cache = new ScriptCache(this.#engine, environment.definitions);
+    environment.context.door.serveScripts?.((ring) => {
+      ring.handle<string | null, null>(cacheMethod, (payload) => this.#receive(payload));
+      return new OwnerRunner(environment);
+    });
+  }
+
+  /** Whether every member has a Redis server, and so can run scripts on its partitions. */
+  runsEverywhere(table: Table): boolean {
+    if (table !== this.#table)
+      this.#runsEverywhere = table.members.every(({ redisCluster }) => redisCluster !== undefined);
+    this.#table = table;
+    return this.#runsEverywhere;
+  }
+
+  runUnderLocks(call: Call, evaluation: Evaluation): void {
+    runUnderLocks(call, evaluation, this.#environment, this.#engine);
+  }
+
+  /** Loads a script on the other nodes, or flushes theirs. A node that misses it replies NOSCRIPT, as after a restart. */
+  async broadcast(text: Buffer | undefined): Promise<void> {
+    const ring = this.#environment.context.ring!;
+    const payload = text?.toString("latin1") ?? null;
+    const others = [...ring.table.members, ...(ring.clients ?? [])].filter(({ id }) => id !== ring.nodeId);
+    await Promise.allSettled(others.map(({ id }) => ring.call(id, cacheMethod, payload, broadcastTimeoutMs)));
+  }
+
+  #receive(payload: string | null): null {
+    if (typeof payload === "string") {
+      const text = Buffer.from(payload, "latin1");
+      this.cache.add(shaOf(text), text, "peer");
+    } else this.cache.clear();
+    return null;
+  }
+}

@@ -1,0 +1,27 @@
+/** The optional first line of a script, as in `#!lua flags=no-writes`. */
+
+const knownFlags = new Set(["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"]);
+
+export interface Shebang {
+  /** The rest of the text, with unchanged line numbers. */
+  readonly source: Buffer;
+  /** Undefined without a shebang. */
+  readonly flags: readonly string[] | undefined;
+}
+
+/** A string is an error's text. */
+export function parseShebang(text: Buffer): Shebang | string {
+  if (text.toString("latin1", 0, 2) !== "#!") return { source: text, flags: undefined };
+  const end = text.indexOf("\n");
+  if (end === -1) return "ERR Invalid script shebang";
+  const [engine, ...options] = text.toString("latin1", 0, end).trim().split(/\s+/);
+  if (engine !== "#!lua") return `ERR Unexpected engine in script shebang: ${engine}`;
+  const other = options.find((option) => !option.startsWith("flags="));
+  if (other !== undefined) return `ERR Unknown lua shebang option: ${other}`;
+  const flags = options.flatMap((option) =>
+    option === "flags=" ? [] : option.slice("flags=".length).split(","),
+  );
+  const unknown = flags.find((flag) => !knownFlags.has(flag));
+  if (unknown !== undefined) return `ERR Unexpected flag in script shebang: ${unknown}`;
+  return { source: text.subarray(end), flags: [...new Set(flags)] };
+}

@@ -1,0 +1,246 @@
+import { connect, type Socket } from "node:net";
+import { afterEach, describe, expect, test } from "vitest";
+import { StoreDoor } from "../../../tests/support/store-door.ts";
+import { systemRuntime } from "../../base/runtime.ts";
+import { emptyTable, type Member, type Row, type Table } from "../../ring/partition-map/partition-map.ts";
+import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
+import { silentLog } from "../../telemetry/log.ts";
+import { nodeIdOf, servedRanges } from "../cluster/cluster-map.ts";
+import type { RingView } from "../cluster/ring-view.ts";
+import { type RedisOptions, type RedisServer, startRedis } from "./server.ts";
+
+const partitions = 4;
+
+function member(id: string, redisCluster: string, dead: Member["dead"] = ""): Member {
+  return {
+    ...{ id, incarnation: `${id}-1`, host: "127.0.0.1", port: 1, http: "", zone: "" },
+    ...{ leaving: false, dead, redisCluster },
+  };
+}
+
+/** Partitions of these owners, in order. */
+function tableOf(owners: readonly string[], members: readonly Member[]): Table {
+  const empty = emptyTable(owners.length);
+  const rows = owners.map((owner, i): Row => ({ ...empty.rows[i]!, owner, term: 1, since: 1 }));
+  return { ...empty, epoch: 7, members, rows };
+}
+
+const here = member("a", "10.0.0.1:6379");
+const there = member("b", "[fd00::1]:6380");
+const settled = tableOf(["a", "b", "a", "a"], [here, there]);
+
+/** Keys of which `a`, this node, owns the first and `b` the second. */
+const mine = keyOf(0);
+const theirs = keyOf(1);
+
+function keyOf(partition: number, but = ""): string {
+  for (let i = 0; ; i++) {
+    const key = `k${i}`;
+    if (key !== but && partitionOf(slotOf(Buffer.from(key)), partitions) === partition) return key;
+  }
+}
+
+interface Asked {
+  readonly table?: Table;
+  /** The plain door instead of the other one. */
+  readonly plain?: boolean;
+  /** There is no door for clusters. */
+  readonly alone?: boolean;
+}
+
+const opened: { readonly doors: RedisServer[]; readonly sockets: Socket[] } = { doors: [], sockets: [] };
+
+afterEach(async () => {
+  for (const socket of opened.sockets.splice(0)) socket.destroy();
+  await Promise.all(opened.doors.splice(0).map((door) => door.close()));
+});
+
+/** Sends the lines one after the other on one connection; all that comes back until the connection ends. */
+async function ask(
+  lines: readonly string[],
+  { table = settled, plain = false, alone = false }: Asked = {},
+): Promise<string> {
+  const partitionFor = (key: Buffer): number => partitionOf(slotOf(key), partitions);
+  const ring = {
+    nodeId: "a",
+    table,
+    partitionFor,
+    serves: (partition: number) => table.rows[partition]!.owner === "a",
+    on: () => undefined,
+  };
+  const door = await startRedis({
+    ...{ host: "127.0.0.1", port: 0, door: new StoreDoor(systemRuntime, "a") },
+    ...(!alone && { cluster: { host: "127.0.0.1", port: 0 } }),
+    ...{ ring: () => ring as unknown as RingView, log: silentLog, runtime: systemRuntime },
+  });
+  opened.doors.push(door);
+  const socket = connect({ port: plain || alone ? door.port : door.cluster!.port, host: "127.0.0.1" });
+  opened.sockets.push(socket);
+  socket.write(`${lines.join("\r\n")}\r\nQUIT\r\n`);
+  let text = "";
+  for await (const chunk of socket.setEncoding("latin1")) text += chunk as string;
+  return text.replace(/\+OK\r\n$/, "");
+}
+
+const moved = `-MOVED ${slotOf(Buffer.from(theirs))} fd00::1:6380\r\n`;
+const bulk = (text: string): string => `$${text.length}\r\n${text}\r\n`;
+
+describe("the plain door", () => {
+  test.each([
+    ...["CLUSTER SLOTS", "CLUSTER SHARDS", "CLUSTER NODES", "CLUSTER INFO", "CLUSTER MYID", "INFO"],
+    ...["READONLY", "READWRITE", "ASKING", "HELLO 3", "CLIENT SETNAME ioredis-cluster(refresher)"],
+  ])("serves every key, whoever owns it, also after %s", async (line) => {
+    const text = await ask([line, `SET ${theirs} 1`, `GET ${theirs}`], { plain: true });
+    expect(text).toMatch(/\+OK\r\n\$1\r\n1\r\n$/);
+  });
+
+  test("speaks of a cluster only where there is a door for one", async () => {
+    const disabled = "-ERR This instance has cluster support disabled\r\n";
+    const lines = ["CLUSTER SLOTS", "CLUSTER INFO", "READONLY", `GET ${theirs}`];
+    expect(await ask(lines, { alone: true })).toBe(`${disabled.repeat(3)}$-1\r\n`);
+  });
+
+  test("is no node of a cluster", async () => {
+    expect(await ask(["INFO cluster"], { plain: true })).toContain("cluster_enabled:0");
+    expect(await ask(["INFO cluster"])).toContain("cluster_enabled:1");
+  });
+});
+
+describe("the cluster door", () => {
+  const crossed = "-CROSSSLOT Keys in request don't hash to the same slot\r\n";
+
+  test("answers as a node of Redis Cluster", async () => {
+    const lines = [`SET ${mine} 1`, `GET ${mine}`, `SET ${theirs} 1 EX 5`, `MGET ${mine} ${theirs}`];
+    expect(await ask([...lines, `DEL {${theirs}}1 {${theirs}}2`, "PING"])).toBe(
+      `+OK\r\n${bulk("1")}${moved}${crossed}${moved}+PONG\r\n`,
+    );
+  });
+
+  test("goes on doing so after RESET", async () => {
+    expect(await ask(["RESET", `GET ${theirs}`])).toBe(`+RESET\r\n${moved}`);
+  });
+
+  test("refuses a transaction over several slots, though all are its own", async () => {
+    const lines = ["MULTI", `GET ${mine}`, `GET ${keyOf(0, mine)}`, "EXEC", "EXEC"];
+    expect(await ask(lines)).toBe(`+OK\r\n+QUEUED\r\n+QUEUED\r\n${crossed}-ERR EXEC without MULTI\r\n`);
+  });
+
+  test("sends to who is to own a key as soon as that is planned, and back while it isn't", async () => {
+    const towards = (incoming: string): Table => ({
+      ...settled,
+      rows: settled.rows.map((row) => ({ ...row, incoming })),
+    });
+    expect(await ask([`GET ${mine}`], { table: towards("b") })).toMatch(/^-MOVED \d+ fd00::1:6380\r\n$/);
+    expect(await ask([`GET ${theirs}`], { table: towards("a") })).toBe("$-1\r\n");
+  });
+
+  test("has another member answer where the owner has no such door, has died, or isn't known yet", async () => {
+    for (const owner of [member("b", ""), member("b", "10.0.0.2:1", "gone"), undefined]) {
+      const table = tableOf(["a", owner?.id ?? "", "a", "a"], owner === undefined ? [here] : [here, owner]);
+      expect(await ask([`GET ${theirs}`], { table })).toBe("$-1\r\n");
+      expect(servedRanges(table)).toEqual([{ first: 0, last: 16_383, master: here }]);
+    }
+  });
+
+  test("knows of slots that nobody answers for", async () => {
+    const table = tableOf(["c", "c", "c", "c"], [member("c", "")]);
+    expect(await ask([`GET ${theirs}`], { table })).toBe("-CLUSTERDOWN Hash slot not served\r\n");
+  });
+});
+
+describe("the layout", () => {
+  const [a, b] = [nodeIdOf("a"), nodeIdOf("b")];
+
+  test("CLUSTER SLOTS", async () => {
+    const node = (host: string, port: number, id: string): string =>
+      `*4\r\n${bulk(host)}:${port}\r\n${bulk(id)}*0\r\n`;
+    const [nodeA, nodeB] = [node("10.0.0.1", 6379, a), node("fd00::1", 6380, b)];
+    expect(await ask(["CLUSTER SLOTS"])).toBe(
+      `*3\r\n*3\r\n:0\r\n:4095\r\n${nodeA}*3\r\n:4096\r\n:8191\r\n${nodeB}*3\r\n:8192\r\n:16383\r\n${nodeA}`,
+    );
+  });
+
+  test("CLUSTER NODES", async () => {
+    const text =
+      `${a} 10.0.0.1:6379@16379 myself,master - 0 0 7 connected 0-4095 8192-16383\n` +
+      `${b} fd00::1:6380@16380 master - 0 0 7 connected 4096-8191\n`;
+    expect(await ask(["CLUSTER NODES"])).toBe(bulk(text));
+  });
+
+  test("CLUSTER SHARDS and INFO", async () => {
+    const shards = await ask(["CLUSTER SHARDS"]);
+    expect(shards).toContain(`${bulk("slots")}*4\r\n:0\r\n:4095\r\n:8192\r\n:16383\r\n${bulk("nodes")}`);
+    expect(shards).toContain(`${bulk("slots")}*2\r\n:4096\r\n:8191\r\n${bulk("nodes")}`);
+    expect(await ask(["CLUSTER INFO"])).toContain("cluster_state:ok\r\ncluster_slots_assigned:16384\r\n");
+    const table = tableOf(["", "", "", ""], []);
+    expect(await ask(["CLUSTER INFO"], { table })).toContain(
+      "cluster_state:fail\r\ncluster_slots_assigned:0\r\n",
+    );
+  });
+
+  test("is without a node that leaves as soon as its slots are another's", async () => {
+    const leaving = { ...there, leaving: true };
+    const row = settled.rows[1]!;
+    const before = { ...settled, members: [here, leaving] };
+    const planned = { ...before, rows: settled.rows.with(1, { ...row, incoming: "a" }) };
+    for (const line of ["CLUSTER SLOTS", "CLUSTER SHARDS", "CLUSTER NODES"]) {
+      expect(await ask([line], { table: before })).toContain(b);
+      expect(await ask([line], { table: planned })).not.toContain(b);
+    }
+  });
+
+  test("is the same at both doors", async () => {
+    for (const line of ["CLUSTER SLOTS", "CLUSTER SHARDS", "CLUSTER NODES"]) {
+      expect(await ask([line], { plain: true })).toBe(await ask([line]));
+    }
+  });
+
+  test("covers every slot once, whatever the number of partitions", () => {
+    const table = tableOf(["a", "b", "a", "c", "a"], [here, there, member("c", "10.0.0.3:1", "silent")]);
+    const covered = servedRanges(table).flatMap(({ first, last }) => [first, last]);
+    expect(covered).toEqual([0, 3276, 3277, 6553, 6554, 9830, 9831, 13107, 13108, 16383]);
+  });
+
+  test("wrong slots", async () => {
+    expect(await ask(["CLUSTER COUNTKEYSINSLOT 16384", "CLUSTER GETKEYSINSLOT 0 -1"])).toBe(
+      "-ERR Invalid slot\r\n-ERR Invalid slot or number of keys\r\n",
+    );
+  });
+});
+
+describe("the port for clients of Redis Cluster", () => {
+  const options = {
+    ...{ host: "127.0.0.1", port: 0, door: new StoreDoor(systemRuntime, "a"), ring: () => undefined },
+    ...{ log: silentLog, runtime: systemRuntime },
+  };
+  const start = async (more: Partial<RedisOptions>): Promise<RedisServer> => {
+    const door = await startRedis({ ...options, ...more });
+    opened.doors.push(door);
+    return door;
+  };
+
+  test("is refused if it is named and taken, and then the other one is free again", async () => {
+    const first = await start({ cluster: { host: "127.0.0.1", port: 0 } });
+    const { port } = first.cluster!;
+    const second = await start({});
+    await second.close();
+    const taken = start({ port: second.port, cluster: { host: "127.0.0.1", port } });
+    await expect(taken).rejects.toMatchObject({ code: "PORT_UNUSABLE" });
+    expect((await start({ port: second.port })).cluster).toBeUndefined();
+  });
+
+  test("is 10,000 above the other, and any free one if that is taken", async () => {
+    for (;;) {
+      const first = await start({ cluster: { host: "127.0.0.1", port: 0 } });
+      const port = first.cluster!.port - 10_000;
+      // Somebody else may have this one.
+      const second = await start({ port, cluster: { host: "127.0.0.1" } }).catch(() => undefined);
+      if (second === undefined) continue;
+      expect(second.cluster!.port).not.toBe(first.cluster!.port);
+      await Promise.all([first.close(), second.close()]);
+      const third = await start({ port, cluster: { host: "127.0.0.1" } });
+      expect(third.cluster!.port).toBe(port + 10_000);
+      return;
+    }
+  });
+});

@@ -1,0 +1,408 @@
+/**
+ * One connection: its requests in, its replies out in the order of the requests, though some end later than others. What
+ * ends in its own turn, with nothing unanswered before it, is written straight into the connection's output; the rest
+ * takes its place in a queue. Memory is bounded: with too much unanswered or unsent, nothing more is read or carried out.
+ */
+
+import { messageOf } from "../../base/errors.ts";
+import type { Timer } from "../../base/runtime.ts";
+import { unreportedBytesMax } from "../../net/buffer-budget.ts";
+import type { User } from "../../users/user.ts";
+import type { Call, Caller, Handlers } from "../execution/call.ts";
+import type { RedisContext } from "../execution/context.ts";
+import { noteSelection } from "../execution/database.ts";
+import { commandOf, endsHttp, isAdmitted, isUnrestricted, refusal } from "../execution/dispatch.ts";
+import type { ReplyGroup } from "../execution/reply-group.ts";
+import { type Queued, Session, type SharedMessage } from "../execution/session.ts";
+import type { CommandSpec } from "../registry/command-table.ts";
+import { storedArgs } from "../registry/stored-keys.ts";
+import type { ClientSocket } from "../resp/client-socket.ts";
+import { Parsed } from "../resp/parser.ts";
+import type { ReplyWriter } from "../resp/writer.ts";
+import { Backlog } from "./backlog.ts";
+import { CallQueue } from "./call-queue.ts";
+import { Intake } from "./intake.ts";
+import { type RequestBatch, type Requester, Taken } from "./request-batch.ts";
+import { Pace, type Ticks, type TickTask } from "./ticks.ts";
+
+/** The requests of one client get so much time in a turn: few bytes can ask for much work, such as an APPEND to a large value. */
+const turnMs = 1;
+/** The most that Node reads at once: after so much there may be more in this very turn. */
+const readSizeBytesMax = 64 * 1024;
+
+export interface ConnectionOptions {
+  readonly turns: Ticks;
+  readonly handlers: Handlers;
+  readonly atClusterDoor: boolean;
+}
+
+export class Connection extends Session implements Requester, Caller, TickTask {
+  readonly id: number;
+  readonly socket: ClientSocket;
+  readonly connectedMs: number;
+  activeMs: number;
+  readonly intake: Intake;
+  readonly #pace: Pace;
+  readonly #handlers: Handlers;
+  readonly #calls: CallQueue;
+  readonly #backlog: Backlog;
+  /** While {@link RequestBatch} are carried out: to which the next of them belong. */
+  group: ReplyGroup | undefined;
+  /** Goes on if that waited for the client to read: in a turn of its own, as this may be called in the one that has written. */
+  readonly #written = (): void => {
+    if (this.#paused || this.unanswered > 0) this.#pace.schedule();
+  };
+  /** A request that waits for earlier ones. `sent`: its arguments with the client's keys. */
+  #held: (Queued & { readonly sent: readonly Buffer[] }) | undefined;
+  #processing = false;
+  #paused = false;
+  #ending = false;
+  #inputEnded = false;
+  isClosed = false;
+  #linger: Timer | undefined;
+
+  constructor(
+    id: number,
+    socket: ClientSocket,
+    context: RedisContext,
+    { turns, handlers, atClusterDoor }: ConnectionOptions,
+  ) {
+    super(context, atClusterDoor);
+    this.id = id;
+    this.socket = socket;
+    this.intake = new Intake(socket, context.limits, context.budget);
+    this.intake.authenticated = this.authenticated;
+    this.intake.onReceived = (count) => this.#received(count);
+    this.#pace = new Pace(turns, this);
+    this.#handlers = handlers;
+    this.#calls = new CallQueue(this, this);
+    this.#backlog = new Backlog(this, this.#calls);
+    this.connectedMs = context.runtime.monotonicMs();
+    this.activeMs = this.connectedMs;
+    socket.on("end", () => {
+      this.#inputEnded = true;
+      this.#pace.schedule();
+    });
+    socket.on("close", () => this.#cleanUp());
+  }
+
+  /** Requests without an answer. */
+  get unanswered(): number {
+    return this.#calls.length;
+  }
+
+  get receivedBytes(): number {
+    return this.intake.heldBytes;
+  }
+
+  get unsentBytes(): number {
+    return this.out.size + this.socket.writableLength;
+  }
+
+  /** Something was asked and isn't answered, or an answer isn't sent. */
+  get isBusy(): boolean {
+    return this.unanswered > 0 || this.#hasUndone() || this.unsentBytes > 0;
+  }
+
+  /** Requests were found that aren't carried out. */
+  #hasUndone(): boolean {
+    return this.#held !== undefined || this.intake.hasUndone;
+  }
+
+  override signIn(user: User | undefined): void {
+    super.signIn(user);
+    this.intake.authenticated = user !== undefined;
+  }
+
+  endAfterReply(): void {
+    this.#ending = true;
+    this.intake.isOver = true;
+  }
+
+  dismiss(error: string): void {
+    this.replies = "on";
+    this.transaction = undefined;
+    // Nothing more is carried out for it, nor is it told anything else.
+    this.#held = undefined;
+    this.intake.giveUp();
+    this.letGo();
+    this.#refuse(error);
+    this.endAfterReply();
+    this.#pace.schedule();
+  }
+
+  push(write: (out: ReplyWriter) => void): void {
+    if (this.isClosed) return;
+    this.#calls.push(write);
+    const unsentBytes = this.unsentBytes + this.#calls.waitingBytes;
+    if (unsentBytes > this.context.limits.pubsubOutputBytesMax) this.#backlog.overflow();
+    else this.#pace.schedule();
+  }
+
+  pushShared(message: SharedMessage): void {
+    if (this.isClosed) return;
+    if (!this.#calls.isIdle) {
+      this.push((out) => out.raw(message.bytes));
+      return;
+    }
+    this.flush();
+    this.context.statistics.bytesOut += message.bytes.length;
+    this.#backlog.send(message, this.#written);
+    if (this.unsentBytes > this.context.limits.pubsubOutputBytesMax) this.#backlog.overflow();
+    else this.#backlog.look();
+  }
+
+  #received(count: number): void {
+    this.context.statistics.bytesIn += count;
+    // What else there is waits until this is dealt with. A part of a large argument only has to be kept.
+    if (count >= readSizeBytesMax && !this.intake.isWithinArgument) this.#pause();
+    this.#pace.schedule();
+  }
+
+  offer(common: RequestBatch): boolean {
+    const { intake, context } = this;
+    if (this.#processing || this.#ending || !this.isPlain || !this.isDirect) return false;
+    // Those before it are answered: it may go along with those behind it.
+    if (this.#held !== undefined && common.plan(this, this.#held.sent) !== Taken.yes) return false;
+    this.#held = undefined;
+    const needsCheck = !isUnrestricted(this);
+    for (let parser = intake.peek(); parser !== undefined; parser = intake.peek()) {
+      if (needsCheck && !isAdmitted(this, parser)) return false;
+      const taken = common.take(this, parser);
+      if (taken !== Taken.yes) return taken === Taken.full;
+      intake.taken();
+      context.statistics.commands++;
+    }
+    return false;
+  }
+
+  startGroup(): ReplyGroup {
+    this.group = this.#calls.group(this.#begin());
+    return this.group;
+  }
+
+  closeGroup(): void {
+    const { group } = this;
+    this.group = undefined;
+    group?.close();
+  }
+
+  get isDirect(): boolean {
+    const isFree = this.#calls.length === 0 && !this.intake.hasBack;
+    return isFree && this.unsentBytes < this.context.limits.unsentBytesMax;
+  }
+
+  /** Goes on with what was received, as far as the bounds allow. */
+  #continue(): void {
+    if (this.#processing || this.isClosed) return;
+    this.#processing = true;
+    try {
+      this.#process();
+    } finally {
+      this.#processing = false;
+    }
+    if (this.out.size > 0 || this.#ending || this.#inputEnded) this.#pace.schedule();
+  }
+
+  #process(): void {
+    const { runtime } = this.context;
+    const endMs = runtime.monotonicMs() + turnMs;
+    while (!this.#ending && !this.isClosed) {
+      const held = this.#held;
+      const isLate = runtime.monotonicMs() >= endMs;
+      if (isLate) this.#fallBehind();
+      if (isLate || !this.#mayGoOn() || (held && this.#calls.mustWait(held.spec, held.args))) {
+        this.#pause();
+        return;
+      }
+      this.#held = undefined;
+      const found = held === undefined ? this.intake.next() : Parsed.request;
+      if (found === Parsed.more) continue;
+      if (found === Parsed.nothing) {
+        this.#resume();
+        return;
+      }
+      if (held !== undefined) this.#run(held.spec, held.args);
+      else if (found === Parsed.request) this.#request();
+      else this.#unreadable(found);
+    }
+  }
+
+  /** Whether another request may be carried out; sends what is ready if there is much of it. */
+  #mayGoOn(): boolean {
+    const { limits } = this.context;
+    const calls = this.#calls;
+    if (calls.isBlocked || calls.length >= limits.unansweredMax) return false;
+    if (calls.sizeBytes >= limits.unansweredBytesMax) return false;
+    if (calls.length > 0 && calls.waitingBytes >= limits.unsentBytesMax) return false;
+    if (this.unsentBytes < limits.unsentBytesMax) return true;
+    this.flush();
+    // A client that reads as fast as this node writes would keep it from everybody else: the next turn goes on.
+    if (this.unsentBytes < limits.unsentBytesMax) this.#pace.schedule();
+    return false;
+  }
+
+  #pause(): void {
+    if (this.#paused) return;
+    this.#paused = true;
+    this.socket.pause();
+  }
+
+  #resume(): void {
+    if (!this.#paused) return;
+    this.#paused = false;
+    this.socket.resume();
+  }
+
+  #request(): void {
+    const { args } = this.intake;
+    this.context.statistics.commands++;
+    if (endsHttp(this, args[0]!)) return;
+    const spec = commandOf(this.context.commands, args, this.context.counts);
+    const refused = typeof spec === "string" ? spec : refusal(this, spec, args);
+    if (typeof spec !== "string") noteSelection(this, spec, args, refused !== undefined);
+    if (refused !== undefined) this.#refuse(refused);
+    else if (typeof spec !== "string") this.#admit(spec, args);
+  }
+
+  #admit(spec: CommandSpec, sent: readonly Buffer[]): void {
+    const database = this.transaction?.database ?? this.database;
+    const args = storedArgs(spec, sent, database);
+    if (this.transaction !== undefined && !spec.runsInMulti) {
+      const isQueued = this.queue(this.transaction, { spec, args, database }, this.intake.requestBytes);
+      if (isQueued) this.#answer((call) => call.simple("QUEUED"));
+      else this.#refuse("ERR the transaction is too large");
+    } else if (this.#calls.mustWait(spec, args)) this.#held = { spec, args, sent };
+    else this.#run(spec, args);
+  }
+
+  #run(spec: CommandSpec, args: readonly Buffer[]): void {
+    this.lastCommand = spec.name;
+    const call = this.#begin();
+    call.spec = spec;
+    call.args = args;
+    call.database = this.database;
+    call.startedMs = this.context.runtime.monotonicMs();
+    this.handle(call);
+    this.#calls.leave(call, this.intake.requestBytes);
+  }
+
+  handle(call: Call): void {
+    if (this.tracking !== undefined) this.context.tracked.sees(this, { spec: call.spec!, args: call.args });
+    this.#handlers[call.spec!.name]!(call);
+  }
+
+  #refuse(error: string): void {
+    if (this.transaction !== undefined) this.transaction.aborted = true;
+    this.#answer((call) => {
+      call.out.errorLatin1(error);
+      call.end();
+    });
+  }
+
+  #answer(write: (call: Call) => void): void {
+    const call = this.#begin();
+    write(call);
+    this.#calls.leave(call, this.intake.requestBytes);
+  }
+
+  #unreadable(found: Parsed): void {
+    if (found === Parsed.refused) {
+      this.context.statistics.commands++;
+      this.#refuse(`ERR ${this.intake.refusal}`);
+    } else this.dismiss(`ERR ${this.intake.error}`);
+  }
+
+  #begin(): Call {
+    const muted = this.replies !== "on";
+    if (this.replies === "skip") this.replies = "on";
+    return this.#calls.begin(muted);
+  }
+
+  callEnded(call: Call): void {
+    // What waits for it may go on, together with what else has come in this turn.
+    if (this.isClosed) return;
+    if (this.#calls.ended(call) || call.waitingBytes >= unreportedBytesMax) this.#pace.schedule();
+  }
+
+  callWaits(): void {
+    if (!this.isClosed) this.#pace.schedule();
+  }
+
+  /** Its share is used up: it goes on when there is time. */
+  #fallBehind(): void {
+    this.#pause();
+    this.#pace.fallBehind(this.context.runtime.monotonicMs());
+  }
+
+  turn(nowMs: number, hasMore: boolean): void {
+    this.#pace.begin(nowMs);
+    this.activeMs = nowMs;
+    if (this.isClosed) return;
+    if (this.unanswered > 0) this.#calls.measure();
+    // Nearly always a batch has carried everything out.
+    const mayRest = !this.#paused && !this.#ending && !this.#inputEnded && this.#held === undefined;
+    if (hasMore) this.#fallBehind();
+    else if (!mayRest || !this.intake.isEmpty) {
+      if (this.context.budget.isFreeing && !this.#ending) {
+        this.#pause();
+        this.#pace.schedule();
+      } else this.#continue();
+    }
+    this.flush();
+    this.#backlog.look();
+    if (this.unsentBytes < this.context.limits.unsentBytesMax) this.#calls.resume();
+    if (this.unanswered > 0 || this.#hasUndone()) return;
+    if (this.intake.isEmpty) this.intake.rest();
+    if (this.#ending || (this.#inputEnded && !this.#paused)) this.#end();
+  }
+
+  flush(): void {
+    const { out } = this;
+    if (out.size === 0 || this.isClosed) return;
+    this.context.statistics.bytesOut += out.size;
+    out.sendTo(this.socket, this.#written);
+    if (this.unsentBytes > this.context.limits.outputBytesMax) this.#backlog.overflow();
+  }
+
+  /** Sends the end and drops what still comes, so that the client can read its last reply. */
+  #end(): void {
+    if (this.#linger !== undefined) return;
+    this.endAfterReply();
+    this.#linger = this.context.runtime.after(this.context.limits.lingerMs, () => this.destroy());
+    this.#resume();
+    // Closed once the client has ended its side too.
+    this.socket.end();
+  }
+
+  fail(thrown: unknown): void {
+    this.context.log.error(
+      { event: "defect-survived", where: "redis", err: thrown },
+      `internal error while serving a Redis client: ${messageOf(thrown)}`,
+    );
+    this.destroy();
+  }
+
+  closeForMemory(): void {
+    if (this.isBusy && this.transaction === undefined) {
+      this.destroy();
+      return;
+    }
+    this.dismiss("ERR closed: --max-buffers was exceeded and this client used the most");
+  }
+
+  destroy(): void {
+    this.socket.destroy();
+    this.#cleanUp();
+  }
+
+  #cleanUp(): void {
+    if (this.isClosed) return;
+    this.isClosed = true;
+    this.#linger?.cancel();
+    this.#held = undefined;
+    this.intake.giveUp();
+    this.#calls.drop();
+    this.runCleanups();
+  }
+}

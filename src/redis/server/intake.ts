@@ -1,0 +1,158 @@
+/**
+ * What a connection's client has sent, from the bytes to the requests. All that came in a turn is dealt with at its end, together with
+ * what other connections got; what was taken there and is given back comes first then.
+ */
+
+import type { BufferBudget } from "../../net/buffer-budget.ts";
+import type { ClientSocket } from "../resp/client-socket.ts";
+import { argumentBytes, type RedisLimits } from "../resp/limits.ts";
+import { Parsed, RequestParser } from "../resp/parser.ts";
+
+/** So many arguments are made at once: about half a millisecond's work. */
+const argumentsAtOnce = 4_096;
+const noArgs: readonly Buffer[] = [];
+
+export class Intake {
+  /** Of the request that {@link next} has found. */
+  args: readonly Buffer[] = noArgs;
+  /** What it takes in memory. */
+  requestBytes = 0;
+  /** What still comes is not to be read. */
+  isOver = false;
+  /** So many bytes were received. */
+  onReceived: (count: number) => void = () => {};
+  readonly #parser: RequestParser;
+  /** What the parser has found, and isn't dealt with yet. */
+  #found: Parsed = Parsed.nothing;
+  /** Requests that were given back, from `#backAt` on. */
+  #back: (readonly Buffer[])[] = [];
+  #backAt = 0;
+  /** Of a request with very many, those arguments that are made. */
+  #made: Buffer[] = [];
+
+  constructor(socket: ClientSocket, limits: RedisLimits, budget: BufferBudget) {
+    this.#parser = new RequestParser(
+      limits,
+      (sizeBytes) => budget.hasRoomFor(sizeBytes),
+      budget.sizeBytesMax,
+    );
+    socket.on("data", (chunk: Buffer) => this.#receive(chunk));
+  }
+
+  set authenticated(authenticated: boolean) {
+    this.#parser.authenticated = authenticated;
+  }
+
+  /** What the client is told when {@link next} has found that the protocol is broken. */
+  get error(): string {
+    return this.#parser.error;
+  }
+
+  /** What the client is told when {@link next} has found a request that was refused. */
+  get refusal(): string {
+    return this.#parser.refusal;
+  }
+
+  /** Drops what has come and what will. */
+  giveUp(): void {
+    this.forget();
+    this.#found = Parsed.nothing;
+    this.#made = [];
+    this.#parser.giveUp();
+  }
+
+  /** Bytes of requests that are here and not dealt with. */
+  get heldBytes(): number {
+    return this.#parser.heldBytes;
+  }
+
+  /** See {@link RequestParser.unfinished}. */
+  get unfinished(): number {
+    return this.#parser.unfinished;
+  }
+
+  /** Requests were found that aren't dealt with. */
+  get hasUndone(): boolean {
+    return this.hasBack || this.#found !== Parsed.nothing;
+  }
+
+  /** Nothing of what was received is left. */
+  get isEmpty(): boolean {
+    return !this.hasUndone && this.#parser.heldBytes === 0;
+  }
+
+  /** To be called when it {@link isEmpty}: an idle connection keeps nothing of what it was sent. */
+  rest(): void {
+    this.args = noArgs;
+    this.#parser.rest();
+  }
+
+  /** Requests were given back that aren't dealt with. */
+  get hasBack(): boolean {
+    return this.#backAt < this.#back.length;
+  }
+
+  #receive(chunk: Buffer): void {
+    if (this.isOver) return;
+    this.#parser.feed(chunk);
+    this.onReceived(chunk.length);
+  }
+
+  /** See {@link RequestParser.isWithinArgument}. */
+  get isWithinArgument(): boolean {
+    return this.#parser.isWithinArgument;
+  }
+
+  /** Finds the next request: its arguments are in {@link args} then. No call takes long: see {@link Parsed}. */
+  next(): Parsed {
+    if (this.hasBack) {
+      this.args = this.#back[this.#backAt++]!;
+      if (!this.hasBack) this.forget();
+      this.requestBytes = this.args.length * argumentBytes;
+      for (const { length } of this.args) this.requestBytes += length;
+      return Parsed.request;
+    }
+    const found = this.#found === Parsed.nothing ? this.#parser.next() : this.#found;
+    this.#found = Parsed.nothing;
+    if (found === Parsed.request && this.#parser.argc > argumentsAtOnce) {
+      if (!this.#makeArguments()) {
+        this.#found = found;
+        return Parsed.more;
+      }
+    } else this.args = found === Parsed.request ? this.#parser.args() : noArgs;
+    this.requestBytes = this.#parser.requestBytes + this.args.length * argumentBytes;
+    return found;
+  }
+
+  /** Whether all of them are in {@link args} now. */
+  #makeArguments(): boolean {
+    const { argc } = this.#parser;
+    const end = Math.min(this.#made.length + argumentsAtOnce, argc);
+    while (this.#made.length < end) this.#made.push(this.#parser.arg(this.#made.length));
+    if (end < argc) return false;
+    this.args = this.#made;
+    this.#made = [];
+    return true;
+  }
+
+  /** The parser, with the next whole request, which is to be {@link taken} or left; undefined if there is none. */
+  peek(): RequestParser | undefined {
+    if (this.#found === Parsed.nothing) this.#found = this.#parser.next();
+    if (this.#found === Parsed.more) this.#found = Parsed.nothing;
+    return this.#found === Parsed.request ? this.#parser : undefined;
+  }
+
+  taken(): void {
+    this.#found = Parsed.nothing;
+  }
+
+  giveBack(args: readonly Buffer[]): void {
+    this.#back.push(args);
+  }
+
+  /** Nothing that was given back is to be dealt with. */
+  forget(): void {
+    this.#back = [];
+    this.#backAt = 0;
+  }
+}

@@ -1,0 +1,61 @@
+import { expect, test } from "vitest";
+import { askRedis, startRedisNode } from "../../../tests/support/redis-node.ts";
+
+/** Several times what a turn deals with, and what a reply may have in one buffer. */
+const count = 20_000;
+const names = Array.from({ length: count }, (_, i) => `c${i}`);
+
+test("commands with more names than a turn deals with get their whole reply", async () => {
+  const { port } = await startRedisNode();
+  const ask = (...args: string[]): string[] => args;
+  const lines = await askRedis(port, [
+    ask("SUBSCRIBE", ...names),
+    ask("UNSUBSCRIBE", ...names.slice(10)),
+    ask("RESET"),
+    ask("PUBSUB", "NUMSUB", ...names),
+    ask("PUBSUB", "CHANNELS"),
+    ask("COMMAND", "GETKEYS", "MGET", ...names),
+  ]);
+  const confirmation = (word: string, name: string, left: number): string[] => [
+    ...["*3", `$${word.length}`, word, `$${name.length}`, name, `:${left}`],
+  ];
+  expect(lines.slice(0, 6)).toEqual(confirmation("subscribe", "c0", 1));
+  const subscribed = 6 * count;
+  expect(lines.slice(subscribed - 6, subscribed)).toEqual(confirmation("subscribe", names.at(-1)!, count));
+  const rest = lines.slice(subscribed + 6 * (count - 10));
+  expect(rest.slice(0, 5)).toEqual(["+RESET", `*${2 * count}`, "$2", "c0", ":0"]);
+  expect(rest.slice(2 + 3 * count, 2 + 3 * count + 3)).toEqual(["*0", `*${count}`, "$2"]);
+  expect(rest).toHaveLength(2 + 3 * count + 2 + 2 * count);
+});
+
+test("what is longer than anything that it could stand for is refused without a look at all of it", async () => {
+  const { port } = await startRedisNode();
+  const replies = await askRedis(port, [
+    ["CLUSTER", "KEYSLOT", "k".repeat(65_537)],
+    ["SCRIPT", "LOAD", "s".repeat(512 * 1024 + 1)],
+    ["CLIENT", "LIST", "ID", ...names.slice(0, 10_001).map((_, i) => `${i + 1}`)],
+    ["SCRIPT", "EXISTS", "x".repeat(41)],
+  ]);
+  expect(replies).toEqual([
+    expect.stringMatching(/^-ERR the key is longer/),
+    expect.stringMatching(/^-ERR OPERATION_TOO_LARGE the script exceeded its size limit/),
+    expect.stringMatching(/^-ERR too many client IDs/),
+    ...["*1", ":0"],
+  ]);
+});
+
+test("a transaction that is too large for one batch is executed, in one slot or several", async () => {
+  const { port } = await startRedisNode();
+  const transaction = (keys: readonly string[]): string[][] => [
+    ["MULTI"],
+    ...keys.map((key) => ["SET", key, "v"]),
+    ["EXEC"],
+    ["EXISTS", keys[0]!],
+  ];
+  const many = names.slice(0, 4_097);
+  const long = Array.from({ length: 40 }, (_, i) => `{long}${"k".repeat(60_000)}${i}`);
+  for (const keys of [many.map((name) => `{slot}${name}`), long, many]) {
+    const replies = (await askRedis(port, transaction(keys))).slice(keys.length + 1);
+    expect(replies).toEqual([`*${keys.length}`, ...keys.map(() => "+OK"), ":1"]);
+  }
+});

@@ -1,0 +1,91 @@
+/**
+ * The keys of a connection's requests that were sent to another node or wait for their partition: a later request with one
+ * of them might overtake it there, which matters unless both only read. What its owner has carried out already, and what only waits for backups,
+ * isn't among them.
+ */
+import type { Call } from "../execution/call.ts";
+import type { ReplyGroup } from "../execution/reply-group.ts";
+import type { CommandSpec } from "../registry/command-table.ts";
+import { keyPositions } from "../registry/key-positions.ts";
+
+export class PendingKeys {
+  /** How many requests have a key of that hash; keys that share one wait for each other, which only takes time. */
+  readonly #counts = new Map<number, number>();
+  /** Of those, the ones that may write. */
+  readonly #writes = new Map<number, number>();
+
+  /** They know their keys themselves, by slots, so that nothing is done for each. */
+  readonly #groups: ReplyGroup[] = [];
+
+  /** To be called in the turn in which the call was begun. */
+  add(call: Call): void {
+    if (call.group !== undefined) {
+      this.#groups.push(call.group);
+      return;
+    }
+    const keys = keysOf(call.spec, call.args);
+    if (keys.length === 0 || (keys.length === 1 && isExecuted(call, keys[0]!))) return;
+    const hashes = keys.map(hashOf);
+    call.pendingKeys = hashes;
+    count(this.#counts, hashes, 1);
+    if (!isRead(call.spec)) count(this.#writes, hashes, 1);
+  }
+
+  delete(call: Call): void {
+    if (call.group !== undefined) this.#forget(call.group);
+    const hashes = call.pendingKeys;
+    if (hashes === undefined) return;
+    call.pendingKeys = undefined;
+    count(this.#counts, hashes, -1);
+    if (!isRead(call.spec)) count(this.#writes, hashes, -1);
+  }
+
+  #forget(group: ReplyGroup): void {
+    const groups = this.#groups;
+    const at = groups.indexOf(group);
+    if (at < 0) return;
+    groups[at] = groups[groups.length - 1]!;
+    groups.pop();
+  }
+
+  /** Whether the request has to wait for one of them. */
+  has(spec: CommandSpec, args: readonly Buffer[]): boolean {
+    const counts = isRead(spec) ? this.#writes : this.#counts;
+    const groups = isRead(spec) ? this.#groups.filter(({ hasWrites }) => hasWrites) : this.#groups;
+    if (counts.size === 0 && groups.length === 0) return false;
+    return keysOf(spec, args).some(
+      (key) => (counts.size > 0 && counts.has(hashOf(key))) || groups.some((group) => group.isAbout(key)),
+    );
+  }
+}
+
+function isExecuted({ isMultiStep, context: { door, ring } }: Call, key: Buffer): boolean {
+  return (
+    !isMultiStep && ring?.serves(ring.partitionFor(key)) === true && door.transactions?.isLocked(key) !== true
+  );
+}
+
+function isRead(spec: CommandSpec | undefined): boolean {
+  return spec?.flags.has("readonly") === true;
+}
+
+function count(counts: Map<number, number>, hashes: readonly number[], more: 1 | -1): void {
+  for (const hash of hashes) {
+    const now = (counts.get(hash) ?? 0) + more;
+    if (now === 0) counts.delete(hash);
+    else counts.set(hash, now);
+  }
+}
+
+function keysOf(spec: CommandSpec | undefined, args: readonly Buffer[]): Buffer[] {
+  if (spec === undefined || spec.order !== "keys") return [];
+  if (spec.onlyKey > 0) return [args[spec.onlyKey]!];
+  return (keyPositions(spec, args) ?? []).map((i) => args[i]!);
+}
+
+/** FNV-1a. */
+function hashOf(key: Buffer): number {
+  let hash = 0x811c9dc5;
+  for (let i = 0; i < key.length; i++) hash = Math.imul(hash ^ key[i]!, 0x01000193);
+  return hash;
+}

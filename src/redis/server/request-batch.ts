@@ -1,0 +1,433 @@
+/**
+ * The common requests of all connections that have sent some in this turn: those that come down to one operation on one key, MGET and MSET. They are prepared
+ * together, as a {@link Batch}, and replies are written where they lie. A request that needs more is given back to its connection, with all that
+ * came after it there. Commands with a fast decoder allocate nothing for their arguments.
+ */
+
+import type { RingcacheError } from "../../base/errors.ts";
+import { batchOperationsMax, keySizeBytesMax } from "../../cache/keyspace/limits.ts";
+import { Code } from "../../cache/keyspace/operation.ts";
+import { ok, type Result } from "../../cache/keyspace/result.ts";
+import { mayChange } from "../../cache/operations/execute.ts";
+import { operationsLevelMax } from "../../cache/operations/table.ts";
+import type { Listener } from "../../cache/protocol/answers.ts";
+import type { Batch } from "../../cache/routing/batch.ts";
+import { partitionOf } from "../../ring/partition-map/slots.ts";
+import { hasPrefix } from "../../storage/databases.ts";
+import { Key } from "../../storage/span.ts";
+import { dataCommands } from "../commands/data/data-commands.ts";
+import { argumentsMax, commandOf } from "../execution/dispatch.ts";
+import type { ReplyGroup } from "../execution/reply-group.ts";
+import { type Plan, planOf, writeReply } from "../execution/reply-plan.ts";
+import type { Session } from "../execution/session.ts";
+import { PlainReply, type Reply, type Target, writeFailure, writeValue } from "../execution/write-result.ts";
+import { BatchCounts, type CommandCounts } from "../registry/command-counts.ts";
+import type { CommandSpec } from "../registry/command-table.ts";
+import { keysRefusal, storedArgs } from "../registry/stored-keys.ts";
+import { argumentsAt, type RequestParser } from "../resp/parser.ts";
+import { BatchTimer } from "./batch-timer.ts";
+import { FastCommand, fastCommandOf, OperationCommand } from "./fast-commands.ts";
+import type { Intake } from "./intake.ts";
+
+/** What became of a request that was offered. */
+export const Taken = { yes: 0, no: 1, full: 2 } as const;
+export type Taken = (typeof Taken)[keyof typeof Taken];
+
+/** Of the values that one request reads here. */
+const valuesBytesMax = 1024 * 1024;
+/** Of the replies that are written before any is sent. With more, who asks for large values waits for a turn of its own. */
+const repliesBytesMax = 1024 * 1024;
+const largeReplyBytesMin = 16 * 1024;
+/** Of planned requests, each of which may take long, one connection's get so much time in a turn. */
+const plannedMs = 1;
+
+/** A connection whose requests they are. */
+export interface Requester extends Session {
+  readonly intake: Intake;
+  /** What is carried out now may be answered now. */
+  readonly isDirect: boolean;
+  /** To which its next requests of this turn belong. */
+  readonly group: ReplyGroup | undefined;
+  /** For a request that has to wait, and all that follow it in this turn. */
+  startGroup(): ReplyGroup;
+  closeGroup(): void;
+}
+
+const plainReply: Reply = new PlainReply("");
+const nobody: readonly Requester[] = [];
+
+/** A request that comes down to one operation. */
+class Planned implements Reply {
+  readonly command: string;
+  readonly args: readonly Buffer[];
+  readonly #plan: Plan;
+
+  constructor({ name }: CommandSpec, args: readonly Buffer[], plan: Plan) {
+    this.command = name;
+    this.args = args;
+    this.#plan = plan;
+  }
+
+  write(to: Target, result: Result): void {
+    writeReply(to, this.#plan, result);
+  }
+}
+
+/** Writes at once: nothing that was asked before is unanswered. */
+class DirectReply implements Listener {
+  connection!: Requester;
+  reply: Reply = plainReply;
+
+  done(_number: number, result: Result): void {
+    this.reply.write(this.connection, result);
+  }
+
+  failed(_number: number, error: RingcacheError): void {
+    writeFailure(this.connection, error);
+  }
+}
+
+/** The same for one of the values of an MGET. */
+class DirectValue extends DirectReply {
+  override done(_number: number, result: Result): void {
+    writeValue(this.connection.out, result);
+  }
+}
+
+/** The reply to an MSET, whose values are stored one by one. */
+class ManyStored implements Listener {
+  #left: number;
+  #error: RingcacheError | undefined;
+  #then: ((error: RingcacheError | undefined) => void) | undefined;
+
+  constructor(count: number) {
+    this.#left = count;
+  }
+
+  done(): void {
+    this.#left--;
+    if (this.#left === 0) this.#then?.(this.#error);
+  }
+
+  failed(_number: number, error: RingcacheError): void {
+    this.#error ??= error;
+    this.done();
+  }
+
+  /** Calls `then` when all are, in this turn if they are already. */
+  whenAll(then: (error: RingcacheError | undefined) => void): void {
+    if (this.#left === 0) then(this.#error);
+    else this.#then = then;
+  }
+
+  get isDone(): boolean {
+    return this.#left === 0;
+  }
+}
+
+export class RequestBatch {
+  readonly #batch: Batch;
+  readonly #partitions: number;
+  readonly #counts: BatchCounts;
+  readonly #timer: BatchTimer;
+  readonly #direct = new DirectReply();
+  readonly #value = new DirectValue();
+  #count = 0;
+  /** Whose planned requests are being carried out, and until when they may be, on the monotonic clock. */
+  #paced: Requester | undefined;
+  #pacedUntilMs = 0;
+  readonly #connections: Requester[] = [];
+  readonly #requests: (FastCommand | OperationCommand | Planned | undefined)[] = new Array<undefined>(
+    batchOperationsMax,
+  ).fill(undefined);
+  /** Where a decoded request begins in the buffer that holds its keys. */
+  readonly #requestAt = new Int32Array(batchOperationsMax);
+  /** The number of its first operation, and of the one behind its last. */
+  readonly #first = new Int32Array(batchOperationsMax);
+  readonly #end = new Int32Array(batchOperationsMax);
+
+  constructor(batch: Batch, partitions: number, counts: CommandCounts) {
+    this.#counts = new BatchCounts(counts);
+    this.#timer = new BatchTimer(batch);
+    this.#batch = batch;
+    this.#partitions = partitions;
+  }
+
+  get isEmpty(): boolean {
+    return this.#count === 0;
+  }
+
+  /** Takes the request that the parser has found, if it is of those. */
+  take(connection: Requester, parser: RequestParser): Taken {
+    const { argc } = parser;
+    if (parser.isInline || argc < 2 || argc > argumentsMax) return Taken.no;
+    const { buffer } = parser;
+    const fast = fastCommandOf(buffer, parser.from(0), parser.to(0));
+    if (fast instanceof OperationCommand) return this.#decode(connection, parser, fast);
+    const number = fast?.numberOf(parser) ?? Number.NaN;
+    if (
+      fast === undefined ||
+      connection.database !== 0 ||
+      Number.isNaN(number) ||
+      !isEnabled(fast, connection)
+    )
+      return this.plan(connection, parser.args());
+    const { code, values } = fast;
+    const step = fast.repeats ? fast.step : argc;
+    const toValue = fast.hasAmount ? 2 : 1;
+    for (let arg = 1; arg < argc; arg += step) {
+      if (hasPrefix(buffer, parser.from(arg), parser.to(arg))) return Taken.no;
+    }
+    const batch = this.#batch;
+    if (batch.count + argc > batchOperationsMax) return Taken.full;
+    const first = batch.count;
+    for (let arg = 1; arg < argc; arg += step) {
+      batch.add(code, buffer, parser.from(arg), parser.to(arg), number);
+      if (values > 0) batch.giveValue(parser.from(arg + toValue), parser.to(arg + toValue));
+      if (values > 1) batch.giveSecond(parser.from(arg + 2), parser.to(arg + 2));
+    }
+    return this.#add(connection, fast, first, parser.requestAt);
+  }
+
+  #decode(connection: Requester, parser: RequestParser, command: OperationCommand): Taken {
+    if (this.#batch.count === batchOperationsMax) return Taken.full;
+    const key = new Key().of(parser.buffer, parser.from(1), parser.to(1));
+    const isPlain =
+      connection.database === 0 && !hasPrefix(key.bytes, key.from, key.to) && knowsAllOperations(connection);
+    const operation = isPlain ? command.operation(key, parser) : undefined;
+    if (operation === undefined) return this.plan(connection, parser.args());
+    this.#batch.addWhole(operation);
+    return this.#add(connection, command, this.#batch.count - 1, parser.requestAt);
+  }
+
+  /** Its operations are the last in the batch, from `first` on. */
+  #add(
+    connection: Requester,
+    request: FastCommand | OperationCommand | Planned,
+    first: number,
+    requestAt = 0,
+  ): Taken {
+    const i = this.#count++;
+    this.#connections[i] = connection;
+    this.#requests[i] = request;
+    this.#requestAt[i] = requestAt;
+    this.#first[i] = first;
+    this.#end[i] = this.#batch.count;
+    return Taken.yes;
+  }
+
+  /** Takes a request, the command's name first, if it comes down to one operation on one key. */
+  plan(connection: Requester, args: readonly Buffer[]): Taken {
+    const { context } = connection;
+    if (!knowsAllOperations(connection)) return Taken.no;
+    if (this.#batch.count === batchOperationsMax) return Taken.full;
+    const spec = commandOf(context.commands, args);
+    if (typeof spec === "string") return Taken.no;
+    const planner = dataCommands[spec.name]?.plan;
+    if (planner === undefined || keysRefusal(spec, args) !== undefined) return Taken.no;
+    const plan = planOf(connection, planner, storedArgs(spec, args, connection.database));
+    if (typeof plan !== "object" || plan.after !== undefined || plan.operations.length !== 1) return Taken.no;
+    const operation = plan.operations.at(0)!;
+    if (operation.keys.length !== 1 || plan.reply === "values" || plan.mayEscalate === true) return Taken.no;
+    this.#batch.addWhole(operation);
+    return this.#add(connection, new Planned(spec, args, plan), this.#batch.count - 1);
+  }
+
+  /** Carries out what was taken. Returns whose turn is over: they ask for more than is sent at once. */
+  run(): readonly Requester[] {
+    let late = nobody;
+    const batch = this.#batch;
+    this.#timer.begin(this.#counts.begin());
+    batch.prepare();
+    let repliesBytes = 0;
+    this.#paced = undefined;
+    for (let i = 0; i < this.#count; i++) {
+      const connection = this.#connections[i]!;
+      try {
+        if (connection.isClosed) continue;
+        const { size } = connection.out;
+        const request = this.#requests[i];
+        const isPlanned = request instanceof Planned;
+        const isFull = repliesBytes >= repliesBytesMax;
+        const isLate = isPlanned ? this.#isOver(connection) : isFull && this.#isLarge(i);
+        // The size of other replies is unknown, so they go alone, where other bounds apply.
+        const mayGoOn = !isLate && (!isFull || request instanceof FastCommand) && this.#isTurnOf(connection);
+        if (mayGoOn && this.#carryOut(i, connection)) {
+          connection.lastCommand = this.#replyOf(i).command;
+          this.#counts.add(connection.lastCommand, connection.out);
+          const replyBytes = connection.out.size - size;
+          repliesBytes += replyBytes;
+          this.#timer.executed(connection, this.#first[i]!, isPlanned || replyBytes >= largeReplyBytesMin);
+        } else this.#giveBack(i, connection);
+        if (isLate) late = [...late, connection];
+      } catch (thrown) {
+        connection.fail(thrown);
+      }
+    }
+    this.#timer.beforeSave();
+    const isValid = batch.end();
+    for (let i = 0; i < this.#count; i++) {
+      const connection = this.#connections[i]!;
+      this.#requests[i] = undefined;
+      // Its replies are not sent yet.
+      if (!isValid) connection.destroy();
+      connection.closeGroup();
+    }
+    this.#count = 0;
+    this.#timer.end(this.#counts.end());
+    return late;
+  }
+
+  /** Whether the connection's planned requests have taken all the time that they get. */
+  #isOver(connection: Requester): boolean {
+    const nowMs = connection.context.runtime.monotonicMs();
+    if (connection === this.#paced) return nowMs >= this.#pacedUntilMs;
+    this.#paced = connection;
+    this.#pacedUntilMs = nowMs + plannedMs;
+    return false;
+  }
+
+  #isLarge(i: number): boolean {
+    const request = this.#requests[i];
+    if (!(request instanceof FastCommand) || request.code !== Code.get) return false;
+    let sizeBytes = 0;
+    for (let n = this.#first[i]!; n < this.#end[i]!; n++) sizeBytes += this.#batch.valueBytes(n);
+    return sizeBytes >= largeReplyBytesMin;
+  }
+
+  #isTurnOf(connection: Requester): boolean {
+    const { group, intake } = connection;
+    if (group === undefined) return connection.isDirect;
+    return !intake.hasBack && group.waitingBytes < valuesBytesMax;
+  }
+
+  /** False: nothing was done, and it has to go the usual way. */
+  #carryOut(i: number, connection: Requester): boolean {
+    if (connection.isClusterAware && !this.#isServed(i, connection)) return false;
+    const fast = this.#requests[i];
+    if (fast instanceof FastCommand && fast.repeats)
+      return fast.code === Code.get ? this.#getEach(i, connection) : this.#setEach(i, connection);
+    const batch = this.#batch;
+    const first = this.#first[i]!;
+    if (!batch.isHere(first)) return this.#route(i, first, connection);
+    const reply = this.#replyOf(i);
+    const { group } = connection;
+    if (group !== undefined) {
+      batch.submit(first, group, group.add(reply));
+      return true;
+    }
+    this.#direct.connection = connection;
+    this.#direct.reply = reply;
+    const waiting = batch.submit(first, this.#direct, 0);
+    this.#direct.reply = plainReply;
+    if (waiting !== undefined) {
+      const started = connection.startGroup();
+      waiting.redirect(started, started.add(reply));
+    }
+    return true;
+  }
+
+  /** Whether a node of Redis Cluster carries it out: it is the master of its keys, which are all of one slot. */
+  #isServed(i: number, { context: { mastership } }: Requester): boolean {
+    const first = this.#first[i]!;
+    const slot = this.#batch.slotOf(first);
+    if (mastership?.serves(partitionOf(slot, this.#partitions)) !== true) return false;
+    return this.#batch.isOneSlot(first, this.#end[i]!);
+  }
+
+  /** Has another node carry it out. A client that knows of owners is told of them instead. */
+  #route(i: number, first: number, connection: Requester): boolean {
+    const operation = this.#batch.operation(first);
+    const keyBytes = operation.keys[0]!.length;
+    if (connection.isClusterAware || keyBytes === 0 || keyBytes > keySizeBytesMax) return false;
+    const slot = this.#batch.slotOf(first);
+    const reply = this.#replyOf(i);
+    const isWrite = mayChange(operation);
+    // Requests for one slot travel as a unit, so that a retry can't reorder them.
+    if (
+      (operation.code !== Code.get && this.#isSlotRepeated(i, slot)) ||
+      connection.group?.hasRouted(slot) === true
+    ) {
+      const group = connection.group ?? connection.startGroup();
+      return group.addRouted(this.#batch.ownOperation(first), reply, slot, isWrite);
+    }
+    if (connection.group?.mayJoin(slot, isWrite) === false) return false;
+    const group = connection.group ?? connection.startGroup();
+    this.#batch.route(first, group, group.add(reply, slot, isWrite));
+    return true;
+  }
+
+  /** Whether a later request of the same connection is for that slot. */
+  #isSlotRepeated(i: number, slot: number): boolean {
+    const connection = this.#connections[i];
+    for (let next = i + 1; next < this.#count && this.#connections[next] === connection; next++) {
+      if (this.#batch.slotOf(this.#first[next]!) === slot) return true;
+    }
+    return false;
+  }
+
+  #getEach(i: number, connection: Requester): boolean {
+    const batch = this.#batch;
+    const first = this.#first[i]!;
+    const end = this.#end[i]!;
+    if (connection.group !== undefined) return false;
+    for (let n = first; n < end; n++) if (!batch.mayRead(n)) return false;
+    const { out } = connection;
+    const { size } = out;
+    this.#value.connection = connection;
+    out.array(end - first);
+    for (let n = first; n < end; n++) {
+      batch.submit(n, this.#value, 0);
+      if (out.size - size <= valuesBytesMax) continue;
+      out.truncate(size);
+      return false;
+    }
+    return true;
+  }
+
+  #setEach(i: number, connection: Requester): boolean {
+    const batch = this.#batch;
+    const first = this.#first[i]!;
+    const end = this.#end[i]!;
+    if (!batch.mayWriteEach(first, end)) return false;
+    // All or none: what there is no memory for is refused before the first is stored.
+    for (let n = first; n < end; n++) if (!batch.mayAdd(n)) return false;
+    const stored = new ManyStored(end - first);
+    for (let n = first; n < end; n++) batch.submit(n, stored, 0, true);
+    this.#direct.connection = connection;
+    const group = connection.group ?? (stored.isDone ? undefined : connection.startGroup());
+    const listener = group ?? this.#direct;
+    const number = group?.add(this.#replyOf(i)) ?? 0;
+    stored.whenAll((error) => {
+      if (error === undefined) listener.done(number, ok);
+      else listener.failed(number, error);
+    });
+    return true;
+  }
+
+  #replyOf(i: number): Reply {
+    const request = this.#requests[i]!;
+    return request instanceof FastCommand ? request.reply : request;
+  }
+
+  /** It, and all that follow it, have to go the usual way. */
+  #giveBack(i: number, { intake, context }: Requester): void {
+    context.statistics.commands--;
+    intake.giveBack(this.#argsOf(i));
+  }
+
+  #argsOf(i: number): readonly Buffer[] {
+    const request = this.#requests[i];
+    if (request instanceof Planned) return request.args;
+    return argumentsAt(this.#batch.operation(this.#first[i]!).keys[0]!.bytes as Buffer, this.#requestAt[i]!);
+  }
+}
+
+function knowsAllOperations({ context }: Requester): boolean {
+  return (context.ring?.featureLevel ?? 0) >= operationsLevelMax;
+}
+
+/** Until all members know its operation, the router refuses it. */
+function isEnabled({ level }: FastCommand, { context }: Requester): boolean {
+  return level === 0 || (context.ring?.featureLevel ?? 0) >= level;
+}

@@ -1,0 +1,279 @@
+/** The Redis front door: listens, makes a connection of each client, and closes without cutting anyone off. */
+
+import type { Runtime } from "../../base/runtime.ts";
+import { Scheduler } from "../../base/scheduler.ts";
+import type { CacheService } from "../../cache/cache-service.ts";
+import type { Batch } from "../../cache/routing/batch.ts";
+import { isOfThisMachine } from "../../net/addresses.ts";
+import { BufferBudget, defaultBuffersBytesMax } from "../../net/buffer-budget.ts";
+import { ClientListener } from "../../net/client-listener.ts";
+import type { Log } from "../../telemetry/log.ts";
+import type { Users } from "../../users/users.ts";
+import { Mastership } from "../cluster/mastership.ts";
+import type { RingView } from "../cluster/ring-view.ts";
+import { TrackedKeys } from "../commands/connection/tracked-keys.ts";
+import { commandDefinitions } from "../commands/index.ts";
+import type { Handlers } from "../execution/call.ts";
+import type { RedisContext, Statistics } from "../execution/context.ts";
+import { CommandCounts } from "../registry/command-counts.ts";
+import { CommandTable } from "../registry/command-table.ts";
+import { BufferPool } from "../resp/buffer-pool.ts";
+import { type ClientSocket, type CreateServer, tcpServer } from "../resp/client-socket.ts";
+import { defaultRedisLimits, type RedisLimits } from "../resp/limits.ts";
+import { enableScripting } from "../scripting/scripting.ts";
+import { Connection } from "./connection.ts";
+import { RequestBatch } from "./request-batch.ts";
+import { Ticks } from "./ticks.ts";
+import { TimeoutWatch } from "./timeouts.ts";
+
+export interface RedisOptions {
+  readonly host: string;
+  /** 0: any free port. */
+  readonly port: number;
+  readonly door: CacheService;
+  /** Undefined until the node has joined. */
+  readonly ring: () => RingView | undefined;
+  readonly log: Log;
+  readonly runtime: Runtime;
+  /** Where clients of Redis Cluster are served; not given: nowhere. `always` and `auto`: on the main port. */
+  readonly cluster?: ClusterAddress | "always" | "auto";
+  /** Those who may sign in; not given: there are none. */
+  readonly users?: Users | undefined;
+  /** Without users everybody is served who reaches the door; absent: only who comes from this machine. */
+  readonly isInsecure?: boolean;
+  readonly limits?: Partial<RedisLimits>;
+  /** What all doors of a node may hold together; absent: one of this door's own. */
+  readonly budget?: BufferBudget;
+  /** Absent: of TCP. */
+  readonly createServer?: CreateServer;
+  /** As `notify-keyspace-events` of Redis; absent: empty. */
+  readonly notify?: string;
+  readonly disableLua?: boolean;
+  /** DEBUG SLEEP is there; for tests. */
+  readonly debug?: boolean;
+}
+
+export interface ClusterAddress {
+  readonly host: string;
+  /** Not given: {@link clusterPortOffset} above the other port; any free one where that isn't to be had. */
+  readonly port?: number;
+}
+
+/** The same for every door. */
+const commands = new CommandTable(commandDefinitions);
+const allHandlers: Handlers = Object.fromEntries(
+  Object.entries(commandDefinitions).flatMap(([name, { handle }]) => (handle ? [[name, handle]] : [])),
+);
+
+const denied =
+  "DENIED no users or password are configured, so only local clients are served: set --users or --redis-password, or --insecure to allow unauthenticated access";
+
+/** What Redis adds for the port on which the nodes of a cluster talk. */
+const clusterPortOffset = 10_000;
+
+export interface RedisServer {
+  readonly host: string;
+  /** The actual port, also when 0 was asked for. */
+  readonly port: number;
+  readonly kind: "redis";
+  /** How many connections were refused because there were too many. */
+  readonly refused: number;
+  /** How many wrong passwords came. */
+  readonly authFailures: number;
+  /** Unsupported or oversized requests, by kind. */
+  readonly refusals: Readonly<Record<string, number>>;
+  /** Where clients of Redis Cluster are served; undefined: nowhere. */
+  readonly cluster: { readonly host: string; readonly port: number } | undefined;
+  /**
+   * Stops accepting, answers what is under way (for at most `closeTimeoutMs`), then closes every connection. The door
+   * must go on executing until this has resolved.
+   */
+  close(): Promise<void>;
+}
+
+/** Throws PORT_UNUSABLE. */
+export async function startRedis(options: RedisOptions): Promise<RedisServer> {
+  const server = new ServerContext(options);
+  if (options.disableLua !== true) enableScripting(server, commandDefinitions);
+  await server.open();
+  const { host, port, clusterPort } = server;
+  const clusterHost = typeof options.cluster === "object" ? options.cluster.host : host;
+  const cluster = clusterPort === undefined ? undefined : { host: clusterHost, port: clusterPort };
+  return {
+    host,
+    port,
+    cluster,
+    kind: "redis",
+    get refused() {
+      return server.statistics.rejected;
+    },
+    get authFailures() {
+      return server.statistics.authFailures;
+    },
+    refusals: server.counts.refusals.counts,
+    close: () => server.drain(),
+  };
+}
+
+class ServerContext implements RedisContext {
+  readonly door: CacheService;
+  readonly log: Log;
+  readonly runtime: Runtime;
+  readonly scheduler: Scheduler;
+  readonly limits: RedisLimits;
+  readonly budget: BufferBudget;
+  readonly commands = commands;
+  readonly buffers = new BufferPool();
+  readonly users: Users | undefined;
+  readonly host: string;
+  readonly notify: string;
+  readonly debug: boolean;
+  readonly sessions = new Map<number, Connection>();
+  readonly tracked = new TrackedKeys(this);
+  readonly statistics: Statistics;
+  readonly counts: CommandCounts;
+  port: number;
+  clusterPort: number | undefined;
+  readonly #ring: () => RingView | undefined;
+  readonly #cluster: RedisOptions["cluster"];
+  readonly #createServer: CreateServer;
+  /** Clients on other machines are refused. */
+  readonly #isProtected: boolean;
+  #mastership: Mastership | undefined;
+  readonly #front: ClientListener<Connection>;
+  #lastId = 0;
+  #overdue: TimeoutWatch | undefined;
+  /** Once the node has joined. */
+  #common: RequestBatch | undefined;
+  #reads: Batch | undefined;
+  readonly #turns: Ticks;
+  readonly #handlers: Handlers;
+
+  constructor(options: RedisOptions) {
+    const { door, log, runtime, host, port } = options;
+    this.door = door;
+    this.log = log;
+    this.runtime = runtime;
+    this.scheduler = new Scheduler(runtime);
+    const sentBytes = (): number => this.statistics.bytesOut;
+    this.#turns = new Ticks(runtime, this.scheduler, () => this.#commonRequests(), sentBytes);
+    this.host = host;
+    this.port = port;
+    this.limits = { ...defaultRedisLimits, ...options.limits };
+    const sizeBytesMax = defaultBuffersBytesMax;
+    this.budget = options.budget ?? new BufferBudget({ sizeBytesMax, runtime, log });
+    this.#cluster = options.cluster;
+    this.#createServer = options.createServer ?? tcpServer;
+    this.users = options.users;
+    this.users?.onChange(() => this.#dismissChanged());
+    this.#isProtected = this.users === undefined && options.isInsecure !== true;
+    this.notify = options.notify ?? "";
+    this.debug = options.debug ?? false;
+    this.#ring = options.ring;
+    const [startedMs, startedWallMs] = [runtime.monotonicMs(), runtime.wallMs()];
+    const counted = { authFailures: 0, connections: 0, rejected: 0, commands: 0, bytesIn: 0, bytesOut: 0 };
+    this.counts = new CommandCounts(runtime, log);
+    this.#handlers = this.counts.counting(allHandlers);
+    this.statistics = { startedMs, startedWallMs, ...counted };
+    this.#front = new ClientListener<Connection>({
+      ...this.limits,
+      connectionsMax: this.limits.clientsMax,
+      door: "redis",
+      who: "Redis",
+      runtime,
+      log,
+      receivedBytes: ({ socket }) => socket.bytesRead,
+      // As with Redis, a client that has sent something may stay for as long as it likes.
+      isIdle: () => false,
+      isBusy: (connection) => connection.isBusy,
+      refuse: (connection) => this.#refuse(connection),
+    });
+  }
+
+  get ring(): RingView | undefined {
+    return this.#ring();
+  }
+
+  get detectsClusterClients(): boolean {
+    return this.#cluster === "auto";
+  }
+
+  get reads(): Batch | undefined {
+    this.#reads ??= this.door.batch();
+    return this.#reads;
+  }
+
+  get mastership(): Mastership | undefined {
+    const { ring } = this;
+    if (ring !== undefined) this.#mastership ??= new Mastership(ring, this.runtime);
+    return this.#mastership;
+  }
+
+  async open(): Promise<void> {
+    this.port = await this.#listen(this.host, this.port, this.#cluster === "always");
+    this.#overdue = new TimeoutWatch(this, this.sessions);
+    if (typeof this.#cluster === "string") this.clusterPort = this.port;
+    if (typeof this.#cluster !== "object") return;
+    const { host, port = this.port + clusterPortOffset } = this.#cluster;
+    try {
+      this.clusterPort = await this.#listen(host, port, true);
+    } catch (error) {
+      if (this.#cluster.port !== undefined) {
+        await this.drain();
+        throw error;
+      }
+      // Whoever asks for the map at the other port is told of it.
+      this.clusterPort = await this.#listen(host, 0, true);
+    }
+  }
+
+  async #listen(host: string, port: number, atClusterDoor: boolean): Promise<number> {
+    const server = this.#createServer((socket) => this.#accept(socket, atClusterDoor));
+    return await this.#front.open(server, host, port);
+  }
+
+  #accept(socket: ClientSocket, atClusterDoor: boolean): void {
+    this.statistics.connections++;
+    // "close" follows.
+    socket.on("error", () => {});
+    const id = ++this.#lastId;
+    const connection = new Connection(id, socket, this, {
+      turns: this.#turns,
+      handlers: this.#handlers,
+      atClusterDoor,
+    });
+    this.sessions.set(id, connection);
+    connection.socket.on("close", () => {
+      this.sessions.delete(id);
+      this.#front.left(connection);
+    });
+    this.#front.enter(connection);
+    if (this.#isProtected && !isOfThisMachine(socket)) connection.dismiss(denied);
+  }
+
+  /** A user has other rights from now on, or another password. */
+  #dismissChanged(): void {
+    for (const session of this.sessions.values()) {
+      const { user } = session;
+      if (user !== undefined && !this.users!.has(user))
+        session.dismiss("NOAUTH this user has changed: authenticate again");
+    }
+  }
+
+  #refuse(connection: Connection): void {
+    this.statistics.rejected++;
+    connection.dismiss("ERR max number of clients reached");
+  }
+
+  #commonRequests(): RequestBatch | undefined {
+    const batch = this.#common === undefined ? this.door.batch() : undefined;
+    if (batch !== undefined)
+      this.#common = new RequestBatch(batch, this.ring!.table.rows.length, this.counts);
+    return this.#common;
+  }
+
+  async drain(): Promise<void> {
+    await this.#front.drain();
+    this.#overdue?.stop();
+  }
+}

@@ -1,0 +1,77 @@
+/**
+ * Closes connections whose client doesn't finish what it has begun: a request, or its authentication. One look at every
+ * connection now and then costs a request nothing.
+ */
+import type { Timer } from "../../base/runtime.ts";
+import type { RedisContext } from "../execution/context.ts";
+import type { Connection } from "./connection.ts";
+
+interface Progress {
+  /** The unfinished request, as `RequestParser.unfinished` numbers it. */
+  request: number;
+  /** Received on this connection, ever. */
+  bytes: number;
+  /** How long the request has been unfinished, and how long nothing more of it has come. */
+  unfinishedMs: number;
+  stalledMs: number;
+  unauthenticatedMs: number;
+}
+
+export class TimeoutWatch {
+  readonly #context: RedisContext;
+  readonly #connections: ReadonlyMap<number, Connection>;
+  readonly #progress = new WeakMap<Connection, Progress>();
+  #timer: Timer;
+
+  constructor(context: RedisContext, connections: ReadonlyMap<number, Connection>) {
+    this.#context = context;
+    this.#connections = connections;
+    this.#timer = this.#schedule();
+  }
+
+  stop(): void {
+    this.#timer.cancel();
+  }
+
+  #schedule(): Timer {
+    const { runtime, limits } = this.#context;
+    return runtime.after(limits.timeoutCheckMs, () => {
+      for (const connection of this.#connections.values()) this.#look(connection);
+      this.#timer = this.#schedule();
+    });
+  }
+
+  #look(connection: Connection): void {
+    const { intake, socket } = connection;
+    if (intake.isOver) return;
+    const { limits } = this.#context;
+    const progress = this.#progressOf(connection);
+    // Looks are counted rather than time: a process that stood still has not read what came meanwhile.
+    const passedMs = limits.timeoutCheckMs;
+    progress.unauthenticatedMs = connection.authenticated ? 0 : progress.unauthenticatedMs + passedMs;
+    // A paused connection waits for this node, not for its client.
+    const request = socket.isPaused() ? 0 : intake.unfinished;
+    const isSame = request > 0 && request === progress.request;
+    progress.unfinishedMs = isSame ? progress.unfinishedMs + passedMs : 0;
+    progress.stalledMs = isSame && socket.bytesRead === progress.bytes ? progress.stalledMs + passedMs : 0;
+    progress.request = request;
+    progress.bytes = socket.bytesRead;
+    if (progress.unauthenticatedMs > limits.authenticationTimeoutMs) {
+      connection.dismiss("ERR the client did not authenticate in time");
+    } else if (
+      progress.unfinishedMs >= limits.requestTimeoutMs ||
+      progress.stalledMs >= limits.requestStalledMs
+    ) {
+      connection.dismiss("ERR timed out reading the request");
+    }
+  }
+
+  #progressOf(connection: Connection): Progress {
+    let progress = this.#progress.get(connection);
+    if (progress === undefined) {
+      progress = { request: 0, bytes: 0, unfinishedMs: 0, stalledMs: 0, unauthenticatedMs: 0 };
+      this.#progress.set(connection, progress);
+    }
+    return progress;
+  }
+}

@@ -1,8 +1,0 @@
-import { readFileSync } from "node:fs";
-import { expect, test } from "vitest";
-import { thisRelease } from "./release.ts";
-
-test("a node tells the others the release that its package has", () => {
-  const text = readFileSync(new URL("../package.json", import.meta.url), "utf8");
-  expect(thisRelease.release).toBe((JSON.parse(text) as { version: string }).version);
-});

@@ -1,0 +1,134 @@
+import { afterEach, beforeEach, expect, test } from "vitest";
+import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { systemRuntime } from "../../base/runtime.ts";
+import { MemoryTransport } from "../../peers/memory-transport.ts";
+import { Peers } from "../../peers/peers.ts";
+import { silentLog } from "../../telemetry/log.ts";
+import { emptyTable, type Member, type Table } from "../partition-map/partition-map.ts";
+import { Admission } from "./admission.ts";
+
+/** A node with its links; all of them over one network in memory. */
+class Node {
+  readonly peers: Peers;
+  readonly admission: Admission;
+  changes = 0;
+  member: Member;
+
+  constructor(id: string) {
+    const identity = { id, incarnation: `${id}1` };
+    this.member = { ...identity, host: "h", port: 0, http: "", zone: "", leaving: false, dead: "" };
+    this.peers = new Peers({
+      ...{ runtime: systemRuntime, transport: network, log: silentLog, platform: "p" },
+      self: identity,
+      secret: Buffer.alloc(32),
+    });
+    this.admission = new Admission({
+      ...{ runtime, log: silentLog, peers: this.peers },
+      self: () => this.member,
+      changed: () => void this.changes++,
+    });
+    nodes.set(id, this);
+  }
+
+  /** Of the others and this node, in the order of the table. */
+  admits(members: Node[], newcomers: Node[]): string[] {
+    const table: Table = { ...emptyTable(1), members: members.map(({ member }) => member) };
+    const all = [...members, ...newcomers].map(({ member }) => member);
+    return this.admission.admit(all, table).map(({ id }) => id);
+  }
+
+  async changed(): Promise<void> {
+    const { changes } = this;
+    while (this.changes === changes) await new Promise((resolve) => setImmediate(resolve));
+  }
+
+  /** Tries until it says that it refuses somebody. */
+  async refuses(members: Node[], newcomers: Node[]): Promise<void> {
+    while (this.admission.refusals().length === 0) {
+      this.admits(members, newcomers);
+      await runtime.advance(50);
+    }
+  }
+}
+
+let runtime: ManualRuntime;
+let network: MemoryTransport;
+let nodes: Map<string, Node>;
+
+beforeEach(() => {
+  runtime = new ManualRuntime();
+  network = new MemoryTransport(systemRuntime);
+  nodes = new Map();
+});
+afterEach(() => Promise.all([...nodes.values()].map(({ peers }) => peers.close())));
+
+async function start(id: string): Promise<Node> {
+  const node = new Node(id);
+  const { port } = await node.peers.listen("h", 0);
+  node.member = { ...node.member, port };
+  return node;
+}
+
+test("the first node takes itself in; the others come once they have met it", async () => {
+  const [a, b] = [await start("a"), await start("b")];
+  expect(a.admits([], [a, b])).toEqual(["a"]);
+  await a.changed();
+  expect(a.admits([a], [b])).toEqual(["a", "b"]);
+  expect(a.admission.refusals()).toEqual([]);
+});
+
+test("two members meet a newcomer, of however many", async () => {
+  const members = await Promise.all(["a", "b", "c", "d"].map(start));
+  const e = await start("e");
+  expect(members[0]!.admits(members, [e])).toEqual(["a", "b", "c", "d"]);
+  await members[0]!.changed();
+  expect(members[0]!.admits(members, [e])).toEqual(["a", "b", "c", "d", "e"]);
+  const met = members.filter(({ peers }) => peers.byPeer().some(({ peer }) => peer === "e"));
+  expect(met).toHaveLength(2);
+});
+
+test("a newcomer that nobody reaches is refused with a reason, and taken in once it is reached", async () => {
+  const [a, b, c] = [await start("a"), await start("b"), await start("c")];
+  const { port } = c.member;
+  c.member = { ...c.member, port: 99 };
+  await a.refuses([a, b], [c]);
+  expect(a.admission.refusals()).toEqual([
+    {
+      incarnation: "c1",
+      why: "c was not admitted to the ring: a can't reach c at h:99: connection refused. Start c with an --advertise address that a can reach.",
+    },
+  ]);
+  // Not at once, and later again and again.
+  expect(a.admits([a, b], [c])).toEqual(["a", "b"]);
+  c.member = { ...c.member, port };
+  const changed = a.changed();
+  await runtime.advance(1_000);
+  await changed;
+  expect(a.admits([a, b], [c])).toEqual(["a", "b"]);
+  await a.changed();
+  expect(a.admits([a, b], [c])).toEqual(["a", "b", "c"]);
+  expect(a.admission.refusals()).toEqual([]);
+});
+
+test("a member with an address that nobody can use keeps others out, who are told how to remove it", async () => {
+  const [a, b] = [await start("a"), await start("b")];
+  // To b, this address is its own.
+  a.member = { ...a.member, port: b.member.port };
+  await a.refuses([a], [b]);
+  const [refusal] = a.admission.refusals();
+  expect(refusal?.why).toBe(
+    `b was not admitted to the ring: it can't reach a at h:${b.member.port}: another node answers there. ` +
+      "If that address is wrong, restart a with a different --advertise: it leaves the ring, and data held only by a is lost.",
+  );
+});
+
+test("a newcomer that one member can't reach is met by two others", async () => {
+  const members = await Promise.all(["a", "b", "c"].map(start));
+  const d = await start("d");
+  const [a, b] = members;
+  // What d dials to get back to b leads nowhere.
+  b!.member = { ...b!.member, port: 99 };
+  expect(a!.admits(members, [d])).toEqual(["a", "b", "c"]);
+  await a!.changed();
+  expect(a!.admits(members, [d])).toEqual(["a", "b", "c", "d"]);
+});

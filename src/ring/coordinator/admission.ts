@@ -1,0 +1,247 @@
+/**
+ * Whether a newcomer can be a member. Before a table has it, two members (or all, if there are fewer) must have reached it at the
+ * address that it advertises, and it them at theirs: whoever can't be reached can neither hold copies nor hand them over. One
+ * that fails is refused with the reason, which the record of the member that coordinates tells everybody, and tried again later.
+ */
+
+import { isError, messageOf, RingcacheError } from "../../base/errors.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import { formatAddress } from "../../net/addresses.ts";
+import type { PeerAddress, PeerIdentity } from "../../peers/messages.ts";
+import type { Peers } from "../../peers/peers.ts";
+import type { Log } from "../../telemetry/log.ts";
+import type { Refusal } from "../membership/member-record.ts";
+import { kindMisfitOf } from "../membership/node-kind.ts";
+import { type Member, memberOf, type Table } from "../partition-map/partition-map.ts";
+import { linkMisfitOf, misfitOf } from "../partition-map/upgrade.ts";
+import { PeerKind } from "../rpc/calls.ts";
+
+const witnesses = 2;
+/** Members that are asked before a newcomer is refused. */
+const witnessesMax = 5;
+/** For connecting both ways. */
+const meetTimeoutMs = 3_000;
+const dialBackTimeoutMs = 1_500;
+const retryMsMin = 250;
+const retryMsMax = 10_000;
+/** A newcomer that fails is told so from the attempt on after which it waits for that long. */
+const tellFromMs = 1_000;
+/** Refusals that a record tells; the oldest makes room. */
+const refusalsMax = 8;
+
+export interface AdmissionOptions {
+  readonly runtime: Runtime;
+  readonly log: Log;
+  readonly peers: Pick<Peers, "handle" | "requestPromise" | "probe">;
+  self(): Member;
+  /** A newcomer may be taken in, or {@link Admission.refusals} has changed. */
+  changed(): void;
+}
+
+interface Application {
+  state: "waiting" | "checking" | "admitted";
+  retryMs: number;
+  /** The last refusal: the same one is told once. */
+  why: string;
+}
+
+export class Admission {
+  readonly #options: AdmissionOptions;
+  /** By incarnation. */
+  readonly #applications = new Map<string, Application>();
+  #refusals: readonly Refusal[] = [];
+
+  constructor(options: AdmissionOptions) {
+    this.#options = options;
+    const { peers } = options;
+    peers.handle(PeerKind.dialBack, (request) => {
+      const member = decode(request.payload);
+      void peers.probe(member, dialBackTimeoutMs).then((found) => request.reply(Buffer.from(found)));
+    });
+    // The member that coordinates asks for it.
+    peers.handle(PeerKind.meet, (request) => {
+      void this.#meet(decode(request.payload)).then((why) => request.reply(Buffer.from(why)));
+    });
+  }
+
+  /** Why newcomers are not taken in, for this node's record. */
+  refusals(): readonly Refusal[] {
+    return this.#refusals;
+  }
+
+  /** `expected` without those who aren't in the table and have not been met yet; they are looked at. */
+  admit(expected: readonly Member[], table: Table): Member[] {
+    const isKnown = ({ id, incarnation }: Member): boolean =>
+      memberOf(table, id)?.incarnation === incarnation;
+    const newcomers = new Set(expected.filter((member) => member.dead === "" && !isKnown(member)));
+    const members = expected.filter((member) => member.dead === "" && !newcomers.has(member));
+    const incarnations = new Set([...newcomers].map(({ incarnation }) => incarnation));
+    for (const incarnation of this.#applications.keys()) {
+      if (!incarnations.has(incarnation)) this.#forget(incarnation);
+    }
+    const present = members.length === 0 ? [this.#options.self()] : members;
+    const isAdmitted = (newcomer: Member): boolean =>
+      this.#isAdmitted(
+        newcomer,
+        members,
+        misfitOf(table, newcomer) || linkMisfitOf(table, newcomer) || kindMisfitOf(present, newcomer),
+      );
+    return expected.filter((member) => !newcomers.has(member) || isAdmitted(member));
+  }
+
+  /**
+   * Called at a member: connects to the newcomer, which connects to this node in turn. Empty: both went well; else what went wrong,
+   * as a sentence without an end.
+   */
+  async #meet(newcomer: PeerAddress): Promise<string> {
+    const { peers, self } = this.#options;
+    const own = self();
+    const { id } = own;
+    let found: string;
+    try {
+      found = (
+        await peers.requestPromise(newcomer, PeerKind.dialBack, encode(self()), meetTimeoutMs)
+      ).toString("utf8");
+    } catch (error) {
+      // A 0.1.0 node can't dial back, but the handshake has shown that it is reachable.
+      if (isUnsupported(error)) return "";
+      const why = `${id} ${messageOf(error)}`;
+      return isOfTrust(error)
+        ? why
+        : `${why}. Start ${newcomer.id} with an --advertise address that ${id} can reach`;
+    }
+    if (found === "alive") return "";
+    const what = whatIsThere[found as keyof typeof whatIsThere] ?? found;
+    return (
+      `it can't reach ${id} at ${formatAddress(own)}: ${what}. If that address is wrong, restart ${id} with a different --advertise: ` +
+      `it leaves the ring, and data held only by ${id} is lost`
+    );
+  }
+
+  /** `misfit`: why its release, links or kind can't be in one cluster with theirs, or empty. */
+  #isAdmitted(newcomer: Member, members: readonly Member[], misfit: string): boolean {
+    const { incarnation } = newcomer;
+    const known = this.#applications.get(incarnation);
+    if (known !== undefined) {
+      // The cluster may have gone over to something new since.
+      if (known.state === "admitted" && misfit !== "") known.state = "waiting";
+      if (known.state === "waiting") void this.#check(newcomer, known, members, misfit);
+      return known.state === "admitted";
+    }
+    const { self } = this.#options;
+    const isFounder = members.length === 0 && incarnation === self().incarnation;
+    const application: Application = {
+      state: isFounder ? "admitted" : "waiting",
+      retryMs: retryMsMin,
+      why: "",
+    };
+    this.#applications.set(incarnation, application);
+    if (!isFounder) void this.#check(newcomer, application, members, misfit);
+    return isFounder;
+  }
+
+  async #check(
+    newcomer: Member,
+    application: Application,
+    members: readonly Member[],
+    misfit: string,
+  ): Promise<void> {
+    application.state = "checking";
+    const { changed, log, runtime, self } = this.#options;
+    // While there is no member yet, the one that founds the ring is the first.
+    const present = members.length === 0 ? [self()] : members;
+    const why = await (misfit === "" ? this.#whyNot(newcomer, present) : misfit);
+    if (this.#applications.get(newcomer.incarnation) !== application) return;
+    if (why === "") {
+      application.state = "admitted";
+      this.#settle(newcomer);
+      changed();
+      return;
+    }
+    const { id, incarnation } = newcomer;
+    const sentence = `${id} was not admitted to the ring: ${why}.`;
+    // What fails once may pass, if it isn't the release: a member that has just died is asked in vain.
+    if (sentence !== application.why && (misfit !== "" || application.retryMs >= tellFromMs)) {
+      log.warn({ event: "member-refused", member: id, address: formatAddress(newcomer) }, sentence);
+      this.#settle(newcomer, { incarnation, why: sentence });
+      changed();
+      application.why = sentence;
+    }
+    runtime.after(application.retryMs, () => {
+      application.state = "waiting";
+      changed();
+    });
+    application.retryMs = Math.min(2 * application.retryMs, retryMsMax);
+  }
+
+  /** Empty once enough members have met the newcomer. This node goes first, if it is one, then others in any order. */
+  async #whyNot(newcomer: Member, members: readonly Member[]): Promise<string> {
+    const { peers, runtime, self } = this.#options;
+    const own = self().incarnation;
+    const rank = new Map(
+      members.map(({ incarnation }) => [incarnation, incarnation === own ? -1 : runtime.random()]),
+    );
+    const asked = [...members]
+      .sort((a, b) => rank.get(a.incarnation)! - rank.get(b.incarnation)!)
+      .slice(0, witnessesMax);
+    const wanted = Math.min(witnesses, members.length);
+    const reasons: string[] = [];
+    let met = 0;
+    while (met < wanted && asked.length > 0) {
+      const round = asked.splice(0, wanted - met);
+      const answers = await Promise.all(
+        round.map(async (member) => {
+          if (member.incarnation === own) return this.#meet(newcomer);
+          try {
+            const timeoutMs = meetTimeoutMs + dialBackTimeoutMs;
+            const answer = await peers.requestPromise(member, PeerKind.meet, encode(newcomer), timeoutMs);
+            return answer.toString("utf8");
+          } catch (error) {
+            // A 0.1.0 node can't be a witness, so this node checks in its place.
+            if (isUnsupported(error)) return this.#meet(newcomer);
+            return `the connectivity check could not be requested from ${member.id} (${messageOf(error)})`;
+          }
+        }),
+      );
+      for (const answer of answers) {
+        if (answer === "") met++;
+        else reasons.push(answer);
+      }
+    }
+    return met >= wanted ? "" : reasons[0]!;
+  }
+
+  #settle({ incarnation }: PeerIdentity, refusal?: Refusal): void {
+    const others = this.#refusals.filter((known) => known.incarnation !== incarnation);
+    this.#refusals = refusal === undefined ? others : [...others, refusal].slice(-refusalsMax);
+  }
+
+  #forget(incarnation: string): void {
+    this.#applications.delete(incarnation);
+    this.#settle({ id: "", incarnation });
+  }
+}
+
+function isUnsupported(error: unknown): boolean {
+  return error instanceof RingcacheError && error.code === "METHOD_UNKNOWN";
+}
+
+/** The address is right, but the two have different secrets or certificates. */
+function isOfTrust(error: unknown): boolean {
+  const cause = isError(error) ? error.cause : undefined;
+  return cause instanceof RingcacheError && cause.code === "PEER_UNTRUSTED";
+}
+
+function encode({ id, incarnation, host, port, about }: PeerAddress): Uint8Array {
+  return Buffer.from(JSON.stringify({ id, incarnation, host, port, about }));
+}
+
+function decode(payload: Buffer): PeerAddress {
+  return JSON.parse(payload.toString("utf8")) as PeerAddress;
+}
+
+const whatIsThere = {
+  refused: "connection refused",
+  replaced: "another node answers there",
+  silent: "no answer",
+} as const;

@@ -1,0 +1,328 @@
+/**
+ * The member that plans tables: whoever holds the {@link LeaderElection}. Tables are published by compare-and-set, and nobody is declared dead but by one on the
+ * member's own record.
+ */
+
+import { messageOf } from "../../base/errors.ts";
+import type { Runtime, Timer } from "../../base/runtime.ts";
+import type { Role } from "../../config/config.ts";
+import type { Bucket } from "../../coordination/coordination.ts";
+import type { PeerIdentity } from "../../peers/messages.ts";
+import type { Log } from "../../telemetry/log.ts";
+import { separations } from "../health/components.ts";
+import type { Membership } from "../membership/membership.ts";
+import { GatheredChanges } from "../ownership/gathered-changes.ts";
+import { hasDisk, withoutDisk } from "../partition-map/disks.ts";
+import type { MapStore } from "../partition-map/map-store.ts";
+import { type Member, memberOf, type Table } from "../partition-map/partition-map.ts";
+import { Upgrade } from "../partition-map/upgrade.ts";
+import { plan } from "../placement/plan.ts";
+import type { Admission } from "./admission.ts";
+import { GracePeriods, type GracePeriodsOptions } from "./grace-periods.ts";
+import { LeaderElection } from "./leader-election.ts";
+import { forgetLeavers } from "./leavers.ts";
+import { logTable } from "./map-log.ts";
+import { RestartGrace } from "./restart-grace.ts";
+import { Roster } from "./roster.ts";
+
+/** From one plan that changed something to the next, so that nodes which join together are planned together, but for the first of them. */
+const planEveryMs = 100;
+/** Until somebody whose process is known dead is declared dead again, after a renewal of the last moment was in the way. */
+const buryAgainMs = 20;
+
+export interface CoordinatorOptions extends Pick<GracePeriodsOptions, "mayBePaused"> {
+  readonly bucket: Bucket;
+  readonly runtime: Runtime;
+  readonly log: Log;
+  readonly leaseMs: number;
+  readonly backups: number;
+  /** For so long nobody takes the place of a node that was stopped and has a disk. */
+  readonly recoveryWaitMs: number;
+  readonly membership: Membership;
+  readonly tables: MapStore;
+  /** A client never coordinates. */
+  readonly role?: Role;
+  /** How the last claim of the office ended: with that error, or decided. */
+  stored?(error?: unknown): void;
+  readonly admission: Pick<Admission, "admit">;
+}
+
+export class Coordinator {
+  readonly upgrade: Upgrade;
+  readonly gathered: GatheredChanges;
+  readonly #options: CoordinatorOptions;
+  readonly #roster: Roster;
+  readonly #election: LeaderElection;
+  #planTimer: Timer | undefined;
+  /** When the last table was planned here. */
+  #plannedAtMs = Number.NEGATIVE_INFINITY;
+  #planning = false;
+  #planAgain = false;
+  /** Something has changed since the last plan that may call for another. */
+  #dirty = true;
+  #stopped = false;
+  readonly #restartGrace: RestartGrace;
+  readonly #grace: GracePeriods;
+
+  constructor(options: CoordinatorOptions) {
+    this.#options = options;
+    this.#roster = new Roster(options.membership);
+    this.#restartGrace = new RestartGrace({ ...options, over: () => this.planNow() });
+    this.#grace = new GracePeriods({ ...options, replan: () => this.planNow() });
+    this.gathered = new GatheredChanges(options);
+    const { membership } = options;
+    this.#election = new LeaderElection({
+      ...options,
+      isProven: (holder) => this.#roster.isProven(holder),
+      buryIfDead: (member) => this.#buryIfDead(member),
+      isLeftToOthers: () => this.#isLeftToOthers(),
+      vacant: () => this.planNow(),
+      taken: () => {
+        this.#dirty = true;
+      },
+    });
+    this.upgrade = new Upgrade({
+      ...options,
+      coordinates: () => this.isCoordinator,
+      clients: () => membership.clients(),
+    });
+  }
+
+  /** The id of the member that coordinates as far as is known here; empty if none. */
+  get holder(): string {
+    return this.#election.holder?.id ?? "";
+  }
+
+  get isCoordinator(): boolean {
+    return !this.#stopped && this.#election.isHeld;
+  }
+
+  async start(): Promise<void> {
+    this.#options.tables.subscribe((table, previous) => {
+      this.#dirty = true;
+      this.#roster.tableChanged(table, previous);
+      if (this.isCoordinator) this.#schedulePlan(planEveryMs);
+    });
+    await this.#election.look();
+    this.tick();
+  }
+
+  /** Gives the office up, so that another member takes it at once. */
+  async resign(): Promise<void> {
+    this.stop();
+    await this.#election.resign();
+  }
+
+  stop(): void {
+    this.#stopped = true;
+    this.#election.stop();
+    this.#planTimer?.cancel();
+    this.#grace.stop();
+    this.upgrade.stop();
+  }
+
+  /** The address of this incarnation refuses connections or answers as another one: its process is dead. */
+  processIsDead(peer: PeerIdentity): void {
+    if (this.#stopped) return;
+    const isNews = this.#roster.prove(peer);
+    const client = this.#options.membership.clients().find((one) => one.incarnation === peer.incarnation);
+    // Nothing is to be planned then, and others may not have seen it end.
+    if (client !== undefined) {
+      void this.#buryIfDead(client);
+      return;
+    }
+    // Told again for every attempt to connect.
+    if (isNews) this.#dirty = true;
+    if (this.isCoordinator) this.#schedulePlan(0, true);
+    else this.tick();
+  }
+
+  /** Members changed: a table may have to be planned. */
+  membersChanged(): void {
+    this.#dirty = true;
+    if (!this.isCoordinator) {
+      this.tick();
+      return;
+    }
+    const { membership, tables } = this.#options;
+    // Newcomers are looked at while the plan waits.
+    if (!this.#isTableLost()) this.#expected(tables.table);
+    const someoneDied = tables.table.members.some(
+      (member) => member.dead === "" && membership.isGone(member),
+    );
+    const waitMs = this.#plannedAtMs + planEveryMs - this.#options.runtime.monotonicMs();
+    this.#schedulePlan(someoneDied ? 0 : Math.max(waitMs, 0), someoneDied);
+  }
+
+  /** Looks at the whole ring again, as if everything had changed. */
+  planNow(): void {
+    this.#dirty = true;
+    this.tick();
+  }
+
+  /** As {@link planNow}; resolves when that has been done, at once if another member coordinates. */
+  async replan(): Promise<void> {
+    this.#dirty = true;
+    if (this.#stopped || !this.#options.membership.leaseHolds) return;
+    await this.#claim();
+    if (this.isCoordinator) await this.#plan();
+  }
+
+  /**
+   * An operator knows that this incarnation is gone for good. Resolves when a table says so, at once if another member coordinates.
+   * Only the dead are forgotten: others are members. With it nobody waits for its disk any more.
+   */
+  async forget({ incarnation }: PeerIdentity): Promise<void> {
+    const { tables } = this.#options;
+    const isMeant = (member: Member): boolean => member.incarnation === incarnation && member.dead !== "";
+    const member = tables.table.members.find(isMeant);
+    if (member === undefined) return;
+    this.#roster.prove(member);
+    await tables.publish((table) => {
+      if (!table.members.some((each) => isMeant(each) && hasDisk(each))) return undefined;
+      const members = table.members.map((each) => (isMeant(each) ? withoutDisk(each) : each));
+      return { ...table, epoch: table.epoch + 1, members };
+    });
+    await this.replan();
+  }
+
+  /** Called at every heartbeat, and whenever something suggests that there is work. */
+  tick(): void {
+    if (this.#stopped || !this.#options.membership.leaseHolds) return;
+    void forgetLeavers(this.#options, this.isCoordinator);
+    void this.#claim().then(() => {
+      if (this.isCoordinator) this.#schedulePlan(0);
+    });
+  }
+
+  async #claim(): Promise<void> {
+    if (this.#options.role !== "client") await this.#election.claim();
+  }
+
+  /**
+   * Who leaves, or isn't a member yet and perhaps never will be, takes the office only if no other member could: not who is dead,
+   * though nobody has said so yet.
+   */
+  #isLeftToOthers(): boolean {
+    const { membership, tables } = this.#options;
+    const { incarnation, leaving } = membership.self;
+    const isMember = (member: PeerIdentity): boolean => {
+      const known = memberOf(tables.table, member.id);
+      return known?.incarnation === member.incarnation && known.dead === "";
+    };
+    const isNew = !isMember(membership.self);
+    if (!leaving && !isNew) return false;
+    return membership.living().some((member) => {
+      if (member.incarnation === incarnation || !isMember(member)) return false;
+      return (isNew || !member.leaving) && !this.#roster.isProven(member) && !membership.leaseRanOut(member);
+    });
+  }
+
+  #expected(table: Table): Member[] {
+    return this.#options.admission.admit(this.#roster.expected(table), table);
+  }
+
+  /** A death is urgent: operations wait. A heartbeat isn't, or nodes that join together would be planned one by one. */
+  #schedulePlan(delayMs: number, isUrgent = false): void {
+    if (this.#planTimer !== undefined && !isUrgent) return;
+    this.#planTimer?.cancel();
+    this.#planTimer = this.#options.runtime.after(delayMs, () => {
+      this.#planTimer = undefined;
+      void this.#plan();
+    });
+  }
+
+  async #plan(): Promise<void> {
+    if (this.#planning) {
+      this.#planAgain = true;
+      return;
+    }
+    this.#planning = true;
+    try {
+      do {
+        this.#planAgain = false;
+        await this.#buryTheDead();
+        if (!this.isCoordinator) return;
+        if (!this.#dirty || this.#isTableLost()) continue;
+        this.#dirty = false;
+        const { tables } = this.#options;
+        const wasTable = tables.table;
+        await tables.publish((table) => this.#next(table));
+        if (tables.table === wasTable) continue;
+        this.#plannedAtMs = this.#options.runtime.monotonicMs();
+        logTable(this.#options.log, tables.table, wasTable);
+      } while (this.#planAgain && !this.#stopped);
+    } catch (error) {
+      this.#dirty = true;
+      if (!this.#stopped)
+        this.#options.log.error({ event: "plan-failed", error: messageOf(error) }, "planning failed");
+    } finally {
+      this.#planning = false;
+    }
+  }
+
+  #next(table: Table): Table | undefined {
+    const { backups, membership } = this.#options;
+    const reports = membership.reports();
+    const disks = new Map(reports.flatMap(({ incarnation, disk }) => (disk ? [[incarnation, disk]] : [])));
+    // A holder that is about to be declared dead must not be promoted: the row would forget the disks that are back.
+    if (disks.size > 0 && table.members.some((member) => this.#awaitsBurial(member))) {
+      this.#dirty = true;
+      this.#schedulePlan(buryAgainMs);
+      return undefined;
+    }
+    const expected = this.#expected(table);
+    if (this.#grace.awaitsNewerMap(table, expected, disks, this.#options.tables.newerMap)) return undefined;
+    const members = this.#grace.admissible(table, expected, disks);
+    return plan(table, members, {
+      backups,
+      disks,
+      separated: separations(reports),
+      awaited: this.#restartGrace.expected(table),
+      paused: this.#grace.paused(table, members, disks),
+    });
+  }
+
+  #awaitsBurial(member: Member): boolean {
+    const { membership } = this.#options;
+    const isSelf = member.incarnation === membership.self.incarnation;
+    if (isSelf || member.dead !== "" || membership.isGone(member)) return false;
+    return membership.seemsGone(member) || membership.leaseRanOut(member);
+  }
+
+  /** Somebody who lives knows a table, though there is none: it was lost, and is not to be made up but written back. */
+  #isTableLost(): boolean {
+    const { membership, tables } = this.#options;
+    return tables.table.epoch === 0 && membership.reports().some(({ lastTable }) => lastTable !== undefined);
+  }
+
+  async #buryTheDead(): Promise<void> {
+    const { membership, tables } = this.#options;
+    const living = membership.living();
+    const candidates = new Map<string, Member>();
+    for (const member of [...tables.table.members, ...living, ...membership.clients()]) {
+      // A dead one is looked at again only when another incarnation seems to have taken its id.
+      const isTaken = living.some(
+        ({ id, incarnation }) => id === member.id && incarnation !== member.incarnation,
+      );
+      if (member.dead === "" || isTaken) candidates.set(member.incarnation, member);
+    }
+    await Promise.all([...candidates.values()].map((member) => this.#buryIfDead(member)));
+  }
+
+  async #buryIfDead(member: Member): Promise<void> {
+    const { log, membership } = this.#options;
+    if (member.incarnation === membership.self.incarnation || membership.isGone(member)) return;
+    const isProven = this.#roster.isProven(member);
+    const seemsGone = membership.seemsGone(member);
+    if (!isProven && !seemsGone && !membership.leaseRanOut(member)) return;
+    if (!(await membership.declareDead(member))) {
+      if (isProven && this.isCoordinator) this.#schedulePlan(buryAgainMs);
+    } else if (!seemsGone) {
+      log.warn(
+        { event: "node-died", member: member.id, proof: isProven ? "process" : "lease" },
+        `${member.id} is dead: ${isProven ? "its process is gone" : "its lease expired"}`,
+      );
+    }
+  }
+}

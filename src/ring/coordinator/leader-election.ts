@@ -1,0 +1,198 @@
+/**
+ * Who coordinates: the holder of the `coordinator` key of the ring bucket, taken by compare-and-set. Two that both believe to hold it do no harm, as
+ * tables and deaths are compare-and-sets of their own; the key only keeps several members from doing the same work at once.
+ */
+
+import { messageOf } from "../../base/errors.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import type { Bucket, Watch } from "../../coordination/coordination.ts";
+import type { PeerIdentity } from "../../peers/messages.ts";
+import type { Log } from "../../telemetry/log.ts";
+import { clockDriftMax } from "../membership/clocks.ts";
+import type { Membership } from "../membership/membership.ts";
+import type { MapStore } from "../partition-map/map-store.ts";
+import { featureLevelOf, type Member } from "../partition-map/partition-map.ts";
+
+const coordinatorKey = "coordinator";
+/** All nodes are told of every renewal, so from this feature level on there are few. */
+const longTermLevel = 2;
+const longTermLeases = 8;
+
+export interface LeaderElectionOptions {
+  readonly bucket: Bucket;
+  readonly runtime: Runtime;
+  readonly log: Log;
+  readonly leaseMs: number;
+  readonly membership: Membership;
+  readonly tables: Pick<MapStore, "table">;
+  /** How the last claim ended: with that error, or decided. */
+  stored?(error?: unknown): void;
+  /** The process is known to be dead. */
+  isProven(holder: PeerIdentity): boolean;
+  /** Declares the member dead if its lease ran out. */
+  buryIfDead(member: Member): Promise<void>;
+  /** This node is to take the office only if nobody else can. */
+  isLeftToOthers(): boolean;
+  /** Nobody holds the office as far as is known, or the store has lost who does. */
+  vacant(): void;
+  /** This node coordinates from now on. */
+  taken(): void;
+}
+
+export class LeaderElection {
+  readonly #options: LeaderElectionOptions;
+  #holder: PeerIdentity | undefined;
+  #holderSeenAtMs = 0;
+  #revision = 0;
+  #renewedAtMs = Number.NEGATIVE_INFINITY;
+  #beats = 0;
+  #watch: Watch | undefined;
+  #claiming = false;
+
+  constructor(options: LeaderElectionOptions) {
+    this.#options = options;
+  }
+
+  get holder(): PeerIdentity | undefined {
+    return this.#holder;
+  }
+
+  get #isMine(): boolean {
+    return this.#holder?.incarnation === this.#options.membership.self.incarnation;
+  }
+
+  get isHeld(): boolean {
+    const { membership, runtime } = this.#options;
+    return this.#isMine && membership.leaseHolds && runtime.monotonicMs() - this.#renewedAtMs < this.#termMs;
+  }
+
+  /** For how long it is held without being renewed. Whether its holder lives shows in that one's record; the first releases don't look there. */
+  get #termMs(): number {
+    const { leaseMs, tables } = this.#options;
+    return featureLevelOf(tables.table) < longTermLevel ? leaseMs : longTermLeases * leaseMs;
+  }
+
+  /** Resolves when it is known who coordinates. */
+  look(): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.#watch = this.#options.bucket.watch({
+        change: ({ key, value, revision }) => {
+          if (key === coordinatorKey) this.#sight(value, revision);
+        },
+        current: resolve,
+        lost: () => this.#lost(),
+        ended: reject,
+      });
+    });
+  }
+
+  /** Renews it, or takes it if nobody holds it any more. */
+  async claim(): Promise<void> {
+    if (this.#claiming) return;
+    this.#claiming = true;
+    try {
+      await this.#buryHolder();
+      await this.#take();
+    } finally {
+      this.#claiming = false;
+    }
+  }
+
+  /** Gives it up, so that another member takes it at once. */
+  async resign(): Promise<void> {
+    const { bucket, log } = this.#options;
+    if (!this.#isMine || this.#revision === 0) return;
+    try {
+      await bucket.remove(coordinatorKey, this.#revision);
+    } catch (error) {
+      log.warn(
+        { event: "resign-unanswered", error: messageOf(error) },
+        "NATS did not confirm the coordinator's resignation",
+      );
+    }
+  }
+
+  stop(): void {
+    this.#watch?.stop();
+  }
+
+  /** It is vacant in the store; who holds it takes it again, and the others give it the time for that. */
+  #lost(): void {
+    const nowMs = this.#options.runtime.monotonicMs();
+    this.#revision = 0;
+    this.#holderSeenAtMs = nowMs;
+    this.#renewedAtMs = Math.min(this.#renewedAtMs, nowMs - this.#termMs / 4);
+    this.#options.vacant();
+  }
+
+  #sight(value: Uint8Array | undefined, revision: number): void {
+    if (revision <= this.#revision) return;
+    this.#revision = revision;
+    this.#holderSeenAtMs = this.#options.runtime.monotonicMs();
+    this.#holder = value === undefined ? undefined : decodeHolder(value);
+    if (this.#holder === undefined) this.#options.vacant();
+  }
+
+  /** If the holder is silent, that shows whether it lives: then this node has only seen its renewals late. */
+  async #buryHolder(): Promise<void> {
+    const { buryIfDead, membership } = this.#options;
+    const holder = this.#holder?.incarnation;
+    const member = membership.living().find(({ incarnation }) => incarnation === holder);
+    if (member !== undefined && !this.#isMine) await buryIfDead(member);
+  }
+
+  get #isFree(): boolean {
+    const { isProven, membership, runtime } = this.#options;
+    const holder = this.#holder;
+    const isSilent = runtime.monotonicMs() - this.#holderSeenAtMs >= this.#termMs * (1 + clockDriftMax);
+    return (
+      holder === undefined ||
+      isSilent ||
+      isProven(holder) ||
+      membership.isGone(holder) ||
+      membership.seemsGone(holder)
+    );
+  }
+
+  async #take(): Promise<void> {
+    const { bucket, isLeftToOthers, log, membership, runtime, stored, taken } = this.#options;
+    const { id, incarnation } = membership.self;
+    const nowMs = runtime.monotonicMs();
+    const wasMine = this.#isMine;
+    if (wasMine && nowMs - this.#renewedAtMs < this.#termMs / 4) return;
+    if (!wasMine && (!this.#isFree || isLeftToOthers())) {
+      stored?.();
+      return;
+    }
+    try {
+      const value = Buffer.from(JSON.stringify({ id, incarnation, beat: ++this.#beats }));
+      const isNew = this.#revision === 0 || this.#holder === undefined;
+      const result = isNew
+        ? await bucket.create(coordinatorKey, value)
+        : await bucket.update(coordinatorKey, value, this.#revision);
+      stored?.();
+      if (!result.written) return;
+      this.#renewedAtMs = nowMs;
+      this.#sight(value, result.revision);
+      if (wasMine) return;
+      log.info({ event: "coordinator" }, "this node is now the coordinator");
+      taken();
+    } catch (error) {
+      stored?.(error);
+      log.debug(
+        { event: "coordinator-claim-unanswered", error: messageOf(error) },
+        "NATS did not answer the coordinator claim",
+      );
+    }
+  }
+}
+
+/** What can't be read is held by nobody that is known: it is overwritten when it isn't renewed. */
+function decodeHolder(value: Uint8Array): PeerIdentity {
+  try {
+    const { id, incarnation } = JSON.parse(Buffer.from(value).toString("utf8")) as Partial<PeerIdentity>;
+    return { id: String(id), incarnation: String(incarnation) };
+  } catch {
+    return { id: "", incarnation: "" };
+  }
+}

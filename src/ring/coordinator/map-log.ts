@@ -1,0 +1,45 @@
+/** What whoever coordinates logs of a table that it has published. */
+import type { Log } from "../../telemetry/log.ts";
+import { hasDisk } from "../partition-map/disks.ts";
+import type { Table } from "../partition-map/partition-map.ts";
+
+export function logTable(log: Log, after: Table, before: Table): void {
+  const moves = after.rows.filter((row) => row.incoming !== "").length;
+  const members = after.members.filter((member) => member.dead === "").length;
+  log.info(
+    {
+      event: "table-published",
+      epoch: after.epoch,
+      members,
+      before: before.members.filter((member) => member.dead === "").length,
+      moves,
+    },
+    `partition map ${after.epoch}: ${members} members, ${moves} partitions to move`,
+  );
+  const [now, was] = [waitingOf(after), waitingOf(before)];
+  if (now.disks > 0 && now.disks !== was.disks) {
+    const nodes = after.members.filter((member) => member.dead !== "" && hasDisk(member)).map(({ id }) => id);
+    const message = `${now.disks} partitions are waiting for the disks of stopped nodes: start ${nodes.join(", ")}`;
+    log.warn({ event: "partitions-awaited", partitions: now.disks, nodes }, message);
+  }
+  if (now.silent === 0 || now.silent === was.silent) return;
+  const silent = after.members.filter((member) => member.dead === "silent").map((member) => member.id);
+  const message =
+    `${now.silent} partitions are unavailable: their last holders are unresponsive and may only be paused or disconnected; ` +
+    `if ${silent.join(", ")} failed permanently, run \`ringcache recover --accept-loss\``;
+  log.error({ event: "partitions-orphaned", partitions: now.silent, silent }, message);
+}
+
+/** How many partitions have an owner that is dead, and nobody yet to follow it: as disks may have them, or as it may serve them still. */
+function waitingOf({ members, rows }: Table): { disks: number; silent: number } {
+  const waiting = { disks: 0, silent: 0 };
+  const dead = new Map(
+    members.flatMap((member) => (member.dead === "" ? [] : [[member.id, hasDisk(member)]])),
+  );
+  for (const { owner, backups } of rows) {
+    if (!dead.has(owner)) continue;
+    if ([owner, ...backups].some((id) => dead.get(id) === true)) waiting.disks++;
+    else waiting.silent++;
+  }
+  return waiting;
+}

@@ -1,0 +1,43 @@
+/** Nodes that were stopped and have disks: for a while they are expected back, and nobody takes their places. */
+import type { Runtime } from "../../base/runtime.ts";
+import type { Membership } from "../membership/membership.ts";
+import { aboutOf, type Table } from "../partition-map/partition-map.ts";
+
+export interface RestartGraceOptions {
+  readonly runtime: Runtime;
+  readonly membership: Pick<Membership, "isGone">;
+  /** How long that is. */
+  readonly recoveryWaitMs: number;
+  /** Somebody is expected no more. */
+  over(): void;
+}
+
+export class RestartGrace {
+  readonly #options: RestartGraceOptions;
+  /** By incarnation, when it was first seen to be away, on the monotonic clock. */
+  readonly #sinceMs = new Map<string, number>();
+
+  constructor(options: RestartGraceOptions) {
+    this.#options = options;
+  }
+
+  /** The incarnations of the table that are. */
+  expected({ members }: Table): Set<string> {
+    const { membership, over, recoveryWaitMs, runtime } = this.#options;
+    const nowMs = runtime.monotonicMs();
+    const expected = new Set<string>();
+    const away = members.filter((member) => member.dead !== "" || membership.isGone(member));
+    for (const incarnation of this.#sinceMs.keys()) {
+      if (!away.some((member) => member.incarnation === incarnation)) this.#sinceMs.delete(incarnation);
+    }
+    for (const member of away) {
+      const { incarnation } = member;
+      if (aboutOf(member).returns !== true) continue;
+      const sinceMs = this.#sinceMs.get(incarnation) ?? nowMs;
+      if (!this.#sinceMs.has(incarnation)) runtime.after(recoveryWaitMs, over);
+      this.#sinceMs.set(incarnation, sinceMs);
+      if (nowMs - sinceMs < recoveryWaitMs) expected.add(incarnation);
+    }
+    return expected;
+  }
+}

@@ -1,0 +1,251 @@
+import { beforeEach, describe, expect, test } from "vitest";
+import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import type { Presence, Vantage } from "../../coordination/coordination.ts";
+import type { LinkEvent, RequestHandler } from "../../peers/messages.ts";
+import type { Log } from "../../telemetry/log.ts";
+import type { Member } from "../partition-map/partition-map.ts";
+import { CrashDetector } from "./crash-detector.ts";
+
+const b = member("b");
+const c = member("c");
+
+let runtime: ManualRuntime;
+let presence: Presence;
+let vantage: Vantage;
+/** What c says of b, and through which server. */
+let elsewhere: { presence: Presence; server: string };
+let dead: string[];
+let lines: string[];
+let evidence: CrashDetector;
+/** Serves the other members' questions. */
+let asked: RequestHandler;
+
+function member(id: string): Member {
+  return {
+    id,
+    incarnation: `${id}1`,
+    host: "10.0.0.7",
+    port: 7,
+    http: "",
+    zone: "",
+    leaving: false,
+    dead: "",
+  };
+}
+
+beforeEach(() => {
+  runtime = new ManualRuntime();
+  presence = "present";
+  vantage = { server: "one", isOnly: true };
+  elsewhere = { presence: "absent", server: "two" };
+  dead = [];
+  lines = [];
+  const note = ({ event }: { event: string }, message: string): void =>
+    void lines.push(`${event}: ${message}`);
+  const log: Log = { debug: note, info: note, warn: note, error: note };
+  evidence = new CrashDetector({
+    ...{ runtime, log, platform: "p" },
+    coordination: {
+      seek: async (name) => (name === "p-b1" ? presence : "present"),
+      get vantage() {
+        return vantage;
+      },
+    },
+    peers: {
+      handle: (_kind, handler) => {
+        asked = handler;
+      },
+      requestPromise: async () => Buffer.from(JSON.stringify(elsewhere)),
+    },
+    dead: ({ id }) => void dead.push(id),
+  });
+});
+
+async function known(): Promise<void> {
+  evidence.setMembers([b, c]);
+  await runtime.advance(10);
+}
+
+function tell(...events: LinkEvent[]): void {
+  for (const event of events) evidence.linkEvent(b, event);
+}
+
+test.each(["refused", "replaced"] as const)(
+  "a process that has ended is known to be dead at once: %s",
+  async (how) => {
+    await known();
+    presence = "absent";
+    tell("up", "closed", "down", how);
+    await runtime.advance(40);
+    expect(dead).toEqual([]);
+    await runtime.advance(30);
+    expect(dead).toEqual(["b"]);
+    tell(how);
+    expect(dead).toEqual(["b", "b"]);
+    expect(lines).toEqual(["peer-process-gone: the process of b is gone"]);
+  },
+);
+
+test("the order in which its connections end doesn't matter", async () => {
+  await known();
+  presence = "absent";
+  tell("up", "down", "refused", "closed");
+  await runtime.advance(100);
+  expect(dead).toEqual(["b"]);
+});
+
+test("a refused connection alone proves nothing: nobody's machine has closed a link", async () => {
+  await known();
+  presence = "absent";
+  tell("up", "down", "refused", "refused");
+  await runtime.advance(5_000);
+  expect(dead).toEqual([]);
+});
+
+test("a connection that was closed while the link went on says nothing about a later end", async () => {
+  await known();
+  tell("up", "closed");
+  await runtime.advance(5_000);
+  presence = "absent";
+  tell("down", "refused");
+  await runtime.advance(1_000);
+  expect(dead).toEqual([]);
+});
+
+test("who answers after a link was closed lives: it had no more use for the link, and that proves nothing later", async () => {
+  await known();
+  tell("up", "down", "replaced", "closed");
+  await runtime.advance(100);
+  presence = "absent";
+  tell("replaced");
+  await runtime.advance(5_000);
+  expect(dead).toEqual([]);
+});
+
+describe("a member that fell silent, whose links nobody here saw close,", () => {
+  const look = async (event: LinkEvent, seconds: number): Promise<void> => {
+    for (let i = 0; i < seconds; i++) {
+      tell(event);
+      await runtime.advance(1_000);
+    }
+  };
+
+  beforeEach(async () => {
+    presence = "absent";
+    evidence.setMembers([{ ...b, dead: "silent" }, c]);
+    await runtime.advance(10);
+  });
+
+  test("is dead once it has been missed everywhere for two minutes", async () => {
+    await look("refused", 110);
+    expect(dead).toEqual([]);
+    await look("refused", 15);
+    expect(dead).toContain("b");
+  });
+
+  test.each([
+    ["its address was silent for a moment", () => tell("down")],
+    ["it answered for a moment", () => tell("up", "down")],
+    ["the store saw it, or couldn't say", () => (presence = "unknown")],
+  ])("is given its time anew: %s", async (_, happens) => {
+    await look("refused", 110);
+    happens();
+    await look("refused", 1);
+    presence = "absent";
+    await look("refused", 110);
+    expect(dead).toEqual([]);
+  });
+
+  test("isn't missed while this node stands still", async () => {
+    await look("refused", 10);
+    await runtime.advance(200_000);
+    await look("refused", 10);
+    expect(dead).toEqual([]);
+  });
+
+  test("isn't dead while its lease may hold", async () => {
+    evidence.setMembers([b, c]);
+    await look("refused", 300);
+    expect(dead).toEqual([]);
+  });
+});
+
+test("who has never answered through the store isn't missed there, and that is said", async () => {
+  presence = "absent";
+  await known();
+  tell("up", "closed", "refused");
+  await runtime.advance(5_000);
+  expect(dead).toEqual([]);
+  expect(lines).toEqual([expect.stringMatching(/^presence-unknown: b can't be probed/)]);
+});
+
+test("a member that is too busy to answer at first is missed all the same once it has", async () => {
+  presence = "unknown";
+  await known();
+  await runtime.advance(900);
+  presence = "present";
+  await runtime.advance(200);
+  presence = "absent";
+  tell("up", "closed", "refused");
+  await runtime.advance(100);
+  expect(dead).toEqual(["b"]);
+});
+
+test("without an answer of the store nobody is dead, and it is asked again at the next attempt", async () => {
+  await known();
+  presence = "unknown";
+  tell("up", "closed", "refused");
+  await runtime.advance(5_000);
+  expect(dead).toEqual([]);
+  presence = "absent";
+  tell("refused");
+  await runtime.advance(100);
+  expect(dead).toEqual(["b"]);
+});
+
+test("who answers through the store lives, whatever its address does; one line says what is wrong", async () => {
+  await known();
+  for (let attempt = 0; attempt < 20; attempt++) {
+    tell("closed", "refused");
+    await runtime.advance(1_000);
+  }
+  expect(dead).toEqual([]);
+  const sentence =
+    "b is alive, but nothing is listening at its advertised address 10.0.0.7:7: check its --advertise and any firewalls between the nodes";
+  expect(evidence.suspicions()).toEqual([sentence]);
+  expect(lines).toEqual([`address-suspected: ${sentence}`]);
+  tell("up");
+  expect(evidence.suspicions()).toEqual([]);
+});
+
+test("a client that has another connection within 50 ms isn't missed", async () => {
+  await known();
+  presence = "absent";
+  tell("up", "closed", "refused");
+  await runtime.advance(35);
+  presence = "present";
+  await runtime.advance(5_000);
+  expect(dead).toEqual([]);
+});
+
+test.each([
+  ["a member at another server misses it too", "absent", "two", ["b"]],
+  ["the others are at the same server", "absent", "one", []],
+  ["a member at another server sees it", "present", "two", []],
+  ["a member at another server can't say", "unknown", "two", []],
+] as const)("with several servers: %s", async (_, said, server, expected) => {
+  vantage = { server: "one", isOnly: false };
+  elsewhere = { presence: said, server };
+  await known();
+  presence = "absent";
+  tell("up", "closed", "refused");
+  await runtime.advance(1_000);
+  expect(dead).toEqual(expected);
+});
+
+test.each(["", "a b", "\0", "x".repeat(300)])("a question that names nobody gets an answer: %j", (name) => {
+  const replies: string[] = [];
+  const reply = (bytes: Uint8Array): void => void replies.push(Buffer.from(bytes).toString());
+  asked({ from: c, payload: Buffer.from(name), reply, hasRoom: () => true });
+  expect(replies).toEqual(['{"presence":"unknown","server":"one"}']);
+});

@@ -1,0 +1,334 @@
+/**
+ * Whether a member's process is dead, known before its lease has run out. A refused connection proves nothing by itself: the
+ * address may be wrong, and a firewall may answer for a node that lives. So all of this has to come together:
+ *
+ * - the member's machine has closed an established link in the regular way, and the member hasn't answered since: a process that
+ *   lives resets the links that it gives up, and ends one in the regular way only when it leaves;
+ * - the member's address refuses connections, or another incarnation answers there;
+ * - the incarnation, which has answered through the store before, doesn't any more: twice, {@link apartMs} apart;
+ * - if the store has several servers, members at two of them see that: a server that is cut off from others misses everybody there.
+ *
+ * Otherwise the lease decides. Who answers through the store lives, whatever its address does.
+ *
+ * A member whose lease has run out may still serve, cut off from the store. When nobody is left who saw its links close, it counts as
+ * dead once its address has refused and the store has missed it for {@link lostMs} without a break.
+ */
+
+import { mutants } from "../../base/mutants.ts";
+import { type Runtime, sleep, type Timer } from "../../base/runtime.ts";
+import type { Coordination, Presence } from "../../coordination/coordination.ts";
+import { formatAddress } from "../../net/addresses.ts";
+import type { LinkEvent, PeerAddress, PeerIdentity } from "../../peers/messages.ts";
+import type { Peers } from "../../peers/peers.ts";
+import { hasNoAddress } from "../../peers/return-calls.ts";
+import type { Log } from "../../telemetry/log.ts";
+import type { Member } from "../partition-map/partition-map.ts";
+import { PeerKind } from "../rpc/calls.ts";
+
+/** A client whose connection broke has another one by then. */
+const apartMs = 50;
+/** A request that the server had handed to a dying connection is never answered, so others follow it soon. */
+const askEveryMs = 10;
+const askTimeoutMs = 400;
+/** Without a result by then, the next refused attempt to connect begins anew. */
+const inquiryMsMax = 500;
+/** How often a new member is asked whether it answers at all; after {@link greetingsMax} in vain the wait doubles. */
+const greetMsMin = 250;
+const greetMsMax = 60_000;
+/** Greetings without an answer after which that is worth a line. */
+const greetingsMax = 4;
+const complainEveryMs = 60_000;
+/** For how long a silent member must be missed at its address and in the store. */
+const lostMs = 120_000;
+/** The most that one look at it adds to that: this node may have stood still in between. */
+const lookMsMax = 5_000;
+/** Within which a machine closes all connections of a process that ends. */
+const togetherMs = 1_000;
+const proofsMax = 1_024;
+const never = Number.NEGATIVE_INFINITY;
+
+export interface CrashDetectorOptions {
+  readonly runtime: Runtime;
+  readonly log: Log;
+  readonly platform: string;
+  readonly coordination: Pick<Coordination, "seek" | "vantage">;
+  readonly peers: Pick<Peers, "handle" | "requestPromise">;
+  /** The process is dead. Told again for every attempt to connect that is refused. */
+  dead(peer: PeerIdentity): void;
+}
+
+/** One other member. */
+interface Known {
+  member: Member;
+  /** It has answered through the store. */
+  hasAnswered: boolean;
+  /** When its machine closed a connection, as far as none has been opened since. */
+  closedAtMs: number;
+  /** What its address did last, unless a link is open. */
+  refusal: "refused" | "replaced" | undefined;
+  isAskedFor: boolean;
+  /** For how long it has been missed everywhere, and when it was looked for last. */
+  missedMs: number;
+  lookedAtMs: number;
+  /** It answered through the store after its address had refused. */
+  isSuspected: boolean;
+  isDead: boolean;
+  complainedAtMs: number;
+}
+
+export function nameInStore(platform: string, { incarnation }: PeerIdentity): string {
+  return `${platform}-${incarnation}`;
+}
+
+export class CrashDetector {
+  readonly #options: CrashDetectorOptions;
+  /** By incarnation. */
+  readonly #known = new Map<string, Known>();
+  /** Incarnations whose processes are known to be dead. */
+  readonly #proofs = new Set<string>();
+  #stopped = false;
+
+  constructor(options: CrashDetectorOptions) {
+    this.#options = options;
+    // A member at another server of the store asks what is seen from here.
+    options.peers.handle(PeerKind.presence, (request) => {
+      const incarnation = request.payload.toString("utf8");
+      const { server } = options.coordination.vantage;
+      if (!/^[\w-]{1,64}$/.test(incarnation)) {
+        request.reply(Buffer.from(JSON.stringify({ presence: "unknown", server } satisfies Sight)));
+        return;
+      }
+      void this.#seek({ id: "", incarnation }).then((presence) => {
+        request.reply(Buffer.from(JSON.stringify({ presence, server } satisfies Sight)));
+      });
+    });
+  }
+
+  /** To be called with every new table: the members beside this node that live, or may live, and the clients. */
+  setMembers(members: readonly Member[]): void {
+    const incarnations = new Set(members.map(({ incarnation }) => incarnation));
+    for (const incarnation of this.#known.keys()) {
+      if (!incarnations.has(incarnation)) this.#known.delete(incarnation);
+    }
+    for (const member of members) {
+      const known = this.#known.get(member.incarnation);
+      if (known !== undefined) {
+        known.member = member;
+        continue;
+      }
+      const added = newcomer(member);
+      this.#known.set(member.incarnation, added);
+      void this.#greet(added);
+    }
+  }
+
+  linkEvent(peer: PeerAddress, event: LinkEvent): void {
+    const known = this.#known.get(peer.incarnation);
+    if (known === undefined) return;
+    const nowMs = this.#options.runtime.monotonicMs();
+    if (event === "down" || event === "up") known.missedMs = 0;
+    if (event === "down") {
+      // That one was another connection, closed while the link went on.
+      if (nowMs - known.closedAtMs > togetherMs) known.closedAtMs = never;
+      return;
+    }
+    if (event === "up") {
+      known.closedAtMs = never;
+      known.refusal = undefined;
+      known.isSuspected = false;
+      return;
+    }
+    if (event === "closed") known.closedAtMs = nowMs;
+    else known.refusal = event;
+    if (known.refusal === undefined) return;
+    if (known.isDead || mutants.refusalIsDeath) this.#prove(peer);
+    else if (!known.isAskedFor) void this.#inquire(known);
+  }
+
+  /** Of each member that lives though its address refuses this node, or leads it elsewhere, a sentence that says so. */
+  suspicions(): string[] {
+    return [...this.#known.values()].filter(({ isSuspected }) => isSuspected).map(describe);
+  }
+
+  /** The silent member's address refuses connections and the store misses it. That is no proof of death, but a paused process shows neither. */
+  isMissing({ incarnation }: PeerIdentity): boolean {
+    const known = this.#known.get(incarnation);
+    // Another incarnation at its address may be the same process, fenced and about to rejoin.
+    return known?.refusal === "refused" && known.missedMs > 0;
+  }
+
+  isDead({ incarnation }: Pick<PeerIdentity, "incarnation">): boolean {
+    return this.#proofs.has(incarnation);
+  }
+
+  /** Bounds the proofs, keeping those of the partition map's members. */
+  pruneProofs(members: readonly Member[]): void {
+    if (this.#proofs.size > proofsMax) {
+      const known = new Set(members.map((member) => member.incarnation));
+      for (const incarnation of this.#proofs) if (!known.has(incarnation)) this.#proofs.delete(incarnation);
+    }
+  }
+
+  #prove(peer: PeerIdentity): void {
+    this.#proofs.add(peer.incarnation);
+    this.#options.dead(peer);
+  }
+
+  stop(): void {
+    this.#stopped = true;
+    this.#known.clear();
+  }
+
+  /** Nobody who has never answered is missed: an older release, or one that may not subscribe, never does. */
+  async #greet(known: Known): Promise<void> {
+    const { coordination, log, platform, runtime } = this.#options;
+    const { id, incarnation } = known.member;
+    const isCurrent = (): boolean => !this.#stopped && this.#known.get(incarnation) === known;
+    let waitMs = greetMsMin;
+    for (let greetings = 1; isCurrent(); greetings++) {
+      const presence = await coordination.seek(nameInStore(platform, known.member), askTimeoutMs);
+      if (presence === "present") {
+        known.hasAnswered = true;
+        return;
+      }
+      if (greetings === greetingsMax && isCurrent() && known.member.dead === "") {
+        const message = `${id} can't be probed through NATS: a crash will be detected only when its lease expires`;
+        log.warn({ event: "presence-unknown", member: id }, message);
+      }
+      await sleep(runtime, waitMs);
+      // At first it may just be busy with its start. Should it die before it has answered, only its lease would tell.
+      if (greetings >= greetingsMax) waitMs = Math.min(2 * waitMs, greetMsMax);
+    }
+  }
+
+  async #inquire(known: Known): Promise<void> {
+    const { member } = known;
+    known.isAskedFor = true;
+    const askedAtMs = this.#options.runtime.monotonicMs();
+    const presence = await this.#seek(member);
+    // Whoever answers after its machine has closed a link has only had no more use for the link.
+    if (presence === "present" && known.closedAtMs <= askedAtMs) known.closedAtMs = never;
+    this.#countMissed(known, presence);
+    const isProven = (): boolean =>
+      known.refusal !== undefined &&
+      ((known.hasAnswered && known.closedAtMs !== never) || known.missedMs >= lostMs);
+    const isDead = presence === "absent" && isProven() && (await this.#isMissedElsewhere(member));
+    known.isAskedFor = false;
+    // A link may have been opened meanwhile.
+    if (this.#stopped || known.refusal === undefined) return;
+    if (presence === "present") this.#suspect(known, known.refusal);
+    if (!isDead || !isProven() || this.#known.get(member.incarnation) !== known) return;
+    known.isDead = true;
+    known.isSuspected = false;
+    this.#options.log.warn(
+      {
+        event: "peer-process-gone",
+        peer: member.id,
+        incarnation: member.incarnation,
+        proof: known.refusal,
+      },
+      `the process of ${member.id} is gone`,
+    );
+    this.#prove(member);
+  }
+
+  #countMissed(known: Known, presence: Presence): void {
+    const nowMs = this.#options.runtime.monotonicMs();
+    const sinceMs = Math.min(nowMs - known.lookedAtMs, lookMsMax);
+    const isMissed = presence === "absent" && known.refusal !== undefined && known.member.dead === "silent";
+    known.missedMs = isMissed ? known.missedMs + sinceMs : 0;
+    known.lookedAtMs = nowMs;
+  }
+
+  /** `absent`: twice, apart. */
+  #seek(peer: PeerIdentity): Promise<Presence> {
+    const { coordination, platform, runtime } = this.#options;
+    const name = nameInStore(platform, peer);
+    const startedAtMs = runtime.monotonicMs();
+    return new Promise((resolve) => {
+      let timer: Timer | undefined;
+      let missedSinceMs = Number.POSITIVE_INFINITY;
+      const end = (presence: Presence): void => {
+        timer?.cancel();
+        timer = undefined;
+        resolve(presence);
+      };
+      const ask = (): void => {
+        const sentAtMs = runtime.monotonicMs();
+        if (this.#stopped || sentAtMs - startedAtMs > inquiryMsMax) {
+          end("unknown");
+          return;
+        }
+        timer = runtime.after(askEveryMs, ask);
+        void coordination.seek(name, askTimeoutMs).then((presence) => {
+          if (presence === "present") end("present");
+          if (presence !== "absent") return;
+          missedSinceMs = Math.min(missedSinceMs, sentAtMs);
+          if (sentAtMs - missedSinceMs >= apartMs) end("absent");
+        });
+      };
+      ask();
+    });
+  }
+
+  /** One member at another server is enough, but nobody may see the process. */
+  async #isMissedElsewhere({ incarnation }: PeerIdentity): Promise<boolean> {
+    const { coordination, peers } = this.#options;
+    const { isOnly, server } = coordination.vantage;
+    if (isOnly) return true;
+    const others = [...this.#known.values()].filter((known) => known.refusal === undefined && !known.isDead);
+    const question = Buffer.from(incarnation);
+    const sights = await Promise.all(
+      others.map(async ({ member }): Promise<Sight> => {
+        try {
+          const answer = await peers.requestPromise(member, PeerKind.presence, question, askTimeoutMs);
+          return JSON.parse(answer.toString("utf8")) as Sight;
+        } catch {
+          // It says nothing about the one that is missed.
+          return { presence: "unknown", server };
+        }
+      }),
+    );
+    if (sights.some(({ presence }) => presence === "present")) return false;
+    return sights.some((sight) => sight.presence === "absent" && sight.server !== server);
+  }
+
+  #suspect(known: Known, refusal: "refused" | "replaced"): void {
+    if (hasNoAddress(known.member)) return;
+    const { log, runtime } = this.#options;
+    known.isSuspected = true;
+    const nowMs = runtime.monotonicMs();
+    if (nowMs - known.complainedAtMs < complainEveryMs) return;
+    known.complainedAtMs = nowMs;
+    const { id } = known.member;
+    const address = formatAddress(known.member);
+    log.warn({ event: "address-suspected", member: id, address, found: refusal }, describe(known));
+  }
+}
+
+interface Sight {
+  readonly presence: Presence;
+  /** Of the store, through which it was seen. */
+  readonly server: string;
+}
+
+function describe({ member, refusal }: Known): string {
+  const found = refusal === "replaced" ? "another node answers" : "nothing is listening";
+  return `${member.id} is alive, but ${found} at its advertised address ${formatAddress(member)}: check its --advertise and any firewalls between the nodes`;
+}
+
+function newcomer(member: Member): Known {
+  return {
+    member,
+    hasAnswered: false,
+    closedAtMs: never,
+    // Nobody can connect to a client: that it closes its connections has to do.
+    refusal: hasNoAddress(member) ? "refused" : undefined,
+    isAskedFor: false,
+    missedMs: 0,
+    lookedAtMs: never,
+    isSuspected: false,
+    isDead: false,
+    complainedAtMs: never,
+  };
+}

@@ -1,0 +1,119 @@
+/**
+ * Decides whether this node may serve, and brings it back as a new incarnation after it was declared dead. A lease is checked in
+ * the very tick that relies on it, because event loops stall.
+ */
+
+import { messageOf } from "../../base/errors.ts";
+import { mutants } from "../../base/mutants.ts";
+import { type Runtime, sleep } from "../../base/runtime.ts";
+import type { NodeConfig } from "../../config/config.ts";
+import type { Coordination } from "../../coordination/coordination.ts";
+import { formatAddress } from "../../net/addresses.ts";
+import type { PeerIdentity } from "../../peers/messages.ts";
+import type { Log } from "../../telemetry/log.ts";
+import type { Membership } from "../membership/membership.ts";
+import { nameInStore } from "./crash-detector.ts";
+import type { Isolation } from "./isolation.ts";
+import type { PeerHeartbeats } from "./peer-heartbeats.ts";
+
+/** How often a node that was fenced looks whether it reaches the others. */
+const rejoinPollMs = 100;
+const rejoinRetryMs = 1_000;
+/** A node that is declared dead again within `soonMs` waits before it joins anew, twice as long each time. */
+const soonMs = 60_000;
+const pauseMsMin = 1_000;
+const pauseMsMax = 16_000;
+
+export interface FencingOptions {
+  readonly config: Pick<NodeConfig, "platform">;
+  readonly coordination: Pick<Coordination, "answerAs">;
+  readonly runtime: Runtime;
+  readonly log: Log;
+  readonly membership: Membership;
+  readonly contacts: Pick<PeerHeartbeats, "holdsGrant" | "revoke">;
+  readonly isolation: Pick<Isolation, "mayRejoin">;
+  /** The members whose peer leases together let this node serve the partition without its NATS lease; empty if none do. */
+  grantors(partition: number): readonly PeerIdentity[];
+  fenced(): void;
+}
+
+export class Fencing {
+  readonly #options: FencingOptions;
+  /** Stops answering presence requests for this incarnation. */
+  #silence: () => void = () => {};
+  #fencedAtMs = Number.NEGATIVE_INFINITY;
+  #pauseMs = 0;
+
+  constructor(options: FencingOptions) {
+    this.#options = options;
+    this.#answerAs(options.membership.self);
+  }
+
+  /** Whether nobody else can be serving a partition that this node owns, in this very turn. */
+  mayServe(partition: number): boolean {
+    if (this.#options.membership.leaseHolds || mutants.resumeWithoutLease) return true;
+    const grantors = this.#options.grantors(partition);
+    return grantors.length > 0 && grantors.every((grantor) => this.#options.contacts.holdsGrant(grantor));
+  }
+
+  /** This incarnation was declared dead: its peer leases are void. */
+  fence(): void {
+    this.#silence();
+    this.#options.contacts.revoke();
+    this.#options.fenced();
+  }
+
+  /** Joins anew after having been fenced, once this node reaches the others; tries for as long as `isWanted`. */
+  async rejoin(incarnation: string, isWanted: () => boolean): Promise<void> {
+    const { log, runtime } = this.#options;
+    this.#answerAs({ id: this.#options.membership.self.id, incarnation });
+    await this.#pauseIfAgain();
+    while (isWanted()) {
+      if (!this.#options.isolation.mayRejoin()) {
+        await sleep(runtime, rejoinPollMs);
+        continue;
+      }
+      try {
+        await this.#options.membership.rejoin(incarnation);
+        return;
+      } catch (error) {
+        log.warn({ event: "rejoin-failed", error: messageOf(error) }, "rejoining failed, retrying");
+        await sleep(runtime, rejoinRetryMs);
+      }
+    }
+  }
+
+  stop(): void {
+    this.#silence();
+  }
+
+  /** Whatever ends this node's life as a member again and again would do so at once, and move partitions each time. */
+  async #pauseIfAgain(): Promise<void> {
+    const { log, runtime } = this.#options;
+    const nowMs = runtime.monotonicMs();
+    const isAgain = nowMs - this.#fencedAtMs < soonMs + this.#pauseMs;
+    this.#fencedAtMs = nowMs;
+    this.#pauseMs = isAgain ? Math.min(Math.max(2 * this.#pauseMs, pauseMsMin), pauseMsMax) : 0;
+    if (!isAgain) return;
+    const { self } = this.#options.membership;
+    const address = formatAddress(self);
+    const members = this.#options.membership
+      .reports()
+      .filter(({ unreachable }) => unreachable.includes(self.id));
+    const found =
+      members.length === 0
+        ? "no member reports it unreachable"
+        : `${members.map((member) => member.id).join(", ")} can't reach it`;
+    log.error(
+      { event: "fenced-again", address, waitMs: this.#pauseMs },
+      `this node was declared dead again: ${found} at ${address}; rejoining in ${this.#pauseMs} ms`,
+    );
+    await sleep(runtime, this.#pauseMs);
+  }
+
+  #answerAs(identity: PeerIdentity): void {
+    const { config, coordination } = this.#options;
+    this.#silence();
+    this.#silence = coordination.answerAs(nameInStore(config.platform, identity));
+  }
+}

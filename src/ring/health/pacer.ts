@@ -1,0 +1,33 @@
+/** Does something soon after each request for it, but no more often than every so many milliseconds. */
+import type { Runtime, Timer } from "../../base/runtime.ts";
+
+export class Pacer {
+  readonly #runtime: Runtime;
+  readonly #intervalMs: number;
+  readonly #run: () => void;
+  #ranAtMs = Number.NEGATIVE_INFINITY;
+  #timer: Timer | undefined;
+
+  constructor(runtime: Runtime, intervalMs: number, run: () => void) {
+    this.#runtime = runtime;
+    this.#intervalMs = intervalMs;
+    this.#run = run;
+  }
+
+  request(): void {
+    if (this.#timer !== undefined) return;
+    const waitMs = this.#ranAtMs + this.#intervalMs - this.#runtime.monotonicMs();
+    if (waitMs > 0) this.#timer = this.#runtime.after(waitMs, () => this.#go());
+    else this.#go();
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+  }
+
+  #go(): void {
+    this.#timer = undefined;
+    this.#ranAtMs = this.#runtime.monotonicMs();
+    this.#run();
+  }
+}

@@ -1,0 +1,55 @@
+/** How long a new owner has to wait until the one before certainly doesn't serve any more. */
+import type { Runtime } from "../../base/runtime.ts";
+import { clockDriftMax } from "../membership/clocks.ts";
+import type { Membership } from "../membership/membership.ts";
+import type { MapStore } from "../partition-map/map-store.ts";
+import type { Row } from "../partition-map/partition-map.ts";
+import type { PeerHeartbeats } from "./peer-heartbeats.ts";
+
+/** Tables that are remembered: those with a wait are few. */
+const rememberedMax = 64;
+
+export interface TakeoverDelayOptions {
+  readonly runtime: Runtime;
+  readonly tables: MapStore;
+  readonly contacts: PeerHeartbeats;
+  readonly membership: Membership;
+  /** What this node granted before it was started may still hold: it has its partitions on a disk. */
+  readonly mayHaveGranted: boolean;
+  /** The process of this incarnation is known to be dead. */
+  isDead(incarnation: string): boolean;
+}
+
+export class TakeoverDelay {
+  readonly #options: TakeoverDelayOptions;
+  readonly #startedAtMs: number;
+  /** When each of the latest tables that made this node wait was first acted on. */
+  readonly #sinceMs = new Map<number, number>();
+
+  constructor(options: TakeoverDelayOptions) {
+    this.#options = options;
+    this.#startedAtMs = options.runtime.monotonicMs();
+  }
+
+  /** For the owner of that row; 0: no more. To be asked again after that time. */
+  leftMs(row: Row): number {
+    if (!row.wait) return 0;
+    const { contacts, isDead, mayHaveGranted, runtime, tables } = this.#options;
+    const nowMs = runtime.monotonicMs();
+    if (row.came !== "promotion") {
+      const sinceMs = this.#sinceMs.get(row.since) ?? nowMs;
+      if (this.#sinceMs.size > rememberedMax) this.#sinceMs.clear();
+      this.#sinceMs.set(row.since, sinceMs);
+      return Math.max(0, sinceMs + this.#silenceMs - nowMs);
+    }
+    const living = new Set(tables.table.members.filter(({ dead }) => dead === "").map((m) => m.incarnation));
+    const grantedMs = contacts.latestGrantMs((incarnation) => living.has(incarnation) || isDead(incarnation));
+    const grantedBeforeMs = mayHaveGranted ? this.#startedAtMs + this.#silenceMs : 0;
+    return Math.max(0, Math.max(grantedMs, grantedBeforeMs) - nowMs);
+  }
+
+  /** After so long without a renewal every lease and every grant has run out. */
+  get #silenceMs(): number {
+    return this.#options.membership.longestLeaseMs * (1 + clockDriftMax);
+  }
+}

@@ -1,0 +1,49 @@
+import { expect, test } from "vitest";
+import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import type { Log } from "../../telemetry/log.ts";
+import { Clocks } from "./clocks.ts";
+
+function world() {
+  const runtime = new ManualRuntime();
+  const lines: { members?: unknown }[] = [];
+  const write = (fields: object): void => void lines.push(fields);
+  const log: Log = { debug: write, info: write, warn: write, error: write };
+  const clocks = new Clocks(runtime, log);
+  /** The other clock is ahead by so much; each way takes half of `rttMs`. */
+  const told = (id: string, aheadMs: number, rttMs: number): void => {
+    const askedAtMs = runtime.nowMs;
+    runtime.nowMs += rttMs;
+    clocks.told(id, runtime.wallMs() - rttMs / 2 + aheadMs, askedAtMs);
+  };
+  return { runtime, clocks, told, warned: () => lines.splice(0).map(({ members }) => members) };
+}
+
+test("the most exact measurement counts, until a clock is set or it is old", () => {
+  const { runtime, clocks, told } = world();
+  told("b", 200, 4);
+  expect(clocks.aheadMs()).toEqual({ b: 200 });
+  told("b", 203, 100);
+  expect(clocks.aheadMs()).toEqual({ b: 200 });
+  told("b", -5_000, 100);
+  expect(clocks.aheadMs()).toEqual({ b: -5_000 });
+  runtime.nowMs += 61_000;
+  told("b", -5_010, 300);
+  expect(clocks.aheadMs()).toEqual({ b: -5_010 });
+});
+
+test("a clock is called wrong once, when it is certainly more than a second off, and once when it is right again", () => {
+  const { clocks, told, warned } = world();
+  told("b", 1_400, 1_000);
+  expect(warned()).toEqual([]);
+  told("b", 1_400, 2);
+  told("c", -3_600_000, 2);
+  told("c", -3_600_000, 1);
+  expect(warned()).toEqual([["b"], ["b", "c"]]);
+  expect(clocks.warnings("a")).toEqual([
+    "the clock of b is 1.4 s ahead of that of a",
+    "the clock of c is 3600.0 s behind that of a",
+  ]);
+  told("b", 10, 2);
+  clocks.retain(new Set(["b"]));
+  expect(warned()).toEqual([["c"], []]);
+});

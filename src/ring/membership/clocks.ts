@@ -1,0 +1,88 @@
+/** How far the other members' wall clocks are from this node's. Each answer to a ping tells the time; half the way there and back is the error. */
+
+import type { Runtime } from "../../base/runtime.ts";
+import type { Log } from "../../telemetry/log.ts";
+
+/** How much faster one node's monotonic clock may run than another's. */
+export const clockDriftMax = 0.02;
+/** Beyond this a clock is wrong: expiries that clients name as a time are off by it. */
+const skewMsMax = 1_000;
+/** For so long a more exact measurement is kept. */
+const goodForMs = 60_000;
+
+interface Measurement {
+  /** Negative: behind. */
+  readonly aheadMs: number;
+  readonly errorMs: number;
+  readonly atMs: number;
+}
+
+export class Clocks {
+  readonly #runtime: Runtime;
+  readonly #log: Log;
+  /** By the member's id. */
+  readonly #measured = new Map<string, Measurement>();
+  #wrong: string[] = [];
+
+  constructor(runtime: Runtime, log: Log) {
+    this.#runtime = runtime;
+    this.#log = log;
+  }
+
+  /** `id` has answered that its wall clock says `wallMs`; it was asked at `askedAtMs`, on the monotonic clock. */
+  told(id: string, wallMs: number, askedAtMs: number): void {
+    const atMs = this.#runtime.monotonicMs();
+    const errorMs = (atMs - askedAtMs) / 2;
+    const aheadMs = wallMs - (this.#runtime.wallMs() - errorMs);
+    const known = this.#measured.get(id);
+    const isBetter =
+      known === undefined ||
+      errorMs <= known.errorMs ||
+      atMs - known.atMs > goodForMs ||
+      // One of the clocks was set meanwhile.
+      Math.abs(aheadMs - known.aheadMs) > errorMs + known.errorMs;
+    if (!isBetter) return;
+    this.#measured.set(id, { aheadMs, errorMs, atMs });
+    this.#tell();
+  }
+
+  /** Forgets everybody else. */
+  retain(ids: ReadonlySet<string>): void {
+    for (const id of this.#measured.keys()) if (!ids.has(id)) this.#measured.delete(id);
+    this.#tell();
+  }
+
+  /** Undefined: it has told nothing yet. */
+  aheadMsOf(id: string): number | undefined {
+    return this.#measured.get(id)?.aheadMs;
+  }
+
+  /** By the member's id, by how many milliseconds its clock is ahead of this node's. */
+  aheadMs(): Readonly<Record<string, number>> {
+    return Object.fromEntries([...this.#measured].map(([id, { aheadMs }]) => [id, aheadMs]));
+  }
+
+  /** Those that are certainly off by more than a second, in a sentence each. */
+  warnings(self: string): string[] {
+    return this.#wrong.map((id) => {
+      const { aheadMs } = this.#measured.get(id)!;
+      const seconds = Math.abs(aheadMs / 1_000).toFixed(1);
+      return `the clock of ${id} is ${seconds} s ${aheadMs > 0 ? "ahead of" : "behind"} that of ${self}`;
+    });
+  }
+
+  #tell(): void {
+    const wrong = [...this.#measured]
+      .filter(([, { aheadMs, errorMs }]) => Math.abs(aheadMs) - errorMs > skewMsMax)
+      .map(([id]) => id)
+      .sort();
+    if (wrong.join() === this.#wrong.join()) return;
+    this.#wrong = wrong;
+    const aheadMs = Object.fromEntries(wrong.map((id) => [id, Math.round(this.#measured.get(id)!.aheadMs)]));
+    const message =
+      wrong.length === 0
+        ? "the clocks of all members agree with this node's again"
+        : `the clocks of ${wrong.join(", ")} and of this node differ by more than a second: synchronize them`;
+    this.#log.warn({ event: "clocks-differ", members: wrong, aheadMs }, message);
+  }
+}

@@ -1,0 +1,106 @@
+import { beforeEach, describe, expect, test } from "vitest";
+import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { silentLog } from "../../telemetry/log.ts";
+import type { Member } from "../partition-map/partition-map.ts";
+import { deathOf, encodeRecord } from "./member-record.ts";
+import { MembershipView } from "./membership-view.ts";
+
+const b1: Member = {
+  id: "b",
+  incarnation: "b1",
+  host: "h",
+  port: 1,
+  http: "",
+  zone: "",
+  leaving: false,
+  dead: "",
+};
+
+let sightings: MembershipView;
+let revision: number;
+let changes: number;
+
+beforeEach(() => {
+  revision = 0;
+  changes = 0;
+  sightings = new MembershipView({
+    runtime: new ManualRuntime(),
+    log: silentLog,
+    changed: () => void changes++,
+  });
+});
+
+function see(incarnation: string, isDead = false): void {
+  const member = { ...b1, incarnation };
+  const record = isDead ? deathOf(member) : { ...member, dead: false, beat: 1 };
+  sightings.sight({ key: "b", value: encodeRecord(record), revision: ++revision });
+}
+
+function seeNothing(): void {
+  sightings.sight({ key: "b", value: undefined, revision: ++revision });
+}
+
+test("what a member says of itself is news, and its renewals aren't", () => {
+  const about = { release: "1", protocols: [2, 3], level: 2 } as const;
+  const say = (change: Partial<Member>, beat: number): void => {
+    const record = { ...b1, ...change, dead: false, beat };
+    sightings.sight({ key: "b", value: encodeRecord(record), revision: ++revision });
+  };
+  say({ about }, 1);
+  expect(changes).toBe(1);
+  say({ about }, 2);
+  expect(changes).toBe(1);
+  say({ about: { ...about, returns: true } }, 3);
+  expect(changes).toBe(2);
+});
+
+test("clients are no members, and nobody who looks after members hears of them", () => {
+  let clientChanges = 0;
+  const clientsChanged = (): void => void clientChanges++;
+  const changed = (): void => void changes++;
+  sightings = new MembershipView({ runtime: new ManualRuntime(), log: silentLog, changed, clientsChanged });
+  const job = { ...b1, id: "job", incarnation: "j1", dead: false, beat: 1, role: "client" } as const;
+  see("b1");
+  sightings.sight({ key: "job", value: encodeRecord(job), revision: ++revision });
+  sightings.sight({ key: "job", value: encodeRecord({ ...job, beat: 2 }), revision: ++revision });
+  expect([changes, clientChanges]).toEqual([1, 1]);
+  expect([sightings.living(), sightings.reports(), sightings.clients()]).toMatchObject([
+    [{ id: "b" }],
+    [{ id: "b" }],
+    [{ id: "job" }],
+  ]);
+  expect([...sightings.departed([])]).toEqual([]);
+  sightings.sight({ key: "job", value: undefined, revision: ++revision });
+  expect([changes, clientChanges, [...sightings.departed([])]]).toEqual([1, 2, ["j1"]]);
+});
+
+describe("hasEnded", () => {
+  const isGone = (): boolean => sightings.isGone(b1);
+  const hasEnded = (): boolean => sightings.hasEnded(b1);
+
+  test("not of one that lives, nor of one that was never seen", () => {
+    expect([isGone(), hasEnded()]).toEqual([false, false]);
+    see("b1");
+    expect([isGone(), hasEnded()]).toEqual([false, false]);
+  });
+
+  test("one that removed its record, or is followed by another", () => {
+    see("b1");
+    seeNothing();
+    expect([isGone(), hasEnded()]).toEqual([true, true]);
+    see("b2");
+    expect([isGone(), hasEnded()]).toEqual([true, true]);
+  });
+
+  test("a mark of death is no proof, also when it has been collected, until another follows", () => {
+    see("b1");
+    see("b1", true);
+    expect([isGone(), hasEnded()]).toEqual([true, false]);
+    seeNothing();
+    expect([isGone(), hasEnded()]).toEqual([true, false]);
+    seeNothing();
+    expect([isGone(), hasEnded()]).toEqual([true, false]);
+    see("b2");
+    expect([isGone(), hasEnded()]).toEqual([true, true]);
+  });
+});

@@ -1,0 +1,41 @@
+import { expect, test } from "vitest";
+import { member } from "../../../tests/support/owner.ts";
+import { emptyTable, type Table } from "../partition-map/partition-map.ts";
+import type { MemberRecord, Reach } from "./member-record.ts";
+import { ReachLists } from "./reach.ts";
+
+const ids = Array.from({ length: 1_000 }, (_, i) => `node-${i}`);
+
+function tableOf(members: readonly string[], featureLevel = 2): Table {
+  return { ...emptyTable(1), epoch: 1, featureLevel, members: members.map((id) => member(id)) };
+}
+
+function listsOf(...tables: Table[]): ReachLists {
+  const lists = new ReachLists();
+  for (const table of tables) lists.follow(table);
+  return lists;
+}
+
+const recordOf = (told: object): MemberRecord => ({ ...member("node-1"), ...told, dead: false, beat: 1 });
+const most: Reach = { unreachable: ids.filter((_, i) => i % 3 !== 0), unknown: ids.slice(0, 9) };
+
+test("a record names a few members, and has a bit for each once they are more", () => {
+  const lists = listsOf(tableOf(ids));
+  const few = { unreachable: ["node-7", "node-8"], unknown: ["node-9"] };
+  expect(lists.tell(few)).toEqual(few);
+  const told = lists.tell(most);
+  expect(JSON.stringify(told).length).toBeLessThan(500);
+  for (const reach of [few, most]) expect(lists.read(recordOf(lists.tell(reach)))).toEqual(reach);
+});
+
+test("members of releases that don't know bits are told names", () => {
+  expect(listsOf(tableOf(ids, 1)).tell(most)).toEqual(most);
+  expect(new ReachLists().tell(most)).toEqual(most);
+});
+
+test("a record is read by the members that it was written by", () => {
+  const told = recordOf(listsOf(tableOf(ids)).tell(most));
+  expect(listsOf(tableOf(ids), tableOf(ids.slice(5))).read(told)).toEqual(most);
+  // Until they are known here nobody is taken for cut off, nor for reached.
+  expect(listsOf(tableOf(["a", "b"])).read(told)).toEqual({ unreachable: [], unknown: ["a", "b"] });
+});

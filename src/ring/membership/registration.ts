@@ -1,0 +1,100 @@
+/** How a node that starts comes to its id: nobody living may have it. */
+
+import { mayPass, RingcacheError } from "../../base/errors.ts";
+import { type Runtime, sleep } from "../../base/runtime.ts";
+import type { Bucket, Entry } from "../../coordination/coordination.ts";
+import { formatAddress } from "../../net/addresses.ts";
+import type { PeerAddress, PeerIdentity } from "../../peers/messages.ts";
+import type { Log } from "../../telemetry/log.ts";
+import { decodeRecord, type MemberRecord } from "./member-record.ts";
+
+const incarnationSizeBytes = 8;
+
+/** Names one life of a node. Random: a node that starts again knows nothing of the last time. */
+export function newIncarnation(runtime: Runtime): string {
+  return runtime.randomBytes(incarnationSizeBytes).toString("hex");
+}
+
+export interface Registration {
+  readonly bucket: Bucket;
+  readonly runtime: Runtime;
+  readonly log: Log;
+  readonly leaseMs: number;
+  /** Whether the incarnation of a record that is in the way answers, at its address or through the store. */
+  isAlive(peer: PeerAddress): Promise<boolean>;
+  /** Writes the own record over that revision, 0 for none; false if another is there. */
+  write(revision: number): Promise<boolean>;
+  /** That incarnation has certainly ended: this process was it and has given it up, or a process that it follows. */
+  isPast(record: MemberRecord): boolean;
+  /** How long a member must be silent before its lease has certainly run out; undefined: its record can't be read. */
+  waitMs(record: MemberRecord | undefined): number;
+  isStopped(): boolean;
+}
+
+/**
+ * Resolves with true when the own record is stored; with false if a write without an answer had stored it before and this
+ * incarnation has been declared dead since: it can never be a member. Throws NODE_ID_IN_USE, CLOSED, and what the store
+ * throws for ten leases.
+ */
+export async function claimId(
+  { id, incarnation }: PeerIdentity,
+  registration: Registration,
+): Promise<boolean> {
+  const { bucket, runtime, log, leaseMs, isAlive, isPast, write, waitMs, isStopped } = registration;
+  let rival: { revision: number; sinceMs: number } | undefined;
+  const giveUpAtMs = runtime.monotonicMs() + 10 * leaseMs;
+  while (!isStopped()) {
+    try {
+      const entry = await bucket.get(id);
+      const record = entry === undefined ? undefined : recordOf(entry);
+      if (record?.dead === true && record.incarnation === incarnation) return false;
+      const isOurs = record !== undefined && (record.incarnation === incarnation || isPast(record));
+      const inTheWay = entry !== undefined && record?.dead !== true && !isOurs;
+      let free = !inTheWay;
+      if (inTheWay) {
+        const isFirst = rival === undefined;
+        rival ??= { revision: entry.revision, sinceMs: runtime.monotonicMs() };
+        // It renewed while we watched: no lease to wait out, it lives.
+        const isRenewed = entry.revision > rival.revision;
+        if (record === undefined) {
+          if (isRenewed) throw foreign(entry, bucket.name);
+        } else if (isRenewed || (await isAlive(record))) throw idInUse(record);
+        // No answer proves nothing. The other members may: if its process has ended, they mark the record at once.
+        free = runtime.monotonicMs() - rival.sinceMs >= waitMs(record);
+        if (isFirst && !free) {
+          const address = record === undefined ? "" : formatAddress(record);
+          const why =
+            record === undefined
+              ? `the member record of ${id} is unreadable: waiting one lease in case a live node rewrites it`
+              : `another process has the id ${id} and is unresponsive at ${address}: waiting for its lease to expire`;
+          log.warn({ event: "id-waits", address }, why);
+        }
+      }
+      if (free && (await write(entry?.revision ?? 0))) return true;
+    } catch (error) {
+      if (!mayPass(error) || runtime.monotonicMs() > giveUpAtMs) throw error;
+    }
+    await sleep(runtime, Math.min(100, leaseMs / 10));
+  }
+  throw new RingcacheError("CLOSED", "the ring was closed");
+}
+
+function recordOf({ value }: Entry): MemberRecord | undefined {
+  try {
+    return decodeRecord(value);
+  } catch {
+    return undefined;
+  }
+}
+
+function foreign({ key }: Entry, bucket: string): RingcacheError {
+  const message = `the key ${key} of the bucket ${bucket} is being written but is not a member record: another application uses that bucket, so choose another --platform`;
+  return new RingcacheError("COORDINATION_REFUSED", message);
+}
+
+function idInUse(record: MemberRecord): RingcacheError {
+  return new RingcacheError(
+    "NODE_ID_IN_USE",
+    `node "${record.id}" is already running at ${formatAddress(record)}: choose another node id or stop that one`,
+  );
+}

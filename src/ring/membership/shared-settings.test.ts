@@ -1,0 +1,53 @@
+import { expect, test } from "vitest";
+import { defaultNodeConfig } from "../../config/config.ts";
+import { silentLog } from "../../telemetry/log.ts";
+import { differencesOf, SettingsComparison, sharedSettings } from "./shared-settings.ts";
+
+const usual = sharedSettings(defaultNodeConfig);
+
+test("members with the same settings, other zones and other own settings don't differ", () => {
+  const a = sharedSettings({ ...defaultNodeConfig, zone: "a", maxMemoryBytes: 1e9 });
+  const b = sharedSettings({ ...defaultNodeConfig, zone: "b", leaseMs: 9_000 });
+  expect(
+    differencesOf([
+      { id: "a", settings: a },
+      { id: "b", settings: b },
+    ]),
+  ).toEqual([]);
+});
+
+test("a difference names the members of each value, of many only some", () => {
+  const others = Array.from({ length: 8 }, (_, i) => ({ id: `n${i}`, settings: usual }));
+  const odd = sharedSettings({ ...defaultNodeConfig, backups: 2, eviction: "none", zone: "a" });
+  expect(differencesOf([...others, { id: "x", settings: odd }])).toEqual([
+    { setting: "backups", values: "1 on n0 and n1 and n2 and n3 and n4 and 3 more, 2 on x" },
+    { setting: "eviction", values: "none on x, s3-fifo on n0 and n1 and n2 and n3 and n4 and 3 more" },
+    { setting: "zone", values: "named on x, none on n0 and n1 and n2 and n3 and n4 and 3 more" },
+  ]);
+});
+
+test("what another release doesn't tell, or tells beyond this one, is no difference", () => {
+  const { eviction: _, ...older } = usual;
+  const newer = { ...usual, colour: "red" };
+  const members = [{ id: "a", settings: usual }, { id: "b", settings: older }, { id: "c" }];
+  expect(differencesOf([...members, { id: "d", settings: newer }])).toEqual([]);
+});
+
+test("a difference is logged once, and when it is over", () => {
+  const logged: object[] = [];
+  const write = (fields: object): void => void logged.push(fields);
+  const comparison = new SettingsComparison({ ...silentLog, warn: write, info: write });
+  const odd = { id: "b", settings: { ...usual, backups: 2 } };
+  const members = [{ id: "a", settings: usual }, odd];
+  comparison.compare(members);
+  comparison.compare(members);
+  const values = "1 on a, 2 on b";
+  expect(comparison.differences).toEqual([{ setting: "backups", values }]);
+  comparison.compare([odd]);
+  comparison.compare([odd]);
+  expect(comparison.differences).toEqual([]);
+  expect(logged).toEqual([
+    { event: "settings-differ", setting: "backups", values },
+    { event: "settings-agree", setting: "backups" },
+  ]);
+});

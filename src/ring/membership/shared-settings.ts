@@ -1,0 +1,84 @@
+/** Options that all members should have alike: each tells its own in its record, and every node compares them. */
+import type { NodeConfig } from "../../config/config.ts";
+import type { Log } from "../../telemetry/log.ts";
+
+/** By option. One that another release doesn't have is absent in its records, and isn't compared with it. */
+export type SharedSettings = Readonly<Record<string, string | number>>;
+
+export const sharedSettingNames = ["backups", "eviction", "zone"] as const;
+
+/** Ids that are named for each value of a setting. */
+const idsShownMax = 5;
+
+export function sharedSettings({ backups, eviction, zone }: NodeConfig): SharedSettings {
+  // Zones differ by nature; that some members have one and others none does not.
+  return { backups, eviction, zone: zone === "" ? "none" : "named" } satisfies Record<
+    (typeof sharedSettingNames)[number],
+    string | number
+  >;
+}
+
+export interface Difference {
+  readonly setting: string;
+  /** Which members have which value. */
+  readonly values: string;
+}
+
+interface Teller {
+  readonly id: string;
+  readonly settings?: SharedSettings | undefined;
+}
+
+/** The settings of this release that members have differently. */
+export function differencesOf(members: readonly Teller[]): Difference[] {
+  return sharedSettingNames.flatMap((setting) => {
+    const idsByValue = new Map<string, string[]>();
+    for (const { id, settings } of members) {
+      const value = settings?.[setting];
+      if (value === undefined) continue;
+      const ids = idsByValue.get(String(value)) ?? [];
+      idsByValue.set(String(value), [...ids, id].sort());
+    }
+    if (idsByValue.size < 2) return [];
+    const values = [...idsByValue].sort().map(([value, ids]) => `${value} on ${shortened(ids)}`);
+    return [{ setting, values: values.join(", ") }];
+  });
+}
+
+function shortened(ids: readonly string[]): string {
+  const more = ids.length - idsShownMax;
+  const shown = ids.slice(0, idsShownMax).join(" and ");
+  return more > 0 ? `${shown} and ${more} more` : shown;
+}
+
+/** Says each difference once, and when it is over. */
+export class SettingsComparison {
+  readonly #log: Log;
+  #known: ReadonlyMap<string, string> = new Map();
+
+  constructor(log: Log) {
+    this.#log = log;
+  }
+
+  get differences(): readonly Difference[] {
+    return [...this.#known].map(([setting, values]) => ({ setting, values }));
+  }
+
+  compare(members: readonly Teller[]): void {
+    const before = this.#known;
+    this.#known = new Map(differencesOf(members).map(({ setting, values }) => [setting, values]));
+    for (const [setting, values] of this.#known) {
+      if (before.get(setting) === values) continue;
+      this.#log.warn({ event: "settings-differ", setting, values }, describeDifference({ setting, values }));
+    }
+    for (const setting of before.keys()) {
+      if (this.#known.has(setting)) continue;
+      this.#log.info({ event: "settings-agree", setting }, `--${setting} is the same on all nodes again`);
+    }
+  }
+}
+
+export function describeDifference({ setting, values }: Difference): string {
+  const remedy = setting === "zone" ? "Set it on all nodes or on none" : "Use the same value on all nodes";
+  return `--${setting} differs: ${values}. ${remedy}.`;
+}

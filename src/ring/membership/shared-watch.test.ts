@@ -1,0 +1,205 @@
+import { afterEach, beforeEach, expect, test } from "vitest";
+import { FaultyBucket } from "../../../tests/support/faulty-bucket.ts";
+import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { RingcacheError } from "../../base/errors.ts";
+import type { Change, Watch, WatchHandlers } from "../../coordination/coordination.ts";
+import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
+import type { CallHandler, PeerAddress, RequestHandler } from "../../peers/messages.ts";
+import type { Table } from "../partition-map/partition-map.ts";
+import { SharedWatch, tellersOf } from "./shared-watch.ts";
+
+const heartbeatMs = 1_000;
+
+/** Counts what the store sends to it. */
+class CountedBucket extends FaultyBucket {
+  delivered = 0;
+
+  override watch(handlers: WatchHandlers): Watch {
+    const change = (change: Change): void => {
+      this.delivered++;
+      handlers.change(change);
+    };
+    return super.watch({ ...handlers, change });
+  }
+}
+
+interface Node {
+  readonly id: string;
+  readonly bucket: CountedBucket;
+  readonly watch: SharedWatch;
+  readonly seen: Map<string, string | undefined>;
+  losses: number;
+  /** Its heartbeats. */
+  beat(text?: string): Promise<void>;
+}
+
+let runtime: ManualRuntime;
+let store: MemoryStore;
+const handlers = new Map<string, RequestHandler>();
+const nodes: Node[] = [];
+/** Those that don't answer. */
+const silent = new Set<string>();
+let tellers: string[];
+
+beforeEach(() => {
+  runtime = new ManualRuntime();
+  store = new MemoryStore(runtime);
+  tellers = ["a", "b"];
+  silent.clear();
+});
+
+afterEach(() => {
+  for (const { watch } of nodes.splice(0)) watch.stop();
+});
+
+function addressOf(id: string): PeerAddress {
+  return { id, incarnation: `${id}1`, host: "h", port: 1 };
+}
+
+function call(
+  from: string,
+  peer: PeerAddress,
+  payload: Uint8Array,
+  timeoutMs: number,
+  handler: CallHandler,
+): void {
+  let isOver = false;
+  const end = (how: () => void): void => {
+    if (!isOver) runtime.soon(how);
+    isOver = true;
+  };
+  runtime.after(timeoutMs, () => end(() => handler.failed(new RingcacheError("DEADLINE_EXCEEDED", "late"))));
+  if (silent.has(peer.id)) return;
+  handlers.get(peer.id)!({
+    from: addressOf(from),
+    payload: Buffer.from(payload),
+    hasRoom: () => true,
+    reply: (answer) => end(() => handler.reply(Buffer.from(answer))),
+  });
+}
+
+async function start(id: string): Promise<Node> {
+  const bucket = new CountedBucket(await new MemoryCoordination(store).openBucket("members"));
+  const seen = new Map<string, string | undefined>();
+  let revision = 0;
+  let beats = 0;
+  const node: Node = {
+    ...{ id, bucket, seen, losses: 0 },
+    watch: new SharedWatch({
+      ...{ bucket, runtime, heartbeatMs, self: () => addressOf(id), tellers: () => tellers.map(addressOf) },
+      peers: {
+        handle: (_, handler) => void handlers.set(id, handler),
+        call: (peer, _, payload, timeoutMs, handler) => call(id, peer, payload, timeoutMs, handler),
+      },
+      change: ({ key, value }) => void seen.set(key, value && Buffer.from(value).toString()),
+      lost: () => {
+        node.losses++;
+        revision = 0;
+      },
+    }),
+    async beat(text = "") {
+      const value = Buffer.from(`{"text":"${text}","beat":${++beats}}`);
+      const result = await (revision === 0 ? bucket.create(id, value) : bucket.update(id, value, revision));
+      if (!result.written) throw new Error(`${id} couldn't write its record`);
+      revision = result.revision;
+      node.watch.renewed(revision);
+    },
+  };
+  nodes.push(node);
+  await runtime.settle();
+  return node;
+}
+
+async function beats(count: number, of: readonly Node[] = nodes): Promise<void> {
+  for (let i = 0; i < count; i++) {
+    for (const node of of) await node.beat();
+    await runtime.advance(heartbeatMs);
+  }
+}
+
+async function delivered(count: number): Promise<number[]> {
+  const before = nodes.map(({ bucket }) => bucket.delivered);
+  await beats(count);
+  return nodes.map(({ bucket }, i) => bucket.delivered - before[i]!);
+}
+
+async function cluster(): Promise<Node[]> {
+  for (const id of ["a", "b", "c", "d"]) await start(id);
+  await beats(3);
+  return nodes;
+}
+
+test("the store tells one node of heartbeats, and that one tells the others", async () => {
+  const [a, , , d] = await cluster();
+  expect(await delivered(5)).toEqual([20, 0, 0, 0]);
+  await a!.beat("new");
+  await runtime.advance(50);
+  expect(d!.seen.get("a")).toContain("new");
+  await d!.bucket.remove("c", (await d!.bucket.get("c"))!.revision);
+  await runtime.advance(50);
+  expect([...d!.seen.keys()]).toContain("c");
+  expect(d!.seen.get("c")).toBeUndefined();
+});
+
+test("another node watches for all if the first is silent, and each for itself if that is too", async () => {
+  await cluster();
+  silent.add("a");
+  await beats(3);
+  expect(await delivered(3)).toEqual([12, 12, 0, 0]);
+  silent.add("b");
+  await beats(3);
+  expect((await delivered(1)).slice(2)).toEqual([4, 4]);
+  silent.clear();
+  await beats(8);
+  expect(await delivered(3)).toEqual([12, 0, 0, 0]);
+});
+
+test("a node whose own heartbeats don't come back asks another", async () => {
+  const [a, , , d] = await cluster();
+  a!.bucket.deaf = true;
+  await beats(4);
+  await d!.beat("still heard");
+  await runtime.advance(300);
+  expect(nodes.slice(1).map(({ seen }) => seen.get("d")?.includes("still heard"))).toEqual([
+    true,
+    true,
+    true,
+  ]);
+});
+
+test("a node that is about to go says so, and the next one is asked at once", async () => {
+  const [a, b, , d] = await cluster();
+  a!.watch.stop();
+  await runtime.advance(300);
+  await b!.beat("new");
+  await runtime.advance(300);
+  expect(d!.seen.get("b")).toContain("new");
+});
+
+test("every node notices that the store has lost its data, and hears at once who writes its record again", async () => {
+  const [, , , d] = await cluster();
+  store.wipe();
+  await runtime.settle();
+  expect(nodes.map(({ losses }) => losses)).toEqual([1, 1, 1, 1]);
+  await nodes[1]!.beat("back");
+  await runtime.settle();
+  expect(d!.seen.get("b")).toContain("back");
+  await beats(8);
+  expect(await delivered(2)).toEqual([8, 0, 0, 0]);
+});
+
+test("the member that coordinates watches for the others, and none does in a small cluster", () => {
+  const member = (id: string, leaving = false) => ({
+    ...addressOf(id),
+    http: "",
+    zone: "",
+    leaving,
+    dead: "",
+  });
+  const members = [member("a", true), member("b"), member("c"), member("d")];
+  const table = { epoch: 1, members, rows: [], writer: "" } as Table;
+  const ids = (coordinator: string, max: number) => tellersOf(table, coordinator, max).map(({ id }) => id);
+  expect(ids("c", 3)).toEqual(["c", "b"]);
+  expect(ids("a", 3)).toEqual(["b"]);
+  expect(ids("c", 4)).toEqual([]);
+});

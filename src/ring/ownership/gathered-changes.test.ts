@@ -1,0 +1,82 @@
+import { afterEach, beforeEach, describe, expect, test } from "vitest";
+import { a, b, c, d, member, Owner } from "../../../tests/support/owner.ts";
+import { silentLog } from "../../telemetry/log.ts";
+import { GatheredChanges, type OwnersChanges } from "./gathered-changes.ts";
+
+/** With these the cluster is a large one. */
+const others = ["e", "f", "g", "h", "i"].map((id) => member(id));
+const all = [a, b, c, d, ...others];
+const gatherMs = 10;
+
+let node: Owner;
+/** The coordinator's, which publishes by another way to the store than the owner. */
+let gathered: GatheredChanges;
+
+beforeEach(async () => {
+  node = await Owner.start();
+  gathered = new GatheredChanges({ runtime: node.runtime, log: silentLog, tables: node.planner });
+});
+
+afterEach(() => node.stop());
+
+/** What b, the owner of partition 1, wants there. */
+function askedByB(epoch: number, writer: string): OwnersChanges {
+  const { since } = node.planner.table.rows[1]!;
+  return { base: { epoch, writer }, owner: b, changes: [{ partition: 1, since, kind: "add", member: c }] };
+}
+
+const moving = { 0: { owner: "a", wanted: ["d"] }, 1: { owner: "b", wanted: ["c"] } };
+
+describe("in a large cluster", () => {
+  test("what several owners change at the same time is one table", async () => {
+    node.gather = async (asked) => gathered.add(asked);
+    await node.publish(moving, all);
+    const { epoch, writer } = node.planner.table;
+    gathered.add(askedByB(epoch, writer));
+    await node.runtime.advance(gatherMs);
+    expect(node.tables.table.epoch).toBe(epoch + 1);
+    expect([0, 1].map((partition) => node.row(partition))).toMatchObject([
+      { backups: ["d"], term: epoch + 1 },
+      { backups: ["c"], term: epoch + 1 },
+    ]);
+  });
+
+  test("what was asked for an earlier table isn't changed in a later one", async () => {
+    await node.publish({ 1: { owner: "b", wanted: ["c"] } }, all);
+    const { epoch, writer } = node.planner.table;
+    const asked = askedByB(epoch, writer);
+    gathered.add(asked);
+    await node.publish({ 2: { owner: "b" } }, all);
+    await node.runtime.advance(gatherMs);
+    expect(node.planner.table.epoch).toBe(epoch + 1);
+    // Nor in another one of the same epoch.
+    gathered.add({ ...asked, base: { epoch: epoch + 1, writer } });
+    await node.runtime.advance(gatherMs);
+    expect(node.planner.table.epoch).toBe(epoch + 1);
+  });
+
+  test("an owner publishes its changes itself if the coordinator can't be asked", async () => {
+    await node.publish(moving, all);
+    expect(node.row(0).backups).toEqual(["d"]);
+  });
+
+  test("an owner publishes its changes itself if the coordinator doesn't", async () => {
+    node.gather = () => Promise.resolve();
+    await node.publish(moving, all);
+    expect(node.row(0).backups).toEqual([]);
+    await node.runtime.advance(200);
+    expect(node.row(0).backups).toEqual(["d"]);
+  });
+
+  test("an owner whose changes always come too late publishes them itself in the end", async () => {
+    let asked = 0;
+    node.gather = async () => {
+      asked++;
+      await node.planner.publish((table) => ({ ...table, epoch: table.epoch + 1 }));
+    };
+    await node.publish(moving, all);
+    await node.runtime.advance(1_000);
+    expect(node.row(0).backups).toEqual(["d"]);
+    expect(asked).toBeGreaterThan(1);
+  });
+});

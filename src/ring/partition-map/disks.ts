@@ -1,0 +1,102 @@
+/**
+ * Nodes that keep their partitions on disks. A partition whose owner and backups have all died waits for the disk of one of them: each has
+ * everything that was acknowledged. A disk is known by the start of its node that became a member last. It knows all of its starts since then, so an
+ * older image of it, put back from a backup, is told from it.
+ */
+
+import { aboutOf, type Member, type Table } from "./partition-map.ts";
+import { decodePositions, type Position, unknownPosition } from "./position.ts";
+
+/** The copies that a node offers in its member record; see `recovery/copy-offer.ts`. */
+export interface DiskReport {
+  /** The disk's latest starts, the present one last. Empty without a disk. */
+  readonly boots: readonly string[];
+  /** The partitions that it has whole: a bit for each, in base64. */
+  readonly partitions: string;
+  /** Level 3: their positions, as written by `encodePositions`. */
+  readonly positions?: string;
+  /** Level 3: the earlier incarnations of this process, whose memory it still has. */
+  readonly incarnations?: readonly string[];
+  /** Level 3: present if the node has just started on a folder of this cluster. */
+  readonly folder?: FolderReport;
+}
+
+export interface FolderReport {
+  /** Up to this epoch, `ringcache recover --cluster` has said to take the folders as they are; else 0. */
+  readonly recoveredEpoch: number;
+}
+
+/** What a data folder remembers of its cluster. */
+export interface SavedState {
+  readonly boots: readonly string[];
+  /** The last table that this node knew as a member. In force if the store has lost it. */
+  readonly table: Table | undefined;
+}
+
+/** What a ring is told of its node's disk. */
+export interface RingDisk extends SavedState {
+  /** Names this start. */
+  readonly boot: string;
+  /** The start before this one, if its process has certainly ended. */
+  readonly endedBoot: string | undefined;
+  /**
+   * Adds a boot id to the disk as the node stops. Once the cluster knows the disk by it, a snapshot that was taken while the node
+   * ran is recognised as older. Undefined: the disk didn't take it.
+   */
+  renewBoot(): Promise<string | undefined>;
+}
+
+/** What a returning node has of the member that it was. */
+export type Return = "memory" | "disk";
+
+export function diskReport(boots: readonly string[], has: Iterable<number>, partitions: number): DiskReport {
+  const bits = Buffer.alloc(Math.ceil(partitions / 8));
+  for (const partition of has) bits[partition >> 3]! |= 1 << (partition & 7);
+  return { boots, partitions: bits.toString("base64") };
+}
+
+/** Whether the member kept partitions on a disk that may still be there. */
+export function hasDisk(member: Member): boolean {
+  return aboutOf(member).disk !== undefined;
+}
+
+/** Whether the member has announced that it stops and will be back with its disk. */
+export function isStopping(member: Member): boolean {
+  return aboutOf(member).returns === true && hasDisk(member);
+}
+
+/** Undefined: the reporting node has neither the memory nor the disk of that member. */
+export function returnOf(was: Member, report: DiskReport | undefined): Return | undefined {
+  if (report?.incarnations?.includes(was.incarnation)) return "memory";
+  const { disk } = aboutOf(was);
+  return disk !== undefined && report?.boots.includes(disk) ? "disk" : undefined;
+}
+
+/** The returned function gives undefined for a partition that the node doesn't have. */
+export function positionsIn(report: DiskReport): (partition: number) => Position | undefined {
+  const bits = Buffer.from(report.partitions, "base64");
+  const positions = decodePositions(report.positions ?? "");
+  return (partition) => {
+    const isThere = ((bits[partition >> 3] ?? 0) & (1 << (partition & 7))) !== 0;
+    return isThere ? (positions.get(partition) ?? unknownPosition) : undefined;
+  };
+}
+
+/** Whether the process of that member has certainly ended, as this node has its disk. */
+export function isPredecessor(member: Member, disk: Pick<RingDisk, "endedBoot"> | undefined): boolean {
+  return disk?.endedBoot !== undefined && disk.endedBoot === aboutOf(member).disk;
+}
+
+/** The member without a disk: nobody waits for that any more. */
+export function withoutDisk(member: Member): Member {
+  const { disk: _, ...about } = aboutOf(member);
+  return { ...member, about };
+}
+
+export function isDiskReportLike(value: unknown): value is DiskReport {
+  if (typeof value !== "object" || value === null) return false;
+  const { boots, partitions, positions = "", incarnations = [] } = value as Partial<DiskReport>;
+  const areTexts = (list: unknown): boolean =>
+    Array.isArray(list) && list.every((one) => typeof one === "string");
+  return [boots, incarnations, [partitions, positions]].every(areTexts);
+}

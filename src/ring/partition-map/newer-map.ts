@@ -1,0 +1,37 @@
+/**
+ * The record that a starting node leaves in the ring bucket when its folder has a newer partition map than NATS. Without it, nodes
+ * that had stopped earlier would agree with the old map and serve their stale disks.
+ */
+import type { Bucket } from "../../coordination/coordination.ts";
+import { featureLevelOf, type Table } from "./partition-map.ts";
+import { recoveryLevel } from "./position.ts";
+
+export const newerMapKey = "newer-map";
+
+export interface NewerMap {
+  readonly node: string;
+  readonly cluster: string;
+  readonly epoch: number;
+}
+
+export function isAheadOf(newer: NewerMap | undefined, table: Table): newer is NewerMap {
+  return newer !== undefined && newer.cluster === table.history?.id && newer.epoch > table.epoch;
+}
+
+/** One attempt, which may lose to another node's. Rejects with the errors of the store. */
+export async function announceNewerMap(bucket: Bucket, node: string, saved: Table): Promise<void> {
+  if (featureLevelOf(saved) < recoveryLevel) return;
+  const value = Buffer.from(JSON.stringify({ node, cluster: saved.history?.id, epoch: saved.epoch }));
+  const before = await bucket.get(newerMapKey);
+  await (before ? bucket.update(newerMapKey, value, before.revision) : bucket.create(newerMapKey, value));
+}
+
+/** Undefined if the value is absent or malformed. */
+export function decodeNewerMap(value: Uint8Array | undefined): NewerMap | undefined {
+  try {
+    const { node, cluster, epoch } = JSON.parse(Buffer.from(value ?? []).toString("utf8")) as NewerMap;
+    return Number.isSafeInteger(epoch) ? { node, cluster, epoch } : undefined;
+  } catch {
+    return undefined;
+  }
+}

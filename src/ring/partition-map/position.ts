@@ -1,0 +1,46 @@
+/** How far a copy of a partition has got. Orders copies when a partition resumes after all its holders have ended. */
+
+/** From this feature level on, nodes persist and report positions, and offer the copies in their memory after a pause. */
+export const recoveryLevel = 3;
+
+export interface Position {
+  /** The latest ownership epoch (`Row.since`) whose owner this copy has matched. 0: unknown, stored below level 3. */
+  readonly epoch: number;
+  readonly lsn: number;
+}
+
+export const unknownPosition: Position = { epoch: 0, lsn: 0 };
+
+/** Positive if `a` is newer. A later epoch beats a higher lsn: the excess writes of a failed owner were never acknowledged. */
+export function comparePositions(a: Position, b: Position): number {
+  const areEpochsKnown = a.epoch !== 0 && b.epoch !== 0;
+  return (areEpochsKnown ? a.epoch - b.epoch : 0) || a.lsn - b.lsn;
+}
+
+/** u16 partition, u48 epoch, u48 lsn. */
+const entryBytes = 14;
+
+/** Base64; 300 KiB for the maximum of 16,384 partitions, which fits in a NATS message. */
+export function encodePositions(positions: ReadonlyMap<number, Position>): string {
+  const bytes = Buffer.alloc(positions.size * entryBytes);
+  let at = 0;
+  for (const [partition, { epoch, lsn }] of positions) {
+    bytes.writeUInt16BE(partition, at);
+    bytes.writeUIntBE(epoch, at + 2, 6);
+    bytes.writeUIntBE(lsn, at + 8, 6);
+    at += entryBytes;
+  }
+  return bytes.toString("base64");
+}
+
+export function decodePositions(text: string): Map<number, Position> {
+  const bytes = Buffer.from(text, "base64");
+  const positions = new Map<number, Position>();
+  for (let at = 0; at + entryBytes <= bytes.length; at += entryBytes) {
+    positions.set(bytes.readUInt16BE(at), {
+      epoch: bytes.readUIntBE(at + 2, 6),
+      lsn: bytes.readUIntBE(at + 8, 6),
+    });
+  }
+  return positions;
+}

@@ -1,0 +1,30 @@
+/** The record that `ringcache recover --cluster` leaves in the ring bucket. */
+
+export const recoveryKey = "recovery";
+const format = 1;
+
+export interface RecoveryRequest {
+  /** The cluster (`History.id`) whose partition map is to be restored from the data folders. */
+  readonly cluster: string;
+  /** The cluster whose map was removed for it; empty if there was none. Its folders may join, and their data goes to the attic. */
+  readonly replaces: string;
+  /** Of the removed map. The restored one gets a higher epoch, so that versions and fencing tokens keep growing. */
+  readonly epoch: number;
+}
+
+export function encodeRecoveryRequest(request: RecoveryRequest): Uint8Array {
+  return Buffer.from(JSON.stringify({ format, ...request }));
+}
+
+/** Undefined if the value is absent or isn't such a record. */
+export function decodeRecoveryRequest(value: Uint8Array | undefined): RecoveryRequest | undefined {
+  if (value === undefined) return undefined;
+  try {
+    const found = JSON.parse(Buffer.from(value).toString("utf8")) as RecoveryRequest & { format: number };
+    const { cluster, replaces, epoch } = found;
+    const isValid = found.format === format && typeof cluster === "string" && Number.isSafeInteger(epoch);
+    return isValid ? { cluster, replaces, epoch } : undefined;
+  } catch {
+    return undefined;
+  }
+}

@@ -1,0 +1,165 @@
+/** What a platform's creation fixed for good: it lies in the ring bucket, where only who may use NATS can read it. */
+
+import { messageOf, RingcacheError } from "../../base/errors.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import type { Bucket, Change, Watch } from "../../coordination/coordination.ts";
+import type { Log } from "../../telemetry/log.ts";
+
+const settingsKey = "settings";
+const secretSizeBytes = 32;
+const secretPattern = /^[0-9a-f]{64}$/;
+const formatVersion = 1;
+
+export interface Settings {
+  readonly partitions: number;
+  /** Every peer link begins with a proof of knowing it. */
+  readonly secret: Buffer;
+}
+
+/** Undefined: nobody has created the platform. `partitions`: any number if absent. Throws as {@link agreeOnSettings}. */
+export async function readSettings(
+  bucket: Bucket,
+  platform: string,
+  partitions?: number,
+): Promise<Settings | undefined> {
+  const entry = await bucket.get(settingsKey);
+  return entry && check(entry.value, platform, partitions);
+}
+
+/**
+ * Creates the platform or joins it. Undefined: another node is creating it, so look again. Throws PARTITIONS_MISMATCH, and
+ * what the store throws: whether the settings were stored then shows at the next call.
+ */
+export async function agreeOnSettings(
+  bucket: Bucket,
+  runtime: Runtime,
+  platform: string,
+  partitions: number,
+): Promise<Settings | undefined> {
+  const found = await readSettings(bucket, platform, partitions);
+  if (found !== undefined) return found;
+  const settings = { partitions, secret: runtime.randomBytes(secretSizeBytes) };
+  return (await bucket.create(settingsKey, encode(settings))).written ? settings : undefined;
+}
+
+/**
+ * Puts the settings back into a bucket that has lost them, over what can't be read and over those that a node may have made which
+ * was started on the empty store. False: try again.
+ */
+export async function restoreSettings(bucket: Bucket, settings: Settings, log: Log): Promise<boolean> {
+  try {
+    if ((await bucket.create(settingsKey, encode(settings))).written) return true;
+    const entry = await bucket.get(settingsKey);
+    if (entry === undefined) return false;
+    if (sameSettings(entry.value, settings)) return true;
+    const { written } = await bucket.update(settingsKey, encode(settings), entry.revision);
+    const why = isReadable(entry.value)
+      ? "a node started while NATS was empty and created a new cluster"
+      : "the settings in NATS were unreadable";
+    if (written) log.error({ event: "settings-overwritten" }, `${why}: restored this cluster's settings`);
+    return written;
+  } catch (error) {
+    log.debug(
+      { event: "restore-unanswered", error: messageOf(error) },
+      "NATS did not confirm restoring the settings",
+    );
+    return false;
+  }
+}
+
+export interface SettingsListener {
+  /**
+   * They turn out to be others than those that this node agreed on: it was started on an empty store, whose cluster has put its
+   * own back. A node that has seen the loss itself is of that cluster, and hears nothing.
+   */
+  changed(settings: Settings): void;
+  /** They were removed, or written over with what can't be read: {@link restoreSettings}. */
+  spoilt(): void;
+}
+
+export function followSettings(
+  bucket: Bucket,
+  settings: Settings,
+  log: Log,
+  { changed, spoilt }: SettingsListener,
+): Watch {
+  let hasSeenLoss = false;
+  let known = settings;
+  return bucket.watch({
+    change: ({ key, value }: Change) => {
+      if (key !== settingsKey) return;
+      if (value === undefined || !isReadable(value)) {
+        spoilt();
+        return;
+      }
+      if (hasSeenLoss || sameSettings(value, known)) return;
+      try {
+        known = check(value, bucket.name, settings.partitions);
+        changed(known);
+      } catch (error) {
+        log.error(
+          { event: "settings-refused", error: messageOf(error) },
+          "the cluster's settings differ from this node's: restart this node",
+        );
+      }
+    },
+    lost: () => {
+      hasSeenLoss = true;
+    },
+  });
+}
+
+function encode({ partitions, secret }: Settings): Uint8Array {
+  return Buffer.from(JSON.stringify({ version: formatVersion, partitions, secret: secret.toString("hex") }));
+}
+
+function sameSettings(value: Uint8Array, settings: Settings): boolean {
+  return Buffer.from(value).equals(encode(settings));
+}
+
+interface StoredSettings {
+  readonly version: number;
+  readonly partitions: number;
+  readonly secret: string;
+}
+
+/** Throws if those aren't settings. Of another version only that is known. */
+function decode(value: Uint8Array): StoredSettings {
+  const found = JSON.parse(Buffer.from(value).toString("utf8")) as StoredSettings;
+  const isOfNow = found.version === formatVersion;
+  const isWhole = Number.isInteger(found.partitions) && secretPattern.test(found.secret);
+  if (!Number.isInteger(found.version) || (isOfNow && !isWhole)) throw new Error("invalid settings record");
+  return found;
+}
+
+function isReadable(value: Uint8Array): boolean {
+  try {
+    decode(value);
+    return true;
+  } catch {
+    return false;
+  }
+}
+
+function check(value: Uint8Array, platform: string, partitions?: number): Settings {
+  let found: StoredSettings;
+  try {
+    found = decode(value);
+  } catch (error) {
+    const message = `the settings of cluster "${platform}" can't be read: another application uses its bucket, so choose another --platform`;
+    throw new RingcacheError("COORDINATION_REFUSED", message, { cause: error });
+  }
+  if (found.version !== formatVersion) {
+    throw new RingcacheError(
+      "OPTION_INVALID",
+      `cluster "${platform}" was created by another version of ringcache (format ${found.version}, this is ${formatVersion})`,
+    );
+  }
+  if (partitions !== undefined && found.partitions !== partitions) {
+    throw new RingcacheError(
+      "PARTITIONS_MISMATCH",
+      `cluster "${platform}" has ${found.partitions} partitions, this node was started with ${partitions}: start it with --partitions ${found.partitions}`,
+    );
+  }
+  return { partitions: found.partitions, secret: Buffer.from(found.secret, "hex") };
+}

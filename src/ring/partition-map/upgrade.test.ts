@@ -1,0 +1,128 @@
+import { afterEach, beforeEach, expect, test } from "vitest";
+import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import type { About } from "../../config/release.ts";
+import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
+import { silentLog } from "../../telemetry/log.ts";
+import { MapStore } from "./map-store.ts";
+import { emptyTable, featureLevelOf, type Member, type Table } from "./partition-map.ts";
+import { misfitOf, requireFit, Upgrade } from "./upgrade.ts";
+
+const minuteMs = 60_000;
+const before: About = { release: "1.0.0", protocols: [2, 3], level: 3 };
+const after: About = { release: "1.1.0", protocols: [3, 4], level: 4 };
+
+function member(id: string, about?: About, extra: Partial<Member> = {}): Member {
+  const address = { id, incarnation: `${id}1`, host: "h", port: 1, http: "", zone: "" };
+  return { ...address, leaving: false, dead: "", ...extra, ...(about && { about }) };
+}
+
+let runtime: ManualRuntime;
+let tables: MapStore;
+let upgrade: Upgrade;
+let coordinates: boolean;
+let clients: readonly Member[];
+
+beforeEach(async () => {
+  runtime = new ManualRuntime();
+  coordinates = true;
+  clients = [];
+  const bucket = await new MemoryCoordination(new MemoryStore(runtime)).openBucket("ring");
+  tables = new MapStore({ bucket, partitions: 1, runtime, log: silentLog, writer: "w" });
+  upgrade = new Upgrade({
+    runtime,
+    log: silentLog,
+    tables,
+    clients: () => clients,
+    coordinates: () => coordinates,
+  });
+  await tables.start();
+});
+
+afterEach(() => {
+  upgrade.stop();
+  tables.close();
+});
+
+async function publish(members: readonly Member[], featureLevel = 3): Promise<void> {
+  await tables.publish((table) => ({ ...table, epoch: table.epoch + 1, featureLevel, members }));
+}
+
+const level = (): number => featureLevelOf(tables.table);
+
+test("the level rises by itself once all members have known a higher one for an hour", async () => {
+  await publish([member("a", after), member("b", after)]);
+  await runtime.advance(59 * minuteMs);
+  expect(level()).toBe(3);
+  await runtime.advance(2 * minuteMs);
+  expect(level()).toBe(4);
+});
+
+test("a member that goes back to the release before, or is dead and of that, begins the hour anew", async () => {
+  const all = [member("a", after), member("b", after)];
+  await publish(all);
+  await runtime.advance(59 * minuteMs);
+  await publish([all[0]!, member("b", before)]);
+  await publish([all[0]!, member("b", before, { dead: "silent" })]);
+  await runtime.advance(61 * minuteMs);
+  expect(level()).toBe(3);
+  await publish(all);
+  await runtime.advance(59 * minuteMs);
+  expect(level()).toBe(3);
+  await runtime.advance(2 * minuteMs);
+  expect(level()).toBe(4);
+});
+
+test("only the member that coordinates raises the level, also if it does so only after the hour", async () => {
+  coordinates = false;
+  await publish([member("a", after)]);
+  await runtime.advance(90 * minuteMs);
+  expect(level()).toBe(3);
+  coordinates = true;
+  await runtime.advance(minuteMs);
+  expect(level()).toBe(4);
+});
+
+test("an operator needn't wait for the hour, but for the last older member", async () => {
+  await publish([member("a", after), member("b")], 1);
+  expect(await upgrade.finish()).toBe(1);
+  await publish([member("a", after), member("b", before)], 1);
+  expect(await upgrade.finish()).toBe(3);
+  await publish([member("a", after), member("b", after)]);
+  expect(await upgrade.finish()).toBe(4);
+});
+
+test("the level waits for clients, which members talk to as well", async () => {
+  clients = [member("job", before)];
+  await publish([member("a", after)]);
+  await runtime.advance(61 * minuteMs);
+  expect([level(), await upgrade.finish()]).toEqual([3, 3]);
+  clients = [];
+  upgrade.look();
+  await runtime.advance(61 * minuteMs);
+  expect(level()).toBe(4);
+});
+
+test("a client is refused while a member may take it for one of its own", () => {
+  const table = { ...emptyTable(1), members: [member("a", after)], featureLevel: 1 };
+  expect(() => requireFit(table, member("job", after), "client")).toThrow(/an older release/);
+  expect(() => requireFit(table, member("b", after), "member")).not.toThrow();
+  expect(() => requireFit({ ...table, featureLevel: 2 }, member("job", after), "client")).not.toThrow();
+});
+
+test("a node that is older than the cluster's level, or speaks no protocol of a member, doesn't fit", () => {
+  const table = (members: Member[], featureLevel: number): Table => {
+    return { ...emptyTable(1), members, featureLevel };
+  };
+  expect(misfitOf(table([member("a", before)], 3), member("b", after))).toBe("");
+  expect(misfitOf(table([member("a", after)], 3), member("b", before))).toBe("");
+  expect(misfitOf(table([member("a", after)], 4), member("b", before))).toBe(
+    "it runs ringcache 1.0.0, but the cluster requires ringcache 1.1.0 " +
+      "(feature level 4, 1.0.0 supports 3): start that release",
+  );
+  expect(misfitOf(table([member("a"), member("c", before)], 1), member("b", after))).toBe(
+    "it runs ringcache 1.1.0, which has no protocol in common with ringcache 0.1.0 of a: " +
+      "upgrade through an intermediate release",
+  );
+  // Whoever is dead speaks with nobody.
+  expect(misfitOf(table([member("a", undefined, { dead: "silent" })], 1), member("b", after))).toBe("");
+});

@@ -1,0 +1,83 @@
+/** Sorts the members of the present and of the next table for planning: who survives, who has died, who is back. */
+import {
+  type DiskReport,
+  type FolderReport,
+  positionsIn,
+  type Return,
+  returnOf,
+} from "../partition-map/disks.ts";
+import type { Member, Table } from "../partition-map/partition-map.ts";
+import type { Position } from "../partition-map/position.ts";
+
+/** The copies that a newcomer has. */
+export interface Offer {
+  /** In {@link MemberStates.living}. */
+  readonly index: number;
+  positionOf(partition: number): Position | undefined;
+}
+
+/** A newcomer that has the data of the table's member with the same id. */
+export interface Returned extends Offer {
+  readonly with: Return;
+}
+
+/** Who of the table and of those that should be in it lives. */
+export interface MemberStates {
+  readonly living: readonly Member[];
+  /** By id, the index in `living` of each member of the present table that is still the same process. */
+  readonly survivors: ReadonlyMap<string, number>;
+  /** By id, the dead of the present table, but for those whose id another incarnation has taken. */
+  readonly dead: ReadonlyMap<string, Member>;
+  /** Living and dead, as they are to be in the table. */
+  readonly all: readonly Member[];
+  /** By id. */
+  readonly returned: ReadonlyMap<string, Returned>;
+  /** By id, the newcomers that have started on a data folder of this cluster, however old. */
+  readonly folders: ReadonlyMap<string, Offer & FolderReport>;
+}
+
+/** `disks`: by incarnation. */
+export function memberStatesOf(
+  table: Table,
+  members: readonly Member[],
+  disks: ReadonlyMap<string, DiskReport> | undefined,
+): MemberStates {
+  const known = new Map(table.members.map((member) => [member.id, member]));
+  const living: Member[] = [];
+  const survivors = new Map<string, number>();
+  const dead = new Map<string, Member>();
+  const returned = new Map<string, Returned>();
+  const folders = new Map<string, Offer & FolderReport>();
+  for (const member of members) {
+    const was = known.get(member.id);
+    const isSame = was?.incarnation === member.incarnation;
+    if (isSame && (member.dead !== "" || was.dead !== "")) {
+      const isGone = member.dead === "gone" || was.dead === "gone";
+      dead.set(member.id, { ...was, dead: isGone ? "gone" : "silent" });
+    } else if (member.dead === "") {
+      if (isSame) survivors.set(member.id, living.length);
+      const report = isSame ? undefined : disks?.get(member.incarnation);
+      const how = was && returnOf(was, report);
+      const offer = report && { index: living.length, positionOf: positionsIn(report) };
+      if (offer && how) returned.set(member.id, { ...offer, with: how });
+      if (offer && report.folder) folders.set(member.id, { ...report.folder, ...offer });
+      living.push(member);
+    }
+  }
+  const taken = new Set(living.map((member) => member.id));
+  const all: Member[] = [];
+  for (const member of members) {
+    const buried = dead.get(member.id);
+    if (taken.has(member.id)) {
+      if (living.includes(member)) all.push(member);
+    } else if (buried?.incarnation === member.incarnation) all.push(buried);
+  }
+  for (const id of taken) dead.delete(id);
+  for (const member of table.members) {
+    if (taken.has(member.id) || dead.has(member.id)) continue;
+    const gone: Member = { ...member, dead: "gone" };
+    dead.set(member.id, gone);
+    all.push(gone);
+  }
+  return { living, survivors, dead, all, returned, folders };
+}

@@ -1,0 +1,133 @@
+/** Planning for nodes that keep their partitions on disks. */
+import { describe, expect, test } from "vitest";
+import { thisRelease } from "../../config/release.ts";
+import { type DiskReport, diskReport, withoutDisk } from "../partition-map/disks.ts";
+import type { Member, Row, Table } from "../partition-map/partition-map.ts";
+import { plan } from "./plan.ts";
+
+const partitions = 6;
+const all = [0, 1, 2, 3, 4, 5];
+
+/** The start `boot` of a node. */
+function started(id: string, boot: number, more: Partial<Member> = {}): Member {
+  const about = { ...thisRelease, disk: `${id}${boot}` };
+  return {
+    id,
+    incarnation: `${id}${boot}`,
+    host: "h",
+    port: 1,
+    http: "",
+    zone: "",
+    leaving: false,
+    dead: "",
+    about,
+    ...more,
+  };
+}
+
+/** What those starts of a node, the last of which is the present one, have found on the disk. */
+function reports(
+  ...found: [id: string, boots: readonly number[], has: readonly number[]][]
+): Map<string, DiskReport> {
+  return new Map(
+    found.map(([id, boots, has]) => [
+      `${id}${boots.at(-1)}`,
+      diskReport(
+        boots.map((boot) => `${id}${boot}`),
+        has,
+        partitions,
+      ),
+    ]),
+  );
+}
+
+function row(owner: string, ...backups: string[]): Row {
+  return { owner, backups, term: 1, since: 1, came: "empty", wait: false, incoming: "", wanted: backups };
+}
+
+const [a, b, c] = [started("a", 1), started("b", 1), started("c", 1)];
+const rows = [row("a", "b"), row("a", "c"), row("b", "a"), row("b", "c"), row("c", "a"), row("c", "b")];
+const table: Table = { epoch: 5, members: [a, b, c], rows, writer: "w", featureLevel: 2 };
+const dead = (...members: Member[]): Member[] => members.map((member) => ({ ...member, dead: "gone" }));
+const owners = ({ rows }: Table): string => rows.map(({ owner }) => owner).join("");
+const backups = { backups: 1 };
+
+describe("when all nodes have died", () => {
+  test("a partition begins with the disk of any node that the row names, and waits for one of them", () => {
+    const a2 = started("a", 2);
+    const next = plan(table, [...dead(b, c), a2], { ...backups, disks: reports(["a", [1, 2], all]) })!;
+    expect(next.rows.map(({ owner, came }) => (came === "promotion" ? owner : "-")).join("")).toBe("aaa-a-");
+    // Nobody of the others may begin with what it has: this one has taken writes since.
+    expect(next.rows[0]).toMatchObject({ owner: "a", backups: [], since: 6 });
+    expect(next.rows[3]).toMatchObject({ owner: "b", backups: ["c"], since: 1 });
+    const b2 = started("b", 2);
+    const after = plan(next, [a2, ...dead(c), b2], { ...backups, disks: reports(["b", [1, 2], all]) })!;
+    expect(after.rows.every(({ came }) => came === "promotion")).toBe(true);
+    expect([after.rows[3]!.owner, after.rows[5]!.owner]).toEqual(["b", "b"]);
+  });
+
+  test("neither an older image of a disk nor another disk is taken for it, nor a partition that it has lost", () => {
+    const a2 = started("a", 2);
+    for (const found of [
+      reports(["a", [0, 2], all]),
+      reports(["a", [2], all]),
+      reports(["a", [1, 2], []]),
+      new Map(),
+    ]) {
+      const next = plan(table, [...dead(b, c), a2], { ...backups, disks: found as Map<string, DiskReport> })!;
+      // What b or c has still waits for them.
+      expect(owners(next)).toBe("bcbbcc");
+      expect(next.rows.every(({ came }) => came === "empty")).toBe(true);
+      expect(next.rows[0]).toMatchObject({ owner: "b", backups: [], since: 1 });
+    }
+  });
+
+  test("what only forgotten disks have begins anew", () => {
+    const a2 = started("a", 2);
+    const lost = dead(b, c).map(withoutDisk);
+    const next = plan({ ...table, members: [a, ...lost] }, [...lost, a2], {
+      ...backups,
+      disks: reports(["a", [1, 2], all]),
+    })!;
+    expect(owners(next)).toBe("aaaaaa");
+    expect([...next.rows.entries()].flatMap(([i, { came }]) => (came === "empty" ? [i] : []))).toEqual([
+      3, 5,
+    ]);
+  });
+});
+
+describe("when a node was stopped for a while", () => {
+  const away = started("a", 1, { about: { ...a.about!, returns: true }, dead: "gone" });
+  const stopped: Table = { ...table, members: [away, b, c] };
+  const awaited = new Set([away.incarnation]);
+
+  test("its backups take over, and nobody takes its place", () => {
+    const next = plan(stopped, [away, b, c], { ...backups, awaited })!;
+    expect(owners(next)).toBe("bcbbcc");
+    expect(next.rows.map(({ incoming }) => incoming).join("")).toBe("");
+    expect(next.rows.map(({ wanted }) => wanted.join("")).join("")).toBe("aaacab");
+    expect(next.members.map(({ id }) => id)).toEqual(["a", "b", "c"]);
+    // The owners drop it; then there is nothing to plan.
+    const dropped = next.rows.map((one) => ({ ...one, backups: one.backups.filter((id) => id !== "a") }));
+    expect(plan({ ...next, rows: dropped }, [away, b, c], { ...backups, awaited })).toBeUndefined();
+  });
+
+  test("it gets back what it had, and after too long others do", () => {
+    const next = plan(stopped, [away, b, c], { ...backups, awaited })!;
+    const rested = {
+      ...next,
+      rows: next.rows.map((one) => ({ ...one, backups: one.backups.filter((id) => id !== "a") })),
+    };
+    const back = plan(rested, [b, c, started("a", 2)], {
+      ...backups,
+      disks: reports(["a", [1, 2], [0, 1, 2, 4]]),
+    })!;
+    const given = back.rows.flatMap(({ incoming, wanted }, i) =>
+      incoming === "a" || wanted.includes("a") ? [i] : [],
+    );
+    expect([0, 1, 2, 4].filter((i) => given.includes(i)).length).toBeGreaterThanOrEqual(3);
+    const late = plan(rested, [away, b, c], backups)!;
+    expect(late.rows.every(({ wanted }) => !wanted.includes("a") && wanted.length === 1)).toBe(true);
+    expect(late.members.map(({ id }) => id)).toEqual(["b", "c"]);
+  });
+});

@@ -1,0 +1,91 @@
+/** Chooses the copy from which a partition resumes when none of its holders is a living member. Pure. */
+import { mutants } from "../../base/mutants.ts";
+import { hasDisk } from "../partition-map/disks.ts";
+import { holdersOf, holds, type Row, type Table } from "../partition-map/partition-map.ts";
+import { comparePositions, type Position } from "../partition-map/position.ts";
+import type { MemberStates, Offer } from "./member-states.ts";
+
+interface Candidate {
+  readonly node: Offer;
+  readonly position: Position;
+}
+
+/** The joining nodes with the newest copy, as indexes in `cast.living`. */
+export function resumersOf(row: Row, partition: number, cast: MemberStates): number[] {
+  const named = namedCopies(row, partition, cast);
+  const others = copiesIn(cast.folders.values(), partition);
+  if (mutants.ignorePositions) return named.map(({ node }) => node.index);
+  if (mutants.promoteStaleDisk && named.length === 0) return others.map(({ node }) => node.index);
+  return newest([...named, ...others.filter(competes(row, named, cast))]).map(({ node }) => node.index);
+}
+
+/** Whether some partition would resume, or restart empty, while a disk that may be newer hasn't reported. */
+export function lacksReports(table: Table, cast: MemberStates): boolean {
+  if (cast.returned.size === 0 && cast.folders.size === 0) return false;
+  return table.rows.some((row, partition) => {
+    if (holdersOf(row).some((id) => cast.survivors.has(id)) || hasOnlyPaused(row, cast)) return false;
+    const [best] = newest(namedCopies(row, partition, cast));
+    if (awaitsDisk(row, cast))
+      return best !== undefined || copiesIn(cast.folders.values(), partition).length > 0;
+    if (best !== undefined) return predates(best.position, row);
+    return isRecovered(row, cast);
+  });
+}
+
+/** The copies of the holders that the row names, on the disks or in the processes by which the map knows them. */
+function namedCopies(row: Row, partition: number, { returned }: MemberStates): Candidate[] {
+  const holders = [...returned].filter(([id]) => holds(row, id)).map(([, node]) => node);
+  return copiesIn(holders, partition).filter(({ position }) => !isObsolete(position, row));
+}
+
+/**
+ * Any other copy may lack acknowledged writes, so it never stands in for a missing holder unless the operator says so. It does beat
+ * a holder's copy that is even older, which must have been rolled back.
+ */
+function competes(row: Row, named: Candidate[], cast: MemberStates): (other: Candidate) => boolean {
+  const [best] = newest(named);
+  const isComparable = ({ epoch }: Position): boolean => epoch !== 0 && epoch <= row.since;
+  if (hasOnlyPaused(row, cast)) return () => false;
+  if (best !== undefined) {
+    return ({ position }) =>
+      [position, best.position].every(isComparable) && comparePositions(position, best.position) > 0;
+  }
+  return () => isRecovered(row, cast) && !awaitsDisk(row, cast);
+}
+
+/** A holder that only paused has every acknowledged write. */
+function hasOnlyPaused(row: Row, { returned }: MemberStates): boolean {
+  return holdersOf(row).some((id) => returned.get(id)?.with === "memory");
+}
+
+function awaitsDisk(row: Row, { dead }: MemberStates): boolean {
+  return holdersOf(row).some((id) => dead.has(id) && hasDisk(dead.get(id)!));
+}
+
+/** The operator has told a holder to continue from a folder other than the one that the map names. */
+function isRecovered(row: Row, { folders, returned }: MemberStates): boolean {
+  return holdersOf(row).some(
+    (id) => !returned.has(id) && row.since <= (folders.get(id)?.recoveredEpoch ?? 0),
+  );
+}
+
+function predates({ epoch }: Position, row: Row): boolean {
+  return epoch !== 0 && epoch < row.since;
+}
+
+/** The partition has restarted empty since this copy was current: deleted keys must not come back. */
+function isObsolete(position: Position, row: Row): boolean {
+  return row.came === "empty" && predates(position, row);
+}
+
+function copiesIn(nodes: Iterable<Offer>, partition: number): Candidate[] {
+  return [...nodes].flatMap((node) => {
+    const position = node.positionOf(partition);
+    return position === undefined ? [] : [{ node, position }];
+  });
+}
+
+function newest(candidates: readonly Candidate[]): Candidate[] {
+  const sorted = [...candidates].sort((a, b) => comparePositions(b.position, a.position));
+  return sorted.filter(({ position }) => comparePositions(position, sorted[0]!.position) >= 0);
+}

@@ -1,0 +1,93 @@
+/**
+ * What a client does where a member restores what the store has lost: it waits for the members to write their table back. Should none of
+ * them be left, there will be another cluster, and the client follows that.
+ */
+
+import { messageOf, RingcacheError } from "../../base/errors.ts";
+import { type Runtime, sleep } from "../../base/runtime.ts";
+import type { Bucket } from "../../coordination/coordination.ts";
+import type { Peers } from "../../peers/peers.ts";
+import type { Log } from "../../telemetry/log.ts";
+import type { PeerHeartbeats } from "../health/peer-heartbeats.ts";
+import type { MapStore } from "../partition-map/map-store.ts";
+import { livingMembers } from "../partition-map/partition-map.ts";
+import { followSettings, readSettings, type Settings } from "../partition-map/settings.ts";
+
+const lookEveryMs = 250;
+
+export interface ClientRecoveryOptions {
+  readonly bucket: Bucket;
+  readonly settings: Settings;
+  readonly runtime: Runtime;
+  readonly log: Log;
+  readonly peers: Pick<Peers, "setSecret">;
+  readonly tables: MapStore;
+  readonly contacts: Pick<PeerHeartbeats, "unreachable">;
+}
+
+export class ClientRecovery {
+  readonly #options: ClientRecoveryOptions;
+  readonly #stopWatch: () => void;
+  #isWaiting = false;
+  #stopped = false;
+
+  constructor(options: ClientRecoveryOptions) {
+    this.#options = options;
+    const { bucket, log, peers, settings, tables } = options;
+    tables.onLoss({ lost: () => void this.#wait(), undone() {} });
+    const watch = followSettings(bucket, settings, log, {
+      changed: ({ secret }) => peers.setSecret(secret),
+      spoilt() {},
+    });
+    this.#stopWatch = () => watch.stop();
+  }
+
+  /** Nobody may rest on what a client knows. */
+  lastTable(): undefined {
+    return undefined;
+  }
+
+  stop(): void {
+    this.#stopped = true;
+    this.#stopWatch();
+  }
+
+  async #wait(): Promise<void> {
+    if (this.#isWaiting) return;
+    this.#isWaiting = true;
+    const { log, runtime, tables } = this.#options;
+    const { epoch } = tables.table;
+    log.warn(
+      { event: "table-awaited", epoch },
+      `NATS has lost partition map ${epoch}: waiting for the members to restore it`,
+    );
+    while (tables.isRestoring && !this.#stopped) {
+      await sleep(runtime, lookEveryMs);
+      if (tables.isRestoring && !this.#stopped && this.#isLeftAlone()) await this.#followOthers();
+    }
+    this.#isWaiting = false;
+  }
+
+  #isLeftAlone(): boolean {
+    const { contacts, tables } = this.#options;
+    const unreachable = new Set(contacts.unreachable());
+    return livingMembers(tables.table).every(({ id }) => unreachable.has(id));
+  }
+
+  async #followOthers(): Promise<void> {
+    const { bucket, log, peers, settings, tables } = this.#options;
+    try {
+      const found = await readSettings(bucket, bucket.name, settings.partitions);
+      if (found === undefined || !(await tables.giveWay())) return;
+      peers.setSecret(found.secret);
+      const { epoch } = tables.table;
+      const message = `no member of the previous cluster remains: using partition map ${epoch} of the new cluster`;
+      log.warn({ event: "cluster-replaced", epoch }, message);
+    } catch (error) {
+      if (!(error instanceof RingcacheError && error.code === "PARTITIONS_MISMATCH")) return;
+      this.#stopped = true;
+      const message = "the cluster was replaced by one with different settings: restart this client";
+      log.error({ event: "settings-refused", error: messageOf(error) }, message);
+    }
+  }
+}

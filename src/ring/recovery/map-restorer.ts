@@ -1,0 +1,255 @@
+/**
+ * Brings the table back into a store that has lost its data. Any member may write back the last one that it knows, but
+ * only if no living member knows a newer one: that may have given a partition to another owner, which serves by it. So
+ * each asks the others directly, and each says in its member record what it knows; who has noticed the loss learns of
+ * no newer table of before, so its answer is final. A member that neither answers nor is known to be dead is waited for,
+ * for a full lease. What is found out too late to be undone {@link MapStore} tells: the node gives itself up.
+ */
+
+import { type Runtime, sleep } from "../../base/runtime.ts";
+import type { Bucket, Watch } from "../../coordination/coordination.ts";
+import type { IncomingRequest, PeerAddress, PeerIdentity } from "../../peers/messages.ts";
+import type { Peers } from "../../peers/peers.ts";
+import type { Log } from "../../telemetry/log.ts";
+import { clockDriftMax } from "../membership/clocks.ts";
+import type { LastTable } from "../membership/member-record.ts";
+import type { Membership } from "../membership/membership.ts";
+import { hasDisk, returnOf } from "../partition-map/disks.ts";
+import type { MapStore } from "../partition-map/map-store.ts";
+import { encodeTable } from "../partition-map/map-wire.ts";
+import type { Member } from "../partition-map/partition-map.ts";
+import { followSettings, restoreSettings, type Settings } from "../partition-map/settings.ts";
+import { PeerKind } from "../rpc/calls.ts";
+
+const askTimeoutMsMax = 1_000;
+const retryMs = 50;
+const complainMs = 10_000;
+/** After `ringcache recover --cluster`, a restarted minority waits this many leases for the other disks. */
+const requestedWaitLeases = 10;
+
+export interface MapRestorerOptions {
+  readonly bucket: Bucket;
+  readonly settings: Settings;
+  readonly runtime: Runtime;
+  readonly log: Log;
+  readonly leaseMs: number;
+  readonly peers: Pick<Peers, "handle" | "requestPromise" | "setSecret">;
+  readonly tables: MapStore;
+  readonly membership: Pick<Membership, "self" | "leaseHolds" | "reports" | "isGone" | "renew" | "isolate">;
+  /** Whether the store can't reach this node just now. */
+  isCutOff(): boolean;
+  /** The process of this incarnation is known to be dead. */
+  isDead(peer: PeerIdentity): boolean;
+}
+
+export class MapRestorer {
+  readonly #options: MapRestorerOptions;
+  /** Incarnations from which nothing newer is to be expected. */
+  readonly #heard = new Set<string>();
+  /** The cluster's, as far as this node knows. */
+  #settings: Settings;
+  #generation = "";
+  #sinceMs = 0;
+  /** This node's lease held when the loss was noticed: it was a member, and has missed nothing but the very last. */
+  #wasCurrent = false;
+  #complainedAtMs = Number.NEGATIVE_INFINITY;
+  #running = false;
+  #stopped = false;
+  #watch: Watch | undefined;
+
+  constructor(options: MapRestorerOptions) {
+    this.#options = options;
+    const { bucket, log, peers, settings, tables, membership } = options;
+    peers.handle(PeerKind.lastTable, (request) => this.#answer(request));
+    tables.onLoss({
+      lost: (why) => this.#begin(why),
+      undone: () => {
+        const message = "the restored partition map conflicts with this node's state: rejoining";
+        log.error({ event: "table-undone" }, message);
+        void membership.isolate();
+      },
+    });
+    this.#settings = settings;
+    this.#watch = followSettings(bucket, settings, log, {
+      changed: (found) => {
+        const message = "this node started while NATS was empty: adopting the restored cluster's secret";
+        log.error({ event: "secret-replaced" }, message);
+        this.#settings = found;
+        peers.setSecret(found.secret);
+      },
+      spoilt: () => void this.#putSettingsBack(),
+    });
+  }
+
+  stop(): void {
+    this.#stopped = true;
+    this.#watch?.stop();
+  }
+
+  /** What this node's record says of the table. Always, so that who starts on an empty store knows that there was one. */
+  lastTable(): LastTable | undefined {
+    const { generation, table } = this.#options.tables;
+    const { epoch, history } = table;
+    return epoch > 0
+      ? { generation, epoch, ...(history !== undefined && { history: history.id }) }
+      : undefined;
+  }
+
+  #begin(why: string | undefined): void {
+    const { log, membership, runtime, tables } = this.#options;
+    this.#wasCurrent = membership.leaseHolds && (this.#wasCurrent || !this.#running);
+    this.#generation = tables.generation;
+    this.#sinceMs = runtime.monotonicMs();
+    this.#heard.clear();
+    const { epoch } = tables.table;
+    if (why !== undefined)
+      log.error({ event: "table-lost", epoch }, `${why}; continuing with partition map ${epoch}`);
+    else
+      log.info(
+        { event: "table-recalled", epoch },
+        `NATS has no partition map: this node's disk has map ${epoch}`,
+      );
+    // So that the others know what this node knows.
+    void membership.renew();
+    if (this.#running) return;
+    this.#running = true;
+    void this.#run().finally(() => {
+      this.#running = false;
+    });
+  }
+
+  async #run(): Promise<void> {
+    const { bucket, log, runtime, tables } = this.#options;
+    while (tables.isRestoring && !this.#stopped) {
+      await tables.look();
+      if (!tables.isRestoring) return;
+      const isReady = await restoreSettings(bucket, this.#settings, log);
+      await this.#askOthers();
+      if (isReady && this.#mayWriteBack()) await tables.writeBack();
+      if (tables.isRestoring) await sleep(runtime, retryMs * (1 + runtime.random()));
+    }
+  }
+
+  async #putSettingsBack(): Promise<void> {
+    const { bucket, log, runtime } = this.#options;
+    while (!this.#stopped && !(await restoreSettings(bucket, this.#settings, log))) {
+      await sleep(runtime, retryMs * (1 + runtime.random()));
+    }
+  }
+
+  /** Those of the known table that live as far as it says. */
+  #others(): Member[] {
+    const { membership, tables } = this.#options;
+    return tables.table.members.filter(({ id, dead }) => dead === "" && id !== membership.self.id);
+  }
+
+  async #askOthers(): Promise<void> {
+    const { membership } = this.#options;
+    const generation = this.#generation;
+    for (const { incarnation, lastTable } of membership.reports())
+      if (lastTable?.generation === generation && this.#isOldNews(lastTable)) this.#heard.add(incarnation);
+    for (const member of this.#others()) if (this.#isBack(member)) this.#heard.add(member.incarnation);
+    const asked = this.#others().filter((member) => !this.#heard.has(member.incarnation));
+    const answers = await Promise.all(
+      asked.map(async (member) => this.#knowsNothing(member) || (await this.#ask(member))),
+    );
+    if (generation !== this.#generation) return;
+    for (const [index, { incarnation }] of asked.entries()) if (answers[index]) this.#heard.add(incarnation);
+  }
+
+  /** Its process has ended. During an operator's recovery all have, and it is their disks that are waited for. */
+  #knowsNothing(member: Member): boolean {
+    const { isDead, membership, tables } = this.#options;
+    if (tables.isRecoveryRequested && hasDisk(member)) return false;
+    return isDead(member) || membership.isGone(member);
+  }
+
+  /** Its process is gone, and its disk is here with all that it knew. */
+  #isBack(member: Member): boolean {
+    return this.#options.membership.reports().some(({ id, disk, lastTable }) => {
+      const isOldNews = lastTable?.generation === this.#generation && this.#isOldNews(lastTable);
+      return id === member.id && isOldNews && returnOf(member, disk) !== undefined;
+    });
+  }
+
+  #isOldNews({ epoch }: LastTable): boolean {
+    return epoch <= this.#options.tables.table.epoch;
+  }
+
+  #isForeign({ history }: LastTable): boolean {
+    const own = this.#options.tables.table.history?.id;
+    return own !== undefined && history !== undefined && own !== history;
+  }
+
+  /** True: the member will never know of a newer table of before the loss than this node does. */
+  async #ask(member: PeerAddress): Promise<boolean> {
+    const { leaseMs, peers, tables } = this.#options;
+    const question: LastTable = { generation: this.#generation, epoch: tables.table.epoch };
+    const frame = Buffer.from(JSON.stringify(question));
+    try {
+      const timeoutMs = Math.min(leaseMs / 4, askTimeoutMsMax);
+      const answer = await peers.requestPromise(member, PeerKind.lastTable, frame, timeoutMs);
+      if (answer.length === 0 || question.generation !== this.#generation) return false;
+      if (answer[0] === TableAnswer.newer) tables.learn(answer.subarray(1));
+      return answer[0] === TableAnswer.newer || answer[0] === TableAnswer.notNewer;
+    } catch {
+      // Nor does it prove anything that it can't be reached; whether it is dead is found out elsewhere.
+      return false;
+    }
+  }
+
+  #answer(request: IncomingRequest): void {
+    const { isCutOff, tables } = this.#options;
+    const { generation, epoch } = JSON.parse(request.payload.toString("utf8")) as LastTable;
+    // Without the store this node learns of no table either, and what it still gets to know of the old one is thrown away.
+    const isFinal = (tables.isRestoring && tables.generation === generation) || isCutOff();
+    if (!isFinal) request.reply(Buffer.of(TableAnswer.unknown));
+    else if (tables.table.epoch <= epoch) request.reply(Buffer.of(TableAnswer.notNewer));
+    else request.reply(Buffer.concat([Buffer.of(TableAnswer.newer), encodeTable(tables.table)]));
+  }
+
+  #mayWriteBack(): boolean {
+    const { leaseMs, membership, runtime, tables } = this.#options;
+    const nowMs = runtime.monotonicMs();
+    const waitMs = leaseMs * (1 + clockDriftMax);
+    // Who knows a newer one writes it, if it doesn't die over it. Nodes that began a cluster of their own count their own tables.
+    const isBehind = membership.reports().some(({ lastTable, seenAtMs }) => {
+      const isOfNow = lastTable?.generation === this.#generation && nowMs - seenAtMs < waitMs;
+      return isOfNow && !this.#isForeign(lastTable) && lastTable.epoch > tables.table.epoch;
+    });
+    if (isBehind) return false;
+    const others = this.#others();
+    const missing = others.filter((member) => !this.#heard.has(member.incarnation));
+    if (missing.length === 0) return true;
+    if (nowMs - this.#sinceMs < waitMs) return false;
+    if (this.#wasCurrent || this.#isMainPart(others.length + 1, missing)) return true;
+    if (tables.isRecoveryRequested && nowMs - this.#sinceMs >= requestedWaitLeases * leaseMs) return true;
+    this.#complain(missing);
+    return false;
+  }
+
+  /**
+   * This node's lease had lapsed before, so the cluster may have gone on without it: then it needs most of the members,
+   * or half of them with the oldest.
+   */
+  #isMainPart(members: number, missing: readonly Member[]): boolean {
+    const present = members - missing.length;
+    if (present !== missing.length) return present > missing.length;
+    const oldest = this.#options.tables.table.members.find(({ dead }) => dead === "");
+    return !missing.some(({ id }) => id === oldest?.id);
+  }
+
+  #complain(missing: readonly Member[]): void {
+    const { log, runtime, tables } = this.#options;
+    const nowMs = runtime.monotonicMs();
+    if (nowMs - this.#complainedAtMs < complainMs) return;
+    this.#complainedAtMs = nowMs;
+    const names = missing.map(({ id }) => id).join(", ");
+    log.error(
+      { event: "restore-waits", missing: names },
+      `NATS has lost its data, and most members are unresponsive: waiting for ${names}, which may have a newer partition map (cluster ${tables.table.history?.id})`,
+    );
+  }
+}
+
+const TableAnswer = { unknown: 0, notNewer: 1, newer: 2 } as const;

@@ -1,0 +1,94 @@
+/** `ringcache recover --cluster`: makes the next start trust the data folders instead of NATS. */
+
+import { RingcacheError } from "../../base/errors.ts";
+import type { Bucket, Coordination, Entry, WriteResult } from "../../coordination/coordination.ts";
+import { nameInStore } from "../health/crash-detector.ts";
+import { decodeRecord, isClient, type MemberRecord } from "../membership/member-record.ts";
+import { tableKey } from "../partition-map/map-bases.ts";
+import { newerMapKey } from "../partition-map/newer-map.ts";
+import type { Table } from "../partition-map/partition-map.ts";
+import {
+  decodeRecoveryRequest,
+  encodeRecoveryRequest,
+  recoveryKey,
+} from "../partition-map/recovery-request.ts";
+
+const seekTimeoutMs = 2_000;
+
+/**
+ * Removes the partition map and the member records, and records which cluster is to be restored. Touches no cache data, and can be
+ * repeated after a failure. Throws COORDINATION_REFUSED while a member is running, and the errors of the store.
+ */
+export async function requestRecovery(
+  coordination: Coordination,
+  platform: string,
+  cluster: string,
+): Promise<void> {
+  const ring = await coordination.openBucket(`${platform}-ring`);
+  const members = await coordination.openBucket(`${platform}-members`);
+  const records: Entry[] = [];
+  const running: string[] = [];
+  for (const entry of await entriesOf(members)) {
+    const record = parsed<MemberRecord>(entry, decodeRecord);
+    if (record === undefined || isClient(record)) continue;
+    records.push(entry);
+    if ((await coordination.seek(nameInStore(platform, record), seekTimeoutMs)) !== "absent")
+      running.push(record.id);
+  }
+  if (running.length > 0) {
+    throw new RingcacheError(
+      "COORDINATION_REFUSED",
+      `Stop all nodes first. Still running: ${running.join(", ")}.`,
+    );
+  }
+  const [map, before] = [await ring.get(tableKey), await ring.get(recoveryKey)];
+  // A map that is stored as a delta has these fields too.
+  const table = parsed<Partial<Table>>(map, (value) => JSON.parse(Buffer.from(value).toString("utf8")));
+  const earlier = decodeRecoveryRequest(before?.value);
+  const request = encodeRecoveryRequest({
+    cluster,
+    replaces: table?.history?.id ?? earlier?.replaces ?? "",
+    epoch: Math.max(table?.epoch ?? 0, earlier?.epoch ?? 0),
+  });
+  for (const { key, revision } of records) requireWritten(await members.remove(key, revision));
+  requireWritten(
+    await (before ? ring.update(recoveryKey, request, before.revision) : ring.create(recoveryKey, request)),
+  );
+  const newer = await ring.get(newerMapKey);
+  if (newer !== undefined) requireWritten(await ring.remove(newerMapKey, newer.revision));
+  // Last: a node that found neither a map nor the request would found a new cluster.
+  if (map !== undefined) requireWritten(await ring.remove(tableKey, map.revision));
+}
+
+function requireWritten({ written }: WriteResult): void {
+  if (written) return;
+  throw new RingcacheError(
+    "COORDINATION_REFUSED",
+    "A node changed the cluster's state meanwhile. Stop all nodes and try again.",
+  );
+}
+
+/** Undefined if the entry is absent or malformed, which must not prevent a recovery. */
+function parsed<T>(entry: Entry | undefined, decode: (value: Uint8Array) => T): T | undefined {
+  try {
+    return entry && decode(entry.value);
+  } catch {
+    return undefined;
+  }
+}
+
+function entriesOf(bucket: Bucket): Promise<Entry[]> {
+  const entries = new Map<string, Entry>();
+  return new Promise((resolve, reject) => {
+    const watch = bucket.watch({
+      change: ({ key, value, revision }) =>
+        value ? entries.set(key, { key, value, revision }) : entries.delete(key),
+      lost: () => entries.clear(),
+      current: () => {
+        watch.stop();
+        resolve([...entries.values()]);
+      },
+      ended: reject,
+    });
+  });
+}

@@ -1,0 +1,298 @@
+import type { Runtime } from "../base/runtime.ts";
+import type { NodeConfig } from "../config/config.ts";
+import type { Bucket, Coordination } from "../coordination/coordination.ts";
+import type { PeerIdentity } from "../peers/messages.ts";
+import type { Peers } from "../peers/peers.ts";
+import type { Log } from "../telemetry/log.ts";
+import { Admission } from "./coordinator/admission.ts";
+import { JoinRefusals } from "./coordinator/join-refusals.ts";
+import { CrashDetector, nameInStore } from "./health/crash-detector.ts";
+import { Fencing } from "./health/fencing.ts";
+import { Isolation } from "./health/isolation.ts";
+import { Pacer } from "./health/pacer.ts";
+import { PeerHeartbeats, pingIntervalMs } from "./health/peer-heartbeats.ts";
+import { Relay } from "./health/relay.ts";
+import { StoreHealth } from "./health/store-health.ts";
+import { TakeoverDelay } from "./health/takeover-delay.ts";
+import type { Clocks } from "./membership/clocks.ts";
+import { memberOfRecord } from "./membership/member-record.ts";
+import { Membership } from "./membership/membership.ts";
+import { SettingsComparison, sharedSettings } from "./membership/shared-settings.ts";
+import { tellersOf } from "./membership/shared-watch.ts";
+import { SingleZoneCheck } from "./membership/single-zone.ts";
+import type { DiskReport, RingDisk } from "./partition-map/disks.ts";
+import { isPredecessor } from "./partition-map/disks.ts";
+import type { MapStore } from "./partition-map/map-store.ts";
+import { type Member, memberOf, newlyDead, partners, type Table } from "./partition-map/partition-map.ts";
+import type { Settings } from "./partition-map/settings.ts";
+import { isCertified } from "./partition-map/upgrade.ts";
+import { ClientRecovery } from "./recovery/client-recovery.ts";
+import { MapExchange } from "./recovery/map-exchange.ts";
+import { MapRestorer } from "./recovery/map-restorer.ts";
+
+/** For whoever has this node's id to answer. */
+const askTimeoutMs = 1_000;
+
+export interface RingServicesOptions {
+  readonly config: NodeConfig;
+  readonly members: Bucket;
+  readonly bucket: Bucket;
+  readonly settings: Settings;
+  readonly coordination: Pick<
+    Coordination,
+    "status" | "deafness" | "warnings" | "answerAs" | "seek" | "vantage"
+  >;
+  readonly runtime: Runtime;
+  readonly log: Log;
+  readonly peers: Peers;
+  readonly tables: MapStore;
+  readonly self: Member;
+  /** See {@link RingOptions.disk}. */
+  readonly disk?: RingDisk;
+  /** For the member record, until a table has this incarnation. */
+  offer(): DiskReport | undefined;
+  /** The id of the member that coordinates, as far as is known; else empty. */
+  coordinator(): string;
+  /** See {@link RingOptions.selfWatchingMax}. */
+  readonly selfWatchingMax?: number;
+  /** The members with all of whose grants this node is a partition's only owner without a lease; none: grants prove nothing. */
+  grantors(partition: number): readonly PeerIdentity[];
+  /** Records of members have changed. */
+  membersChanged(): void;
+  /** The same for clients. */
+  clientsChanged(): void;
+  /** A peer's process turned out to be dead, or whom this node reaches has changed. */
+  peersChanged(): void;
+  /** The process is dead; told again while that may still have to be acted on. */
+  processIsDead(peer: PeerIdentity): void;
+  /** What had to wait may be served again. */
+  regained(): void;
+  fenced(): void;
+  beat(): void;
+}
+
+export class RingServices {
+  readonly fencing: Fencing;
+  readonly refusals: JoinRefusals;
+  readonly membership: Membership;
+  readonly admission: Admission;
+  readonly store: StoreHealth;
+  readonly singleZone: SingleZoneCheck;
+  readonly settings: SettingsComparison;
+  readonly #options: RingServicesOptions;
+  readonly relay: Relay;
+  /** Before the next heartbeat. Under load whom a node reaches may change all the time: telling that mustn't add to it. */
+  readonly #renewals: Pacer;
+  readonly #heartbeats: PeerHeartbeats;
+  readonly isolation: Isolation;
+  readonly #restorer: MapRestorer | ClientRecovery;
+  readonly #exchange: MapExchange;
+  readonly evidence: CrashDetector;
+  readonly waits: TakeoverDelay;
+  /** The incarnation of this node that a table had last: what is here is its own business from then on. */
+  #joinedAs = "";
+
+  constructor(options: RingServicesOptions) {
+    this.#options = options;
+    const { config, members, runtime, log, peers, self, tables } = options;
+    const { heartbeatMs, leaseMs } = config;
+    const isClient = config.role === "client";
+    this.#renewals = new Pacer(runtime, heartbeatMs / 2, () => void this.membership.renew());
+    this.store = new StoreHealth(options.coordination, log);
+    this.singleZone = new SingleZoneCheck(config.role === "client" ? 0 : config.backups, log);
+    this.settings = new SettingsComparison(log);
+    this.membership = new Membership({
+      bucket: members,
+      peers,
+      tellers: () => this.#tellers(),
+      runtime,
+      log,
+      heartbeatMs,
+      leaseMs,
+      self,
+      isClient,
+      reach: () => {
+        const refusals = this.admission.refusals();
+        const reach = this.membership.sightings.reach.tell(this.#heartbeats.reach());
+        return refusals.length === 0 ? reach : { ...reach, refusals };
+      },
+      disk: () => (this.#joinedAs === this.membership.self.incarnation ? undefined : options.offer()),
+      lastTable: () => this.#restorer.lastTable(),
+      isStillMember: async () => {
+        // No table has a client: it may have been declared dead, so it begins anew.
+        if (isClient) return false;
+        await tables.confirm();
+        const member = memberOf(tables.table, self.id);
+        return member?.incarnation === this.membership.self.incarnation && member.dead === "";
+      },
+      isAlive: async (peer) => {
+        const name = nameInStore(config.platform, peer);
+        const answers = [peers.probe(peer, askTimeoutMs), options.coordination.seek(name, askTimeoutMs)];
+        return (await Promise.all(answers)).some((answer) => answer === "alive" || answer === "present");
+      },
+      isPredecessor: (record) => isPredecessor(memberOfRecord(record), options.disk),
+      ...(!isClient && { settings: sharedSettings(config) }),
+      changed: () => {
+        this.settings.compare(this.membership.reports());
+        this.singleZone.update(this.membership.living());
+        this.refusals.review();
+        options.membersChanged();
+      },
+      clientsChanged: () => {
+        this.#seekDeaths();
+        options.clientsChanged();
+      },
+      stored: this.store.writer("heartbeat"),
+      leaseRegained: options.regained,
+      fenced: () => this.fencing.fence(),
+      beat: options.beat,
+    });
+    peers.know({
+      find: (id) => this.membership.sightings.get(id)?.record ?? memberOf(tables.table, id),
+      isCertified: () => isCertified(tables.table, self.id),
+    });
+    this.#heartbeats = new PeerHeartbeats({
+      runtime,
+      log,
+      peers,
+      leaseMs,
+      heartbeatMs,
+      mayGrant: ({ id, incarnation }) => {
+        const member = memberOf(options.tables.table, id);
+        return member?.incarnation === incarnation && member.dead === "";
+      },
+      changed: () => {
+        // The sooner the others know, the sooner who is cut off gives up what it holds.
+        this.#renewals.request();
+        options.peersChanged();
+      },
+      beaten: (ranMs) => this.#look(ranMs),
+    });
+    this.waits = new TakeoverDelay({
+      runtime,
+      tables,
+      contacts: this.#heartbeats,
+      membership: this.membership,
+      mayHaveGranted: options.disk !== undefined,
+      isDead: (incarnation) => this.evidence.isDead({ incarnation }),
+    });
+    this.relay = new Relay({
+      peers,
+      self: () => this.membership.self,
+      table: () => options.tables.table,
+      contacts: this.#heartbeats,
+      reports: () => this.membership.reports(),
+    });
+    this.isolation = new Isolation({
+      runtime,
+      log,
+      heartbeatMs,
+      leaseMs,
+      contacts: this.#heartbeats,
+      membership: this.membership,
+      tables: options.tables,
+      isolated: () => void this.membership.isolate(),
+    });
+    this.#restorer = isClient
+      ? new ClientRecovery({ ...options, contacts: this.#heartbeats })
+      : new MapRestorer({
+          ...options,
+          leaseMs,
+          membership: this.membership,
+          isCutOff: () => options.coordination.status === "disconnected",
+          isDead: (peer) => this.evidence.isDead(peer),
+        });
+    this.#exchange = new MapExchange({
+      log,
+      peers,
+      tables,
+      selfId: self.id,
+      intervalMs: pingIntervalMs(heartbeatMs, leaseMs),
+      isCutOff: () => options.coordination.status === "disconnected" || !this.membership.leaseHolds,
+    });
+    this.admission = new Admission({
+      runtime,
+      log,
+      peers,
+      self: () => this.membership.self,
+      changed: () => {
+        this.#renewals.request();
+        options.membersChanged();
+      },
+    });
+    this.evidence = new CrashDetector({
+      runtime,
+      log,
+      peers,
+      platform: config.platform,
+      coordination: options.coordination,
+      dead: (peer) => {
+        options.peersChanged();
+        options.processIsDead(peer);
+      },
+    });
+    const { membership, isolation } = this;
+    this.refusals = new JoinRefusals({ log, membership, tables });
+    this.fencing = new Fencing({ ...options, membership, isolation, contacts: this.#heartbeats });
+  }
+
+  get clocks(): Clocks {
+    return this.#heartbeats.clocks;
+  }
+
+  /** To be called with every new table. */
+  tableChanged(table: Table, previous: Table): void {
+    const { id, incarnation } = this.membership.self;
+    if (memberOf(table, id)?.incarnation === incarnation) this.#joinedAs = incarnation;
+    this.membership.sightings.reach.follow(table);
+    // Calls to one that hangs would wait for their deadlines, though others own by now what they are about.
+    for (const member of newlyDead(table, previous)) this.#options.peers.giveUp(member);
+    this.#heartbeats.setMembers(this.membership.self, table.members, partners(table, id));
+    this.#seekDeaths();
+    this.evidence.pruneProofs(table.members);
+  }
+
+  /** Who isn't taken in yet watches by itself. */
+  #tellers(): readonly Member[] {
+    const { config, coordinator, selfWatchingMax, tables } = this.#options;
+    const { id, incarnation } = this.membership.self;
+    const isTakenIn = config.role === "client" || memberOf(tables.table, id)?.incarnation === incarnation;
+    return isTakenIn ? tellersOf(tables.table, coordinator(), selfWatchingMax) : [];
+  }
+
+  /** Of the members and clients beside this node. Nobody asks a client who has died. */
+  #seekDeaths(): void {
+    const { config, tables } = this.#options;
+    if (config.role === "client") return;
+    const members = tables.table.members.filter(({ dead }) => dead !== "gone");
+    const others = [...members, ...this.membership.clients()];
+    this.evidence.setMembers(others.filter(({ id }) => id !== this.membership.self.id));
+  }
+
+  /** Addresses of members, or of those who want to be, that are no good from here: a sentence each. */
+  addressProblems(): string[] {
+    return [...this.evidence.suspicions(), ...this.admission.refusals().map(({ why }) => why)];
+  }
+
+  stop(): void {
+    this.#restorer.stop();
+    this.evidence.stop();
+    this.fencing.stop();
+    this.#heartbeats.stop();
+    this.#renewals.stop();
+    this.membership.stop();
+  }
+
+  /** Looks at what time alone changes: grants come in while there is no lease, and who is out of reach stays so. True: nothing of that kind. */
+  #look(ranMs: number): boolean {
+    const { peersChanged, regained, beat, coordination } = this.#options;
+    const isWhole = this.isolation.look(ranMs) && coordination.status === "connected";
+    this.#exchange.look();
+    if (!this.membership.leaseHolds) regained();
+    if (this.#heartbeats.unreachable().length === 0) return isWhole;
+    peersChanged();
+    // Operations wait until that one's lease is over: a whole heartbeat more would be too long.
+    beat();
+    return false;
+  }
+}

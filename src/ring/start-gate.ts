@@ -1,0 +1,95 @@
+/** Applies {@link decideStart} to a starting node: waits, refuses with the remedy, or lets it pass. */
+
+import { RingcacheError } from "../base/errors.ts";
+import { mutants } from "../base/mutants.ts";
+import { type Runtime, sleep } from "../base/runtime.ts";
+import type { NodeConfig } from "../config/config.ts";
+import type { Coordination } from "../coordination/coordination.ts";
+import type { Log } from "../telemetry/log.ts";
+import type { SavedState } from "./partition-map/disks.ts";
+import { MapStore } from "./partition-map/map-store.ts";
+import { readSettings } from "./partition-map/settings.ts";
+import { type Conflict, decideStart } from "./recovery/start-decision.ts";
+import type { Startup } from "./startup.ts";
+
+const pollMs = 100;
+/** Other nodes need a lease to declare a member dead and another to collect reports; the rest is margin. */
+const waitLeases = 4;
+
+export interface StartGateOptions {
+  readonly config: NodeConfig;
+  readonly coordination: Coordination;
+  readonly runtime: Runtime;
+  readonly log: Log;
+  readonly startup: Startup;
+  readonly saved: SavedState | undefined;
+}
+
+/** Decides before the data folder is opened, so that a refused start changes no byte of it. Throws as {@link passStartGate}. */
+export async function precheckStart(options: StartGateOptions): Promise<void> {
+  const { config, coordination, runtime, log, startup, saved } = options;
+  if (saved?.table === undefined) return;
+  const { platform, partitions } = config;
+  const bucket = await startup.until("NATS", async () => {
+    const opened = await coordination.openBucket(`${platform}-ring`);
+    await readSettings(opened, platform, partitions);
+    return opened;
+  });
+  const tables = new MapStore({ bucket, partitions, runtime, log, writer: "" });
+  try {
+    await passStartGate(tables, options);
+  } finally {
+    tables.close();
+  }
+}
+
+/** Starts `tables` and waits for a decision. Throws DATA_DIR_FOREIGN, DATA_DIR_OUT_OF_SYNC and the errors of `startup`. */
+export async function passStartGate(tables: MapStore, options: StartGateOptions): Promise<void> {
+  const { config, runtime, startup, saved } = options;
+  await startup.within("the partition map", tables.start());
+  const untilMs = runtime.monotonicMs() + Math.min(waitLeases * config.leaseMs, config.startTimeoutMs / 2);
+  for (;;) {
+    const table = tables.table.epoch === 0 ? undefined : tables.table;
+    const request = tables.recoveryRequest;
+    const decision = decideStart({
+      node: config.node,
+      saved,
+      table,
+      request,
+      hasWaited: runtime.monotonicMs() >= untilMs,
+    });
+    if (decision.action === "restore") tables.recall(saved!.table!);
+    if (!("reason" in decision) || mutants.joinDespiteConflict) return;
+    if (decision.reason === "nats-older") await tables.announce(config.node, saved!.table!);
+    if (decision.action === "refuse") throw refusalOf(decision.reason, options);
+    const what =
+      decision.reason === "recovery-pending"
+        ? `the nodes of cluster ${request?.cluster} to restore it from their data folders${correctionOf(saved)}`
+        : "a partition map that agrees with the data folder";
+    await startup.within(what, sleep(runtime, pollMs));
+  }
+}
+
+/** The operator may have mistyped the id. */
+function correctionOf(saved: SavedState | undefined): string {
+  const own = saved?.table?.history?.id;
+  return own ? ` (to restore this folder's cluster instead, run \`ringcache recover --cluster ${own}\`)` : "";
+}
+
+function refusalOf(reason: Conflict, { config, coordination, saved }: StartGateOptions): RingcacheError {
+  const command = `ringcache recover --cluster ${saved?.table?.history?.id} --platform ${config.platform} --nats ${coordination.location}`;
+  // Embedded coordination forgets its map with the process.
+  const recover =
+    coordination.location === "memory"
+      ? "restart the process and start the nodes that have data first, together"
+      : `stop all nodes, run \`${command}\` and start them again`;
+  const messages: Record<Conflict, string> = {
+    "other-cluster": `The data folder belongs to a different cluster than the one in NATS. To recover the folder's cluster, ${recover}. To join the current cluster instead, use an empty folder.`,
+    "nats-older": `NATS has an older partition map than the data folder; it may have been restored from a backup. To continue from the data folders, ${recover}.`,
+    "folder-older": `The data folder is older than the one that ${config.node} last used, and partitions still depend on that one. Put it back, or start the other nodes first. To continue from the folders as they are, ${recover}.`,
+  };
+  return new RingcacheError(
+    reason === "other-cluster" ? "DATA_DIR_FOREIGN" : "DATA_DIR_OUT_OF_SYNC",
+    messages[reason],
+  );
+}

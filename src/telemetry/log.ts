@@ -1,0 +1,73 @@
+/** The shape of a logger that this project's classes need; a pino logger fits. Fields first, then the sentence. */
+import { messageOf } from "../base/errors.ts";
+import type { LogEvent, LogLevel, logEvents } from "./log-events.ts";
+
+type Events = typeof logEvents;
+type Table<E extends LogEvent> = Events[E]["fields"];
+
+/** What one event is logged with: its name, and its fields of the table. */
+type FieldsOf<E extends LogEvent> = { readonly event: E } & {
+  readonly [F in keyof Table<E> as F extends `${string}?` ? never : F]: unknown;
+} & { readonly [F in keyof Table<E> as F extends `${infer Name}?` ? Name : never]?: unknown };
+
+/** What may be logged at a level: the events that have it. */
+export type LogFields<L extends LogLevel> = {
+  [E in LogEvent]: Events[E]["level"] extends L ? FieldsOf<E> : never;
+}[LogEvent];
+
+export interface Log {
+  debug(fields: LogFields<"debug">, message: string): void;
+  info(fields: LogFields<"info">, message: string): void;
+  warn(fields: LogFields<"warn">, message: string): void;
+  error(fields: LogFields<"error">, message: string): void;
+}
+
+export const silentLog: Log = { debug() {}, info() {}, warn() {}, error() {} };
+
+const defectKindsMax = 100;
+
+/** The defects that a node survives. Only the first of each kind is worth a line: the next may come with the next request. */
+export class SurvivedDefects {
+  count = 0;
+  readonly #kinds = new Set<string>();
+
+  /** Counts it; whether it is the first of its kind. */
+  add(thrown: unknown): boolean {
+    this.count++;
+    const kind = messageOf(thrown);
+    if (this.#kinds.has(kind) || this.#kinds.size >= defectKindsMax) return false;
+    this.#kinds.add(kind);
+    return true;
+  }
+}
+
+/**
+ * An application's logger as a node uses it. One that throws, or returns a promise that fails, costs its line and nothing else; the process
+ * is warned of the first.
+ */
+export function guarded(log: Log): Log {
+  const defects = new SurvivedDefects();
+  let hasFailed = false;
+  const failed = (thrown: unknown): void => {
+    if (!hasFailed) process.emitWarning(`the logger passed to ringcache threw: ${messageOf(thrown)}`);
+    hasFailed = true;
+  };
+  const guard =
+    <A extends unknown[]>(write: (...args: A) => unknown) =>
+    (...args: A): void => {
+      try {
+        const result = write(...args);
+        if (result instanceof Promise) result.catch(failed);
+      } catch (thrown) {
+        failed(thrown);
+      }
+    };
+  return {
+    debug: guard((fields, message) => log.debug(fields, message)),
+    info: guard((fields, message) => log.info(fields, message)),
+    warn: guard((fields, message) => log.warn(fields, message)),
+    error: guard((fields, message) => {
+      if (fields.event !== "defect-survived" || defects.add(fields.err)) return log.error(fields, message);
+    }),
+  };
+}

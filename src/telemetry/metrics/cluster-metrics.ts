@@ -1,0 +1,316 @@
+/** The metrics of partitions and how they move, of the node's standing in the cluster, and of its links. */
+import { each, flag, type Metric, ofPeers, one } from "./metric.ts";
+
+export const partitionMetrics: readonly Metric[] = [
+  {
+    name: "ringcache_partitions",
+    type: "gauge",
+    help: "Partitions on this node. Owner states: opening (not served yet), active, sealed (just handed over). Replica (backup) states: complete (can be promoted), filling (syncing).",
+    labels: ["role", "state"],
+    advice:
+      "`opening` and `sealed` are brief. A partition stuck in `opening` is waiting for a lease or your `onOwn` hook; one stuck in `filling` is waiting for its owner. Check both nodes' logs.",
+    read: ({ ownedStates, copyStates }) => [
+      ...Object.entries(ownedStates).map(([state, value]) => ({ labels: { role: "owner", state }, value })),
+      ...Object.entries(copyStates).map(([state, value]) => ({ labels: { role: "backup", state }, value })),
+    ],
+  },
+  {
+    name: "ringcache_partitions_lost_total",
+    type: "counter",
+    help: "Partitions that restarted empty on this node because no replica survived.",
+    labels: [],
+    advice:
+      "Data was lost and must be reloaded by the application. Find out why the nodes failed, and review `--backups` and `--zone`.",
+    read: ({ partitionsLost }) => one(partitionsLost),
+  },
+  {
+    name: "ringcache_failovers_total",
+    type: "counter",
+    help: "Replicas on this node that were promoted after their owner died.",
+    labels: [],
+    advice: "No data was lost, but a node died or was disconnected. Find the cause.",
+    read: ({ moves }) => one(moves.failovers),
+  },
+  {
+    name: "ringcache_handoffs_total",
+    type: "counter",
+    help: "Partition handovers from this node, completed or cancelled.",
+    labels: ["outcome"],
+    advice:
+      "`completed` rises when nodes join or leave. Repeated `called_off` means that the target is slow or NATS is unavailable; see `handover-retry` in the log.",
+    read: ({ moves }) =>
+      each("outcome", { completed: moves.handedOver, called_off: moves.handoffsCalledOff }),
+  },
+  {
+    name: "ringcache_handoff_duration_seconds",
+    type: "histogram",
+    help: "Duration of completed handovers, from assignment to change of owner, including the data transfer.",
+    labels: [],
+    advice: "Grows with partition size. A higher partition count makes partitions smaller.",
+    read: ({ moves }) => one(moves.handoff),
+  },
+  {
+    name: "ringcache_handoff_sealed_seconds",
+    type: "histogram",
+    help: "Time for which a handover blocked operations, including cancelled handovers.",
+    labels: [],
+    advice:
+      "Normally milliseconds. Includes flushing writes to replicas, your `onRelease` hook and one NATS write.",
+    read: ({ moves }) => one(moves.sealed),
+  },
+  {
+    name: "ringcache_copies_total",
+    type: "counter",
+    help: "Replica syncs from this node to other nodes, by outcome.",
+    labels: ["outcome"],
+    advice:
+      "Repeated `failed` means that the target is unreachable or overloaded; `fill-retry` in the log names it.",
+    read: ({ moves }) => each("outcome", { completed: moves.copied, failed: moves.copiesFailed }),
+  },
+  {
+    name: "ringcache_copy_duration_seconds",
+    type: "histogram",
+    help: "Duration of a replica sync.",
+    labels: [],
+    advice:
+      "Under client load, syncs use at most half of a node's time. Until they finish, another failure may lose entries.",
+    read: ({ moves }) => one(moves.copy),
+  },
+  {
+    name: "ringcache_copy_sent_bytes_total",
+    type: "counter",
+    help: "Bytes sent for replica syncs.",
+    labels: [],
+    advice: "Rises when nodes join or leave. Otherwise, check the log for flapping nodes.",
+    read: ({ copyBytesSent }) => one(copyBytesSent),
+  },
+  {
+    name: "ringcache_copy_received_bytes_total",
+    type: "counter",
+    help: "Bytes received for replica syncs.",
+    labels: [],
+    advice: "As above.",
+    read: ({ copyBytesReceived }) => one(copyBytesReceived),
+  },
+];
+
+export const standingMetrics: readonly Metric[] = [
+  {
+    name: "ringcache_node_info",
+    type: "gauge",
+    help: "Always 1. The labels give the node id, cluster name and release.",
+    labels: ["node", "platform", "release"],
+    advice: "Use it to map `instance` to a node id. Two releases indicate an upgrade in progress.",
+    read: ({ node, platform, release }) => [{ labels: { node, platform, release }, value: 1 }],
+  },
+  {
+    name: "ringcache_feature_level",
+    type: "gauge",
+    help: "The feature level that the cluster uses, and the highest that this node supports.",
+    labels: ["level"],
+    advice:
+      "`used` rises to `known` an hour after the last older node has left. If it doesn't, run `ringcache upgrade` to see why.",
+    read: ({ featureLevels }) => each("level", featureLevels),
+  },
+  {
+    name: "ringcache_ready",
+    type: "gauge",
+    help: "1 if GET /ready would return 200: this node is serving, and its initial rebalancing and replication have finished.",
+    labels: [],
+    advice:
+      "0 during startup, initial rebalancing and shutdown, or while both its NATS lease and its peer leases are expired.",
+    read: ({ ready }) => flag(ready),
+  },
+  {
+    name: "ringcache_coordination_connected",
+    type: "gauge",
+    help: "Whether this node is connected to NATS.",
+    labels: [],
+    advice:
+      "Without NATS, replicated partitions stay available, but moves, joins and failovers stop. Unreplicated partitions become unavailable when the lease expires.",
+    read: ({ isConnected }) => flag(isConnected),
+  },
+  {
+    name: "ringcache_coordination_storing",
+    type: "gauge",
+    help: "Whether NATS accepts this node's writes while it is connected.",
+    labels: [],
+    advice:
+      "If 0, check NATS storage, permissions and limits. The error is in `warnings` of `GET /status` and in the `store-refuses` log event.",
+    read: ({ isStoring }) => flag(isStoring),
+  },
+  {
+    name: "ringcache_settings_differ",
+    type: "gauge",
+    help: "Whether an option that must match on all members has different values.",
+    labels: ["setting"],
+    advice: "`ringcache status` lists the nodes and their values. Restart the misconfigured nodes.",
+    read: ({ differingSettings }) =>
+      Object.entries(differingSettings).map(([setting, differs]) => ({
+        labels: { setting },
+        value: differs ? 1 : 0,
+      })),
+  },
+  {
+    name: "ringcache_lease_age_seconds",
+    type: "gauge",
+    help: "Time since this node's lease was last renewed.",
+    labels: [],
+    advice:
+      "Normally at most one heartbeat (1 s). Higher values mean that NATS or this process is slow. Past the lease duration, the node may be declared dead.",
+    read: ({ leaseAgeMs }) => (leaseAgeMs === null ? [] : one(leaseAgeMs / 1_000)),
+  },
+  {
+    name: "ringcache_lease_duration_seconds",
+    type: "gauge",
+    help: "Lease duration (--lease).",
+    labels: [],
+    advice: "Compare with the lease age.",
+    read: ({ leaseMs }) => one(leaseMs / 1_000),
+  },
+  {
+    name: "ringcache_table_epoch",
+    type: "gauge",
+    help: "Epoch of this node's latest partition map.",
+    labels: [],
+    advice:
+      "Should match on all nodes. A lagging node isn't receiving NATS updates. Constant growth indicates a flapping node.",
+    read: ({ epoch }) => one(epoch),
+  },
+  {
+    name: "ringcache_coordinator",
+    type: "gauge",
+    help: "Whether this node is the coordinator.",
+    labels: [],
+    advice: "Should be 1 on exactly one node. Investigate if there is none for longer than a lease.",
+    read: ({ isCoordinator }) => flag(isCoordinator),
+  },
+  {
+    name: "ringcache_cluster_members",
+    type: "gauge",
+    help: "Live members in this node's partition map.",
+    labels: [],
+    advice: "Should equal the number of members that you run.",
+    read: ({ cluster }) => one(cluster.members),
+  },
+  {
+    name: "ringcache_cluster_clients",
+    type: "gauge",
+    help: "Client nodes known to this node.",
+    labels: [],
+    advice: 'Should equal the number of processes with `role: "client"` or `--role client`.',
+    read: ({ cluster }) => one(cluster.clients),
+  },
+  {
+    name: "ringcache_suspected_addresses",
+    type: "gauge",
+    help: "Live nodes that are unreachable at their advertised addresses, including nodes refused admission for that reason.",
+    labels: [],
+    advice:
+      "If above 0, check `--advertise` and firewalls. See `warnings` of `GET /status`, and `address-suspected` and `member-refused` in the log.",
+    read: ({ suspectedAddresses }) => one(suspectedAddresses),
+  },
+  {
+    name: "ringcache_cluster_under_replicated_partitions",
+    type: "gauge",
+    help: "Under-replicated partitions in the cluster, according to this node.",
+    labels: [],
+    advice: "Expected after a failure. If it persists, check `ringcache_copies_total` and the owners' logs.",
+    read: ({ cluster }) => one(cluster.underReplicated),
+  },
+  {
+    name: "ringcache_cluster_unowned_partitions",
+    type: "gauge",
+    help: "Partitions without a live owner, according to this node.",
+    labels: [],
+    advice:
+      "Their operations wait or time out. Expected for up to one lease after a failure. If it persists, check NATS and the coordinator.",
+    read: ({ cluster }) => one(cluster.unowned),
+  },
+  {
+    name: "ringcache_cluster_moving_partitions",
+    type: "gauge",
+    help: "Partitions moving to a new owner, according to this node.",
+    labels: [],
+    advice: "Expected while nodes join or leave. If it persists, check `ringcache_handoffs_total`.",
+    read: ({ cluster }) => one(cluster.moving),
+  },
+];
+
+export const linkMetrics: readonly Metric[] = [
+  {
+    name: "ringcache_clock_skew_seconds",
+    type: "gauge",
+    help: "Offset of the peer's wall clock, measured by pings. Positive if the peer is ahead.",
+    labels: ["peer"],
+    advice:
+      "Above one second, synchronize the clocks. Skew affects absolute expiry times such as `EXPIREAT`, but not TTLs.",
+    read: ({ clocksAheadMs }) =>
+      Object.entries(clocksAheadMs).map(([peer, aheadMs]) => ({ labels: { peer }, value: aheadMs / 1_000 })),
+  },
+  {
+    name: "ringcache_peer_up",
+    type: "gauge",
+    help: "Whether this node's link to the peer is open.",
+    labels: ["peer"],
+    advice: "If 0 between two live nodes, check the network and firewalls.",
+    read: (snapshot) => ofPeers(snapshot, ({ up }) => (up ? 1 : 0)),
+  },
+  {
+    name: "ringcache_peer_calls_in_flight",
+    type: "gauge",
+    help: "In-flight calls to the peer.",
+    labels: ["peer"],
+    advice: "Grows when the peer is slow. The limit is 65,536.",
+    read: (snapshot) => ofPeers(snapshot, ({ inFlight }) => inFlight),
+  },
+  {
+    name: "ringcache_peer_requests_in_flight",
+    type: "gauge",
+    help: "Pending requests from the peer.",
+    labels: ["peer"],
+    advice: "Grows when this node is slow.",
+    read: (snapshot) => ofPeers(snapshot, ({ inFlightIncoming }) => inFlightIncoming),
+  },
+  {
+    name: "ringcache_peer_queued_bytes",
+    type: "gauge",
+    help: "Bytes queued for sending to the peer.",
+    labels: ["peer"],
+    advice: "Normally near 0. Grows if the network or the peer is slow. Calls are rejected at 64 MiB.",
+    read: (snapshot) => ofPeers(snapshot, ({ queuedBytes }) => queuedBytes),
+  },
+  {
+    name: "ringcache_peer_sent_bytes_total",
+    type: "counter",
+    help: "Bytes sent to the peer, including operations, replies, replication and replica syncs.",
+    labels: ["peer"],
+    advice: "Use it to size the network between nodes.",
+    read: (snapshot) => ofPeers(snapshot, ({ bytesOut }) => bytesOut),
+  },
+  {
+    name: "ringcache_peer_received_bytes_total",
+    type: "counter",
+    help: "Bytes received from the peer.",
+    labels: ["peer"],
+    advice: "As above.",
+    read: (snapshot) => ofPeers(snapshot, ({ bytesIn }) => bytesIn),
+  },
+  {
+    name: "ringcache_peer_call_errors_total",
+    type: "counter",
+    help: "Calls to the peer that failed without a reply.",
+    labels: ["peer"],
+    advice:
+      "Operations are retried, so clients may be unaffected. A burst means that the peer is dead, stalled or unreachable.",
+    read: (snapshot) => ofPeers(snapshot, ({ failedCalls }) => failedCalls),
+  },
+  {
+    name: "ringcache_peer_link_losses_total",
+    type: "counter",
+    help: "Established links to the peer that were lost.",
+    labels: ["peer"],
+    advice: "Expected when the peer restarts. Otherwise, check the network.",
+    read: (snapshot) => ofPeers(snapshot, ({ lostLinks }) => lostLinks),
+  },
+];

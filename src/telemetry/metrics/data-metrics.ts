@@ -1,0 +1,201 @@
+/** The metrics of operations, and of what is stored. */
+import { each, type Metric, one } from "./metric.ts";
+import { namespacesMax, others } from "./namespaces.ts";
+import { doors, operationKinds, outcomes, paths, sampleShare } from "./operations.ts";
+
+export const operationMetrics: readonly Metric[] = [
+  {
+    name: "ringcache_operations_total",
+    type: "counter",
+    help: "Operations from this node's clients, wherever they were executed, by API and outcome.",
+    labels: ["door", "operation", "outcome"],
+    advice:
+      "Any `outcome` other than `ok` is an [error](errors.md) returned to a client. `deadline_exceeded` and `link_lost` indicate node or NATS failures, `overloaded` excess load, and `memory_full` a full node with `--eviction none`.",
+    read: ({ operations }) =>
+      doors.flatMap((door, i) =>
+        operationKinds.flatMap((operation, kind) =>
+          kind === 0
+            ? []
+            : outcomes.map((outcome, j) => ({
+                labels: { door, operation, outcome },
+                value: operations.counts[i]![kind]![j]!,
+              })),
+        ),
+      ),
+  },
+  {
+    name: "ringcache_operation_duration_seconds",
+    type: "histogram",
+    help: `Operation latency by path: local (executed immediately; 1 in ${sampleShare} is sampled, with weight ${sampleShare}), replicated (executed here and waited for replicas), routed (executed elsewhere, or waited for its partition).`,
+    labels: ["door", "path"],
+    advice:
+      "If `local` rises, check event loop lag. `replicated` reflects the slowest replica. `routed` reflects the owner, the network and partition moves.",
+    read: ({ operations }) =>
+      doors.flatMap((door, i) =>
+        paths.map((path, j) => ({ labels: { door, path }, value: operations.latency[i]![j]! })),
+      ),
+  },
+  {
+    name: "ringcache_peer_operations_total",
+    type: "counter",
+    help: "Operations forwarded by other nodes and executed here.",
+    labels: ["operation"],
+    advice:
+      "Behind a load balancer, most operations are forwarded. A node far above the others owns a hot key.",
+    read: ({ operations }) =>
+      operationKinds.flatMap((operation, kind) =>
+        kind === 0 ? [] : [{ labels: { operation }, value: operations.forPeers[kind]! }],
+      ),
+  },
+  {
+    name: "ringcache_hits_total",
+    type: "counter",
+    help: "Successful key lookups in partitions that this node owns.",
+    labels: [],
+    advice:
+      "`hits / (hits + misses)` is the hit ratio. If it falls while evictions rise, the cache is too small for the working set.",
+    read: ({ hits }) => one(hits),
+  },
+  {
+    name: "ringcache_misses_total",
+    type: "counter",
+    help: "Lookups of missing keys in partitions that this node owns.",
+    labels: [],
+    advice: "High after partitions are lost, until the cache is warm again.",
+    read: ({ misses }) => one(misses),
+  },
+  {
+    name: "ringcache_waiting_operations",
+    type: "gauge",
+    help: "Operations waiting for a partition that is moving, activating or without a serving owner.",
+    labels: [],
+    advice:
+      "Rises briefly during a move. If it persists, check `ringcache_cluster_unowned_partitions`, the lease and the connection to NATS.",
+    read: ({ waiting }) => one(waiting),
+  },
+];
+
+/** Their labels are names that the application has chosen: so many at most as {@link namespacesMax} says. */
+export const namespaceMetrics: readonly Metric[] = [
+  {
+    name: "ringcache_namespace_reads_total",
+    type: "counter",
+    help: `Library reads in this process, by namespace. "" is the root cache; "${others}" groups all namespaces after the first ${namespacesMax}.`,
+    labels: ["namespace", "outcome"],
+    advice:
+      "A low share of `hit` means that the TTL is too short or keys are rarely reused. Many `stale` reads indicate a slow or failing factory.",
+    read: ({ namespaces }) =>
+      namespaces.flatMap(({ namespace, hits, stale, misses }) =>
+        Object.entries({ hit: hits, stale, miss: misses }).map(([outcome, value]) => ({
+          labels: { namespace, outcome },
+          value,
+        })),
+      ),
+  },
+  {
+    name: "ringcache_namespace_loads_total",
+    type: "counter",
+    help: "Factory calls by `getOrSet` and `getOrSetMany` in this process, by outcome.",
+    labels: ["namespace", "outcome"],
+    advice:
+      "This is the load on your backend. For `failed`, check your application's errors. For `unstored`, see `values-unstored` in the log.",
+    read: ({ namespaces }) =>
+      namespaces.flatMap(({ namespace, loads, failedLoads, unstored }) =>
+        Object.entries({ made: loads - failedLoads - unstored, failed: failedLoads, unstored }).map(
+          ([outcome, value]) => ({ labels: { namespace, outcome }, value }),
+        ),
+      ),
+  },
+  {
+    name: "ringcache_namespace_waits_total",
+    type: "counter",
+    help: "Reads in this process that waited for another caller's load.",
+    labels: ["namespace"],
+    advice: "Each one saved a factory call. If it grows faster than reads, factories have slowed down.",
+    read: ({ namespaces }) =>
+      namespaces.map(({ namespace, waits }) => ({ labels: { namespace }, value: waits })),
+  },
+];
+
+export const storageMetrics: readonly Metric[] = [
+  {
+    name: "ringcache_entries",
+    type: "gauge",
+    help: "Entries on this node, in owned partitions and in replicas.",
+    labels: ["role"],
+    advice: "Sum `owner` over all nodes for the total number of entries.",
+    read: ({ owned, backup }) => each("role", { owner: owned.entries, backup: backup.entries }),
+  },
+  {
+    name: "ringcache_entry_memory_bytes",
+    type: "gauge",
+    help: "Memory used by entries and their index.",
+    labels: ["role"],
+    advice: "Should be similar on all nodes. A node with more `backup` than others owns fewer partitions.",
+    read: ({ owned, backup }) => each("role", { owner: owned.sizeBytes, backup: backup.sizeBytes }),
+  },
+  {
+    name: "ringcache_memory_used_bytes",
+    type: "gauge",
+    help: "Memory counted against --max-memory.",
+    labels: [],
+    advice: "A full cache is normal. With `--eviction none`, writes are rejected at the limit.",
+    read: ({ memoryBytes }) => one(memoryBytes),
+  },
+  {
+    name: "ringcache_memory_limit_bytes",
+    type: "gauge",
+    help: "Memory limit for entries (--max-memory).",
+    labels: [],
+    advice: "A node with a lower limit fills up first, which evicts its entries from all replicas.",
+    read: ({ memoryMaxBytes }) => one(memoryMaxBytes),
+  },
+  {
+    name: "ringcache_buffers_used_bytes",
+    type: "gauge",
+    help: "Memory used by incoming requests, pending replies and queues.",
+    labels: [],
+    advice: "Normally a few megabytes. Near the limit, look for slow readers or very large requests.",
+    read: ({ buffersBytes }) => one(buffersBytes),
+  },
+  {
+    name: "ringcache_buffers_limit_bytes",
+    type: "gauge",
+    help: "Memory limit for buffers (--max-buffers).",
+    labels: [],
+    advice: "Add it to `--max-memory` when sizing a container.",
+    read: ({ buffersMaxBytes }) => one(buffersMaxBytes),
+  },
+  {
+    name: "ringcache_buffers_clients_closed_total",
+    type: "counter",
+    help: "Clients disconnected because buffers exceeded --max-buffers.",
+    labels: [],
+    advice: "Look for slow readers or raise `--max-buffers`. See `buffers-full` in the log.",
+    read: ({ clientsClosed }) => one(clientsClosed),
+  },
+  {
+    name: "ringcache_buffers_requests_refused_total",
+    type: "counter",
+    help: "Requests rejected because they or their replies didn't fit in --max-buffers.",
+    labels: [],
+    advice: "As above. Clients receive `OVERLOADED` and can retry.",
+    read: ({ requestsRefused }) => one(requestsRefused),
+  },
+  {
+    name: "ringcache_evictions_total",
+    type: "counter",
+    help: "Entries evicted from this node's partitions because of memory pressure here or on a replica.",
+    labels: [],
+    advice: "Add memory or nodes if the hit ratio suffers.",
+    read: ({ evicted }) => one(evicted),
+  },
+  {
+    name: "ringcache_expirations_total",
+    type: "counter",
+    help: "Entries removed from this node's partitions because their TTL expired.",
+    labels: [],
+    advice: "No action is needed.",
+    read: ({ expired }) => one(expired),
+  },
+];

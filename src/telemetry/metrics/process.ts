@@ -1,0 +1,201 @@
+/** The metrics of the process: one set of them, whichever nodes run in it, as what gathers them costs a timer and an observer each. */
+import type { Registry } from "prom-client";
+import { type Runtime, sleep } from "../../base/runtime.ts";
+
+/**
+ * After the start, of which it would be a tenth. It isn't left to the first scrape: by then there may be no descriptors for it, and Node doesn't try
+ * again.
+ */
+const loadAfterMs = 5_000;
+
+/** The default, 10 ms, is most of what an idle node does. */
+const loopProbeMs = 100;
+
+const logDropped = {
+  name: "ringcache_log_dropped_total",
+  help: "Log lines dropped because the disk was full or stdout was not being read.",
+} as const;
+const defects = {
+  name: "ringcache_defects_total",
+  help: "Internal errors that failed one request, link or partition.",
+} as const;
+const connectionsRefused = {
+  name: "ringcache_connections_refused_total",
+  help: "Connections refused, or closed while idle, at the connection limit, by `door`.",
+} as const;
+
+const authFailures = {
+  name: "ringcache_auth_failures_total",
+  help: "Failed logins, by `door`.",
+} as const;
+const redisRefusals = {
+  name: "ringcache_redis_refusals_total",
+  help: "Redis requests refused as unsupported or too large, by `kind`: `command`, `database`, `script` or `limit`.",
+} as const;
+
+/** Ours, and of what prom-client has what helps to run ringcache. For the documentation: what each is, and what to do when it moves. */
+export const processMetrics = {
+  [logDropped.name]: {
+    help: logDropped.help,
+    advice: "The node is unaffected. Free up disk space or check the log collector.",
+  },
+  [defects.name]: {
+    help: defects.help,
+    advice:
+      "Please report it, with the `defect-survived` line that is logged for the first error of each kind.",
+  },
+  [connectionsRefused.name]: {
+    help: connectionsRefused.help,
+    advice: "Raise the open file limit (`ulimit -n`), or look for clients that leak connections.",
+  },
+  [authFailures.name]: {
+    help: authFailures.help,
+    advice: "Indicates an outdated password or a guessing attack. `auth-failed` in the log has the address.",
+  },
+  [redisRefusals.name]: {
+    help: redisRefusals.help,
+    advice: "Some clients hide these errors. `redis-refused` in the log has the details.",
+  },
+  process_cpu_seconds_total: {
+    help: "CPU time of the process.",
+    advice: "A node uses little more than one core. At a rate near 1, it is saturated: add nodes.",
+  },
+  process_cpu_user_seconds_total: { help: "User CPU time.", advice: "" },
+  process_cpu_system_seconds_total: { help: "System CPU time.", advice: "Sockets." },
+  process_start_time_seconds: {
+    help: "Process start time, in Unix seconds.",
+    advice: "Changes with a restart.",
+  },
+  process_resident_memory_bytes: {
+    help: "Resident memory.",
+    advice:
+      "Reaches `--max-memory` plus 100 to 250 MB and doesn't shrink. If it nears the container limit, lower `--max-memory`.",
+  },
+  process_virtual_memory_bytes: { help: "Virtual memory.", advice: "Nothing." },
+  process_heap_bytes: { help: "Size of the process's data segment.", advice: "" },
+  process_open_fds: { help: "Open file descriptors.", advice: "Each client or peer connection uses one." },
+  process_max_fds: {
+    help: "File descriptor limit.",
+    advice: "Raise it (`ulimit -n`) before it is reached.",
+  },
+  nodejs_eventloop_lag_seconds: { help: "Event loop lag at the time of the scrape.", advice: "" },
+  nodejs_eventloop_lag_min_seconds: {
+    help: "Minimum event loop delay since the last scrape. The delay statistics include the 0.1 s sampling interval.",
+    advice: "",
+  },
+  nodejs_eventloop_lag_max_seconds: {
+    help: "Maximum event loop delay.",
+    advice: "Near the lease (3 s), the node risks being declared dead. Check for CPU starvation or swapping.",
+  },
+  nodejs_eventloop_lag_mean_seconds: { help: "Mean event loop delay.", advice: "" },
+  nodejs_eventloop_lag_stddev_seconds: { help: "Standard deviation of the event loop delay.", advice: "" },
+  nodejs_eventloop_lag_p50_seconds: { help: "Median event loop delay.", advice: "" },
+  nodejs_eventloop_lag_p90_seconds: { help: "p90 event loop delay.", advice: "" },
+  nodejs_eventloop_lag_p99_seconds: {
+    help: "p99 event loop delay.",
+    advice: "Values well above 0.1 indicate overload or very large values.",
+  },
+  nodejs_heap_size_total_bytes: { help: "V8 heap size. Entries are stored outside the heap.", advice: "" },
+  nodejs_heap_size_used_bytes: {
+    help: "V8 heap in use.",
+    advice: "Normally tens of megabytes, more while operations are queued. Please report unbounded growth.",
+  },
+  nodejs_external_memory_bytes: {
+    help: "Off-heap buffer memory tracked by V8.",
+    advice: "",
+  },
+  nodejs_gc_duration_seconds: {
+    help: "Garbage collection duration, by `kind`.",
+    advice: "Normally milliseconds; `major` collections are rare.",
+  },
+} as const;
+
+/** What this process has counted itself. */
+export interface ProcessCounts {
+  readonly log: { readonly dropped: number; readonly defects: { readonly count: number } };
+  /** Those that are open by now. */
+  readonly doors: readonly {
+    readonly kind: "http" | "redis";
+    readonly refused: number;
+    readonly authFailures: number;
+    readonly refusals?: Readonly<Record<string, number>>;
+  }[];
+}
+
+export class ProcessExposition {
+  readonly #runtime: Runtime;
+  readonly #counts: ProcessCounts;
+  #registry: Promise<Registry> | undefined;
+
+  constructor(runtime: Runtime, counts: ProcessCounts) {
+    this.#runtime = runtime;
+    this.#counts = counts;
+    runtime.after(loadAfterMs, () => void load().catch(() => {}));
+  }
+
+  /** As it is now; delays of the event loop since the last time. They are measured from the first time on: nobody else needs them. */
+  async text(): Promise<string> {
+    this.#registry ??= openRegistry(this.#runtime, this.#counts);
+    return (await this.#registry).metrics();
+  }
+}
+
+const load = (): Promise<typeof import("prom-client")> => import("prom-client");
+
+async function openRegistry(runtime: Runtime, { log, doors }: ProcessCounts): Promise<Registry> {
+  const { Counter, collectDefaultMetrics, Registry } = await load();
+  const registry = new Registry();
+  collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: loopProbeMs });
+  const registers = [registry];
+  new Counter({
+    ...logDropped,
+    registers,
+    collect() {
+      this.reset();
+      this.inc(log.dropped);
+    },
+  });
+  new Counter({
+    ...defects,
+    registers,
+    collect() {
+      this.reset();
+      this.inc(log.defects.count);
+    },
+  });
+  new Counter({
+    ...connectionsRefused,
+    registers,
+    labelNames: ["door"],
+    collect() {
+      this.reset();
+      for (const { kind, refused } of doors) this.inc({ door: kind }, refused);
+    },
+  });
+  new Counter({
+    ...authFailures,
+    registers,
+    labelNames: ["door"],
+    collect() {
+      this.reset();
+      for (const door of doors) this.inc({ door: door.kind }, door.authFailures);
+    },
+  });
+  new Counter({
+    ...redisRefusals,
+    registers,
+    labelNames: ["kind"],
+    collect() {
+      this.reset();
+      for (const { refusals = {} } of doors) {
+        for (const [kind, count] of Object.entries(refusals)) this.inc({ kind }, count);
+      }
+    },
+  });
+  for (const { name } of registry.getMetricsAsArray()) {
+    if (!Object.hasOwn(processMetrics, name)) registry.removeSingleMetric(name);
+  }
+  // Of an event loop that hasn't been measured yet it would tell delays of 292 years.
+  await sleep(runtime, 3 * loopProbeMs);
+  return registry;
+}

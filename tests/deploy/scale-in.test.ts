@@ -1,0 +1,108 @@
+/** Scaling in real nodes with disks and users, as the manifests run them. `./kubectl` stands in for Kubernetes. */
+import { execFile, execFileSync } from "node:child_process";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { afterEach, beforeEach, expect, test } from "vitest";
+import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
+import { Cluster, eventually, type NodeProcess } from "../support/node-process.ts";
+
+const program = join(import.meta.dirname, "../../dist/cli/main.js");
+const script = join(import.meta.dirname, "../../deploy/kubernetes/scale-in.sh");
+const password = "a \\long $password";
+const keys = Array.from({ length: 200 }, (_, i) => `key-${i}`);
+
+let nats: NatsServer;
+let folder: string;
+let cluster: Cluster;
+let url: string;
+
+beforeEach(async () => {
+  nats = await startNatsServer();
+  folder = mkdtempSync(join(tmpdir(), "ringcache-scale-in-"));
+  const users = ["--users", join(folder, "users")];
+  const ringcache = join(folder, "ringcache");
+  writeFileSync(ringcache, `#!/bin/sh\nexec "${process.execPath}" "${program}" "$@"\n`, { mode: 0o755 });
+  for (const role of ["read", "write"]) {
+    execFileSync(ringcache, ["user", "add", role, role, ...users], { input: `${password}\n` });
+  }
+  cluster = new Cluster(nats.url, [...users, "--partitions", "16", "--recovery-wait", "2s"]);
+});
+afterEach(async () => {
+  await cluster.end();
+  await nats.stop();
+  rmSync(folder, { recursive: true });
+});
+
+/** Starts the pods from ordinal `from` on, and waits until they are ready. */
+function scaleOut(from: number, replicas: number, ...args: string[]): Promise<NodeProcess[]> {
+  writeFileSync(join(folder, "replicas"), String(replicas));
+  const pods = Array.from({ length: replicas - from }, async (_, i) => {
+    const id = `cache-${from + i}`;
+    const pod = await cluster.start(id, { args: ["--data", join(folder, id), ...args] });
+    writeFileSync(join(folder, `${id}.pid`), String(pod.pid));
+    if (id === "cache-0") url = `http://127.0.0.1:${pod.httpPort}`;
+    await pod.logged("ready");
+    return pod;
+  });
+  return Promise.all(pods);
+}
+
+async function run(
+  command: string,
+  ...args: string[]
+): Promise<{ code: number; stdout: string; stderr: string }> {
+  const PATH = `${import.meta.dirname}:${folder}:${process.env.PATH}`;
+  const env = { PATH, PODS: folder, RINGCACHE_USER: `read:${password}`, WAIT_SECONDS: "30" };
+  const result = await promisify(execFile)(command, [...args, "--url", url], { env }).catch((error) => error);
+  return { code: result.code ?? 0, stdout: result.stdout, stderr: result.stderr };
+}
+
+async function entry(key: string, init?: RequestInit): Promise<string> {
+  const headers = { authorization: `Basic ${btoa(`write:${password}`)}` };
+  return (await fetch(`${url}/entries/${key}`, { ...init, headers })).text();
+}
+
+test("status names the disks of pods that stopped together, and scale-in.sh keeps all keys", {
+  timeout: 120_000,
+}, async () => {
+  const [, ...surplus] = await scaleOut(0, 3);
+  for (const key of keys) await entry(key, { method: "PUT", body: key });
+
+  await Promise.all(surplus.map((pod) => pod.terminate()));
+  const status = await eventually(
+    () => run("ringcache", "status"),
+    ({ stdout }) => /^awaited disks +cache-1, cache-2:/m.test(stdout),
+    "status names both disks",
+  );
+  expect(status.code).toBe(1);
+  expect((await fetch(`${url}/ready`)).status).toBe(200);
+
+  const returned = await scaleOut(1, 3);
+  expect(await run(script, "cache", "1")).toMatchObject({ code: 0, stderr: "" });
+  for (const pod of returned) expect((await pod.exited).code).toBe(0);
+  for (const key of keys) expect(await entry(key)).toBe(key);
+  expect((await run("ringcache", "status")).stdout).not.toContain("awaited");
+});
+
+test("scale-in.sh stops no pod on bad arguments, or if that has the only copy", {
+  timeout: 60_000,
+}, async () => {
+  const pods = await scaleOut(0, 2, "--backups", "0");
+  const refusals = [
+    [["1"], 1, "only one copy"],
+    [["1", "--user", "read:wrong"], 1, "Cannot read the status"],
+    [["3"], 1, "has only 2 pods"],
+    [["0"], 2, "Usage"],
+    [["one"], 2, "Usage"],
+  ] as const;
+  for (const [args, code, message] of refusals) {
+    expect(await run(script, "cache", ...args)).toEqual({
+      code,
+      stdout: "",
+      stderr: expect.stringContaining(message),
+    });
+  }
+  expect(pods.map((pod) => pod.isRunning)).toEqual([true, true]);
+});

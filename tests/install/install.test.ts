@@ -1,0 +1,142 @@
+/** The package as a user installs it. These tests are in one file so that they share the installations. */
+import { cpSync, mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { transform } from "esbuild";
+import { afterAll, describe, expect, onTestFinished, test } from "vitest";
+import manifest from "../../package.json" with { type: "json" };
+import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
+import { Cluster, type NodeProcess, settled } from "../support/node-process.ts";
+import { beforeAllWith } from "../support/requirements.ts";
+import { bin, createProject, createRepository, installTools, pack, root, run } from "./projects.ts";
+
+const folder = mkdtempSync(join(realpathSync(tmpdir()), "ringcache-install-"));
+const fromGit = join(folder, "git");
+const fromTarball = join(folder, "tarball");
+const urlOf = (node: NodeProcess): string => `http://127.0.0.1:${node.httpPort}`;
+let tarball: string;
+let nats: NatsServer;
+
+beforeAllWith(["nats-server"], async () => {
+  nats = await startNatsServer();
+  tarball = await pack(folder);
+  await Promise.all([
+    createRepository(join(folder, "repository")).then((url) => createProject(fromGit, [url])),
+    createProject(fromTarball, [tarball, `@types/node@${manifest.devDependencies["@types/node"]}`]),
+    installTools(),
+  ]);
+  cpSync(new URL("application", import.meta.url), fromTarball, { recursive: true });
+});
+afterAll(async () => {
+  await nats?.stop();
+  rmSync(folder, { recursive: true, force: true });
+});
+
+describe.each([
+  ["git", fromGit],
+  ["tarball", fromTarball],
+])("%s installation", (source, project) => {
+  test("runs the README's example", async () => {
+    const example = /```ts\n(.*?)```/s.exec(readFileSync(join(root, "README.md"), "utf8"))![1]!;
+    writeFileSync(join(project, "example.mjs"), (await transform(example, { loader: "ts" })).code);
+    const output = await run(project, process.execPath, ["example.mjs"], { FORCE_COLOR: "0" });
+    expect(output).toBe("{ name: 'Alice' }\n");
+  });
+
+  test("runs a three-node cluster that serves the dashboard and survives a crash", async () => {
+    const cluster = new Cluster(nats.url, ["--platform", source]);
+    onTestFinished(() => cluster.end());
+    const script = bin("ringcache", project);
+    const nodes = await Promise.all([1, 2, 3].map((i) => cluster.spawn(`node-${i}`, { script }).serving()));
+    await settled(nodes);
+    const ringcache = async (url: string, ...args: string[]): Promise<string> =>
+      (await run(project, script, [...args, "--url", url])).trim();
+    const url = urlOf(nodes[0]!);
+    expect(await (await fetch(url, { headers: { accept: "text/html" } })).text()).toContain("<title>");
+    await ringcache(url, "set", "user:1", "Alice");
+    await ringcache(url, "rebalance");
+    const owner = await ringcache(url, "owner", "user:1");
+    await nodes.find(({ id }) => id === owner)!.kill();
+    const survivors = nodes.filter(({ id }) => id !== owner);
+    await settled(survivors);
+    for (const node of survivors) expect(await ringcache(urlOf(node), "get", "user:1")).toBe("Alice");
+  });
+});
+
+const entryPoints = Object.keys(manifest.exports).filter((entry) => entry !== "./package.json");
+const typedProgram = `
+  ${entryPoints.map((entry, i) => `export * as entry${i} from "ringcache${entry.slice(1)}";`).join("\n")}
+  import { createCache, Embedded } from "ringcache";
+  import driver from "ringcache/unstorage";
+  export async function main(): Promise<string | undefined> {
+    driver({ cache: await createCache() });
+    const cache = await createCache<{ name: string }>({ nats: new Embedded() });
+    const isTyped: 0 extends 1 & typeof cache ? never : true = true;
+    return isTyped && (await cache.get("user"))?.name;
+  }
+`;
+
+test.each([
+  ["--module nodenext", "nodenext.mts"],
+  ["--module esnext --moduleResolution bundler", "bundler.ts"],
+  ["--module node16", "node16.cts"],
+  ["--module commonjs", "commonjs.ts"],
+])("TypeScript 5 compiles all entry points without skipLibCheck: %s %s", async (flags, file) => {
+  writeFileSync(join(fromTarball, file), typedProgram);
+  expect(
+    await run(fromTarball, bin("tsc"), [
+      "--strict",
+      "--noEmit",
+      "--skipDefaultLibCheck",
+      ...flags.split(" "),
+      file,
+    ]),
+  ).toBe("");
+});
+
+test("are-the-types-wrong accepts all entry points", async () => {
+  expect(await run(folder, bin("attw"), [tarball])).toContain("No problems found");
+});
+
+test("the package works in a default Jest 29 project", async () => {
+  // Jest 29's default pattern does not match .cjs files.
+  cpSync(join(fromTarball, "cache.spec.cjs"), join(fromTarball, "cache.spec.js"));
+  const args = ["--json", "--cacheDirectory", join(folder, "jest")];
+  const report = await run(fromTarball, bin("jest"), args, { NATS_URL: nats.url });
+  expect(JSON.parse(report)).toMatchObject({ success: true, numPassedTestSuites: 1, numPendingTests: 0 });
+});
+
+test("instanceof and Embedded work across import and require, with and without require(esm)", async () => {
+  const copies = async (...flags: string[]): Promise<number> =>
+    JSON.parse(await run(fromTarball, process.execPath, [...flags, "mixed.mjs"], { FORCE_COLOR: "0" }));
+  const canRequireEsm = process.features.require_module;
+  expect(await copies()).toBe(canRequireEsm ? 1 : 2);
+  if (canRequireEsm) expect(await copies("--no-experimental-require-module")).toBe(2);
+});
+
+test("the SBOM lists the shipped libraries with their versions, and no build tool", () => {
+  const dist = join(fromGit, "node_modules", "ringcache", "dist");
+  const { components } = JSON.parse(readFileSync(join(dist, "sbom.cdx.json"), "utf8")) as {
+    components: { name: string; version: string }[];
+  };
+  const names = components.map(({ name }) => name);
+  // nats-core and sonic-boom are indirect dependencies.
+  const shipped = [
+    "@nats-io/transport-node",
+    "@nats-io/nats-core",
+    "sonic-boom",
+    "pino-pretty",
+    "prom-client",
+    "valibot",
+    "htm",
+    "uplot",
+    "wasmoon-lua5.1",
+  ];
+  expect(names).toEqual(expect.arrayContaining(shipped));
+  for (const name of ["typescript", "rolldown", "vitest", "ioredis"]) expect(names).not.toContain(name);
+  for (const name of ["@nats-io/jetstream", "pino", "preact"] as const) {
+    expect(components).toContainEqual(
+      expect.objectContaining({ name, version: manifest.devDependencies[name] }),
+    );
+  }
+});

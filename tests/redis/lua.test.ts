@@ -1,0 +1,52 @@
+/** Lua scripts give the same bytes as on a real redis-server, both at the owner and under locks. */
+import { afterAll, expect, test } from "vitest";
+import { MemoryCluster } from "../support/memory-cluster.ts";
+import { type Argument, RespConnection } from "../support/redis-resp.ts";
+import { type RedisServer, startRedisServer } from "../support/redis-server.ts";
+import { beforeAllWith } from "../support/requirements.ts";
+import { luaCases } from "./lua-cases.ts";
+
+let redis: RedisServer;
+let cluster: MemoryCluster;
+
+beforeAllWith(["redis-server"], async () => {
+  [redis, cluster] = await Promise.all([
+    startRedisServer(),
+    MemoryCluster.start({ partitions: 16, advertiseRedisCluster: "127.0.0.1:1" }),
+  ]);
+});
+afterAll(async () => {
+  await Promise.all([redis?.stop(), cluster?.close()]);
+});
+
+test.each([
+  { command: "EVAL", keys: ["{a}1", "{a}2"], protocol: "2", database: "0" },
+  { command: "EVAL", keys: ["{b}1", "{b}2"], protocol: "3", database: "1" },
+  { command: "EVAL", keys: ["a", "b"], protocol: "3", database: "0" },
+  { command: "EVAL", keys: ["a", "b"], protocol: "2", database: "2" },
+  { command: "EVAL_RO", keys: ["{c}1", "{c}2"], protocol: "2", database: "0" },
+])(
+  "$command on $keys matches Redis in RESP $protocol and database $database",
+  async ({ command, keys, protocol, database }) => {
+    const connections = await Promise.all([cluster.servers[0]!.port, redis.port].map(RespConnection.connect));
+    const send = (...args: Argument[]) =>
+      Promise.all(
+        connections.map(async (connection) => (await connection.command(...args)).toString("latin1")),
+      );
+    await send("HELLO", protocol);
+    await send("SELECT", database);
+    const differences = [];
+    for (const script of luaCases) {
+      for (const request of [
+        [command, script, "2", ...keys, "5", Buffer.from("ff00c3a9", "hex")],
+        ["MGET", ...keys, "other"],
+        ["DEL", ...keys, "other", ""],
+      ]) {
+        const [actual, expected] = await send(...request);
+        if (actual !== expected) differences.push({ script, actual, expected });
+      }
+    }
+    for (const connection of connections) connection.close();
+    expect(differences).toEqual([]);
+  },
+);

@@ -1,0 +1,148 @@
+/**
+ * The simulator finds bugs that are known: each is planted alone, and found within so many seeds of a profile of faults
+ * that brings it about. The seed that finds it passes without it.
+ */
+import { afterEach, expect, test } from "vitest";
+import { casesOfTier } from "../support/tier.ts";
+import {
+  AppWorld,
+  DiskWorld,
+  hurry,
+  mutants,
+  OperatorWorld,
+  type ProfileName,
+  profiles,
+  runScenario,
+  slowJournalCleanup,
+  TransactionWorld,
+  unreportedDiskFailure,
+  WatchWorld,
+} from "./simulator.ts";
+
+type Bug = keyof typeof mutants;
+/** A profile of clusters; or applications of the library: see `app-world.ts` and `watch-world.ts`; or a disk without a cluster: see `disk-world.ts`. */
+type World =
+  | ProfileName
+  | "applications"
+  | "watchers"
+  | "operator"
+  | "transactions"
+  | "one disk"
+  | "one that rots"
+  | "slow cleanup"
+  | "unreported failure";
+
+const processes = 8;
+
+interface Found {
+  readonly profile: World;
+  /** By one of so many runs, from seed 1 on. */
+  readonly seeds: number;
+  /** Tried first: it found the bug when this was written. One that finds several saves a run without them, too. Absent: 1. */
+  readonly first?: number;
+}
+
+const bugs: Record<Bug, Found> = {
+  unsealByTimer: { profile: "handovers", seeds: 60, first: 2 },
+  ackBeforeBackups: { profile: "failovers", seeds: 20, first: 2 },
+  acceptOlderTerm: { profile: "blackouts", seeds: 60, first: 5 },
+  leaseFromAnswer: { profile: "blackouts", seeds: 100, first: 22 },
+  deleteBeforeActive: { profile: "handovers", seeds: 10 },
+  readUnreplicated: { profile: "failovers", seeds: 150, first: 61 },
+  expiryIsDeath: { profile: "everything", seeds: 20, first: 3 },
+  verdictOnRenewed: { profile: "lateWatches", seeds: 10 },
+  refusalIsDeath: { profile: "everything", seeds: 20 },
+  timeoutIsFailure: { profile: "everything", seeds: 20, first: 9 },
+  baseIsThere: { profile: "everything", seeds: 40 },
+  anyBase: { profile: "everything", seeds: 10 },
+  gatherForAnyTable: { profile: "crowds", seeds: 100, first: 4 },
+  resumeWithoutLease: { profile: "outcasts", seeds: 10, first: 4 },
+  serveStaleCopy: { profile: "blackouts", seeds: 10, first: 4 },
+  batchWithoutLease: { profile: "outcasts", seeds: 40, first: 7 },
+  writeWhenFull: { profile: "full", seeds: 10 },
+  keepDroppedCopy: { profile: "everything", seeds: 10, first: 3 },
+  missCallOff: { profile: "replans", seeds: 100, first: 5 },
+  unknownIsDelete: { profile: "runs", seeds: 10, first: 2 },
+  fillWithoutTags: { profile: "tags", seeds: 40 },
+  fixWithoutTags: { profile: "applications", seeds: 100, first: 2 },
+  ackBeforeReaders: { profile: "readers", seeds: 60, first: 13 },
+  ignoreReaders: { profile: "quickFailovers", seeds: 150, first: 4 },
+  ignoreClients: { profile: "clientReaders", seeds: 300, first: 91 },
+  keepOvertakenCopy: { profile: "readers", seeds: 10 },
+  nearWithoutLease: { profile: "readers", seeds: 60, first: 16 },
+  lostIsDropped: { profile: "lostInvalidations", seeds: 100, first: 7 },
+  handBeforeReaders: { profile: "readers", seeds: 10, first: 3 },
+  acceptOldToken: { profile: "applications", seeds: 10 },
+  ignoreOvertaken: { profile: "applications", seeds: 5 },
+  ignoreInvalidated: { profile: "applications", seeds: 5 },
+  ignoreFloor: { profile: "applications", seeds: 20, first: 2 },
+  shareOutdated: { profile: "applications", seeds: 5 },
+  touchRevives: { profile: "applications", seeds: 10, first: 2 },
+  useIsChange: { profile: "applications", seeds: 5, first: 5 },
+  staleIsSame: { profile: "applications", seeds: 100, first: 11 },
+  takeOverSilently: { profile: "watchers", seeds: 20, first: 5 },
+  sentIsHeard: { profile: "watchers", seeds: 10, first: 6 },
+  dropWithoutGap: { profile: "watchers", seeds: 20, first: 4 },
+  ownBeforeRelease: { profile: "handovers", seeds: 10 },
+  promoteStaleDisk: { profile: "disks", seeds: 200, first: 65 },
+  keepLineage: { profile: "operator", seeds: 200, first: 32 },
+  removeBeforeFolderSync: { profile: "one disk", seeds: 10, first: 4 },
+  removeNewFiles: { profile: "slow cleanup", seeds: 20, first: 6 },
+  answerUnsaved: { profile: "unreported failure", seeds: 20 },
+  dropUnjournaled: { profile: "one disk", seeds: 10, first: 7 },
+  rotIsTornTail: { profile: "one that rots", seeds: 100, first: 33 },
+  deleteUnsuperseded: { profile: "operator", seeds: 60, first: 2 },
+  joinDespiteConflict: { profile: "operator", seeds: 60, first: 2 },
+  ignorePositions: { profile: "operator", seeds: 200, first: 75 },
+  forgetWhenFenced: { profile: "operator", seeds: 60 },
+  bypassSlotLock: { profile: "transactions", seeds: 20, first: 2 },
+  execWithoutLocks: { profile: "transactions", seeds: 10 },
+  ignoreLostLock: { profile: "transactions", seeds: 300, first: 6 },
+  restartWithoutRollback: { profile: "transactions", seeds: 10 },
+  sealWhileLocked: { profile: "transactions", seeds: 100, first: 15 },
+};
+
+hurry();
+
+/** Runs that were seen to pass without any bug. */
+const sound = new Set<string>();
+
+afterEach(() => {
+  for (const bug of Object.keys(mutants) as Bug[]) mutants[bug] = false;
+});
+
+async function fails(profile: World, seed: number): Promise<boolean> {
+  if (profile === "one disk" || profile === "one that rots") {
+    const world = new DiskWorld(seed, seed % 2 === 0 ? "always" : "everysec", profile === "one that rots");
+    return world.run(processes).then(
+      () => false,
+      () => true,
+    );
+  }
+  if (profile === "applications") return (await new AppWorld(seed).run()).length > 0;
+  if (profile === "operator") return (await new OperatorWorld(seed).run()).length > 0;
+  if (profile === "transactions") return (await new TransactionWorld(seed).run()).length > 0;
+  if (profile === "slow cleanup") return (await slowJournalCleanup(seed)).length > 0;
+  if (profile === "unreported failure") return (await unreportedDiskFailure(seed)).length > 0;
+  if (profile === "watchers") return (await new WatchWorld(seed).run()).length > 0;
+  const { violations } = await runScenario(seed, { profile: profiles[profile] });
+  return violations.length > 0;
+}
+
+test.each(casesOfTier(Object.keys(mutants) as Bug[], 6))("the simulator finds the mutant %s", async (bug) => {
+  const { profile, seeds, first = 1 } = bugs[bug];
+  mutants[bug] = true;
+  let found: number | undefined;
+  for (const seed of new Set([first, ...Array.from({ length: seeds }, (_, i) => i + 1)])) {
+    if (await fails(profile, seed)) {
+      found = seed;
+      break;
+    }
+  }
+  expect(found, `not found within ${seeds} seeds`).toBeDefined();
+  mutants[bug] = false;
+  const run = `${profile} ${found}`;
+  if (sound.has(run)) return;
+  expect(await fails(profile, found!), `seed ${found} fails without it too`).toBe(false);
+  sound.add(run);
+});

@@ -1,0 +1,66 @@
+/** Real nodes in this process, each with a Redis server, and ioredis clients for them. */
+
+import { Redis } from "ioredis";
+import { systemRuntime as runtime } from "../../src/base/runtime.ts";
+import { CacheNode } from "../../src/cache/node.ts";
+import { ServiceSlot } from "../../src/cli/node/service-slot.ts";
+import { defaultNodeConfig, type NodeConfig } from "../../src/config/config.ts";
+import { type About, thisRelease } from "../../src/config/release.ts";
+import { MemoryCoordination, MemoryStore } from "../../src/coordination/memory.ts";
+import { MemoryTransport } from "../../src/peers/memory-transport.ts";
+import { type RedisServer, startRedis } from "../../src/redis/server/server.ts";
+import { silentLog as log } from "../../src/telemetry/log.ts";
+import { Via } from "../../src/telemetry/metrics/operations.ts";
+
+export class MemoryCluster {
+  readonly nodes: CacheNode[] = [];
+  readonly servers: RedisServer[] = [];
+  readonly #config: Partial<NodeConfig>;
+  readonly #store = new MemoryStore(runtime);
+  readonly #transport = new MemoryTransport(runtime);
+  readonly #clients: Redis[] = [];
+
+  static async start(config: Partial<NodeConfig> = {}, size = 3): Promise<MemoryCluster> {
+    const cluster = new MemoryCluster(config);
+    for (let i = 0; i < size; i++) await cluster.join();
+    return cluster;
+  }
+
+  private constructor(config: Partial<NodeConfig>) {
+    this.#config = config;
+  }
+
+  /** Resolves when the new node has its share of the partitions. `about`: the release that it claims to run. */
+  async join(about: About = thisRelease): Promise<CacheNode> {
+    const id = `node-${this.nodes.length + 1}`;
+    const node = await CacheNode.start({
+      config: { ...defaultNodeConfig, node: id, peerHost: id, advertiseHost: id, ...this.#config },
+      about,
+      coordination: new MemoryCoordination(this.#store),
+      transport: this.#transport,
+      runtime,
+      log,
+    });
+    this.nodes.push(node);
+    const door = new ServiceSlot(id, Via.redis);
+    door.fill(node);
+    this.servers.push(
+      await startRedis({ host: "127.0.0.1", port: 0, door, ring: () => node.ring, log, runtime }),
+    );
+    await node.whenReady();
+    return node;
+  }
+
+  /** A new connection to the node with that index. */
+  client(index = 0): Redis {
+    const client = new Redis(this.servers[index]!.port, "127.0.0.1");
+    this.#clients.push(client);
+    return client;
+  }
+
+  async close(): Promise<void> {
+    for (const client of this.#clients) client.disconnect();
+    await Promise.all(this.servers.map((server) => server.close()));
+    await Promise.all(this.nodes.map((node) => node.close()));
+  }
+}

@@ -1,0 +1,17 @@
+import { UndoMemory } from "../../src/cache/keyspace/undo-log.ts";
+import type { OwnerHost } from "../../src/cache/partition/owned-partition.ts";
+
+/** A node without limits. */
+export function testHost(nodeId: string, overrides: Partial<OwnerHost> = {}): OwnerHost {
+  return {
+    nodeId,
+    isMemoryFull: () => false,
+    isDiskFull: () => false,
+    written() {},
+    undoMemory: new UndoMemory(),
+    unlocked() {},
+    replicaBroken() {},
+    internalError() {},
+    ...overrides,
+  };
+}

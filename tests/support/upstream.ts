@@ -1,0 +1,27 @@
+/** Versions of the adapters' upstream packages that are not development dependencies. */
+import { execFileSync } from "node:child_process";
+import { cpSync, existsSync, readFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+
+export const root: string = fileURLToPath(new URL("../..", import.meta.url));
+
+/** Copies the project `source` to `.artefacts/<name>` and installs its packages, which are kept for the next run. */
+export function installProject(source: string, name: string, flags: readonly string[] = []): string {
+  const folder = join(root, ".artefacts", name);
+  cpSync(join(root, source), folder, { recursive: true });
+  const { dependencies } = JSON.parse(readFileSync(join(folder, "package.json"), "utf8"));
+  const isInstalled = Object.entries(dependencies).every(([dependency, version]) => {
+    const manifest = join(folder, "node_modules", dependency, "package.json");
+    return existsSync(manifest) && JSON.parse(readFileSync(manifest, "utf8")).version === version;
+  });
+  const quietly = ["--no-package-lock", "--no-audit", "--no-fund", "--loglevel", "error"];
+  if (!isInstalled) execFileSync("npm", ["install", ...quietly, ...flags], { cwd: folder, stdio: "inherit" });
+  return folder;
+}
+
+/** Loads a package from the project in `UPSTREAM_FOLDER`, or else from the development dependencies. */
+export const requireUpstream: NodeJS.Require = createRequire(
+  join(process.env.UPSTREAM_FOLDER ?? root, "package.json"),
+);
