@@ -100,6 +100,25 @@ describe.each(transports)("a stream over %s", (_, transport) => {
     },
   );
 
+  describe.each(["near", "far"] as const)("a reset right after the %s end's data", (side) => {
+    test.each(["idle", "replying", "backlogged"] as const)(
+      "is an error for a peer that is %s",
+      async (state) => {
+        const { near, far, nearStream, farStream } = await pair(transport);
+        const [stream, peerStream, peer] =
+          side === "near" ? [nearStream, farStream, far] : [farStream, nearStream, near];
+        nearStream.write([Buffer.from("ping")]);
+        await until(() => far.size > 0);
+        if (state === "replying") peer.data = (bytes) => peerStream.write([Buffer.from(bytes)]);
+        if (state === "backlogged") peerStream.write([Buffer.alloc(32 * 1024 * 1024)]);
+        stream.write([Buffer.from("last")]);
+        stream.destroy();
+        await until(() => near.isClosed && far.isClosed);
+        expect(peer.reason).toMatchObject({ refused: false, error: expect.any(Error) });
+      },
+    );
+  });
+
   test("a write of several parts arrives in order, and is told when the other side has taken it", async () => {
     const { far, nearStream } = await pair(transport);
     const sizes = [10, 3_000_000, 1, 70_000];

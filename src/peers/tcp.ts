@@ -104,11 +104,15 @@ export class TcpStream implements ByteStream {
   }
 }
 
+const noBytes = Buffer.alloc(0);
+
 /** Tells how a stream ends. */
 export class Ending {
   readonly #handlers: StreamHandlers;
   readonly #explained: (error: Error) => Error;
   #error: Error | undefined;
+  /** The TCP connection, which is followed first. */
+  #wire: Socket | undefined;
   #last: Socket | undefined;
 
   /** `explained`: the error that is told in place of one. */
@@ -119,7 +123,13 @@ export class Ending {
 
   /** The stream is over when that is; of what it was before only errors count. */
   follow(socket: Socket): void {
+    this.#wire ??= socket;
     this.#last = socket;
+    socket.on("end", () => {
+      // If data and a reset arrive within one poll, libuv reports the data and then a normal end, which would count as
+      // evidence of a crash. An empty write sends nothing, but fails on a reset connection, as a pending write does.
+      if (socket.writable && socket.writableLength === 0) this.#wire!.write(noBytes);
+    });
     socket.on("error", (error: Error) => {
       this.#error ??= this.#explained(error);
     });
