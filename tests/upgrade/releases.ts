@@ -27,7 +27,7 @@ export function programOf(commit: string): string {
 export function releaseThatSays(about: About): string {
   const folder = join(root, ".artefacts", "upgrade", about.release, "dist");
   cpSync(join(root, "dist"), folder, { recursive: true });
-  const said = /(?<=^const thisRelease = )\{.*?\}(?=;)/ms;
+  const said = /(?<=\bconst thisRelease = )\{.*?\}(?=;)/s;
   const files = readdirSync(join(folder, "chunks")).map((name) => join(folder, "chunks", name));
   const file = files.find((one) => said.test(readFileSync(one, "utf8")));
   if (file === undefined) throw new Error("no file of the build says what release it is");
