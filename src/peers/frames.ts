@@ -166,6 +166,8 @@ export class FrameDecoder {
   #large: Large | undefined;
   /** Bytes of the present part that are still to come. */
   #partBytes = 0;
+  /** Of the frame that the present step of {@link push} has completed. */
+  #delivered: FrameType | undefined;
 
   /** `briefKinds`: nobody needs the bytes of such a request once it was handed on. */
   constructor(
@@ -207,17 +209,18 @@ export class FrameDecoder {
       else if (this.#have > 0 || end - at < headerBytes) at = this.#collect(chunk, at);
       else {
         const next = at + this.#frameBytes(readU32(chunk, at));
-        const type = this.#typeOf(chunk[at + 4]!);
-        if (type === FrameType.part) {
+        if (this.#typeOf(chunk[at + 4]!) === FrameType.part) {
           this.#beginPart(next - at);
           at += headerBytes;
         } else if (next > end) at = this.#collect(chunk, at);
         else {
           this.#deliver(chunk, at, next);
           at = next;
-          if (isLate(type as FrameType)) return at;
         }
       }
+      const delivered = this.#delivered;
+      this.#delivered = undefined;
+      if (delivered !== undefined && isLate(delivered)) return at;
     }
     return end;
   }
@@ -269,7 +272,12 @@ export class FrameDecoder {
     const callId = readU32(bytes, at + 6);
     const payload = bytes.subarray(at + headerBytes, end);
     if (type === FrameType.large) this.#announced(kind, callId, payload);
-    else this.#handler.frame(type, kind, callId, payload);
+    else this.#handOn(type, kind, callId, payload);
+  }
+
+  #handOn(type: FrameType, kind: number, callId: number, payload: Buffer): void {
+    this.#handler.frame(type, kind, callId, payload);
+    this.#delivered = type;
   }
 
   #announced(kind: number, callId: number, payload: Buffer): void {
@@ -300,7 +308,7 @@ export class FrameDecoder {
     this.#partBytes -= taken;
     if (large.have === large.payload.length) {
       this.#large = undefined;
-      this.#handler.frame(large.type, large.kind, large.callId, large.payload);
+      this.#handOn(large.type, large.kind, large.callId, large.payload);
     }
     return at + taken;
   }

@@ -7,6 +7,8 @@ test.each([
   ["in pieces of any size", 333],
   // One turn may read many times.
   ["one in each read", encodeFrame(FrameType.request, 1, 0, Buffer.alloc(30)).length],
+  // TLS delivers at most 16 KiB at a time, so this is how large frames arrive.
+  ["each split across reads", 17],
 ])(
   "requests that take long are carried out over many turns, in their order, and nothing more is read meanwhile: %s",
   async (_, readBytes) => {
