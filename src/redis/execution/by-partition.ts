@@ -12,7 +12,9 @@ import { keyBytesMax } from "../resp/limits.ts";
 import type { Call } from "./call.ts";
 
 /** Of one operation: about a millisecond's work, here and at the partition's owner. */
-const keysMax = 1_024;
+const keysMax = 512;
+/** Of all operations under way. Other clients' requests queue behind them on the peer links. */
+const underWayKeysMax = 2_048;
 const sizeBytesMax = 1024 * 1024;
 /** Of all operations under way; one alone may have more. */
 const underWayBytesMax = 16 * 1024 * 1024;
@@ -39,7 +41,7 @@ export class ByPartition {
   /** Those of which something may be carried out now: what a partition is asked keeps its order. */
   readonly #ready: Share[] = [];
   readonly #results: Result[] = [];
-  #underWay = 0;
+  #underWayKeys = 0;
   #underWayBytes = 0;
   #isWorking = false;
   #error: RingcacheError | undefined;
@@ -96,10 +98,10 @@ export class ByPartition {
     // What a client that has gone wanted to have written is written all the same.
     if (this.#call.isAbandoned) this.#ready.length = 0;
     if (this.#ready.length === 0) {
-      if (this.#underWay === 0) this.#ended(this.#error, this.#results);
+      if (this.#underWayKeys === 0) this.#ended(this.#error, this.#results);
       return;
     }
-    if (this.#underWayBytes >= underWayBytesMax) return;
+    if (this.#underWayKeys >= underWayKeysMax || this.#underWayBytes >= underWayBytesMax) return;
     this.#isWorking = true;
     this.#inTime(() => {
       const share = this.#ready.shift();
@@ -118,10 +120,10 @@ export class ByPartition {
       for (let i = place; i < place + this.#step; i++) sizeBytes += this.#args[i]!.length;
     }
     share.done = end;
-    this.#underWay++;
+    this.#underWayKeys += end - done;
     this.#underWayBytes += sizeBytes;
     this.#call.execute(this.#make(places.slice(done, end)), (error, result) => {
-      this.#underWay--;
+      this.#underWayKeys -= end - done;
       this.#underWayBytes -= sizeBytes;
       if (error === undefined) this.#results.push(result);
       this.#answered(share, error);
