@@ -3,18 +3,18 @@ import { NearAdmission } from "./near-admission.ts";
 
 function setUp() {
   const due: (() => void)[] = [];
-  const admission = new NearAdmission({
-    after(_ms, run) {
-      due.push(run);
-      return { cancel() {} };
-    },
-  });
+  const reader = { hits: 0 };
+  const after = (_ms: number, run: () => void) => {
+    due.push(run);
+    return { cancel() {} };
+  };
+  const admission = new NearAdmission({ after }, reader);
   const invalidate = (count: number, hits: number, name = (_i: number) => "hot") => {
     for (let i = 0; i < count; i++) admission.invalidated("", name(i), hits);
   };
   const admitted = (name: string, reads: number) =>
     Array.from({ length: reads }, () => admission.admits("", name)).filter(Boolean).length;
-  return { invalidate, admitted, due };
+  return { invalidate, admitted, due, reader };
 }
 
 test("occasional writes, and values that were used enough, change nothing", () => {
@@ -36,4 +36,30 @@ test("waste on many keys reduces admission, until it stops", () => {
   expect(admitted("stable", 512)).toBe(2);
   while (due.length > 0) due.pop()!();
   expect([admitted("stable", 10), admitted("key:2000", 10)]).toEqual([10, 10]);
+});
+
+test("admission keeps falling while waste outweighs hits, at any request rate, and recovers with the hits", () => {
+  const { invalidate, admitted, due, reader } = setUp();
+  invalidate(101, 1);
+  for (let second = 0; second < 8; second++) {
+    invalidate(20, 1);
+    reader.hits += 20;
+    due.pop()!();
+  }
+  expect(admitted("stable", 512)).toBe(2);
+  for (let second = 0; second < 8; second++) {
+    invalidate(20, 1);
+    reader.hits += 1_000;
+    admitted("stable", 1);
+    due.pop()!();
+  }
+  expect(admitted("stable", 10)).toBe(10);
+});
+
+test("waste that many hits outweigh doesn't reduce admission of other keys", () => {
+  const { invalidate, admitted, reader } = setUp();
+  invalidate(1, 1);
+  reader.hits += 100_000;
+  invalidate(3_000, 1);
+  expect(admitted("stable", 10)).toBe(10);
 });

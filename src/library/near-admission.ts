@@ -3,6 +3,7 @@
  * much as several ordinary reads, and delays the writer.
  */
 import type { Runtime } from "../base/runtime.ts";
+import type { NearReader } from "../cache/near/near-reader.ts";
 
 /** A value that is invalidated after fewer hits was wasted. */
 const usefulHits = 8;
@@ -20,23 +21,28 @@ export class NearAdmission {
   /** By hash: how many more reads bypass the near cache. */
   #bypasses: Uint16Array | undefined;
   readonly #runtime: Pick<Runtime, "after">;
+  readonly #reader: Pick<NearReader, "hits">;
+  /** Wasted values in the present second, and the totals at its start. */
   #wasted = 0;
+  #before = { hits: 0, misses: 0 };
   #misses = 0;
   /** One in so many misses is admitted. */
   #interval = 1;
   #isCounting = false;
 
-  constructor(runtime: Pick<Runtime, "after">) {
+  constructor(runtime: Pick<Runtime, "after">, reader: Pick<NearReader, "hits">) {
     this.#runtime = runtime;
+    this.#reader = reader;
   }
 
   /** Call it once per miss. */
   admits(prefix: string, name: string): boolean {
     if (this.#bypasses === undefined) return true;
+    if (++this.#misses % this.#interval !== 0) return false;
     const counter = counterOf(prefix, name);
-    if (this.#bypasses[counter] === 0) return ++this.#misses % this.#interval === 0;
-    this.#bypasses[counter]!--;
-    return false;
+    const left = this.#bypasses[counter]!;
+    this.#bypasses[counter] = Math.max(left - this.#interval, 0);
+    return left === 0;
   }
 
   invalidated(prefix: string, name: string, hits: number): void {
@@ -45,24 +51,30 @@ export class NearAdmission {
     if (++this.#wasted <= toleratedPerSecond) return;
     this.#bypasses ??= new Uint16Array(counters);
     this.#bypasses[counterOf(prefix, name)] = bypassedReads;
-    if (this.#wasted % (3 * toleratedPerSecond) === 0)
-      this.#interval = Math.min(2 * this.#interval, intervalMax);
+    if (this.#wasted % toleratedPerSecond === 0 && this.#isLosing) this.#admitLess();
   }
 
-  /** Admission recovers while reads cause little waste. */
+  /** This second's waste has cost more than all its hits have saved. */
+  get #isLosing(): boolean {
+    return this.#wasted * usefulHits > this.#reader.hits - this.#before.hits;
+  }
+
+  #admitLess(): void {
+    this.#interval = Math.min(2 * this.#interval, intervalMax);
+  }
+
   #countSecond(quietSeconds: number): void {
-    const misses = this.#misses;
+    this.#before = { hits: this.#reader.hits, misses: this.#misses };
+    this.#wasted = 0;
     this.#isCounting = true;
     this.#runtime.after(1_000, () => {
-      const isQuiet = this.#wasted <= toleratedPerSecond;
-      if (this.#wasted * intervalMax < this.#misses - misses) this.#interval = Math.ceil(this.#interval / 2);
-      this.#wasted = 0;
-      if (isQuiet && quietSeconds === quietSecondsMax) {
-        this.#bypasses = undefined;
-        this.#interval = 1;
-      }
-      if (this.#bypasses === undefined) this.#isCounting = false;
-      else this.#countSecond(isQuiet ? quietSeconds + 1 : 0);
+      const isQuiet = this.#wasted <= toleratedPerSecond && !this.#isLosing;
+      if (this.#isLosing) this.#admitLess();
+      else if (this.#misses > this.#before.misses) this.#interval = Math.ceil(this.#interval / 2);
+      if (isQuiet && quietSeconds === quietSecondsMax) this.#bypasses = undefined;
+      if (this.#bypasses !== undefined) return this.#countSecond(isQuiet ? quietSeconds + 1 : 0);
+      this.#interval = 1;
+      this.#isCounting = false;
     });
   }
 }

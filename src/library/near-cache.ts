@@ -112,7 +112,7 @@ export class NearCache {
   constructor(reader: NearReader, runtime: Runtime, sizeBytesMax: number) {
     this.reader = reader;
     this.runtime = runtime;
-    this.admission = new NearAdmission(runtime);
+    this.admission = new NearAdmission(runtime, reader);
     this.#sizeBytesMax = sizeBytesMax;
   }
 
