@@ -68,7 +68,7 @@ function comparisons(size, how, subject, baseline) {
       baseline,
     }),
     compareToBound({
-      name: "gets meanwhile, 99th of 100",
+      name: "GET p99 during the move",
       unit: "ms",
       value: median(subject.map(({ p99Ms }) => p99Ms)),
       bound: p99MsMax,

@@ -61,7 +61,7 @@ export async function run(plan) {
       baseline: rebuilds.bare,
     }),
     compare({ name: "requests meanwhile, against before: median", field: "medianMs", ...latency }),
-    compare({ name: "requests meanwhile, against before: 99th of 100", field: "p99Ms", ...latency }),
+    compare({ name: "requests meanwhile, against before: p99", field: "p99Ms", ...latency }),
   ];
 }
 

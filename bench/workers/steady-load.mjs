@@ -109,8 +109,9 @@ function pause(ms) {
 }
 
 serve({
-  /** Clients begin, at the doors on these ports. */
-  start(ports, pauseMs) {
+  /** Starts the clients. They connect first, because a busy node accepts only one connection per tick. */
+  async start(ports, pauseMs) {
+    await Promise.all(ports.flatMap((port) => [...keys.values()].map((key) => get(port, key))));
     current = new Clients(ports, pauseMs);
   },
   /** Ends them; rejects if any of them got an error. */
