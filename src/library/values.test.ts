@@ -139,3 +139,25 @@ test("onError gets each hidden failure once, no visible one, and cannot fail a l
     [{ code: "VALUE_UNDECODABLE" }, { key: "text", reason: "decode" }],
   ]);
 });
+
+test.each([{}, { compress: { aboveBytes: 0 } }])(
+  "a buffer can be reused after a call, with %j",
+  async (options) => {
+    const scratch = Buffer.alloc(100);
+    const serializer = {
+      encode: (value: number) => scratch.fill(value),
+      decode: (bytes: Buffer) => bytes[0]!,
+    };
+    const cache = client.namespace<number>("reused", { ...options, serializer });
+    await cache.clear();
+    await cache.getOrSetMany(["a", "b"], ({ keys }) => keys.map((key) => [key, key === "a" ? 1 : 2]));
+    await Promise.all([cache.set("c", 3), cache.set("d", 4)]);
+    const raw = client.namespace<Uint8Array>("reused", { ...options, serializer: "bytes" });
+    await Promise.all([raw.set("e", scratch.fill(5)), raw.set("f", scratch.fill(6))]);
+    expect([...(await cache.getMany([..."abcdef"])).values()]).toEqual([1, 2, 3, 4, 5, 6]);
+    expect([await cache.compareAndSet("a", 7, 1), await cache.compareAndSet("a", 1, 7)]).toEqual([
+      false,
+      true,
+    ]);
+  },
+);

@@ -10,8 +10,10 @@ import { described, requireOptions } from "../../config/options.ts";
 import { compressionOf, Type, typeOf } from "../../storage/extension.ts";
 import { type Span, spanOf } from "../../storage/span.ts";
 import {
+  bytesSerializer,
   decodeError,
   decoderOf,
+  isBuiltIn,
   type Serializer,
   type SerializerName,
   serializerOf,
@@ -55,6 +57,8 @@ export class Codec<V> {
   readonly compressAboveBytes: number | undefined;
   readonly serializer: Serializer<V>;
   readonly #flags: number;
+  /** Larger results of the serializer are copied, because their owner may reuse them before they are sent. */
+  readonly #copyAboveBytes: number;
 
   /** Throws OPTION_INVALID. */
   constructor(options: CodecOptions<V>) {
@@ -64,6 +68,7 @@ export class Codec<V> {
     this.#decode = decoderOf(this.serializer);
     this.#flags = (this.serializer as Serializer<unknown>) === structuredSerializer ? structured : 0;
     if (compress !== undefined) this.compressAboveBytes = aboveBytesOf(compress);
+    this.#copyAboveBytes = copyAboveBytesOf(this.serializer, this.compressAboveBytes);
   }
 
   /** Throws VALUE_TOO_LARGE, and what the serializer throws. */
@@ -76,7 +81,10 @@ export class Codec<V> {
       );
     }
     const bytes = Buffer.isBuffer(given) ? given : Buffer.from(given.buffer, given.byteOffset, given.length);
-    if (bytes.length <= valueSizeBytesMax) return { bytes, flags: this.#flags, plainBytes: 0 };
+    if (bytes.length <= valueSizeBytesMax) {
+      const own = bytes.length > this.#copyAboveBytes ? Buffer.from(bytes) : bytes;
+      return { bytes: own, flags: this.#flags, plainBytes: 0 };
+    }
     throw new RingcacheError(
       "VALUE_TOO_LARGE",
       `a value must be at most ${valueSizeBytesMax} bytes, not ${bytes.length}`,
@@ -116,6 +124,13 @@ export class Codec<V> {
     const maxOutputLength = Math.min(Math.max(plainBytes, 1), valueSizeBytesMax);
     return await inflate(value, { maxOutputLength });
   }
+}
+
+function copyAboveBytesOf(serializer: object, compressAboveBytes = Number.POSITIVE_INFINITY): number {
+  // Compression reads the caller's bytes after the call has returned.
+  if (serializer === bytesSerializer) return compressAboveBytes;
+  // A custom serializer may write every value into the same buffer.
+  return isBuiltIn(serializer) ? Number.POSITIVE_INFINITY : 0;
 }
 
 function aboveBytesOf(compress: CompressOptions): number {

@@ -95,6 +95,10 @@ const named = {
   string: stringSerializer,
 } satisfies Record<SerializerName, unknown>;
 
+export function isBuiltIn(serializer: object): boolean {
+  return Object.values<object>(named).includes(serializer);
+}
+
 /** Throws OPTION_INVALID. */
 export function serializerOf<V>(given: Serializer<V> | SerializerName): Serializer<V> {
   if (typeof given === "string") {
