@@ -161,3 +161,17 @@ test.each([{}, { compress: { aboveBytes: 0 } }])(
     ]);
   },
 );
+
+test.each<[string, (cache: Cache) => Promise<unknown>]>([
+  ["expire", (cache) => cache.expire("k")],
+  ["delete", (cache) => cache.delete("k")],
+  ["pull", (cache) => cache.pull("k")],
+  ["an expired tag", (cache) => cache.invalidateTag("missing", { mode: "expire" })],
+])("%s ends a cached miss", async (name, end) => {
+  const defaults = { negativeTtl: "1h", stale: "1h", tags: ["missing"] } as const;
+  const cache = client.namespace(`miss and ${name}`, { defaults });
+  await cache.getOrSet("k", () => undefined);
+  expect(await cache.getOrSet("k", () => "early")).toBeUndefined();
+  expect(await end(cache)).toBeFalsy();
+  expect(await cache.getOrSet("k", () => "created")).toBe("created");
+});

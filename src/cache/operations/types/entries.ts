@@ -296,7 +296,11 @@ export function copyOfFound(found: Found): Found {
 export const outdate: Execute = (space, { keys }) => {
   const entry = space.peek(keys[0]!);
   space.flights.removed(nameOf(keys[0]!));
-  if (entry === undefined) return 0;
-  space.outdate(keys[0]!);
-  return 1;
+  if (entry !== undefined) {
+    space.outdate(keys[0]!);
+    return 1;
+  }
+  // A cached miss is invisible to `peek`, but would keep answering loads.
+  if (((space.peekAny(keys[0]!)?.flags ?? 0) & Flag.nothing) !== 0) space.remove(keys[0]!);
+  return 0;
 };
