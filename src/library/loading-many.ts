@@ -91,12 +91,20 @@ class Gathering<V> {
 }
 
 function valuesOf<V>(made: Iterable<readonly [string, V | undefined]>): ReadonlyMap<string, V | undefined> {
-  if (made instanceof Map) return made;
+  let values: ReadonlyMap<string, V | undefined>;
   try {
-    return new Map(made);
+    values = made instanceof Map ? made : new Map(made);
   } catch {
     throw new TypeError(`it must return a Map, or pairs of keys and values, not ${described(made)}`);
   }
+  // Numeric ids, or rows in place of pairs, match no key: every value would count as missing.
+  if (values.size > 0 && ![...values.keys()].some((key) => typeof key === "string")) {
+    const [key] = values.keys();
+    throw new TypeError(
+      `it must return pairs of keys and values with string keys, not the key ${described(key)}`,
+    );
+  }
+  return values;
 }
 
 /** Reads the stored values in one batch. It gives up on a slow batch: single loads find them too, and can fall back key by key. */

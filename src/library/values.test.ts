@@ -175,3 +175,16 @@ test.each<[string, (cache: Cache) => Promise<unknown>]>([
   expect(await end(cache)).toBeFalsy();
   expect(await cache.getOrSet("k", () => "created")).toBe("created");
 });
+
+test.each([
+  ["numeric keys", new Map([[1, "Alice"]])],
+  ["rows", [{ id: "1", name: "Alice" }]],
+])("a batch factory that returns %s fails instead of caching misses", async (name, rows) => {
+  const cache = client.namespace(name, { defaults: { negativeTtl: "1h" } });
+  const { errors } = await cache.getOrSetMany(["1"], () => rows as never);
+  expect(errors.get("1")).toMatchObject({
+    code: "FACTORY_FAILED",
+    message: expect.stringContaining("string keys"),
+  });
+  expect(await cache.getOrSet("1", () => "Alice")).toBe("Alice");
+});
