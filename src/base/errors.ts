@@ -54,7 +54,8 @@ export const errorTable = {
   },
   HEADER_INVALID: {
     status: 400,
-    meaning: "`If-Match` or `If-None-Match` is malformed, or a write has `Content-Range`.",
+    meaning:
+      "`If-Match` or `If-None-Match` is malformed, or a write has `Content-Range` or a compressing `Transfer-Encoding`.",
   },
   ENCODING_INVALID: { status: 400, meaning: "The request body doesn't match its `Content-Encoding`." },
   ENCODING_UNSUPPORTED: { status: 415, meaning: "The `Content-Encoding` is neither gzip nor deflate." },

@@ -9,7 +9,7 @@ import { systemRuntime } from "../../src/base/runtime.ts";
 import { type CommandLine, parse } from "../../src/cli/args/parse.ts";
 import { urlOrDev } from "../../src/cli/client/find-dev.ts";
 import { Program } from "../support/node-process.ts";
-import { RawClient } from "../support/raw-http.ts";
+import { RawClient, rawRequest } from "../support/raw-http.ts";
 
 const programs: Program[] = [];
 let urls: string[];
@@ -69,6 +69,16 @@ test.each([
     expect((await stored("k")) !== "new").toBe(status === 200 && method !== "GET");
   },
 );
+
+test.each([
+  ["gzip, chunked", 400, "old"],
+  ["Chunked", 200, "new"],
+])("Transfer-Encoding: %s gets %i", async (coding, status, value) => {
+  await put("coded", "old");
+  const request = `PUT /entries/coded HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: ${coding}\r\n\r\n3\r\nnew\r\n0\r\n\r\n`;
+  const answer = await rawRequest(Number(new URL(urls[0]!).port), request);
+  expect([answer.status, await stored("coded")]).toEqual([status, value]);
+});
 
 test("If-Match on a missing entry is 412 for writes and 404 for reads", async () => {
   const headers = { "If-Match": "*" };

@@ -7,7 +7,7 @@ import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { keySizeBytesMax, valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
 import { type BufferBudget, unreportedBytesMax } from "../../net/buffer-budget.ts";
-import { codingOf } from "./content-coding.ts";
+import { codingOf, hasTransferCoding } from "./content-coding.ts";
 import { connectionOf } from "./http-connection.ts";
 import { valueTooLarge } from "./request.ts";
 
@@ -41,6 +41,12 @@ export class BodyReader {
   refusalByHeaders(req: IncomingMessage): RingcacheError | undefined {
     if (req.headers["content-range"] !== undefined) {
       return new RingcacheError("HEADER_INVALID", "Content-Range is not supported: send the whole value.");
+    }
+    if (hasTransferCoding(req)) {
+      return new RingcacheError(
+        "HEADER_INVALID",
+        "Transfer-Encoding must be chunked: use Content-Encoding to compress.",
+      );
     }
     if (codingOf(req) === "unsupported") {
       return new RingcacheError("ENCODING_UNSUPPORTED", "Content-Encoding must be gzip or deflate.");

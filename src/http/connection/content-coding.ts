@@ -8,3 +8,9 @@ export function codingOf({ headers }: IncomingMessage): "zlib" | "unsupported" |
   if (coding === "" || /^(identity|utf-?8)$/.test(coding)) return undefined;
   return /^(gzip|x-gzip|deflate)$/.test(coding) ? "zlib" : "unsupported";
 }
+
+/** Node accepts `Transfer-Encoding: gzip, chunked`, but removes only the final chunking. */
+export function hasTransferCoding({ headers }: IncomingMessage): boolean {
+  const codings = headers["transfer-encoding"]?.split(",").slice(0, -1);
+  return codings?.some((coding) => !/^\s*(identity|chunked)?\s*$/i.test(coding)) === true;
+}
