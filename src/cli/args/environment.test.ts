@@ -3,6 +3,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, expect, test } from "vitest";
 import { withFiles } from "./environment.ts";
+import { inputWarnings } from "./input-warnings.ts";
 import { type Environment, parse } from "./parse.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "ringcache-environment-"));
@@ -43,4 +44,13 @@ test("what a file holds isn't shown if it is no good", () => {
   }
   expect(message).toContain("RINGCACHE_NATS must be a NATS address");
   expect(message).not.toContain("hunter2");
+});
+
+test("a byte order mark from an environment file is not part of a variable's name", () => {
+  expect(valuesOf({ "\uFEFFRINGCACHE_REDIS_PASSWORD": "pw" })["redis-password"]).toBe("pw");
+  expect(valuesOf({ "\uFEFFRINGCACHE_USERS_FILE": secret }).users).toBe(secret);
+  expect(valuesOf({ "\uFEFFRINGCACHE_NODE": "file", RINGCACHE_NODE: "real" }).node).toBe("real");
+  expect(inputWarnings(valuesOf({}), { "\uFEFFRINGCACHE_MAXMEMORY": "1gb" })).toEqual([
+    "RINGCACHE_MAXMEMORY is unknown and ignored; did you mean RINGCACHE_MAX_MEMORY?",
+  ]);
 });

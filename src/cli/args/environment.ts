@@ -10,8 +10,18 @@ import { cleanVariable } from "./variable.ts";
 
 const sizeMax = 64 * 1024;
 
+/** `node --env-file` makes a byte order mark part of the first variable's name. As there, the real environment wins. */
+export function withoutBom(env: Environment): Environment {
+  const all = { ...env };
+  for (const name of Object.keys(env)) {
+    if (name.startsWith("\uFEFF")) all[name.slice(1)] ??= env[name];
+  }
+  return all;
+}
+
 /** A file is read when its variable is asked for: one that the command doesn't take needn't be there. That throws a {@link CommandError}. */
-export function withFiles(env: Environment): Environment {
+export function withFiles(given: Environment): Environment {
+  const env = withoutBom(given);
   const all = { ...env };
   for (const name of optionNames) {
     const { env: variable, kind }: Option<unknown> = options[name];
