@@ -177,6 +177,14 @@ test("field TTLs survive a round trip with Valkey, and a target without them ski
   expect(await old.dbsize()).toBe(13);
 });
 
+test("TTLs beyond ringcache's latest expiry time are clamped, and pass --verify", async () => {
+  await Promise.all([redis.set("string", "1"), redis.sadd("set", "1"), redis.rpush("list", ...range(1_500))]);
+  await redis.expire("string", Number.MAX_SAFE_INTEGER);
+  for (const key of ["set", "list"]) await redis.pexpireat(key, "9223372036854775807");
+  expect(await migrate("import", urlOf(redis), "--verify")).toMatchObject({ ...success, verified: 3 });
+  for (const key of ["string", "set", "list"]) expect(await ring.pexpiretime(key)).toBe(8.64e15);
+});
+
 test("the summary names what is skipped, and --dry-run predicts it without writing", async () => {
   await redis.xadd(binary, "*", "a", "1");
   await redis.setrange("huge", 16 * mib, "x");

@@ -1,5 +1,6 @@
 /** Reads keys in pieces of bounded size, with read-only commands. */
 import type { Runtime } from "../../base/runtime.ts";
+import { expiresAtMsMax } from "../../cache/keyspace/limits.ts";
 import { ignoreRefusal, isRefusal } from "./connection.ts";
 import type { Deployment } from "./deployment.ts";
 
@@ -55,9 +56,12 @@ const pageBytes = 512 * 1024;
 const pageMembersMax = 1_000;
 /** Assumed where MEMORY USAGE is denied. */
 const memberBytes = 4_096;
+/** ringcache clamps expiry times, so all TTLs of 250,000 years or more share one deadline and compare as equal. */
+const distantTtlMs = 250_000 * 365 * 86_400_000;
 
 /** From a reply of PTTL or HPTTL. */
 function deadlineOf(ttlMs: number, nowMs: number): Deadline {
+  if (ttlMs >= distantTtlMs) return expiresAtMsMax;
   if (ttlMs >= 0) return nowMs + ttlMs;
   return ttlMs === -1 ? Infinity : -Infinity;
 }
