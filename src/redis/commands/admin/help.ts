@@ -86,7 +86,7 @@ export const helpCommands = defineCommands("server", {
     handle: help,
   },
   latency: {
-    summary: "Subcommands for monitoring tools; latencies are in /metrics",
+    summary: "Subcommands that report latency spikes",
     since: "2.8.13",
     arity: -2,
     categories: "slow",
@@ -176,7 +176,7 @@ export const helpCommands = defineCommands("server", {
     handle: help,
   },
   slowlog: {
-    summary: "Subcommands for monitoring tools; slow commands are not recorded",
+    summary: "Subcommands for this node's slow log",
     since: "2.2.12",
     arity: -2,
     categories: "slow",
