@@ -3,7 +3,9 @@ import { askRedis, startMemoryNode } from "../../../tests/support/redis-node.ts"
 import { systemRuntime as runtime } from "../../base/runtime.ts";
 import { type Log, silentLog } from "../../telemetry/log.ts";
 import { ProcessExposition } from "../../telemetry/metrics/process.ts";
+import { limitError } from "../lua/engine.ts";
 import { startRedis } from "../server/server.ts";
+import { Refusals } from "./refusals.ts";
 
 test("every refusal is counted, and each kind is logged once without the client's text", async () => {
   const logged: object[] = [];
@@ -50,4 +52,14 @@ test("every refusal is counted, and each kind is logged once without the client'
     doors: [server],
   });
   expect(await metrics.text()).toContain('ringcache_redis_refusals_total{kind="command"} 6');
+});
+
+test("the log names the limit that a script exceeded, but no text of the script's own", () => {
+  const logged: object[] = [];
+  const refusals = new Refusals({ ...silentLog, warn: (fields) => void logged.push(fields) });
+  const limits = ["step", "time", "command", "memory", "stack", "size", "reply size"];
+  for (const limit of [...limits, "step", "swordfish"]) refusals.note(limitError(limit), "eval");
+  const reasons = [...limits.map((limit) => `the script exceeded its ${limit} limit`), "the script"];
+  expect(logged).toMatchObject(reasons.map((reason) => ({ kind: "script", reason })));
+  expect(refusals.counts.script).toBe(9);
 });
