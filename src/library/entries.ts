@@ -225,6 +225,7 @@ export async function increment(
   const sumOf = (results: Result): number => {
     const sum = parts.length === 1 ? results : (results as readonly Result[])[at]!;
     if (isFailure(sum)) throw isWrongType(sum) ? wrongTypeError() : notAnInteger(key);
+    if (typeof sum === "bigint" && BigInt(Number(sum)) !== sum) throw inexactSum(key, sum);
     return Number(sum);
   };
   for (let round = 1; round <= updatesMax; round++) {
@@ -260,4 +261,10 @@ async function rewriteAsCounter(scope: Scope<unknown>, name: string, call?: Call
 
 function notAnInteger(key: string): RingcacheError {
   return new RingcacheError("FIELD_INVALID", `the value of ${described(key)} isn't a whole number`);
+}
+
+/** Counters have 64 bits, as in Redis. The outcome is `unknown` so that callers don't retry. */
+function inexactSum(key: string, sum: bigint): RingcacheError {
+  const message = `${described(key)} was incremented to ${sum}, which a number can't represent exactly`;
+  return new RingcacheError("FIELD_INVALID", message, { outcome: "unknown" });
 }

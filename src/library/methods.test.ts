@@ -149,6 +149,19 @@ test("an entry that is updated goes on living as it is used, and is kept as a st
   await sessions.close();
 });
 
+test.each([1, -1])("a sum beyond 2^53 is never returned rounded (sign %i)", async (sign) => {
+  for (const [i, cache] of caches.entries()) {
+    const key = `huge:${sign}:${i}`;
+    await cache.set(key, sign * Number.MAX_SAFE_INTEGER);
+    await expect(cache.increment(key, sign * 2)).rejects.toMatchObject({
+      code: "FIELD_INVALID",
+      outcome: "unknown",
+      message: expect.stringContaining("9007199254740993"),
+    });
+    expect(await cache.increment(key, sign * -2)).toBe(sign * Number.MAX_SAFE_INTEGER);
+  }
+});
+
 test("increments count, and a ttl holds from the first on", async () => {
   const sums = await Promise.all(caches.map((cache) => cache.increment("hits", 2, { ttl: "1h" })));
   expect(sums.sort()).toEqual([2, 4, 6]);
