@@ -31,6 +31,11 @@ redis.pcall("set", KEYS[1], 1, "nope")
 {redis.call("incrby", KEYS[1], "9007199254740993"), redis.call("incr", "other"), redis.call("dbsize")}
 {redis.call("set", "", 1), redis.call("keys", "*"), redis.call("select", 3), redis.call("get", "")}
 {redis.call("incr", KEYS[1]), pcall(redis.call, "lpop", KEYS[1])}
+{redis.call("incr", "other"), select("#", pcall(redis.call, "lpop", "other")), pcall(redis.pcall, "lpop", "other")}
+{select("#", pcall(redis.call, "get", "missing")), pcall(redis.call, "set", "other", 1)}
+{select(2, pcall(redis.call)), select(2, pcall(redis.call, "get", {})), pcall(redis.call, "nope")}
+{pcall(function() return pcall(redis.call, "incr", "other") end)}
+{coroutine.wrap(function() return pcall(redis.call, "incr", "other") end)()}
 {xpcall(function() return redis.call("incr", "other") end, function() return redis.call("incr", KEYS[1]) end)}
 {("abc"):gsub(".", function(c) return redis.call("append", KEYS[2], c) end)}
 {coroutine.resume(coroutine.create(function() coroutine.yield(redis.call("incr", KEYS[1])) end))}

@@ -20,12 +20,12 @@ export function errorReply(text: string): Buffer {
 }
 
 /** The whole stack as a command, or an error's text. */
-export function commandArguments(lua: Lua): Buffer[] | string {
-  const count = lua.top;
-  if (count === 0) return "ERR Please specify at least one argument for this redis lib call";
-  lua.charge(count * Cost.value);
+export function commandArguments(lua: Lua, first: number): Buffer[] | string {
+  const last = lua.top;
+  if (last < first) return "ERR Please specify at least one argument for this redis lib call";
+  lua.charge((last - first + 1) * Cost.value);
   const args: Buffer[] = [];
-  for (let i = 1; i <= count; i++) {
+  for (let i = first; i <= last; i++) {
     const type = lua.type(i);
     if (type === LuaType.string) args.push(lua.bytes(i));
     else if (type === LuaType.number) args.push(Buffer.from(numberText(lua.number(i)), "latin1"));

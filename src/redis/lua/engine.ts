@@ -2,9 +2,9 @@
 import { scriptLimitPrefix } from "../../cache/keyspace/result.ts";
 import type { Span } from "../../storage/span.ts";
 import type { ReplyWriter } from "../resp/writer.ts";
-import { isErrorReply } from "./conversions.ts";
 import { stepsMax } from "./instance.ts";
 import { Interpreter } from "./interpreter.ts";
+import { isRaised } from "./redis-library.ts";
 import type { Run } from "./run.ts";
 
 /** WebAssembly memory never shrinks, and one script's garbage must not count against the next. */
@@ -33,7 +33,7 @@ export class Engine {
 
   /** Lua 5.1 can neither yield everywhere nor resume with an error. */
   canResume(run: Run, reply: Buffer): boolean {
-    return this.#interpreter?.holds(run) === true && !(run.raises && isErrorReply(reply));
+    return this.#interpreter?.holds(run) === true && !isRaised(run.style!, reply);
   }
 
   /** As {@link start}, with the reply to the pending call. */

@@ -5,12 +5,12 @@ import { bitLibrary } from "./bit.ts";
 import { LuaType, Status } from "./c-api.ts";
 import { cjsonLibrary } from "./cjson.ts";
 import { cmsgpackLibrary } from "./cmsgpack.ts";
-import { errorReply, pushReply, stringField, writeValue } from "./conversions.ts";
+import { errorReply, stringField, writeValue } from "./conversions.ts";
 import { widenIntegers } from "./integers.ts";
 import { JsonSettings } from "./json-settings.ts";
 import { Lua } from "./lua.ts";
 import { randomLibrary } from "./random.ts";
-import { type Current, hideSuspension, redisLibrary } from "./redis-library.ts";
+import { type Current, hideSuspension, pushResults, redisLibrary } from "./redis-library.ts";
 import type { Run, Thread } from "./run.ts";
 import { freezeGlobals, openStandardLibraries } from "./sandbox.ts";
 import { structLibrary } from "./struct.ts";
@@ -33,8 +33,8 @@ export class Interpreter {
     const current = (): Current => this.#current!;
     openStandardLibraries(lua);
     widenIntegers(lua);
-    hideSuspension(lua, current);
     lua.define("redis", redisLibrary(lua, current));
+    hideSuspension(lua, current);
     lua.define(
       "math",
       randomLibrary(lua, () => current().run),
@@ -106,8 +106,7 @@ export class Interpreter {
       lua.release(reference);
     }
     lua.pop();
-    pushReply(lua, reply);
-    this.#continue(run, thread, 1, out);
+    this.#continue(run, thread, pushResults(lua, run.style!, reply), out);
   }
 
   abandon(run: Run): void {

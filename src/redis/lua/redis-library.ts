@@ -1,7 +1,7 @@
 /** The `redis` library, and the changes to `pcall` and coroutines that suspending a script needs. */
 import { createHash } from "node:crypto";
 import { redisVersion } from "../registry/version.ts";
-import { LuaType } from "./c-api.ts";
+import { globalsIndex, LuaType } from "./c-api.ts";
 import {
   commandArguments,
   errorReply,
@@ -12,7 +12,7 @@ import {
 } from "./conversions.ts";
 import { Cost } from "./instance.ts";
 import type { HostFunction, Library, Lua } from "./lua.ts";
-import type { Run } from "./run.ts";
+import type { CallStyle, Run } from "./run.ts";
 
 const commandSteps = 600;
 const hashSteps = 500;
@@ -32,6 +32,11 @@ const constants = {
   REDIS_VERSION_NUM: redisVersion.split(".").reduce((number, part) => 256 * number + Number(part), 0),
 };
 
+const styles = {
+  call: { raises: true, isProtected: false },
+  pcall: { raises: false, isProtected: false },
+} as const satisfies Record<string, CallStyle>;
+
 /** The running script. */
 export interface Current {
   readonly run: Run;
@@ -40,13 +45,12 @@ export interface Current {
 }
 
 export function redisLibrary(lua: Lua, current: () => Current): Library {
-  const execute = ({ host, protocol }: Run, args: Buffer[]) => host.call(args, protocol);
   const hasOneString = (): boolean => lua.top === 1 && lua.type(1) === LuaType.string;
   return {
     ...constants,
-    call: () => request(lua, current(), execute, true),
-    pcall: () => request(lua, current(), execute, false),
-    acl_check_cmd: () => request(lua, current(), ({ host }, args) => host.isPermitted(args), true),
+    call: () => request(lua, current(), execute, styles.call),
+    pcall: () => request(lua, current(), execute, styles.pcall),
+    acl_check_cmd: () => request(lua, current(), ({ host }, args) => host.isPermitted(args), styles.call),
     status_reply: () =>
       hasOneString() ? pushTagged(lua, "ok", lua.string(1)) : pushTagged(lua, "err", wrongArguments),
     error_reply() {
@@ -84,25 +88,65 @@ export function redisLibrary(lua: Lua, current: () => Current): Library {
   };
 }
 
+function execute({ host, protocol }: Run, args: Buffer[]): Buffer | undefined {
+  return host.call(args, protocol);
+}
+
 function request(
   lua: Lua,
   { run, state }: Current,
   send: (run: Run, args: Buffer[]) => Buffer | undefined,
-  raises: boolean,
+  style: CallStyle,
 ): number {
   if (run.isSuspended) raise(lua, "suspended");
   lua.charge(commandSteps);
-  const args = commandArguments(lua);
+  const args = commandArguments(lua, style.isProtected ? 2 : 1);
   const reply = typeof args === "string" ? errorReply(args) : send(run, args);
   if (reply === undefined) {
     run.isSuspended = true;
-    run.raises = raises;
+    run.style = style;
     // Inside `pcall` or a callback, yielding raises an error too.
     return lua.state === state ? lua.api.lua_yield(state, 0) : raise(lua, "suspended");
   }
   lua.top = 0;
+  const results = pushResults(lua, style, reply);
+  return isRaised(style, reply) ? lua.raise() : results;
+}
+
+/** Whether the reply becomes an error that unwinds the caller. */
+export function isRaised({ raises, isProtected }: CallStyle, reply: Buffer): boolean {
+  return raises && !isProtected && isErrorReply(reply);
+}
+
+/** Pushes what the call returns, and returns the number of values. */
+export function pushResults(lua: Lua, { raises, isProtected }: CallStyle, reply: Buffer): number {
+  const isCaught = isProtected && raises && isErrorReply(reply);
+  if (isProtected) lua.push(!isCaught);
   pushReply(lua, reply);
-  return raises && isErrorReply(reply) ? lua.raise() : 1;
+  if (isCaught) unwrapError(lua);
+  return isProtected ? 2 : 1;
+}
+
+/** Redis's `pcall` returns the text of an error table. */
+function unwrapError(lua: Lua): void {
+  const text = lua.type(-1) === LuaType.table ? stringField(lua, "err") : undefined;
+  if (text === undefined) return;
+  lua.pop();
+  lua.push(text);
+}
+
+/** By the address of `redis.call` and `redis.pcall`. */
+function protectedStyles(lua: Lua): ReadonlyMap<number, CallStyle> {
+  const byAddress = new Map<number, CallStyle>();
+  lua.pushCopy(globalsIndex);
+  lua.getField("redis");
+  for (const [name, style] of Object.entries(styles)) {
+    lua.getField(name);
+    byAddress.set(lua.api.lua_topointer(lua.state, -1), { ...style, isProtected: true });
+    lua.pop();
+  }
+  lua.pop(2);
+  return byAddress;
 }
 
 function log(lua: Lua, { host }: Run): number {
@@ -120,7 +164,7 @@ function raise(lua: Lua, message: string): never {
   lua.raise();
 }
 
-/** Hides from a script that it runs as a coroutine and can be unwound. */
+/** Hides from a script that it runs as a coroutine and can be unwound. Call it once `redis` is defined. */
 export function hideSuspension(lua: Lua, current: () => Current): void {
   const propagate = (original: HostFunction): number => {
     const results = original();
@@ -128,14 +172,13 @@ export function hideSuspension(lua: Lua, current: () => Current): void {
   };
   lua.wrap("_G", "xpcall", propagate);
   lua.wrap("coroutine", "resume", propagate);
+  const commandStyles = protectedStyles(lua);
   lua.wrap("_G", "pcall", (original) => {
+    // `pcall(redis.call, …)` skips the real `pcall`, across which the script could only be replayed, not resumed.
+    const style = commandStyles.get(lua.api.lua_topointer(lua.state, 1));
+    if (style !== undefined) return request(lua, current(), execute, style);
     const results = propagate(original);
-    // Redis's `pcall` returns the text of an error table.
-    const text = !lua.boolean(1) && lua.type(-1) === LuaType.table ? stringField(lua, "err") : undefined;
-    if (text !== undefined) {
-      lua.pop();
-      lua.push(text);
-    }
+    if (!lua.boolean(1)) unwrapError(lua);
     return results;
   });
   lua.wrap("coroutine", "running", (original) =>

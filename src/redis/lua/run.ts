@@ -26,6 +26,14 @@ export interface Thread {
   readonly reference: number;
 }
 
+/** How a script asked for a command, which decides how it gets the reply. */
+export interface CallStyle {
+  /** An error reply is a Lua error, as for `redis.call`. */
+  readonly raises: boolean;
+  /** The function is the first argument of Lua's `pcall`, which returns a status first and catches the error. */
+  readonly isProtected: boolean;
+}
+
 export class Run {
   readonly invocation: Invocation;
   readonly host: ScriptHost;
@@ -34,8 +42,8 @@ export class Run {
   json: JsonSettings | undefined;
   /** The host had no reply. If the thread couldn't yield, an error unwinds it, which the script must not catch. */
   isSuspended = false;
-  /** The pending call raises error replies. */
-  raises = false;
+  /** Of the pending call. */
+  style: CallStyle | undefined;
   /** Set while it can be resumed. `tables` are references to KEYS and ARGV. */
   yielded: { readonly interpreter: symbol; readonly thread: Thread; readonly tables: number[] } | undefined;
   /** Used by the last start or resumption. */

@@ -103,8 +103,18 @@ describe.each([
 
   test("a script may call thousands of commands, and hundreds inside pcall", async () => {
     await redis.eval(`for i = 1, 3000 do redis.call("incr", KEYS[1]) end`, 2, ...keys);
-    await redis.eval(`for i = 1, 200 do pcall(redis.call, "incr", KEYS[2]) end`, 2, ...keys);
+    await redis.eval(`for i = 1, 200 do pcall(function() redis.call("incr", KEYS[2]) end) end`, 2, ...keys);
     expect(await redis.mget(keys)).toEqual(["3000", "200"]);
+  });
+
+  test("pcall(redis.call, ...) is not limited by replays, even if the commands fail", async () => {
+    const script = `local failed = 0
+      for i = 1, 1200 do
+        if not pcall(redis.call, i % 2 == 0 and "lpop" or "incr", KEYS[2]) then failed = failed + 1 end
+      end
+      return failed`;
+    expect(await redis.eval(script, 2, ...keys)).toBe(600);
+    expect(await redis.get(keys[1]!)).toBe("600");
   });
 
   test("large values and commands pass through a script", async () => {
