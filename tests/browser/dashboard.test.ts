@@ -177,10 +177,11 @@ test("shows how much the applications' caches find, by namespace, and which keys
   const cache = await createCache({ nats: nats.url, platform, node: "web-1" });
   const users = cache.namespace<string>("users");
   await users.set("1", "Alice");
-  for (const key of ["1", "1", "1", "nobody"]) await users.getOrSet(key, ({ skip }) => skip("Bob"));
+  // Enough reads that neither rounded rates nor a sample taken between them change the ratio.
+  for (let i = 0; i < 400; i++) await users.getOrSet(i % 4 === 0 ? "nobody" : "1", ({ skip }) => skip("Bob"));
   const other = await openPage(browser, `http://127.0.0.1:${door.httpPort}/`);
   const row = other.page.locator("#namespaces tbody tr", { hasText: "users" });
-  expect(await row.locator('[data-name="Hit ratio"]').textContent()).toBe("75 %");
+  await expect.poll(() => row.locator('[data-name="Hit ratio"]').textContent()).toBe("75 %");
   for (let i = 0; i < 5_000; i++) await users.get("1");
   const hottest = other.page.locator("#hot-keys tbody tr", { hasText: "users:1" });
   await hottest.waitFor();
