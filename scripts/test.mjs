@@ -75,7 +75,7 @@ async function fullTier() {
   // Simulations run on a virtual clock, so they can use the CPU time that real clusters leave idle.
   const simulations = runProjects(["simulation"], { workers: 1, background: true });
   return [
-    ...(await runProjects(["system", "optional"], { workers: 4 })),
+    ...(await runProjects(["system", "optional"], { workers: 3 })),
     ...(await runProjects(["scenarios"], { workers: 3 })),
     ...(await runProjects(["edges"], { workers: 2 })),
     ...(await simulations),

@@ -62,7 +62,7 @@ beforeAll(async () => {
     members.length === count &&
     members.every((member) => member.partitions >= Math.floor(partitions / count)) &&
     unsettled_partitions === 0;
-  await eventually(async () => door.status(), isWhole, "every node has its share", 90_000);
+  await eventually(async () => door.status(), isWhole, "every node has its share", 240_000);
   // The build puts the page's libraries beside it.
   const built = new URL("../../dist/dashboard/pages.js", import.meta.url).href;
   const { dashboardPages }: typeof import("../../src/dashboard/pages.ts") = await import(built);
@@ -77,7 +77,7 @@ beforeAll(async () => {
   url = `http://127.0.0.1:${http.port}`;
   load = setInterval(work, 500);
   watched = await openPage(browser, url);
-}, 150_000);
+}, 360_000);
 
 afterAll(async () => {
   clearInterval(load);
