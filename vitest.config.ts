@@ -10,6 +10,8 @@ const withOptionalPrograms = [
   "src/{cli/main,cli/run,http/entries,peers/tls,tls/certificates}.test.ts",
   "tests/integration/walkthrough.test.ts",
 ];
+/** Run one at a time: frameworks keep their default timeouts of about a second, and fifty nodes need a whole core. */
+const exclusive = ["tests/redis/frameworks.test.ts", "tests/browser/many-nodes.test.ts"];
 const withNodeOnly = [
   "tests/*.test.ts",
   "tests/{compatibility,fuzz,simulation,storage}/*.test.ts",
@@ -51,8 +53,12 @@ export default defineConfig({
       project("unit", ["src/**/*.test.ts"], { exclude: withOptionalPrograms, isolate: false }),
       project("standalone", withNodeOnly, { exclude: longSimulations, env: { TEST_SAMPLE: "1" } }),
       project("optional", withOptionalPrograms),
-      project("simulation", [...sampled, ...longSimulations], { isolate: false, testTimeout: 1_200_000 }),
-      project("system", ["tests/**/*.test.ts"], { exclude: [...withNodeOnly, ...withOptionalPrograms] }),
+      // At the lowest priority, a test may get almost no CPU time until the other projects have finished.
+      project("simulation", [...sampled, ...longSimulations], { isolate: false, testTimeout: 3_600_000 }),
+      project("system", ["tests/**/*.test.ts"], {
+        exclude: [...withNodeOnly, ...withOptionalPrograms, ...exclusive],
+      }),
+      project("exclusive", exclusive),
       project("scenarios", ["tests/chaos/*.chaos.ts", "tests/upgrade/*.upgrade.ts"]),
       project("edges", ["tests/edges/*.edges.ts"]),
     ],

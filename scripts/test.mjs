@@ -76,6 +76,7 @@ async function fullTier() {
   const simulations = runProjects(["simulation"], { workers: 1, background: true });
   return [
     ...(await runProjects(["system", "optional"], { workers: 3 })),
+    ...(await runProjects(["exclusive"], { workers: 1 })),
     ...(await runProjects(["scenarios"], { workers: 3 })),
     ...(await runProjects(["edges"], { workers: 2 })),
     ...(await simulations),
