@@ -42,7 +42,7 @@ export interface About {
   readonly links?: LinkProtection;
 }
 
-export const thisRelease: About = { release: "0.3.0", protocols: [2, 3], level: 3 };
+export const thisRelease: About = { release: "0.4.0", protocols: [2, 3], level: 4 };
 
 /** The releases before 0.2.0 say nothing of themselves. */
 export const firstReleases: About = { release: "0.1.0", protocols: [2, 2], level: 1 };

@@ -1,84 +1,91 @@
-/** The adapters of 0.2.0, built from its commit, share a cache with the current ones. */
+/** The adapters of each release, built from its commit, share a cache with the current ones. */
 import { join } from "node:path";
 import { finished } from "node:stream/promises";
 import Keyv from "keyv";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { KeyvRingcache } from "../../src/adapters/keyv.ts";
 import { type NextCaches, nextCaches } from "../../src/adapters/next.ts";
 import { UndiciRingcache } from "../../src/adapters/undici.ts";
 import driver from "../../src/adapters/unstorage.ts";
 import { createTestCache, type TestCache } from "../../src/testing.ts";
-import { folderOf } from "../upgrade/releases.ts";
+import { folderOf, releases } from "../upgrade/releases.ts";
 
-let cache: TestCache;
-let folder: string;
-beforeAll(async () => {
-  folder = folderOf("c123569");
-  cache = await createTestCache();
-});
-afterAll(() => cache.close());
+describe.each(releases.filter(({ level }) => level >= 2))("adapters of $version", ({ version, commit }) => {
+  /** 0.2.0 ignored a Keyv namespace without a key prefix, and the `base` of unstorage. */
+  const hasNamespaces = version !== "0.2.0";
+  let cache: TestCache;
+  let folder: string;
+  beforeAll(async () => {
+    folder = folderOf(commit);
+    cache = await createTestCache();
+  });
+  afterAll(() => cache.close());
 
-const released = (name: string) => import(join(folder, "dist", "adapters", `${name}.js`));
+  const released = (name: string) => import(join(folder, "dist", "adapters", `${name}.js`));
 
-test("Keyv reads what 0.2.0 stored", async () => {
-  const { KeyvRingcache: Old } = await released("keyv");
-  for (const options of [{}, { namespace: "users" }, { namespace: "" }]) {
-    await new Keyv(new Old(cache), options).set("1", options);
-    expect(await new Keyv(new KeyvRingcache(cache), options).get("1")).toEqual(options);
-  }
-  await new Keyv(new Old(cache), { namespace: "users", useKeyPrefix: false }).set("2", "unprefixed");
-  expect(await new Keyv(new KeyvRingcache(cache), { namespace: "" }).get("2")).toBe("unprefixed");
-});
-
-test("unstorage reads what 0.2.0 stored", async () => {
-  const { default: old } = await released("unstorage");
-  await old({ cache }).setItem("a:b", "1");
-  await old({ cache, base: "ignored" }).setItem("c", "2");
-  expect(await Promise.all(["a:b", "c"].map(driver({ cache }).getItem))).toEqual(["1", "2"]);
-});
-
-test("undici's store and that of 0.2.0 read each other's responses", async () => {
-  const stores: UndiciRingcache[] = [
-    new (await released("undici")).UndiciRingcache(cache),
-    new UndiciRingcache(cache),
-  ];
-  const times = { cachedAt: Date.now(), staleAt: Date.now(), deleteAt: Date.now() + 600_000 };
-  const headers = { accept: "text/plain" };
-  for (const [index, writer] of stores.entries()) {
-    for (const variant of [{}, { vary: headers }]) {
-      const request = {
-        origin: "http://127.0.0.1",
-        method: "GET",
-        path: `/${index}/${"vary" in variant}`,
-        headers,
-      };
-      const response = { statusCode: 200, statusMessage: "OK", headers: {}, ...times, ...variant };
-      await finished(writer.createWriteStream(request, response).end(request.path));
-      expect(String((await stores[1 - index]!.get(request))?.body)).toBe(request.path);
+  test("Keyv reads what the release stored", async () => {
+    const { KeyvRingcache: Old } = await released("keyv");
+    for (const options of [{}, { namespace: "users" }, { namespace: "" }]) {
+      await new Keyv(new Old(cache), options).set("1", options);
+      expect(await new Keyv(new KeyvRingcache(cache), options).get("1")).toEqual(options);
     }
-  }
-});
+    const unprefixed = { namespace: "users", useKeyPrefix: false };
+    await new Keyv(new Old(cache), unprefixed).set("2", "unprefixed");
+    const reader = new Keyv(new KeyvRingcache(cache), hasNamespaces ? unprefixed : { namespace: "" });
+    expect(await reader.get("2")).toBe("unprefixed");
+  });
 
-test("the Next.js handlers and those of 0.2.0 share entries and revalidations", async () => {
-  const versions: NextCaches[] = [(await released("next")).nextCaches({ cache }), nextCaches({ cache })];
-  for (const [index, writer] of versions.entries()) {
-    const reader = versions[1 - index]!;
-    for (const key of [`tag-${index}`, `_N_T_/${index}`]) {
-      const [tags, softTags] = key.startsWith("tag") ? [[key], []] : [[], [key]];
-      const read = async () => [
-        (await new reader.CacheHandler({}).get(key, { kind: "FETCH", softTags }))?.value,
-        await new Response((await reader.useCacheHandler.get(key, softTags))?.value).text(),
-      ];
-      expect(await read()).toEqual([undefined, ""]);
-      await new writer.CacheHandler({}).set(key, "data", { fetchCache: true, tags });
-      const entry = { tags, timestamp: Date.now(), stale: 600, revalidate: 600, expire: 600 };
-      await writer.useCacheHandler.set(
-        key,
-        Promise.resolve({ ...entry, value: new Blob(["result"]).stream() }),
-      );
-      expect(await read()).toEqual(["data", "result"]);
-      await writer.useCacheHandler.updateTags([key]);
-      expect(await read()).toEqual([undefined, ""]);
+  test("unstorage reads what the release stored", async () => {
+    const { default: old } = await released("unstorage");
+    await old({ cache }).setItem("a:b", "1");
+    await old({ cache, base: "base" }).setItem("c", "2");
+    expect(await driver({ cache }).getItem("a:b")).toBe("1");
+    expect(await driver(hasNamespaces ? { cache, base: "base" } : { cache }).getItem("c")).toBe("2");
+  });
+
+  test("undici's store and that of the release read each other's responses", async () => {
+    const stores: UndiciRingcache[] = [
+      new (await released("undici")).UndiciRingcache(cache),
+      new UndiciRingcache(cache),
+    ];
+    const times = { cachedAt: Date.now(), staleAt: Date.now(), deleteAt: Date.now() + 600_000 };
+    const headers = { accept: "text/plain" };
+    for (const [index, writer] of stores.entries()) {
+      for (const variant of [{}, { vary: headers }]) {
+        const request = {
+          origin: "http://127.0.0.1",
+          method: "GET",
+          path: `/${index}/${"vary" in variant}`,
+          headers,
+        };
+        const response = { statusCode: 200, statusMessage: "OK", headers: {}, ...times, ...variant };
+        await finished(writer.createWriteStream(request, response).end(request.path));
+        expect(String((await stores[1 - index]!.get(request))?.body)).toBe(request.path);
+      }
     }
-  }
+  });
+
+  test("the Next.js handlers and those of the release share entries and revalidations", async () => {
+    const versions: NextCaches[] = [(await released("next")).nextCaches({ cache }), nextCaches({ cache })];
+    for (const [index, writer] of versions.entries()) {
+      const reader = versions[1 - index]!;
+      for (const key of [`tag-${index}`, `_N_T_/${index}`]) {
+        const [tags, softTags] = key.startsWith("tag") ? [[key], []] : [[], [key]];
+        const read = async () => [
+          (await new reader.CacheHandler({}).get(key, { kind: "FETCH", softTags }))?.value,
+          await new Response((await reader.useCacheHandler.get(key, softTags))?.value).text(),
+        ];
+        expect(await read()).toEqual([undefined, ""]);
+        await new writer.CacheHandler({}).set(key, "data", { fetchCache: true, tags });
+        const entry = { tags, timestamp: Date.now(), stale: 600, revalidate: 600, expire: 600 };
+        await writer.useCacheHandler.set(
+          key,
+          Promise.resolve({ ...entry, value: new Blob(["result"]).stream() }),
+        );
+        expect(await read()).toEqual(["data", "result"]);
+        await writer.useCacheHandler.updateTags([key]);
+        expect(await read()).toEqual([undefined, ""]);
+      }
+    }
+  });
 });

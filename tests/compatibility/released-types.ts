@@ -1,4 +1,4 @@
-/** The types, options and members exported by 0.1.0 and 0.2.0. The type check fails when one disappears. Only add to this list. */
+/** The types, options and members exported by 0.1.0 to 0.3.0. The type check fails when one disappears. Only add to this list. */
 
 import type * as keyv from "../../src/adapters/keyv.ts";
 import type * as next from "../../src/adapters/next.ts";
@@ -451,4 +451,11 @@ export type Released = [
   >,
   Pick<main.CreateCacheOptions<unknown>, keyof ring.MemberOptions>,
   Pick<ring.JoinRingOptions, keyof ring.MemberOptions>,
+  Pick<main.Cache<unknown>, "pull">,
+  Pick<main.CacheNode, "transactions" | "slowLog" | "slowOperations" | "serveScripts" | "storageState">,
+  Pick<main.CreateCacheOptions<unknown>, "onError">,
+  Pick<main.CacheDataOptions, "atticMax" | "atticFull">,
+  Pick<main.LoadOptions, "forceFresh" | "onError">,
+  Pick<main.ErrorContext, "key" | "namespace" | "reason">,
+  main.ErrorHandler,
 ];

@@ -1,49 +1,52 @@
-/** Files written by 0.2.0 (c123569). `tests/upgrade/fixtures.upgrade.ts` records them. */
+/** Files written by each release that has persistence. `tests/upgrade/fixtures.upgrade.ts` records them. */
 import { cpSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { releases } from "../upgrade/releases.ts";
 import { checkout, connect, ringcache, startDev } from "./dev-cluster.ts";
 import { decompressData, expectEntries, password } from "./stored-files.ts";
 
-let files: string;
-beforeAll(() => {
-  files = mkdtempSync(join(tmpdir(), "ringcache-stored-"));
-  cpSync(new URL("fixtures/0.2.0", import.meta.url), files, { recursive: true });
-  decompressData(files);
-});
-afterAll(() => rmSync(files, { recursive: true, force: true }));
+describe.each(releases.filter(({ level }) => level >= 2))("files of $version", ({ version }) => {
+  let files: string;
+  beforeAll(() => {
+    files = mkdtempSync(join(tmpdir(), "ringcache-stored-"));
+    cpSync(new URL(`fixtures/${version}`, import.meta.url), files, { recursive: true });
+    decompressData(files);
+  });
+  afterAll(() => rmSync(files, { recursive: true, force: true }));
 
-test("a data folder of 0.2.0 opens with all entries", async () => {
-  await expectEntries(await startDev(checkout, ["--data", join(files, "data")]));
-});
+  test("a data folder opens with all entries", async () => {
+    await expectEntries(await startDev(checkout, ["--data", join(files, "data")]));
+  });
 
-test("a backup of 0.2.0 restores all entries", async () => {
-  const dev = await startDev(checkout, ["--partitions", "5"]);
-  await ringcache(checkout, ["restore", join(files, "backup"), "--url", dev.url]);
-  await expectEntries(dev);
-});
+  test("a backup restores all entries", async () => {
+    const dev = await startDev(checkout, ["--partitions", "5"]);
+    await ringcache(checkout, ["restore", join(files, "backup"), "--url", dev.url]);
+    await expectEntries(dev);
+  });
 
-test("a backup of 0.2.0 keeps or replaces a large hash whole", async () => {
-  const dev = await startDev(checkout);
-  const redis = connect(dev);
-  const restore = ["restore", join(files, "backup"), "--url", dev.url];
-  await redis.hset("stopped:large", { other: "field" });
-  await redis.set("killed:large", "another type");
-  await ringcache(checkout, restore);
-  expect(await redis.hgetall("stopped:large")).toEqual({ other: "field" });
-  expect(await redis.get("killed:large")).toBe("another type");
-  await ringcache(checkout, [...restore, "--replace"]);
-  await expectEntries(dev);
-});
+  test("a backup keeps or replaces a large hash whole", async () => {
+    const dev = await startDev(checkout);
+    const redis = connect(dev);
+    const restore = ["restore", join(files, "backup"), "--url", dev.url];
+    await redis.hset("stopped:large", { other: "field" });
+    await redis.set("killed:large", "another type");
+    await ringcache(checkout, restore);
+    expect(await redis.hgetall("stopped:large")).toEqual({ other: "field" });
+    expect(await redis.get("killed:large")).toBe("another type");
+    await ringcache(checkout, [...restore, "--replace"]);
+    await expectEntries(dev);
+  });
 
-test("a users file of 0.2.0 keeps its passwords, roles and key patterns", async () => {
-  const redis = connect(await startDev(checkout, ["--users", join(files, "users.txt")]));
-  await redis.auth("ops", password);
-  await redis.set("shop:1", "v");
-  await redis.auth("reader", password);
-  expect(await redis.get("shop:1")).toBe("v");
-  await expect(redis.get("other")).rejects.toThrow(/^NOPERM/);
-  await expect(redis.set("shop:1", "w")).rejects.toThrow(/^NOPERM/);
-  await expect(redis.auth("ops", "wrong")).rejects.toThrow(/^WRONGPASS/);
+  test("a users file keeps its passwords, roles and key patterns", async () => {
+    const redis = connect(await startDev(checkout, ["--users", join(files, "users.txt")]));
+    await redis.auth("ops", password);
+    await redis.set("shop:1", "v");
+    await redis.auth("reader", password);
+    expect(await redis.get("shop:1")).toBe("v");
+    await expect(redis.get("other")).rejects.toThrow(/^NOPERM/);
+    await expect(redis.set("shop:1", "w")).rejects.toThrow(/^NOPERM/);
+    await expect(redis.auth("ops", "wrong")).rejects.toThrow(/^WRONGPASS/);
+  });
 });

@@ -1,4 +1,4 @@
-/** Released nodes don't announce whether they are caches or plain rings. */
+/** Releases before 0.3.0 don't announce whether they are caches or plain rings. */
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { createCache } from "../../src/index.ts";
@@ -8,7 +8,7 @@ import { folderOf, releases } from "./releases.ts";
 
 test.each(releases)(
   "clusters of $version admit their own kind, and a ring can't join a cache",
-  async ({ commit }) => {
+  async ({ commit, level }) => {
     const server = await startNatsServer();
     onTestFinished(() => server.stop());
     const dist = join(folderOf(commit), "dist");
@@ -25,9 +25,9 @@ test.each(releases)(
     const [cache, ring] = [await createCache(caches), await joinRing(rings)];
     await Promise.all([oldCache.close(), oldRing.close()]);
     expect([await cache.get("k"), ring.nodeFor("k")]).toEqual([1, ring.nodeId]);
-    await expect(cache.getOrSet("k", () => 2, { forceFresh: true })).rejects.toMatchObject({
-      code: "UPGRADE_INCOMPLETE",
-    });
+    const forced = cache.getOrSet("k", () => 2, { forceFresh: true });
+    if (level >= 3) expect(await forced).toBe(2);
+    else await expect(forced).rejects.toMatchObject({ code: "UPGRADE_INCOMPLETE" });
     await Promise.all([cache.close(), ring.close()]);
   },
 );

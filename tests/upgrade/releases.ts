@@ -10,6 +10,7 @@ const root = fileURLToPath(new URL("../..", import.meta.url));
 export const releases = [
   { version: "0.1.0", level: 1, commit: "57dd5e7" },
   { version: "0.2.0", level: 2, commit: "c123569" },
+  { version: "0.3.0", level: 3, commit: "21b0d42" },
 ] as const;
 
 /** Builds the commit unless it is cached, and returns its folder. Throws if this clone doesn't have the commit. */
