@@ -8,6 +8,7 @@ import { step } from "./progress.mjs";
  * `subjects`: by name, `{ run(seconds), servers, processes }`. `run` resolves with `{ operations, perSecond }`;
  * `servers` are the processes whose CPU time counts as the server's, `processes` all that take part. Resolves with
  * one list per subject, one measurement a round: `{ perSecond, serverCpuMicros, cpuMicros }`, CPU time per operation.
+ * If a subject has `countMessages()`, its measurements also have `messages` per operation.
  */
 export async function measure(subjects, { rounds, seconds, warmUpSeconds, countsAllocations = false }) {
   const names = Object.keys(subjects);
@@ -28,9 +29,10 @@ export async function measure(subjects, { rounds, seconds, warmUpSeconds, counts
   return results;
 }
 
-async function measureOnce({ run, servers, processes }, seconds, countsAllocations) {
+async function measureOnce({ run, servers, processes, countMessages }, seconds, countsAllocations) {
   const workers = countsAllocations ? processes.filter((process) => "call" in process) : [];
   await Promise.all(workers.map((worker) => worker.call("watchAllocations")));
+  const messagesBefore = await countMessages?.();
   const before = await cpuOf(processes);
   const { operations, perSecond } = await run(seconds);
   const after = await cpuOf(processes);
@@ -44,6 +46,7 @@ async function measureOnce({ run, servers, processes }, seconds, countsAllocatio
     perCpuSecond: 1e6 / serverCpuMicros,
     cpuMicros: sum(processes.map(used)),
     allocatedBytes,
+    messages: countMessages && ((await countMessages()) - messagesBefore) / operations,
   };
 }
 

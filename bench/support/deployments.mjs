@@ -6,9 +6,11 @@ import { startRedisProgram } from "../redis.mjs";
 import { startNats, startServer, startWorker } from "./processes.mjs";
 import { settled } from "./settle.mjs";
 
-/** @typedef {{ port: number, processes: object[], stop(): Promise<void> }} Deployment */
+/** @typedef {{ port: number, processes: object[], countMessages?(): Promise<number>, stop(): Promise<void> }} Deployment */
 
 export const baselineNames = findProgram("valkey-server") === undefined ? ["Redis"] : ["Redis", "Valkey"];
+/** Redis whose clients wait for the replica after each write, as ringcache does. */
+export const waitingBaseline = "Redis with WAIT 1";
 
 /**
  * @param {number} count
@@ -27,11 +29,27 @@ export async function startNodes(count) {
     port: nodes[0].redisPort,
     httpPort: nodes[0].port,
     processes: [nats, ...workers],
+    countMessages: () => total(nodes.map(({ port }) => messagesOf(port))),
     async stop() {
       await Promise.all(workers.map((worker) => worker.exit()));
       nats.stop();
     },
   };
+}
+
+/** @param {number} httpPort */
+async function messagesOf(httpPort) {
+  const metrics = await (await fetch(`http://127.0.0.1:${httpPort}/metrics`)).text();
+  return total(
+    [...metrics.matchAll(/^ringcache_peer_sent_messages_total\S* (\d+)$/gm)].map(([, count]) =>
+      Number(count),
+    ),
+  );
+}
+
+/** @param {(number | Promise<number>)[]} counts */
+async function total(counts) {
+  return (await Promise.all(counts)).reduce((sum, count) => sum + count, 0);
 }
 
 /**
@@ -59,29 +77,42 @@ export async function startBaseline(name, hasReplica) {
 }
 
 /**
- * Three application processes and their servers, as a subject for `measure`.
+ * Three application processes and their servers.
  *
- * @param {string} kind "ringcache", "near", or one of {@link baselineNames}.
+ * @param {string | object} backend One of {@link baselineNames}, {@link waitingBaseline}, or options of `createCache`.
  */
-export async function startApplications(kind) {
-  const backend = baselineNames.includes(kind) ? await startBaseline(kind, true) : await startNats();
-  const address = "port" in backend ? { port: backend.port } : { nats: backend.url, isNear: kind === "near" };
+export async function startApplications(backend) {
+  const isLibrary = typeof backend === "object";
+  const waits = backend === waitingBaseline;
+  const server = isLibrary ? await startNats() : await startBaseline(waits ? "Redis" : backend, true);
+  const address = isLibrary ? { options: { nats: server.url, ...backend } } : { port: server.port, waits };
   const workers = [1, 2, 3].map((i) => startWorker(`application ${i}`, "zipf-application.mjs"));
   await Promise.all(workers.map((worker, i) => worker.call("open", i + 1, address)));
-  await workers[0].call("fill");
-  const processes = [...workers, ...("processes" in backend ? backend.processes : [backend])];
+  const processes = [...workers, ...(isLibrary ? [server] : server.processes)];
+  /** @type {(method: string, ...args: unknown[]) => Promise<number>} */
+  const callAll = (method, ...args) => total(workers.map((worker) => worker.call(method, ...args)));
   return {
-    servers: processes,
-    processes,
-    /** @param {number} seconds */
-    async run(seconds) {
-      const counts = await Promise.all(workers.map((worker) => worker.call("run", seconds)));
-      const operations = counts.reduce((sum, count) => sum + count);
-      return { operations, perSecond: operations / seconds };
+    /**
+     * Stores the workload's keys, and returns a subject for `measure`.
+     *
+     * @param {import("../workers/zipf-application.mjs").Workload} workload
+     */
+    async prepare(workload) {
+      await workers[0].call("fill", workload);
+      return {
+        servers: processes,
+        processes,
+        countMessages: isLibrary ? () => callAll("countMessages") : undefined,
+        /** @param {number} seconds */
+        async run(seconds) {
+          const operations = await callAll("run", workload, seconds);
+          return { operations, perSecond: operations / seconds };
+        },
+      };
     },
     async stop() {
       await Promise.all(workers.map((worker) => worker.exit()));
-      await backend.stop();
+      await server.stop();
     },
   };
 }

@@ -1,7 +1,8 @@
 /** Figures for people, and for programs. */
 
 export function printJson(bench, comparisons) {
-  for (const { case: name, unit, value, baseline, ratio, target, reached, allocatedBytes } of comparisons) {
+  for (const { case: name, allocatedBytes, messages, ...comparison } of comparisons) {
+    const { unit, value, baseline, ratio, target, reached } = comparison;
     const line = {
       bench,
       case: name,
@@ -12,6 +13,7 @@ export function printJson(bench, comparisons) {
       target,
       reached,
       allocatedBytes: allocatedBytes && rounded(allocatedBytes),
+      messages: messages && rounded(messages),
     };
     console.log(JSON.stringify(line));
   }
@@ -19,7 +21,7 @@ export function printJson(bench, comparisons) {
 
 export function printTable(comparisons) {
   const rows = [
-    ["case", "value", "baseline", "unit", "ratio", "min..max", "target", "", ""],
+    ["case", "value", "baseline", "unit", "ratio", "min..max", "target", "", "", ""],
     ...comparisons.map(
       ({
         case: name,
@@ -33,6 +35,7 @@ export function printTable(comparisons) {
         atMost,
         reached,
         allocatedBytes,
+        messages,
       }) => [
         name,
         figure(value),
@@ -43,6 +46,7 @@ export function printTable(comparisons) {
         target === null ? "" : `${atMost ? "<=" : ">="} ${target}`,
         reached === null ? "" : reached ? "reached" : "MISSED",
         allocatedBytes === undefined ? "" : `${figure(allocatedBytes)} B allocated`,
+        messages === undefined ? "" : `${figure(messages)} messages`,
       ],
     ),
   ];

@@ -1,62 +1,115 @@
-/** One of three applications: 90% reads of 20,000 Zipf keys, 300-byte objects, 32 in flight. It uses the library or ioredis. */
+/** One of three applications that read and write objects under 20,000 Zipf keys, with the library or with ioredis. */
 import { Redis } from "ioredis";
 import { createCache } from "../../dist/index.js";
 import { zipfKeys } from "../support/eviction-workloads.mjs";
 import { serve } from "../support/serve.mjs";
 
-const keys = Array.from({ length: 20_000 }, (_, i) => `user:${i}`);
-const value = { id: 17, name: "Alice", mail: "alice@example.org", roles: ["editor"], about: "x".repeat(220) };
-const inFlight = 32;
-const ttl = 3_600;
+/**
+ * @typedef {object} Workload
+ * @property {"get" | "getOrSet"} read
+ * @property {number} writes The share of calls that overwrite their key.
+ * @property {number} inFlight
+ * @property {number} valueBytes
+ * @property {number} exponent Of the Zipf distribution.
+ * @property {number} ttl In seconds.
+ *
+ * @typedef {(key: string, value: object, ttl: number) => Promise<unknown>} Call
+ * @typedef {{ get: Call, getOrSet: Call, set: Call, delete: Call }} Store
+ */
 
-/** @type {{ get(key: string): Promise<unknown>, set(key: string): Promise<unknown> }} */
+const keys = Array.from({ length: 20_000 }, (_, i) => `user:${i}`);
+const fillsAtOnce = 32;
+
+/** @type {Store} */
 let store;
-/** @type {() => number} */
-let nextKey;
+/** @type {import("../../dist/index.js").Cache | undefined} */
+let cache;
+let seed = 0;
+
+/** @param {Workload} workload */
+function valueFor({ valueBytes }) {
+  const value = { id: 17, name: "Alice", mail: "alice@example.org", roles: ["editor"], about: "" };
+  return { ...value, about: "x".repeat(valueBytes - JSON.stringify(value).length) };
+}
+
+/** @type {(port: number, waits: boolean) => Store} */
+function redisStore(port, waits) {
+  const redis = new Redis({ port, enableAutoPipelining: true });
+  /** @type {Call} */
+  const get = async (key) => JSON.parse((await redis.get(key)) ?? "null");
+  /** @type {Call} */
+  const set = (key, value, ttl) => {
+    const stored = redis.set(key, JSON.stringify(value), "EX", ttl);
+    return waits ? Promise.all([stored, redis.wait(1, 0)]) : stored;
+  };
+  return {
+    get,
+    set,
+    delete: (key) => redis.del(key),
+    async getOrSet(key, value, ttl) {
+      const text = await redis.get(key);
+      if (text !== null) return JSON.parse(text);
+      await set(key, value, ttl);
+      return value;
+    },
+  };
+}
+
+/** @type {(options: object) => Promise<Store>} */
+async function libraryStore(options) {
+  const opened = await createCache({ node: `app-${seed}`, ...options });
+  cache = opened;
+  await opened.node.ring.waitForNodes(3);
+  await opened.node.whenReady();
+  return {
+    get: (key) => opened.get(key),
+    getOrSet: (key, value, ttl) => opened.getOrSet(key, () => value, { ttl }),
+    set: (key, value, ttl) => opened.set(key, value, { ttl }),
+    delete: (key) => opened.delete(key),
+  };
+}
 
 serve({
+  /** @type {(number: number, address: { port?: number, waits?: boolean, options?: object }) => Promise<void>} */
+  async open(number, { port, waits = false, options = {} }) {
+    seed = number;
+    store = port === undefined ? await libraryStore(options) : redisStore(port, waits);
+  },
   /**
-   * @param {number} seed
-   * @param {{ port?: number, nats?: string, isNear?: boolean }} address
+   * Stores every key with the call that would have stored it in the application.
+   *
+   * @param {Workload} workload
    */
-  async open(seed, { port, nats, isNear }) {
-    nextKey = zipfKeys(0.99, keys.length, seed);
-    if (port !== undefined) {
-      const redis = new Redis({ port, enableAutoPipelining: true });
-      store = {
-        get: async (key) => JSON.parse((await redis.get(key)) ?? "null"),
-        set: (key) => redis.set(key, JSON.stringify(value), "EX", ttl),
-      };
-      return;
+  async fill(workload) {
+    const value = valueFor(workload);
+    const put = workload.read === "get" ? store.set : store.getOrSet;
+    for (let i = 0; i < keys.length; i += fillsAtOnce) {
+      const part = keys.slice(i, i + fillsAtOnce);
+      await Promise.all(part.map((key) => store.delete(key, value, 0)));
+      await Promise.all(part.map((key) => put(key, value, workload.ttl)));
     }
-    const cache = await createCache({
-      node: `app-${seed}`,
-      nats,
-      near: isNear ? { maxMemory: "64mb" } : false,
-    });
-    await cache.node.ring.waitForNodes(3);
-    await cache.node.whenReady();
-    store = { get: (key) => cache.get(key), set: (key) => cache.set(key, value, { ttl }) };
   },
-  async fill() {
-    for (let i = 0; i < keys.length; i += inFlight)
-      await Promise.all(keys.slice(i, i + inFlight).map(store.set));
-  },
-  /** @param {number} seconds */
-  async run(seconds) {
+  /** @type {(workload: Workload, seconds: number) => Promise<number>} */
+  async run(workload, seconds) {
+    const { writes, inFlight, exponent, ttl } = workload;
+    const value = valueFor(workload);
+    const read = store[workload.read];
+    seed += 3;
+    const nextKey = zipfKeys(exponent, keys.length, seed);
+    const endMs = performance.now() + seconds * 1_000;
     let operations = 0;
+    // A timer would never fire if every call were local.
     let isOver = false;
-    setTimeout(() => {
-      isOver = true;
-    }, seconds * 1_000);
     const work = async () => {
-      for (; !isOver; operations++) {
+      while (!isOver) {
         const key = keys[nextKey()];
-        if (Math.random() < 0.1) await store.set(key);
-        else if (!(await store.get(key))) throw new Error(`${key} is missing`);
+        if (Math.random() < writes) await store.set(key, value, ttl);
+        else if (!(await read(key, value, ttl))) throw new Error(`${key} is missing`);
+        if (++operations % 64 === 0) isOver = performance.now() >= endMs;
       }
     };
     await Promise.all(Array.from({ length: inFlight }, work));
     return operations;
   },
+  countMessages: () => cache?.node.snapshot().peers.reduce((sum, peer) => sum + peer.messagesOut, 0),
 });

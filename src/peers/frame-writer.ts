@@ -78,6 +78,7 @@ export class FrameWriter {
   #framesWritten = 0;
   #framesFlushed = 0;
   #bytes = 0;
+  #messages = 0;
 
   constructor(runtime: Runtime, stream: ByteStream, orderedKinds: readonly number[] = []) {
     this.#runtime = runtime;
@@ -98,6 +99,11 @@ export class FrameWriter {
   /** Bytes handed to the stream so far. */
   get bytes(): number {
     return this.#bytes;
+  }
+
+  /** Writes to the stream so far. One costs far more than a frame in it. */
+  get messages(): number {
+    return this.#messages;
   }
 
   /** Bytes that were written and have not yet been handed to the network. */
@@ -209,6 +215,7 @@ export class FrameWriter {
     this.#seal();
     const parts = this.#filled;
     this.#filled = [];
+    this.#messages++;
     stream.write(parts, holdsUpParts ? this.#written : undefined);
   }
 
@@ -248,6 +255,7 @@ export class FrameWriter {
       this.#large.shift();
       if (this.#isOrdered(type, kind)) this.#orderedLarge--;
     }
+    this.#messages++;
     this.#stream.write(parts, this.#written);
   }
 

@@ -57,6 +57,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
   #unwatch: (() => void) | undefined;
   #bytesIn = 0;
   #bytesOut = 0;
+  #messagesOut = 0;
 
   constructor(context: LinkContext, peer: PeerAddress, idle: (link: OutgoingLink) => void) {
     this.#context = context;
@@ -95,6 +96,10 @@ export class OutgoingLink implements DialOwner, CarrierUser {
 
   get bytesOut(): number {
     return this.#bytesOut + (this.#dial?.writer.bytes ?? 0);
+  }
+
+  get messagesOut(): number {
+    return this.#messagesOut + (this.#dial?.writer.messages ?? 0);
   }
 
   get queuedBytes(): number {
@@ -285,6 +290,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     const dial = this.#dial;
     this.#bytesIn += dial?.bytesIn ?? 0;
     this.#bytesOut += dial?.writer.bytes ?? 0;
+    this.#messagesOut += dial?.writer.messages ?? 0;
     // What was written to the peer's own connection will be sent, unless that is over.
     this.#carrier?.writer.flush();
     this.#carrier?.carry(undefined);

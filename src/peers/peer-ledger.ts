@@ -44,6 +44,7 @@ function addOutgoing(stats: Map<string, Mutable<PeerReading>>, link: OutgoingLin
   one.queuedBytes += link.queuedBytes;
   one.bytesIn += link.bytesIn;
   one.bytesOut += link.bytesOut;
+  one.messagesOut += link.messagesOut;
   one.failedCalls += link.failedCalls;
   one.lostLinks += link.lostLinks;
 }
@@ -55,12 +56,13 @@ function addIncoming(stats: Map<string, Mutable<PeerReading>>, link: IncomingLin
   one.queuedBytes += link.writer.queuedBytes;
   one.bytesIn += link.bytesIn;
   one.bytesOut += link.writer.bytes;
+  one.messagesOut += link.writer.messages;
 }
 
 function statsOf(stats: Map<string, Mutable<PeerReading>>, peer: string): Mutable<PeerReading> {
   let one = stats.get(peer);
   if (one === undefined) {
-    const counted = { bytesIn: 0, bytesOut: 0, failedCalls: 0, lostLinks: 0 };
+    const counted = { bytesIn: 0, bytesOut: 0, messagesOut: 0, failedCalls: 0, lostLinks: 0 };
     one = { peer, up: false, inFlight: 0, inFlightIncoming: 0, queuedBytes: 0, ...counted };
     stats.set(peer, one);
   }

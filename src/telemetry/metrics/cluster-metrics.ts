@@ -289,11 +289,19 @@ export const linkMetrics: readonly Metric[] = [
     read: (snapshot) => ofPeers(snapshot, ({ bytesOut }) => bytesOut),
   },
   {
+    name: "ringcache_peer_sent_messages_total",
+    type: "counter",
+    help: "Socket writes to the peer. Operations, replies and replication of one tick share a write.",
+    labels: ["peer"],
+    advice: "A message costs as much CPU time as dozens of operations, so fewer per operation is cheaper.",
+    read: (snapshot) => ofPeers(snapshot, ({ messagesOut }) => messagesOut),
+  },
+  {
     name: "ringcache_peer_received_bytes_total",
     type: "counter",
     help: "Bytes received from the peer.",
     labels: ["peer"],
-    advice: "As above.",
+    advice: "Use it to size the network between nodes.",
     read: (snapshot) => ofPeers(snapshot, ({ bytesIn }) => bytesIn),
   },
   {

@@ -167,6 +167,8 @@ export interface PeerReading {
   readonly queuedBytes: number;
   readonly bytesIn: number;
   readonly bytesOut: number;
+  /** Socket writes. Each carries everything that one tick had for the peer. */
+  readonly messagesOut: number;
   /** Calls that ended without an answer. */
   readonly failedCalls: number;
   /** Links that broke after they had been open. */
