@@ -175,7 +175,7 @@ async function mixed(plan) {
   const results = await costs(
     name,
     subjects,
-    { ...plan, warmUpSeconds: 3 * plan.warmUpSeconds },
+    { ...plan, warmUpSeconds: 10 * plan.warmUpSeconds },
     { ringcache: undefined },
   );
   for (const deployment of Object.values(all)) await deployment.stop();

@@ -64,7 +64,7 @@ const layers: Readonly<Record<string, string>> = {
   src: ".|cli|adapters http|redis|dashboard|library users cache ring peers|coordination|disk|storage net config input telemetry base",
   "src/adapters": ". next shared",
   "src/cache":
-    ". reports persistence exports transactions routing host watches sync partition near replication protocol operations keyspace",
+    ". reports persistence exports transactions routing replica-reads host watches sync partition near replication protocol operations keyspace",
   "src/cache/operations": ". scripts types",
   "src/cli": ". commands node|migration client terminal args",
   "src/dashboard": ".|page",

@@ -17,6 +17,20 @@ export const mutants = {
   readUnreplicated: false,
   /** A batch is carried out though the node's lease is lost. */
   batchWithoutLease: false,
+  /** An operation is sent although an earlier one on its key may still be retried. */
+  overtakeOnRetry: false,
+  /** The result of a request that changed nothing isn't replicated, although a write on its key follows. */
+  forgetUnchanged: false,
+  /** A replica answers reads after its lease has ended. */
+  readWithoutLease: false,
+  /** An owner drops a replica whose read lease still runs. */
+  dropWhileLeased: false,
+  /** A replica shows a write that its owner hasn't declared visible. */
+  readDirtyKey: false,
+  /** An owner declares writes visible that a slot lock still covers. */
+  visibleUnderLock: false,
+  /** A replica answers a read although its process has an earlier operation on the key under way. */
+  replicaReadOvertakes: false,
   /** Entries are stored though the memory is full and nothing may be evicted. */
   writeWhenFull: false,
   /** A copy that is called off while its member is told of readers is made all the same. */

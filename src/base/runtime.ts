@@ -8,7 +8,7 @@ import { performance } from "node:perf_hooks";
 import * as timers from "node:timers";
 
 // Not the globals: fake timers in an application's tests replace those, which would stall the node.
-const { clearInterval, clearTimeout, setImmediate, setInterval, setTimeout } = timers;
+const { clearTimeout, setImmediate, setInterval, setTimeout } = timers;
 const resolved = Promise.resolve();
 
 /** As `queueMicrotask`, which Jest's fake timers replace. */
@@ -111,12 +111,13 @@ let holdingTimer: NodeJS.Timeout | undefined;
 
 /** Keeps this process alive, which pending timers don't, until the returned function is called. Call that exactly once. */
 export function keepAlive(): () => void {
-  if (holders++ === 0) holdingTimer = setInterval(() => {}, 2 ** 31 - 1);
+  holdingTimer ??= setInterval(() => {}, 2 ** 31 - 1);
+  if (holders++ === 0) holdingTimer.ref();
   return releaseProcess;
 }
 
 function releaseProcess(): void {
-  if (--holders === 0) clearInterval(holdingTimer);
+  if (--holders === 0) holdingTimer!.unref();
 }
 
 /**

@@ -4,7 +4,6 @@ import { type NearConsistency, thisRelease } from "../config/release.ts";
 import { BufferBudget, buffersBytesOf } from "../net/buffer-budget.ts";
 import { Ring } from "../ring/ring.ts";
 import type { RingOptions } from "../ring/ring-options.ts";
-import { PeerKind } from "../ring/rpc/calls.ts";
 import { precheckStart } from "../ring/start-gate.ts";
 import { Startup } from "../ring/startup.ts";
 import { keyOf } from "../storage/span.ts";
@@ -19,12 +18,14 @@ import { Stores } from "./partition/stores.ts";
 import { type DataOptions, Persistence } from "./persistence/persistence.ts";
 import { readSavedState } from "./persistence/saved-state.ts";
 import type { WriteAnswer } from "./protocol/wire.ts";
+import { LeaseGrantor } from "./replica-reads/lease-grantor.ts";
+import { ReplicaReader } from "./replica-reads/replica-reader.ts";
 import { TablesSeen } from "./reports/cluster-view.ts";
 import type { CountedParts } from "./reports/snapshot.ts";
-import { Batch } from "./routing/batch.ts";
+import { hashOf, libraryCaller } from "./routing/key-order.ts";
+import { serveLegacyBatches } from "./routing/legacy-batches.ts";
+import { serveOperations } from "./routing/responders.ts";
 import { Router } from "./routing/router.ts";
-import { serveReads } from "./routing/served-reads.ts";
-import { ServedWrites } from "./routing/served-writes.ts";
 import { OperationTraces } from "./routing/traces.ts";
 import { Watches } from "./watches/watches.ts";
 
@@ -45,7 +46,6 @@ export interface CacheNodeOptions extends Omit<RingOptions, "keeper" | "closed">
 }
 
 export interface Parts extends CountedParts {
-  readonly traces: OperationTraces | undefined;
   readonly watches: Watches;
   readonly tables: TablesSeen;
 }
@@ -88,9 +88,8 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
       keeper: (joining) => {
         const router = new Router(joining, runtime, partitions, counters, traces, budget.sizeBytesMax / 2);
         if (persistence !== undefined) router.save = () => persistence?.flush() !== false;
-        serveReads(joining, new Batch(router, undefined));
-        const writes = new ServedWrites(router);
-        joining.peers.handle(PeerKind.writes, (request) => writes.serve(request));
+        serveOperations(router);
+        serveLegacyBatches(router);
         const wake = (partition: number): void => router.room.wake(partition);
         const completed = (sequence: number, answer: WriteAnswer): void =>
           router.unanswered.completed(sequence, answer);
@@ -116,6 +115,22 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
           wake,
           completed,
         });
+        new LeaseGrantor(joining, runtime, partitions);
+        const replicas = new ReplicaReader({
+          ring: joining,
+          runtime,
+          partitions,
+          replicas: keeper.replicas,
+          near,
+        });
+        router.replicas = replicas;
+        if (near !== undefined) {
+          near.neighbours = {
+            trackAtReplica: (partition, key, nowMs) => replicas.leaseFor(partition, nowMs)?.track(keyOf(key)),
+            orderOf: (key) => hashOf(keyOf(key), libraryCaller),
+            hasEarlier: (partition, hash) => router.hasEarlierHash(partition, hash),
+          };
+        }
         joining.on("table", (table) => {
           keeper.tableChanged();
           persistence?.saveTable(table);
@@ -150,7 +165,6 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
           stores,
           counters,
           namespaces: new Namespaces(),
-          traces,
           tables,
           budget,
           persistence,
@@ -169,7 +183,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
     startup.close();
     // Before the copies leave memory: a checkpoint that missed one would drop it from the disk.
     const closed = persistence?.close();
-    parts.current?.router.room.close();
+    parts.current?.router.close();
     parts.current?.keeper.close();
     parts.current?.readers.close();
     parts.current?.near?.close();

@@ -141,7 +141,7 @@ test("an operation that came with this release waits for the upgrade's end, wher
   await expect(start("old", { about: firstReleases })).rejects.toMatchObject({
     code: "RELEASE_REFUSED",
     message: expect.stringMatching(
-      /^old can't join the cluster: it runs ringcache 0\.1\.0, .* ringcache 0\.3\.0 /,
+      /^old can't join the cluster: it runs ringcache 0\.1\.0, .* ringcache 0\.4\.0 /,
     ),
   });
 });

@@ -17,7 +17,7 @@ import { lookUp } from "./look-up.ts";
 import type { NearReader } from "./near/near-reader.ts";
 import { kindOf } from "./operations/execute.ts";
 import type { Persistence } from "./persistence/persistence.ts";
-import type { Done } from "./protocol/answers.ts";
+import { type Done, DoneListener } from "./protocol/answers.ts";
 import { ClusterView } from "./reports/cluster-view.ts";
 import { measuresOf, standingOf } from "./reports/measures.ts";
 import { type Queue, queuesOf } from "./reports/queues.ts";
@@ -35,7 +35,9 @@ import { snapshotOf } from "./reports/snapshot.ts";
 import { statsReport, statusReport } from "./reports/status-report.ts";
 import { type StorageState, storageStateOf } from "./reports/storage-state.ts";
 import { Batch } from "./routing/batch.ts";
+import { ClientAnswer } from "./routing/client-answer.ts";
 import { InFlight } from "./routing/in-flight.ts";
+import { libraryCaller, unordered } from "./routing/key-order.ts";
 import { OwnReads } from "./routing/own-reads.ts";
 import { Transactions } from "./transactions/transactions.ts";
 import type { Filter } from "./watches/change.ts";
@@ -126,21 +128,41 @@ export class CacheNode implements CacheService {
     deadlineMs: number = this.#config.requestDeadlineMs,
     via: Via = Via.library,
   ): void {
-    if (this.#closed) {
-      this.#parts.counters?.failed(via, kindOf(request), "CLOSED");
-      done(new RingcacheError("CLOSED", "the node was closed"), null, this.nodeId);
-      return;
-    }
-    const { router, traces } = this.#parts;
-    // The Redis server times whole commands instead.
-    const timed = via === Via.redis ? done : this.#tracked(request, via, deadlineMs, done);
-    const traced = traces?.begin(request, router.partitionOf(request), via, timed);
-    router.execute(request, traced?.done ?? timed, deadlineMs, via, traced);
+    this.#execute(request, done, deadlineMs, via, false);
   }
 
-  #tracked(request: Request, via: Via, deadlineMs: number, done: Done): Done {
+  /**
+   * As {@link execute}, for a library read that its caller can do without. If the first attempt brings no result within
+   * `waitMs`, the read is given up and reported as a miss. That counts as no failure.
+   */
+  tryRead(request: Request, done: Done, waitMs: number): void {
+    this.#execute(request, done, waitMs, Via.library, true);
+  }
+
+  #execute(request: Request, done: Done, deadlineMs: number, via: Via, isOptional: boolean): void {
+    const { nodeId } = this;
+    if (this.#closed) {
+      this.#parts.counters?.failed(via, kindOf(request), "CLOSED");
+      done(new RingcacheError("CLOSED", "the node was closed"), null, nodeId);
+      return;
+    }
+    const { router } = this.#parts;
     // Waits for locks and loads have their own deadline, and probes have no key. Neither should delay a shutdown.
-    const isAwaited = deadlineMs === this.#config.requestDeadlineMs && request.keys.length > 0;
+    const isAwaited =
+      (isOptional || deadlineMs === this.#config.requestDeadlineMs) && request.keys.length > 0;
+    // The Redis server times whole commands instead.
+    const timed = via === Via.redis ? done : this.#tracked(request, via, isAwaited, done);
+    const listener = new DoneListener(
+      timed,
+      nodeId,
+      isOptional ? () => timed(undefined, null, nodeId) : undefined,
+    );
+    const partition = router.partitionOf(request);
+    const client = new ClientAnswer(router, via, deadlineMs).begin(request, partition, listener, 0);
+    router.execute(request, partition, client, via === Via.library ? libraryCaller : unordered);
+  }
+
+  #tracked(request: Request, via: Via, isAwaited: boolean, done: Done): Done {
     const inFlight = isAwaited ? this.#inFlight : undefined;
     if (inFlight !== undefined) inFlight.count++;
     const startedMs = this.#runtime.monotonicMs();
@@ -152,10 +174,8 @@ export class CacheNode implements CacheService {
     };
   }
 
-  batch(via: Via = Via.library): Batch | undefined {
-    const { router, traces } = this.#parts;
-    // It leaves no traces.
-    return traces === undefined ? new Batch(router, via) : undefined;
+  batch(via: Via = Via.library): Batch {
+    return new Batch(this.#parts.router, via);
   }
 
   /** Tells what becomes of entries in the whole cluster. Throws UPGRADE_INCOMPLETE. */
@@ -168,11 +188,9 @@ export class CacheNode implements CacheService {
     return this.#parts.near;
   }
 
-  /** Of the library; undefined if there are none. */
-  ownReads(): OwnReads | undefined {
-    const { router, traces } = this.#parts;
-    // They leave no traces.
-    return traces === undefined ? new OwnReads(router, Via.library) : undefined;
+  /** For the library's reads that need no message. */
+  ownReads(): OwnReads {
+    return new OwnReads(this.#parts.router);
   }
 
   serveScripts(setup: ScriptSetup): void {
@@ -301,6 +319,7 @@ export class CacheNode implements CacheService {
     if (!this.transactions.isIdle) await this.#briefly(this.transactions.finished());
     // Nobody who comes to own a partition asks whom the table doesn't name.
     near?.close();
+    this.#parts.router.replicas?.close();
     if (persistence?.isOn === true && this.ring.state === "open") await this.#withdraw(persistence);
     else await this.ring.close();
     await this.close();
@@ -318,7 +337,7 @@ export class CacheNode implements CacheService {
     const saved = persistence?.close();
     this.#view.close();
     this.#readiness.close();
-    router.room.close();
+    router.close();
     partitions.removeAll(new RingcacheError("CLOSED", "the node was closed", { outcome: "unknown" }));
     keeper.close();
     readers.close();
@@ -328,7 +347,8 @@ export class CacheNode implements CacheService {
   }
 
   async #withdraw(persistence: Persistence): Promise<void> {
-    const { keeper, partitions } = this.#parts;
+    const { keeper, partitions, router } = this.#parts;
+    router.replicas?.close();
     const drainLocks = (): Promise<void> =>
       this.#briefly(Promise.all([...partitions.all()].map((owned) => owned.drainLocks())));
     await this.ring.withdraw(drainLocks, async () => {

@@ -24,7 +24,7 @@ export type NodeKind = "cache" | "ring";
 export interface About {
   /** As in `package.json`. */
   readonly release: string;
-  /** A link uses the highest version that both ends speak. From 3 on a request of an unknown kind is refused; before, it ends the link. */
+  /** A link uses the highest version that both ends speak. From 3 on a request of an unknown kind is refused; before, it ends the link. 4 adds partial replies and notices. */
   readonly protocols: Protocols;
   /** The highest feature level that it knows. */
   readonly level: number;
@@ -42,7 +42,7 @@ export interface About {
   readonly links?: LinkProtection;
 }
 
-export const thisRelease: About = { release: "0.4.0", protocols: [2, 3], level: 4 };
+export const thisRelease: About = { release: "0.4.0", protocols: [2, 4], level: 4 };
 
 /** The releases before 0.2.0 say nothing of themselves. */
 export const firstReleases: About = { release: "0.1.0", protocols: [2, 2], level: 1 };

@@ -5,8 +5,6 @@ import { keptAlive } from "../base/runtime.ts";
 import { Code, ofKey, operation, runOf } from "../cache/keyspace/operation.ts";
 import type { Result } from "../cache/keyspace/result.ts";
 import type { CacheNode } from "../cache/node.ts";
-import { elsewhere } from "../cache/routing/own-reads.ts";
-import { requireFunction } from "../config/options.ts";
 import { requireKey } from "./encoding/keys.ts";
 import {
   compareAndSet,
@@ -14,16 +12,16 @@ import {
   type Entry,
   entryOf,
   find,
-  get,
   increment,
   pull,
   type Stored,
   storedAs,
   update,
 } from "./entries.ts";
+import { getOrSet } from "./get-or-set.ts";
 import { clear, type InvalidateOptions, invalidateTag } from "./invalidating.ts";
 import { entriesOf, type IterationOptions, keysOf } from "./iteration.ts";
-import { type Factory, getOrSet } from "./loading.ts";
+import type { Factory } from "./loading.ts";
 import { getOrSetMany, type ManyFactory } from "./loading-many.ts";
 import { type Lease, type LockOptions, lock } from "./locks.ts";
 import { deleteMany, getMany, type Results, setMany } from "./many.ts";
@@ -32,7 +30,8 @@ import { type CallOptions, checkCall, isOne } from "./options/calls.ts";
 import type { Duration } from "./options/durations.ts";
 import { type Condition, putWith, type SetOptions } from "./options/entry-options.ts";
 import { callOptionsOf, setOptionsOf } from "./options/lenient-options.ts";
-import { checkLoad, type LoadOptions } from "./options/load-options.ts";
+import type { LoadOptions } from "./options/load-options.ts";
+import { read } from "./reading.ts";
 import { type Host, Scope, type ScopeOptions } from "./scope.ts";
 import { type Change, type WatchOptions, watch } from "./watching.ts";
 
@@ -57,7 +56,12 @@ export class Cache<V = unknown> implements AsyncDisposable {
    */
   get(key: string, call?: CallOptions | number): Promise<V | undefined> {
     try {
-      return get(this.#scope, key, callOptionsOf(call, "get"));
+      const { counts } = this.#scope;
+      const value = read(this.#scope, key, callOptionsOf(call, "get"));
+      // Not `async`, which would add promises to every read.
+      return value instanceof Promise
+        ? value.then((found) => counts.read(found))
+        : Promise.resolve(counts.read(value));
     } catch (error) {
       return Promise.reject(error);
     }
@@ -76,32 +80,11 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * during the load. Throws FACTORY_FAILED and FACTORY_TIMEOUT unless there is a stale value. `signal` and `timeout`
    * end only this caller's wait. If the cache is unreachable, `factory` runs without it.
    */
-  async getOrSet(key: string, factory: Factory<V>, options?: LoadOptions): Promise<V | undefined> {
-    requireFunction(factory, "factory");
-    const scope = this.#scope;
-    if (options !== undefined) checkLoad(options, "getOrSet");
-    if (options?.forceFresh === true) return await this.#keptAlive(getOrSet(scope, key, factory, options));
-    const share = options?.eager ?? scope.defaults?.eager;
-    const eager = share === 0 ? undefined : share;
-    if (scope.near !== undefined) {
-      const value = scope.near.find(key, eager);
-      return value === undefined
-        ? await this.#keptAlive(getOrSet(scope, key, factory, options ?? {}))
-        : scope.counts.read(value);
-    }
-    if (eager === undefined) {
-      const value = this.#readable(key);
-      if (value !== elsewhere && value !== undefined) return scope.counts.read(value);
-    }
-    return await this.#keptAlive(getOrSet(scope, key, factory, options ?? {}));
-  }
-
-  /** As {@link Scope.readOwn}, but whatever it throws is found again on the longer way. */
-  #readable(key: string): V | undefined | typeof elsewhere {
+  getOrSet(key: string, factory: Factory<V>, options?: LoadOptions): Promise<V | undefined> {
     try {
-      return this.#scope.readOwn(key);
-    } catch {
-      return elsewhere;
+      return getOrSet(this.#scope, key, factory, options);
+    } catch (error) {
+      return Promise.reject(error);
     }
   }
 

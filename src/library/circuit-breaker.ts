@@ -72,7 +72,7 @@ export class CircuitBreaker {
           return;
         }
         timer = this.#runtime.after(delayMs, () => {
-          this.#suspect(key);
+          this.suspect(key);
           check(this.slowMs);
         });
       };
@@ -81,7 +81,8 @@ export class CircuitBreaker {
     });
   }
 
-  #suspect(key: Buffer): void {
+  /** A request for the key has been slow. */
+  suspect(key: Buffer): void {
     const nowMs = this.#runtime.monotonicMs();
     if (!this.#isSilent && nowMs - this.#sampledAtMs >= this.#clusterOutageMs) {
       this.#sampledAtMs = nowMs;

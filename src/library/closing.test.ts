@@ -15,11 +15,12 @@ test.each([
   const call = peers.call.bind(peers);
   let failures = 5;
   vi.spyOn(peers, "call").mockImplementation((peer, kind, payload, timeoutMs, handler) => {
-    const isLost = (kind === PeerKind.writes || kind === PeerKind.command) && failures-- > 0;
+    const isLost = kind === PeerKind.operations && failures-- > 0;
     if (isLost) setImmediate(() => handler.failed(new RingcacheError("LINK_LOST", "cut")));
     else call(peer, kind, payload, timeoutMs, handler);
   });
   const value = "v".repeat(1_000);
   await Promise.all([client.set("key", value), client.close()]);
   expect(await member.get("key")).toBe(value);
+  expect(failures).toBeLessThan(0);
 });

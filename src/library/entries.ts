@@ -1,10 +1,10 @@
 /** Single entries with all that they have, and changes that rest on what was there. */
 
 import { RingcacheError } from "../base/errors.ts";
-import { keptAlive, sleep } from "../base/runtime.ts";
+import { sleep } from "../base/runtime.ts";
 import { fromNow } from "../cache/keyspace/expiry.ts";
 import { valueSizeBytesMax } from "../cache/keyspace/limits.ts";
-import { Code, getOf, ofKey, operation, runOf } from "../cache/keyspace/operation.ts";
+import { Code, ofKey, operation, runOf } from "../cache/keyspace/operation.ts";
 import { isFailure, isWrongType, type Result, wrongTypeError } from "../cache/keyspace/result.ts";
 import {
   copyOfFound,
@@ -17,11 +17,9 @@ import {
 } from "../cache/operations/types/entries.ts";
 import { ExpireFlag } from "../cache/operations/types/keys.ts";
 import { deltaOf } from "../cache/operations/types/strings.ts";
-import { elsewhere } from "../cache/routing/own-reads.ts";
 import { described, requireFunction } from "../config/options.ts";
 import { Flag, opaqueFlags } from "../storage/extension.ts";
 import type { Span } from "../storage/span.ts";
-import { keySpan, requireKey } from "./encoding/keys.ts";
 import { structuredSerializer } from "./encoding/serializers.ts";
 import { versionOf, versionText } from "./encoding/versions.ts";
 import { type CallOptions, checkCall, isOne } from "./options/calls.ts";
@@ -55,30 +53,6 @@ export interface Stored {
 const updatesMax = 50;
 /** Doubled with each attempt: of many callers at once few meet again. */
 const pauseMsMax = 250;
-
-/** See `Cache.get`. Not `async`, which would double the promises per read, so it can also throw. */
-export function get<V>(scope: Scope<V>, key: string, call: CallOptions | undefined): Promise<V | undefined> {
-  const { codec, counts, near } = scope;
-  const kept = near?.find(key);
-  if (kept !== undefined) return Promise.resolve(counts.read(kept));
-  if (near?.admits(key) === true)
-    return keptAlive(scope.host.runtime, near.read(scope, key, call)).then((value) => counts.read(value));
-  if (codec.compressAboveBytes !== undefined) return getCompressed(scope, key, call);
-  const own = call === undefined ? scope.readOwn(key) : elsewhere;
-  if (own !== elsewhere) return Promise.resolve(counts.read(own));
-  return scope.run(
-    getOf(keySpan(scope.prefix + requireKey(key))),
-    (value) => counts.read(value === null ? undefined : codec.decode(value as Span, key)),
-    call,
-  );
-}
-
-async function getCompressed<V>(scope: Scope<V>, key: string, call?: CallOptions): Promise<V | undefined> {
-  const found = await find(scope, scope.key(key), call);
-  return scope.counts.read(
-    found === undefined || found.isStale ? undefined : await scope.codec.decodeFound(found, key),
-  );
-}
 
 /** The entry as it is kept. Its bytes are the caller's own. */
 export function find(scope: Scope<unknown>, key: Buffer, call?: CallOptions): Promise<Found | undefined> {

@@ -9,7 +9,7 @@ import { Flag } from "../storage/extension.ts";
 import type { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
 import { isUnavailable } from "./circuit-breaker.ts";
 import { FactoryCall, type FactoryContext, madeHere, makeWithin } from "./factory-call.ts";
-import { unlessAborted } from "./options/calls.ts";
+import { throwIfAborted, unlessAborted } from "./options/calls.ts";
 import type { EntryOptions } from "./options/entry-options.ts";
 import { type ErrorContext, reportHidden } from "./options/hidden-errors.ts";
 import { type LoadOptions, type LoadRules, loadRulesOf } from "./options/load-options.ts";
@@ -341,24 +341,20 @@ function foundOf(value: Buffer, flags: number, plainBytes: number): Found {
 
 function ignored(): void {}
 
-/** See `Cache.getOrSet`. */
-export async function getOrSet<V>(
+/** The rest of a `getOrSet` that found no fresh value. `askedAtMs`: when the call began. */
+export async function load<V>(
   scope: Scope<V>,
   key: string,
   factory: Factory<V>,
   options: LoadOptions,
+  askedAtMs: number,
 ): Promise<V | undefined> {
+  throwIfAborted(options.signal);
   const { entry, call, rules } = loadRulesOf(options, scope.defaults);
   const subject = subjectOf(scope, key);
   // Invalid options fail before the factory runs.
   scope.put(entry, "getOrSet");
-  const loaded = new Loading(
-    subject,
-    scope.traced(factory),
-    rules,
-    entry,
-    subject.runtime.monotonicMs(),
-  ).run();
+  const loaded = new Loading(subject, scope.traced(factory), rules, entry, askedAtMs).run();
   return await (call.signal === undefined ? loaded : unlessAborted(loaded, call.signal, "none"));
 }
 

@@ -7,12 +7,13 @@ import { Code, ofKey } from "../cache/keyspace/operation.ts";
 import { isFailure, type Result, wrongTypeError } from "../cache/keyspace/result.ts";
 import type { Listener } from "../cache/protocol/answers.ts";
 import type { Batch } from "../cache/routing/batch.ts";
+import { libraryCaller } from "../cache/routing/key-order.ts";
 import { requireIterable } from "../config/options.ts";
 import type { Span } from "../storage/span.ts";
 import { keySizeBytes, requireKey } from "./encoding/keys.ts";
-import { find } from "./entries.ts";
 import { type CallOptions, checkCall, isOne, throwIfAborted, unlessAborted } from "./options/calls.ts";
 import type { SetOptions } from "./options/entry-options.ts";
+import { read } from "./reading.ts";
 import type { Scope } from "./scope.ts";
 
 /** Results by key, in request order. Failed keys are listed in `errors`. */
@@ -48,8 +49,9 @@ export async function readMany<V>(
   const hasNear = scope.near?.isOn === true;
   const isPlain = !hasNear && scope.codec.compressAboveBytes === undefined && call?.timeout === undefined;
   await inParts(keys, call, async (part) => {
-    const together = isPlain ? readTogether(scope, part, found.errors) : undefined;
-    const values = await (together ?? readEach(scope, part, found.errors, call));
+    const values = await (isPlain
+      ? readTogether(scope, part, found.errors)
+      : readEach(scope, part, found.errors, call));
     for (let i = 0; i < part.length; i++) {
       const value = values[i];
       if (value !== undefined) found.set(part[i]!, value);
@@ -129,15 +131,6 @@ export async function inParts<Item>(
   if (part.length > 0) await flush();
 }
 
-async function readOne<V>(scope: Scope<V>, key: string, call?: CallOptions): Promise<V | undefined> {
-  const { near } = scope;
-  const kept = near?.find(key);
-  if (kept !== undefined) return kept;
-  if (near?.admits(key) === true) return await near.read(scope, key, call);
-  const found = await find(scope, scope.key(key), call);
-  return found === undefined || found.isStale ? undefined : await scope.codec.decodeFound(found, key);
-}
-
 type Values<V> = readonly (V | undefined)[];
 
 function readEach<V>(
@@ -146,26 +139,27 @@ function readEach<V>(
   errors: Map<string, Error>,
   call: CallOptions | undefined,
 ): Promise<Values<V>> {
-  const read = (key: string): Promise<V | undefined> =>
-    readOne(scope, key, call).catch((error: Error) => {
-      errors.set(key, error);
+  const readOne = async (key: string): Promise<V | undefined> => {
+    try {
+      return await read(scope, key, call);
+    } catch (error) {
+      errors.set(key, error as Error);
       return undefined;
-    });
-  return Promise.all(keys.map(read));
+    }
+  };
+  return Promise.all(keys.map(readOne));
 }
 
-/** As {@link readEach}. Undefined: each has to be asked for alone. */
+/** As {@link readEach}, without a promise for each key. */
 function readTogether<V>(
   scope: Scope<V>,
   keys: readonly string[],
   errors: Map<string, Error>,
-): Promise<Values<V>> | undefined {
-  let isAsked = false;
-  const values = new Promise<Values<V>>((resolve) => {
+): Promise<Values<V>> {
+  return new Promise((resolve) => {
     const reads = new BatchedReads(scope, keys, errors, resolve);
-    isAsked = scope.host.together((batch) => reads.ask(batch));
+    scope.host.together((batch) => reads.ask(batch));
   });
-  return isAsked ? values : undefined;
 }
 
 /** Reads of one turn: one message to each owner. */
@@ -201,7 +195,7 @@ class BatchedReads<V> implements Listener {
     this.#name(batch);
     const here: number[] = [];
     this.#here = here;
-    const isValid = batch.read(this);
+    const isValid = batch.read(this, libraryCaller);
     this.#here = undefined;
     if (isValid) return;
     // This node may not serve any more: what it has read in this turn means nothing.

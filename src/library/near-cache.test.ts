@@ -95,6 +95,36 @@ test("whatever ends or changes an entry ends its near copies", async () => {
   expect([two.peek("key"), await two.get("key")]).toEqual([undefined, 2]);
 });
 
+test("a value that is read right after a write is kept, also by the process with its replica", async () => {
+  const all = await cluster(3);
+  await all[0]!.set("key", -1);
+  for (const cache of all) await near(cache, "key");
+  const readersThatKeep = async () => {
+    let kept = 0;
+    for (const [i, reader] of all.entries()) {
+      // Readers that the owner tracks make the next write dirty at the replica.
+      await Promise.all(all.map((cache) => cache.get("key")));
+      await all[(i + 1) % 3]!.set("key", i);
+      expect(await reader.get("key")).toBe(i);
+      if (reader.peek("key") === i) kept++;
+    }
+    return kept;
+  };
+  await expect.poll(readersThatKeep).toBe(3);
+});
+
+test.each(["short", "long ".repeat(1_000)])(
+  "a near hit doesn't overtake this process's unfinished write (%#)",
+  async (value) => {
+    for (const cache of await cluster(3, { compress: { aboveBytes: 100 } })) {
+      await cache.set("key", "old");
+      expect(await near(cache, "key")).toBe("old");
+      const calls = [cache.set("key", value), cache.get("key"), cache.getOrSet("key", () => "loaded")];
+      expect(await Promise.all(calls)).toEqual([undefined, value, value]);
+    }
+  },
+);
+
 test("getOrSet answers from a near copy, unless so much of its life is over that somebody has to make a new one", async () => {
   const [one, two] = (await cluster(2)) as [Cache, Cache];
   let made = 0;

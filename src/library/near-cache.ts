@@ -5,17 +5,13 @@
 
 import { mutants } from "../base/mutants.ts";
 import type { Runtime } from "../base/runtime.ts";
-import { Code, operation } from "../cache/keyspace/operation.ts";
-import type { Result } from "../cache/keyspace/result.ts";
 import type { Copy, NearReader, Source } from "../cache/near/near-reader.ts";
-import { type Found, foundOf } from "../cache/operations/types/entries.ts";
+import { copyOfFound, type Found } from "../cache/operations/types/entries.ts";
 import { spanOf } from "../storage/span.ts";
-import type { Codec } from "./encoding/codec.ts";
+import { type Codec, isPacked } from "./encoding/codec.ts";
 import { requireKey } from "./encoding/keys.ts";
 import { share } from "./encoding/sharing.ts";
 import { NearAdmission } from "./near-admission.ts";
-import type { CallOptions } from "./options/calls.ts";
-import type { Scope } from "./scope.ts";
 
 /** Of an entry beside its key and value: its object, its place in the list and in the map. */
 const entryBytes = 250;
@@ -29,6 +25,10 @@ const usesPerIdle = 8;
 /** What was known before the owner was asked. */
 export interface Question extends Omit<Copy, "place"> {
   readonly askedAtMs: number;
+  /** See `NearNeighbours.orderOf`. */
+  readonly order: number;
+  /** Set if this node's replica tracks the key. Otherwise the owner assigns it. */
+  readonly place: number | undefined;
 }
 
 /** The entries of one namespace and serializer. It is registered only while it has entries, so dropped namespaces leave nothing behind. */
@@ -51,6 +51,7 @@ class NearEntry<V> implements Copy {
   readonly partition: number;
   readonly place: number;
   readonly askedAt: number;
+  readonly order: number;
   readonly name: string;
   readonly group: Group<V>;
   readonly value: V | undefined;
@@ -70,8 +71,8 @@ class NearEntry<V> implements Copy {
   constructor(
     name: string,
     group: Group<V>,
-    { source, partition, askedAt, askedAtMs }: Question,
-    { place, ttlMs, ageMs = 0, idleMs }: Found,
+    { source, partition, askedAt, askedAtMs, order, place: replicaPlace }: Question,
+    { place = replicaPlace, ttlMs, ageMs = 0, idleMs }: Found,
     value: V,
     plain: Buffer,
   ) {
@@ -81,10 +82,11 @@ class NearEntry<V> implements Copy {
     this.partition = partition;
     this.place = place!;
     this.askedAt = askedAt;
+    this.order = order;
     this.name = name;
     this.group = group;
     this.value = sharedBytes === undefined ? undefined : value;
-    this.bytes = sharedBytes === undefined ? plain : undefined;
+    this.bytes = sharedBytes === undefined ? Buffer.from(plain) : undefined;
     this.sizeBytes = entryBytes + 2 * name.length + (sharedBytes ?? plain.length);
     this.storedAtMs = askedAtMs - ageMs;
     this.endsAtMs = askedAtMs + lifeMs * lifeShare;
@@ -233,6 +235,7 @@ export class NearValues<V> {
       return undefined;
     }
     if (eager !== undefined && entry.isOld(nowMs, eager)) return undefined;
+    if (reader.neighbours?.hasEarlier(entry.partition, entry.order) === true) return undefined;
     entry.isUsed = true;
     entry.hits++;
     reader.hits++;
@@ -244,19 +247,29 @@ export class NearValues<V> {
     return entry.bytes === undefined ? entry.value : this.#codec.decode(spanOf(entry.bytes), name);
   }
 
-  /** To be called before the owner is asked, and given to {@link keep} with what it has. Undefined: nothing may be kept just now. */
-  ask(key: Buffer): Question | undefined {
+  /**
+   * To be called before the owner is asked, and given to {@link keep} with what it has. Undefined: nothing may be kept just now.
+   * `isRead`: the answer will be a stored, fresh value, which a replica can track.
+   */
+  ask(key: Buffer, isRead = false): Question | undefined {
     const { reader, runtime } = this.#near;
     const partition = reader.partitionOf(key);
-    const source = reader.sourceOf(partition);
-    return source && { source, partition, askedAt: reader.now, askedAtMs: runtime.monotonicMs() };
+    const askedAtMs = runtime.monotonicMs();
+    const tracked = isRead ? reader.neighbours?.trackAtReplica(partition, key, askedAtMs) : undefined;
+    const source = tracked?.source ?? reader.sourceOf(partition);
+    const order = reader.neighbours?.orderOf(key) ?? 0;
+    return source && { order, source, partition, place: tracked?.place, askedAt: reader.now, askedAtMs };
   }
 
-  /** The value of what was found, which is kept if its owner will tell when it changes. */
-  async keep(name: string, question: Question, found: Found): Promise<V> {
-    const plain = await this.#codec.unpack(found);
+  /** The value of what was found, which is kept if its owner will tell when it changes. Its bytes are needed during the call only. */
+  keep(name: string, question: Question, found: Found): V | Promise<V> {
+    if (!isPacked(found)) return this.#keep(name, question, found, found.value);
+    return this.#codec.unpack(copyOfFound(found)).then((plain) => this.#keep(name, question, found, plain));
+  }
+
+  #keep(name: string, question: Question, found: Found, plain: Buffer): V {
     const value = this.#codec.decode(spanOf(plain), name);
-    if (found.place === undefined) return value;
+    if ((found.place ?? question.place) === undefined) return value;
     const before = this.#group?.entries.get(name);
     if (before !== undefined) this.#near.remove(before as NearEntry<unknown>);
     const asked = mutants.keepOvertakenCopy ? { ...question, askedAt: this.#near.reader.now } : question;
@@ -264,20 +277,4 @@ export class NearValues<V> {
     this.#near.add(new NearEntry(name, group, asked, found, value, plain) as NearEntry<unknown>);
     return value;
   }
-
-  /** Asks the owner. Undefined: there is none. */
-  async read(scope: Scope<V>, name: string, call?: CallOptions): Promise<V | undefined> {
-    const key = scope.key(name);
-    const question = this.ask(key);
-    const request = operation(Code.nearFind, [key], { numbers: [question?.source.session ?? -1] });
-    const found = await scope.run(request, ownFound, call);
-    if (found === undefined || question === undefined)
-      return found && (await this.#codec.decodeFound(found, name));
-    return await this.keep(name, question, found);
-  }
-}
-
-function ownFound(result: Result): Found | undefined {
-  const found = foundOf(result);
-  return found && { ...found, value: Buffer.from(found.value) };
 }

@@ -13,7 +13,7 @@ import {
 import type { CacheNode } from "../cache/node.ts";
 import { hasMore, type Put, putOf } from "../cache/operations/types/entries.ts";
 import type { Batch } from "../cache/routing/batch.ts";
-import { elsewhere, type OwnReads } from "../cache/routing/own-reads.ts";
+import type { elsewhere, OwnReads } from "../cache/routing/own-reads.ts";
 import { type Span, spanOf } from "../storage/span.ts";
 import type { Log } from "../telemetry/log.ts";
 import type { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
@@ -47,8 +47,7 @@ export interface HostParts {
 export class Host {
   readonly node: CacheNode;
   readonly runtime: Runtime;
-  /** Undefined: every read is asked for the way of all operations. */
-  readonly ownReads: OwnReads | undefined;
+  readonly ownReads: OwnReads;
   /** Undefined: what was read isn't kept. */
   readonly near: NearCache | undefined;
   readonly flights: FlightRoom;
@@ -72,13 +71,15 @@ export class Host {
     this.#release = release;
   }
 
-  /** Has `use` name, prepare and end operations of one turn. False: they can't be carried out together, and it isn't called. */
-  together(use: (batch: Batch) => void): boolean {
+  /** Has `use` name, prepare and end operations of one turn. */
+  together(use: (batch: Batch) => void): void {
     const batch = this.#batches.pop() ?? this.node.batch();
-    if (batch === undefined) return false;
     use(batch);
     this.#batches.push(batch);
-    return true;
+  }
+
+  get isCompressing(): boolean {
+    return this.#compressing.size > 0;
   }
 
   /** What has to be sent before anything else about that key is; nearly always undefined. */
@@ -141,12 +142,18 @@ export class Scope<V> {
     return keyBytes(this.prefix + key);
   }
 
+  /** As {@link NearValues.find}, unless an earlier write to the key is still being compressed. */
+  findNear(key: string, eager: number | undefined): V | undefined {
+    const { host, near } = this;
+    if (near === undefined) return undefined;
+    const isBehind = host.isCompressing && host.before(spanOf(this.key(key))) !== undefined;
+    return isBehind ? undefined : near.find(key, eager);
+  }
+
   /** As {@link OwnReads.read}. Throws KEY_MISSING and KEY_INVALID. */
   readOwn(key: string): V | undefined | typeof elsewhere {
     requireKey(key);
     const { codec, host, prefix } = this;
-    // Compressed values travel, and are unpacked by whoever wants them.
-    if (host.ownReads === undefined || codec.compressAboveBytes !== undefined) return elsewhere;
     return host.ownReads.read(prefix + key, (value) => codec.decode(value, key));
   }
 
@@ -169,12 +176,12 @@ export class Scope<V> {
     return (context) => spans.during(`LOAD ${platform}`, attributes, async () => factory(context));
   }
 
-  /** A result that says why an operation did nothing is thrown as FIELD_INVALID or WRONG_TYPE. */
-  run<T>(request: Request, of: (result: Result) => T, call?: CallOptions): Promise<T> {
+  /** A result that says why an operation did nothing is thrown as FIELD_INVALID or WRONG_TYPE. `waitMs`: see `CacheNode.tryRead`. */
+  run<T>(request: Request, of: (result: Result) => T, call?: CallOptions, waitMs?: number): Promise<T> {
     const before = this.host.before(request.keys[0]);
     return before === undefined
-      ? this.#run(request, of, call)
-      : before.then(() => this.#run(request, of, call));
+      ? this.#run(request, of, call, waitMs)
+      : before.then(() => this.#run(request, of, call, waitMs));
   }
 
   /**
@@ -198,13 +205,14 @@ export class Scope<V> {
     return sent.then(({ answer }) => answer);
   }
 
-  #run<T>(request: Request, of: (result: Result) => T, call?: CallOptions): Promise<T> {
+  #run<T>(request: Request, of: (result: Result) => T, call?: CallOptions, waitMs?: number): Promise<T> {
     const { runtime } = this.host;
     const answer = run(
       this.host,
       request,
       (result) => (isFailure(result) ? refuse(result) : of(result)),
       call,
+      waitMs,
     );
     return call?.timeout === undefined ? answer : unlessDue(runtime, answer, call.timeout, request);
   }

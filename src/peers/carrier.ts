@@ -40,11 +40,12 @@ export function deliverAnswer(
   callId: number,
   payload: Buffer,
 ): void {
-  const handler = calls.take(callId);
+  const handler = type === FrameType.partial ? calls.find(callId) : calls.take(callId);
   if (handler === undefined)
     throw new RingcacheError("FRAME_INVALID", `a reply to the unknown call ${callId}`);
   try {
     if (type === FrameType.reply) handler.reply(payload);
+    else if (type === FrameType.partial) handler.partial?.(payload);
     else handler.failed(refusalOf(payload));
   } catch (error) {
     context.log.error({ event: "defect-survived", where: "peers", err: error }, "a call's handler threw");

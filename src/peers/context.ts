@@ -4,7 +4,15 @@ import type { Runtime } from "../base/runtime.ts";
 import type { Protocols } from "../config/release.ts";
 import type { Log } from "../telemetry/log.ts";
 import type { Carrier } from "./carrier.ts";
-import type { LinkEvent, PeerAddress, PeerIdentity, RequestHandler } from "./messages.ts";
+import type {
+  DirectRequest,
+  LinkEvent,
+  NoticeHandler,
+  NoticeSource,
+  PeerAddress,
+  PeerIdentity,
+  RequestHandler,
+} from "./messages.ts";
 import type { Protections } from "./protection.ts";
 import type { SilenceWatch } from "./silence.ts";
 import type { LinkSecrets, Transport } from "./transport.ts";
@@ -18,7 +26,9 @@ export interface LinkContext extends LinkSecrets {
   /** What this node speaks. */
   readonly protocols: Protocols;
   /** By kind. */
-  readonly handlers: readonly (RequestHandler | undefined)[];
+  readonly handlers: readonly (RequestHandler<DirectRequest> | undefined)[];
+  readonly noticeSources: readonly { readonly kind: number; readonly take: NoticeSource }[];
+  readonly noticeHandlers: ReadonlyMap<number, NoticeHandler>;
   /** Per link and direction: calls that have not been answered. */
   readonly inFlightCallsMax: number;
   /** Per connection: bytes that wait to be handed to the network. Calls are refused beyond it; replies may add as many. */

@@ -22,6 +22,8 @@ test("a connection that lingers tells that the other machine has closed it, thou
       secrets: [createSecretKey(Buffer.alloc(32))],
       protections: new Protections(undefined),
       handlers: [],
+      noticeSources: [],
+      noticeHandlers: new Map(),
       orderedKinds: [],
       briefKinds: [],
     },

@@ -119,6 +119,7 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
     if (this.#open) {
       if (isAnswer(type)) this.#owner.answer(type, callId, payload);
       else if (type === FrameType.request) this.#requests.request(kind, callId, payload);
+      else if (type === FrameType.notice) this.#requests.notice(kind, payload);
       else throw outOfTurn(type);
     } else if (type === FrameType.welcome) this.#welcome(payload);
     else throw outOfTurn(type);
@@ -194,6 +195,7 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
     this.version = version;
     this.writer.write(FrameType.proof, 0, 0, encodeProof(this.#secret, this.#hello, payload));
     this.#open = true;
+    this.#requests.start();
     this.#timeout.cancel();
     this.writer.sizeBytesMax = frameSizeBytesMaxOf(version);
     this.#decoder.sizeBytesMax = this.writer.sizeBytesMax;

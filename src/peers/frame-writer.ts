@@ -46,6 +46,8 @@ interface Large {
 export class FrameWriter {
   /** The largest frame that the peer accepts. Larger payloads are sent in parts. */
   sizeBytesMax: number = frameSizeBytesMax;
+  /** Called at the end of a tick that has something to send. What it writes goes along. */
+  beforeSend: (() => void) | undefined;
   readonly #runtime: Runtime;
   readonly #stream: ByteStream;
   /** Requests of these kinds arrive in the order in which they were written. */
@@ -140,7 +142,7 @@ export class FrameWriter {
     if (this.#closed) return;
     this.#framesWritten++;
     this.#schedule();
-    if (payload.length > partSizeBytes || (this.#orderedLarge > 0 && this.#isOrdered(type, kind))) {
+    if (payload.length > partSizeBytes || (this.#large.length > 0 && this.#mustQueue(type, kind, callId))) {
       const isKept = stays && payload.length > partSizeBytes;
       const bytes = isKept ? bufferOver(payload) : Buffer.from(payload);
       this.#large.push({ type, kind, callId, payload: bytes, sentBytes: 0 });
@@ -225,6 +227,13 @@ export class FrameWriter {
     while (this.#large.length > 0 && !this.#closed) this.#sendPart();
   }
 
+  /** Whether a small frame must not overtake the large ones. The end of a call follows its partial replies. */
+  #mustQueue(type: FrameType, kind: number, callId: number): boolean {
+    if (type !== Type.reply && type !== Type.refusal)
+      return this.#orderedLarge > 0 && this.#isOrdered(type, kind);
+    return this.#large.some((large) => large.type === Type.partial && large.callId === callId);
+  }
+
   #isOrdered(type: FrameType, kind: number): boolean {
     return type === Type.request && this.#orderedKinds.includes(kind);
   }
@@ -266,13 +275,14 @@ export class FrameWriter {
   }
 
   #endTurn(): void {
+    // What is written now goes out at once in any case.
+    this.#earlyBytes = Number.POSITIVE_INFINITY;
     if (this.#atTurnEnd.length > 0) {
       const fns = this.#atTurnEnd;
       this.#atTurnEnd = [];
-      // What is written now goes out at once in any case.
-      this.#earlyBytes = Number.POSITIVE_INFINITY;
       for (const fn of fns) fn();
     }
+    if (this.#batchBytes > 0) this.beforeSend?.();
     this.flush();
     this.#sendParts();
   }

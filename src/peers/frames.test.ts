@@ -85,7 +85,7 @@ describe("FrameDecoder", () => {
     ["zero", prefix(0), frameSizeBytesMax],
     ["shorter than a header", prefix(5), frameSizeBytesMax],
     ["of type 0", Buffer.concat([prefix(6), Buffer.of(0)]), frameSizeBytesMax],
-    ["of type 9", Buffer.concat([prefix(6), Buffer.of(9)]), frameSizeBytesMax],
+    ["of type 99", Buffer.concat([prefix(6), Buffer.of(99)]), frameSizeBytesMax],
   ])("refuses a frame that is %s on its first bytes, whole and byte by byte", (_, bytes, max) => {
     const refusal = expect.objectContaining({ code: "FRAME_INVALID" });
     expect(() => decoder([], max).push(bytes)).toThrow(refusal);

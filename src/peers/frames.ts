@@ -19,11 +19,15 @@ export const FrameType = {
   refusal: 6,
   large: 7,
   part: 8,
+  /** A reply that more will follow. From protocol version 4. */
+  partial: 9,
+  /** A request that gets no reply. From protocol version 4. */
+  notice: 10,
 } as const;
 export type FrameType = (typeof FrameType)[keyof typeof FrameType];
 
 export function isAnswer(type: FrameType): boolean {
-  return type === FrameType.reply || type === FrameType.refusal;
+  return type === FrameType.reply || type === FrameType.partial || type === FrameType.refusal;
 }
 
 /** Why a request gets no reply. */
@@ -283,7 +287,7 @@ export class FrameDecoder {
   #announced(kind: number, callId: number, payload: Buffer): void {
     const type = payload[0];
     const size = payload.length === announcementBytes ? readU32(payload, 1) : 0;
-    const isKnown = type === FrameType.request || type === FrameType.reply;
+    const isKnown = type === FrameType.request || type === FrameType.reply || type === FrameType.partial;
     // Strangers may announce nothing. All bounds are checked before there is memory for any of it.
     const sizeBytesMax = this.#sizeBytesMax < frameSizeBytesMax ? 0 : payloadSizeBytesMax;
     if (this.#large !== undefined || !isKnown || size === 0 || size > sizeBytesMax) {
@@ -322,7 +326,7 @@ export class FrameDecoder {
   }
 
   #typeOf(type: number): FrameType {
-    if (type < FrameType.hello || type > FrameType.part) this.#refuse(`unknown frame type ${type}`);
+    if (type < FrameType.hello || type > FrameType.notice) this.#refuse(`unknown frame type ${type}`);
     return type as FrameType;
   }
 

@@ -120,6 +120,7 @@ export class IncomingLink implements StreamHandlers, FrameHandler, RequestsOwner
   frame(type: FrameType, kind: number, callId: number, payload: Buffer): void {
     if (this.#requests !== undefined) {
       if (type === FrameType.request) this.#requests.request(kind, callId, payload);
+      else if (type === FrameType.notice) this.#requests.notice(kind, payload);
       else if (isAnswer(type)) deliverAnswer(this.#context, this.calls, type, callId, payload);
       else throw outOfTurn(type);
     } else if (this.#challenge === undefined && type === FrameType.hello) this.#hello(payload);
@@ -198,6 +199,7 @@ export class IncomingLink implements StreamHandlers, FrameHandler, RequestsOwner
       throw new RingcacheError("FRAME_INVALID", "no common protocol version");
     }
     this.#requests = new Requests(this.#context, from, this);
+    this.#requests.start();
     this.#timeout.cancel();
     this.writer.sizeBytesMax = frameSizeBytesMaxOf(version);
     this.#decoder.sizeBytesMax = this.writer.sizeBytesMax;

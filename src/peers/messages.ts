@@ -28,16 +28,32 @@ export interface IncomingRequest {
   reply(payload: Uint8Array, stays?: boolean): void;
 }
 
+/** A request that came directly from its sender, not through a relay. */
+export interface DirectRequest extends IncomingRequest {
+  /** Sends a part of the answer ahead of {@link reply}. Only for request kinds whose callers expect that. */
+  replyPartly(payload: Uint8Array, stays?: boolean): void;
+}
+
 /**
  * Serves the requests of one kind. It throws METHOD_UNKNOWN, at once, for one that is of a later release: its caller is told so. Any other throw is
  * a defect, closes the link and is logged.
  */
-export type RequestHandler = (request: IncomingRequest) => void;
+export type RequestHandler<R extends IncomingRequest = IncomingRequest> = (request: R) => void;
+
+/**
+ * Notices are small messages without a reply, for peers that speak protocol version 4. They never cause a socket write,
+ * but go along with one, and may be lost. A source is asked for one whenever something is sent to a peer.
+ */
+export type NoticeSource = (to: PeerIdentity) => Uint8Array | undefined;
+/** `payload` is valid during the call only. */
+export type NoticeHandler = (from: PeerIdentity, payload: Buffer) => void;
 
 /** The two possible ends of a call; exactly one of them is called, exactly once, never within `call` itself. */
 export interface CallHandler {
   /** A view that is valid during the call only: copy what is kept. */
   reply(payload: Buffer): void;
+  /** A part of the answer; the call goes on. Parts may arrive in any order, but before its end. */
+  partial?(payload: Buffer): void;
   /**
    * PEER_REFUSED, PEER_UNREACHABLE, OVERLOADED, CLOSED: the request was never sent, outcome `none`.
    * METHOD_UNKNOWN: the peer is of a release that doesn't know it, outcome `none`.

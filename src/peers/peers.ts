@@ -15,7 +15,16 @@ import type { LinkContext } from "./context.ts";
 import { Dial } from "./dial.ts";
 import { sameIdentity } from "./handshake.ts";
 import { IncomingLink, type IncomingOwner } from "./incoming.ts";
-import type { CallHandler, LinkEvent, PeerAddress, PeerIdentity, RequestHandler } from "./messages.ts";
+import type {
+  CallHandler,
+  DirectRequest,
+  LinkEvent,
+  NoticeHandler,
+  NoticeSource,
+  PeerAddress,
+  PeerIdentity,
+  RequestHandler,
+} from "./messages.ts";
 import { OutgoingLink } from "./outgoing.ts";
 import { PeerLedger } from "./peer-ledger.ts";
 import { pendingCallsMax } from "./pending.ts";
@@ -79,9 +88,9 @@ export class Peers implements IncomingOwner {
   readonly #context: LinkContext & { self: PeerIdentity };
   /** The platform's. */
   #secret: KeyObject;
-  readonly #handlers: (RequestHandler | undefined)[] = new Array<RequestHandler | undefined>(256).fill(
-    undefined,
-  );
+  readonly #handlers = new Array<RequestHandler<DirectRequest> | undefined>(256).fill(undefined);
+  readonly #noticeSources: { kind: number; take: NoticeSource }[] = [];
+  readonly #noticeHandlers = new Map<number, NoticeHandler>();
   readonly #listeners = new Set<(peer: PeerAddress, event: LinkEvent) => void>();
   /** One per peer and address, by {@link keyOf}. */
   readonly #outgoing = new Map<string, OutgoingLink>();
@@ -117,6 +126,8 @@ export class Peers implements IncomingOwner {
       self: options.self,
       protocols: options.protocols ?? thisRelease.protocols,
       handlers: this.#handlers,
+      noticeSources: this.#noticeSources,
+      noticeHandlers: this.#noticeHandlers,
       inFlightCallsMax,
       queuedBytesMax: options.queuedBytesMax ?? 64 * 1024 * 1024,
       orderedKinds: options.orderedKinds ?? [],
@@ -162,9 +173,22 @@ export class Peers implements IncomingOwner {
 
   /** Serves the requests of `kind`, 0 to 255. A request of a kind without a handler closes its link. */
   handle(kind: number, handler: RequestHandler): void {
+    this.handleInParts(kind, handler);
+  }
+
+  /** As {@link handle}, for a kind that is answered with partial replies. */
+  handleInParts(kind: number, handler: RequestHandler<DirectRequest>): void {
     if (!Number.isInteger(kind) || kind < 0 || kind > 255)
       throw new RangeError(`kind ${kind} is not 0 to 255`);
     this.#handlers[kind] = handler;
+  }
+
+  sendNotices(kind: number, take: NoticeSource): void {
+    this.#noticeSources.push({ kind, take });
+  }
+
+  handleNotices(kind: number, handler: NoticeHandler): void {
+    this.#noticeHandlers.set(kind, handler);
   }
 
   /**

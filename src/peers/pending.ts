@@ -72,6 +72,11 @@ export class PendingCalls {
     return this.#handlers[slot] !== undefined && this.#uses[slot] === callId >>> slotBits;
   }
 
+  /** The handler of a call that goes on; undefined if there is no such call. */
+  find(callId: number): CallHandler | undefined {
+    return this.has(callId) ? this.#handlers[callId & slotMask] : undefined;
+  }
+
   /** Takes out a call that was not yet written, to be made elsewhere; undefined if there is no such call any more. */
   withdraw(callId: number): { handler: CallHandler; deadlineMs: number } | undefined {
     const deadlineMs = this.#deadlinesMs[callId & slotMask]!;

@@ -3,7 +3,7 @@ import { messageOf, RingcacheError } from "../base/errors.ts";
 import type { LinkContext } from "./context.ts";
 import type { FrameWriter } from "./frame-writer.ts";
 import { FrameType, partSizeBytes, payloadSizeBytesMax, Refusal, unknownRequest } from "./frames.ts";
-import type { IncomingRequest, PeerIdentity } from "./messages.ts";
+import type { DirectRequest, PeerIdentity } from "./messages.ts";
 
 /** Of large replies, read from the store ahead of the network: whoever asks for something small needn't wait until more of them are read. */
 const aheadSizeBytesMax = 8 * 1024 * 1024;
@@ -15,7 +15,7 @@ export interface RequestsOwner {
   invalid(code: "OVERLOADED" | "INTERNAL", why: string): void;
 }
 
-class Request implements IncomingRequest {
+class Request implements DirectRequest {
   readonly payload: Buffer;
   readonly #requests: Requests;
   readonly #kind: number;
@@ -42,6 +42,11 @@ class Request implements IncomingRequest {
     this.#answered = true;
     this.#requests.reply(this.#kind, this.#callId, payload, stays);
   }
+
+  replyPartly(payload: Uint8Array, stays?: boolean): void {
+    if (!this.#answered)
+      this.#answered = this.#requests.reply(this.#kind, this.#callId, payload, stays, FrameType.partial);
+  }
 }
 
 export class Requests {
@@ -56,6 +61,21 @@ export class Requests {
     this.#context = context;
     this.#owner = owner;
     this.from = from;
+  }
+
+  /** The link is authenticated: notices may be sent from now on. */
+  start(): void {
+    const { writer } = this.#owner;
+    writer.beforeSend = () => {
+      for (const { kind, take } of this.#context.noticeSources) {
+        const payload = take(this.from);
+        if (payload !== undefined) writer.write(FrameType.notice, kind, 0, payload);
+      }
+    };
+  }
+
+  notice(kind: number, payload: Buffer): void {
+    this.#context.noticeHandlers.get(kind)?.(this.from, payload);
   }
 
   /** Requests that have not been answered. */
@@ -79,24 +99,35 @@ export class Requests {
     }
   }
 
-  reply(kind: number, callId: number, payload: Uint8Array, stays?: boolean): void {
-    if (this.#over) return;
-    this.#inFlight--;
+  /** Returns whether that has ended the call. A partial reply does if it is refused. */
+  reply(
+    kind: number,
+    callId: number,
+    payload: Uint8Array,
+    stays?: boolean,
+    type: FrameType = FrameType.reply,
+  ): boolean {
+    if (this.#over) return true;
     const { writer } = this.#owner;
-    if (payload.length > payloadSizeBytesMax) {
-      writer.write(FrameType.refusal, kind, callId, Buffer.of(Refusal.tooLarge));
-    } else if (
-      payload.length > partSizeBytes &&
-      !writer.hasRoom(payload.length, this.#context.queuedBytesMax)
-    ) {
-      writer.write(FrameType.refusal, kind, callId, Buffer.of(Refusal.noRoom));
-    } else writer.write(FrameType.reply, kind, callId, payload, stays);
+    const refusal = this.#refusalOf(payload.length);
+    const isEnd = refusal !== undefined || type === FrameType.reply;
+    if (isEnd) this.#inFlight--;
+    if (refusal === undefined) writer.write(type, kind, callId, payload, stays);
+    else writer.write(FrameType.refusal, kind, callId, Buffer.of(refusal));
     // This node's calls may share the connection, and are refused at the bound: what is there beyond it is small replies.
     const queuedBytesMax = 2 * this.#context.queuedBytesMax;
     if (!writer.hasRoom(0, queuedBytesMax)) {
       const why = `the peer isn't reading its replies: more than ${queuedBytesMax} bytes are queued`;
       this.#owner.invalid("OVERLOADED", why);
     }
+    return isEnd;
+  }
+
+  #refusalOf(sizeBytes: number): number | undefined {
+    if (sizeBytes > payloadSizeBytesMax) return Refusal.tooLarge;
+    const fits =
+      sizeBytes <= partSizeBytes || this.#owner.writer.hasRoom(sizeBytes, this.#context.queuedBytesMax);
+    return fits ? undefined : Refusal.noRoom;
   }
 
   /** Whether something that is to have a reply of that size should be carried out now. */

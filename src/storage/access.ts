@@ -5,7 +5,7 @@ import type { Compactor } from "./compactor.ts";
 import { databaseOf } from "./databases.ts";
 import type { Entries } from "./entries.ts";
 import type { Evictor } from "./evictor.ts";
-import { Flag, isKept, staleMsAt, tagsAt } from "./extension.ts";
+import { Flag, hasIdleAt, isKept, staleMsAt, tagsAt } from "./extension.ts";
 import { hashOf } from "./hash.ts";
 import { digitsMax, minus, smallIntegerAt, zero } from "./integer.ts";
 import { type Invalidations, Verdict } from "./invalidations.ts";
@@ -75,6 +75,7 @@ export const compactPerWrite = 8;
 const frequencyMax = 3;
 /** Where small values are put together: one for all stores. */
 const scratch = Buffer.allocUnsafeSlow(8 * 1_024);
+const anyKey = { holds: (): boolean => true };
 const noTags: readonly Buffer[] = [];
 
 export class Access {
@@ -163,7 +164,11 @@ export class Access {
   /** How long the entry is kept beyond its life. */
   staleMs(ref: number): number {
     const length = this.flagsOf(ref) & Flag.length;
-    return length === 0 ? 0 : staleMsAt(this.segments.valueOf(ref, length), 0);
+    if (length === 0) return 0;
+    const bytes = this.segments.bytesOf(ref);
+    const at = this.segments.placeOf(ref);
+    if ((bytes[at]! & Mark.own) !== 0) return staleMsAt(this.segments.valueOf(ref, length), 0);
+    return staleMsAt(bytes, at + headerBytesOf(bytes[at]!) + keyLengthAt(bytes, at));
   }
 
   /** Whether the record has no flags, and holds its value itself. */
@@ -188,6 +193,21 @@ export class Access {
     const at = segments.placeOf(ref);
     const marks = bytes[at]!;
     if ((marks & Mark.frequency) < frequencyMax) bytes[at] = marks + 1;
+  }
+
+  /** As {@link use}, of an entry with that hash, if there is one. */
+  useHash(hash: number): void {
+    const ref = this.index.find(hash, anyKey, undefined);
+    if (ref !== 0) this.use(ref);
+  }
+
+  /** Whether the entry ends when nobody asks for it. */
+  isSliding(ref: number): boolean {
+    if ((this.flagsOf(ref) & Flag.length) === 0) return false;
+    const bytes = this.segments.bytesOf(ref);
+    const at = this.segments.placeOf(ref);
+    if ((bytes[at]! & Mark.own) !== 0) return hasIdleAt(this.segments.valueOf(ref, 1), 0);
+    return hasIdleAt(bytes, at + headerBytesOf(bytes[at]!) + keyLengthAt(bytes, at));
   }
 
   /**

@@ -48,7 +48,9 @@ export class Client {
   /** Asks for something; `then` is called once it knows what has become of it, as far as anybody does. */
   ask(node: ClusterNode, then: Then): void {
     const random = this.#random;
-    if (random.chance(this.#clients.library)) this.#callLibrary(node, then);
+    if (random.chance(this.#clients.bursts)) this.#burst(node, then);
+    else if (random.chance(this.#clients.library))
+      this.#callLibrary(node, [this.#asks.calls((key) => this.#clients.history.lastSeen(key))], then);
     else if (random.chance(watchChance)) this.#change(node, then);
     else if (random.chance(clusterChance)) this.#askCluster(node, then);
     else {
@@ -73,6 +75,28 @@ export class Client {
       }),
     );
     transmit(this.#connection(node, redisPort), exchanges);
+  }
+
+  /** Several requests on one key, which must take effect in their order. */
+  #burst(node: ClusterNode, then: Then): void {
+    const on = this.#asks.key();
+    const steps = Array.from({ length: this.#random.integer(2, 4) }, (): Step => {
+      const kind = this.#random.pick(["get", "get", "set", "set", "delete", "has"] as const);
+      return kind === "set" ? { on, kind, value: this.#asks.value() } : { on, kind };
+    });
+    const { library, values } = this.#clients;
+    if (this.#random.chance(library))
+      this.#callLibrary(
+        node,
+        steps.map((step) => [step]),
+        then,
+      );
+    else
+      this.send(
+        node,
+        steps.map((step) => single(step, values)),
+        then,
+      );
   }
 
   /** Looks at a key, and writes unless somebody else has changed it meanwhile. */
@@ -136,32 +160,37 @@ export class Client {
     return node.state === "up" ? node : up[0];
   }
 
-  #callLibrary(node: ClusterNode, then: Then): void {
+  /** Makes the calls in one tick. They are recorded in their order, which is that of their effects on each key. */
+  #callLibrary(node: ClusterNode, calls: readonly Step[][], then: Then): void {
     const { process } = node;
-    const { history, values } = this.#clients;
-    const steps = this.#asks.calls((key) => history.lastSeen(key));
-    const ask: Ask = { steps, unit: "partition", requests: [[]], repliesOf: () => undefined };
-    const call = this.#begin(ask, node, undefined, () => {
-      call.settle();
-      then();
-    });
-    // In the node's own process: one that is stopped does nothing, and with one that crashes the client is gone.
-    process.onCrash(() => call.lost());
-    node.calls++;
-    const ended = (tell: () => void): void => {
-      node.calls--;
-      tell();
-      then();
+    const pipeline = new Pipeline();
+    let left = calls.length;
+    const ended = (): void => {
+      if (--left === 0) then();
     };
-    process.after(wayMs, () => {
-      carryOut(node.library!, steps, values).then(
-        (done) => ended(() => call.completed(done)),
-        (error: unknown) => {
-          if (!(error instanceof RingcacheError)) throw error;
-          const { code, message, outcome } = error;
-          ended(() => call.failed(`${code} ${message}`, outcome === "unknown"));
-        },
+    const exchanges = calls.map((steps) => {
+      const ask: Ask = { steps, unit: "partition", requests: [[]], repliesOf: () => undefined };
+      const call = this.#begin(ask, node, pipeline, () => {
+        call.settle();
+        ended();
+      });
+      // In the node's own process: one that is stopped does nothing, and with one that crashes the client is gone.
+      process.onCrash(() => call.lost());
+      node.calls++;
+      return call;
+    });
+    process.after(wayMs, async () => {
+      const outcomes = calls.map((steps) =>
+        carryOut(node.library!, steps, this.#clients.values).catch((error: unknown) => error),
       );
+      for (const [i, call] of exchanges.entries()) {
+        const outcome = await outcomes[i];
+        node.calls--;
+        if (Array.isArray(outcome)) call.completed(outcome);
+        else if (!(outcome instanceof RingcacheError)) throw outcome;
+        else call.failed(`${outcome.code} ${outcome.message}`, outcome.outcome === "unknown");
+        ended();
+      }
     });
   }
 

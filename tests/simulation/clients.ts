@@ -10,6 +10,7 @@ import type { Random } from "./random.ts";
 /** Now and then a client has nothing to ask for a while. */
 const napChance = 0.05;
 const libraryDefault = 0.3;
+const burstsDefault = 0.05;
 const napMs = [200, 1_500] as const;
 /** Two moments are never the same, though much happens at one time. */
 const instantMs = 1e-6;
@@ -35,11 +36,14 @@ export interface ClientsOptions {
   readonly invalidations: number;
   /** How many of their calls go to the library; absent: 0.3. */
   readonly library?: number | undefined;
+  /** The probability of several requests on one key without waiting; absent: 0.05. */
+  readonly bursts?: number | undefined;
   failed(failure: Failure): void;
 }
 
 export class Clients {
   readonly library: number;
+  readonly bursts: number;
   readonly cluster: Cluster;
   readonly keys: Keys;
   readonly values = new Values();
@@ -58,6 +62,7 @@ export class Clients {
     this.#options = options;
     this.cluster = options.cluster;
     this.library = options.library ?? libraryDefault;
+    this.bursts = options.bursts ?? burstsDefault;
     this.keys = new Keys(options.keyCount, this.cluster.partitions, options.hashes);
     this.history = new History(this.keys, this.values);
   }

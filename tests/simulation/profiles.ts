@@ -39,6 +39,8 @@ export interface RunProfile extends Profile {
   readonly near: number;
   /** How many of the clients' calls go to the library; absent: the usual part. */
   readonly library?: number;
+  /** The probability that a client sends several requests on one key without waiting; absent: the usual part. */
+  readonly bursts?: number;
   /** The probability that processes come and go as clients. */
   readonly guests: number;
   /** The probability that nodes have disks; absent: they have none. */
@@ -186,6 +188,15 @@ const failovers: RunProfile = {
   thinkMs: [20, 80],
 };
 
+/** Requests that follow each other on one key, while links break, partitions move and owners die. */
+const pipelines: RunProfile = {
+  ...failovers,
+  weights: { join: 8, leave: 4, kill: 10, restart: 6, "slow-link": 8, "break-link": 8 },
+  delayMs: [5, 20],
+  bursts: 0.7,
+  clients: 8,
+};
+
 /** Applications that answer from near copies, while others write, partitions move, and owners and readers hang, are cut off and die. */
 const readers: RunProfile = {
   ...failovers,
@@ -207,6 +218,28 @@ const readers: RunProfile = {
   library: 0.8,
   appends: 0,
   delayMs: [0.5, 5, 20],
+};
+
+/** Applications that read from their replicas, while replicas and owners hang, are cut off, dropped and promoted. */
+const replicaReads: RunProfile = {
+  ...readers,
+  near: 0.3,
+  guests: 0,
+  library: 0.9,
+  bursts: 0.15,
+  shortLives: 0.3,
+  thinkMs: [10, 40],
+  faultsMs: [4_000, 8_000],
+};
+
+/** Writes that reach one of two replicas long before the other. */
+const unevenReplicas: RunProfile = {
+  ...replicaReads,
+  weights: { "slow-link": 8, "break-link": 4, "cut-one-way": 4, kill: 1 },
+  backups: [2],
+  nodesMore: 2,
+  invalidations: 0.02,
+  delayMs: [20],
 };
 
 /** Failovers that end well within a near-cache lease. */
@@ -395,7 +428,10 @@ export const profiles = {
   hangs,
   pairs,
   failovers,
+  pipelines,
   readers,
+  replicaReads,
+  unevenReplicas,
   quickFailovers,
   clientReaders,
   lostInvalidations,

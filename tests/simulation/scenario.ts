@@ -186,6 +186,7 @@ class Scenario {
       shortLives: this.#profile.shortLives,
       invalidations: this.#profile.invalidations,
       library: this.#profile.library,
+      bursts: this.#profile.bursts,
       failed: (failure) => this.#judgeFailure(failure),
     });
   }

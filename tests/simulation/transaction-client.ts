@@ -63,6 +63,28 @@ export class TransactionClient {
     this.#connection = new RedisClient(cluster.clientNetwork.transportOf(process), node.id, redisPort);
   }
 
+  /** Reads one key after the other through the library, which answers from the node's replicas where it may. */
+  async read(times: number): Promise<void> {
+    const { library, process } = this.#node;
+    for (let i = 0; i < times && this.#node.state === "up"; i++) {
+      const key = this.#random.pick([...registers, ...logs]);
+      await sleep(this.#process.runtime, this.#random.between(0, 2));
+      const invokedAt = this.#round.tick();
+      const reply = await new Promise<Reply | undefined>((resolve) => {
+        process.onCrash(() => resolve(undefined));
+        process.after(0, () => {
+          library!.get(key).then(
+            (text) => resolve({ type: "$", text, elements: undefined }),
+            () => resolve(undefined),
+          );
+        });
+      });
+      if (reply === undefined) break;
+      this.#record("resumable", [["GET", key]], invokedAt, asArray(reply));
+    }
+    this.disconnect();
+  }
+
   async run(actions: number): Promise<void> {
     for (let i = 0; i < actions && !this.#connection.isClosed; i++) {
       await sleep(this.#process.runtime, this.#random.between(0, 2));

@@ -21,6 +21,7 @@ import {
 const rounds = 3;
 const clientsPerRound = 5;
 const actionsPerClient = 7;
+const readsPerRound = 40;
 const settleMsMax = 60_000;
 /** Longer than a transaction waits for one lock while it holds others. */
 const pauseMs = 600;
@@ -99,7 +100,11 @@ export class TransactionWorld {
     const left = event === "leave" && cluster.disks !== undefined ? cluster.leave(node, false) : undefined;
     if (left !== undefined) await sim.run(sim.nowMs + this.#random.between(0, announcementMs));
 
-    const finished = Promise.all(clients.map((client) => client.run(actionsPerClient)));
+    const reader = connect(this.#random.integer(0, clientsPerRound));
+    const finished = Promise.all([
+      ...clients.map((client) => client.run(actionsPerClient)),
+      reader.read(readsPerRound),
+    ]);
     // Between the check of a WATCH and its writes is the worst moment, and a short one.
     if (event !== "leave") await sim.runUntil(() => this.#isLocked(counter), this.#random.between(0, 15));
     await sim.run(sim.nowMs + this.#random.between(0, 1));

@@ -7,10 +7,14 @@ import { ServiceSlot } from "../../src/cli/node/service-slot.ts";
 import { defaultNodeConfig, type NodeConfig } from "../../src/config/config.ts";
 import { type About, thisRelease } from "../../src/config/release.ts";
 import { MemoryCoordination, MemoryStore } from "../../src/coordination/memory.ts";
+import { Cache } from "../../src/library/cache.ts";
+import { Codec } from "../../src/library/encoding/codec.ts";
+import { Host } from "../../src/library/scope.ts";
 import { MemoryTransport } from "../../src/peers/memory-transport.ts";
 import { type RedisServer, startRedis } from "../../src/redis/server/server.ts";
 import { silentLog as log } from "../../src/telemetry/log.ts";
 import { Via } from "../../src/telemetry/metrics/operations.ts";
+import type { Spans } from "../../src/telemetry/tracing.ts";
 
 export class MemoryCluster {
   readonly nodes: CacheNode[] = [];
@@ -19,10 +23,16 @@ export class MemoryCluster {
   readonly #store = new MemoryStore(runtime);
   readonly #transport = new MemoryTransport(runtime);
   readonly #clients: Redis[] = [];
+  #spans: Spans | undefined;
 
-  static async start(config: Partial<NodeConfig> = {}, size = 3): Promise<MemoryCluster> {
+  static async start(
+    config: Partial<NodeConfig> = {},
+    size = 3,
+    { about, spans }: { about?: About; spans?: Spans | undefined } = {},
+  ): Promise<MemoryCluster> {
     const cluster = new MemoryCluster(config);
-    for (let i = 0; i < size; i++) await cluster.join();
+    cluster.#spans = spans;
+    for (let i = 0; i < size; i++) await cluster.join(about);
     return cluster;
   }
 
@@ -36,6 +46,7 @@ export class MemoryCluster {
     const node = await CacheNode.start({
       config: { ...defaultNodeConfig, node: id, peerHost: id, advertiseHost: id, ...this.#config },
       about,
+      spans: this.#spans,
       coordination: new MemoryCoordination(this.#store),
       transport: this.#transport,
       runtime,
@@ -49,6 +60,13 @@ export class MemoryCluster {
     );
     await node.whenReady();
     return node;
+  }
+
+  /** The library of the node with that index. */
+  cache(index = 0): Cache {
+    return new Cache(new Host({ node: this.nodes[index]!, runtime, release: async () => {} }), {
+      codec: new Codec({}),
+    });
   }
 
   /** A new connection to the node with that index. */

@@ -1,7 +1,7 @@
 /** The cache's part in the comings and goings of partitions: it holds, replicates and moves their data. The ring says when. */
 import { RingcacheError } from "../../base/errors.ts";
 import { mutants } from "../../base/mutants.ts";
-import type { Runtime } from "../../base/runtime.ts";
+import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { PartitionHost, Release } from "../../ring/ownership/partition-host.ts";
 import { type Member, memberOf, type Row } from "../../ring/partition-map/partition-map.ts";
@@ -18,6 +18,7 @@ import { ancestryOf, discard } from "../partition/partition.ts";
 import { callOff, type Partitions } from "../partition/partitions.ts";
 import type { Stores } from "../partition/stores.ts";
 import type { WriteAnswer } from "../protocol/wire.ts";
+import { readLeaseLevel } from "../replication/read-grant.ts";
 import { ReplicaLink } from "../replication/replica-link.ts";
 import { ReplicaStream } from "../replication/replica-stream.ts";
 import { Pace } from "../sync/pace.ts";
@@ -28,6 +29,9 @@ import { CopyTraffic, fill, resume, type TransferOptions } from "../sync/transfe
 import type { Feeds } from "../watches/feeds.ts";
 import { MemoryPressure } from "./pressure.ts";
 import { ReplicaRetention } from "./replica-retention.ts";
+
+/** Drops that wait for read leases are looked at again at least this often. */
+const dropReviewMs = 50;
 
 export interface CacheHostOptions {
   readonly ring: Ring;
@@ -70,6 +74,7 @@ export class CacheHost implements PartitionHost {
   readonly #pressure: MemoryPressure;
   readonly #host: OwnerHost;
   #sessions = 0;
+  #dropReview: Timer | undefined;
 
   constructor(options: CacheHostOptions) {
     this.#options = options;
@@ -142,6 +147,11 @@ export class CacheHost implements PartitionHost {
       this.#copies.serveWrites(request);
       this.#pressure.noticed();
     });
+  }
+
+  /** The replicas that this node holds. */
+  get replicas(): Pick<Replicas, "get" | "entries"> {
+    return this.#copies;
   }
 
   serveScripts(runner: ScriptRunner): void {
@@ -229,7 +239,8 @@ export class CacheHost implements PartitionHost {
   }
 
   setBackups(partition: number, term: number, backups: readonly Member[]): void {
-    const owned = this.#options.partitions.find(partition);
+    const { partitions, ring, runtime } = this.#options;
+    const owned = partitions.find(partition);
     if (owned === undefined) return;
     owned.term = term;
     for (const stream of owned.streams) {
@@ -240,6 +251,7 @@ export class CacheHost implements PartitionHost {
       if (stream === undefined) {
         stream = this.#stream(owned, member);
         stream.required = true;
+        if (ring.featureLevel >= readLeaseLevel) stream.readGrant.inherit(runtime.monotonicMs());
         void resume(this.#transfer(owned, stream));
       }
       stream.required = true;
@@ -338,6 +350,18 @@ export class CacheHost implements PartitionHost {
     this.#options.wake(partition);
   }
 
+  mayDrop(partition: number, backup: PeerIdentity): boolean {
+    const { partitions, ring, runtime } = this.#options;
+    const stream = partitions.find(partition)?.streams.find((one) => one.leadsTo(backup));
+    const leftMs = stream?.readGrant.revoke(runtime.monotonicMs(), ring.table.epoch) ?? 0;
+    if (leftMs === 0 || mutants.dropWhileLeased) return true;
+    this.#dropReview ??= runtime.after(Math.min(leftMs + 1, dropReviewMs), () => {
+      this.#dropReview = undefined;
+      ring.backupsChanged();
+    });
+    return false;
+  }
+
   /** That backup says that it has no copy. */
   isBroken(partition: number, backup: PeerIdentity): boolean {
     return this.#options.partitions.find(partition)?.broken.some((stream) => stream.leadsTo(backup)) === true;
@@ -368,6 +392,7 @@ export class CacheHost implements PartitionHost {
   }
 
   close(): void {
+    this.#dropReview?.cancel();
     this.#pressure.close();
     this.#copies.close();
     for (const link of this.#links.values()) link.close();

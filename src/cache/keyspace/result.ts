@@ -1,6 +1,7 @@
 /** What an operation results in, in memory and as bytes between nodes. All integers are big-endian. */
 import { RingcacheError } from "../../base/errors.ts";
-import { Span, spanOf } from "../../storage/span.ts";
+import { int32At, putUint32, uint32At } from "../../storage/big-endian.ts";
+import { copyBytes, equalBytes, Span, spanOf } from "../../storage/span.ts";
 
 /** A word such as `OK`. */
 export interface Word {
@@ -66,6 +67,7 @@ export function kept(result: Result): Result {
   return Array.isArray(result) ? result.map(kept) : result;
 }
 
+const okBytes = spanOf(Buffer.from(ok.word));
 const Tag = { null: 0, number: 1, bytes: 2, word: 3, failure: 4, list: 5 } as const;
 
 /** Of what {@link putResult} writes. */
@@ -73,6 +75,7 @@ export function resultSizeBytes(result: Result): number {
   if (result === null) return 1;
   if (typeof result === "number" || typeof result === "bigint") return 9;
   if (result instanceof Span) return 5 + result.length;
+  if (result === ok) return 5 + okBytes.length;
   if ("word" in result) return 5 + Buffer.byteLength(result.word);
   if ("failure" in result) return 5 + Buffer.byteLength(result.failure);
   let sizeBytes = 5;
@@ -85,47 +88,68 @@ export function putResult(bytes: Buffer, at: number, result: Result): number {
   if (result === null) return bytes.writeUInt8(Tag.null, at);
   if (typeof result === "number" || typeof result === "bigint") {
     bytes[at] = Tag.number;
-    return bytes.writeBigInt64BE(BigInt(result), at + 1);
+    if (typeof result === "bigint") return bytes.writeBigInt64BE(result, at + 1);
+    return putUint32(bytes, putUint32(bytes, at + 1, Math.floor(result / 2 ** 32)), result);
   }
-  if (result instanceof Span) return putTagged(bytes, at, Tag.bytes, result.buffer);
-  if ("word" in result) return putTagged(bytes, at, Tag.word, Buffer.from(result.word));
-  if ("failure" in result) return putTagged(bytes, at, Tag.failure, Buffer.from(result.failure));
+  if (result instanceof Span) return putTagged(bytes, at, Tag.bytes, result);
+  if (result === ok) return putTagged(bytes, at, Tag.word, okBytes);
+  if ("word" in result) return putTagged(bytes, at, Tag.word, spanOf(Buffer.from(result.word)));
+  if ("failure" in result) return putTagged(bytes, at, Tag.failure, spanOf(Buffer.from(result.failure)));
   bytes[at] = Tag.list;
-  let end = bytes.writeUInt32BE(result.length, at + 1);
+  let end = putUint32(bytes, at + 1, result.length);
   for (const one of result) end = putResult(bytes, end, one);
   return end;
 }
 
-function putTagged(bytes: Buffer, at: number, tag: number, content: Buffer): number {
+function putTagged(bytes: Buffer, at: number, tag: number, content: Span): number {
   bytes[at] = tag;
-  const from = bytes.writeUInt32BE(content.length, at + 1);
-  bytes.set(content, from);
+  const from = putUint32(bytes, at + 1, content.length);
+  copyBytes(content.bytes, content.from, content.to, bytes, from);
   return from + content.length;
 }
 
-/** Spans of `bytes`. Numbers are bigint past 2^53. Throws a RangeError if the bytes end within a result. */
-export function decodeResult(bytes: Buffer): Result {
-  let at = 0;
-  const take = (): Result => {
-    const tag = bytes.readUInt8(at);
-    if (tag === Tag.null) {
-      at++;
-      return null;
-    }
+/** Reads what {@link putResult} wrote. Results are spans of `bytes`, and numbers are bigint past 2^53. */
+export class ResultReader {
+  readonly #bytes: Buffer;
+  /** Where the next result begins. */
+  at = 0;
+
+  constructor(bytes: Buffer) {
+    this.#bytes = bytes;
+  }
+
+  /** Throws a RangeError if the bytes end within the result. */
+  next(): Result {
+    const bytes = this.#bytes;
+    const tag = bytes[this.#skip(1)];
+    if (tag === Tag.null) return null;
     if (tag === Tag.number) {
-      const number = bytes.readBigInt64BE(at + 1);
-      at += 9;
-      return Number.isSafeInteger(Number(number)) ? Number(number) : number;
+      const at = this.#skip(8);
+      const number = int32At(bytes, at) * 2 ** 32 + uint32At(bytes, at + 4);
+      return Number.isSafeInteger(number) ? number : bytes.readBigInt64BE(at);
     }
-    const length = bytes.readUInt32BE(at + 1);
-    at += 5;
-    if (at + length > bytes.length) throw new RangeError("truncated result in a reply");
-    if (tag === Tag.list) return Array.from({ length }, take);
-    const from = at;
-    at += length;
-    if (tag === Tag.bytes) return new Span().of(bytes, from, at);
-    const text = bytes.toString("utf8", from, at);
-    return tag === Tag.word ? { word: text } : { failure: text };
-  };
-  return take();
+    const length = uint32At(bytes, this.#skip(4));
+    if (tag === Tag.list) {
+      const items: Result[] = [];
+      while (items.length < length) items.push(this.next());
+      return items;
+    }
+    const content = new Span().of(bytes, this.#skip(length), this.at);
+    if (tag === Tag.bytes) return content;
+    if (tag !== Tag.word) return { failure: content.text };
+    return length === okBytes.length && equalBytes(bytes, content.from, okBytes)
+      ? ok
+      : { word: content.text };
+  }
+
+  /** Returns where the skipped bytes begin. */
+  #skip(sizeBytes: number): number {
+    this.at += sizeBytes;
+    if (this.at > this.#bytes.length) throw new RangeError("truncated result in a reply");
+    return this.at - sizeBytes;
+  }
+}
+
+export function decodeResult(bytes: Buffer): Result {
+  return new ResultReader(bytes).next();
 }

@@ -5,11 +5,14 @@ import type { Answer, AwaitedReplica } from "../protocol/answers.ts";
 
 /** Open once all readers that it counts have dropped their copies, or can't use them any more. */
 export class Gate {
+  /** It holds back no write before this one. */
+  readonly lsn: number;
   readonly #opened: () => void;
   #readers = 0;
   #waiting: (() => void)[] = [];
 
-  constructor(opened: () => void) {
+  constructor(opened: () => void, lsn = 0) {
+    this.lsn = lsn;
     this.#opened = opened;
   }
 

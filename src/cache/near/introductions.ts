@@ -8,7 +8,8 @@ import type { PeerAddress } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { aboutOf, livingMembers, type Member, type Table } from "../../ring/partition-map/partition-map.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
-import { encodeIntroduction, nearLeaseMs } from "./near-wire.ts";
+import { readLeaseMs } from "../protocol/leases.ts";
+import { encodeIntroduction } from "./near-wire.ts";
 
 /** Past them no further client may keep copies. */
 const clientsMax = 4_096;
@@ -90,7 +91,7 @@ export class Introductions {
 
   async #introduce(strangers: readonly Introduced[], member: Member): Promise<void> {
     const payload = encodeIntroduction(strangers.map(({ client }) => client));
-    await this.#ring.peers.requestPromise(member, PeerKind.near, payload, nearLeaseMs);
+    await this.#ring.peers.requestPromise(member, PeerKind.near, payload, readLeaseMs);
     for (const { to } of strangers) to.add(member.incarnation);
   }
 

@@ -10,18 +10,11 @@ import type { Peers } from "../../peers/peers.ts";
 import { memberOf, type Table } from "../../ring/partition-map/partition-map.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
-import {
-  decodeRenewal,
-  encodeRenewRequest,
-  everyPlace,
-  nearLeaseMs,
-  partsOfPlace,
-  Renewal,
-} from "./near-wire.ts";
+import { readLeaseMs, renewEveryMs } from "../protocol/leases.ts";
+import { decodeRenewal, encodeRenewRequest, everyPlace, partsOfPlace, Renewal } from "./near-wire.ts";
 import type { LocalReader } from "./readers.ts";
 
 const nearLevel = 2;
-const renewEveryMs = 150;
 /** An owner of whose entries nothing was read in this time is asked for no lease. */
 const idleMs = 60_000;
 /** Places that share a number here are dropped together. */
@@ -33,6 +26,7 @@ const usedKeyCharsMax = 128;
 
 /** An owner, as its readers know it. */
 export class Source {
+  /** Names the reader at the owner. Unused if a replica tracks its entries. */
   readonly session: number;
   /** Undefined: this node. */
   readonly owner: PeerAddress | undefined;
@@ -50,6 +44,11 @@ export class Source {
     this.session = session;
     this.owner = owner;
     this.usedAtMs = nowMs;
+  }
+
+  end(): void {
+    this.isOver = true;
+    this.leaseEndsAtMs = never;
   }
 }
 
@@ -76,7 +75,18 @@ export interface NearReaderOptions {
   readonly isEventual: boolean;
 }
 
+/** What a near cache needs of the rest of its node. */
+export interface NearNeighbours {
+  /** Has this node's replica invalidate the key when it is next written. Undefined: only the owner can track it. */
+  trackAtReplica(partition: number, key: Buffer, nowMs: number): Pick<Copy, "source" | "place"> | undefined;
+  /** Identifies the key for {@link hasEarlier}. */
+  orderOf(key: Buffer): number;
+  /** Whether the library has an unfinished operation on the key, which a read must not overtake. */
+  hasEarlier(partition: number, order: number): boolean;
+}
+
 export class NearReader implements LocalReader {
+  neighbours: NearNeighbours | undefined;
   readonly isOver = false;
   readonly knownTo: LocalReader["knownTo"] = new Set();
   readonly ownSession: number;
@@ -140,7 +150,7 @@ export class NearReader implements LocalReader {
     const nowMs = runtime.monotonicMs();
     this.#timer ??= this.#schedule();
     if (owner === ring.nodeId) {
-      this.#own.leaseEndsAtMs = nowMs + Math.min(ring.leaseLeftMs, nearLeaseMs);
+      this.#own.leaseEndsAtMs = nowMs + Math.min(ring.leaseLeftMs, readLeaseMs);
       this.#own.usedAtMs = nowMs;
       return this.#own;
     }
@@ -202,7 +212,7 @@ export class NearReader implements LocalReader {
 
   /** No copy holds any more: this incarnation is dead, or leaves. */
   reset(): void {
-    for (const source of [this.#own, ...this.#sources.values()]) end(source);
+    for (const source of [this.#own, ...this.#sources.values()]) source.end();
     this.#sources.clear();
     this.#own = new Source(this.ownSession, undefined, this.#options.runtime.monotonicMs());
   }
@@ -221,11 +231,11 @@ export class NearReader implements LocalReader {
       const members = new Set(ring.table.members.map(({ incarnation }) => incarnation));
       for (const [incarnation, source] of [...this.#sources]) {
         if (!members.has(incarnation) || nowMs - source.usedAtMs > idleMs) {
-          end(source);
+          source.end();
           this.#sources.delete(incarnation);
         } else void this.#renew(incarnation, source);
       }
-      this.#own.leaseEndsAtMs = nowMs + Math.min(ring.leaseLeftMs, nearLeaseMs);
+      this.#own.leaseEndsAtMs = nowMs + Math.min(ring.leaseLeftMs, readLeaseMs);
       if (this.#sources.size > 0 || nowMs - this.#own.usedAtMs <= idleMs) this.#timer ??= this.#schedule();
     });
   }
@@ -240,13 +250,13 @@ export class NearReader implements LocalReader {
     const askedAtMs = runtime.monotonicMs();
     let leaseMs: number;
     try {
-      leaseMs = decodeRenewal(await ring.peers.requestPromise(owner!, PeerKind.near, request, nearLeaseMs));
+      leaseMs = decodeRenewal(await ring.peers.requestPromise(owner!, PeerKind.near, request, readLeaseMs));
     } catch {
       // Its lease runs out, unless the next attempt succeeds.
       return;
     }
     if (leaseMs === Renewal.unknown) {
-      end(source);
+      source.end();
       if (this.#sources.get(incarnation) === source) this.#sources.delete(incarnation);
     } else if (leaseMs > 0) {
       source.isNew = false;
@@ -257,12 +267,7 @@ export class NearReader implements LocalReader {
   }
 }
 
-function end(source: Source): void {
-  source.isOver = true;
-  source.leaseEndsAtMs = never;
-}
-
 /** So many that no two are the same. */
-function newSession(runtime: Runtime): number {
+export function newSession(runtime: Runtime): number {
   return runtime.randomBytes(6).readUIntBE(0, 6);
 }

@@ -7,11 +7,6 @@ export const placesPerPartition = 4_096;
 /** In place of one: all of the partition. */
 export const everyPlace: number = placesPerPartition;
 
-/** For so long a reader may answer from its copies without asking the owner anew. */
-export const nearLeaseMs = 500;
-/** For whoever gave it, it is over later: clocks differ by less than 2 %. */
-export const driftFactor = 1.02;
-
 export const NearMessage = { renew: 1, drop: 2, reign: 3, introduce: 4 } as const;
 
 /** What a reader is told instead of for how long it may go on. */

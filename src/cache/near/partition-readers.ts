@@ -35,6 +35,8 @@ export class PartitionReaders {
   readonly #gates = new Map<number, Gate>();
   /** Until then, requests need not look at the maps. */
   #wasRead = false;
+  /** The last write that readers were checked for. */
+  #lsn = 0;
 
   constructor(options: PartitionReadersOptions) {
     this.#options = options;
@@ -43,6 +45,12 @@ export class PartitionReaders {
   /** Somebody has copies, or had them a moment ago. */
   get isRead(): boolean {
     return this.#wasRead && (this.#readers.size > 0 || this.#gates.size > 0);
+  }
+
+  /** No reader has a copy that a write up to this one has outdated. */
+  get droppedLsn(): number {
+    // Gates are in the order in which they were closed.
+    return this.#gates.size === 0 ? Number.POSITIVE_INFINITY : this.#gates.values().next().value!.lsn - 1;
   }
 
   /** The reader of that session is going to have a copy. Returns its place, or -1: it may not keep one. */
@@ -62,8 +70,9 @@ export class PartitionReaders {
   }
 
   /** Entries have changed: whoever has read them is told. True: answers about them have to wait until nobody has a copy. */
-  changed(effects: readonly Effect[]): boolean {
+  changed(effects: readonly Effect[], lsn: number): boolean {
     if (!this.isRead) return false;
+    this.#lsn = lsn;
     let isAwaited = false;
     for (const { key } of effects) {
       if (isReserved(key)) continue;
@@ -139,7 +148,7 @@ export class PartitionReaders {
   #tell(session: ReaderSession, place: number): void {
     let gate = this.#gates.get(place);
     if (gate === undefined) {
-      gate = new Gate(() => this.#gates.delete(place));
+      gate = new Gate(() => this.#gates.delete(place), this.#lsn);
       this.#gates.set(place, gate);
     }
     session.drop(placeOf(this.#options.partition, place), gate);

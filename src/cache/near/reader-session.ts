@@ -1,8 +1,8 @@
 /** What an owner knows of one reader: until when its copies hold, and what it has been told to drop and hasn't confirmed. */
 import { mutants } from "../../base/mutants.ts";
 import { microtask, type Runtime, type Timer } from "../../base/runtime.ts";
+import { driftFactor } from "../protocol/leases.ts";
 import type { Gate } from "./gate.ts";
-import { driftFactor } from "./near-wire.ts";
 
 /** A reader that takes longer to confirm gets no new lease until it has. */
 const confirmMsMax = 50;

@@ -11,16 +11,15 @@ import { aboutOf, livingMembers, memberOf } from "../../ring/partition-map/parti
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { NearReading } from "../../telemetry/metrics/snapshot.ts";
+import { driftFactor, grantableMs, readLeaseMs } from "../protocol/leases.ts";
 import { Introductions, type IntroductionsOptions } from "./introductions.ts";
 import {
   decodeDrops,
   decodeIntroduction,
   decodeRenewRequest,
-  driftFactor,
   encodeDrops,
   encodeRenewal,
   NearMessage,
-  nearLeaseMs,
   Renewal,
   type RenewRequest,
 } from "./near-wire.ts";
@@ -124,11 +123,11 @@ export class Readers {
     const members = livingMembers(table).filter(({ id }) => id !== nodeId);
     const readers = members.filter((member) => aboutOf(member).near === "linearizable");
     const ask = (reader: PeerAddress): Promise<unknown> =>
-      peers.requestPromise(reader, PeerKind.near, payload, nearLeaseMs * driftFactor);
+      peers.requestPromise(reader, PeerKind.near, payload, readLeaseMs * driftFactor);
     for (const member of members) if (aboutOf(member).near === "eventual") ask(member).catch(ignored);
     const asked = [...readers, ...this.introductions.known()].map(ask);
     // Whoever can't be asked answers from its copies until its lease is over.
-    const leaseMs = nearLeaseMs * driftFactor;
+    const leaseMs = readLeaseMs * driftFactor;
     const isOver = new Promise<void>((resolve) => void runtime.after(leaseMs, resolve));
     await Promise.race([Promise.all(asked).catch(() => isOver), isOver]);
   }
@@ -167,7 +166,7 @@ export class Readers {
       }
       this.#open(reader, asked);
     }
-    const leaseMs = Math.floor(Math.min(ring.leaseLeftMs / driftFactor, nearLeaseMs));
+    const leaseMs = grantableMs(ring.leaseLeftMs);
     const { of, session } = this.#sessions.get(asked.session)!;
     if (leaseMs <= 0 || !this.#isKnown(of) || !session.grant(leaseMs)) return Renewal.later;
     if (asked.used.length > 0) used(asked.used);
@@ -189,7 +188,7 @@ export class Readers {
           member,
           PeerKind.near,
           encodeDrops(NearMessage.drop, places),
-          2 * nearLeaseMs,
+          2 * readLeaseMs,
         ),
       ended: (isLost) => {
         if (isLost) this.#lost++;

@@ -21,9 +21,9 @@ import type { Answer } from "../protocol/answers.ts";
 import { lockOperationOf, refused } from "../protocol/lock-wire.ts";
 import { type RefusalCode, refusalOf } from "../protocol/refusals.ts";
 import { resultOf, type WriteAnswer, writeAnswerOf } from "../protocol/wire.ts";
-import type { Cause, DedupRecord } from "../protocol/write-wire.ts";
+import type { Cause, DedupRecord, OneWrite } from "../protocol/write-wire.ts";
 import type { Follower } from "../replication/follower.ts";
-import { isOnlyBackup, oneWrite } from "../replication/one-write.ts";
+import { oneWrite, onlyReplica, resultOnly } from "../replication/one-write.ts";
 import { ReplicaStream, type StreamOwner } from "../replication/replica-stream.ts";
 import type { HotKeys } from "./hot-keys.ts";
 import { LazyFree } from "./lazy-free.ts";
@@ -142,6 +142,12 @@ export class OwnedPartition implements StreamOwner {
     return this.#settled;
   }
 
+  /** Replicas may show every write up to this one: it is committed, gone from near caches, and not under a slot lock. */
+  get visible(): number {
+    const unlocked = mutants.visibleUnderLock ? this.#settled : this.locks.unlockedLsn;
+    return Math.min(this.#settled, unlocked, this.readers?.droppedLsn ?? this.#settled);
+  }
+
   /** Tells it of every write from the next one on. */
   follow(follower: Follower): void {
     this.#setFollowers([...this.#followers, follower]);
@@ -219,12 +225,16 @@ export class OwnedPartition implements StreamOwner {
       return true;
     }
     if (this.#followers.length > 0 && this.isCongested) return this.#refuse(answer, "OVERLOADED");
-    if (request.code === Code.get && this.#readPlain(request.keys[0]!, answer, wallMs)) return true;
+    const isPlainRead = request.code === Code.get && receipt === undefined;
+    if (isPlainRead && this.#readPlain(request.keys[0]!, answer, wallMs)) return true;
     if (receipt !== undefined) {
       const before = data.receipts.find(receipt.origin, receipt.sequence);
       if (before === "over") return this.#refuse(answer, "DEADLINE_EXCEEDED");
       if (before !== "new") {
-        return this.#answer(answer, resultOf(request, before), this.#settled < data.lsn, undefined);
+        const result = resultOf(request, before);
+        if (receipt.keepsResult === true)
+          this.#replicateResult(receipt, writeAnswerOf(request, result, true));
+        return this.#answer(answer, result, this.#settled < data.lsn, undefined);
       }
     }
     if (locking === undefined)
@@ -253,7 +263,8 @@ export class OwnedPartition implements StreamOwner {
   /** Acquires, renews or releases a slot lock. */
   #changeLock(operation: Operation, request: Request, wallMs: number): number {
     const { locks } = this;
-    if (operation.code === Code.lock) return locks.lock(operation, wallMs + this.data.clockOffsetMs);
+    if (operation.code === Code.lock)
+      return locks.lock(operation, wallMs + this.data.clockOffsetMs, this.data.lsn);
     if (operation.code === Code.token) return locks.renew(operation, request);
     locks.unlock(operation);
     return 1;
@@ -295,10 +306,11 @@ export class OwnedPartition implements StreamOwner {
     const hasChanged = space.changes > 0;
     let written: WriteAnswer | undefined;
     if (receipt !== undefined) {
-      written = writeAnswerOf(request, result);
+      written = writeAnswerOf(request, result, !hasChanged && receipt.keepsResult);
       data.receipts.record(receipt.origin, receipt.sequence, receipt.oldest, written);
     }
     if (hasChanged) this.#changed(space.effects, receipt, written);
+    else if (receipt?.keepsResult === true) this.#replicateResult(receipt, written!);
     const waits = this.#settled < data.lsn && (hasChanged || this.#isDirty(request));
     // Whoever is told may ask for something else at once.
     const addedBytes = adds && hasChanged ? space.addedBytes : 0;
@@ -317,6 +329,15 @@ export class OwnedPartition implements StreamOwner {
     const { freed } = space.flights;
     if (freed.length > 0) this.#arrivals.free(freed);
     return isAnswered;
+  }
+
+  /**
+   * Replicates the deduplication record of a request that changed nothing, as a write without effects. Otherwise a retry
+   * after a failover would execute it again, behind the write that followed it.
+   */
+  #replicateResult(receipt: DedupRecord, written: WriteAnswer): void {
+    if (this.#followers.length > 0 && !mutants.forgetUnchanged)
+      this.#replicate(++this.data.lsn, resultOnly(receipt, written));
   }
 
   /** Entries live on as they were used. No answer waits for that. */
@@ -482,7 +503,7 @@ export class OwnedPartition implements StreamOwner {
       this.#settled = lsn;
       return;
     }
-    const isRead = cause !== "use" && this.readers?.changed(effects) === true;
+    const isRead = cause !== "use" && this.readers?.changed(effects, lsn) === true;
     const { absent } = this.#space;
     if (!absent.isEmpty) {
       for (const { kind, key } of effects)
@@ -497,8 +518,13 @@ export class OwnedPartition implements StreamOwner {
       this.#settled = lsn;
       return;
     }
-    const completes = receipt !== undefined && !isRead && isOnlyBackup(this.#followers, receipt.origin);
-    const write = oneWrite(effects, receipt, written, completes, cause);
+    const only = isRead ? undefined : onlyReplica(this.#followers);
+    const completes = receipt !== undefined && only?.to.incarnation === receipt.origin;
+    const visibleAt = this.locks.isEmpty || mutants.visibleUnderLock ? only : undefined;
+    this.#replicate(lsn, oneWrite(effects, receipt, written, completes, cause, visibleAt));
+  }
+
+  #replicate(lsn: number, write: OneWrite): void {
     let mustWait = false;
     for (const follower of this.#followers) {
       follower.write(this.partition, lsn, this.#settled, write);
@@ -506,7 +532,7 @@ export class OwnedPartition implements StreamOwner {
     }
     if (!mustWait) this.#settled = lsn;
     else {
-      for (const { key } of effects) {
+      for (const { key } of write.effects!) {
         this.#uncommitted.add(lsn, key.length === 0 ? anyHash : this.#space.hash(key));
       }
     }

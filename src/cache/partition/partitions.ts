@@ -3,6 +3,7 @@ import { RingcacheError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
 import { mutants } from "../../base/mutants.ts";
 import type { Runtime } from "../../base/runtime.ts";
+import type { Key } from "../../storage/span.ts";
 import { HotKeys } from "./hot-keys.ts";
 import type { OwnedPartition } from "./owned-partition.ts";
 import { discard } from "./partition.ts";
@@ -32,11 +33,12 @@ export function callOff(partition: number): RingcacheError {
 
 export class Partitions {
   readonly hotKeys: HotKeys;
+  replicaReads = 0;
   readonly #runtime: Runtime;
   readonly #partitions: (OwnedPartition | undefined)[];
   readonly #stale = new Map<number, OwnedPartition>();
   readonly #sweeps: Sweeps;
-  /** Of the partitions that are here no more. */
+  /** Of the partitions that are here no more; hits and misses also of reads at replicas. */
   #expired = 0;
   #evicted = 0;
   #hits = 0;
@@ -119,6 +121,14 @@ export class Partitions {
   /** Whoever has died or left makes no values for others any more. */
   reviewFlights(departed: ReadonlySet<string>): void {
     for (const owned of this.#partitions) owned?.reviewFlights((holder) => !departed.has(holder));
+  }
+
+  /** Counts a read that one of this node's replicas has answered. */
+  readAtReplica(key: Key, isHit: boolean): void {
+    this.replicaReads++;
+    if (isHit) this.#hits++;
+    else this.#misses++;
+    if (--this.hotKeys.left === 0) this.hotKeys.add(key);
   }
 
   reviewReceipts(isMember: (origin: string) => boolean, nowMs: number): void {

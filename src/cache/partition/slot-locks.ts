@@ -26,6 +26,8 @@ export interface SlotLock {
   readonly slots: Set<number>;
   /** The partition's clock stands still for the holder, so its keys don't expire. */
   readonly nowMs: number;
+  /** The last write before it was granted. */
+  readonly lsn: number;
   readonly undo: UndoLog;
   readonly leaseMs: number;
   /** On the monotonic clock; undefined: it was used since the last check. */
@@ -64,6 +66,12 @@ export class SlotLocks {
     return !this.isEmpty && overlaps(this.#bySlot, slot);
   }
 
+  /** No write up to this one was made under a lock that is still held. */
+  get unlockedLsn(): number {
+    // Locks are in the order in which they were granted.
+    return this.isEmpty ? Number.POSITIVE_INFINITY : this.#byName.values().next().value!.lsn;
+  }
+
   /** The latest time up to which expired entries may be removed. */
   expirableUntil(nowMs: number): number {
     let untilMs = nowMs;
@@ -89,15 +97,15 @@ export class SlotLocks {
     return this.#conflicts(slots, held) && this.#want(slots);
   }
 
-  /** Returns the token, or `refused`. `nowMs`: on the partition's clock. */
-  lock(operation: Operation, nowMs: number): number {
+  /** Returns the token, or `refused`. `nowMs`: on the partition's clock. `lsn`: its last write. */
+  lock(operation: Operation, nowMs: number, lsn: number): number {
     const name = nameIn(operation);
     const slots = slotsToLock(operation);
     const held = this.#byName.get(name);
     if (held === undefined && (this.isDraining || this.#cancelled.has(name))) return refused;
     if (operation.flags !== LockMode.try && holderOf(name) === this.#deadHolder) return refused;
     if (this.#conflicts(slots, held)) return refused;
-    const lock = held ?? this.#grant(name, nowMs, operation.numbers[0]!);
+    const lock = held ?? this.#grant(name, nowMs, lsn, operation.numbers[0]!);
     for (const slot of slots) {
       lock.slots.add(slot);
       this.#bySlot.set(slot, lock);
@@ -150,7 +158,7 @@ export class SlotLocks {
     for (const { undo } of this.#byName.values()) undo.discard();
   }
 
-  #grant(name: string, nowMs: number, leaseMs: number): SlotLock {
+  #grant(name: string, nowMs: number, lsn: number, leaseMs: number): SlotLock {
     const { since, newUndoLog } = this.#options;
     const token = since * tokensPerEpoch + (this.#grants++ % tokensPerEpoch) + 1;
     const lock: SlotLock = {
@@ -158,6 +166,7 @@ export class SlotLocks {
       token,
       slots: new Set(),
       nowMs,
+      lsn,
       undo: newUndoLog(),
       leaseMs,
       idleSinceMs: undefined,

@@ -25,11 +25,27 @@ export interface Listener {
   /** `result` is valid during the call only. `node`: who has carried the operation out, if it was another one. */
   done(number: number, result: Result, node?: string): void;
   failed(number: number, error: RingcacheError): void;
-  /** A read that was asked for along with others has to go alone: it is large, or has to wait. Absent: it does. */
-  elsewhere?(number: number): void;
+  /** If present, the operations are optional reads: one that can't be answered at the first attempt is given up with this call. */
+  readonly elsewhere?: ((number: number) => void) | undefined;
 }
 
-export function doneFor(listener: Listener, number: number): Done {
-  return (error, result, node) =>
-    error === undefined ? listener.done(number, result, node) : listener.failed(number, error);
+/** Tells a callback of one operation. */
+export class DoneListener implements Listener {
+  readonly #done: Done;
+  readonly #nodeId: string;
+  readonly elsewhere: (() => void) | undefined;
+
+  constructor(done: Done, nodeId: string, elsewhere?: () => void) {
+    this.#done = done;
+    this.#nodeId = nodeId;
+    this.elsewhere = elsewhere;
+  }
+
+  done(_number: number, result: Result, node: string = this.#nodeId): void {
+    this.#done(undefined, result, node);
+  }
+
+  failed(_number: number, error: RingcacheError): void {
+    this.#done(error, null, this.#nodeId);
+  }
 }

@@ -16,11 +16,11 @@ import { ok, type Result } from "../keyspace/result.ts";
 import {
   AnswerCode,
   decodeAnswer,
-  decodeNotOwner,
   decodeRequest,
   encodeAnswer,
-  encodeNotOwner,
+  encodeRefusal,
   encodeRequest,
+  epochOfRefusal,
   levelOf,
   requestSizeBytes,
   resultOf,
@@ -199,8 +199,8 @@ test("a request of a form that a later release has is refused as unknown, and th
 test("an answer that names another owner comes back as it was written", () => {
   fc.assert(
     fc.property(uint48, (epoch) => {
-      const frame = encodeNotOwner(epoch);
-      expect([frame[0], decodeNotOwner(frame)]).toEqual([AnswerCode.notOwner, epoch]);
+      const frame = encodeRefusal(AnswerCode.notOwner, epoch);
+      expect([frame[0], epochOfRefusal(frame)]).toEqual([AnswerCode.notOwner, epoch]);
     }),
   );
 });

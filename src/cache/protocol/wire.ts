@@ -91,6 +91,10 @@ export interface Sending {
 
 export interface SentRequest extends Sending {
   readonly request: Request;
+  /** In a frame: the index of a request that must be executed first. */
+  readonly after?: number | undefined;
+  /** In a frame: a write on the same key follows, so the result must survive a failover even if nothing changes. */
+  readonly keepsResult?: boolean;
 }
 
 const nothing = new Span();
@@ -273,6 +277,10 @@ export const AnswerCode = {
   diskFull: 11,
   /** Not carried out: what is there is a collection. */
   wrongType: 12,
+  /** Only in a frame. Not executed, because the request before it on its key wasn't. */
+  behind: 13,
+  /** Only in a frame. Not executed, because the frame has used up its time or space: to be sent alone. */
+  alone: 14,
 } as const;
 
 const foundHeaderBytes = 9;
@@ -280,9 +288,9 @@ const foundHeaderBytes = 9;
 /** What a write was answered, as copies keep it and the wire says it: whether the key was there, or a run's results. */
 export type WriteAnswer = boolean | Buffer;
 
-/** `result` of that request, which changes something. The bytes are the caller's own. */
-export function writeAnswerOf(request: Request, result: Result): WriteAnswer {
-  if (formOf(request) !== Form.run) return result !== 0 && result !== null;
+/** `result` of that request. The bytes are the caller's own. `isWhole`: even if a short form would do for a write. */
+export function writeAnswerOf(request: Request, result: Result, isWhole = false): WriteAnswer {
+  if (!isWhole && formOf(request) !== Form.run) return result !== 0 && result !== null;
   const results = resultsOf(request, result);
   const bytes = Buffer.allocUnsafe(resultSizeBytes(results));
   putResult(bytes, 0, results);
@@ -350,13 +358,16 @@ export const absentAnswer: Buffer = Buffer.from([AnswerCode.absent]);
 
 const wrongTypeAnswer: Buffer = Buffer.from([AnswerCode.wrongType]);
 
-export function encodeNotOwner(epoch: number): Buffer {
+/** An answer that says why there is no result. `epoch`: with `notOwner`. */
+export function encodeRefusal(code: number, epoch: number): Buffer {
+  if (code !== AnswerCode.notOwner) return Buffer.of(code);
   const frame = Buffer.allocUnsafe(7);
-  frame[0] = AnswerCode.notOwner;
+  frame[0] = code;
   frame.writeUIntBE(epoch, 1, 6);
   return frame;
 }
 
-export function decodeNotOwner(frame: Buffer): number {
-  return frame.readUIntBE(1, 6);
+/** The epoch that {@link encodeRefusal} was given. */
+export function epochOfRefusal(frame: Buffer): number {
+  return frame[0] === AnswerCode.notOwner ? frame.readUIntBE(1, 6) : 0;
 }

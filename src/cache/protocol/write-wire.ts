@@ -21,6 +21,8 @@ const sameOrigin = 255;
 const completesFlag = 0x80;
 /** The same, if there are fields that a later release adds: they are passed over. */
 const laterFlag = 0x40;
+/** The same, for a write that {@link Write.isVisible}. Only sent to a replica that has asked for a read lease. */
+const visibleFlag = 0x20;
 
 /** By what a router that sends a write again is told that it was carried out. */
 export interface DedupRecord {
@@ -29,6 +31,8 @@ export interface DedupRecord {
   /** See `Sending`. */
   readonly sequence: number;
   readonly oldest: number;
+  /** See `SentRequest`. It stays on the owner. */
+  readonly keepsResult?: boolean | undefined;
 }
 
 /** One write, as the receiver reads it. Key and value are spans of the message. */
@@ -42,6 +46,8 @@ export interface Write {
   kind: number;
   /** Once this backup has it, every copy does that must, and its receipt is of this node's own router: no answer of the owner is needed. */
   completes: boolean;
+  /** This replica may show it to readers on arrival: it waits for no other follower, near cache or slot lock. */
+  isVisible: boolean;
   expiresAtMs: number;
   readonly key: Key;
   readonly value: Span;
@@ -62,6 +68,8 @@ export type OneWrite = Readonly<
   readonly cause?: Cause | undefined;
   /** What an owner's write consists of, for followers on this node; valid in this turn. */
   readonly effects?: readonly Effect[];
+  /** The follower, if any, for which it {@link Write.isVisible}. */
+  readonly visibleAt?: object | undefined;
 };
 
 /** At most: less if the origin is the same as that of the write before. */
@@ -80,13 +88,14 @@ export function putWrite(
   place: WritePlace,
   write: OneWrite,
   originBefore: string,
+  isVisible = false,
 ): number {
   const { kind, key, value, expiresAtMs, receipt } = write;
   let end = putUint32(bytes, at, place.session);
   end = putUint16(bytes, end, place.partition);
   end = putUint48(bytes, end, place.lsn);
   end = putUint48(bytes, end, place.settled);
-  bytes[end++] = write.completes ? kind | completesFlag : kind;
+  bytes[end++] = kind | (write.completes ? completesFlag : 0) | (isVisible ? visibleFlag : 0);
   const isSame = receipt !== undefined && receipt.origin === originBefore;
   bytes[end++] = receipt === undefined ? 0 : isSame ? sameOrigin : receipt.origin.length;
   end = putUint32(bytes, end, key.length);
@@ -115,6 +124,7 @@ export function readWrites(message: Buffer, visit: (write: Write) => void): void
     settled: 0,
     kind: 0,
     completes: false,
+    isVisible: false,
     expiresAtMs: 0,
     key: new Key(),
     value: new Span(),
@@ -128,7 +138,8 @@ export function readWrites(message: Buffer, visit: (write: Write) => void): void
     write.lsn = uint48At(message, at + 6);
     write.settled = uint48At(message, at + 12);
     const kind = message[at + 18]!;
-    write.kind = kind & ~(completesFlag | laterFlag);
+    write.kind = kind & ~(completesFlag | laterFlag | visibleFlag);
+    write.isVisible = (kind & visibleFlag) !== 0;
     write.completes = kind >= completesFlag;
     const originLength = message[at + 19]!;
     const keyLength = uint32At(message, at + 20);

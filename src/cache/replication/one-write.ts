@@ -1,5 +1,5 @@
 /** What an owner tells its followers of a change. */
-import { spanOf } from "../../storage/span.ts";
+import { Key, spanOf } from "../../storage/span.ts";
 import { type Effect, encodeEffects } from "../keyspace/effects.ts";
 import { noBytes } from "../keyspace/limits.ts";
 import type { WriteAnswer } from "../protocol/wire.ts";
@@ -7,13 +7,14 @@ import { type Cause, type DedupRecord, type OneWrite, runKind } from "../protoco
 import type { Follower } from "./follower.ts";
 import { ReplicaStream } from "./replica-stream.ts";
 
-/** `written`: what the request that `receipt` is of was answered; `completes`: see `Write`. */
+/** `written`: what the request that `receipt` is of was answered; `completes`, `visibleAt`: see `OneWrite`. */
 export function oneWrite(
   effects: readonly Effect[],
   receipt: DedupRecord | undefined,
   written: WriteAnswer | undefined,
   completes: boolean,
   cause: Cause | undefined,
+  visibleAt: ReplicaStream | undefined,
 ): OneWrite {
   const first = effects[0]!;
   const hasBytes = typeof written === "object";
@@ -29,16 +30,32 @@ export function oneWrite(
     receipt: isKept ? receipt : undefined,
     cause,
     effects,
+    visibleAt,
   };
 }
 
-/** Whether this incarnation holds the only copy that a write waits for, and the table says so: nobody else could be promoted. */
-export function isOnlyBackup(followers: readonly Follower[], incarnation: string): boolean {
+/** A write that changes no entry, and only carries a request's result. */
+export function resultOnly(receipt: DedupRecord, written: WriteAnswer): OneWrite {
+  const value = spanOf(encodeEffects(written as Buffer, []));
+  return {
+    kind: runKind,
+    key: new Key(),
+    value,
+    expiresAtMs: 0,
+    completes: false,
+    receipt,
+    cause: undefined,
+    effects: [],
+  };
+}
+
+/** The only follower that a write waits for, if that is a replica that the table lists: nobody else could be promoted. */
+export function onlyReplica(followers: readonly Follower[]): ReplicaStream | undefined {
   let only: Follower | undefined;
   for (const follower of followers) {
     if (!follower.required) continue;
-    if (only !== undefined) return false;
+    if (only !== undefined) return undefined;
     only = follower;
   }
-  return only instanceof ReplicaStream && only.named && only.to.incarnation === incarnation;
+  return only instanceof ReplicaStream && only.named ? only : undefined;
 }

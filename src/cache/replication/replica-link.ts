@@ -107,7 +107,14 @@ export class ReplicaLink {
   }
 
   /** Sends the write at the end of this turn, or when what is under way has been answered. Copies the bytes. */
-  add(stream: WriteStream, partition: number, lsn: number, settled: number, write: OneWrite): void {
+  add(
+    stream: WriteStream,
+    partition: number,
+    lsn: number,
+    settled: number,
+    write: OneWrite,
+    isVisible = false,
+  ): void {
     if (this.#closed) return;
     const sizeBytes = writeSizeBytes(write);
     let batch = this.#open;
@@ -122,7 +129,7 @@ export class ReplicaLink {
     }
     const place = { session: stream.session, partition, lsn, settled };
     const from = batch.sizeBytes;
-    batch.sizeBytes = putWrite(batch.bytes, from, place, write, batch.origin);
+    batch.sizeBytes = putWrite(batch.bytes, from, place, write, batch.origin, isVisible);
     batch.origin = write.receipt?.origin ?? batch.origin;
     batch.last.set(stream, lsn);
     this.#unconfirmedBytes += batch.sizeBytes - from;

@@ -1,8 +1,10 @@
 /** One partition's writes to one backup: which of them it has, and whether they may be acknowledged without it. */
 import type { PeerIdentity } from "../../peers/messages.ts";
+import { hasDisk } from "../../ring/partition-map/disks.ts";
 import type { Member } from "../../ring/partition-map/partition-map.ts";
 import type { OneWrite } from "../protocol/write-wire.ts";
 import type { Follower } from "./follower.ts";
+import { ReadGrant } from "./read-grant.ts";
 import { type ReplicaLink, unconfirmedBytesMax, type WriteStream } from "./replica-link.ts";
 
 /** What a stream tells the partition that it belongs to. */
@@ -16,6 +18,7 @@ export class ReplicaStream implements WriteStream, Follower {
   readonly session: number;
   readonly to: Member;
   readonly link: ReplicaLink;
+  readonly readGrant = new ReadGrant();
   readonly #owner: StreamOwner;
   /** No write is acknowledged without it. */
   required = false;
@@ -47,7 +50,12 @@ export class ReplicaStream implements WriteStream, Follower {
   }
 
   write(partition: number, lsn: number, settled: number, write: OneWrite): void {
-    if (this.live && !this.closed) this.link.add(this, partition, lsn, settled, write);
+    if (!this.live || this.closed) return;
+    const isRead = this.readGrant.onDirty !== undefined;
+    // A replica with a disk may show a write only after journaling it.
+    const isVisible = isRead && write.visibleAt === this && !hasDisk(this.to);
+    if (isRead && !isVisible) this.readGrant.dirtied(lsn);
+    this.link.add(this, partition, lsn, settled, write, isVisible);
   }
 
   confirmed(lsn: number): void {

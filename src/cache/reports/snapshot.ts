@@ -78,6 +78,12 @@ export function snapshotOf(node: Node, parts: CountedParts, runtime: Runtime): N
     operations: (counters ?? new OperationCounters(runtime)).read(),
     namespaces: namespaces.read(),
     near: { hits: near?.hits ?? 0, invalidations: near?.invalidations ?? 0, ...readers.read() },
+    reads: {
+      near: near?.hits ?? 0,
+      owner: Math.max((counters?.localReads ?? 0) - partitions.replicaReads, 0),
+      replica: partitions.replicaReads,
+      remote: counters?.remoteReads ?? 0,
+    },
     hits: totals.hits,
     misses: totals.misses,
     waiting: router.room.count,

@@ -105,13 +105,11 @@ test("what the disk hasn't taken nobody may see", () => {
   batch.prepare();
   batch.submit(0, listener, 0);
   expect(batch.end()).toBe(false);
-  const answer = new ClientAnswer(
-    partition.router,
+  const answer = new ClientAnswer(partition.router, Via.http, 1_000).begin(
     ofKey(Code.get, key),
-    Via.http,
-    1_000,
-    (error) => void told.push([9, error?.code]),
-    undefined,
+    0,
+    listener,
+    9,
   );
   answer.done(null);
   expect(told.at(-1)).toEqual([9, "DISK_FULL"]);

@@ -14,15 +14,13 @@ import { Code, type Operation } from "../keyspace/operation.ts";
 import { table } from "../operations/table.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 import type { Listener } from "../protocol/answers.ts";
-import type { DedupRecord } from "../protocol/write-wire.ts";
-import { PreparedAnswer } from "./client-answer.ts";
+import { ClientAnswer } from "./client-answer.ts";
+import { type Caller, unordered } from "./key-order.ts";
 import type { Router } from "./router.ts";
 
 /** In place of where a value ends: there is none. */
 const none = -1;
 
-/** So many reads take about as long as a message. */
-const ownReadsMin = 16;
 /** Of this node's values, for those who can ask for them one by one. */
 const valuesBytesMax = 1024 * 1024;
 
@@ -48,20 +46,23 @@ class Current implements Operation {
 
   copy(): Operation {
     const { code, key, values, numbers, flags } = this;
-    const spans = values.map(({ bytes, from, to }) => new Span().of(bytes, from, to));
+    const spans =
+      values.length === 0 ? noValues : values.map(({ bytes, from, to }) => new Span().of(bytes, from, to));
     const keys = [new Key().of(key.bytes, key.from, key.to)];
     // Between nodes an operation has what its form says, and no more.
-    return { code, keys, values: spans, numbers: /[ni]/.test(table[code]!.form) ? [...numbers] : [], flags };
+    return { code, keys, values: spans, numbers: takesNumber[code] ? [numbers[0]] : noNumbers, flags };
   }
 }
 
 const noValues: readonly Span[] = [];
+const noNumbers: readonly number[] = [];
+const takesNumber = table.map((row) => /[ni]/.test(row?.form ?? ""));
 
 export class Batch {
   /** How many operations are named. */
   count = 0;
   readonly #router: Router;
-  readonly #via: Via | undefined;
+  readonly #via: Via;
   // By number, packed: an object for each would take ten times the memory, and the processor as much longer to fetch it.
   readonly #codes = new Uint8Array(batchOperationsMax);
   readonly #bytes: Uint8Array[] = new Array<Uint8Array>(batchOperationsMax).fill(noBytes);
@@ -79,15 +80,15 @@ export class Batch {
   readonly #slot = new Int32Array(batchOperationsMax);
   readonly #owned: (OwnedPartition | undefined)[] = new Array<undefined>(batchOperationsMax).fill(undefined);
   readonly #warmUp = new WarmUp(batchOperationsMax);
-  readonly #spare: PreparedAnswer[] = [];
   /** Which operation {@link #current} is, or -1. */
   #currentIndex = -1;
+  /** One answer does for all operations that end at once. */
+  #spare: ClientAnswer | undefined;
   #nowMs = 0;
-  #monotonicMs = 0;
   #leased = false;
 
-  /** `via`: as whose operations are counted; undefined: as other nodes'. */
-  constructor(router: Router, via: Via | undefined) {
+  /** `via`: as whose operations are counted. */
+  constructor(router: Router, via: Via) {
     this.#router = router;
     this.#via = via;
   }
@@ -129,7 +130,6 @@ export class Batch {
   prepare(): void {
     const { ring, runtime, partitions } = this.#router;
     this.#nowMs = runtime.wallMs();
-    this.#monotonicMs = runtime.monotonicMs();
     // Looked at once for all: what follows takes a fraction of a millisecond, and is looked at again at its end.
     this.#leased = ring.leaseLeftMs > 0 || mutants.batchWithoutLease;
     const { count } = this;
@@ -142,8 +142,9 @@ export class Batch {
       const partition = partitionOf(slot, ring.config.partitions);
       const isHere = to - from <= keySizeBytesMax && to > from && ring.serves(partition, this.#leased);
       const found = isHere ? partitions.find(partition) : undefined;
-      // The router queues operations on locked slots.
-      const owned = found?.locks.isLocked(slot) === true ? undefined : found;
+      // The router queues operations on locked slots, and those that may have to follow earlier ones.
+      const owned =
+        found?.locks.isLocked(slot) === false && !this.#router.hasEarlier(partition) ? found : undefined;
       this.#owned[i] = owned;
       if (owned === undefined) continue;
       const { access } = owned.data.store;
@@ -154,23 +155,15 @@ export class Batch {
     this.#warmUp.run();
   }
 
-  /** Prepares all that was named, which are reads, and has them made; if there is much to read here, other nodes work meanwhile. Then as {@link end}. */
-  read(listener: Listener): boolean {
+  /** Prepares and executes all that was named, which are reads. Then as {@link end}. */
+  read(listener: Listener, caller: Caller = unordered): boolean {
     this.prepare();
-    const { count } = this;
-    let here = 0;
-    for (let i = 0; i < count; i++) {
-      if (this.isHere(i)) here++;
-      else this.route(i, listener, i);
-    }
-    // With little to do here, whatever else is asked for in this turn goes along.
-    if (here >= ownReadsMin) this.#router.reads(this.#via!).send();
     let leftBytes = listener.elsewhere === undefined ? Number.POSITIVE_INFINITY : valuesBytesMax;
-    for (let i = 0; i < count; i++) {
-      if (!this.isHere(i)) continue;
+    for (let i = 0; i < this.count; i++) {
       if (listener.elsewhere !== undefined) leftBytes -= this.valueBytes(i);
       if (leftBytes < 0) listener.elsewhere!(i);
-      else this.submit(i, listener, i);
+      else if (this.isHere(i)) this.submit(i, listener, i);
+      else this.route(i, listener, i, caller);
     }
     return this.end();
   }
@@ -184,6 +177,8 @@ export class Batch {
       this.#whole[i] = undefined;
     }
     this.count = 0;
+    // It would keep its last listener in memory.
+    this.#spare = undefined;
     this.#current.forget();
     this.#currentIndex = -1;
     const isLeased = !this.#leased || this.#router.ring.leaseLeftMs > 0 || mutants.batchWithoutLease;
@@ -273,37 +268,31 @@ export class Batch {
    * Carries the operation out, whose key {@link isHere}. Undefined: the listener was told, in this turn. Else it will be, and what is
    * returned may still be given another listener. `isAdmitted`: {@link mayAdd} has said so.
    */
-  submit(
-    i: number,
-    listener: Listener,
-    number: number,
-    isAdmitted = false,
-    receipt?: DedupRecord,
-  ): PreparedAnswer | undefined {
+  submit(i: number, listener: Listener, number: number, isAdmitted = false): ClientAnswer | undefined {
+    const owned = this.#owned[i]!;
     const operation = this.operation(i);
-    const answer = this.#spare.pop() ?? this.#newAnswer();
-    answer.of(operation, listener, number, this.#monotonicMs);
-    const isAnswered = this.#owned[i]!.submit(operation, answer, this.#nowMs, receipt, isAdmitted);
-    return isAnswered ? undefined : answer;
+    const answer = this.#spare ?? this.#newAnswer();
+    this.#spare = undefined;
+    answer.isInBatch = true;
+    answer.begin(operation, owned.partition, listener, number);
+    if (!owned.submit(operation, answer, this.#nowMs, undefined, isAdmitted)) return answer;
+    this.#spare = answer;
+    return undefined;
   }
 
-  #newAnswer(): PreparedAnswer {
-    const { requestDeadlineMs } = this.#router.ring.config;
-    return new PreparedAnswer(this.#router, this.#via, requestDeadlineMs, this.#spare);
+  /** Hands the operation to the router. The listener is told in this tick or a later one. */
+  route(i: number, listener: Listener, number: number, caller: Caller = unordered): void {
+    const operation = this.ownOperation(i);
+    const partition = partitionOf(this.#slot[i]!, this.#router.ring.config.partitions);
+    this.#router.execute(
+      operation,
+      partition,
+      this.#newAnswer().begin(operation, partition, listener, number),
+      caller,
+    );
   }
 
-  /**
-   * Has another node carry the operation out, or this one later. The listener is told in a later turn, or in this one if it fails.
-   */
-  route(i: number, listener: Listener, number: number): void {
-    const operation = this.operation(i);
-    const { config } = this.#router.ring;
-    const partition = partitionOf(this.#slot[i]!, config.partitions);
-    if (this.#router.sendBatched(operation, partition, this.#via!, listener, number)) return;
-    if (operation.code === Code.get && !this.isHere(i) && listener.elsewhere !== undefined)
-      listener.elsewhere(number);
-    else {
-      this.#router.executeFor(listener, number, this.ownOperation(i), config.requestDeadlineMs, this.#via!);
-    }
+  #newAnswer(): ClientAnswer {
+    return new ClientAnswer(this.#router, this.#via, this.#router.ring.config.requestDeadlineMs);
   }
 }

@@ -1,12 +1,12 @@
-/** Answers to clients: each counts and times its operation, then tells whoever has asked for it. */
+/** The answer to an operation of this node's clients. It counts, times and traces the operation, then tells its listener. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import { Kind, type OperationCounters, Path, type Via } from "../../telemetry/metrics/operations.ts";
+import { Kind, type OperationCounters, Path, Via } from "../../telemetry/metrics/operations.ts";
 import type { Request } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { kindOf } from "../operations/execute.ts";
-import type { Answer, AwaitedReplica, Done, Listener } from "../protocol/answers.ts";
-import type { OperationTrace } from "./traces.ts";
+import type { Answer, AwaitedReplica, Listener } from "../protocol/answers.ts";
+import type { ClientSpan, OperationTraces } from "./traces.ts";
 
 const notSaved = "the write was applied but not synced to disk: a power failure could lose it";
 
@@ -14,47 +14,98 @@ const notSaved = "the write was applied but not synced to disk: a power failure 
 export interface AnswerContext {
   readonly nodeId: string;
   readonly runtime: Runtime;
-  /** Undefined: nothing is counted. */
+  /** Undefined: nothing is counted, or traced. */
   readonly counters: OperationCounters | undefined;
+  readonly traces: OperationTraces | undefined;
   save(): boolean;
 }
 
-export abstract class CountedAnswer {
-  protected readonly context: AnswerContext;
-  /** How long it may take at most. */
+export class ClientAnswer implements Answer {
+  /** How long the operation may take. */
   readonly deadlineMs: number;
-  /** Undefined: it is of another node's client. */
+  span: ClientSpan | undefined;
+  /** It is executed in a batch, which flushes the journal once for all its operations. */
+  isInBatch = false;
+  readonly #context: AnswerContext;
+  /** Undefined: the node's own request, which counts as no client's. */
   readonly #via: Via | undefined;
   #kind: Kind = Kind.run;
+  #listener!: Listener;
+  #number = 0;
   #path: Path = Path.local;
-  /** When it began, on the monotonic clock; below 0: it isn't timed. */
+  /** When it began, on the monotonic clock; negative: it isn't timed. */
   #fromMs = -1;
 
   constructor(context: AnswerContext, via: Via | undefined, deadlineMs: number) {
-    this.context = context;
+    this.#context = context;
     this.#via = via;
     this.deadlineMs = deadlineMs;
   }
 
-  protected begin(request: Request): void {
-    const { counters, runtime } = this.context;
+  /** Once its listener has been told, it may begin again for another request. */
+  begin(request: Request, partition: number, listener: Listener, number: number): this {
+    const { counters, runtime, traces } = this.#context;
+    const via = this.#via;
     this.#kind = kindOf(request);
     this.#path = Path.local;
-    const isTimed = this.#via !== undefined && counters?.takesSample() === true;
-    this.#fromMs = isTimed ? runtime.monotonicMs() : -1;
+    this.redirect(listener, number);
+    if (via === undefined) return this;
+    if (traces !== undefined) this.span = traces.begin(request, partition, via);
+    this.#fromMs = counters?.takesSample() === true ? runtime.monotonicMs() : -1;
+    return this;
   }
 
-  /** It takes another way than to be carried out here in this turn. Returns until when it may take. */
-  takes(path: Path, nowMs: number = this.context.runtime.monotonicMs()): number {
+  /** See {@link Listener.elsewhere}. */
+  get isOptional(): boolean {
+    return this.#listener.elsewhere !== undefined;
+  }
+
+  /** Another listener is to be told. */
+  redirect(listener: Listener, number: number): void {
+    this.#listener = listener;
+    this.#number = number;
+  }
+
+  /** The operation won't end in this tick. Returns its deadline, on the monotonic clock. */
+  takes(path: Path): number {
     this.#path = path;
-    this.#fromMs = nowMs;
-    return nowMs + this.deadlineMs;
+    this.#fromMs = this.#context.runtime.monotonicMs();
+    return this.#fromMs + this.deadlineMs;
   }
 
-  protected ended(error: RingcacheError | undefined): void {
-    const { counters } = this.context;
-    if (counters === undefined) return;
+  waits(streams: readonly AwaitedReplica[]): number {
+    this.span?.replicates(streams);
+    return this.takes(Path.replicated);
+  }
+
+  /** `node`: the one that executed it, if that is another. */
+  done(result: Result, node?: string): void {
+    if (node === undefined && !this.isInBatch && !this.#context.save()) {
+      this.failed(new RingcacheError("DISK_FULL", notSaved, { outcome: "unknown" }));
+      return;
+    }
+    if (this.#via === Via.library) this.#context.counters?.libraryRead(this.#kind, node !== undefined);
+    this.#count(undefined);
+    this.span?.done(result, node);
+    this.#listener.done(this.#number, result, node);
+  }
+
+  failed(error: RingcacheError): void {
+    this.#count(error);
+    this.span?.failed(error);
+    this.#listener.failed(this.#number, error);
+  }
+
+  /** Of an optional read. That is no failure, so it isn't counted. */
+  giveUp(): void {
+    this.span?.end("abandoned");
+    this.#listener.elsewhere!(this.#number);
+  }
+
+  #count(error: RingcacheError | undefined): void {
+    const { counters } = this.#context;
     const via = this.#via;
+    if (counters === undefined) return;
     if (via === undefined) {
       if (error === undefined) counters.carriedOut(this.#kind);
       return;
@@ -66,98 +117,3 @@ export abstract class CountedAnswer {
     else if (error === undefined) counters.sampled(via, this.#fromMs);
   }
 }
-
-/** To a front door. */
-export class ClientAnswer extends CountedAnswer implements Answer {
-  readonly #done: Done;
-  readonly trace: OperationTrace | undefined;
-
-  constructor(
-    context: AnswerContext,
-    request: Request,
-    via: Via | undefined,
-    deadlineMs: number,
-    done: Done,
-    trace?: OperationTrace,
-  ) {
-    super(context, via, deadlineMs);
-    this.#done = done;
-    this.trace = trace;
-    this.begin(request);
-  }
-
-  waits(streams: readonly AwaitedReplica[]): number {
-    this.trace?.replicates(streams);
-    return this.takes(Path.replicated);
-  }
-
-  /** `node`: who has carried it out. */
-  done(result: Result, node: string = this.context.nodeId): void {
-    if (!this.context.save()) {
-      this.failed(new RingcacheError("DISK_FULL", notSaved, { outcome: "unknown" }));
-      return;
-    }
-    this.ended(undefined);
-    this.#done(undefined, result, node);
-  }
-
-  failed(error: RingcacheError): void {
-    this.ended(error);
-    this.#done(error, null, this.context.nodeId);
-  }
-}
-
-/** To whoever has asked for one of many. It is used again. */
-export class PreparedAnswer extends CountedAnswer implements Answer {
-  #listener: Listener | undefined;
-  #number = 0;
-  #batchMs = 0;
-  readonly #spare: PreparedAnswer[];
-
-  /** `spare`: where it is kept between two uses. */
-  constructor(context: AnswerContext, via: Via | undefined, deadlineMs: number, spare: PreparedAnswer[]) {
-    super(context, via, deadlineMs);
-    this.#spare = spare;
-  }
-
-  /** `nowMs`: when its batch began, on the monotonic clock. */
-  of(request: Request, listener: Listener, number: number, nowMs: number): void {
-    this.#batchMs = nowMs;
-    this.redirect(listener, number);
-    this.begin(request);
-  }
-
-  /** Somebody else is to be told. */
-  redirect(listener: Listener, number: number): void {
-    this.#listener = listener;
-    this.#number = number;
-  }
-
-  waits(): number {
-    return this.takes(Path.replicated, this.#batchMs);
-  }
-
-  done(result: Result): void {
-    this.ended(undefined);
-    const listener = this.#listener!;
-    const number = this.#number;
-    // First: the listener may ask for more.
-    this.#free();
-    listener.done(number, result);
-  }
-
-  failed(error: RingcacheError): void {
-    this.ended(error);
-    const listener = this.#listener!;
-    const number = this.#number;
-    this.#free();
-    listener.failed(number, error);
-  }
-
-  #free(): void {
-    this.#listener = undefined;
-    if (this.#spare.length < spareMax) this.#spare.push(this);
-  }
-}
-
-const spareMax = 1_024;

@@ -3,7 +3,6 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { a } from "../../../tests/support/owner.ts";
 import { ServedPartition } from "../../../tests/support/served-partition.ts";
 import type { Span } from "../../storage/span.ts";
-import { Via } from "../../telemetry/metrics/operations.ts";
 import { setOf } from "../keyspace/operation.ts";
 import { elsewhere, OwnReads } from "./own-reads.ts";
 
@@ -23,7 +22,7 @@ beforeEach(() => {
     relay: { handle: () => {} },
   };
   partition = new ServedPartition(ring);
-  reads = new OwnReads(partition.router, Via.library);
+  reads = new OwnReads(partition.router);
 });
 afterEach(() => partition.close());
 

@@ -1,15 +1,17 @@
 /**
- * Reads of keys that this node serves, answered in the turn in which they are asked for. They are ordinary operations, one at a time, so that
+ * Reads of keys that this node serves or has a leased replica of, answered in the turn in which they are asked for. They are ordinary operations, one at a time, so that
  * the same few objects do for all of them.
  */
 
+import { mutants } from "../../base/mutants.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import { Key, Span, writeText } from "../../storage/span.ts";
-import { Path, type Via } from "../../telemetry/metrics/operations.ts";
+import { Via } from "../../telemetry/metrics/operations.ts";
 import { Code, type Operation } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
-import type { Answer } from "../protocol/answers.ts";
-import { CountedAnswer } from "./client-answer.ts";
+import type { Listener } from "../protocol/answers.ts";
+import { ClientAnswer } from "./client-answer.ts";
+import { libraryCaller } from "./key-order.ts";
 import type { Router } from "./router.ts";
 
 /** In place of a value: the key isn't here, or its read has to wait. */
@@ -18,8 +20,9 @@ export const elsewhere: unique symbol = Symbol("elsewhere");
 /** Longer keys go the way of all others. */
 const keyCharsMax = 1_024;
 
-export class OwnReads extends CountedAnswer implements Answer {
+export class OwnReads implements Listener {
   readonly #router: Router;
+  readonly #answer: ClientAnswer;
   readonly #bytes = Buffer.allocUnsafeSlow(3 * keyCharsMax);
   readonly #key = new Key();
   readonly #get: Operation = { code: Code.get, keys: [this.#key], values: [], numbers: [], flags: 0 };
@@ -28,9 +31,9 @@ export class OwnReads extends CountedAnswer implements Answer {
   #value: unknown;
   #thrown: { readonly what: unknown } | undefined;
 
-  constructor(router: Router, via: Via) {
-    super(router, via, router.ring.config.requestDeadlineMs);
+  constructor(router: Router) {
     this.#router = router;
+    this.#answer = new ClientAnswer(router, Via.library, router.ring.config.requestDeadlineMs);
   }
 
   /** What `decode` makes of the key's value, undefined if there is none, or {@link elsewhere}. Throws what `decode` throws. */
@@ -38,14 +41,18 @@ export class OwnReads extends CountedAnswer implements Answer {
     // A decoder that reads another key meanwhile goes the way of all others, too.
     if (this.#decode !== undefined || name.length > keyCharsMax) return elsewhere;
     const key = this.#key.of(this.#bytes, 0, writeText(name, this.#bytes, 0));
-    const { ring, partitions, runtime } = this.#router;
+    const router = this.#router;
+    const { ring, partitions, runtime } = router;
     const partition = partitionOf(slotOf(key.bytes, 0, key.to), ring.config.partitions);
     const owned = ring.serves(partition) ? partitions.find(partition) : undefined;
-    if (owned === undefined || !owned.isClean(key)) return elsewhere;
+    if (router.hasEarlier(partition, key, libraryCaller) && !mutants.replicaReadOvertakes) return elsewhere;
+    const lease = owned === undefined ? router.replicas?.find(this.#get, partition) : undefined;
+    if (lease === undefined && owned?.isClean(key) !== true) return elsewhere;
     this.#decode = decode;
     this.#value = elsewhere;
-    this.begin(this.#get);
-    owned.submit(this.#get, this, runtime.wallMs());
+    const answer = this.#answer.begin(this.#get, partition, this, 0);
+    if (lease === undefined) owned!.submit(this.#get, answer, runtime.wallMs());
+    else lease.submit(this.#get, answer);
     const value = this.#value;
     this.#decode = undefined;
     this.#value = undefined;
@@ -53,13 +60,7 @@ export class OwnReads extends CountedAnswer implements Answer {
     return value as V | undefined | typeof elsewhere;
   }
 
-  waits(): number {
-    return this.takes(Path.replicated);
-  }
-
-  done(result: Result): void {
-    if (!this.#router.save()) return;
-    this.ended(undefined);
+  done(_number: number, result: Result): void {
     // Whoever asks again is told why.
     if (result !== null && !(result instanceof Span)) return;
     try {

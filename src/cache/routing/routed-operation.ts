@@ -1,254 +1,371 @@
-/** A request of this node's own clients that isn't carried out in the turn in which it is asked for, until it is done. */
+/** A request of this node's own clients that can't be executed here at once, from then until it ends. */
 
 import { RingcacheError } from "../../base/errors.ts";
-import type { CallHandler } from "../../peers/messages.ts";
-import { type Member, memberOf } from "../../ring/partition-map/partition-map.ts";
-import { PeerKind } from "../../ring/rpc/calls.ts";
+import { mutants } from "../../base/mutants.ts";
 import { Path } from "../../telemetry/metrics/operations.ts";
+import { batchOperationsMax } from "../keyspace/limits.ts";
 import type { Request } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { mayChange, runSizeBytesMax } from "../operations/execute.ts";
 import { fromAbsoluteExpiry, relativeExpiryLevel, toAbsoluteExpiry } from "../protocol/absolute-expiry.ts";
 import type { Answer } from "../protocol/answers.ts";
+import { recordBytesMax, recordSizeBytes } from "../protocol/frame-wire.ts";
 import { type RefusalCode, refusalOf } from "../protocol/refusals.ts";
-import {
-  AnswerCode,
-  decodeAnswer,
-  decodeNotOwner,
-  encodeRequest,
-  originLevel,
-  requestSizeBytes,
-  resultOf,
-  type WriteAnswer,
-} from "../protocol/wire.ts";
+import { AnswerCode, originLevel, requestSizeBytes, resultOf, type WriteAnswer } from "../protocol/wire.ts";
 import type { ClientAnswer } from "./client-answer.ts";
+import type { Pending } from "./deadlines.ts";
+import { type Ordered, type PartitionOrder, wake } from "./key-order.ts";
+import { callGraceMs, type Lane, type Sendable } from "./lane.ts";
 import type { RoutingContext } from "./routing-context.ts";
 import type { Waiter } from "./waiting-room.ts";
 
-/** How much longer than the operation itself a call may take: the owner answers `late` by itself. */
-export const callGraceMs = 250;
 /** Until the next attempt after one that failed without a newer table to explain it. */
 const retryMs = 20;
 
-export class RoutedOperation implements Waiter, CallHandler {
+/**
+ * - `behind`: it waits for earlier operations on its key.
+ * - `waiting`: it is in the waiting room, until its partition can be served.
+ * - `queued`: it is in a lane, and leaves with the next frame.
+ * - `sent`: an owner's answer is due.
+ * - `over`: it has ended, or a partition of this node has taken it over.
+ */
+type State = "new" | "behind" | "waiting" | "queued" | "sent" | "over";
+
+export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
+  readonly request: Request;
   readonly partition: number;
+  readonly isWrite: boolean;
+  readonly hash: number | undefined;
   readonly deadlineAtMs: number;
+  readonly trace: Buffer | undefined;
+  recordBytes: number;
+  // Of the present attempt: see `SentRequest`.
+  leftMs = 0;
+  sequence = 0;
+  origin: string | undefined;
+  after: number | undefined;
+  keepsResult = false;
+  chainIndex: number | undefined;
+  lane: Lane | undefined;
+  isBeforeWrite = false;
+  queue = 0;
+  previous: this | undefined;
+  next: this | undefined;
+  place = 0;
   readonly #router: RoutingContext;
-  readonly #request: Request;
-  /** The client's request, if {@link #request} is its rewritten form for 0.1.0. */
-  readonly #original: Request | undefined;
   readonly #client: ClientAnswer;
-  #target: Member | undefined;
-  /** The write's number, once it was sent. */
-  #sequence = 0;
-  /** The incarnation of this node under which it was sent last. */
+  /** Undefined: it keeps no order. */
+  readonly #order: PartitionOrder | undefined;
+  /** The client's request, if {@link request} is its rewritten form for 0.1.0. */
+  readonly #original: Request | undefined;
+  readonly #mayReadReplica: boolean;
+  #state: State = "new";
+  /** While it is queued: how many operations of its key are, up to this one; 0 if an earlier one isn't. */
+  #chainLength = 0;
+  /** The node that it was sent to last, and this node's incarnation then. */
+  #sentTo = "";
   #sentAs = "";
-  /** That of an attempt that may have been carried out without an answer: only as that one's it would be recognised. */
+  /** That of an attempt that may have been executed without an answer: its deduplication record has this name. */
   #unansweredAs = "";
   /** A table of at least this epoch is needed to know more. */
   #epoch = 0;
-  #state: "here" | "sent" | "over" = "here";
 
-  /** `fromMs`: when it began, on the monotonic clock; absent: now. */
+  /** {@link retry} starts it. `hash`: see {@link Ordered}. */
   constructor(
     router: RoutingContext,
     request: Request,
     partition: number,
     client: ClientAnswer,
-    fromMs?: number,
+    order: PartitionOrder | undefined,
+    hash: number | undefined,
+    mayReadReplica: boolean,
   ) {
-    this.#router = router;
     const isLegacy = router.ring.featureLevel < relativeExpiryLevel;
-    this.#request = isLegacy ? toAbsoluteExpiry(request, router.runtime.wallMs()) : request;
+    this.request = isLegacy ? toAbsoluteExpiry(request, router.runtime.wallMs()) : request;
     this.#original = isLegacy ? request : undefined;
     this.partition = partition;
+    this.isWrite = mayChange(request);
+    this.hash = hash;
+    this.deadlineAtMs = client.takes(Path.routed);
+    this.trace = client.span?.context;
+    this.recordBytes = recordSizeBytes(this.request, this.trace);
+    this.#router = router;
     this.#client = client;
-    this.deadlineAtMs = client.takes(Path.routed, fromMs);
-  }
-
-  /** It was sent in a batch; {@link reply} or {@link failed} follows. */
-  wasSent(target: Member, sequence: number, incarnation: string): void {
-    this.#target = target;
-    this.#sequence = sequence;
-    this.#sentAs = incarnation;
+    this.#order = order;
+    this.#mayReadReplica = mayReadReplica;
+    order?.add(this);
+    router.deadlines.add(this);
   }
 
   get sizeBytes(): number {
-    return requestSizeBytes(this.#request);
+    return requestSizeBytes(this.request);
   }
 
-  /** The incarnation that the write's receipt would name, if this node was fenced since. */
+  get isBehind(): boolean {
+    return this.#state === "behind";
+  }
+
+  get isFirst(): boolean {
+    return this.#order?.isFirst(this) !== false;
+  }
+
+  get isIndependent(): boolean {
+    return this.#order?.isIndependent(this) !== false || mutants.overtakeOnRetry;
+  }
+
+  get dueAtMs(): number {
+    return this.#state === "sent" && this.isWrite ? this.deadlineAtMs + callGraceMs : this.deadlineAtMs;
+  }
+
+  /** The incarnation that its deduplication record would name, if this node was fenced since. */
   get #earlierOrigin(): string | undefined {
     const origin = this.#unansweredAs;
     return origin === "" || origin === this.#router.ring.incarnation ? undefined : origin;
   }
 
-  /** `leftMs`: until its deadline. */
-  retry(leftMs: number = this.deadlineAtMs - this.#router.runtime.monotonicMs()): void {
-    const { ring } = this.#router;
-    const { table } = ring;
-    const target = memberOf(table, ring.nodeForPartition(this.partition));
-    // An older owner would look for the receipt under the new incarnation, and execute the write twice.
+  retry(): void {
+    if (this.#state === "over" || (this.#mayReadReplica && this.#triesReplica())) return;
+    const { ring, unanswered } = this.#router;
+    const lane = this.#router.laneFor(this.partition);
+    const before = lane !== undefined && this.previous?.lane === lane ? this.previous.#chainLength : 0;
+    const joinsChain = before > 0 && before < batchOperationsMax;
+    // An older owner would look for the deduplication record under the new incarnation, and execute the write twice.
     const mayDuplicate = this.#earlierOrigin !== undefined && ring.featureLevel < originLevel;
-    if (table.epoch < this.#epoch || mayDuplicate) this.#wait();
-    else if (ring.serves(this.partition)) this.#submit();
-    else if (target === undefined || target.id === ring.nodeId || leftMs <= 0) this.#wait();
+    if (!joinsChain && !this.isIndependent) this.fallBehind();
+    else if (ring.table.epoch < this.#epoch || mayDuplicate) this.#wait();
+    else if (lane === undefined) this.#submit();
+    else if (this.#client.deadlineMs <= 0) this.expire();
+    else if (this.isWrite && this.sequence === 0 && unanswered.isFull) this.#wait(retryMs);
     // Its bytes are made once it is certain that they can be sent.
-    else if (this.sizeBytes > runSizeBytesMax) this.#refuse("OPERATION_TOO_LARGE", target.id);
-    else this.#send(target, leftMs);
+    else if (this.recordBytes > recordBytesMax && this.sizeBytes > runSizeBytesMax)
+      this.#refuse("OPERATION_TOO_LARGE");
+    else {
+      this.#enter("queued", lane);
+      this.#chainLength = joinsChain || this.isFirst ? before + 1 : 0;
+      lane.add(this);
+      wake(this.next);
+    }
   }
 
-  /** The partition has come here. */
+  /** Reads from this node's replica, or waits until that wouldn't overtake anything. False: the owner has to be asked. */
+  #triesReplica(): boolean {
+    const { replicas, runtime } = this.#router;
+    // It was sent with a later write, which the replica may have by now. Only the owner has kept its result.
+    if (this.sequence > 0) return false;
+    if (this.isFirst) {
+      // The router has just tried.
+      const lease = this.#state === "new" ? undefined : replicas?.find(this.request, this.partition);
+      if (lease === undefined) return false;
+      this.#leave();
+      lease.submit(this.request, this.#localAnswer());
+      return true;
+    }
+    // Without waiting, the reads of a popular key would keep each other routed. But a write must not wait for that,
+    // and reads behind one that the replica couldn't answer go along with it.
+    const goesAlong = this.isBeforeWrite || (this.previous?.lane !== undefined && !this.previous.isWrite);
+    if (goesAlong || replicas?.leaseFor(this.partition, runtime.monotonicMs()) === undefined) return false;
+    this.fallBehind();
+    return true;
+  }
+
+  fallBehind(): void {
+    if (this.isBehind) return;
+    if (this.#router.room.reserve(this.sizeBytes)) this.#enter("behind");
+    else this.#overloaded();
+  }
+
+  #enter(state: State, lane?: Lane): void {
+    if (this.isBehind) this.#router.room.release(this.sizeBytes);
+    this.#state = state;
+    this.lane = lane;
+  }
+
+  /** The partition is on this node, or has no owner. */
   #submit(): void {
     const { ring, runtime, partitions, unanswered } = this.#router;
-    const owned = partitions.get(this.partition);
-    if (owned.locks.blocks(this.#request)) {
+    const owned = ring.serves(this.partition) ? partitions.get(this.partition) : undefined;
+    if (owned === undefined || owned.locks.blocks(this.request)) {
       this.#wait();
       return;
     }
+    const { sequence } = this;
     const receipt =
       this.#unansweredAs === ""
         ? undefined
-        : { origin: this.#unansweredAs, sequence: this.#sequence, oldest: unanswered.oldest };
-    const answer: Answer = {
+        : { origin: this.#unansweredAs, sequence, oldest: unanswered.oldest };
+    this.#leave();
+    owned.submit(this.request, this.#localAnswer(), runtime.wallMs(), receipt);
+  }
+
+  #localAnswer(): Answer {
+    return {
       waits: (streams) => {
-        this.#client.trace?.replicates(streams);
+        this.#client.span?.replicates(streams);
         return this.deadlineAtMs;
       },
-      done: (result) => this.#finish(result, ring.nodeId),
+      done: (result) => this.#finish(result, undefined),
       failed: ({ code, message, outcome }) => this.#fail(code, message, outcome),
     };
-    owned.submit(this.#request, answer, runtime.wallMs(), receipt);
   }
 
-  #send(target: Member, leftMs: number): void {
-    const { ring } = this.#router;
-    this.#router.flushWrites(target);
-    this.#target = target;
-    const origin = this.#earlierOrigin;
-    this.#sentAs = origin ?? ring.incarnation;
-    if (this.#sequence === 0 && mayChange(this.#request)) this.#sequence = this.#router.unanswered.add(this);
-    const frame = encodeRequest(this.#request, {
-      partition: this.partition,
-      epoch: ring.table.epoch,
-      leftMs,
-      sequence: this.#sequence,
-      oldest: this.#sequence === 0 ? 0 : this.#router.unanswered.oldest,
-      trace: this.#client.trace?.context,
-      origin,
-    });
-    this.#state = "sent";
-    ring.relay.call(target, PeerKind.command, frame, leftMs + callGraceMs, this);
+  sending(nowMs: number): void {
+    const { ring, unanswered } = this.#router;
+    this.#sentTo = this.lane!.owner.id;
+    this.#enter("sent");
+    this.leftMs = Math.max(Math.ceil(this.deadlineAtMs - nowMs), 1);
+    this.origin = this.#earlierOrigin;
+    this.#sentAs = this.origin ?? ring.incarnation;
+    if (this.sequence === 0 && (this.isWrite || this.keepsResult)) this.sequence = unanswered.add(this);
   }
 
-  /** The answer of the owner, or what happened to the question, says nothing new after this. */
+  /** The owner's answer, or a failure of the call, says nothing new after this. */
   completed(answer: WriteAnswer): void {
-    if (this.#state !== "sent") return;
-    this.#state = "over";
-    this.#finish(resultOf(this.#request, answer), this.#target!.id);
+    if (this.#state === "sent") this.found(resultOf(this.request, answer));
   }
 
-  reply(answer: Buffer): void {
-    if (this.#state === "over") return;
-    this.#state = "here";
-    const node = this.#target!.id;
-    switch (answer[0]) {
-      case AnswerCode.found:
-      case AnswerCode.absent:
-      case AnswerCode.wrongType:
-        this.#finish(decodeAnswer(this.#request, answer), node);
-        break;
-      case AnswerCode.notOwner: {
-        const epoch = decodeNotOwner(answer);
+  found(result: Result): void {
+    if (this.#state === "sent") this.#finish(result, this.#sentTo);
+  }
+
+  refused(code: number, epoch: number): void {
+    if (this.#state !== "sent") return;
+    switch (code) {
+      case AnswerCode.notOwner:
+        this.#epoch = Math.max(this.#epoch, epoch);
         // A table that this node has too can't explain it; then it looks again shortly.
-        const explained = epoch > this.#router.ring.table.epoch;
-        if (explained) this.#epoch = epoch;
-        this.#wait(explained ? undefined : retryMs);
+        this.#wait(epoch > this.#router.ring.table.epoch ? undefined : retryMs);
         break;
-      }
+      case AnswerCode.behind:
+        this.retry();
+        break;
+      case AnswerCode.alone:
+        this.recordBytes = Number.POSITIVE_INFINITY;
+        if (this.#client.isOptional) this.#giveUp();
+        else this.retry();
+        break;
       case AnswerCode.late:
         this.expire();
         break;
       case AnswerCode.unsettled:
-        if (mayChange(this.#request)) this.#unansweredAs = this.#sentAs;
+        this.#mayBeExecuted();
         this.#wait(retryMs);
         break;
       case AnswerCode.full:
-        this.#refuse("MEMORY_FULL", node);
+        this.#refuse("MEMORY_FULL");
         break;
       case AnswerCode.diskFull:
-        this.#refuse("DISK_FULL", node);
+        this.#refuse("DISK_FULL");
         break;
       case AnswerCode.tooLarge:
-        this.#refuse("OPERATION_TOO_LARGE", node);
+        this.#refuse("OPERATION_TOO_LARGE");
         break;
-      case AnswerCode.failed: {
-        const outcome = mayChange(this.#request) ? "unknown" : "none";
-        this.#fail("INTERNAL", `internal error on node "${node}"; see its log`, outcome);
+      case AnswerCode.failed:
+        this.#fail(
+          "INTERNAL",
+          `internal error on node "${this.#sentTo}"; see its log`,
+          this.isWrite ? "unknown" : "none",
+        );
         break;
-      }
       case AnswerCode.overloaded:
-        this.#fail("OVERLOADED", `node "${node}" has too many operations waiting`);
+        this.#fail("OVERLOADED", `node "${this.#sentTo}" has too many operations waiting`);
         break;
       default:
         this.#wait(retryMs);
     }
   }
 
-  failed(error: RingcacheError): void {
-    if (this.#state === "over") return;
-    this.#state = "here";
-    const unknown = error.outcome === "unknown" && mayChange(this.#request);
+  failed({ code, message, outcome }: RingcacheError): void {
+    if (this.#state !== "sent") return;
     // The owner is of an older release than this node: no later attempt changes that.
-    if (error.code === "METHOD_UNKNOWN") {
-      this.#fail("UPGRADE_INCOMPLETE", error.message);
-      return;
+    if (code === "METHOD_UNKNOWN") this.#fail("UPGRADE_INCOMPLETE", message);
+    else if (
+      code === "VALUE_TOO_LARGE" ||
+      (code === "DEADLINE_EXCEEDED" && outcome === "unknown" && this.isWrite)
+    ) {
+      this.#fail(code, message, outcome);
+    } else {
+      if (outcome === "unknown") this.#mayBeExecuted();
+      this.#wait(retryMs);
     }
-    if (error.code === "VALUE_TOO_LARGE" || (unknown && error.code === "DEADLINE_EXCEEDED")) {
-      this.#end();
-      this.#client.failed(error);
-      return;
-    }
-    // Not the present one: a link breaks because this node has just become another incarnation.
-    if (unknown) this.#unansweredAs = this.#sentAs;
-    this.#wait(retryMs);
+  }
+
+  #mayBeExecuted(): void {
+    // Not the present incarnation: a link also breaks because this node has just become another one.
+    if (this.sequence > 0) this.#unansweredAs = this.#sentAs;
+  }
+
+  overdue(): void {
+    if (this.#state !== "sent" || !this.isWrite) this.expire();
+    else this.#fail("DEADLINE_EXCEEDED", `${this.#sentTo} didn't answer in time`, "unknown");
   }
 
   expire(): void {
+    if (this.#state === "over") return;
     const owner = this.#router.ring.nodeForPartition(this.partition);
     const what = `partition ${this.partition} (owner "${owner}") could not serve the operation in time`;
-    if (this.#unansweredAs === "") this.#fail("DEADLINE_EXCEEDED", `${what}; it was not executed`);
+    if (!this.#isInDoubt) this.#fail("DEADLINE_EXCEEDED", `${what}; it was not executed`);
     else this.#fail("LINK_LOST", `${what}; an attempt whose link broke may have been executed`);
   }
 
+  closing(): void {
+    // The link ends an operation that was sent, and knows its outcome.
+    if (this.#state !== "sent") this.close();
+  }
+
   close(): void {
-    this.#fail("CLOSED", "the node was closed");
+    if (this.#state !== "over") this.#fail("CLOSED", "the node was closed");
+  }
+
+  get #isInDoubt(): boolean {
+    return this.isWrite && this.#unansweredAs !== "";
   }
 
   #wait(retryInMs?: number): void {
     const { room, runtime } = this.#router;
-    if (runtime.monotonicMs() >= this.deadlineAtMs) this.expire();
-    else if (!room.enter(this, retryInMs))
-      this.#fail("OVERLOADED", "too many operations are waiting on this node");
+    this.#enter("waiting");
+    if (this.#client.isOptional || runtime.monotonicMs() >= this.deadlineAtMs) this.expire();
+    else if (!room.enter(this, retryInMs)) this.#overloaded();
   }
 
-  #refuse(code: RefusalCode, node: string): void {
-    this.#fail(code, refusalOf(code, node));
+  #overloaded(): void {
+    this.#fail("OVERLOADED", "too many operations are waiting on this node");
+  }
+
+  #refuse(code: RefusalCode): void {
+    this.#fail(code, refusalOf(code, this.#sentTo));
   }
 
   #fail(code: RingcacheError["code"], message: string, outcome: RingcacheError["outcome"] = "none"): void {
+    if (this.#client.isOptional) {
+      this.#giveUp();
+      return;
+    }
     this.#end();
-    const told = this.#unansweredAs === "" ? outcome : "unknown";
-    this.#client.failed(new RingcacheError(code, message, { outcome: told }));
+    this.#client.failed(
+      new RingcacheError(code, message, { outcome: this.#isInDoubt ? "unknown" : outcome }),
+    );
   }
 
-  #finish(result: Result, node: string): void {
+  #giveUp(): void {
+    this.#end();
+    this.#client.giveUp();
+  }
+
+  #finish(result: Result, node: string | undefined): void {
     this.#end();
     if (this.#original === undefined) this.#client.done(result, node);
     else this.#client.done(fromAbsoluteExpiry(this.#original, result, this.#router.runtime.wallMs()), node);
   }
 
   #end(): void {
-    if (this.#sequence > 0) this.#router.unanswered.answered(this.#sequence);
+    this.#leave();
+    if (this.sequence > 0) this.#router.unanswered.answered(this.sequence);
+  }
+
+  #leave(): void {
+    if (this.#state === "over") return;
+    this.#enter("over");
+    this.#order?.remove(this);
+    this.#router.deadlines.remove(this);
   }
 }

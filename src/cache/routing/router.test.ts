@@ -12,7 +12,9 @@ import { Kind, OperationCounters, Path, Via } from "../../telemetry/metrics/oper
 import { Code, ofKey } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { Partitions } from "../partition/partitions.ts";
+import { DoneListener } from "../protocol/answers.ts";
 import { absentAnswer, decodeRequest, type SentRequest } from "../protocol/wire.ts";
+import { ClientAnswer } from "./client-answer.ts";
 import { Router } from "./router.ts";
 
 const deadlineMs = 5_000;
@@ -25,7 +27,13 @@ class FakeRing {
   featureLevel = 3;
   readonly nodeId = a.id;
   readonly config = { partitions: 1 };
-  readonly table: Table = { ...emptyTable(1), epoch: 1, members: [a, b] };
+  readonly table: Table = {
+    ...emptyTable(1),
+    epoch: 1,
+    members: [a, b],
+    rows: [{ ...emptyTable(1).rows[0]!, owner: b.id }],
+  };
+  readonly peers = { atTurnEnd: (_to: unknown, flush: () => void): void => flush() };
   readonly calls: CallHandler[] = [];
   readonly sent: SentRequest[] = [];
   readonly relay = {
@@ -57,7 +65,8 @@ function setUp(): {
   const counters = new OperationCounters(runtime);
   const router = new Router(ring as unknown as Ring, runtime, new Partitions(runtime, 1), counters);
   const answers: (RingcacheError | Result)[] = [];
-  router.execute(remove, (error, result) => answers.push(error ?? result), deadlineMs, Via.redis);
+  const listener = new DoneListener((error, result) => answers.push(error ?? result), a.id);
+  router.execute(remove, 0, new ClientAnswer(router, Via.redis, deadlineMs).begin(remove, 0, listener, 0), 1);
   return { router, ring, runtime, answers, counters };
 }
 

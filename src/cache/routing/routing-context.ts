@@ -1,18 +1,17 @@
 /** What the requests in flight need of their node's router. */
-import type { Member } from "../../ring/partition-map/partition-map.ts";
-import type { Ring } from "../../ring/ring.ts";
-import type { Request } from "../keyspace/operation.ts";
 import type { Partitions } from "../partition/partitions.ts";
+import type { ReplicaReader } from "../replica-reads/replica-reader.ts";
 import type { AnswerContext } from "./client-answer.ts";
-import type { UnansweredWrites } from "./unanswered-writes.ts";
+import type { Deadlines } from "./deadlines.ts";
+import type { Lane, LaneContext } from "./lane.ts";
 import type { WaitingRoom } from "./waiting-room.ts";
 
-export interface RoutingContext extends AnswerContext {
-  readonly ring: Ring;
+export interface RoutingContext extends AnswerContext, LaneContext {
   readonly partitions: Partitions;
+  /** Undefined: replicas answer no reads. */
+  readonly replicas: ReplicaReader | undefined;
   readonly room: WaitingRoom;
-  readonly unanswered: UnansweredWrites;
-  partitionOf(request: Request): number;
-  /** Call it before sending the owner anything else, which would overtake this tick's writes. */
-  flushWrites(owner: Member): void;
+  readonly deadlines: Deadlines;
+  /** To the partition's owner; undefined if it has none, or that is this node. */
+  laneFor(partition: number): Lane | undefined;
 }

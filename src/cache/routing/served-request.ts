@@ -1,45 +1,92 @@
+/** Executes the requests that other nodes' routers send, in whichever kind of message they came. */
 import type { RingcacheError } from "../../base/errors.ts";
+import { mutants } from "../../base/mutants.ts";
 import type { IncomingRequest } from "../../peers/messages.ts";
+import { WarmUp } from "../../storage/warm-up.ts";
+import { batchOperationsMax } from "../keyspace/limits.ts";
+import { Code, type Request } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { costOf, kindOf, partsOf, runSizeBytesMax } from "../operations/execute.ts";
 import type { Answer, AwaitedReplica } from "../protocol/answers.ts";
-import {
-  AnswerCode,
-  encodeAnswer,
-  encodeNotOwner,
-  isUsedAgain,
-  requestSizeBytes,
-  type SentRequest,
-} from "../protocol/wire.ts";
+import { AnswerCode, requestSizeBytes, type SentRequest } from "../protocol/wire.ts";
 import type { RoutingContext } from "./routing-context.ts";
-import { TracedRequest } from "./traces.ts";
+import type { ServerSpan } from "./traces.ts";
 import type { Waiter } from "./waiting-room.ts";
 
 /** Until a request looks again whether its answer can be sent. */
 const roomMs = 10;
+/** A message's requests may take so long. The rest must be sent one by one, and the link spreads those over ticks. */
+const messageMs = 10;
 
-/** A request that another node's router sent here. */
-export class ServedRequest implements Waiter, Answer {
-  #deadlineAtMs = 0;
-  #sizeBytes = 0;
+const warmUp = new WarmUp(batchOperationsMax);
+
+/** Encodes and sends the answers to the requests of one message. It flushes the journal before any result leaves. */
+export interface Responder {
+  readonly message: IncomingRequest;
+  /** So much has been read for it that further requests must be sent one by one. */
+  readonly isFull: boolean;
+  /** Exactly one of these is called for each request. `result` is valid during the call only. */
+  found(index: number, result: Result, request: Request): void;
+  refused(index: number, code: number, epoch: number): void;
+}
+
+export function serveRequests(
+  router: RoutingContext,
+  requests: readonly SentRequest[],
+  responder: Responder,
+): void {
+  const { partitions, ring, runtime } = router;
+  for (const { partition, request } of requests) {
+    const store = partitions.find(partition)?.data.store;
+    if (store !== undefined && request.keys.length > 0)
+      warmUp.add(store.access, store.hash(request.keys[0]!));
+  }
+  warmUp.run();
+  const startMs = runtime.monotonicMs();
+  const leaseEndsAtMs = startMs + ring.leaseLeftMs;
+  let nowMs = startMs;
+  const wallMs = runtime.wallMs();
+  const served = new Array<ServedRequest | undefined>(requests.length);
+  for (let i = 0; i < requests.length; i++) {
+    const sent = requests[i]!;
+    // Reading the clock costs a good part of a small read, and `isFull` bounds the large ones.
+    if (i > 0 && requests[i - 1]!.request.code !== Code.get) nowMs = runtime.monotonicMs();
+    const isBehind = sent.after !== undefined && served[sent.after]?.isExecuted !== true;
+    if (isBehind) responder.refused(i, AnswerCode.behind, 0);
+    else if (responder.isFull || nowMs - startMs > messageMs) responder.refused(i, AnswerCode.alone, 0);
+    else {
+      const request = new ServedRequest(router, responder, i, sent, startMs + sent.leftMs);
+      served[i] = request;
+      request.retry(nowMs < leaseEndsAtMs || mutants.batchWithoutLease, wallMs);
+    }
+  }
+}
+
+class ServedRequest implements Waiter, Answer {
+  readonly deadlineAtMs: number;
+  /** Its partition has accepted it. The answer may still wait for replicas. */
+  isExecuted = false;
   /** See {@link #hasRoom}. Thousands may wait and be retried again and again, so it is found out once. */
   #costBytes = 0;
   readonly #router: RoutingContext;
-  readonly #asked: IncomingRequest;
+  readonly #responder: Responder;
+  readonly #index: number;
   readonly #sent: SentRequest;
+  readonly #span: ServerSpan | undefined;
 
-  constructor(router: RoutingContext, asked: IncomingRequest, sent: SentRequest) {
+  constructor(
+    router: RoutingContext,
+    responder: Responder,
+    index: number,
+    sent: SentRequest,
+    deadlineAtMs: number,
+  ) {
     this.#router = router;
-    this.#asked = asked;
+    this.#responder = responder;
+    this.#index = index;
     this.#sent = sent;
-  }
-
-  /** Counted from when it is asked for first. That is in the turn in which the request came: nobody waits without. */
-  get deadlineAtMs(): number {
-    if (this.#deadlineAtMs === 0) {
-      this.#deadlineAtMs = this.#router.runtime.monotonicMs() + this.#sent.leftMs;
-    }
-    return this.#deadlineAtMs;
+    this.deadlineAtMs = deadlineAtMs;
+    this.#span = sent.trace && router.traces?.serve(sent, responder.message.from.id);
   }
 
   get partition(): number {
@@ -47,71 +94,78 @@ export class ServedRequest implements Waiter, Answer {
   }
 
   get sizeBytes(): number {
-    this.#sizeBytes ||= requestSizeBytes(this.#sent.request);
-    return this.#sizeBytes;
+    return requestSizeBytes(this.#sent.request);
   }
 
-  retry(): void {
+  /** `isLeased`: this node's lease is known to hold at this moment. */
+  retry(isLeased = false, wallMs: number = this.#router.runtime.wallMs()): void {
     const { partitions, ring, room } = this.#router;
     const { partition, epoch, request } = this.#sent;
-    if (ring.serves(partition) && !partitions.get(partition).locks.blocks(request)) {
-      if (this.#hasRoom()) this.#submit();
-      else if (!room.enter(this, roomMs)) this.#tell(AnswerCode.overloaded);
+    if (ring.serves(partition, isLeased) && !partitions.get(partition).locks.blocks(request)) {
+      if (this.#hasRoom(wallMs)) this.#submit(wallMs);
+      else if (!room.enter(this, roomMs)) this.#refuse(AnswerCode.overloaded);
     } else if (
       ring.table.epoch >= epoch &&
       !ring.holds(partition) &&
       ring.nodeForPartition(partition) !== ring.nodeId
     ) {
-      this.#asked.reply(encodeNotOwner(ring.table.epoch));
-    } else if (!room.enter(this)) this.#tell(AnswerCode.overloaded);
+      this.#refuse(AnswerCode.notOwner);
+    } else if (!room.enter(this)) this.#refuse(AnswerCode.overloaded);
   }
 
   expire(): void {
-    this.#tell(AnswerCode.late);
+    this.#refuse(AnswerCode.late);
   }
 
   close(): void {
-    this.#tell(AnswerCode.closed);
+    this.#refuse(AnswerCode.closed);
   }
 
   waits(streams: readonly AwaitedReplica[]): number {
-    if (this.#asked instanceof TracedRequest) this.#asked.replicates(streams);
+    this.#span?.replicates(streams);
     return this.deadlineAtMs;
   }
 
   done(result: Result): void {
-    if (this.#router.save()) {
-      const answer = encodeAnswer(this.#sent.request, result);
-      this.#asked.reply(answer, !isUsedAgain(answer));
-    } else this.#tell(AnswerCode.unsettled);
+    this.#span?.done(result);
+    this.#responder.found(this.#index, result, this.#sent.request);
   }
 
   failed(error: RingcacheError): void {
-    this.#tell(answerCodeOf(error));
+    this.isExecuted = false;
+    this.#refuse(answerCodeOf(error));
   }
 
   /** Whether the answer can be sent now: else the request waits here, before anything is read for it. */
-  #hasRoom(): boolean {
+  #hasRoom(wallMs: number): boolean {
+    const { message } = this.#responder;
     if (this.#costBytes === 0) {
       // Nearly always: nothing large waits.
-      if (this.#asked.hasRoom(runSizeBytesMax)) return true;
-      const { partitions, runtime } = this.#router;
-      const { data } = partitions.get(this.partition);
-      this.#costBytes = costOf(partsOf(this.#sent.request), data.store, runtime.wallMs());
+      if (message.hasRoom(runSizeBytesMax) && message.hasRoom(0)) return true;
+      const { store } = this.#router.partitions.get(this.partition).data;
+      this.#costBytes = costOf(partsOf(this.#sent.request), store, wallMs);
     }
-    return this.#asked.hasRoom(this.#costBytes);
+    return message.hasRoom(this.#costBytes);
   }
 
-  #submit(): void {
-    const { partitions, runtime, counters } = this.#router;
-    const { request, sequence, oldest, origin = this.#asked.from.incarnation } = this.#sent;
-    const receipt = sequence === 0 ? undefined : { origin, sequence, oldest };
+  #submit(wallMs: number): void {
+    const { partitions, counters } = this.#router;
+    const {
+      request,
+      sequence,
+      oldest,
+      keepsResult,
+      origin = this.#responder.message.from.incarnation,
+    } = this.#sent;
+    const receipt = sequence === 0 ? undefined : { origin, sequence, oldest, keepsResult };
     counters?.carriedOut(kindOf(request));
-    partitions.get(this.partition).submit(request, this, runtime.wallMs(), receipt);
+    this.isExecuted = true;
+    partitions.get(this.partition).submit(request, this, wallMs, receipt);
   }
 
-  #tell(code: number): void {
-    this.#asked.reply(Buffer.from([code]));
+  #refuse(code: number): void {
+    this.#span?.refused(code);
+    this.#responder.refused(this.#index, code, this.#router.ring.table.epoch);
   }
 }
 
@@ -125,7 +179,7 @@ const answerCodes: Readonly<Partial<Record<RingcacheError["code"], number>>> = {
   DISK_FULL: AnswerCode.diskFull,
 };
 
-export function answerCodeOf({ code, outcome }: RingcacheError): number {
+function answerCodeOf({ code, outcome }: RingcacheError): number {
   if (outcome === "unknown" && code !== "INTERNAL") return AnswerCode.unsettled;
   return answerCodes[code] ?? AnswerCode.overloaded;
 }

@@ -6,6 +6,7 @@ import { ask } from "../../../tests/support/ask.ts";
 import { RecordedSpans } from "../../../tests/support/recorded-spans.ts";
 import { systemRuntime as runtime } from "../../base/runtime.ts";
 import { defaultNodeConfig } from "../../config/config.ts";
+import { thisRelease } from "../../config/release.ts";
 import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
 import { Cache } from "../../library/cache.ts";
 import { Codec } from "../../library/encoding/codec.ts";
@@ -32,6 +33,8 @@ beforeAll(async () => {
   const start = (node: string): Promise<CacheNode> =>
     CacheNode.start({
       config: { ...defaultNodeConfig, node, partitions: 4, peerHost: "h", advertiseHost: "h" },
+      // Without reads at replicas, every operation on a key of b is routed.
+      about: { ...thisRelease, level: 3 },
       coordination: new MemoryCoordination(store),
       runtime,
       transport,

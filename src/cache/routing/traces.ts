@@ -3,13 +3,14 @@
  * child of these while backups have to confirm. No span has a key or a value.
  */
 
-import type { IncomingRequest, PeerIdentity } from "../../peers/messages.ts";
+import type { RingcacheError } from "../../base/errors.ts";
 import { doors, Kind, type Via } from "../../telemetry/metrics/operations.ts";
 import type { Attributes, OpenSpan, Spans } from "../../telemetry/tracing.ts";
 import type { Request } from "../keyspace/operation.ts";
+import type { Result } from "../keyspace/result.ts";
 import { kindOf, partsOf } from "../operations/execute.ts";
 import { table } from "../operations/table.ts";
-import type { AwaitedReplica, Done } from "../protocol/answers.ts";
+import type { AwaitedReplica } from "../protocol/answers.ts";
 import { AnswerCode, type SentRequest } from "../protocol/wire.ts";
 
 /** By {@link Kind}. */
@@ -25,15 +26,9 @@ const refusals: Readonly<Record<number, string>> = {
   [AnswerCode.unsettled]: "unsettled",
   [AnswerCode.full]: "full",
   [AnswerCode.tooLarge]: "too_large",
+  [AnswerCode.failed]: "failed",
+  [AnswerCode.diskFull]: "disk_full",
 };
-
-/** What the router does with the span of the operation that it carries out. */
-export interface OperationTrace {
-  /** Goes to the owner with the request. */
-  readonly context: Buffer;
-  /** The operation has been carried out here, and waits for the backups. */
-  replicates(streams: readonly AwaitedReplica[]): void;
-}
 
 export class OperationTraces {
   readonly #spans: Spans;
@@ -48,21 +43,18 @@ export class OperationTraces {
     this.#common = { "db.system.name": "ringcache", "db.namespace": platform, "ringcache.node": node };
   }
 
-  /** An operation of this node's clients; undefined: it isn't recorded. Its `done` is called instead of the given one. */
-  begin(request: Request, partition: number, via: Via, done: Done): TracedOperation | undefined {
+  /** An operation of this node's clients; undefined: it isn't recorded. */
+  begin(request: Request, partition: number, via: Via): ClientSpan | undefined {
     const attributes = { ...this.#attributes(request, partition), "ringcache.door": doors[via] };
     const span = this.#spans.client(this.#nameOf(request), attributes);
-    return span && new TracedOperation(span, this.#node, kindOf(request), done);
+    return span && new ClientSpan(span, kindOf(request), this.#node);
   }
 
-  /** An operation of another node's clients, with the context that came with it; as it came if it isn't recorded. */
-  serve(asked: IncomingRequest, { request, partition }: SentRequest, context: Uint8Array): IncomingRequest {
-    const attributes = {
-      ...this.#attributes(request, partition),
-      "ringcache.origin": asked.from.id,
-    };
-    const span = this.#spans.server(this.#nameOf(request), attributes, context);
-    return span === undefined ? asked : new TracedRequest(asked, span, kindOf(request));
+  /** An operation of another node's clients, which came with a trace context; undefined: it isn't recorded. */
+  serve({ request, partition, trace }: SentRequest, origin: string): ServerSpan | undefined {
+    const attributes = { ...this.#attributes(request, partition), "ringcache.origin": origin };
+    const span = this.#spans.server(this.#nameOf(request), attributes, trace!);
+    return span && new ServerSpan(span, kindOf(request));
   }
 
   #nameOf(request: Request): string {
@@ -80,70 +72,68 @@ export class OperationTraces {
   }
 }
 
-export class TracedOperation implements OperationTrace {
-  readonly done: Done;
-  readonly #span: OpenSpan;
-  #replication: OpenSpan | undefined;
-
-  constructor(span: OpenSpan, self: string, kind: Kind, done: Done) {
-    this.#span = span;
-    this.done = (error, result, node) => {
-      this.#replication?.end();
-      if (error !== undefined) span.end({ "ringcache.outcome": error.outcome }, error.code);
-      else {
-        span.end({
-          "ringcache.owner": node,
-          "ringcache.route": node === self ? "local" : "routed",
-          "ringcache.outcome": outcomeOf(kind, result !== null && result !== 0),
-        });
-      }
-      done(error, result, node);
-    };
-  }
-
-  get context(): Buffer {
-    return this.#span.context;
-  }
-
-  replicates(streams: readonly AwaitedReplica[]): void {
-    this.#replication ??= replication(this.#span, streams);
-  }
-}
-
-/** A request that ends its span when it is answered. */
-export class TracedRequest implements IncomingRequest {
-  readonly from: PeerIdentity;
-  readonly payload: Buffer;
-  readonly #request: IncomingRequest;
+class OperationSpan {
   readonly #span: OpenSpan;
   readonly #kind: Kind;
   #replication: OpenSpan | undefined;
 
-  constructor(request: IncomingRequest, span: OpenSpan, kind: Kind) {
-    this.from = request.from;
-    this.payload = request.payload;
-    this.#request = request;
+  constructor(span: OpenSpan, kind: Kind) {
     this.#span = span;
     this.#kind = kind;
   }
 
+  /** Goes to the owner with the request. */
+  get context(): Buffer {
+    return this.#span.context;
+  }
+
+  /** The operation has been executed here, and waits for the replicas. */
   replicates(streams: readonly AwaitedReplica[]): void {
-    this.#replication ??= replication(this.#span, streams);
+    const backups = streams.filter(({ required }) => required).map(({ to }) => to.id);
+    this.#replication ??= this.#span.child("replicate", { "ringcache.backups": backups });
   }
 
-  hasRoom(sizeBytes: number): boolean {
-    return this.#request.hasRoom(sizeBytes);
-  }
-
-  reply(answer: Uint8Array, stays?: boolean): void {
+  end(outcome: string, error?: string, attributes?: Attributes): void {
     this.#replication?.end();
-    const refusal = refusals[answer[0]!];
-    const outcome = refusal ?? outcomeOf(this.#kind, answer[0] === AnswerCode.found);
-    // That it isn't the owner any more, or that the answer is to be asked for again, is no failure: its origin goes on.
-    const isError =
-      refusal !== undefined && answer[0] !== AnswerCode.notOwner && answer[0] !== AnswerCode.unsettled;
-    this.#span.end({ "ringcache.outcome": outcome }, isError ? refusal : undefined);
-    this.#request.reply(answer, stays);
+    this.#span.end({ ...attributes, "ringcache.outcome": outcome }, error);
+  }
+
+  protected outcomeOf(result: Result): string {
+    const found = result !== null && result !== 0;
+    if (this.#kind === Kind.run) return "done";
+    if (this.#kind === Kind.set || this.#kind === Kind.compareAndSet) return found ? "stored" : "not_stored";
+    return found ? "found" : "absent";
+  }
+}
+
+export class ClientSpan extends OperationSpan {
+  readonly #self: string;
+
+  constructor(span: OpenSpan, kind: Kind, self: string) {
+    super(span, kind);
+    this.#self = self;
+  }
+
+  done(result: Result, node: string = this.#self): void {
+    const route = node === this.#self ? "local" : "routed";
+    this.end(this.outcomeOf(result), undefined, { "ringcache.owner": node, "ringcache.route": route });
+  }
+
+  failed({ outcome, code }: RingcacheError): void {
+    this.end(outcome, code);
+  }
+}
+
+export class ServerSpan extends OperationSpan {
+  done(result: Result): void {
+    this.end(this.outcomeOf(result));
+  }
+
+  refused(code: number): void {
+    const refusal = refusals[code] ?? "failed";
+    // The origin retries these, so they are no failures.
+    const isRetried = code === AnswerCode.notOwner || code === AnswerCode.unsettled;
+    this.end(refusal, isRetried ? undefined : refusal);
   }
 }
 
@@ -157,15 +147,4 @@ function runAttributes(request: Request): Attributes {
   }
   const attributes = { "ringcache.steps": [...kinds] };
   return parts.length > 1 ? { ...attributes, "db.operation.batch.size": parts.length } : attributes;
-}
-
-function replication(span: OpenSpan, streams: readonly AwaitedReplica[]): OpenSpan {
-  const backups = streams.filter(({ required }) => required).map(({ to }) => to.id);
-  return span.child("replicate", { "ringcache.backups": backups });
-}
-
-function outcomeOf(kind: Kind, found: boolean): string {
-  if (kind === Kind.run) return "done";
-  if (kind === Kind.set || kind === Kind.compareAndSet) return found ? "stored" : "not_stored";
-  return found ? "found" : "absent";
 }

@@ -1,80 +1,65 @@
 /** Numbers a router's writes, and knows which ones it still waits for. Owners deduplicate by these numbers. */
 import type { WriteAnswer } from "../protocol/wire.ts";
 
-/** One write, or a batch with consecutive numbers. */
-export interface SentWrites {
-  /** The write at that index is committed. */
-  completed(answer: WriteAnswer, index: number): void;
+export interface SentWrite {
+  /** The write is committed. */
+  completed(answer: WriteAnswer): void;
 }
 
-interface Range {
-  readonly first: number;
-  readonly end: number;
-  /** Of its unanswered writes. */
-  count: number;
-  writes: SentWrites | undefined;
-}
-
-/** Answered ranges are removed together. */
-const answeredMax = 64;
+/** Below the number of deduplication records that an owner keeps for one router. */
+const unansweredMax = 250_000;
+/** Answered writes are removed together. */
+const answeredMax = 256;
 
 export class UnansweredWrites {
-  /** Ascending. Those before `#head` are answered. */
-  #ranges: Range[] = [];
+  /** Ascending. The writes before `#head` are answered, as are those that are undefined. */
+  #sequences: number[] = [];
+  #writes: (SentWrite | undefined)[] = [];
   #head = 0;
   #answered = 0;
   #next = 1;
 
   /** No write with a lower number is waited for. */
   get oldest(): number {
-    while (this.#head < this.#ranges.length && this.#ranges[this.#head]!.count === 0) this.#head++;
-    return this.#ranges[this.#head]?.first ?? this.#next;
+    while (this.#head < this.#writes.length && this.#writes[this.#head] === undefined) this.#head++;
+    return this.#sequences[this.#head] ?? this.#next;
   }
 
-  /** Returns the first of `count` new numbers. */
-  add(writes: SentWrites, count = 1): number {
-    const first = this.#next;
-    this.#next += count;
-    this.#ranges.push({ first, end: this.#next, count, writes });
-    return first;
+  get isFull(): boolean {
+    return this.#writes.length - this.#answered >= unansweredMax;
   }
 
-  /**
-   * So many writes of the range with that number are answered. A write that leaves its batch to be retried keeps the
-   * whole range unanswered.
-   */
-  answered(sequence: number, count = 1): void {
-    const range = this.#find(sequence)!;
-    range.count -= count;
-    if (range.count > 0) return;
-    range.writes = undefined;
-    if (++this.#answered < answeredMax + this.#ranges.length / 2) return;
-    this.#ranges = this.#ranges.filter(({ count: left }) => left > 0);
+  /** Returns the write's number. */
+  add(write: SentWrite): number {
+    this.#sequences.push(this.#next);
+    this.#writes.push(write);
+    return this.#next++;
+  }
+
+  answered(sequence: number): void {
+    this.#writes[this.#indexOf(sequence)] = undefined;
+    if (++this.#answered < answeredMax + this.#writes.length / 2) return;
+    this.#sequences = this.#sequences.filter((_, i) => this.#writes[i] !== undefined);
+    this.#writes = this.#writes.filter((write) => write !== undefined);
     this.#head = 0;
     this.#answered = 0;
   }
 
-  /** The batch with that number is being reused, so it must not be told of {@link completed} writes any more. */
-  release(sequence: number): void {
-    const range = this.#find(sequence);
-    if (range !== undefined) range.writes = undefined;
-  }
-
   /** This node holds the write's only replica and has received it, so its client need not wait for the owner's reply. */
   completed(sequence: number, answer: WriteAnswer): void {
-    const range = this.#find(sequence);
-    range?.writes?.completed(answer, sequence - range.first);
+    const at = this.#indexOf(sequence);
+    if (this.#sequences[at] === sequence) this.#writes[at]?.completed(answer);
   }
 
-  #find(sequence: number): Range | undefined {
+  /** Of the first write whose number is not lower. */
+  #indexOf(sequence: number): number {
     let low = this.#head;
-    let high = this.#ranges.length;
+    let high = this.#sequences.length;
     while (low < high) {
       const middle = (low + high) >> 1;
-      if (this.#ranges[middle]!.end <= sequence) low = middle + 1;
+      if (this.#sequences[middle]! < sequence) low = middle + 1;
       else high = middle;
     }
-    const range = this.#ranges[low];
-    return range !== undefined && range.first <= sequence ? range : undefined;
+    return low;
   }
 }

@@ -20,6 +20,8 @@ interface Seat {
 
 export const waitersMax = 65_536;
 const waitingBytesMax = 256 * 1024 * 1024;
+/** About what the objects of one operation take. */
+const operationBytes = 256;
 /** At least so long between two looks at who is due, and at most. */
 const sweepMs = 10;
 const sweepMsMax = 60_000;
@@ -65,6 +67,17 @@ export class WaitingRoom {
     else seats.push(seat);
     this.#sweepBy(dueAtMs(seat));
     return true;
+  }
+
+  /** Accounts for an operation that waits elsewhere, until {@link release}. False: there is no memory for it. */
+  reserve(sizeBytes: number): boolean {
+    if (this.#sizeBytes + sizeBytes + operationBytes > this.#sizeBytesMax) return false;
+    this.#sizeBytes += sizeBytes + operationBytes;
+    return true;
+  }
+
+  release(sizeBytes: number): void {
+    this.#sizeBytes -= sizeBytes + operationBytes;
   }
 
   /** Lets everybody who waits for the partition try again, in the order in which they came. */

@@ -18,13 +18,13 @@ export function applyWrite(copy: Replica, write: Write, isWhole: boolean): Write
   if (write.kind !== runKind) {
     if (!isApplicable(copy, write, isWhole)) return undefined;
     copy.lsn = write.lsn;
-    copy.written(write.key, write.lsn, write.settled);
+    copy.written(write.key, write.lsn, write.settled, write.isVisible);
     applyEffect(copy, write, write.lsn);
   } else {
     const run = decodeEffects(write.value.buffer);
     if (!run.effects.every((effect) => isApplicable(copy, effect, isWhole))) return undefined;
     copy.lsn = write.lsn;
-    for (const { key } of run.effects) copy.written(key, write.lsn, write.settled);
+    for (const { key } of run.effects) copy.written(key, write.lsn, write.settled, write.isVisible);
     applyEffects(copy, run.effects, write.lsn);
     if (run.answer.length > 0) answer = Buffer.from(run.answer);
   }

@@ -9,6 +9,14 @@ import type { Stores } from "../partition/stores.ts";
 import { KeyTail } from "./key-tail.ts";
 import type { Begin } from "./transfer-wire.ts";
 
+/** Serves reads from a replica, and so has to know of its writes: see `cache/replica-reads/`. */
+export interface ReplicaReads {
+  /** Called before the write is applied. An empty key stands for all. */
+  written(key: Key, lsn: number, isVisible: boolean): void;
+  /** The replica is gone, or follows its owner no longer. */
+  end(): void;
+}
+
 export class Replica implements Partition {
   readonly store: PartitionStore;
   readonly receipts: DedupRecords;
@@ -36,6 +44,7 @@ export class Replica implements Partition {
    * under the keys that either of the two wrote without knowing that all copies have it.
    */
   fixes: Buffer[] = [];
+  reads: ReplicaReads | undefined;
   readonly #tail = new KeyTail();
   #settled = 0;
 
@@ -65,9 +74,15 @@ export class Replica implements Partition {
     return this.#tail.keys;
   }
 
-  written(key: Key, lsn: number, settled: number): void {
+  written(key: Key, lsn: number, settled: number, isVisible = false): void {
+    this.reads?.written(key, lsn, isVisible);
     this.settle(settled);
     if (lsn > settled) this.#tail.add(key, lsn);
+  }
+
+  endReads(): void {
+    this.reads?.end();
+    this.reads = undefined;
   }
 
   settle(settled: number): void {

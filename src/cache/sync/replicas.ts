@@ -128,21 +128,28 @@ export class Replicas {
     return this.#copies.get(partition);
   }
 
+  /** Every change of the map goes through here, because a replica that is replaced must answer no more reads. */
+  #set(partition: number, copy: Replica | undefined): void {
+    this.#copies.get(partition)?.endReads();
+    if (copy === undefined) this.#copies.delete(partition);
+    else this.#copies.set(partition, copy);
+  }
+
   /** One that the disk has already. */
   keep(partition: number, copy: Replica): void {
     discard(this.#copies.get(partition));
-    this.#copies.set(partition, copy);
+    this.#set(partition, copy);
   }
 
   /** By another one of the same data. */
   replace(partition: number, copy: Replica): void {
-    this.#copies.set(partition, copy);
+    this.#set(partition, copy);
   }
 
   delete(partition: number): void {
     this.#options.saver?.drop(partition);
     discard(this.#copies.get(partition));
-    this.#copies.delete(partition);
+    this.#set(partition, undefined);
   }
 
   /**
@@ -154,7 +161,7 @@ export class Replicas {
     if (saver === undefined || mutants.deleteUnsuperseded) return undefined;
     const copy = this.#copies.get(partition);
     if (copy?.whole && copy.store.size > 0 && !(successor && supersedes(successor, positionOf(copy)))) {
-      this.#copies.delete(partition);
+      this.#set(partition, undefined);
       saver.archive(partition, copy);
     }
     return saver.archiving(partition);
@@ -162,7 +169,10 @@ export class Replicas {
 
   /** The disk keeps what it has. */
   close(): void {
-    for (const copy of this.#copies.values()) discard(copy);
+    for (const copy of this.#copies.values()) {
+      copy.endReads();
+      discard(copy);
+    }
     this.#copies.clear();
   }
 
@@ -174,7 +184,7 @@ export class Replicas {
   take(partition: number): Replica | undefined {
     const copy = this.#copies.get(partition);
     if (copy?.whole === false) discard(copy);
-    this.#copies.delete(partition);
+    this.#set(partition, undefined);
     return copy?.whole === true ? copy : undefined;
   }
 
@@ -377,7 +387,7 @@ export class Replicas {
     begun.epoch = since;
     begun.clockOffsetMs = nowMs === undefined ? 0 : clockOffsetMs(nowMs, wallMs());
     begun.ownerOffsetMs = ownerOffsetMs;
-    this.#copies.set(partition, begun);
+    this.#set(partition, begun);
   }
 
   /** By now the owner's clock has been measured, without the time that a message takes. Entries end neither early nor late then, and don't come back. */
@@ -404,6 +414,7 @@ export class Replicas {
   #fixed(partition: number, copy: Replica, { lsn, fixes }: Fixed): Buffer {
     // One that is missing, or of an attempt that was given up.
     if (copy.fixes.length !== fixes) return no;
+    copy.endReads();
     // A write that the new owner hasn't seen is undone: nobody must be told that it was carried out.
     copy.receipts.clear();
     copy.store.invalidations.clear();
@@ -436,6 +447,7 @@ export class Replicas {
     const copy = this.#copies.get(partition);
     if (copy?.whole !== true) return Buffer.from([Position.none]);
     if (copy.from === from && copy.session > session) return Buffer.from([Position.stale]);
+    copy.endReads();
     copy.from = from;
     copy.born = decodeBorn(body);
     copy.since = since;

@@ -9,8 +9,19 @@ const shownMax = 10;
 
 /** Of all nodes together. @param {Samples} samples */
 function hotKeysOf(samples) {
-  return Object.entries(samples)
-    .flatMap(([node, { hot_keys = [] }]) => hot_keys.map((hot) => ({ node, ...hot })))
+  /** A key's owner and its replicas each report the reads that they answered. @type {Map<string, { node: string, key: string, operations_per_second: number }>} */
+  const byKey = new Map();
+  for (const [node, { hot_keys = [] }] of Object.entries(samples)) {
+    for (const { key, operations_per_second } of hot_keys) {
+      const other = byKey.get(key);
+      byKey.set(key, {
+        key,
+        node: other === undefined ? node : `${other.node}, ${node}`,
+        operations_per_second: operations_per_second + (other?.operations_per_second ?? 0),
+      });
+    }
+  }
+  return [...byKey.values()]
     .sort((a, b) => b.operations_per_second - a.operations_per_second)
     .slice(0, shownMax);
 }
@@ -24,14 +35,14 @@ export function HotKeyTable({ samples }) {
     <div class="scroll" tabindex="0" role="region" aria-label="Table of the hottest keys">
       <table id="hot-keys">
         <thead>
-          <tr><th scope="col">Key</th><th scope="col">Operations</th><th scope="col">Owner</th></tr>
+          <tr><th scope="col">Key</th><th scope="col">Operations</th><th scope="col">Served by</th></tr>
         </thead>
         <tbody>
           ${rows.map(
             ({ node, key, operations_per_second }) => html`<tr key=${`${node} ${key}`}>
               <th scope="row">${key}</th>
               <td data-name="Operations">${format.count(operations_per_second)}/s</td>
-              <td data-name="Owner">${node}</td>
+              <td data-name="Served by">${node}</td>
             </tr>`,
           )}
         </tbody>

@@ -5,7 +5,7 @@ import { RingcacheError } from "../../base/errors.ts";
 import { Compression } from "../../cache/keyspace/entry.ts";
 import { valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
 import { wrongTypeError } from "../../cache/keyspace/result.ts";
-import type { Found } from "../../cache/operations/types/entries.ts";
+import { copyOfFound, type Found } from "../../cache/operations/types/entries.ts";
 import { described, requireOptions } from "../../config/options.ts";
 import { compressionOf, Type, typeOf } from "../../storage/extension.ts";
 import { type Span, spanOf } from "../../storage/span.ts";
@@ -57,8 +57,8 @@ export class Codec<V> {
   readonly compressAboveBytes: number | undefined;
   readonly serializer: Serializer<V>;
   readonly #flags: number;
-  /** Larger results of the serializer are copied, because their owner may reuse them before they are sent. */
-  readonly #copyAboveBytes: number;
+  /** The serializer's result is copied, because its owner may reuse it before it is sent. */
+  readonly #copies: boolean;
 
   /** Throws OPTION_INVALID. */
   constructor(options: CodecOptions<V>) {
@@ -68,7 +68,7 @@ export class Codec<V> {
     this.#decode = decoderOf(this.serializer);
     this.#flags = (this.serializer as Serializer<unknown>) === structuredSerializer ? structured : 0;
     if (compress !== undefined) this.compressAboveBytes = aboveBytesOf(compress);
-    this.#copyAboveBytes = copyAboveBytesOf(this.serializer, this.compressAboveBytes);
+    this.#copies = (this.serializer as object) === bytesSerializer || !isBuiltIn(this.serializer);
   }
 
   /** Throws VALUE_TOO_LARGE, and what the serializer throws. */
@@ -82,7 +82,7 @@ export class Codec<V> {
     }
     const bytes = Buffer.isBuffer(given) ? given : Buffer.from(given.buffer, given.byteOffset, given.length);
     if (bytes.length <= valueSizeBytesMax) {
-      const own = bytes.length > this.#copyAboveBytes ? Buffer.from(bytes) : bytes;
+      const own = this.#copies ? Buffer.from(bytes) : bytes;
       return { bytes: own, flags: this.#flags, plainBytes: 0 };
     }
     throw new RingcacheError(
@@ -116,6 +116,13 @@ export class Codec<V> {
     return this.decode(spanOf(await this.unpack(found)), key);
   }
 
+  /** As {@link decodeFound}, for bytes that are valid during the call only. Only a compressed value takes a promise. */
+  decodeResult(found: Found, key: string): V | Promise<V> {
+    return isPacked(found)
+      ? this.decodeFound(copyOfFound(found), key)
+      : this.decode(spanOf(found.value), key);
+  }
+
   /** What the serializer has written. */
   async unpack({ value, flags, plainBytes }: Found): Promise<Buffer> {
     if (typeOf(flags) !== Type.string) throw wrongTypeError();
@@ -126,11 +133,9 @@ export class Codec<V> {
   }
 }
 
-function copyAboveBytesOf(serializer: object, compressAboveBytes = Number.POSITIVE_INFINITY): number {
-  // Compression reads the caller's bytes after the call has returned.
-  if (serializer === bytesSerializer) return compressAboveBytes;
-  // A custom serializer may write every value into the same buffer.
-  return isBuiltIn(serializer) ? Number.POSITIVE_INFINITY : 0;
+/** Whether its value isn't what a serializer has written: see {@link Codec.unpack}. */
+export function isPacked({ flags }: Found): boolean {
+  return typeOf(flags) !== Type.string || compressionOf(flags) !== Compression.none;
 }
 
 function aboveBytesOf(compress: CompressOptions): number {

@@ -2,9 +2,9 @@
 
 import { type Outcome, RingcacheError } from "../../base/errors.ts";
 import { type Runtime, unlessLate } from "../../base/runtime.ts";
-import type { CacheService } from "../../cache/cache-service.ts";
 import type { Request } from "../../cache/keyspace/operation.ts";
 import type { Result } from "../../cache/keyspace/result.ts";
+import type { CacheNode } from "../../cache/node.ts";
 import { mayChange } from "../../cache/operations/execute.ts";
 import type { Done } from "../../cache/protocol/answers.ts";
 import { described, requireOptions } from "../../config/options.ts";
@@ -35,22 +35,23 @@ export function checkCall(call: CallOptions | undefined, method: string): void {
 }
 
 interface Executor {
-  readonly node: Pick<CacheService, "execute">;
+  readonly node: Pick<CacheNode, "execute" | "tryRead">;
   readonly runtime: Runtime;
 }
 
-/** Resolves with what `of` makes of the result, which is valid during that call only. What `of` throws is passed on. */
+/** Resolves with what `of` makes of the result, which is valid during that call only. What `of` throws is passed on. `waitMs`: see `CacheNode.tryRead`. */
 export function run<T>(
   host: Executor,
   request: Request,
   of: (result: Result) => T,
   call?: CallOptions,
+  waitMs?: number,
 ): Promise<T> {
-  if (call === undefined) return carryOut(host, request, of);
+  if (call === undefined) return carryOut(host, request, of, undefined, waitMs);
   const { signal, timeout } = call;
   const deadlineMs = timeout === undefined ? undefined : timeoutMsOf(timeout);
   throwIfAborted(signal);
-  const carriedOut = carryOut(host, request, of, deadlineMs);
+  const carriedOut = carryOut(host, request, of, deadlineMs, waitMs);
   return signal === undefined
     ? carriedOut
     : unlessAborted(carriedOut, signal, mayChange(request) ? "unknown" : "none");
@@ -60,7 +61,8 @@ function carryOut<T>(
   { node, runtime }: Executor,
   request: Request,
   of: (result: Result) => T,
-  deadlineMs?: number,
+  deadlineMs: number | undefined,
+  waitMs: number | undefined,
 ): Promise<T> {
   return new Promise((resolve, reject) => {
     let isDone = false;
@@ -75,7 +77,8 @@ function carryOut<T>(
         reject(thrown);
       }
     };
-    node.execute(request, done, deadlineMs);
+    if (waitMs === undefined) node.execute(request, done, deadlineMs);
+    else node.tryRead(request, done, waitMs);
     // The hot path: `keptAlive` would add promises, even to operations that complete synchronously.
     if (!isDone) release = runtime.keepAlive?.();
   });

@@ -5,14 +5,12 @@
 
 import type { RingcacheError } from "../../base/errors.ts";
 import { noBytes } from "../../cache/keyspace/limits.ts";
-import type { Operation } from "../../cache/keyspace/operation.ts";
 import { kept, type Result } from "../../cache/keyspace/result.ts";
 import type { Listener } from "../../cache/protocol/answers.ts";
 import { unreportedBytesMax } from "../../net/buffer-budget.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { copyBytes, Span } from "../../storage/span.ts";
 import type { Call } from "./call.ts";
-import { SlotBatch } from "./slot-batch.ts";
 import { logSlow, slowThresholdMs } from "./slow-commands.ts";
 import { type Reply, writeFailure } from "./write-result.ts";
 
@@ -45,8 +43,8 @@ export class ReplyGroup implements Listener {
   /** The request that the others have waited for last. */
   #slowest = 0;
   #slowestCommand = "";
-  /** By slot: what other nodes are asked once the group is closed. */
-  readonly #runs = new Map<number, SlotBatch>();
+  /** About how many bytes its requests have. */
+  requestBytes = 0;
   /** Some of them write, and aren't carried out in their turn. */
   hasWrites = false;
 
@@ -61,6 +59,7 @@ export class ReplyGroup implements Listener {
     this.#written = 0;
     this.hasWrites = false;
     this.waitingBytes = 0;
+    this.requestBytes = 0;
     this.#errors = undefined;
     return this;
   }
@@ -70,33 +69,14 @@ export class ReplyGroup implements Listener {
     for (let i = this.#written; i < this.#count; i++) this.#early[i] &&= null;
   }
 
-  /**
-   * Adds a request that another node is to carry out, once the group is closed and after those of the same slot. False: it has to wait until the others are answered.
-   */
-  addRouted(operation: Operation, reply: Reply, slot: number, isWrite: boolean): boolean {
-    let run = this.#runs.get(slot);
-    // Once there is one a write may follow in it, which mustn't overtake a read that went another way.
-    if (run === undefined ? !this.mayJoin(slot, true) : run.isFull) return false;
-    if (run === undefined) {
-      run = new SlotBatch();
-      this.#runs.set(slot, run);
-    }
-    run.add(operation, this.add(reply, slot, isWrite));
-    return true;
-  }
-
-  /** Whether {@link addRouted} has added some of that slot: what follows goes with them. */
-  hasRouted(slot: number): boolean {
-    return this.#runs.size > 0 && this.#runs.has(slot);
+  /** How many requests it has. */
+  get size(): number {
+    return this.#count;
   }
 
   /** No more will join. */
   close(): void {
     this.#call.startedMs = this.#call.context.runtime.monotonicMs();
-    if (this.#runs.size > 0) {
-      for (const run of this.#runs.values()) run.send(this.#call.context.door, this);
-      this.#runs.clear();
-    }
     this.#isOpen = false;
     this.#endIfWritten();
   }
@@ -119,18 +99,10 @@ export class ReplyGroup implements Listener {
     return this.#keys[this.#count - 1]!;
   }
 
-  /** Whether a request that isn't carried out in this turn can't overtake one with the same key, nor be overtaken. */
-  mayJoin(slot: number, isWrite: boolean): boolean {
-    return !(isWrite || this.hasWrites) || !this.#has(slot);
-  }
-
   /** Whether the key may be among those that wait to be carried out. */
   isAbout(key: Buffer): boolean {
-    return this.#has(slotOf(key));
-  }
-
-  #has(slot: number): boolean {
-    for (let i = 0; i < this.#count; i++) if (this.#slots[i] === slot) return true;
+    const slot = slotOf(key);
+    for (let i = this.#written; i < this.#count; i++) if (this.#slots[i] === slot) return true;
     return false;
   }
 

@@ -14,7 +14,7 @@ export interface RedisLimits {
   readonly requestBytesMax: number;
   /** A longer line (an inline request, or a length) breaks the protocol. */
   readonly lineBytesMax: number;
-  /** Nothing more is read from a connection that has so many requests unanswered, until there are fewer. A batch counts as one. */
+  /** Nothing more is read from a connection that has so many requests unanswered, until there are fewer. */
   readonly unansweredMax: number;
   /** The same for the bytes of those requests. */
   readonly unansweredBytesMax: number;

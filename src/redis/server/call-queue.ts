@@ -34,6 +34,8 @@ export class CallQueue {
   readonly #pending = new PendingKeys();
   /** Everything waits until this one has ended. */
   #alone: Call | undefined;
+  /** The requests of closed groups, beyond the first of each. */
+  #grouped = 0;
 
   constructor(session: Session, caller: Caller) {
     this.#session = session;
@@ -43,6 +45,16 @@ export class CallQueue {
 
   get length(): number {
     return this.#calls.length - this.#head;
+  }
+
+  /** As {@link length}, but a group counts with all its requests. */
+  get requests(): number {
+    return this.length + this.#grouped;
+  }
+
+  /** A request in a batch could overtake one that is in the queue. */
+  get hasPendingKeys(): boolean {
+    return this.#pending.hasSingles;
   }
 
   /** Nothing was asked that has no reply yet. */
@@ -107,6 +119,13 @@ export class CallQueue {
     return group;
   }
 
+  /** No more requests join the group, which is the last that was begun. */
+  closeGroup(group: ReplyGroup): void {
+    this.#grouped += group.size - 1;
+    this.sizeBytes += group.requestBytes;
+    group.close();
+  }
+
   /** What wasn't asked for goes behind the replies to what was asked before. */
   push(write: (out: ReplyWriter) => void): void {
     if (this.#current !== undefined) {
@@ -155,7 +174,8 @@ export class CallQueue {
     for (let call = this.#calls[this.#head]; call?.ended === true; call = this.#calls[this.#head]) {
       this.#head++;
       call.takeOwn(call.muted ? undefined : this.#out);
-      this.sizeBytes -= call.sizeBytes;
+      this.sizeBytes -= call.sizeBytes + (call.group?.requestBytes ?? 0);
+      if (call.group !== undefined) this.#grouped -= call.group.size - 1;
       this.#giveBack(call);
     }
     const first = this.#calls[this.#head];

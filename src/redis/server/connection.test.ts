@@ -225,12 +225,13 @@ describe("while operations wait", () => {
     const one = await client();
     door.hold();
     one.send(`${request("SET", "order", "1")}${request("GET", "order")}${request("SET", "other", "2")}`);
-    await door.untilHeld(1);
-    // Whatever comes behind it on another connection is begun, so the GET would have been.
-    const other = await client();
-    other.send(request("GET", "order"));
+    // The write of another key doesn't wait.
     await door.untilHeld(2);
-    expect(door.heldCount).toBe(2);
+    // Whatever comes behind it on another connection is begun, so the GET would have been.
+    const other = new Client(one.socket.remotePort!);
+    other.send(request("GET", "order"));
+    await door.untilHeld(3);
+    expect(door.heldCount).toBe(3);
     door.release();
     await one.receive(`+OK\r\n${bulk("1")}+OK\r\n`);
   });
@@ -240,7 +241,7 @@ describe("while operations wait", () => {
     door.hold();
     one.send(`${request("GET", "read")}${request("GET", "read")}${request("SET", "read", "1")}`);
     await door.untilHeld(2);
-    const other = await client();
+    const other = new Client(one.socket.remotePort!);
     other.send(request("GET", "read"));
     await door.untilHeld(3);
     expect(door.heldCount).toBe(3);
@@ -264,7 +265,7 @@ describe("while operations wait", () => {
     }
   });
 
-  test("no more are begun than the limit allows, with a batch counting as one", async () => {
+  test("no more are begun than the limit and one batch allow", async () => {
     const { port } = await start({ limits: { unansweredMax: 5 } });
     const one = new Client(port);
     door.hold();

@@ -161,8 +161,8 @@ export class Connection extends Session implements Requester, Caller, TickTask {
 
   offer(common: RequestBatch): boolean {
     const { intake, context } = this;
-    if (this.#processing || this.#ending || !this.isPlain || !this.isDirect) return false;
-    // Those before it are answered: it may go along with those behind it.
+    if (this.#processing || this.#ending || !this.isPlain || !this.mayBatch) return false;
+    // The router keeps it behind the earlier requests on its key.
     if (this.#held !== undefined && common.plan(this, this.#held.sent) !== Taken.yes) return false;
     this.#held = undefined;
     const needsCheck = !isUnrestricted(this);
@@ -184,12 +184,18 @@ export class Connection extends Session implements Requester, Caller, TickTask {
   closeGroup(): void {
     const { group } = this;
     this.group = undefined;
-    group?.close();
+    if (group !== undefined) this.#calls.closeGroup(group);
   }
 
   get isDirect(): boolean {
     const isFree = this.#calls.length === 0 && !this.intake.hasBack;
     return isFree && this.unsentBytes < this.context.limits.unsentBytesMax;
+  }
+
+  get mayBatch(): boolean {
+    if (this.#calls.length === 0) return this.isDirect;
+    const hasRoom = this.#hasRoom() && this.unsentBytes < this.context.limits.unsentBytesMax;
+    return hasRoom && !this.intake.hasBack && !this.#calls.hasPendingKeys;
   }
 
   /** Goes on with what was received, as far as the bounds allow. */
@@ -228,13 +234,19 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     }
   }
 
+  /** Whether the unanswered requests allow another one. */
+  #hasRoom(): boolean {
+    const { limits } = this.context;
+    const calls = this.#calls;
+    if (calls.isBlocked || calls.requests >= limits.unansweredMax) return false;
+    if (calls.sizeBytes >= limits.unansweredBytesMax) return false;
+    return calls.length === 0 || calls.waitingBytes < limits.unsentBytesMax;
+  }
+
   /** Whether another request may be carried out; sends what is ready if there is much of it. */
   #mayGoOn(): boolean {
     const { limits } = this.context;
-    const calls = this.#calls;
-    if (calls.isBlocked || calls.length >= limits.unansweredMax) return false;
-    if (calls.sizeBytes >= limits.unansweredBytesMax) return false;
-    if (calls.length > 0 && calls.waitingBytes >= limits.unsentBytesMax) return false;
+    if (!this.#hasRoom()) return false;
     if (this.unsentBytes < limits.unsentBytesMax) return true;
     this.flush();
     // A client that reads as fast as this node writes would keep it from everybody else: the next turn goes on.

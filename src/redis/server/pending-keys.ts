@@ -17,6 +17,11 @@ export class PendingKeys {
   /** They know their keys themselves, by slots, so that nothing is done for each. */
   readonly #groups: ReplyGroup[] = [];
 
+  /** Some requests outside of groups have keys. The router doesn't keep those in order. */
+  get hasSingles(): boolean {
+    return this.#counts.size > 0;
+  }
+
   /** To be called in the turn in which the call was begun. */
   add(call: Call): void {
     if (call.group !== undefined) {

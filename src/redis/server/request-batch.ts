@@ -5,7 +5,7 @@
  */
 
 import type { RingcacheError } from "../../base/errors.ts";
-import { batchOperationsMax, keySizeBytesMax } from "../../cache/keyspace/limits.ts";
+import { batchOperationsMax, keySizeBytesMax, noBytes } from "../../cache/keyspace/limits.ts";
 import { Code } from "../../cache/keyspace/operation.ts";
 import { ok, type Result } from "../../cache/keyspace/result.ts";
 import { mayChange } from "../../cache/operations/execute.ts";
@@ -13,7 +13,7 @@ import { operationsLevelMax } from "../../cache/operations/table.ts";
 import type { Listener } from "../../cache/protocol/answers.ts";
 import type { Batch } from "../../cache/routing/batch.ts";
 import { partitionOf } from "../../ring/partition-map/slots.ts";
-import { hasPrefix } from "../../storage/databases.ts";
+import { hasPrefix, storedKey } from "../../storage/databases.ts";
 import { Key } from "../../storage/span.ts";
 import { dataCommands } from "../commands/data/data-commands.ts";
 import { argumentsMax, commandOf } from "../execution/dispatch.ts";
@@ -46,6 +46,8 @@ export interface Requester extends Session {
   readonly intake: Intake;
   /** What is carried out now may be answered now. */
   readonly isDirect: boolean;
+  /** Its next requests may join a batch, although earlier ones may be unanswered. */
+  readonly mayBatch: boolean;
   /** To which its next requests of this turn belong. */
   readonly group: ReplyGroup | undefined;
   /** For a request that has to wait, and all that follow it in this turn. */
@@ -140,8 +142,10 @@ export class RequestBatch {
   readonly #requests: (FastCommand | OperationCommand | Planned | undefined)[] = new Array<undefined>(
     batchOperationsMax,
   ).fill(undefined);
-  /** Where a decoded request begins in the buffer that holds its keys. */
+  /** The buffer that holds a decoded request, and where it begins. */
+  readonly #inputs: Buffer[] = new Array<Buffer>(batchOperationsMax).fill(noBytes);
   readonly #requestAt = new Int32Array(batchOperationsMax);
+  readonly #sizeBytes = new Int32Array(batchOperationsMax);
   /** The number of its first operation, and of the one behind its last. */
   readonly #first = new Int32Array(batchOperationsMax);
   readonly #end = new Int32Array(batchOperationsMax);
@@ -186,18 +190,20 @@ export class RequestBatch {
       if (values > 0) batch.giveValue(parser.from(arg + toValue), parser.to(arg + toValue));
       if (values > 1) batch.giveSecond(parser.from(arg + 2), parser.to(arg + 2));
     }
-    return this.#add(connection, fast, first, parser.requestAt);
+    return this.#add(connection, fast, first, parser.requestBytes, parser);
   }
 
   #decode(connection: Requester, parser: RequestParser, command: OperationCommand): Taken {
     if (this.#batch.count === batchOperationsMax) return Taken.full;
     const key = new Key().of(parser.buffer, parser.from(1), parser.to(1));
-    const isPlain =
-      connection.database === 0 && !hasPrefix(key.bytes, key.from, key.to) && knowsAllOperations(connection);
+    const isValid =
+      key.length > 0 && key.length <= keySizeBytesMax && !hasPrefix(key.bytes, key.from, key.to);
+    const isPlain = isValid && knowsAllOperations(connection);
+    if (isPlain && connection.database !== 0) key.of(storedKey(connection.database, key.buffer));
     const operation = isPlain ? command.operation(key, parser) : undefined;
     if (operation === undefined) return this.plan(connection, parser.args());
     this.#batch.addWhole(operation);
-    return this.#add(connection, command, this.#batch.count - 1, parser.requestAt);
+    return this.#add(connection, command, this.#batch.count - 1, parser.requestBytes, parser);
   }
 
   /** Its operations are the last in the batch, from `first` on. */
@@ -205,12 +211,15 @@ export class RequestBatch {
     connection: Requester,
     request: FastCommand | OperationCommand | Planned,
     first: number,
-    requestAt = 0,
+    sizeBytes: number,
+    parser?: RequestParser,
   ): Taken {
     const i = this.#count++;
     this.#connections[i] = connection;
     this.#requests[i] = request;
-    this.#requestAt[i] = requestAt;
+    this.#inputs[i] = parser?.buffer ?? noBytes;
+    this.#requestAt[i] = parser?.requestAt ?? 0;
+    this.#sizeBytes[i] = sizeBytes;
     this.#first[i] = first;
     this.#end[i] = this.#batch.count;
     return Taken.yes;
@@ -230,7 +239,8 @@ export class RequestBatch {
     const operation = plan.operations.at(0)!;
     if (operation.keys.length !== 1 || plan.reply === "values" || plan.mayEscalate === true) return Taken.no;
     this.#batch.addWhole(operation);
-    return this.#add(connection, new Planned(spec, args, plan), this.#batch.count - 1);
+    const sizeBytes = args.reduce((sum, { length }) => sum + length, 0);
+    return this.#add(connection, new Planned(spec, args, plan), this.#batch.count - 1, sizeBytes);
   }
 
   /** Carries out what was taken. Returns whose turn is over: they ask for more than is sent at once. */
@@ -253,6 +263,7 @@ export class RequestBatch {
         // The size of other replies is unknown, so they go alone, where other bounds apply.
         const mayGoOn = !isLate && (!isFull || request instanceof FastCommand) && this.#isTurnOf(connection);
         if (mayGoOn && this.#carryOut(i, connection)) {
+          if (connection.group !== undefined) connection.group.requestBytes += this.#sizeBytes[i]!;
           connection.lastCommand = this.#replyOf(i).command;
           this.#counts.add(connection.lastCommand, connection.out);
           const replyBytes = connection.out.size - size;
@@ -269,6 +280,7 @@ export class RequestBatch {
     for (let i = 0; i < this.#count; i++) {
       const connection = this.#connections[i]!;
       this.#requests[i] = undefined;
+      this.#inputs[i] = noBytes;
       // Its replies are not sent yet.
       if (!isValid) connection.destroy();
       connection.closeGroup();
@@ -297,7 +309,7 @@ export class RequestBatch {
 
   #isTurnOf(connection: Requester): boolean {
     const { group, intake } = connection;
-    if (group === undefined) return connection.isDirect;
+    if (group === undefined) return connection.mayBatch;
     return !intake.hasBack && group.waitingBytes < valuesBytesMax;
   }
 
@@ -311,7 +323,7 @@ export class RequestBatch {
     const first = this.#first[i]!;
     if (!batch.isHere(first)) return this.#route(i, first, connection);
     const reply = this.#replyOf(i);
-    const { group } = connection;
+    const group = groupOf(connection);
     if (group !== undefined) {
       batch.submit(first, group, group.add(reply));
       return true;
@@ -342,35 +354,16 @@ export class RequestBatch {
     if (connection.isClusterAware || keyBytes === 0 || keyBytes > keySizeBytesMax) return false;
     const slot = this.#batch.slotOf(first);
     const reply = this.#replyOf(i);
-    const isWrite = mayChange(operation);
-    // Requests for one slot travel as a unit, so that a retry can't reorder them.
-    if (
-      (operation.code !== Code.get && this.#isSlotRepeated(i, slot)) ||
-      connection.group?.hasRouted(slot) === true
-    ) {
-      const group = connection.group ?? connection.startGroup();
-      return group.addRouted(this.#batch.ownOperation(first), reply, slot, isWrite);
-    }
-    if (connection.group?.mayJoin(slot, isWrite) === false) return false;
     const group = connection.group ?? connection.startGroup();
-    this.#batch.route(first, group, group.add(reply, slot, isWrite));
+    this.#batch.route(first, group, group.add(reply, slot, mayChange(operation)), connection.id);
     return true;
-  }
-
-  /** Whether a later request of the same connection is for that slot. */
-  #isSlotRepeated(i: number, slot: number): boolean {
-    const connection = this.#connections[i];
-    for (let next = i + 1; next < this.#count && this.#connections[next] === connection; next++) {
-      if (this.#batch.slotOf(this.#first[next]!) === slot) return true;
-    }
-    return false;
   }
 
   #getEach(i: number, connection: Requester): boolean {
     const batch = this.#batch;
     const first = this.#first[i]!;
     const end = this.#end[i]!;
-    if (connection.group !== undefined) return false;
+    if (connection.group !== undefined || !connection.isDirect) return false;
     for (let n = first; n < end; n++) if (!batch.mayRead(n)) return false;
     const { out } = connection;
     const { size } = out;
@@ -395,7 +388,7 @@ export class RequestBatch {
     const stored = new ManyStored(end - first);
     for (let n = first; n < end; n++) batch.submit(n, stored, 0, true);
     this.#direct.connection = connection;
-    const group = connection.group ?? (stored.isDone ? undefined : connection.startGroup());
+    const group = groupOf(connection) ?? (stored.isDone ? undefined : connection.startGroup());
     const listener = group ?? this.#direct;
     const number = group?.add(this.#replyOf(i)) ?? 0;
     stored.whenAll((error) => {
@@ -419,8 +412,13 @@ export class RequestBatch {
   #argsOf(i: number): readonly Buffer[] {
     const request = this.#requests[i];
     if (request instanceof Planned) return request.args;
-    return argumentsAt(this.#batch.operation(this.#first[i]!).keys[0]!.bytes as Buffer, this.#requestAt[i]!);
+    return argumentsAt(this.#inputs[i]!, this.#requestAt[i]!);
   }
+}
+
+/** The group for its next reply; undefined if that can be written at once. */
+function groupOf(connection: Requester): ReplyGroup | undefined {
+  return connection.group ?? (connection.isDirect ? undefined : connection.startGroup());
 }
 
 function knowsAllOperations({ context }: Requester): boolean {

@@ -319,8 +319,12 @@ export class Ownership {
     return this.#current().flatMap(({ reign, row }) => {
       const { partition, since, handover } = reign;
       const changes: Change[] = [];
-      for (const member of this.#view.dropsOf(reign, row))
-        changes.push({ partition, since, kind: "drop", member });
+      for (const member of this.#view.dropsOf(reign, row)) {
+        // Waiting for a process that has ended would only delay the failover.
+        const hasEnded = member.dead === "gone" || this.#options.isDead(member);
+        if (hasEnded || this.#options.keeper?.mayDrop?.(partition, member) !== false)
+          changes.push({ partition, since, kind: "drop", member });
+      }
       for (const { state, to } of reign.fills.values())
         if (state === "filled") changes.push({ partition, since, kind: "add", member: to });
       // Last, and whatever is known of the new owner by now: once sent, it stays part of the change until it is decided.

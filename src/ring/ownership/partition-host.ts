@@ -43,6 +43,11 @@ export interface PartitionHost {
   release(partition: number, how: Release): void;
   /** By partition, the copies from before this incarnation, from which a partition may resume. */
   retained?(): ReadonlyMap<number, Position>;
+  /**
+   * Whether a drop of that replica may be published on the present table. If not, the host calls `Ring.backupsChanged`
+   * once it may. Absent: it always may.
+   */
+  mayDrop?(partition: number, backup: PeerIdentity): boolean;
   /** That backup of an owned partition says that it has no copy: it must leave the table. */
   isBroken(partition: number, backup: PeerIdentity): boolean;
 }

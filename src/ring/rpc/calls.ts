@@ -15,6 +15,7 @@ export const PeerKind = {
   lastTable: 6,
   pressure: 7,
   newerTable: 8,
+  /** Sent only by releases before 0.4.0, as is `writes`. */
   reads: 9,
   presence: 10,
   dialBack: 11,
@@ -26,6 +27,11 @@ export const PeerKind = {
   watch: 16,
   records: 17,
   writes: 20,
+  operations: 21,
+  readLease: 22,
+  /** These two are notices. */
+  watermarks: 23,
+  readHints: 24,
 } as const;
 
 /** The copy of a partition is made of what arrives in this order. */

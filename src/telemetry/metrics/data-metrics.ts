@@ -36,6 +36,15 @@ export const operationMetrics: readonly Metric[] = [
       ),
   },
   {
+    name: "ringcache_library_reads_total",
+    type: "counter",
+    help: "Library reads by what answered them: this process's `near` cache, a partition that it is the `owner` of, its `replica`, or a `remote` owner.",
+    labels: ["source"],
+    advice:
+      "Only `remote` reads need a message. With n nodes, expect a share of `(backups + 1) / n` without one; much less means that keys change often or the feature level is below 4.",
+    read: ({ reads }) => Object.entries(reads).map(([source, value]) => ({ labels: { source }, value })),
+  },
+  {
     name: "ringcache_peer_operations_total",
     type: "counter",
     help: "Operations forwarded by other nodes and executed here.",

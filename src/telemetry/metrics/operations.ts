@@ -65,6 +65,9 @@ export class OperationCounters {
   readonly #forPeers = new Float64Array(8);
   /** By door and path. */
   readonly #latency = doors.map(() => paths.map(() => new Histogram(latencyBoundsMs)));
+  /** Reads of the library that this node answered, and that another one did. */
+  localReads = 0;
+  remoteReads = 0;
   #untilSample: number = sampleShare;
   #seed = 1;
 
@@ -85,6 +88,13 @@ export class OperationCounters {
     this.#counts[(via << 6) | (kind << 3)]!++;
   }
 
+  /** Counts an answered operation of the library, if it is a read. */
+  libraryRead(kind: number, isRemote: boolean): void {
+    if (kind !== Kind.get && kind !== Kind.has) return;
+    if (isRemote) this.remoteReads++;
+    else this.localReads++;
+  }
+
   failed(via: Via, kind: number, code: string): void {
     const outcome = codes.indexOf(code);
     this.#counts[(via << 6) | (kind << 3) | (outcome > 0 ? outcome : outcomes.length - 1)]!++;
@@ -96,14 +106,8 @@ export class OperationCounters {
   }
 
   /** An operation that was not {@link Path.local} began at `fromMs`, on the monotonic clock, and has ended. */
-  timed(via: Via, path: Path, fromMs: number, count = 1): void {
-    this.#latency[via]![path]!.add(this.#runtime.monotonicMs() - fromMs, count);
-  }
-
-  /** So many operations of one kind that began at `fromMs`, on the monotonic clock, were carried out by another node. */
-  routed(via: Via, kind: number, fromMs: number, count: number): void {
-    this.#counts[(via << 6) | (kind << 3)]! += count;
-    this.#latency[via]![Path.routed]!.add(this.#runtime.monotonicMs() - fromMs, count);
+  timed(via: Via, path: Path, fromMs: number): void {
+    this.#latency[via]![path]!.add(this.#runtime.monotonicMs() - fromMs, 1);
   }
 
   /** An operation of another node's client was carried out here. */

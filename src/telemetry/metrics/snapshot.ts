@@ -38,7 +38,9 @@ export interface NodeSnapshot {
   /** What the application in this process did, by the namespaces of its cache. */
   readonly namespaces: readonly NamespaceReading[];
   readonly near: NearReading;
-  /** Keys that were asked for in the partitions that it owns and there, or not there, whoever's clients asked. */
+  /** Reads of the library, by what answered them. Only `remote` ones needed a message. */
+  readonly reads: Readonly<Record<"near" | "owner" | "replica" | "remote", number>>;
+  /** Keys that were asked for in the partitions that it owns or its replicas and there, or not there, whoever's clients asked. */
   readonly hits: number;
   readonly misses: number;
   /** Operations that wait for their partition just now. */

@@ -8,7 +8,7 @@ import type { Entry } from "../../keyspace/entry.ts";
 import { nameOf } from "../../keyspace/key-name.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { noBytes } from "../../keyspace/limits.ts";
-import { Code, type Operation, operation } from "../../keyspace/operation.ts";
+import { Code, type Operation, operation, type Request } from "../../keyspace/operation.ts";
 import type { Result } from "../../keyspace/result.ts";
 import { type Found, foundOf, resultOf } from "./entries.ts";
 import { askAgain, Status, type Token, tellAll } from "./load-completion.ts";
@@ -78,6 +78,11 @@ export function waitWhileThere(key: Uint8Array, waitMs: number): Operation {
     numbers: [0, 0, waitMs, 0, -1],
     values: [noBytes],
   });
+}
+
+/** Whether the request may wait at the owner for another caller. */
+export function mayBlock(request: Request): boolean {
+  return request.code === Code.load && request.numbers[2]! > 0;
 }
 
 /** {@link loadOf} makes one, and {@link loadedOf} reads what it results in. */

@@ -85,7 +85,7 @@ test("only a command that waits for a slow owner is logged, and LATENCY reports 
   const { peers } = node.ring;
   const call = peers.call.bind(peers);
   vi.spyOn(peers, "call").mockImplementation((...args) => {
-    if (args[1] === PeerKind.reads)
+    if (args[1] === PeerKind.operations)
       vi.spyOn(systemRuntime, "monotonicMs").mockImplementation(() => now() + 31_000);
     return call(...args);
   });

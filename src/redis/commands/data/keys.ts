@@ -8,15 +8,16 @@ import { encodingOfValue } from "../../../cache/operations/types/scan-members.ts
 import { clientKey, storedKey } from "../../../storage/databases.ts";
 import { Type, typeNameOf } from "../../../storage/extension.ts";
 import { integerOf } from "../../../storage/integer.ts";
-import { Span } from "../../../storage/span.ts";
+import { type Key, keyOf, Span } from "../../../storage/span.ts";
 import { ByPartition, isAtOnce, sumOf } from "../../execution/by-partition.ts";
 import type { Handler } from "../../execution/call.ts";
-import { defineCommands } from "../../execution/command-definition.ts";
+import { defineCommands, type OperationDecoder } from "../../execution/command-definition.ts";
 import { executePlan, type Planner, planOfOne } from "../../execution/reply-plan.ts";
 import { writeResult } from "../../execution/write-result.ts";
 import { keyAt, keysFrom } from "../../registry/command-metadata.ts";
 import { parseDatabase } from "../../registry/stored-keys.ts";
 import { expiryOf, notAnInteger, syntaxError, wordOf } from "../../resp/numbers.ts";
+import type { ReplyWriter } from "../../resp/writer.ts";
 
 /** The reply is a number of keys. */
 function counted(code: Code): Planner {
@@ -69,12 +70,17 @@ function expire(command: string, unitMs: 1 | 1_000, isFromNow: boolean): Planner
 }
 
 /** When an expiry that there is comes, or in how long; `of`: how that is said. */
-function expiry(isTime: boolean, of: (ms: number) => number): Planner {
-  return ([, key]) =>
-    planOfOne(operation(Code.expiry, [key!], { flags: isTime ? asTime : 0 }), (out, result) => {
-      const ms = Number(result);
-      out.integer(ms < 0 ? ms : of(ms));
-    });
+function expiry(isTime: boolean, of: (ms: number) => number): { plan: Planner; decoder: OperationDecoder } {
+  const flags = isTime ? asTime : 0;
+  const ask = (key: Key): Operation => ({ code: Code.expiry, keys: [key], values: [], numbers: [], flags });
+  const reply = (out: ReplyWriter, result: Result): void => {
+    const ms = Number(result);
+    out.integer(ms < 0 ? ms : of(ms));
+  };
+  return {
+    plan: ([, key]) => planOfOne(ask(keyOf(key!)), reply),
+    decoder: { operation: (key, { argc }) => (argc === 2 ? ask(key) : undefined), reply },
+  };
 }
 
 const inSeconds = (ms: number): number => Math.floor((ms + 500) / 1_000);
@@ -101,6 +107,7 @@ export const keyCommands = defineCommands("generic", {
     tips: "request_policy:multi_shard response_policy:agg_sum",
     keys: [keysFrom(1, "RM delete")],
     plan: counted(Code.delete),
+    decoder: { code: Code.delete },
     across: countedApart(Code.delete),
     isolation: "perKey",
   },
@@ -125,6 +132,7 @@ export const keyCommands = defineCommands("generic", {
     tips: "request_policy:multi_shard response_policy:agg_sum",
     keys: [keysFrom(1, "RO")],
     plan: counted(Code.exists),
+    decoder: { code: Code.exists },
     across: countedApart(Code.exists),
     isolation: "perKey",
   },
@@ -197,7 +205,7 @@ export const keyCommands = defineCommands("generic", {
     categories: "keyspace read fast",
     tips: "nondeterministic_output",
     keys: [keyAt(1, "RO access")],
-    plan: expiry(false, inSeconds),
+    ...expiry(false, inSeconds),
   },
   pttl: {
     summary: "Reports the milliseconds left until a key expires",
@@ -207,7 +215,7 @@ export const keyCommands = defineCommands("generic", {
     categories: "keyspace read fast",
     tips: "nondeterministic_output",
     keys: [keyAt(1, "RO access")],
-    plan: expiry(false, (ms) => ms),
+    ...expiry(false, (ms) => ms),
   },
   expiretime: {
     summary: "Reports when a key expires, in epoch seconds",
@@ -216,7 +224,7 @@ export const keyCommands = defineCommands("generic", {
     flags: "readonly fast",
     categories: "keyspace read fast",
     keys: [keyAt(1, "RO access")],
-    plan: expiry(true, inSeconds),
+    ...expiry(true, inSeconds),
   },
   pexpiretime: {
     summary: "Reports when a key expires, in epoch milliseconds",
@@ -225,7 +233,7 @@ export const keyCommands = defineCommands("generic", {
     flags: "readonly fast",
     categories: "keyspace read fast",
     keys: [keyAt(1, "RO access")],
-    plan: expiry(true, (ms) => ms),
+    ...expiry(true, (ms) => ms),
   },
   persist: {
     summary: "Clears a key's TTL",

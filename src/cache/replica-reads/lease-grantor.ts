@@ -1,0 +1,99 @@
+/** The owner's side of reads at replicas: it grants read leases, announces watermarks, and learns which keys were read. */
+import type { Runtime } from "../../base/runtime.ts";
+import type { IncomingRequest, PeerIdentity } from "../../peers/messages.ts";
+import type { Ring } from "../../ring/ring.ts";
+import { PeerKind } from "../../ring/rpc/calls.ts";
+import type { OwnedPartition } from "../partition/owned-partition.ts";
+import type { Partitions } from "../partition/partitions.ts";
+import { grantableMs } from "../protocol/leases.ts";
+import { readLeaseLevel } from "../replication/read-grant.ts";
+import type { ReplicaStream } from "../replication/replica-stream.ts";
+import {
+  decodeLeaseRequest,
+  encodeGrants,
+  encodeWatermarks,
+  type Grant,
+  readHints,
+  type Watermark,
+} from "./lease-wire.ts";
+
+/** A replica with keys that wait for a watermark. */
+interface Dirty {
+  readonly owned: OwnedPartition;
+  readonly stream: ReplicaStream;
+  isListed: boolean;
+}
+
+export class LeaseGrantor {
+  readonly #ring: Ring;
+  readonly #runtime: Runtime;
+  readonly #partitions: Partitions;
+  /** By the replica's incarnation. */
+  readonly #dirty = new Map<string, Dirty[]>();
+
+  constructor(ring: Ring, runtime: Runtime, partitions: Partitions) {
+    this.#ring = ring;
+    this.#runtime = runtime;
+    this.#partitions = partitions;
+    ring.peers.handle(PeerKind.readLease, (request) => this.#grant(request));
+    ring.peers.sendNotices(PeerKind.watermarks, (to) => this.#takeWatermarks(to));
+    const use = (partition: number, hash: number): void =>
+      partitions.find(partition)?.data.store.access.useHash(hash);
+    ring.peers.handleNotices(PeerKind.readHints, (_from, hints) => readHints(hints, use));
+    ring.on("table", ({ members }) => {
+      for (const incarnation of this.#dirty.keys()) {
+        if (!members.some((member) => member.incarnation === incarnation)) this.#dirty.delete(incarnation);
+      }
+    });
+  }
+
+  #grant(request: IncomingRequest): void {
+    const ring = this.#ring;
+    const leaseMs = ring.featureLevel < readLeaseLevel ? 0 : Math.max(grantableMs(ring.leaseLeftMs), 0);
+    const grants: Grant[] = [];
+    for (const { partition, session } of leaseMs === 0 ? [] : decodeLeaseRequest(request.payload)) {
+      const owned = ring.serves(partition) ? this.#partitions.get(partition) : undefined;
+      const stream = owned?.streams.find((one) => one.session === session && one.leadsTo(request.from));
+      // Only a replica that the table lists is known to a successor.
+      const isListed = stream?.named === true && stream.required && stream.live && !stream.broken;
+      if (!isListed || !stream.readGrant.grant(leaseMs, this.#runtime.monotonicMs(), ring.table.epoch))
+        continue;
+      const { data, visible } = owned!;
+      if (stream.readGrant.onDirty === undefined) this.#track(owned!, stream);
+      // A new lease begins with every key dirty.
+      stream.readGrant.dirtied(data.lsn);
+      stream.readGrant.announcedLsn = visible;
+      grants.push({ partition, session, visible, nowMs: this.#runtime.wallMs() + data.clockOffsetMs });
+    }
+    request.reply(encodeGrants(leaseMs, grants));
+  }
+
+  #track(owned: OwnedPartition, stream: ReplicaStream): void {
+    const { incarnation } = stream.to;
+    const dirty: Dirty = { owned, stream, isListed: false };
+    if (!this.#dirty.has(incarnation)) this.#dirty.set(incarnation, []);
+    stream.readGrant.onDirty = () => {
+      if (!dirty.isListed) this.#dirty.get(incarnation)?.push(dirty);
+      dirty.isListed = true;
+    };
+  }
+
+  #takeWatermarks({ incarnation }: PeerIdentity): Buffer | undefined {
+    const list = this.#dirty.get(incarnation);
+    if (list === undefined || list.length === 0) return undefined;
+    const watermarks: Watermark[] = [];
+    let kept = 0;
+    for (const dirty of list) {
+      const { partition, visible } = dirty.owned;
+      const { closed, readGrant, session } = dirty.stream;
+      if (!closed && visible > readGrant.announcedLsn) {
+        readGrant.announcedLsn = visible;
+        watermarks.push({ partition, session, visible });
+      }
+      dirty.isListed = !closed && readGrant.announcedLsn < readGrant.dirtyLsn;
+      if (dirty.isListed) list[kept++] = dirty;
+    }
+    list.length = kept;
+    return watermarks.length === 0 ? undefined : encodeWatermarks(watermarks);
+  }
+}

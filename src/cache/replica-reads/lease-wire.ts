@@ -1,0 +1,108 @@
+/**
+ * What a replica that answers reads and its owner tell each other. Integers are big-endian.
+ *
+ *     lease request  for each partition: u16 partition, u32 session
+ *     grant          u16 milliseconds; for each partition that is granted: its watermark, f64 the partition's time
+ *     watermarks     for each partition: u16 partition, u32 session, u48 visible LSN
+ *     hints          for each key that was read: u16 partition, i32 its hash in the partition's store
+ */
+import {
+  int32At,
+  putUint16,
+  putUint32,
+  putUint48,
+  uint16At,
+  uint32At,
+  uint48At,
+} from "../../storage/big-endian.ts";
+
+/** A replica, named by the session of its sync. */
+export interface Held {
+  readonly partition: number;
+  readonly session: number;
+}
+
+export interface Watermark extends Held {
+  readonly visible: number;
+}
+
+export interface Grant extends Watermark {
+  /** By which the owner judges expiry. */
+  readonly nowMs: number;
+}
+
+const heldBytes = 6;
+const watermarkBytes = 12;
+const grantBytes = 20;
+export const hintBytes = 6;
+
+export function encodeLeaseRequest(replicas: readonly Held[]): Buffer {
+  const bytes = Buffer.allocUnsafe(heldBytes * replicas.length);
+  for (const [i, held] of replicas.entries()) putHeld(bytes, heldBytes * i, held);
+  return bytes;
+}
+
+export function decodeLeaseRequest(bytes: Buffer): Held[] {
+  return each(bytes, 0, heldBytes, (at) => ({
+    partition: uint16At(bytes, at),
+    session: uint32At(bytes, at + 2),
+  }));
+}
+
+export function encodeGrants(leaseMs: number, grants: readonly Grant[]): Buffer {
+  const bytes = Buffer.allocUnsafe(2 + grantBytes * grants.length);
+  let at = putUint16(bytes, 0, leaseMs);
+  for (const grant of grants) at = bytes.writeDoubleBE(grant.nowMs, putWatermark(bytes, at, grant));
+  return bytes;
+}
+
+export function decodeGrants(bytes: Buffer): { leaseMs: number; grants: Grant[] } {
+  const grants = each(bytes, 2, grantBytes, (at) => ({
+    ...watermarkAt(bytes, at),
+    nowMs: bytes.readDoubleBE(at + watermarkBytes),
+  }));
+  return { leaseMs: bytes.readUInt16BE(0), grants };
+}
+
+export function encodeWatermarks(watermarks: readonly Watermark[]): Buffer {
+  const bytes = Buffer.allocUnsafe(watermarkBytes * watermarks.length);
+  let at = 0;
+  for (const watermark of watermarks) at = putWatermark(bytes, at, watermark);
+  return bytes;
+}
+
+export function decodeWatermarks(bytes: Buffer): Watermark[] {
+  return each(bytes, 0, watermarkBytes, (at) => watermarkAt(bytes, at));
+}
+
+/** Returns where it ends. */
+export function putHint(bytes: Buffer, at: number, partition: number, hash: number): number {
+  return putUint32(bytes, putUint16(bytes, at, partition), hash);
+}
+
+export function readHints(bytes: Buffer, visit: (partition: number, hash: number) => void): void {
+  for (let at = 0; at + hintBytes <= bytes.length; at += hintBytes)
+    visit(uint16At(bytes, at), int32At(bytes, at + 2));
+}
+
+function putHeld(bytes: Buffer, at: number, { partition, session }: Held): number {
+  return putUint32(bytes, putUint16(bytes, at, partition), session);
+}
+
+function putWatermark(bytes: Buffer, at: number, watermark: Watermark): number {
+  return putUint48(bytes, putHeld(bytes, at, watermark), watermark.visible);
+}
+
+function watermarkAt(bytes: Buffer, at: number): Watermark {
+  return {
+    partition: uint16At(bytes, at),
+    session: uint32At(bytes, at + 2),
+    visible: uint48At(bytes, at + heldBytes),
+  };
+}
+
+function each<T>(bytes: Buffer, from: number, sizeBytes: number, read: (at: number) => T): T[] {
+  const items: T[] = [];
+  for (let at = from; at + sizeBytes <= bytes.length; at += sizeBytes) items.push(read(at));
+  return items;
+}

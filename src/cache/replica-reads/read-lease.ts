@@ -1,0 +1,151 @@
+/**
+ * Answers reads from one replica, as in CRAQ (Terrace and Freedman, USENIX ATC 2009). A read is linearizable if
+ *
+ * - the lease runs, so no write has committed without this replica;
+ * - the key is clean: the owner has declared its last write visible, so nobody can be shown an older value any more;
+ * - the entry is certainly alive on the owner's clock, and reading it changes nothing.
+ */
+import { mutants } from "../../base/mutants.ts";
+import { Type, typeOf } from "../../storage/extension.ts";
+import type { Key } from "../../storage/span.ts";
+import { Keyspace } from "../keyspace/keyspace.ts";
+import type { Request } from "../keyspace/operation.ts";
+import { type Copy, type NearReader, Source } from "../near/near-reader.ts";
+import { everyPlace, placeOf, placesPerPartition } from "../near/near-wire.ts";
+import { execute } from "../operations/execute.ts";
+import type { Partitions } from "../partition/partitions.ts";
+import type { Answer } from "../protocol/answers.ts";
+import { driftFactor } from "../protocol/leases.ts";
+import type { Replica, ReplicaReads } from "../sync/replica.ts";
+import type { Grant } from "./lease-wire.ts";
+import type { ReadHints } from "./read-hints.ts";
+
+/** Keys that share a bucket are dirty together. A power of two. */
+const dirtyBuckets = 256;
+/** Wall clocks count whole milliseconds. */
+const clockMarginMs = 2;
+
+/** What the leases from one owner share. */
+export interface Lessor {
+  readonly incarnation: string;
+  readonly hints: ReadHints;
+  /** Something was read since the leases were last renewed. */
+  isUsed: boolean;
+}
+
+export class ReadLease implements ReplicaReads {
+  readonly replica: Replica;
+  lessor: Lessor;
+  /** Near-cache entries that were read here end with the lease. The owner doesn't know of them. */
+  readonly source: Source;
+  readonly #partition: number;
+  readonly #partitions: Partitions;
+  readonly #near: NearReader | undefined;
+  readonly #space: Keyspace;
+  /** The last write that wasn't visible on arrival: by bucket, and of those that concern every key. */
+  readonly #dirtyLsns = new Float64Array(dirtyBuckets);
+  #allDirtyLsn: number;
+  #visible = -1;
+  /** A bit for each place that the near cache has read. */
+  #nearPlaces: Uint32Array | undefined;
+  /** The partition's time at the last grant, and when that was asked for, on the monotonic clock. */
+  #grantedWallMs = 0;
+  #askedAtMs = 0;
+
+  constructor(
+    partition: number,
+    replica: Replica,
+    lessor: Lessor,
+    partitions: Partitions,
+    near: NearReader | undefined,
+  ) {
+    this.#partition = partition;
+    this.replica = replica;
+    this.lessor = lessor;
+    this.#partitions = partitions;
+    this.#near = near;
+    this.source = new Source(0, undefined, 0);
+    this.#allDirtyLsn = replica.lsn;
+    this.#space = new Keyspace(replica.store, replica.born, replica.since);
+  }
+
+  /** Times are on the monotonic clock. */
+  renew({ visible, nowMs }: Grant, askedAtMs: number, endsAtMs: number): void {
+    this.source.leaseEndsAtMs = Math.max(this.source.leaseEndsAtMs, endsAtMs);
+    this.#grantedWallMs = nowMs;
+    this.#askedAtMs = askedAtMs;
+    this.advance(visible);
+  }
+
+  advance(visible: number): void {
+    this.#visible = Math.max(this.#visible, visible);
+  }
+
+  holds(nowMs: number): boolean {
+    return nowMs < this.source.leaseEndsAtMs || (mutants.readWithoutLease && !this.source.isOver);
+  }
+
+  written(key: Key, lsn: number, isVisible: boolean): void {
+    if (key.length === 0) {
+      if (!isVisible) this.#allDirtyLsn = lsn;
+      if (this.#nearPlaces !== undefined) this.#near!.drop(placeOf(this.#partition, everyPlace));
+      return;
+    }
+    const hash = this.replica.store.hash(key);
+    if (!isVisible) this.#dirtyLsns[hash & (dirtyBuckets - 1)] = lsn;
+    const place = (hash >>> 0) % placesPerPartition;
+    const bit = 1 << (place & 31);
+    if (this.#nearPlaces === undefined || (this.#nearPlaces[place >>> 5]! & bit) === 0) return;
+    this.#nearPlaces[place >>> 5]! &= ~bit;
+    this.#near!.drop(placeOf(this.#partition, place));
+  }
+
+  end(): void {
+    this.source.end();
+  }
+
+  /** Whether {@link submit} may answer a read of the key in this tick. The lease must hold at `nowMs`. */
+  mayRead(key: Key, nowMs: number): boolean {
+    const { store } = this.replica;
+    const hash = store.hash(key);
+    const dirtyLsn = Math.max(this.#allDirtyLsn, this.#dirtyLsns[hash & (dirtyBuckets - 1)]!);
+    if (dirtyLsn > this.#visible && !mutants.readDirtyKey) return false;
+    // No earlier than the owner's clock, so an entry that is alive here is alive there.
+    const wallMs = Math.ceil(this.#grantedWallMs + (nowMs - this.#askedAtMs) * driftFactor) + clockMarginMs;
+    this.#space.begin(wallMs, 0, false);
+    const { access } = store;
+    const ref = access.locate(hash, key);
+    if (ref === 0) return true;
+    return (
+      typeOf(access.flagsOf(ref)) === Type.string && !access.isExpired(ref, wallMs) && !access.isSliding(ref)
+    );
+  }
+
+  submit(request: Request, answer: Answer): void {
+    const space = this.#space;
+    const key = request.keys[0]!;
+    const { hits } = space;
+    const result = execute(space, request);
+    const isHit = space.hits > hits || result === 1;
+    if (isHit) this.lessor.hints.add(this.#partition, key.hash);
+    this.#partitions.readAtReplica(key, isHit);
+    answer.done(result);
+    space.end();
+  }
+
+  /**
+   * Invalidates the key in the near cache when its next write arrives. Every write passes through here before it commits,
+   * so that also covers a value that the owner returns because the key is dirty.
+   */
+  track(key: Key): Pick<Copy, "source" | "place"> | undefined {
+    const { store } = this.replica;
+    const hash = store.hash(key);
+    const ref = store.access.locate(hash, key);
+    // Only the owner can extend an idle timeout for near hits.
+    if (ref !== 0 && store.access.isSliding(ref)) return undefined;
+    const place = (hash >>> 0) % placesPerPartition;
+    this.#nearPlaces ??= new Uint32Array(placesPerPartition / 32);
+    this.#nearPlaces[place >>> 5]! |= 1 << (place & 31);
+    return { source: this.source, place: placeOf(this.#partition, place) };
+  }
+}

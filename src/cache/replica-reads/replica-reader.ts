@@ -1,0 +1,178 @@
+/** Finds the replica that can answer a library read, and keeps its lease renewed for as long as there are reads. */
+import type { Runtime, Timer } from "../../base/runtime.ts";
+import type { PeerIdentity } from "../../peers/messages.ts";
+import type { Ring } from "../../ring/ring.ts";
+import { PeerKind } from "../../ring/rpc/calls.ts";
+import { keyOf } from "../../storage/span.ts";
+import { Code, type Request } from "../keyspace/operation.ts";
+import type { NearReader } from "../near/near-reader.ts";
+import type { Partitions } from "../partition/partitions.ts";
+import { readLeaseMs, renewEveryMs } from "../protocol/leases.ts";
+import { readLeaseLevel } from "../replication/read-grant.ts";
+import type { Replicas } from "../sync/replicas.ts";
+import { decodeGrants, decodeWatermarks, encodeLeaseRequest, type Held } from "./lease-wire.ts";
+import { ReadHints } from "./read-hints.ts";
+import { type Lessor, ReadLease } from "./read-lease.ts";
+
+export interface ReplicaReaderOptions {
+  readonly ring: Ring;
+  readonly runtime: Runtime;
+  readonly partitions: Partitions;
+  readonly replicas: Pick<Replicas, "get" | "entries">;
+  readonly near: NearReader | undefined;
+}
+
+/** Whether a replica can answer requests of that kind. */
+export function isReplicaRead({ code, keys }: Request): boolean {
+  const isRead = code === Code.get || code === Code.find || code === Code.exists;
+  return isRead && keys.length === 1;
+}
+
+export class ReplicaReader {
+  readonly #options: ReplicaReaderOptions;
+  /** By partition. Those that are over stay until the next renewal. */
+  readonly #leases: (ReadLease | undefined)[];
+  /** By incarnation: the owners whose leases are being renewed. */
+  readonly #lessors = new Map<string, Lessor>();
+  #timer: Timer | undefined;
+  #isClosed = false;
+
+  constructor(options: ReplicaReaderOptions) {
+    const { ring } = options;
+    this.#options = options;
+    this.#leases = new Array<undefined>(ring.config.partitions).fill(undefined);
+    ring.peers.sendNotices(PeerKind.readHints, ({ incarnation }) =>
+      this.#lessors.get(incarnation)?.hints.take(),
+    );
+    ring.peers.handleNotices(PeerKind.watermarks, (from, payload) => {
+      for (const watermark of decodeWatermarks(payload))
+        this.#leaseOf(from, watermark)?.advance(watermark.visible);
+    });
+  }
+
+  /** The partition's lease, if it holds. Otherwise one is asked for, if this node has a replica. */
+  leaseFor(partition: number, nowMs: number): ReadLease | undefined {
+    const lease = this.#leases[partition];
+    if (lease?.holds(nowMs) === true && this.#options.ring.state === "open") {
+      lease.lessor.isUsed = true;
+      return lease;
+    }
+    const owner = this.#ownerOf(partition);
+    if (owner !== undefined) this.#want(owner);
+    return undefined;
+  }
+
+  /** The lease that can answer the request in this tick, if any. The request must be an {@link isReplicaRead}. */
+  find(request: Request, partition: number): ReadLease | undefined {
+    if (this.#leases[partition] === undefined && this.#options.replicas.get(partition) === undefined)
+      return undefined;
+    const nowMs = this.#options.runtime.monotonicMs();
+    const lease = this.leaseFor(partition, nowMs);
+    return lease?.mayRead(request.keys[0]!, nowMs) === true ? lease : undefined;
+  }
+
+  /** The incarnation that this node's replica of the partition follows; undefined if it has none that could answer reads. */
+  #ownerOf(partition: number): string | undefined {
+    const { replicas, ring } = this.#options;
+    const replica = replicas.get(partition);
+    const isUsable = replica?.whole === true && replica.from !== "" && replica.born !== undefined;
+    return isUsable && !this.#isClosed && ring.featureLevel >= readLeaseLevel ? replica.from : undefined;
+  }
+
+  /** Ends all leases for good. Call it before other nodes may take this one for gone. */
+  close(): void {
+    this.#isClosed = true;
+    this.#timer?.cancel();
+    this.#lessors.clear();
+    for (const lease of this.#leases) if (lease?.replica.reads === lease) lease?.replica.endReads();
+    this.#leases.fill(undefined);
+  }
+
+  #want(incarnation: string): void {
+    const known = this.#lessors.get(incarnation);
+    if (known !== undefined) {
+      known.isUsed = true;
+      return;
+    }
+    const lessor = { incarnation, hints: new ReadHints(), isUsed: false };
+    this.#lessors.set(incarnation, lessor);
+    void this.#renew(lessor);
+    this.#timer ??= this.#schedule();
+  }
+
+  #schedule(): Timer {
+    return this.#options.runtime.after(renewEveryMs, () => {
+      const nowMs = this.#options.runtime.monotonicMs();
+      const holding = new Set<Lessor>();
+      for (const [partition, lease] of this.#leases.entries()) {
+        if (lease === undefined) continue;
+        this.#reportNearHits(partition, lease);
+        if (lease.holds(nowMs)) holding.add(lease.lessor);
+        if (lease.source.isOver) this.#leases[partition] = undefined;
+      }
+      for (const lessor of this.#lessors.values()) {
+        if (lessor.isUsed) void this.#renew(lessor);
+        else if (!holding.has(lessor)) this.#lessors.delete(lessor.incarnation);
+      }
+      this.#timer = this.#lessors.size === 0 ? undefined : this.#schedule();
+    });
+  }
+
+  #reportNearHits(partition: number, { lessor, replica, source }: ReadLease): void {
+    source.renewals++;
+    if (source.used.length === 0 || source.isOver) return;
+    lessor.isUsed = true;
+    for (const key of source.used) lessor.hints.add(partition, replica.store.hash(keyOf(Buffer.from(key))));
+    source.used = [];
+  }
+
+  async #renew(lessor: Lessor): Promise<void> {
+    const { replicas, ring, runtime } = this.#options;
+    lessor.isUsed = false;
+    const owner = ring.table.members.find(
+      ({ incarnation, dead }) => incarnation === lessor.incarnation && dead === "",
+    );
+    if (owner === undefined) return;
+    const held = [...replicas.entries()]
+      .filter(([partition]) => this.#ownerOf(partition) === owner.incarnation)
+      .map(([partition, { session }]) => ({ partition, session }));
+    const askedAtMs = runtime.monotonicMs();
+    // Without an answer the leases run out, unless the next attempt succeeds.
+    const reply = await ring.peers
+      .requestPromise(owner, PeerKind.readLease, encodeLeaseRequest(held), readLeaseMs)
+      .catch(() => undefined);
+    if (reply === undefined) return;
+    const { leaseMs, grants } = decodeGrants(reply);
+    // A node whose own lease has ended may be declared dead, and then nobody waits for it.
+    const endsAtMs = Math.min(askedAtMs + leaseMs, runtime.monotonicMs() + ring.leaseLeftMs);
+    for (const grant of grants) this.#open(owner, grant)?.renew(grant, askedAtMs, endsAtMs);
+  }
+
+  /** The lease of that replica, which is made if necessary; undefined if the replica is gone. */
+  #open(owner: PeerIdentity, held: Held): ReadLease | undefined {
+    const { near, partitions, replicas } = this.#options;
+    const { partition } = held;
+    const replica = replicas.get(partition);
+    if (this.#ownerOf(partition) !== owner.incarnation || replica?.session !== held.session) return undefined;
+    const lessor = this.#lessors.get(owner.incarnation);
+    if (lessor === undefined) return undefined;
+    const known = this.#leaseOf(owner, held);
+    if (known !== undefined) {
+      known.lessor = lessor;
+      return known;
+    }
+    const lease = new ReadLease(partition, replica, lessor, partitions, near);
+    replica.reads = lease;
+    this.#leases[partition] = lease;
+    return lease;
+  }
+
+  #leaseOf({ incarnation }: PeerIdentity, { partition, session }: Held): ReadLease | undefined {
+    const lease = this.#leases[partition];
+    return lease?.source.isOver === false &&
+      lease.replica.from === incarnation &&
+      lease.replica.session === session
+      ? lease
+      : undefined;
+  }
+}

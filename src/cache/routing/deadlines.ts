@@ -1,0 +1,62 @@
+/** The operations that are on their way to an owner. One timer ends those that are late, whichever frame they share. */
+import type { Runtime, Timer } from "../../base/runtime.ts";
+
+/** Operations end within this time after their deadline. */
+const sweepMs = 10;
+
+export interface Pending {
+  /** On the monotonic clock. It may move later, but never earlier. */
+  readonly dueAtMs: number;
+  /** Belongs to {@link Deadlines}. */
+  place: number;
+  /** Called when it is due. It must remove itself, or move {@link dueAtMs}. */
+  overdue(): void;
+  /** The node is closing. */
+  closing(): void;
+}
+
+export class Deadlines {
+  readonly #runtime: Runtime;
+  /** Not a Set, whose deletions allocate in V8's old generation. */
+  readonly #pending: Pending[] = [];
+  #timer: Timer | undefined;
+  #sweepAtMs = Number.POSITIVE_INFINITY;
+
+  constructor(runtime: Runtime) {
+    this.#runtime = runtime;
+  }
+
+  add(operation: Pending): void {
+    operation.place = this.#pending.push(operation) - 1;
+    this.#sweepBy(operation.dueAtMs);
+  }
+
+  remove(operation: Pending): void {
+    const last = this.#pending.pop()!;
+    if (last === operation) return;
+    this.#pending[operation.place] = last;
+    last.place = operation.place;
+  }
+
+  close(): void {
+    this.#timer?.cancel();
+    for (const operation of [...this.#pending]) operation.closing();
+  }
+
+  #sweepBy(dueAtMs: number): void {
+    if (dueAtMs + sweepMs >= this.#sweepAtMs) return;
+    const runtime = this.#runtime;
+    const nowMs = runtime.monotonicMs();
+    this.#sweepAtMs = Math.max(dueAtMs, nowMs) + sweepMs;
+    this.#timer?.cancel();
+    // After a stall, replies that are ready to be read come first.
+    this.#timer = runtime.after(this.#sweepAtMs - nowMs, () => runtime.soon(() => this.#sweep()));
+  }
+
+  #sweep(): void {
+    const nowMs = this.#runtime.monotonicMs();
+    for (const late of this.#pending.filter(({ dueAtMs }) => dueAtMs <= nowMs)) late.overdue();
+    this.#sweepAtMs = Number.POSITIVE_INFINITY;
+    this.#sweepBy(this.#pending.reduce((first, { dueAtMs }) => Math.min(first, dueAtMs), this.#sweepAtMs));
+  }
+}

@@ -1,0 +1,143 @@
+/**
+ * Keeps the operations of one caller on one key in order, through refusals, lost links and failovers.
+ *
+ * Unfinished operations wait in a queue per key. One may be sent when all before it have ended, or in the same frame as
+ * all of them, where the owner keeps the order. Reads don't wait for each other. Keys of a partition that hash to the
+ * same queue wait for each other too, which only takes time.
+ *
+ * A write without a key, such as a tag invalidation, concerns the whole partition. While one is unfinished, it and all
+ * later operations of the partition share one queue, which waits for the others to drain.
+ */
+import { microtask } from "../../base/runtime.ts";
+import type { Span } from "../../storage/span.ts";
+
+/** Identifies a caller whose operations keep their order: the library, or a Redis connection. */
+export type Caller = number;
+export const unordered: Caller = -1;
+export const libraryCaller: Caller = 0;
+
+const queuesPerNode = 65_536;
+const queuesPerPartitionMin = 64;
+
+export interface Ordered {
+  readonly isWrite: boolean;
+  /** Of {@link hashOf}; undefined: it has no key. */
+  readonly hash: number | undefined;
+  /** It waits for earlier operations. */
+  readonly isBehind: boolean;
+  /** These belong to {@link PartitionOrder}. */
+  isBeforeWrite: boolean;
+  queue: number;
+  previous: this | undefined;
+  next: this | undefined;
+  retry(): void;
+}
+
+/** FNV-1a. */
+export function hashOf({ bytes, from, to }: Span, caller: Caller): number {
+  let hash = Math.imul(caller + 1, 0x9e3779b1);
+  for (let i = from; i < to; i++) hash = Math.imul(hash ^ bytes[i]!, 0x01000193);
+  return hash >>> 2;
+}
+
+export class PartitionOrder<T extends Ordered = Ordered> {
+  /** Operations in all queues. */
+  size = 0;
+  /** The last operation of each queue, and how many writes the queue has. The shared queue comes last. */
+  readonly #tails: (T | undefined)[];
+  readonly #writes: Uint32Array;
+  readonly #shared: number;
+  #sharedHead: T | undefined;
+  #sharedSize = 0;
+  #keylessWrites = 0;
+
+  constructor(partitions: number) {
+    this.#shared = Math.max(Math.floor(queuesPerNode / partitions), queuesPerPartitionMin);
+    this.#tails = new Array<undefined>(this.#shared + 1).fill(undefined);
+    this.#writes = new Uint32Array(this.#shared + 1);
+  }
+
+  /** Whether a new operation with that hash would have one before it. */
+  hasEarlier(hash: number | undefined): boolean {
+    if (hash === undefined) return this.size > 0;
+    return this.#keylessWrites > 0 || this.#tails[hash % this.#shared] !== undefined;
+  }
+
+  add(operation: T): void {
+    this.size++;
+    if (operation.hash === undefined) this.#keylessWrites++;
+    if (this.#keylessWrites === 0) this.#append(operation, operation.hash! % this.#shared);
+    else {
+      this.#append(operation, this.#shared);
+      this.#sharedHead ??= operation;
+      this.#sharedSize++;
+    }
+  }
+
+  /** Whether every operation before it has ended. */
+  isFirst(operation: T): boolean {
+    return (
+      operation.previous === undefined && (operation.queue !== this.#shared || this.size === this.#sharedSize)
+    );
+  }
+
+  /** Whether it may be sent regardless of those before it. */
+  isIndependent(operation: T): boolean {
+    return this.isFirst(operation) || this.#writes[operation.queue] === 0;
+  }
+
+  /** It has ended, or has been executed on this node. */
+  remove(operation: T): void {
+    const { previous, next, queue } = operation;
+    if (previous !== undefined) previous.next = next;
+    if (next === undefined) this.#tails[queue] = previous;
+    else next.previous = previous;
+    operation.previous = undefined;
+    operation.next = undefined;
+    this.size--;
+    if (operation.isWrite) this.#writes[queue]!--;
+    if (queue === this.#shared) this.#sharedSize--;
+    if (operation === this.#sharedHead) this.#sharedHead = next;
+    if (operation.hash === undefined && --this.#keylessWrites === 0) this.#unshare();
+    else wake(queue !== this.#shared && this.size === this.#sharedSize ? this.#sharedHead : next);
+  }
+
+  #append(operation: T, queue: number): void {
+    const previous = this.#tails[queue];
+    if (previous !== undefined) previous.next = operation;
+    operation.queue = queue;
+    operation.previous = previous;
+    operation.next = undefined;
+    this.#tails[queue] = operation;
+    if (!operation.isWrite) return;
+    this.#writes[queue]!++;
+    for (let earlier = previous; earlier?.isBeforeWrite === false; earlier = earlier.previous)
+      earlier.isBeforeWrite = true;
+  }
+
+  /** Moves the shared queue's operations to the queues of their keys. */
+  #unshare(): void {
+    let operation = this.#sharedHead;
+    this.#sharedHead = undefined;
+    this.#sharedSize = 0;
+    this.#tails[this.#shared] = undefined;
+    this.#writes[this.#shared] = 0;
+    while (operation !== undefined) {
+      const { next } = operation;
+      this.#append(operation, operation.hash! % this.#shared);
+      wake(operation);
+      operation = next;
+    }
+  }
+}
+
+/**
+ * Retries an operation that waits for earlier ones. It does so in a microtask, so a long queue doesn't recurse, and
+ * everything that arrived with the earlier operation's result has been processed.
+ */
+export function wake(operation: Ordered | undefined): void {
+  if (operation?.isBehind !== true) return;
+  microtask(() => {
+    if (operation.isBehind) operation.retry();
+  });
+}

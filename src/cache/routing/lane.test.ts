@@ -1,0 +1,213 @@
+/** Requests between real nodes: they share frames, and keep their order on each key. */
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
+import { ask } from "../../../tests/support/ask.ts";
+import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
+import { RecordedSpans } from "../../../tests/support/recorded-spans.ts";
+import { RingcacheError } from "../../base/errors.ts";
+import { systemRuntime } from "../../base/runtime.ts";
+import { thisRelease } from "../../config/release.ts";
+import { PeerKind } from "../../ring/rpc/calls.ts";
+import { storedKey } from "../../storage/databases.ts";
+import { Span } from "../../storage/span.ts";
+import { silentLog } from "../../telemetry/log.ts";
+import { Via } from "../../telemetry/metrics/operations.ts";
+import { findSpans } from "../../telemetry/tracing.ts";
+import { Code, type Operation, ofKey, operation, setOf } from "../keyspace/operation.ts";
+import { ok } from "../keyspace/result.ts";
+import { table } from "../operations/table.ts";
+
+let cluster: MemoryCluster;
+
+beforeAll(async () => {
+  cluster = await MemoryCluster.start();
+});
+afterAll(() => cluster.close());
+
+const execute = (request: Operation) =>
+  new Promise((resolve) =>
+    cluster.nodes[0]!.execute(request, (error, result) =>
+      resolve(error ?? (result instanceof Span ? result.text : result)),
+    ),
+  );
+const add = (key: Buffer, amount = 1) => execute(operation(Code.add, [key], { numbers: [amount] }));
+const keysOf = (prefix: string) => Array.from({ length: 100 }, (_, i) => Buffer.from(`${prefix}:${i}`));
+
+function spyOnCalls({ nodes }: MemoryCluster = cluster) {
+  const { peers } = nodes[0]!.ring;
+  const original = peers.call.bind(peers);
+  const spy = vi.spyOn(peers, "call");
+  onTestFinished(() => spy.mockRestore());
+  const isRequest = (kind: number) => kind === PeerKind.operations || kind === PeerKind.command;
+  return { spy, original, sent: () => spy.mock.calls.map(([, kind]) => kind).filter(isRequest) };
+}
+
+/** An owner hands back the rest of a frame that takes long, which depends on the machine. */
+function stopClock() {
+  const spy = vi.spyOn(systemRuntime, "monotonicMs").mockReturnValue(systemRuntime.monotonicMs());
+  onTestFinished(() => spy.mockRestore());
+}
+
+/** An operation with the arguments that its form asks for. Some of them fail, which is an answer too. */
+function sampleOf(code: Code, key: Buffer): Operation {
+  const letters = [...table[code]!.form];
+  const numbers = letters.filter((letter) => letter === "n" || letter === "i").map(() => 0);
+  return operation(code, [key], { numbers, values: letters.includes("v") ? [Buffer.from("1")] : [] });
+}
+
+describe.each([
+  ["by default", {}],
+  ["with a timeout", { deadlineMs: 60_000 }],
+  ["in database 1", { database: 1 }],
+  ["with OpenTelemetry", { isTraced: true }],
+])(
+  "%s",
+  (_, {
+    deadlineMs,
+    database = 0,
+    isTraced,
+  }: { deadlineMs?: number; database?: number; isTraced?: boolean }) => {
+    let own: MemoryCluster;
+    let spans: RecordedSpans | undefined;
+    beforeAll(async () => {
+      spans = isTraced ? new RecordedSpans() : undefined;
+      own = await MemoryCluster.start({}, 3, { spans: spans && (await findSpans(silentLog)) });
+    });
+    afterAll(async () => {
+      await own.close();
+      spans?.end();
+    });
+
+    test.each(Object.entries(Code))(
+      "100 concurrent calls of %s take one frame per owner",
+      async (name, code) => {
+        const { sent } = spyOnCalls(own);
+        stopClock();
+        spans?.reset();
+        const calls = keysOf(name).map((key) =>
+          ask(own.nodes[0]!, sampleOf(code, storedKey(database, key)), deadlineMs, Via.http),
+        );
+        const errors = (await Promise.allSettled(calls)).flatMap((call) =>
+          call.status === "rejected" ? [call.reason.code] : [],
+        );
+        expect(errors.filter((error) => error !== "INTERNAL")).toEqual([]);
+        expect(sent()).toEqual([PeerKind.operations, PeerKind.operations]);
+        if (spans !== undefined) expect(spans.getFinishedSpans().length).toBeGreaterThan(100);
+      },
+    );
+  },
+);
+
+test("reads and writes of the library share a frame, whatever their options", async () => {
+  const cache = cluster.cache();
+  const { sent } = spyOnCalls();
+  stopClock();
+  const calls = keysOf("mixed").flatMap((key) => [
+    cache.set(`${key}:a`, 1, { timeout: 60 }),
+    cache.increment(`${key}:b`, 1, { ttl: 60, signal: new AbortController().signal }),
+  ]);
+  await Promise.all([...calls, cache.getMany(keysOf("many").slice(0, 50).map(String))]);
+  expect(sent()).toEqual([PeerKind.operations, PeerKind.operations]);
+});
+
+test.each([0, 1])(
+  "200 pipelined pairs of HSET and EXPIRE in database %i take a few frames",
+  async (database) => {
+    const client = cluster.client();
+    await client.select(database);
+    const { sent } = spyOnCalls();
+    stopClock();
+    const pipeline = client.pipeline();
+    for (let i = 0; i < 200; i++) pipeline.hset(`pair:${i}`, "a", 1, "b", 2).expire(`pair:${i}`, 60);
+    const replies = (await pipeline.exec())!;
+    expect(replies.map(([error, reply]) => error ?? reply)).toEqual(Array(200).fill([2, 1]).flat());
+    expect(sent().length).toBeLessThanOrEqual(8);
+  },
+);
+
+test("a request that waits at the owner holds up no other in its frame", async () => {
+  const [first, second] = [cluster.cache(0), cluster.cache(1)];
+  const { ring } = first.node;
+  const [slow, quick] = keysOf("slow")
+    .map(String)
+    .filter((key) => ring.nodeFor(key) === "node-2");
+  const lease = (await second.lock(slow!, { ttl: 600 }))!;
+  const waiting = first.lock(slow!, { ttl: 600, wait: 600 });
+  for (let i = 0; i < 20; i++) expect(await first.increment(quick!)).toBe(i + 1);
+  await lease.release();
+  expect(await waiting).toBeDefined();
+});
+
+test("values of any size arrive beside each other, although a frame answers with only a megabyte", async () => {
+  const keys = keysOf("sizes").slice(0, 30);
+  const values = keys.map((_, i) => String(i % 10).repeat([1, 40_000, 200_000, 2_000_000][i % 4]!));
+  await Promise.all(keys.map((key, i) => execute(setOf(key, Buffer.from(values[i]!)))));
+  const { sent } = spyOnCalls();
+  const found = await Promise.all(
+    keys.map((key) => ask(cluster.nodes[0]!, ofKey(Code.get, key), undefined, Via.http)),
+  );
+  expect(found.map((value, i) => value === values[i])).toEqual(keys.map(() => true));
+  expect(sent()).toContain(PeerKind.command);
+});
+
+test("calls of the library take effect in their order, also around an invalidation", async () => {
+  const cache = cluster.cache();
+  const keys = keysOf("tagged").map(String);
+  const set = (value: number) => keys.map((key) => cache.set(key, value, { tags: ["tag"] }));
+  const get = () => Promise.all(keys.map((key) => cache.get(key)));
+  const writes = set(1);
+  await new Promise(setImmediate);
+  writes.push(...set(2));
+  const before = get();
+  writes.push(cache.invalidateTag("tag"));
+  const after = get();
+  writes.push(...set(3));
+  const last = get();
+  await Promise.all(writes);
+  expect((await Promise.all([before, after, last])).map((values) => [...new Set(values)])).toEqual([
+    [2],
+    [undefined],
+    [3],
+  ]);
+});
+
+test("an owner that knows no frames is sent single commands, in order", async () => {
+  const old = await MemoryCluster.start({}, 2, { about: { ...thisRelease, protocols: [2, 3], level: 3 } });
+  onTestFinished(() => old.close());
+  const { sent } = spyOnCalls(old);
+  const cache = old.cache();
+  const sums = await Promise.all(
+    keysOf("old").map((key) => Promise.all([1, 2, 3].map((by) => cache.increment(String(key), by)))),
+  );
+  expect(new Set(sums.map(String))).toEqual(new Set(["1,3,6"]));
+  expect(new Set(sent())).toEqual(new Set([PeerKind.command]));
+});
+
+test("neither a read nor a write overtakes an earlier write", async () => {
+  for (const key of keysOf("order").slice(0, 20)) {
+    const append = operation(Code.append, [key], { values: [Buffer.from("0")] });
+    const results = [
+      execute(setOf(key, Buffer.from("1"))),
+      execute(append),
+      add(key),
+      execute(ofKey(Code.get, key)),
+    ];
+    expect(await Promise.all(results)).toEqual([ok, 2, 11, "11"]);
+  }
+});
+
+test("when the reply is lost, each request is retried, executed once, and has its first result", async () => {
+  const { spy, original } = spyOnCalls();
+  let losses = 0;
+  spy.mockImplementation((peer, kind, payload, timeoutMs, handler) => {
+    const lose = () => handler.failed(new RingcacheError("LINK_LOST", "cut", { outcome: "unknown" }));
+    const isLost = kind === PeerKind.operations && losses-- > 0;
+    original(peer, kind, payload, timeoutMs, isLost ? { reply: lose, failed: lose } : handler);
+  });
+  const keys = keysOf("lost");
+  for (const sum of [1, 2]) {
+    losses = 4;
+    const results = keys.map((key) => Promise.all([execute(ofKey(Code.get, key)), add(key)]));
+    expect(await Promise.all(results)).toEqual(keys.map(() => [sum === 1 ? null : "1", sum]));
+    expect(losses).toBeLessThan(0);
+  }
+});

@@ -1,0 +1,163 @@
+/**
+ * Answers the `reads` and `writes` messages of releases before 0.4.0. Integers are big-endian, and keys and values have a
+ * u16 length in front.
+ *
+ *     reads   u16 count, keys
+ *     reply   for each key an i32: the length of the value that follows, -1 for a miss, or -2 to have it sent alone
+ *     writes  u48 epoch, u48 sequence of the first write, u48 oldest, u32 milliseconds left; for each write:
+ *             u8 code, u8 flags, u8 counts of numbers and of values, f64 numbers, key, values
+ *     reply   for each write an i32: -3 before a result or -4 before a refusal, each with a u32 length in front
+ */
+import type { IncomingRequest } from "../../peers/messages.ts";
+import { PeerKind } from "../../ring/rpc/calls.ts";
+import { Span } from "../../storage/span.ts";
+import { batchOperationsMax } from "../keyspace/limits.ts";
+import { Code, type Operation } from "../keyspace/operation.ts";
+import { putResult, type Result, resultSizeBytes } from "../keyspace/result.ts";
+import { OperationReader } from "../protocol/frame-wire.ts";
+import { AnswerCode, encodeRefusal, type SentRequest } from "../protocol/wire.ts";
+import { resultsBytesMax } from "./responders.ts";
+import type { Router } from "./router.ts";
+import { type Responder, serveRequests } from "./served-request.ts";
+
+/** Finished writes wait so long for the rest of their message. The sender retries the others, and they are deduplicated. */
+const stragglerMs = 100;
+
+interface ReplyFormat {
+  found(result: Result): Buffer;
+  refused(code: number, epoch: number): Buffer;
+}
+
+const readReplies: ReplyFormat = {
+  found(result) {
+    if (!(result instanceof Span)) return int32(result === null ? -1 : -2);
+    return result.length > resultsBytesMax ? int32(-2) : Buffer.concat([int32(result.length), result.buffer]);
+  },
+  refused: () => int32(-2),
+};
+
+const writeReplies: ReplyFormat = {
+  found(result) {
+    const bytes = Buffer.allocUnsafe(resultSizeBytes(result));
+    return Buffer.concat([int32(-3), int32(putResult(bytes, 0, result)), bytes]);
+  },
+  refused(code, epoch) {
+    const bytes = encodeRefusal(code, epoch);
+    return Buffer.concat([int32(-4), int32(bytes.length), bytes]);
+  },
+};
+
+export function serveLegacyBatches(router: Router): void {
+  const { peers, config } = router.ring;
+  peers.handle(PeerKind.reads, (message) => {
+    const reads = operationsOf(message.payload, 2, (reader) => reader.body(Code.get, 0, 0, 1, 0));
+    const sending = {
+      epoch: 0,
+      sequence: 0,
+      oldest: 0,
+      leftMs: Math.min(stragglerMs, config.requestDeadlineMs),
+      trace: undefined,
+    };
+    serve(
+      router,
+      message,
+      readReplies,
+      reads.map((request) => ({ ...sending, request, partition: router.partitionOf(request) })),
+    ).send();
+  });
+  peers.handle(PeerKind.writes, (message) => {
+    const { payload } = message;
+    const writes = operationsOf(payload, 22, (reader) => {
+      const at = reader.skip(4);
+      return reader.body(payload[at]!, payload[at + 1]!, payload[at + 2]!, 1, payload[at + 3]!);
+    });
+    const sending = {
+      epoch: payload.readUIntBE(0, 6),
+      oldest: payload.readUIntBE(12, 6),
+      leftMs: payload.readUInt32BE(18),
+      trace: undefined,
+    };
+    const first = payload.readUIntBE(6, 6);
+    const requests = writes.map((request, i) => ({
+      ...sending,
+      request,
+      partition: router.partitionOf(request),
+      sequence: first + i,
+    }));
+    const responder = serve(router, message, writeReplies, requests);
+    if (!responder.isSent) router.runtime.after(stragglerMs, () => responder.send());
+  });
+}
+
+function operationsOf(
+  payload: Buffer,
+  headerBytes: number,
+  next: (reader: OperationReader) => Operation,
+): Operation[] {
+  const reader = new OperationReader(payload);
+  const operations: Operation[] = [];
+  for (reader.skip(headerBytes); reader.at < payload.length; operations.push(next(reader))) {
+    if (operations.length === batchOperationsMax) throw new RangeError("too many operations in a message");
+  }
+  return operations;
+}
+
+function serve(
+  router: Router,
+  message: IncomingRequest,
+  format: ReplyFormat,
+  requests: readonly SentRequest[],
+): BatchResponder {
+  const responder = new BatchResponder(router, message, format, requests.length);
+  serveRequests(router, requests, responder);
+  return responder;
+}
+
+/** Sends one reply. Whatever hasn't finished by then is reported as `unsettled`. */
+class BatchResponder implements Responder {
+  readonly message: IncomingRequest;
+  isFull = false;
+  isSent = false;
+  readonly #router: Router;
+  readonly #format: ReplyFormat;
+  readonly #replies: (Buffer | undefined)[];
+  #unanswered: number;
+  #resultsBytes = 0;
+
+  constructor(router: Router, message: IncomingRequest, format: ReplyFormat, count: number) {
+    this.#router = router;
+    this.message = message;
+    this.#format = format;
+    this.#replies = new Array<undefined>(count).fill(undefined);
+    this.#unanswered = count;
+  }
+
+  found(index: number, result: Result): void {
+    this.#resultsBytes += resultSizeBytes(result);
+    this.isFull = this.#resultsBytes >= resultsBytesMax;
+    this.#set(index, this.#format.found(result));
+  }
+
+  refused(index: number, code: number, epoch: number): void {
+    this.#set(index, this.#format.refused(code, epoch));
+  }
+
+  send(): void {
+    if (this.isSent) return;
+    this.isSent = true;
+    const isSaved = this.#router.save();
+    const unsettled = this.#format.refused(AnswerCode.unsettled, 0);
+    this.message.reply(Buffer.concat(this.#replies.map((reply) => (isSaved && reply) || unsettled)));
+  }
+
+  #set(index: number, reply: Buffer): void {
+    this.#replies[index] = reply;
+    if (--this.#unanswered === 0) this.send();
+  }
+}
+
+function int32(value: number): Buffer {
+  const bytes = Buffer.allocUnsafe(4);
+  bytes.writeInt32BE(value);
+  return bytes;
+}

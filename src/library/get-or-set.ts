@@ -1,0 +1,53 @@
+/** `getOrSet`. A hit is a plain read: only a miss, a stale entry or a due refresh enters the single-flight code. */
+import { keptAlive } from "../base/runtime.ts";
+import { requireFunction } from "../config/options.ts";
+import { type Factory, load } from "./loading.ts";
+import { timeoutMsOf } from "./options/calls.ts";
+import { checkLoad, type LoadOptions } from "./options/load-options.ts";
+import { type Read, read } from "./reading.ts";
+import type { Scope } from "./scope.ts";
+
+const noOptions: LoadOptions = {};
+
+/** See `Cache.getOrSet`. Not `async`, which would add promises to every hit, so it can also throw. */
+export function getOrSet<V>(
+  scope: Scope<V>,
+  key: string,
+  factory: Factory<V>,
+  options: LoadOptions = noOptions,
+): Promise<V | undefined> {
+  requireFunction(factory, "factory");
+  if (options !== noOptions) checkLoad(options, "getOrSet");
+  const { counts, host } = scope;
+  const { runtime } = host;
+  const found = options.forceFresh === true ? undefined : tryHit(scope, key, options);
+  if (found === undefined)
+    return keptAlive(runtime, load(scope, key, factory, options, runtime.monotonicMs()));
+  if (!(found instanceof Promise)) return Promise.resolve(counts.read(found));
+  const askedAtMs = runtime.monotonicMs();
+  // In a promise reaction, the factory runs in the caller's async context.
+  const miss = (): Promise<V | undefined> => {
+    const { breaker } = host.flights;
+    if (runtime.monotonicMs() - askedAtMs >= breaker.slowMs) breaker.suspect(scope.key(key));
+    return keptAlive(runtime, load(scope, key, factory, options, askedAtMs));
+  };
+  return found.then((value) => (value === undefined ? miss() : counts.read(value)), miss);
+}
+
+/** Whatever is slow or fails here is left to the load, which can fall back to the factory and reports errors. */
+function tryHit<V>(
+  scope: Scope<V>,
+  key: string,
+  { eager = scope.defaults?.eager, signal, timeout }: LoadOptions,
+): Read<V> {
+  const { breaker } = scope.host.flights;
+  const share = eager === 0 ? undefined : eager;
+  try {
+    if (breaker.isProbing) return scope.findNear(key, share);
+    const waitMs =
+      timeout === undefined ? breaker.slowMs : Math.min(breaker.slowMs, timeoutMsOf(timeout) / 2);
+    return read(scope, key, signal && { signal }, share, waitMs);
+  } catch {
+    return undefined;
+  }
+}

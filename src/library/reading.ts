@@ -1,0 +1,75 @@
+/** Reads of one fresh value: `get`, and the hits of `getOrSet`. Without a message to wait for, they return no promise. */
+
+import { Code, getOf, type Operation, ofKey, operation } from "../cache/keyspace/operation.ts";
+import type { Result } from "../cache/keyspace/result.ts";
+import { type Found, foundOf } from "../cache/operations/types/entries.ts";
+import { elsewhere } from "../cache/routing/own-reads.ts";
+import { Flag } from "../storage/extension.ts";
+import type { Span } from "../storage/span.ts";
+import { keySpan, requireKey } from "./encoding/keys.ts";
+import type { CallOptions } from "./options/calls.ts";
+import type { Scope } from "./scope.ts";
+
+/** Undefined: a miss. */
+export type Read<V> = V | undefined | Promise<V | undefined>;
+
+/**
+ * Returns the key's value, and doesn't count it. `eager`: an entry is a miss once that share of its life is over.
+ * `waitMs`: the read is optional, see `CacheNode.tryRead`. May also throw.
+ */
+export function read<V>(
+  scope: Scope<V>,
+  name: string,
+  call: CallOptions | undefined,
+  eager?: number,
+  waitMs?: number,
+): Read<V> {
+  const { codec, near } = scope;
+  const kept = scope.findNear(name, eager);
+  if (kept !== undefined) return kept;
+  const isAdmitted = near?.admits(name) === true;
+  // Compressed values travel as they are, and are unpacked here.
+  if (isAdmitted || eager !== undefined || codec.compressAboveBytes !== undefined) {
+    return readEntry(scope, name, isAdmitted, call, eager, waitMs);
+  }
+  const own = call === undefined ? scope.readOwn(name) : elsewhere;
+  if (own !== elsewhere) return own;
+  const request = getOf(keySpan(scope.prefix + requireKey(name)));
+  return scope.run(
+    request,
+    (value) => (value === null ? undefined : codec.decode(value as Span, name)),
+    call,
+    waitMs,
+  );
+}
+
+/** Reads the value with its metadata. `isNear`: it is to be kept in the near cache. */
+function readEntry<V>(
+  scope: Scope<V>,
+  name: string,
+  isNear: boolean,
+  call: CallOptions | undefined,
+  eager: number | undefined,
+  waitMs: number | undefined,
+): Promise<V | undefined> {
+  const key = scope.key(name);
+  const question = isNear ? scope.near!.ask(key, true) : undefined;
+  const request: Operation =
+    question === undefined || question.place !== undefined
+      ? ofKey(Code.find, key)
+      : operation(Code.nearFind, [key], { numbers: [question.source.session] });
+  const decode = (result: Result): Read<V> => {
+    const found = foundOf(result);
+    if (found === undefined || found.isStale || (found.flags & Flag.nothing) !== 0 || isDue(found, eager))
+      return undefined;
+    return question === undefined
+      ? scope.codec.decodeResult(found, name)
+      : scope.near!.keep(name, question, found);
+  };
+  return scope.run(request, decode, call, waitMs) as Promise<V | undefined>;
+}
+
+/** Whether a refresh may be due. The owner decides, by the same rule. */
+function isDue({ ageMs, ttlMs }: Found, eager: number | undefined): boolean {
+  return eager !== undefined && ageMs !== undefined && ttlMs !== 0 && ageMs >= (ageMs + ttlMs) * eager;
+}
