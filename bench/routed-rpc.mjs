@@ -23,8 +23,9 @@ export async function run(plan) {
     startWorker("the NATS client", "nats-peer.mjs"),
     startWorker("the NATS responder", "nats-peer.mjs"),
   ];
-  await a.call("join", nats.url, "node-a");
-  await b.call("join", nats.url, "node-b");
+  // A replica would answer the library's reads without a message.
+  await a.call("join", nats.url, "node-a", { backups: 0 });
+  await b.call("join", nats.url, "node-b", { backups: 0 });
   for (const node of [a, b]) await node.call("settled", 2);
   const keyBytes = await a.call("fill", "node-b", keyCount, valueBytes);
   await responder.call("connect", nats.url);

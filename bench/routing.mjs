@@ -60,7 +60,8 @@ export async function run(plan) {
 
 /** A cluster of that size, in which one is asked. */
 async function open(nats, size) {
-  const options = { platform: `of-${size}`, maxMemory: "64mb" };
+  // A replica would answer the library's reads without a message.
+  const options = { platform: `of-${size}`, maxMemory: "64mb", backups: 0 };
   const asked = startWorker(`the node of ${size} that is asked`, "cache-node.mjs");
   const others = [1, 2].map((i) => startWorker(`others of ${size}, ${i}`, "cache-node.mjs"));
   await asked.call("join", nats.url, "asked", options);

@@ -22,10 +22,14 @@ serve({
       for (const error of errors.values()) throw error;
     }
   },
-  /** Reads those that {@link store} has stored and other nodes own, one after the other. */
+  /** Reads those that {@link store} has stored and only other nodes hold, one after the other. */
   get(name, seconds) {
     const keys = Array.from({ length: keysAtOnce }, (_, i) => `${name}:${i}`);
-    const remote = keys.filter((key) => cache.node.ring.nodeFor(key) !== cache.node.nodeId);
+    const { nodeId, ring } = cache.node;
+    const remote = keys.filter((key) => {
+      const { owner, backups } = ring.table.rows[ring.partitionFor(key)];
+      return owner !== nodeId && !backups.includes(nodeId);
+    });
     return calls((key) => cache.get(key), remote, seconds);
   },
   /** Reads `count` of them at once, wherever they are. */

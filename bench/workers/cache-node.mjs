@@ -5,6 +5,7 @@ import { Code, ofKey, setOf } from "../../build/cache/keyspace/operation.js";
 import { bytesSerializer, createCache } from "../../build/index.js";
 import { startRedis } from "../../build/redis/server/server.js";
 import { silentLog as log } from "../../build/telemetry/log.js";
+import { Via } from "../../build/telemetry/metrics/operations.js";
 import { closedLoop } from "../support/closed-loop.mjs";
 import { serve } from "../support/serve.mjs";
 
@@ -72,7 +73,7 @@ serve({
     const issue = (done) => {
       const key = keys[next];
       next = next + 1 === keys.length ? 0 : next + 1;
-      cache.node.execute(setOf(key, value), (error) => done(error));
+      cache.node.execute(setOf(key, value), (error) => done(error), undefined, Via.http);
     };
     return closedLoop(issue, inFlight, seconds);
   },
@@ -82,10 +83,11 @@ serve({
     const issue = (done) => {
       const key = keys[next];
       next = next + 1 === keys.length ? 0 : next + 1;
-      cache.node.execute(ofKey(Code.get, key), (error, value) => {
+      const check = (error, value) => {
         if (error === undefined && value.length !== valueBytes) done(new Error("not the value stored"));
         else done(error);
-      });
+      };
+      cache.node.execute(ofKey(Code.get, key), check, undefined, Via.http);
     };
     return closedLoop(issue, inFlight, seconds);
   },
