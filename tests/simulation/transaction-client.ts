@@ -66,9 +66,10 @@ export class TransactionClient {
   /** Reads one key after the other through the library, which answers from the node's replicas where it may. */
   async read(times: number): Promise<void> {
     const { library, process } = this.#node;
-    for (let i = 0; i < times && this.#node.state === "up"; i++) {
+    for (let i = 0; i < times; i++) {
       const key = this.#random.pick([...registers, ...logs]);
       await sleep(this.#process.runtime, this.#random.between(0, 2));
+      if (this.#node.state !== "up") break;
       const invokedAt = this.#round.tick();
       const reply = await new Promise<Reply | undefined>((resolve) => {
         process.onCrash(() => resolve(undefined));
