@@ -16,7 +16,7 @@ import { Code, type Operation, type Request } from "../keyspace/operation.ts";
 import { kept, type Result } from "../keyspace/result.ts";
 import { UndoLog, type UndoMemory } from "../keyspace/undo-log.ts";
 import type { PartitionReaders } from "../near/partition-readers.ts";
-import { execute, fits, mayAdd, partsOf } from "../operations/execute.ts";
+import { execute, fits, mayAdd, mayChange, partsOf } from "../operations/execute.ts";
 import type { Answer } from "../protocol/answers.ts";
 import { lockOperationOf, refused } from "../protocol/lock-wire.ts";
 import { type RefusalCode, refusalOf } from "../protocol/refusals.ts";
@@ -280,7 +280,7 @@ export class OwnedPartition implements StreamOwner {
     request: Request,
     answer: Answer,
     nowMs: number,
-    receipt: DedupRecord | undefined,
+    sent: DedupRecord | undefined,
     isAdmitted: boolean,
     undo: UndoLog | undefined,
   ): boolean {
@@ -304,6 +304,8 @@ export class OwnedPartition implements StreamOwner {
       return false;
     }
     const hasChanged = space.changes > 0;
+    // A read that is resent without the write that followed it may be executed again.
+    const receipt = sent === undefined || sent.keepsResult === true || mayChange(request) ? sent : undefined;
     let written: WriteAnswer | undefined;
     if (receipt !== undefined) {
       written = writeAnswerOf(request, result, !hasChanged && receipt.keepsResult);

@@ -213,3 +213,17 @@ test("what leaves a collection behind waits until all members know collections, 
   expect(levelOf(script("43ebdb49120d170e08af560cb4e46e36f8585936"))).toBe(2);
   expect(levelOf(operation(Code.hashAdd, [Buffer.from("k")]))).toBe(2);
 });
+
+test("the deduplication record of a read keeps its value", () => {
+  const [key, value] = [Buffer.from("key"), new Span().of(Buffer.from("value"))];
+  const reads: [Code, Result][] = [
+    [Code.get, value],
+    [Code.get, null],
+    [Code.entry, [value, 500]],
+    [Code.exists, 1],
+  ];
+  for (const [code, result] of reads) {
+    const request = ofKey(code, key);
+    expect(plain(resultOf(request, writeAnswerOf(request, result)))).toEqual(plain(result));
+  }
+});

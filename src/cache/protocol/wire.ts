@@ -288,9 +288,11 @@ const foundHeaderBytes = 9;
 /** What a write was answered, as copies keep it and the wire says it: whether the key was there, or a run's results. */
 export type WriteAnswer = boolean | Buffer;
 
-/** `result` of that request. The bytes are the caller's own. `isWhole`: even if a short form would do for a write. */
+/** `result` of that request. The bytes are the caller's own. `isWhole`: even if a boolean would do. */
 export function writeAnswerOf(request: Request, result: Result, isWhole = false): WriteAnswer {
-  if (!isWhole && formOf(request) !== Form.run) return result !== 0 && result !== null;
+  const form = formOf(request);
+  // A read has a deduplication record once it was sent along with a later write.
+  if (!isWhole && form !== Form.run && form !== Form.get) return result !== 0 && result !== null;
   const results = resultsOf(request, result);
   const bytes = Buffer.allocUnsafe(resultSizeBytes(results));
   putResult(bytes, 0, results);
