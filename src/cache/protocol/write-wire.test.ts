@@ -23,7 +23,7 @@ function message(): Buffer {
       receipt,
     };
     const from = end;
-    end = putWrite(bytes, end, place, write, before);
+    end = putWrite(bytes, end, place, write, before, i === 3 || i === 4);
     expect(end - from).toBeLessThanOrEqual(writeSizeBytes(write));
     before = origin === "" ? before : origin;
   });
@@ -54,6 +54,7 @@ describe("writes on the wire", () => {
         settled: 2 ** 40 - 1,
         kind: EffectKind.set,
         completes: i === 4,
+        isVisible: i === 3 || i === 4,
         expiresAtMs: i === 2 ? 1.5e12 : 0,
         key: Buffer.from(`key-${i}`),
         value: Buffer.alloc(i * 10, i),
@@ -71,7 +72,7 @@ describe("writes on the wire", () => {
     bytes[18]! |= 0x40;
     const later = Buffer.concat([bytes.subarray(0, before), Buffer.of(0, 2, 7, 7), bytes.subarray(before)]);
     expect(read(Buffer.concat([later, later]))).toEqual(
-      [1, 2].map(() => ({ ...place, ...write, key: key.buffer, value: value.buffer })),
+      [1, 2].map(() => ({ ...place, ...write, isVisible: false, key: key.buffer, value: value.buffer })),
     );
   });
 
