@@ -99,6 +99,7 @@ export async function startApplications(backend) {
      */
     async prepare(workload) {
       await workers[0].call("fill", workload);
+      await Promise.all(workers.map((worker) => worker.call("readAll")));
       return {
         servers: processes,
         processes,

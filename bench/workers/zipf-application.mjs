@@ -89,6 +89,11 @@ serve({
       await Promise.all(part.map((key) => put(key, value, workload.ttl)));
     }
   },
+  /** Reads every key once. With Zipf keys, a near cache would take minutes to reach its steady state. */
+  async readAll() {
+    for (let i = 0; i < keys.length; i += fillsAtOnce)
+      await Promise.all(keys.slice(i, i + fillsAtOnce).map((key) => store.get(key, {}, 0)));
+  },
   /** @type {(workload: Workload, seconds: number) => Promise<number>} */
   async run(workload, seconds) {
     const { writes, inFlight, exponent, ttl } = workload;

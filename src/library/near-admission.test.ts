@@ -30,6 +30,16 @@ test("a key that is written too often bypasses the near cache for a while, and o
   expect([admitted("hot", 1_000), admitted("stable", 10), admitted("hot", 1)]).toEqual([0, 10, 1]);
 });
 
+test("a key whose values usually pay stays admitted when some are invalidated early", () => {
+  const { invalidate, admitted, reader } = setUp();
+  for (let i = 0; i < 1_000; i++) {
+    invalidate(1, 40);
+    reader.hits += 40;
+    invalidate(3, 0);
+  }
+  expect(admitted("hot", 10)).toBe(10);
+});
+
 test("waste on many keys reduces admission, until it stops", () => {
   const { invalidate, admitted, due } = setUp();
   invalidate(3_000, 1, (i) => `key:${i}`);

@@ -7,6 +7,8 @@ import type { NearReader } from "../cache/near/near-reader.ts";
 
 /** A value that is invalidated after fewer hits was wasted. */
 const usefulHits = 8;
+/** A key bypasses the near cache once its values have fallen short by so many hits. One unlucky write doesn't do that. */
+const shortfallMax = 4 * usefulHits;
 /** So little waste isn't worth a miss. */
 const toleratedPerSecond = 100;
 /** A key is tried again after so many reads, or after so many seconds with little waste. */
@@ -20,6 +22,8 @@ const intervalMax = 256;
 export class NearAdmission {
   /** By hash: how many more reads bypass the near cache. */
   #bypasses: Uint16Array | undefined;
+  /** By hash: by how many hits its recent values fell short. */
+  readonly #shortfalls = new Uint8Array(counters);
   readonly #runtime: Pick<Runtime, "after">;
   readonly #reader: Pick<NearReader, "hits">;
   /** Wasted values in the present second, and the totals at its start. */
@@ -46,11 +50,14 @@ export class NearAdmission {
   }
 
   invalidated(prefix: string, name: string, hits: number): void {
+    const counter = counterOf(prefix, name);
+    const shortfall = Math.min(Math.max(this.#shortfalls[counter]! + usefulHits - hits, 0), shortfallMax);
+    this.#shortfalls[counter] = shortfall;
     if (hits >= usefulHits) return;
     if (!this.#isCounting) this.#countSecond(0);
     if (++this.#wasted <= toleratedPerSecond) return;
     this.#bypasses ??= new Uint16Array(counters);
-    this.#bypasses[counterOf(prefix, name)] = bypassedReads;
+    if (shortfall === shortfallMax) this.#bypasses[counter] = bypassedReads;
     if (this.#wasted % toleratedPerSecond === 0 && this.#isLosing) this.#admitLess();
   }
 
