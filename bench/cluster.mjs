@@ -93,11 +93,15 @@ function smallObjects(writes, inFlight, getTarget, targets) {
   ];
 }
 
-/** @type {ApplicationCase[]} */
+/**
+ * By rising share of writes: a near cache that has stopped admitting values takes some seconds to start again.
+ *
+ * @type {ApplicationCase[]}
+ */
 const applicationCases = [
   ...smallObjects(0.01, 32, 1.6, { ringcache: 1.5, "with near": 2, "with two replicas": 2.5 }),
-  ...smallObjects(0.1, 32, 1, { ringcache: 0.9, "with near": 0.9 }),
   ...smallObjects(0.01, 1, 1.6, { ringcache: 1.5, "with near": 3 }),
+  ...smallObjects(0.1, 32, 1, { ringcache: 0.9, "with near": 0.9 }),
   ...smallObjects(0.1, 1, 1.5, { ringcache: 1.4, "with near": 1.4 }),
   // After a cluster in Twitter's published cache statistics (Yang, Yue and Rashmi, OSDI 2020).
   {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { NearAdmission } from "./near-admission.ts";
+import { NearAdmission, usefulHits } from "./near-admission.ts";
 
 function setUp() {
   const due: (() => void)[] = [];
@@ -14,13 +14,13 @@ function setUp() {
   };
   const admitted = (name: string, reads: number) =>
     Array.from({ length: reads }, () => admission.admits("", name)).filter(Boolean).length;
-  return { invalidate, admitted, due, reader };
+  return { admission, invalidate, admitted, due, reader };
 }
 
 test("occasional writes, and values that were used enough, change nothing", () => {
   const { invalidate, admitted } = setUp();
   invalidate(100, 0);
-  invalidate(10_000, 8);
+  invalidate(10_000, usefulHits);
   expect(admitted("hot", 10)).toBe(10);
 });
 
@@ -33,8 +33,8 @@ test("a key that is written too often bypasses the near cache for a while, and o
 test("a key whose values usually pay stays admitted when some are invalidated early", () => {
   const { invalidate, admitted, reader } = setUp();
   for (let i = 0; i < 1_000; i++) {
-    invalidate(1, 40);
-    reader.hits += 40;
+    invalidate(1, 100);
+    reader.hits += 100;
     invalidate(3, 0);
   }
   expect(admitted("hot", 10)).toBe(10);
@@ -43,7 +43,7 @@ test("a key whose values usually pay stays admitted when some are invalidated ea
 test("waste on many keys reduces admission, until it stops", () => {
   const { invalidate, admitted, due } = setUp();
   invalidate(3_000, 1, (i) => `key:${i}`);
-  expect(admitted("stable", 512)).toBe(2);
+  expect(admitted("stable", 2_048)).toBe(2);
   while (due.length > 0) due.pop()!();
   expect([admitted("stable", 10), admitted("key:2000", 10)]).toEqual([10, 10]);
 });
@@ -51,19 +51,25 @@ test("waste on many keys reduces admission, until it stops", () => {
 test("admission keeps falling while waste outweighs hits, at any request rate, and recovers with the hits", () => {
   const { invalidate, admitted, due, reader } = setUp();
   invalidate(101, 1);
-  for (let second = 0; second < 8; second++) {
+  for (let second = 0; second < 10; second++) {
     invalidate(20, 1);
     reader.hits += 20;
     due.pop()!();
   }
-  expect(admitted("stable", 512)).toBe(2);
-  for (let second = 0; second < 8; second++) {
+  expect(admitted("stable", 2_048)).toBe(2);
+  for (let second = 0; second < 10; second++) {
     invalidate(20, 1);
     reader.hits += 1_000;
     admitted("stable", 1);
     due.pop()!();
   }
   expect(admitted("stable", 10)).toBe(10);
+});
+
+test("values that are evicted before they are read again reduce admission", () => {
+  const { admission, admitted } = setUp();
+  for (let i = 0; i < 3_000; i++) admission.ended(0);
+  expect(admitted("next", 2_048)).toBe(2);
 });
 
 test("waste that many hits outweigh doesn't reduce admission of other keys", () => {

@@ -1,14 +1,14 @@
 /**
- * Keeps keys out of the near cache that change too often to gain from it. Fetching and invalidating a value costs as
- * much as several ordinary reads, and delays the writer.
+ * Keeps values out of the near cache that wouldn't pay for themselves: those of keys that change often, and most values
+ * while the cache as a whole costs more than its hits save.
  */
 import type { Runtime } from "../base/runtime.ts";
 import type { NearReader } from "../cache/near/near-reader.ts";
 
-/** A value that is invalidated after fewer hits was wasted. */
-const usefulHits = 8;
-/** A key bypasses the near cache once its values have fallen short by so many hits. One unlucky write doesn't do that. */
-const shortfallMax = 4 * usefulHits;
+/** Fetching, keeping and invalidating a value costs about as much as so many hits save. With fewer it was wasted. */
+export const usefulHits = 16;
+/** A key bypasses the near cache once its values have fallen short by so many hits. A few unlucky writes don't do that. */
+const shortfallMax = 8 * usefulHits;
 /** So little waste isn't worth a miss. */
 const toleratedPerSecond = 100;
 /** A key is tried again after so many reads, or after so many seconds with little waste. */
@@ -16,17 +16,20 @@ const bypassedReads = 1_000;
 const quietSecondsMax = 60;
 /** Keys that share a counter bypass the near cache together. */
 const counters = 65_536;
-/** Waste that is spread over too many keys to tell them apart reduces admission to one in so many misses. */
-const intervalMax = 256;
+/** While the cache doesn't pay, admission is reduced to one in so many misses. */
+const intervalMax = 1_024;
+/** Admission grows again only while hits save so many times the cost. Otherwise it would settle where nothing is gained. */
+const gainMin = 1.5;
 
 export class NearAdmission {
-  /** By hash: how many more reads bypass the near cache. */
+  /** By hash: how many more reads bypass the near cache. Undefined while there is little waste. */
   #bypasses: Uint16Array | undefined;
   /** By hash: by how many hits its recent values fell short. */
   readonly #shortfalls = new Uint8Array(counters);
   readonly #runtime: Pick<Runtime, "after">;
   readonly #reader: Pick<NearReader, "hits">;
-  /** Wasted values in the present second, and the totals at its start. */
+  /** Values that have ended in the present second, the wasted ones among them, and the totals at its start. */
+  #ended = 0;
   #wasted = 0;
   #before = { hits: 0, misses: 0 };
   #misses = 0;
@@ -49,21 +52,28 @@ export class NearAdmission {
     return left === 0;
   }
 
+  /** The key was written after its value had so many hits. */
   invalidated(prefix: string, name: string, hits: number): void {
     const counter = counterOf(prefix, name);
     const shortfall = Math.min(Math.max(this.#shortfalls[counter]! + usefulHits - hits, 0), shortfallMax);
     this.#shortfalls[counter] = shortfall;
-    if (hits >= usefulHits) return;
-    if (!this.#isCounting) this.#countSecond(0);
-    if (++this.#wasted <= toleratedPerSecond) return;
-    this.#bypasses ??= new Uint16Array(counters);
-    if (shortfall === shortfallMax) this.#bypasses[counter] = bypassedReads;
-    if (this.#wasted % toleratedPerSecond === 0 && this.#isLosing) this.#admitLess();
+    this.ended(hits);
+    if (shortfall === shortfallMax && this.#bypasses !== undefined) this.#bypasses[counter] = bypassedReads;
   }
 
-  /** This second's waste has cost more than all its hits have saved. */
-  get #isLosing(): boolean {
-    return this.#wasted * usefulHits > this.#reader.hits - this.#before.hits;
+  /** A value has expired or was evicted after so many hits. */
+  ended(hits: number): void {
+    const isWasted = hits < usefulHits;
+    if (isWasted && !this.#isCounting) this.#countSecond(0);
+    this.#ended++;
+    if (!isWasted || ++this.#wasted <= toleratedPerSecond) return;
+    this.#bypasses ??= new Uint16Array(counters);
+    if (this.#wasted % toleratedPerSecond === 0 && !this.#saves(1)) this.#admitLess();
+  }
+
+  /** Whether this second's hits have saved so many times what its ended values cost. */
+  #saves(factor: number): boolean {
+    return this.#reader.hits - this.#before.hits >= factor * this.#ended * usefulHits;
   }
 
   #admitLess(): void {
@@ -72,12 +82,14 @@ export class NearAdmission {
 
   #countSecond(quietSeconds: number): void {
     this.#before = { hits: this.#reader.hits, misses: this.#misses };
+    this.#ended = 0;
     this.#wasted = 0;
     this.#isCounting = true;
     this.#runtime.after(1_000, () => {
-      const isQuiet = this.#wasted <= toleratedPerSecond && !this.#isLosing;
-      if (this.#isLosing) this.#admitLess();
-      else if (this.#misses > this.#before.misses) this.#interval = Math.ceil(this.#interval / 2);
+      const isQuiet = this.#wasted <= toleratedPerSecond && this.#saves(1);
+      if (!this.#saves(1)) this.#admitLess();
+      else if (this.#misses > this.#before.misses && this.#saves(gainMin))
+        this.#interval = Math.ceil(this.#interval / 2);
       if (isQuiet && quietSeconds === quietSecondsMax) this.#bypasses = undefined;
       if (this.#bypasses !== undefined) return this.#countSecond(isQuiet ? quietSeconds + 1 : 0);
       this.#interval = 1;

@@ -178,6 +178,7 @@ export class NearCache {
       entry = entry.newer ?? this.#oldest!;
     }
     this.#hand = entry.newer;
+    this.admission.ended(entry.hits);
     this.remove(entry);
   }
 }
@@ -230,6 +231,7 @@ export class NearValues<V> {
     const reader = this.#reader;
     if (nowMs >= entry.endsAtMs || !reader.holds(entry, nowMs)) {
       if (reader.isOverwritten(entry)) this.#near.admission.invalidated(this.#prefix, name, entry.hits);
+      else if (nowMs >= entry.endsAtMs) this.#near.admission.ended(entry.hits);
       // A lease that has run out may go on.
       if (nowMs >= entry.endsAtMs || reader.isVoid(entry)) this.#near.remove(entry as NearEntry<unknown>);
       return undefined;
@@ -242,7 +244,7 @@ export class NearValues<V> {
     const { source } = entry;
     if (entry.toldIn !== source.renewals) {
       entry.toldIn = source.renewals;
-      reader.uses(source, this.#prefix + name);
+      reader.uses(source, this.#prefix + name, nowMs);
     }
     return entry.bytes === undefined ? entry.value : this.#codec.decode(spanOf(entry.bytes), name);
   }

@@ -186,8 +186,8 @@ export class NearReader implements LocalReader {
   }
 
   /** It has answered from a copy: the owner is told that with the next renewal. */
-  uses(source: Source, key: string): void {
-    source.usedAtMs = this.#options.runtime.monotonicMs();
+  uses(source: Source, key: string, nowMs: number): void {
+    source.usedAtMs = nowMs;
     if (source.used.length < usedKeysMax && key.length <= usedKeyCharsMax) source.used.push(key);
   }
 

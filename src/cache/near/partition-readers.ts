@@ -7,7 +7,7 @@ import { mutants } from "../../base/mutants.ts";
 import type { Key } from "../../storage/span.ts";
 import type { Effect } from "../keyspace/effects.ts";
 import { isReserved } from "../keyspace/fragments.ts";
-import type { Request } from "../keyspace/operation.ts";
+import { type Request, runCode } from "../keyspace/operation.ts";
 import { partsOf } from "../operations/execute.ts";
 import type { Answer } from "../protocol/answers.ts";
 import { Gate, GatedAnswer } from "./gate.ts";
@@ -107,6 +107,8 @@ export class PartitionReaders {
   /** An answer that waits, before it passes its result on, until nobody has an older copy of what the request is about. Without one: of anything. */
   gated(answer: Answer, request: Request | undefined): Answer {
     if (!this.#wasRead || this.#gates.size === 0 || mutants.ackBeforeReaders) return answer;
+    if (request?.code !== runCode && request?.keys.length === 1 && this.isClean(request.keys[0]!))
+      return answer;
     const keys = request === undefined ? [] : partsOf(request).flatMap((part) => part.keys);
     const places =
       keys.length === 0 ? [...this.#gates.keys()] : [everyPlace, ...keys.map((key) => this.#placeOf(key))];
