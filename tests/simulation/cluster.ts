@@ -315,6 +315,8 @@ export class Cluster {
         // None of these disks rots.
         if (event !== undefined && damageEvents.has(event))
           this.#options.violation("disk", `${id}: ${message}`);
+        if (event === "defect-survived")
+          this.#options.violation("defect", `${id}: ${message}: ${(fields as { err?: Error }).err?.stack}`);
         const lives = ({ state, cache }: ClusterNode): boolean =>
           state === "up" && cache?.ring.incarnation === incarnation;
         if (event === "peer-process-gone" && this.#nodes.some(lives))
