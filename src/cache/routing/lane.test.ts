@@ -12,9 +12,10 @@ import { Span } from "../../storage/span.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { Via } from "../../telemetry/metrics/operations.ts";
 import { findSpans } from "../../telemetry/tracing.ts";
-import { Code, type Operation, ofKey, operation, setOf } from "../keyspace/operation.ts";
+import { Code, type Operation, ofKey, operation, runCode, setOf } from "../keyspace/operation.ts";
 import { ok } from "../keyspace/result.ts";
 import { table } from "../operations/table.ts";
+import { decodeRequest } from "../protocol/wire.ts";
 
 let cluster: MemoryCluster;
 
@@ -210,4 +211,32 @@ test("when the reply is lost, each request is retried, executed once, and has it
     expect(await Promise.all(results)).toEqual(keys.map(() => [sum === 1 ? null : "1", sum]));
     expect(losses).toBeLessThan(0);
   }
+});
+
+test("a read that is retried alone after a later write has its first result, in a form that older owners keep whole", async () => {
+  const { ring } = cluster.nodes[0]!;
+  const key = keysOf("alone").find((one) => {
+    const { owner, backups } = ring.table.rows[ring.partitionFor(one)]!;
+    return ![owner, ...backups].includes(ring.nodeId);
+  })!;
+  await add(key);
+  const { spy, original } = spyOnCalls();
+  const codes: number[] = [];
+  spy.mockImplementation((peer, kind, payload, timeoutMs, handler) => {
+    const lose = () => {
+      const withoutFrames = vi.spyOn(ring, "featureLevel", "get").mockReturnValue(1);
+      onTestFinished(() => withoutFrames.mockRestore());
+      handler.failed(new RingcacheError("LINK_LOST", "cut", { outcome: "unknown" }));
+    };
+    if (kind === PeerKind.command) codes.push(decodeRequest(Buffer.from(payload)).request.code);
+    original(
+      peer,
+      kind,
+      payload,
+      timeoutMs,
+      kind === PeerKind.operations ? { reply: lose, failed: lose } : handler,
+    );
+  });
+  expect(await Promise.all([execute(ofKey(Code.get, key)), add(key)])).toEqual(["1", 2]);
+  expect(codes).toEqual([runCode, runCode]);
 });

@@ -12,6 +12,7 @@ import { aboutOf, type Member } from "../../ring/partition-map/partition-map.ts"
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import { batchOperationsMax } from "../keyspace/limits.ts";
+import { Code, type Operation, runOf } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import {
   type FrameRecord,
@@ -175,7 +176,11 @@ export class Lane {
     const { ring, unanswered } = this.#context;
     operation.keepsResult = false;
     operation.sending(nowMs);
-    const { request, partition, leftMs, sequence, trace, origin } = operation;
+    const { partition, leftMs, sequence, trace, origin } = operation;
+    // For a plain read, an older owner would keep only whether the key exists in its deduplication record.
+    const isRun =
+      sequence > 0 && (operation.request.code === Code.get || operation.request.code === Code.entry);
+    const request = isRun ? runOf([operation.request as Operation], partition) : operation.request;
     const oldest = sequence === 0 ? 0 : unanswered.oldest;
     const message = encodeRequest(request, {
       partition,
@@ -191,8 +196,9 @@ export class Lane {
         const code = answer[0]!;
         const hasResult =
           code === AnswerCode.found || code === AnswerCode.absent || code === AnswerCode.wrongType;
-        if (hasResult) operation.found(decodeAnswer(request, answer));
-        else operation.refused(code, epochOfRefusal(answer));
+        if (!hasResult) return operation.refused(code, epochOfRefusal(answer));
+        const result = decodeAnswer(request, answer);
+        operation.found(isRun ? (result as readonly Result[])[0]! : result);
       },
       failed: (error) => operation.failed(error),
     });
