@@ -131,10 +131,7 @@ export class CacheNode implements CacheService {
     this.#execute(request, done, deadlineMs, via, false);
   }
 
-  /**
-   * As {@link execute}, for a library read that its caller can do without. If the first attempt brings no result within
-   * `waitMs`, the read is given up and reported as a miss. That counts as no failure.
-   */
+  /** As {@link execute}, for a library read that its caller can do without: see `ClientAnswer.isOptional`. */
   tryRead(request: Request, done: Done, waitMs: number): void {
     this.#execute(request, done, waitMs, Via.library, true);
   }
@@ -152,13 +149,9 @@ export class CacheNode implements CacheService {
       (isOptional || deadlineMs === this.#config.requestDeadlineMs) && request.keys.length > 0;
     // The Redis server times whole commands instead.
     const timed = via === Via.redis ? done : this.#tracked(request, via, isAwaited, done);
-    const listener = new DoneListener(
-      timed,
-      nodeId,
-      isOptional ? () => timed(undefined, null, nodeId) : undefined,
-    );
     const partition = router.partitionOf(request);
-    const client = new ClientAnswer(router, via, deadlineMs).begin(request, partition, listener, 0);
+    const client = new ClientAnswer(router, via, deadlineMs, isOptional);
+    client.begin(request, partition, new DoneListener(timed, nodeId), 0);
     router.execute(request, partition, client, via === Via.library ? libraryCaller : unordered);
   }
 

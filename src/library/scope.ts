@@ -12,7 +12,6 @@ import {
 } from "../cache/keyspace/result.ts";
 import type { CacheNode } from "../cache/node.ts";
 import { hasMore, type Put, putOf } from "../cache/operations/types/entries.ts";
-import type { Batch } from "../cache/routing/batch.ts";
 import type { elsewhere, OwnReads } from "../cache/routing/own-reads.ts";
 import { type Span, spanOf } from "../storage/span.ts";
 import type { Log } from "../telemetry/log.ts";
@@ -55,8 +54,6 @@ export class Host {
   readonly spans: Spans | undefined;
   /** Of keys whose values are being compressed, by their bytes as Latin-1: see {@link Scope.store}. */
   readonly #compressing = new Map<string, Promise<void>>();
-  /** Made when they are needed first: each is as large as what it can hold. */
-  readonly #batches: Batch[] = [];
   readonly #release: () => Promise<void>;
   #closing: Promise<void> | undefined;
 
@@ -69,13 +66,6 @@ export class Host {
     this.unstored = new Unstored(runtime, log);
     this.spans = spans;
     this.#release = release;
-  }
-
-  /** Has `use` name, prepare and end operations of one turn. */
-  together(use: (batch: Batch) => void): void {
-    const batch = this.#batches.pop() ?? this.node.batch();
-    use(batch);
-    this.#batches.push(batch);
   }
 
   get isCompressing(): boolean {

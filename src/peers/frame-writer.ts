@@ -196,11 +196,7 @@ export class FrameWriter {
   #sendEarly(): void {
     if (this.#batchBytes < this.#earlyBytes || this.#stream.queuedBytes > 0) return;
     this.#earlyBytes *= earlyGrowth;
-    this.sendAhead();
-  }
-
-  /** Has the other side begin while this one goes on. Over TLS each write costs more than that gains. */
-  sendAhead(): void {
+    // Over TLS, each write costs more than the other side's early start gains.
     if ((this.#stream.protection ?? "plain") === "plain") this.sendNow();
   }
 

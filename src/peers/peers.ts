@@ -229,11 +229,6 @@ export class Peers implements IncomingOwner {
     else writer.atTurnEnd(fn);
   }
 
-  /** Sends what was written to `peer` so far in this turn, so that it works while this node does. */
-  sendNow(peer: PeerAddress): void {
-    this.#linkTo(peer)?.writer?.sendAhead();
-  }
-
   /** {@link call} for messages of which there are few; the reply is a copy. */
   requestPromise(peer: PeerAddress, kind: number, payload: Uint8Array, timeoutMs: number): Promise<Buffer> {
     return new Promise((resolve, reject) => {

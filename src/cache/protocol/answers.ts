@@ -25,20 +25,16 @@ export interface Listener {
   /** `result` is valid during the call only. `node`: who has carried the operation out, if it was another one. */
   done(number: number, result: Result, node?: string): void;
   failed(number: number, error: RingcacheError): void;
-  /** If present, the operations are optional reads: one that can't be answered at the first attempt is given up with this call. */
-  readonly elsewhere?: ((number: number) => void) | undefined;
 }
 
 /** Tells a callback of one operation. */
 export class DoneListener implements Listener {
   readonly #done: Done;
   readonly #nodeId: string;
-  readonly elsewhere: (() => void) | undefined;
 
-  constructor(done: Done, nodeId: string, elsewhere?: () => void) {
+  constructor(done: Done, nodeId: string) {
     this.#done = done;
     this.#nodeId = nodeId;
-    this.elsewhere = elsewhere;
   }
 
   done(_number: number, result: Result, node: string = this.#nodeId): void {

@@ -15,14 +15,11 @@ import { table } from "../operations/table.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 import type { Listener } from "../protocol/answers.ts";
 import { ClientAnswer } from "./client-answer.ts";
-import { type Caller, unordered } from "./key-order.ts";
+import type { Caller } from "./key-order.ts";
 import type { Router } from "./router.ts";
 
 /** In place of where a value ends: there is none. */
 const none = -1;
-
-/** Of this node's values, for those who can ask for them one by one. */
-const valuesBytesMax = 1024 * 1024;
 
 /** The operation that is being carried out. It is used again for the next one: whoever needs it longer takes a {@link copy}. */
 class Current implements Operation {
@@ -155,19 +152,6 @@ export class Batch {
     this.#warmUp.run();
   }
 
-  /** Prepares and executes all that was named, which are reads. Then as {@link end}. */
-  read(listener: Listener, caller: Caller = unordered): boolean {
-    this.prepare();
-    let leftBytes = listener.elsewhere === undefined ? Number.POSITIVE_INFINITY : valuesBytesMax;
-    for (let i = 0; i < this.count; i++) {
-      if (listener.elsewhere !== undefined) leftBytes -= this.valueBytes(i);
-      if (leftBytes < 0) listener.elsewhere!(i);
-      else if (this.isHere(i)) this.submit(i, listener, i);
-      else this.route(i, listener, i, caller);
-    }
-    return this.end();
-  }
-
   /** Forgets the operations. False: nobody may see what was carried out, as this node was held up meanwhile and may serve no more, or the disk hasn't taken it. */
   end(): boolean {
     const isSaved = this.#router.save();
@@ -214,11 +198,6 @@ export class Batch {
     if (secondTo !== none) current.two[1].of(bytes, this.#secondFrom[i]!, secondTo);
     current.values = valueTo === none ? noValues : secondTo === none ? current.value : current.two;
     return current;
-  }
-
-  /** The same, to be kept. */
-  ownOperation(i: number): Operation {
-    return this.#whole[i] ?? (this.operation(i) as Current).copy();
   }
 
   #prepareKey(i: number, key: Key): void {
@@ -281,18 +260,14 @@ export class Batch {
   }
 
   /** Hands the operation to the router. The listener is told in this tick or a later one. */
-  route(i: number, listener: Listener, number: number, caller: Caller = unordered): void {
-    const operation = this.ownOperation(i);
+  route(i: number, listener: Listener, number: number, caller: Caller, isOptional = false): void {
+    const operation = this.#whole[i] ?? (this.operation(i) as Current).copy();
     const partition = partitionOf(this.#slot[i]!, this.#router.ring.config.partitions);
-    this.#router.execute(
-      operation,
-      partition,
-      this.#newAnswer().begin(operation, partition, listener, number),
-      caller,
-    );
+    const answer = this.#newAnswer(isOptional).begin(operation, partition, listener, number);
+    this.#router.execute(operation, partition, answer, caller);
   }
 
-  #newAnswer(): ClientAnswer {
-    return new ClientAnswer(this.#router, this.#via, this.#router.ring.config.requestDeadlineMs);
+  #newAnswer(isOptional = false): ClientAnswer {
+    return new ClientAnswer(this.#router, this.#via, this.#router.ring.config.requestDeadlineMs, isOptional);
   }
 }

@@ -23,6 +23,8 @@ export interface AnswerContext {
 export class ClientAnswer implements Answer {
   /** How long the operation may take. */
   readonly deadlineMs: number;
+  /** A read that its caller can do without: it gets one attempt, and a failure isn't counted. */
+  readonly isOptional: boolean;
   span: ClientSpan | undefined;
   /** It is executed in a batch, which flushes the journal once for all its operations. */
   isInBatch = false;
@@ -36,10 +38,11 @@ export class ClientAnswer implements Answer {
   /** When it began, on the monotonic clock; negative: it isn't timed. */
   #fromMs = -1;
 
-  constructor(context: AnswerContext, via: Via | undefined, deadlineMs: number) {
+  constructor(context: AnswerContext, via: Via | undefined, deadlineMs: number, isOptional = false) {
     this.#context = context;
     this.#via = via;
     this.deadlineMs = deadlineMs;
+    this.isOptional = isOptional;
   }
 
   /** Once its listener has been told, it may begin again for another request. */
@@ -53,11 +56,6 @@ export class ClientAnswer implements Answer {
     if (traces !== undefined) this.span = traces.begin(request, partition, via);
     this.#fromMs = counters?.takesSample() === true ? runtime.monotonicMs() : -1;
     return this;
-  }
-
-  /** See {@link Listener.elsewhere}. */
-  get isOptional(): boolean {
-    return this.#listener.elsewhere !== undefined;
   }
 
   /** Another listener is to be told. */
@@ -91,15 +89,12 @@ export class ClientAnswer implements Answer {
   }
 
   failed(error: RingcacheError): void {
-    this.#count(error);
-    this.span?.failed(error);
+    if (this.isOptional) this.span?.end("abandoned");
+    else {
+      this.#count(error);
+      this.span?.failed(error);
+    }
     this.#listener.failed(this.#number, error);
-  }
-
-  /** Of an optional read. That is no failure, so it isn't counted. */
-  giveUp(): void {
-    this.span?.end("abandoned");
-    this.#listener.elsewhere!(this.#number);
   }
 
   #count(error: RingcacheError | undefined): void {

@@ -1,4 +1,4 @@
-/** The operations that are on their way to an owner. One timer ends those that are late, whichever frame they share. */
+/** One timer for the deadlines of many operations. */
 import type { Runtime, Timer } from "../../base/runtime.ts";
 
 /** Operations end within this time after their deadline. */
@@ -55,7 +55,8 @@ export class Deadlines {
 
   #sweep(): void {
     const nowMs = this.#runtime.monotonicMs();
-    for (const late of this.#pending.filter(({ dueAtMs }) => dueAtMs <= nowMs)) late.overdue();
+    const due = this.#pending.filter(({ dueAtMs }) => dueAtMs <= nowMs);
+    for (const late of due.sort((a, b) => a.dueAtMs - b.dueAtMs)) late.overdue();
     this.#sweepAtMs = Number.POSITIVE_INFINITY;
     this.#sweepBy(this.#pending.reduce((first, { dueAtMs }) => Math.min(first, dueAtMs), this.#sweepAtMs));
   }

@@ -240,7 +240,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
         break;
       case AnswerCode.alone:
         this.recordBytes = Number.POSITIVE_INFINITY;
-        if (this.#client.isOptional) this.#giveUp();
+        if (this.#client.isOptional) this.expire();
         else this.retry();
         break;
       case AnswerCode.late:
@@ -336,19 +336,10 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
   }
 
   #fail(code: RingcacheError["code"], message: string, outcome: RingcacheError["outcome"] = "none"): void {
-    if (this.#client.isOptional) {
-      this.#giveUp();
-      return;
-    }
     this.#end();
     this.#client.failed(
       new RingcacheError(code, message, { outcome: this.#isInDoubt ? "unknown" : outcome }),
     );
-  }
-
-  #giveUp(): void {
-    this.#end();
-    this.#client.giveUp();
   }
 
   #finish(result: Result, node: string | undefined): void {

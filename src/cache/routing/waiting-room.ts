@@ -1,5 +1,6 @@
 /** Operations that can't go on just now: their partition is sealed, opening or without an owner, or their slot is locked. Bounded. */
-import type { Runtime, Timer } from "../../base/runtime.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import { Deadlines, type Pending } from "./deadlines.ts";
 
 export interface Waiter {
   readonly partition: number;
@@ -12,34 +13,28 @@ export interface Waiter {
   close(): void;
 }
 
-interface Seat {
+interface Seat extends Pending {
   readonly waiter: Waiter;
-  readonly deadlineAtMs: number;
-  readonly retryAtMs: number;
 }
 
 export const waitersMax = 65_536;
 const waitingBytesMax = 256 * 1024 * 1024;
 /** About what the objects of one operation take. */
 const operationBytes = 256;
-/** At least so long between two looks at who is due, and at most. */
-const sweepMs = 10;
-const sweepMsMax = 60_000;
 
 export class WaitingRoom {
   readonly #runtime: Runtime;
   readonly #sizeBytesMax: number;
-  readonly #seats = new Map<number, Seat[]>();
+  readonly #seats = new Map<number, Set<Seat>>();
+  readonly #deadlines: Deadlines;
   #count = 0;
   #sizeBytes = 0;
-  #timer: Timer | undefined;
-  /** When {@link #timer} looks again. */
-  #sweepAtMs = Number.POSITIVE_INFINITY;
   #closed = false;
 
   /** `sizeBytesMax`: what all that wait may keep in memory. */
   constructor(runtime: Runtime, sizeBytesMax: number = waitingBytesMax) {
     this.#runtime = runtime;
+    this.#deadlines = new Deadlines(runtime);
     this.#sizeBytesMax = Math.min(sizeBytesMax, waitingBytesMax);
   }
 
@@ -60,12 +55,20 @@ export class WaitingRoom {
     if (this.#count >= waitersMax || this.#sizeBytes + waiter.sizeBytes > this.#sizeBytesMax) return false;
     this.#count++;
     this.#sizeBytes += waiter.sizeBytes;
-    const seats = this.#seats.get(waiter.partition);
-    const { deadlineAtMs } = waiter;
-    const seat = { waiter, deadlineAtMs, retryAtMs: this.#runtime.monotonicMs() + retryInMs };
-    if (seats === undefined) this.#seats.set(waiter.partition, [seat]);
-    else seats.push(seat);
-    this.#sweepBy(dueAtMs(seat));
+    const { deadlineAtMs, partition } = waiter;
+    const seat: Seat = {
+      waiter,
+      dueAtMs: Math.min(deadlineAtMs, this.#runtime.monotonicMs() + retryInMs),
+      place: 0,
+      overdue: () => {
+        if (!this.#leave(seat)) return;
+        if (deadlineAtMs <= this.#runtime.monotonicMs()) waiter.expire();
+        else waiter.retry();
+      },
+      closing: () => this.#leave(seat) && waiter.close(),
+    };
+    this.#seats.set(partition, (this.#seats.get(partition) ?? new Set<Seat>()).add(seat));
+    this.#deadlines.add(seat);
     return true;
   }
 
@@ -82,7 +85,8 @@ export class WaitingRoom {
 
   /** Lets everybody who waits for the partition try again, in the order in which they came. */
   wake(partition: number): void {
-    for (const seat of this.#take(partition)) seat.waiter.retry();
+    for (const seat of [...(this.#seats.get(partition) ?? [])].filter((one) => this.#leave(one)))
+      seat.waiter.retry();
   }
 
   wakeAll(): void {
@@ -92,62 +96,18 @@ export class WaitingRoom {
   /** Whoever waits, or comes later, is told that the node is closed. */
   close(): void {
     this.#closed = true;
-    this.#timer?.cancel();
-    this.#timer = undefined;
-    for (const partition of [...this.#seats.keys()]) {
-      for (const seat of this.#take(partition)) seat.waiter.close();
-    }
+    this.#deadlines.close();
   }
 
-  #take(partition: number): Seat[] {
-    const seats = this.#seats.get(partition) ?? [];
-    this.#seats.delete(partition);
-    for (const seat of seats) this.#left(seat);
-    return seats;
-  }
-
-  #left(seat: Seat): void {
+  /** False: it has left already. */
+  #leave(seat: Seat): boolean {
+    const { partition, sizeBytes } = seat.waiter;
+    const seats = this.#seats.get(partition);
+    if (seats?.delete(seat) !== true) return false;
+    if (seats.size === 0) this.#seats.delete(partition);
+    this.#deadlines.remove(seat);
     this.#count--;
-    this.#sizeBytes -= seat.waiter.sizeBytes;
+    this.#sizeBytes -= sizeBytes;
+    return true;
   }
-
-  /** Soon after somebody is due, and not before. */
-  #sweepBy(dueAtMs: number): void {
-    if (dueAtMs >= this.#sweepAtMs) return;
-    this.#timer?.cancel();
-    const nowMs = this.#runtime.monotonicMs();
-    const delayMs = Math.min(Math.max(dueAtMs - nowMs, sweepMs), sweepMsMax);
-    this.#sweepAtMs = nowMs + delayMs;
-    this.#timer = this.#runtime.after(delayMs, () => this.#sweep());
-  }
-
-  #sweep(): void {
-    this.#timer = undefined;
-    this.#sweepAtMs = Number.POSITIVE_INFINITY;
-    const nowMs = this.#runtime.monotonicMs();
-    const late: Seat[] = [];
-    const due: Seat[] = [];
-    let nextAtMs = Number.POSITIVE_INFINITY;
-    for (const [partition, seats] of this.#seats) {
-      const staying = seats.filter((seat) => {
-        if (seat.deadlineAtMs <= nowMs) late.push(seat);
-        else if (seat.retryAtMs <= nowMs) due.push(seat);
-        else {
-          nextAtMs = Math.min(nextAtMs, dueAtMs(seat));
-          return true;
-        }
-        this.#left(seat);
-        return false;
-      });
-      if (staying.length > 0) this.#seats.set(partition, staying);
-      else this.#seats.delete(partition);
-    }
-    for (const seat of late) seat.waiter.expire();
-    for (const seat of due) seat.waiter.retry();
-    if (this.#count > 0 && !this.#closed) this.#sweepBy(nextAtMs);
-  }
-}
-
-function dueAtMs({ deadlineAtMs, retryAtMs }: Seat): number {
-  return Math.min(deadlineAtMs, retryAtMs);
 }

@@ -18,14 +18,8 @@ export function requireKey(key: string): string {
 
 /** Throws KEY_TOO_LONG. */
 export function keyBytes(key: string): Buffer {
-  keySizeBytes(key);
-  return Buffer.from(key);
-}
-
-/** Throws KEY_TOO_LONG. */
-export function keySizeBytes(key: string): number {
   const sizeBytes = Buffer.byteLength(key);
-  if (sizeBytes <= keySizeBytesMax) return sizeBytes;
+  if (sizeBytes <= keySizeBytesMax) return Buffer.from(key);
   throw new RingcacheError(
     "KEY_TOO_LONG",
     `a key must be at most ${keySizeBytesMax} bytes of UTF-8, not ${sizeBytes}`,

@@ -52,6 +52,10 @@ export class CallQueue {
     return this.length + this.#grouped;
   }
 
+  get isOneGroup(): boolean {
+    return this.length === 1 && this.#calls[this.#head]!.group !== undefined;
+  }
+
   /** A request in a batch could overtake one that is in the queue. */
   get hasPendingKeys(): boolean {
     return this.#pending.hasSingles;

@@ -29,6 +29,7 @@ import { Pace, type Ticks, type TickTask } from "./ticks.ts";
 const turnMs = 1;
 /** The most that Node reads at once: after so much there may be more in this very turn. */
 const readSizeBytesMax = 64 * 1024;
+const heldBytesMax = 16 * 1024;
 
 export interface ConnectionOptions {
   readonly turns: Ticks;
@@ -54,6 +55,8 @@ export class Connection extends Session implements Requester, Caller, TickTask {
   };
   /** A request that waits for earlier ones. `sent`: its arguments with the client's keys. */
   #held: (Queued & { readonly sent: readonly Buffer[] }) | undefined;
+  /** When this turn began, all earlier requests were answered and sent. */
+  #wasIdle = false;
   #processing = false;
   #paused = false;
   #ending = false;
@@ -161,6 +164,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
 
   offer(common: RequestBatch): boolean {
     const { intake, context } = this;
+    this.#wasIdle = this.#calls.length === 0 && this.out.size === 0;
     if (this.#processing || this.#ending || !this.isPlain || !this.mayBatch) return false;
     // The router keeps it behind the earlier requests on its key.
     if (this.#held !== undefined && common.plan(this, this.#held.sent) !== Taken.yes) return false;
@@ -361,7 +365,10 @@ export class Connection extends Session implements Requester, Caller, TickTask {
         this.#pace.schedule();
       } else this.#continue();
     }
-    this.flush();
+    // The first replies of a pipeline go out with the rest of their group, which saves a socket write.
+    const mayHold = this.#wasIdle && mayRest && this.#calls.isOneGroup && this.out.size < heldBytesMax;
+    this.#wasIdle = false;
+    if (!mayHold) this.flush();
     this.#backlog.look();
     if (this.unsentBytes < this.context.limits.unsentBytesMax) this.#calls.resume();
     if (this.unanswered > 0 || this.#hasUndone()) return;

@@ -4,13 +4,15 @@ import { Code } from "../../../cache/keyspace/operation.ts";
 import { kept, type Result } from "../../../cache/keyspace/result.ts";
 import type { Listener } from "../../../cache/protocol/answers.ts";
 import type { Batch } from "../../../cache/routing/batch.ts";
+import { unordered } from "../../../cache/routing/key-order.ts";
 import { Span } from "../../../storage/span.ts";
 import { isAtOnce } from "../../execution/by-partition.ts";
 import type { Call, Handler } from "../../execution/call.ts";
 import { writeValue } from "../../execution/write-result.ts";
 
-/** Of the values that are read so. */
+/** Of all values, and of those that this node owns. */
 const valuesBytesMax = 8 * 1024 * 1024;
+const localBytesMax = 1024 * 1024;
 
 /** `piecemeal` carries out what is too much for that, or has to wait. */
 export function mgetOr(piecemeal: Handler): Handler {
@@ -44,7 +46,15 @@ class Values implements Listener {
   read(batch: Batch): void {
     const { args } = this.#call;
     for (let i = 1; i < args.length; i++) batch.add(Code.get, args[i]!, 0, args[i]!.length);
-    if (!batch.read(this)) this.#isVoid = true;
+    batch.prepare();
+    let localBytes = 0;
+    for (let i = 0; i < batch.count; i++) {
+      localBytes += batch.valueBytes(i);
+      if (localBytes > localBytesMax) this.failed();
+      else if (batch.isHere(i)) batch.submit(i, this, i);
+      else batch.route(i, this, i, unordered, true);
+    }
+    if (!batch.end()) this.#isVoid = true;
     this.#end();
   }
 
@@ -59,10 +69,6 @@ class Values implements Listener {
   }
 
   failed(): void {
-    this.elsewhere();
-  }
-
-  elsewhere(): void {
     this.#isVoid = true;
     this.#end();
   }
