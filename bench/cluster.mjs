@@ -152,6 +152,8 @@ async function servers(plan, nodes, cases) {
       if (filled !== fill)
         await benchmark(server, { command: fill, pipeline: 16, keys, requests: Math.max(keys, 500_000) });
       const run = (/** @type {number} */ seconds) => load(server, { command, pipeline, keys, seconds });
+      // A run's length is estimated from the one before, so the first ones are too short for V8 to finish compiling.
+      for (let i = 0; i < 2; i++) await run(plan.warmUpSeconds);
       subjects[which] = { servers: processes, processes, countMessages, run };
     }
     filled = fill;

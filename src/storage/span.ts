@@ -89,10 +89,11 @@ const slabBytes = 8 * 1024;
 let slab = Buffer.alloc(0);
 let slabUsedBytes = 0;
 
-/** Makes the span name a few new bytes. Unlike `Buffer.allocUnsafe`, it creates no view. */
+/** Makes the span name new bytes. Unlike `Buffer.allocUnsafe`, it creates no view for a few. */
 export function allocate<S extends Span>(span: S, sizeBytes: number): S {
+  if (sizeBytes > slabBytes / 2) return span.of(Buffer.allocUnsafeSlow(sizeBytes));
   if (slabUsedBytes + sizeBytes > slab.length) {
-    slab = Buffer.allocUnsafeSlow(Math.max(slabBytes, sizeBytes));
+    slab = Buffer.allocUnsafeSlow(slabBytes);
     slabUsedBytes = 0;
   }
   slabUsedBytes += sizeBytes;

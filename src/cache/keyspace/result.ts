@@ -1,7 +1,7 @@
 /** What an operation results in, in memory and as bytes between nodes. All integers are big-endian. */
 import { RingcacheError } from "../../base/errors.ts";
 import { int32At, putUint32, uint32At } from "../../storage/big-endian.ts";
-import { copyBytes, equalBytes, Span, spanOf } from "../../storage/span.ts";
+import { allocate, copyBytes, equalBytes, Span, spanOf } from "../../storage/span.ts";
 
 /** A word such as `OK`. */
 export interface Word {
@@ -59,12 +59,12 @@ export function isOverScriptLimit(result: Result): result is Failure {
 
 /** The same result, which no later change touches. */
 export function kept(result: Result): Result {
-  if (result instanceof Span) {
-    const own = spanOf(result.isOwn ? result.buffer : Buffer.from(result.buffer));
-    own.isOwn = result.isOwn;
-    return own;
-  }
-  return Array.isArray(result) ? result.map(kept) : result;
+  if (!(result instanceof Span)) return Array.isArray(result) ? result.map(kept) : result;
+  const { bytes, from, to, length, isOwn } = result;
+  const own = isOwn ? spanOf(result.buffer) : allocate(new Span(), length);
+  if (!isOwn) copyBytes(bytes, from, to, own.bytes, own.from);
+  own.isOwn = isOwn;
+  return own;
 }
 
 const okBytes = spanOf(Buffer.from(ok.word));

@@ -10,12 +10,13 @@
  */
 import type { IncomingRequest } from "../../peers/messages.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
+import { uint32At, uint48At } from "../../storage/big-endian.ts";
 import { Span } from "../../storage/span.ts";
 import { batchOperationsMax } from "../keyspace/limits.ts";
 import { Code, type Operation } from "../keyspace/operation.ts";
 import { putResult, type Result, resultSizeBytes } from "../keyspace/result.ts";
 import { OperationReader } from "../protocol/frame-wire.ts";
-import { AnswerCode, encodeRefusal, type SentRequest } from "../protocol/wire.ts";
+import { AnswerCode, encodeRefusal } from "../protocol/wire.ts";
 import { resultsBytesMax } from "./responders.ts";
 import type { Router } from "./router.ts";
 import { type Responder, serveRequests } from "./served-request.ts";
@@ -49,21 +50,17 @@ const writeReplies: ReplyFormat = {
 
 export function serveLegacyBatches(router: Router): void {
   const { peers, config } = router.ring;
+  const sent = (request: Operation, epoch: number, sequence: number, oldest: number, leftMs: number) => {
+    const partition = router.partitionOf(request);
+    return { request, partition, epoch, sequence, oldest, leftMs, trace: undefined };
+  };
   peers.handle(PeerKind.reads, (message) => {
     const reads = operationsOf(message.payload, 2, (reader) => reader.body(Code.get, 0, 0, 1, 0));
-    const sending = {
-      epoch: 0,
-      sequence: 0,
-      oldest: 0,
-      leftMs: Math.min(stragglerMs, config.requestDeadlineMs),
-      trace: undefined,
-    };
-    serve(
-      router,
-      message,
-      readReplies,
-      reads.map((request) => ({ ...sending, request, partition: router.partitionOf(request) })),
-    ).send();
+    const leftMs = Math.min(stragglerMs, config.requestDeadlineMs);
+    const requests = reads.map((read) => sent(read, 0, 0, 0, leftMs));
+    const responder = new BatchResponder(router, message, readReplies, requests.length);
+    serveRequests(router, requests, responder);
+    responder.send();
   });
   peers.handle(PeerKind.writes, (message) => {
     const { payload } = message;
@@ -71,20 +68,10 @@ export function serveLegacyBatches(router: Router): void {
       const at = reader.skip(4);
       return reader.body(payload[at]!, payload[at + 1]!, payload[at + 2]!, 1, payload[at + 3]!);
     });
-    const sending = {
-      epoch: payload.readUIntBE(0, 6),
-      oldest: payload.readUIntBE(12, 6),
-      leftMs: payload.readUInt32BE(18),
-      trace: undefined,
-    };
-    const first = payload.readUIntBE(6, 6);
-    const requests = writes.map((request, i) => ({
-      ...sending,
-      request,
-      partition: router.partitionOf(request),
-      sequence: first + i,
-    }));
-    const responder = serve(router, message, writeReplies, requests);
+    const [epoch, first, oldest] = [uint48At(payload, 0), uint48At(payload, 6), uint48At(payload, 12)];
+    const requests = writes.map((write, i) => sent(write, epoch, first + i, oldest, uint32At(payload, 18)));
+    const responder = new BatchResponder(router, message, writeReplies, requests.length);
+    serveRequests(router, requests, responder);
     if (!responder.isSent) router.runtime.after(stragglerMs, () => responder.send());
   });
 }
@@ -100,17 +87,6 @@ function operationsOf(
     if (operations.length === batchOperationsMax) throw new RangeError("too many operations in a message");
   }
   return operations;
-}
-
-function serve(
-  router: Router,
-  message: IncomingRequest,
-  format: ReplyFormat,
-  requests: readonly SentRequest[],
-): BatchResponder {
-  const responder = new BatchResponder(router, message, format, requests.length);
-  serveRequests(router, requests, responder);
-  return responder;
 }
 
 /** Sends one reply. Whatever hasn't finished by then is reported as `unsettled`. */

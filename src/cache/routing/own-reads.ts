@@ -11,7 +11,6 @@ import { Code, type Operation } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import type { Listener } from "../protocol/answers.ts";
 import { ClientAnswer } from "./client-answer.ts";
-import { libraryCaller } from "./key-order.ts";
 import type { Router } from "./router.ts";
 
 /** In place of a value: the key isn't here, or its read has to wait. */
@@ -45,7 +44,7 @@ export class OwnReads implements Listener {
     const { ring, partitions, runtime } = router;
     const partition = partitionOf(slotOf(key.bytes, 0, key.to), ring.config.partitions);
     const owned = ring.serves(partition) ? partitions.find(partition) : undefined;
-    if (router.hasEarlier(partition, key, libraryCaller) && !mutants.replicaReadOvertakes) return elsewhere;
+    if (router.hasEarlier(partition, key) && !mutants.replicaReadOvertakes) return elsewhere;
     const lease = owned === undefined ? router.replicas?.find(this.#get, partition) : undefined;
     if (lease === undefined && owned?.isClean(key) !== true) return elsewhere;
     this.#decode = decode;

@@ -21,6 +21,11 @@ import type { Waiter } from "./waiting-room.ts";
 
 /** Until the next attempt after one that failed without a newer table to explain it. */
 const retryMs = 20;
+const refusals: Readonly<Partial<Record<number, RefusalCode>>> = {
+  [AnswerCode.full]: "MEMORY_FULL",
+  [AnswerCode.diskFull]: "DISK_FULL",
+  [AnswerCode.tooLarge]: "OPERATION_TOO_LARGE",
+};
 
 /**
  * - `behind`: it waits for earlier operations on its key.
@@ -250,15 +255,6 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
         this.#mayBeExecuted();
         this.#wait(retryMs);
         break;
-      case AnswerCode.full:
-        this.#refuse("MEMORY_FULL");
-        break;
-      case AnswerCode.diskFull:
-        this.#refuse("DISK_FULL");
-        break;
-      case AnswerCode.tooLarge:
-        this.#refuse("OPERATION_TOO_LARGE");
-        break;
       case AnswerCode.failed:
         this.#fail(
           "INTERNAL",
@@ -270,7 +266,8 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
         this.#fail("OVERLOADED", `node "${this.#sentTo}" has too many operations waiting`);
         break;
       default:
-        this.#wait(retryMs);
+        if (refusals[code] === undefined) this.#wait(retryMs);
+        else this.#refuse(refusals[code]);
     }
   }
 

@@ -131,16 +131,11 @@ export class Router implements RoutingContext {
     this.execute(request, partition, client, unordered);
   }
 
-  /** Whether a new operation of that caller could overtake an earlier one. Without a key: on any key of the partition. */
-  hasEarlier(partition: number, key?: Key, caller: Caller = unordered): boolean {
+  /** Whether a new operation could overtake an earlier one. `key`: the key, or its `hashOf`; undefined: any of the partition. */
+  hasEarlier(partition: number, key?: Key | number, caller: Caller = libraryCaller): boolean {
     const order = this.#orders[partition];
-    return order !== undefined && order.size > 0 && order.hasEarlier(key && hashOf(key, caller));
-  }
-
-  /** As {@link hasEarlier}, by the key's `hashOf`. */
-  hasEarlierHash(partition: number, hash: number): boolean {
-    const order = this.#orders[partition];
-    return order !== undefined && order.size > 0 && order.hasEarlier(hash);
+    if (order === undefined || order.size === 0) return false;
+    return order.hasEarlier(typeof key === "object" ? hashOf(key, caller) : key);
   }
 
   laneFor(partition: number): Lane | undefined {
