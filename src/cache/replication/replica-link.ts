@@ -18,6 +18,11 @@ const spareMax = 16;
 export const unconfirmedBytesMax = 48 * 1024 * 1024;
 /** Handed to the peer link and not answered; the rest waits here, so that a slow backup isn't asked twice for the same. */
 const windowBytes = 4 * 1024 * 1024;
+/**
+ * With so much unconfirmed, further writes wait for a confirmation or until they fill a batch. Under load that saves
+ * messages, which cost most. Under light load a write doesn't wait for the one before it.
+ */
+const eagerBytes = 512;
 /** Far longer than a window takes: what has broken is known sooner. */
 const sendTimeoutMs = 10_000;
 const resendMsMin = 5;
@@ -144,9 +149,7 @@ export class ReplicaLink {
 
   readonly #flushNow = (): void => {
     this.#flushing = false;
-    // What comes while a message is under way waits for its answer, or until it fills one: the messages are what costs most,
-    // as each wakes the other process, and its answer this one.
-    if (this.#inFlightBytes === 0) this.flush();
+    if (this.#inFlightBytes < eagerBytes) this.flush();
   };
 
   /** Hands over to the peer link what was collected; what is sent there afterwards arrives afterwards. */

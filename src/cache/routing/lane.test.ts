@@ -1,4 +1,6 @@
 /** Requests between real nodes: they share frames, and keep their order on each key. */
+import { once } from "node:events";
+import { connect } from "node:net";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { ask } from "../../../tests/support/ask.ts";
 import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
@@ -125,6 +127,36 @@ test.each([0, 1])(
   },
 );
 
+test("a pipeline that takes many ticks still takes a few round trips, in order", async () => {
+  const own = await MemoryCluster.start();
+  onTestFinished(() => own.close());
+  const client = own.client();
+  await client.ping();
+  const { spy, original } = spyOnCalls(own);
+  const held: (() => void)[] = [];
+  spy.mockImplementation((peer, kind, payload, ...rest) => {
+    const copy = Buffer.from(payload);
+    if (kind !== PeerKind.operations && kind !== PeerKind.command) original(peer, kind, copy, ...rest);
+    else held.push(() => original(peer, kind, copy, ...rest));
+  });
+  // A connection's share of a tick is used up after a few commands.
+  let nowMs = systemRuntime.monotonicMs();
+  const clock = vi.spyOn(systemRuntime, "monotonicMs").mockImplementation(() => (nowMs += 0.02));
+  onTestFinished(() => clock.mockRestore());
+  const pipeline = client.pipeline();
+  for (let i = 0; i < 200; i++) pipeline.hset(`pair:${i}`, "a", 1).expire(`pair:${i}`, 60);
+  let replies: unknown[] | undefined;
+  void pipeline.exec().then((all) => (replies = all!.map(([error, reply]) => error ?? reply)));
+  let roundTrips = 0;
+  while (replies === undefined) {
+    for (let tick = 0; tick < 100; tick++) await new Promise(setImmediate);
+    if (held.length > 0) roundTrips++;
+    for (const send of held.splice(0)) send();
+  }
+  expect(replies).toEqual(Array(400).fill(1));
+  expect(roundTrips).toBeLessThanOrEqual(8);
+});
+
 test("a request that waits at the owner holds up no other in its frame", async () => {
   const [first, second] = [cluster.cache(0), cluster.cache(1)];
   const { ring } = first.node;
@@ -239,4 +271,33 @@ test("a read that is retried alone after a later write has its first result, in 
   });
   expect(await Promise.all([execute(ofKey(Code.get, key)), add(key)])).toEqual(["1", 2]);
   expect(codes).toEqual([runCode, runCode]);
+});
+
+test("the replies to a short pipeline leave in one write, although the first is ready earlier", async () => {
+  const { ring } = cluster.nodes[0]!;
+  const keyOn = (id: string) => keysOf("one-write").find((key) => ring.nodeFor(key) === id)!;
+  const socket = connect(cluster.servers[0]!.port, "127.0.0.1");
+  onTestFinished(() => void socket.destroy());
+  const get = (key: Buffer) => `*2\r\n$3\r\nGET\r\n$${key.length}\r\n${key}\r\n`;
+  socket.write(get(keyOn("node-1")) + get(keyOn("node-2")));
+  expect(String((await once(socket, "data"))[0])).toBe("$-1\r\n$-1\r\n");
+});
+
+test("a lone write doesn't wait for the answer to the one before it", async () => {
+  const keys = keysOf("lone").filter((key) => cluster.nodes[0]!.ring.nodeFor(key) === "node-2");
+  const { spy, original, sent } = spyOnCalls();
+  const held: (() => void)[] = [];
+  spy.mockImplementation((peer, kind, payload, ...rest) => {
+    const copy = Buffer.from(payload);
+    if (kind === PeerKind.operations) held.push(() => original(peer, kind, copy, ...rest));
+    else original(peer, kind, payload, ...rest);
+  });
+  const writes = [];
+  for (const key of keys.slice(0, 2)) {
+    writes.push(add(key));
+    await new Promise(setImmediate);
+    expect(sent()).toHaveLength(writes.length);
+  }
+  for (const send of held) send();
+  expect(await Promise.all(writes)).toEqual([1, 1]);
 });

@@ -162,7 +162,8 @@ export class Lane {
       timeoutMs = Math.max(timeoutMs, record.leftMs + callGraceMs);
     }
     putFrameHeader(scratch, ring.table.epoch, unanswered.oldest);
-    this.#isBusy = true;
+    // A lone write is a sign of light load, and its answer takes two round trips.
+    this.#isBusy = records.length > 1 || !records[0]!.isWrite;
     ring.peers.call(
       this.owner,
       PeerKind.operations,

@@ -169,6 +169,13 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     // The router keeps it behind the earlier requests on its key.
     if (this.#held !== undefined && common.plan(this, this.#held.sent) !== Taken.yes) return false;
     this.#held = undefined;
+    // Outside a batch, each of these would wait a round trip for the one before it on its key.
+    for (let args = intake.back; args !== undefined; args = intake.back) {
+      const taken = common.plan(this, args);
+      if (taken !== Taken.yes) return taken === Taken.full;
+      intake.taken();
+      context.statistics.commands++;
+    }
     const needsCheck = !isUnrestricted(this);
     for (let parser = intake.peek(); parser !== undefined; parser = intake.peek()) {
       if (needsCheck && !isAdmitted(this, parser)) return false;
@@ -192,14 +199,14 @@ export class Connection extends Session implements Requester, Caller, TickTask {
   }
 
   get isDirect(): boolean {
-    const isFree = this.#calls.length === 0 && !this.intake.hasBack;
+    const isFree = this.#calls.length === 0 && !this.intake.hasReturned;
     return isFree && this.unsentBytes < this.context.limits.unsentBytesMax;
   }
 
   get mayBatch(): boolean {
     if (this.#calls.length === 0) return this.isDirect;
     const hasRoom = this.#hasRoom() && this.unsentBytes < this.context.limits.unsentBytesMax;
-    return hasRoom && !this.intake.hasBack && !this.#calls.hasPendingKeys;
+    return hasRoom && !this.intake.hasReturned && !this.#calls.hasPendingKeys;
   }
 
   /** Goes on with what was received, as far as the bounds allow. */

@@ -24,9 +24,10 @@ export class Intake {
   readonly #parser: RequestParser;
   /** What the parser has found, and isn't dealt with yet. */
   #found: Parsed = Parsed.nothing;
-  /** Requests that were given back, from `#backAt` on. */
+  /** Requests that a batch has given back, the next one last. */
   #back: (readonly Buffer[])[] = [];
-  #backAt = 0;
+  /** Those of the batch that is running, in their order. */
+  #returned: (readonly Buffer[])[] = [];
   /** Of a request with very many, those arguments that are made. */
   #made: Buffer[] = [];
 
@@ -55,7 +56,8 @@ export class Intake {
 
   /** Drops what has come and what will. */
   giveUp(): void {
-    this.forget();
+    this.#back = [];
+    this.#returned = [];
     this.#found = Parsed.nothing;
     this.#made = [];
     this.#parser.giveUp();
@@ -73,7 +75,7 @@ export class Intake {
 
   /** Requests were found that aren't dealt with. */
   get hasUndone(): boolean {
-    return this.hasBack || this.#found !== Parsed.nothing;
+    return this.#back.length > 0 || this.#found !== Parsed.nothing;
   }
 
   /** Nothing of what was received is left. */
@@ -87,9 +89,14 @@ export class Intake {
     this.#parser.rest();
   }
 
-  /** Requests were given back that aren't dealt with. */
-  get hasBack(): boolean {
-    return this.#backAt < this.#back.length;
+  /** The running batch has given a request back, so it must give back all later ones too. */
+  get hasReturned(): boolean {
+    return this.#returned.length > 0;
+  }
+
+  /** The next request, if a batch has given it back. It comes before what {@link peek} finds, and is to be {@link taken} or left. */
+  get back(): readonly Buffer[] | undefined {
+    return this.#back.at(-1);
   }
 
   #receive(chunk: Buffer): void {
@@ -105,9 +112,8 @@ export class Intake {
 
   /** Finds the next request: its arguments are in {@link args} then. No call takes long: see {@link Parsed}. */
   next(): Parsed {
-    if (this.hasBack) {
-      this.args = this.#back[this.#backAt++]!;
-      if (!this.hasBack) this.forget();
+    if (this.#back.length > 0) {
+      this.args = this.#back.pop()!;
       this.requestBytes = this.args.length * argumentBytes;
       for (const { length } of this.args) this.requestBytes += length;
       return Parsed.request;
@@ -143,16 +149,16 @@ export class Intake {
   }
 
   taken(): void {
-    this.#found = Parsed.nothing;
+    if (this.#back.length > 0) this.#back.pop();
+    else this.#found = Parsed.nothing;
   }
 
   giveBack(args: readonly Buffer[]): void {
-    this.#back.push(args);
+    this.#returned.push(args);
   }
 
-  /** Nothing that was given back is to be dealt with. */
-  forget(): void {
-    this.#back = [];
-    this.#backAt = 0;
+  /** What it has given back comes first. */
+  batchEnded(): void {
+    while (this.#returned.length > 0) this.#back.push(this.#returned.pop()!);
   }
 }

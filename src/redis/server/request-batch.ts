@@ -283,6 +283,7 @@ export class RequestBatch {
       this.#inputs[i] = noBytes;
       // Its replies are not sent yet.
       if (!isValid) connection.destroy();
+      connection.intake.batchEnded();
       connection.closeGroup();
     }
     this.#count = 0;
@@ -310,7 +311,7 @@ export class RequestBatch {
   #isTurnOf(connection: Requester): boolean {
     const { group, intake } = connection;
     if (group === undefined) return connection.mayBatch;
-    return !intake.hasBack && group.waitingBytes < valuesBytesMax;
+    return !intake.hasReturned && group.waitingBytes < valuesBytesMax;
   }
 
   /** False: nothing was done, and it has to go the usual way. */
@@ -403,7 +404,7 @@ export class RequestBatch {
     return request instanceof FastCommand ? request.reply : request;
   }
 
-  /** It, and all that follow it, have to go the usual way. */
+  /** It and all that follow it take the usual way, or join the next batch. */
   #giveBack(i: number, { intake, context }: Requester): void {
     context.statistics.commands--;
     intake.giveBack(this.#argsOf(i));
