@@ -42,7 +42,9 @@ export async function readMany<V>(
   call: CallOptions | undefined,
 ): Promise<Results<V>> {
   const found = new Results<V>();
-  await inParts(keys, call, (part) => readPart(scope, part, found, call));
+  // `inParts` watches the signal. A listener for each key would exceed Node's warning threshold.
+  const limit = call?.timeout === undefined ? undefined : { timeout: call.timeout };
+  await inParts(keys, call, (part) => readPart(scope, part, found, limit));
   return found;
 }
 

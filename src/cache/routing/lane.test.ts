@@ -1,5 +1,5 @@
 /** Requests between real nodes: they share frames, and keep their order on each key. */
-import { once } from "node:events";
+import { getEventListeners, once } from "node:events";
 import { connect } from "node:net";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { ask } from "../../../tests/support/ask.ts";
@@ -300,4 +300,11 @@ test("a lone write doesn't wait for the answer to the one before it", async () =
   }
   for (const send of held) send();
   expect(await Promise.all(writes)).toEqual([1, 1]);
+});
+
+test("getMany adds one listener to its signal, however many keys are remote", async () => {
+  const { signal } = new AbortController();
+  const reading = cluster.cache().getMany(keysOf("signal").map(String), { signal });
+  const listeners = getEventListeners(signal, "abort").length;
+  expect([listeners, (await reading).errors.size]).toEqual([1, 0]);
 });
