@@ -12,7 +12,8 @@ export { type ErrorCode, errorTable, type Outcome, RingcacheError } from "./base
 export { CacheNode } from "./cache/node.ts";
 export type { StatsReport, StatusReport } from "./cache/reports/report.ts";
 export type { EvictionPolicy } from "./config/config.ts";
-export { Cache } from "./library/cache.ts";
+export { Cache, type Inferred } from "./library/cache.ts";
+export type { RateLimit, RateLimitOptions } from "./library/counters.ts";
 export {
   type CacheDataOptions,
   type CreateCacheOptions,
@@ -32,8 +33,9 @@ export type { Entry, Stored } from "./library/entries.ts";
 export type { FactoryContext } from "./library/factory-call.ts";
 export type { InvalidateOptions } from "./library/invalidating.ts";
 export type { IterationOptions } from "./library/iteration.ts";
+export type { BindOptions } from "./library/lifecycle/process-binding.ts";
 export type { Factory } from "./library/loading.ts";
-export type { ManyContext, ManyFactory } from "./library/loading-many.ts";
+export type { ManyContext, ManyFactory, Pairs } from "./library/loading-many.ts";
 export type { Lease, LockOptions } from "./library/locks.ts";
 export type { Results } from "./library/many.ts";
 export type { NamespaceOptions } from "./library/namespaces.ts";

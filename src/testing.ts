@@ -17,10 +17,10 @@ import { requireOptions } from "./config/options.ts";
 import { MemoryCoordination, MemoryStore } from "./coordination/memory.ts";
 import { Cache } from "./library/cache.ts";
 import { Codec } from "./library/encoding/codec.ts";
-import { type NamespaceOptions, namespaceOptionNames } from "./library/namespaces.ts";
+import { Host } from "./library/host.ts";
+import { type NamespaceOptions, namespaceOptionNames, policyOf } from "./library/namespaces.ts";
 import { type Duration, requireDuration } from "./library/options/durations.ts";
 import { checkDefaults } from "./library/options/load-options.ts";
-import { Host } from "./library/scope.ts";
 import { MemoryTransport } from "./peers/memory-transport.ts";
 import { silentLog } from "./telemetry/log.ts";
 
@@ -51,7 +51,7 @@ export class TestCache<V = unknown> extends Cache<V> {
 
   constructor(node: CacheNode, clock: TestClock, options: TestCacheOptions<V>) {
     const host = new Host({ node, runtime: clock, release: async () => {} });
-    super(host, { codec: new Codec(options), defaults: options.defaults });
+    super(host, { codec: new Codec(options), defaults: options.defaults, policy: policyOf(options) });
     this.#clock = clock;
   }
 

@@ -11,6 +11,7 @@ import { RingcacheError } from "../base/errors.ts";
 import { requireOptions } from "../config/options.ts";
 import type { Cache } from "../library/cache.ts";
 import { type Serializer, structuredSerializer } from "../library/encoding/serializers.ts";
+import { exactly } from "../library/options/entry-options.ts";
 
 export interface KeyvStoreEntry {
   readonly key: string;
@@ -27,14 +28,29 @@ export interface KeyvRingcacheOptions {
 /** Longer TTLs, such as `Infinity`, mean no expiry. */
 const ttlMsMax = 100 * 365 * 86_400_000;
 
+/** The near cache freezes plain objects and shares them between callers, but decodes a class instance for each read. */
+class Unshared {
+  readonly value: unknown;
+
+  constructor(value: unknown) {
+    this.value = value;
+  }
+}
+
+type Stored = string | Unshared;
+
+function unwrap(stored: Stored | undefined): string | undefined {
+  return stored instanceof Unshared ? (stored.value as string) : stored;
+}
+
 /** Keyv passes text, or objects if its serialization is off. The structured form is never valid UTF-8. */
-const serializer: Serializer<string> = {
+const serializer: Serializer<Stored> = {
   encode: (value) =>
     typeof value === "string" || Buffer.isBuffer(value)
       ? Buffer.from(value)
       : structuredSerializer.encode(value),
   decode: (bytes) =>
-    isUtf8(bytes) ? bytes.toString("utf8") : (structuredSerializer.decode(bytes) as string),
+    isUtf8(bytes) ? bytes.toString("utf8") : new Unshared(structuredSerializer.decode(bytes)),
 };
 
 /**
@@ -48,7 +64,7 @@ const serializer: Serializer<string> = {
 export class KeyvRingcache {
   /** Keyv 5 iterates only over stores of the dialects that it knows. */
   readonly opts = { dialect: "redis", url: "" } as const;
-  readonly #cache: Cache<string>;
+  readonly #cache: Cache<Stored>;
   readonly #separator: string;
   /** The prefixes of Keyv instances that were given this store before the current one. */
   readonly #earlierPrefixes: string[] = [];
@@ -58,7 +74,7 @@ export class KeyvRingcache {
   /** The application closes the cache: several may share it. */
   constructor(cache: Cache<never> | Cache, options: KeyvRingcacheOptions = {}) {
     requireOptions(options, ["namespaceSeparator"], "KeyvRingcache", '{ namespaceSeparator: ":" }');
-    this.#cache = (cache as Cache).namespace<string>("keyv", { serializer });
+    this.#cache = (cache as Cache).namespace<Stored>("keyv", { serializer, failFast: true });
     this.#separator = options.namespaceSeparator ?? "::";
     if (this.#separator !== "::" && this.#separator !== ":") {
       throw new RingcacheError("OPTION_INVALID", 'namespaceSeparator must be "::" or ":"');
@@ -93,15 +109,14 @@ export class KeyvRingcache {
   }
 
   async get(key: string): Promise<string | undefined> {
-    return await this.#cache.get(this.#storedKey(key));
+    return unwrap(await this.#cache.get(this.#storedKey(key)));
   }
 
   /** `ttl` is in milliseconds; a negative one has already expired. */
   async set(key: string, value: string, ttl?: number): Promise<boolean> {
     const stored = this.#storedKey(key);
-    if (!ttl) await this.#cache.set(stored, value);
-    else if (ttl < 0) await this.#cache.delete(stored);
-    else await this.#cache.set(stored, value, { ttl: ttl > ttlMsMax ? 0 : ttl / 1_000 });
+    if (ttl && ttl < 0) await this.#cache.delete(stored);
+    else await this.#cache.set(stored, value, exactly(!ttl || ttl > ttlMsMax ? 0 : ttl / 1_000));
     return true;
   }
 
@@ -109,7 +124,7 @@ export class KeyvRingcache {
     const stored = keys.map((key) => this.#storedKey(key));
     const found = await this.#cache.getMany(stored);
     throwFirst(found.errors);
-    return stored.map((key) => found.get(key));
+    return stored.map((key) => unwrap(found.get(key)));
   }
 
   async setMany(entries: KeyvStoreEntry[]): Promise<boolean[]> {
@@ -144,14 +159,18 @@ export class KeyvRingcache {
   }
 
   async *iterator(namespace?: string): AsyncGenerator<[string, string], void> {
-    if (!namespace) return yield* this.#cache.entries();
+    if (!namespace) return yield* this.#entries("");
     const prefix = this.#addedPrefix(namespace);
-    for await (const [key, value] of this.#cache.entries({ prefix })) yield [key.slice(prefix.length), value];
-    if (!this.#isKeyv6) yield* this.#cache.entries({ prefix: `${namespace}:` });
+    for await (const [key, value] of this.#entries(prefix)) yield [key.slice(prefix.length), value];
+    if (!this.#isKeyv6) yield* this.#entries(`${namespace}:`);
   }
 
   /** Keyv may be given up while others still use the cache. */
   async disconnect(): Promise<void> {}
+
+  async *#entries(prefix: string): AsyncGenerator<[string, string], void> {
+    for await (const [key, value] of this.#cache.entries({ prefix })) yield [key, unwrap(value)!];
+  }
 
   #storedKey(given: string): string {
     // Keyv passes numbers through.

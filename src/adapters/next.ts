@@ -30,7 +30,7 @@ export interface NextCaches {
   readonly useCacheHandler: UseCacheHandler;
 }
 
-/** Both use one cache, which is opened when it is first used, and not by `next build`. */
+/** Both use one cache, which joins when the server starts, and not during `next build`. */
 export function nextCaches(options: AdapterOptions = {}): NextCaches {
   const store = new Store(new LazyCache(options));
   let build: Build | undefined;
@@ -40,5 +40,5 @@ export function nextCaches(options: AdapterOptions = {}): NextCaches {
       super(store, build);
     }
   }
-  return { CacheHandler: Handler, useCacheHandler: createUseCacheHandler(store) };
+  return { CacheHandler: Handler, useCacheHandler: createUseCacheHandler(store, () => build) };
 }

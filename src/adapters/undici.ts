@@ -10,6 +10,7 @@ import { randomUUID } from "node:crypto";
 import { Writable } from "node:stream";
 import { systemRuntime } from "../base/runtime.ts";
 import type { Cache } from "../library/cache.ts";
+import { type EntryOptions, exactly } from "../library/options/entry-options.ts";
 import { PendingWrites, withTimeout } from "./shared/pending-writes.ts";
 import { Warnings } from "./shared/warnings.ts";
 
@@ -81,7 +82,7 @@ export class UndiciRingcache {
 
   /** The application closes the cache. */
   constructor(cache: Cache<never> | Cache) {
-    this.#cache = (cache as Cache).namespace<Found>("undici", { serializer: "structured" });
+    this.#cache = (cache as Cache).namespace<Found>("undici", { serializer: "structured", failFast: true });
   }
 
   /** Undefined also if the cache can't be reached: the request is made then. */
@@ -183,8 +184,8 @@ function groupsOf(found: Found | undefined): Group[] {
   return [first, ...more];
 }
 
-function until(deleteAtMs: number): { ttl: number } {
-  return { ttl: Math.min(Math.max(deleteAtMs - systemRuntime.wallMs(), 1), ttlMsMax) / 1_000 };
+function until(deleteAtMs: number): EntryOptions {
+  return exactly(Math.min(Math.max(deleteAtMs - systemRuntime.wallMs(), 1), ttlMsMax) / 1_000);
 }
 
 function urlOf({ origin, path }: RequestKey): string {

@@ -80,6 +80,7 @@ test("while the cache can't be opened, callers are told so and don't wait for it
   expect(new Set(codes)).toEqual(new Set(["NOT_READY"]));
   silent.close();
   await expect.poll(code).toBe("COORDINATION_UNAVAILABLE");
+  await driver.dispose();
 });
 
 test.each([

@@ -7,8 +7,10 @@
  * ```
  */
 import { isAnyArrayBuffer } from "node:util/types";
+import { RingcacheError } from "../base/errors.ts";
 import type { Cache } from "../library/cache.ts";
 import { jsonSerializer } from "../library/encoding/serializers.ts";
+import { exactly } from "../library/options/entry-options.ts";
 import { type AdapterOptions, LazyCache } from "./shared/lazy-cache.ts";
 
 export interface RingcacheDriverOptions extends AdapterOptions {
@@ -45,36 +47,49 @@ export default function ringcacheDriver(options: RingcacheDriverOptions = {}): R
   // A Nitro mount also names its `driver` among the options.
   const { base: mountBase, ttl, driver: _, ...rest }: RingcacheDriverOptions & { driver?: string } = options;
   const lazy = new LazyCache(rest);
-  const open = async (base?: string): Promise<Cache<Uint8Array>> =>
-    (await lazy.open()).namespace(joinKeys(["unstorage", mountBase, base]), { serializer: "bytes" });
-  const setItemRaw: RingcacheDriver["setItemRaw"] = async (key, value, given) => {
+  lazy.openOnceListening();
+  const use = async <T>(call: (cache: Cache<Uint8Array>) => Promise<T>, base?: string): Promise<T> => {
+    const name = joinKeys(["unstorage", mountBase, base]);
+    const cache = (await lazy.open()).namespace<Uint8Array>(name, { serializer: "bytes", failFast: true });
+    return await call(cache).catch(throwJoinFailure);
+  };
+  const setItemRaw: RingcacheDriver["setItemRaw"] = (key, value, given) => {
     const seconds = given?.ttl ?? ttl;
-    await (await open()).set(key, bytesOf(value), seconds || seconds === 0 ? { ttl: seconds } : undefined);
+    // The defaults of the application's cache are meant for its own values, unlike those in the driver's options.
+    const usesDefaults = !seconds && seconds !== 0 && rest.cache === undefined;
+    return use((cache) => cache.set(key, bytesOf(value), usesDefaults ? undefined : exactly(seconds || 0)));
   };
   return {
     name: "ringcache",
     options,
-    hasItem: async (key) => await (await open()).has(key),
-    getItem: async (key) => textOf(await (await open()).get(key)),
+    hasItem: (key) => use((cache) => cache.has(key)),
+    getItem: async (key) => textOf(await use((cache) => cache.get(key))),
     getItems: async (asked) => {
-      const found = await (await open()).getMany(asked.map(({ key }) => key));
-      for (const error of found.errors.values()) throw error;
+      const found = await use((cache) => cache.getMany(asked.map(({ key }) => key)));
+      for (const error of found.errors.values()) throwJoinFailure(error);
       return asked.map(({ key }) => ({ key, value: textOf(found.get(key)) }));
     },
-    getItemRaw: async (key) => (await (await open()).get(key)) ?? null,
+    getItemRaw: async (key) => (await use((cache) => cache.get(key))) ?? null,
     setItem: setItemRaw,
     setItemRaw,
     removeItem: async (key) => {
-      await (await open()).delete(key);
+      await use((cache) => cache.delete(key));
     },
-    getKeys: async (base = "") => {
-      const keys: string[] = [];
-      for await (const key of (await open()).keys({ prefix: base })) keys.push(key);
-      return keys;
-    },
-    clear: async (base) => await (await open(base)).clear(),
+    getKeys: (base = "") =>
+      use(async (cache) => {
+        const keys: string[] = [];
+        for await (const key of cache.keys({ prefix: base })) keys.push(key);
+        return keys;
+      }),
+    clear: (base) => use((cache) => cache.clear(), base),
     dispose: () => lazy.close(),
   };
+}
+
+/** The driver's callers get the reason why the cache can't join, such as COORDINATION_UNAVAILABLE. */
+function throwJoinFailure(error: unknown): never {
+  const isUnsent = error instanceof RingcacheError && error.code === "NOT_READY" && error.outcome === "none";
+  throw isUnsent ? (error.cause ?? error) : error;
 }
 
 /** unstorage treats slashes as colons. */

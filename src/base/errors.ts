@@ -97,7 +97,7 @@ export const errorTable = {
   NOT_READY: {
     status: 503,
     meaning:
-      "This node is starting, leaving, or waiting for its partitions or for missing replicas, or both its NATS lease and its peer leases have expired.",
+      "This node is starting or joining in the background, leaving, or waiting for its partitions or for missing replicas, or both its NATS lease and its peer leases have expired.",
   },
   UPGRADE_INCOMPLETE: {
     status: 503,

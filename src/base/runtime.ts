@@ -105,6 +105,10 @@ export function wallMsOf(date: string): number {
   return Date.parse(date);
 }
 
+export function dateOf(date: string): Date {
+  return new Date(date);
+}
+
 /** All holders share one timer, so concurrent operations only pay for a counter. */
 let holders = 0;
 let holdingTimer: NodeJS.Timeout | undefined;

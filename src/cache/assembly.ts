@@ -41,6 +41,8 @@ export interface CacheNodeOptions extends Omit<RingOptions, "keeper" | "closed">
   readonly data?: DataOptions | undefined;
   /** It keeps near copies of what it reads: see `cache/near/`. Absent: it doesn't. */
   readonly near?: NearConsistency | undefined;
+  /** Counters that the library has begun to use before the node started; absent: new ones. */
+  readonly namespaces?: Namespaces;
   /** What the node and its doors may hold beside entries; absent: one of its own. */
   readonly budget?: BufferBudget;
 }
@@ -164,7 +166,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
           keeper,
           stores,
           counters,
-          namespaces: new Namespaces(),
+          namespaces: options.namespaces ?? new Namespaces(),
           tables,
           budget,
           persistence,

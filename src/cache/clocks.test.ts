@@ -7,7 +7,7 @@ import { MemoryCoordination, MemoryStore } from "../coordination/memory.ts";
 import { Cache } from "../library/cache.ts";
 import { Codec } from "../library/encoding/codec.ts";
 import { jsonSerializer } from "../library/encoding/serializers.ts";
-import { Host } from "../library/scope.ts";
+import { Host } from "../library/host.ts";
 import { MemoryTransport } from "../peers/memory-transport.ts";
 import { silentLog } from "../telemetry/log.ts";
 import { fromNow } from "./keyspace/expiry.ts";

@@ -87,6 +87,12 @@ export function requireChoice<T extends string>(value: unknown, choices: readonl
   );
 }
 
+/** Throws OPTION_INVALID. */
+export function requireBoolean(value: unknown, name: string): void {
+  if (typeof value === "boolean") return;
+  throw new RingcacheError("OPTION_INVALID", `${name} must be true or false, not ${described(value)}`);
+}
+
 /** Throws OPTION_INVALID unless `value` is a function. */
 export function requireFunction(value: unknown, name: string): void {
   if (typeof value === "function") return;

@@ -10,7 +10,7 @@ import { silentLog } from "../telemetry/log.ts";
 import { Cache } from "./cache.ts";
 import { Codec } from "./encoding/codec.ts";
 import { bytesSerializer, jsonSerializer, type Serializer } from "./encoding/serializers.ts";
-import { Host } from "./scope.ts";
+import { Host } from "./host.ts";
 
 const nodes: CacheNode[] = [];
 

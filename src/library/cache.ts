@@ -5,6 +5,7 @@ import { keptAlive } from "../base/runtime.ts";
 import { Code, ofKey, operation, runOf } from "../cache/keyspace/operation.ts";
 import type { Result } from "../cache/keyspace/result.ts";
 import type { CacheNode } from "../cache/node.ts";
+import { increment, type RateLimit, type RateLimitOptions, rateLimit } from "./counters.ts";
 import { requireKey } from "./encoding/keys.ts";
 import {
   compareAndSet,
@@ -12,17 +13,19 @@ import {
   type Entry,
   entryOf,
   find,
-  increment,
   pull,
   type Stored,
   storedAs,
   update,
 } from "./entries.ts";
+import type { FactoryContext } from "./factory-call.ts";
 import { getOrSet } from "./get-or-set.ts";
+import type { Host } from "./host.ts";
 import { clear, type InvalidateOptions, invalidateTag } from "./invalidating.ts";
 import { entriesOf, type IterationOptions, keysOf } from "./iteration.ts";
+import { type BindOptions, bindToProcess } from "./lifecycle/process-binding.ts";
 import type { Factory } from "./loading.ts";
-import { getOrSetMany, type ManyFactory } from "./loading-many.ts";
+import { getOrSetMany, type ManyContext, type ManyFactory, type Pairs } from "./loading-many.ts";
 import { type Lease, type LockOptions, lock } from "./locks.ts";
 import { deleteMany, getMany, type Results, setMany } from "./many.ts";
 import { type NamespaceOptions, namespaceOf } from "./namespaces.ts";
@@ -32,8 +35,14 @@ import { type Condition, putWith, type SetOptions } from "./options/entry-option
 import { callOptionsOf, setOptionsOf } from "./options/lenient-options.ts";
 import type { LoadOptions } from "./options/load-options.ts";
 import { read } from "./reading.ts";
-import { type Host, Scope, type ScopeOptions } from "./scope.ts";
+import { Scope, type ScopeOptions } from "./scope.ts";
 import { type Change, type WatchOptions, watch } from "./watching.ts";
+
+/**
+ * A cache of type `V` returns that type, and an untyped one the type `T` of the factory's result. Methods infer `V` from
+ * `this`: a condition on the class's own parameter would stop a typed cache from being passed as a `Cache`.
+ */
+export type Inferred<V, T> = V & (unknown extends V ? T : unknown);
 
 export class Cache<V = unknown> implements AsyncDisposable {
   readonly #scope: Scope<V>;
@@ -43,9 +52,26 @@ export class Cache<V = unknown> implements AsyncDisposable {
     this.#scope = new Scope(host, options);
   }
 
-  /** The underlying node, with its ring, events and statistics. */
+  /** The underlying node, with its ring, events and statistics. Throws NOT_READY before {@link whenJoined} resolves. */
   get node(): CacheNode {
     return this.#scope.host.node;
+  }
+
+  /**
+   * Resolves once the node has joined, which only takes time with `join: "background"`. Rejects with CLOSED, and with
+   * errors that need an operator, such as COORDINATION_REFUSED.
+   */
+  async whenJoined(): Promise<void> {
+    await this.#scope.host.joining?.joined();
+  }
+
+  /**
+   * Ties the cache to its process. On SIGTERM and SIGINT it hands its entries over before the application's own
+   * listeners run, or before the process exits if there are none. Resolves when another process can be stopped
+   * safely, and reports that to PM2 and `node:cluster`. Await it before the application listens.
+   */
+  bindToProcess(options: BindOptions = {}): Promise<void> {
+    return this.#keptAlive(bindToProcess(this.#scope.host, options));
   }
 
   /**
@@ -54,6 +80,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * error's `outcome` says whether the operation may have been executed. Here and in `has` and `delete`, a number as
    * `call` is ignored, so `keys.map(cache.get, cache)` works.
    */
+  get(key: string, call?: CallOptions | number): Promise<V | undefined>;
+  get<T extends V>(key: string, call?: CallOptions | number): Promise<T | undefined>;
   get(key: string, call?: CallOptions | number): Promise<V | undefined> {
     try {
       const { counts } = this.#scope;
@@ -68,6 +96,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /** Synchronously returns a valid value from the near cache, or undefined. Throws KEY_MISSING and KEY_INVALID. */
+  peek(key: string): V | undefined;
+  peek<T extends V>(key: string): T | undefined;
   peek(key: string): V | undefined {
     const value = this.#scope.near?.peek(key);
     if (value === undefined) requireKey(key);
@@ -80,6 +110,19 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * during the load. Throws FACTORY_FAILED and FACTORY_TIMEOUT unless there is a stale value. `signal` and `timeout`
    * end only this caller's wait. If the cache is unreachable, `factory` runs without it.
    */
+  getOrSet<T extends V, Own = V>(
+    this: Cache<Own>,
+    key: string,
+    factory: (context: FactoryContext<V>) => T | PromiseLike<T>,
+    options?: LoadOptions,
+  ): Promise<Inferred<Own, T>>;
+  getOrSet<T extends V, Own = V>(
+    this: Cache<Own>,
+    key: string,
+    factory: (context: FactoryContext<V>) => T | undefined | PromiseLike<T | undefined>,
+    options?: LoadOptions,
+  ): Promise<Inferred<Own, T> | undefined>;
+  getOrSet(key: string, factory: Factory<V>, options?: LoadOptions): Promise<V | undefined>;
   getOrSet(key: string, factory: Factory<V>, options?: LoadOptions): Promise<V | undefined> {
     try {
       return getOrSet(this.#scope, key, factory, options);
@@ -92,6 +135,13 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * Like `getOrSet`, but calls `factory` with the missing keys in batches of up to 256. Failed keys are listed in
    * `errors`; the others are still returned. `timeout` applies per key, and `signal` aborts the whole call.
    */
+  getOrSetMany<T extends V, Own = V>(
+    this: Cache<Own>,
+    keys: Iterable<string>,
+    factory: (context: ManyContext<V>) => Pairs<T> | Promise<Pairs<T>>,
+    options?: LoadOptions,
+  ): Promise<Results<Inferred<Own, T>>>;
+  getOrSetMany(keys: Iterable<string>, factory: ManyFactory<V>, options?: LoadOptions): Promise<Results<V>>;
   getOrSetMany(
     keys: Iterable<string>,
     factory: ManyFactory<V>,
@@ -163,10 +213,18 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /**
    * Adds an integer to a counter and returns the sum. A missing key counts as 0. The `ttl` starts at the first
-   * increment.
+   * increment, and the default `jitter`, `idle` and `stale` don't change it.
    */
   increment(key: string, by = 1, options?: SetOptions): Promise<number> {
     return increment(this.#scope, key, by, options);
+  }
+
+  /**
+   * Counts a call against a fixed window, in one round trip. The counter is the entry `rate-limit:KEY`. Throws
+   * OPTION_INVALID.
+   */
+  rateLimit(key: string, options: RateLimitOptions): Promise<RateLimit> {
+    return rateLimit(this.#scope, key, options);
   }
 
   /** Deletes the entry and returns whether it existed. */
@@ -179,6 +237,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /** Atomically reads and deletes the entry: of concurrent callers, only one gets the value. */
+  pull(key: string, call?: CallOptions): Promise<V | undefined>;
+  pull<T extends V>(key: string, call?: CallOptions): Promise<T | undefined>;
   pull(key: string, call?: CallOptions): Promise<V | undefined> {
     return pull(this.#scope, key, call);
   }
@@ -212,6 +272,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
   /**
    * Reads several keys with one message per owner. Missing keys are omitted, and failed keys are listed in `errors`.
    */
+  getMany(keys: Iterable<string>, call?: CallOptions): Promise<Results<V>>;
+  getMany<T extends V>(keys: Iterable<string>, call?: CallOptions): Promise<Results<T>>;
   getMany(keys: Iterable<string>, call?: CallOptions): Promise<Results<V>> {
     return this.#keptAlive(getMany(this.#scope, keys, call));
   }

@@ -16,10 +16,26 @@ const slowMsMax = 250;
 const outageMsMax = 1_000;
 const sampledPartitionsMax = 64;
 const probeRetryMs = 50;
-const unavailableCodes: ReadonlySet<string> = new Set(["DEADLINE_EXCEEDED", "OVERLOADED", "LINK_LOST"]);
+const unavailableCodes: ReadonlySet<string> = new Set([
+  "DEADLINE_EXCEEDED",
+  "OVERLOADED",
+  "LINK_LOST",
+  "NOT_READY",
+]);
 
 export function isUnavailable(error: unknown): error is RingcacheError {
   return error instanceof RingcacheError && unavailableCodes.has(error.code);
+}
+
+/** A key, or the number of a partition. */
+type Target = Buffer | number;
+
+export interface GuardedNode {
+  readonly runtime: Runtime;
+  readonly requestDeadlineMs: number;
+  /** Undefined once the node has joined. Until then all circuits share its state. */
+  readonly joining: { readonly isOverdue: boolean; error(): RingcacheError } | undefined;
+  readonly node: CacheNode;
 }
 
 export class CircuitBreaker {
@@ -29,7 +45,7 @@ export class CircuitBreaker {
   readonly #clusterOutageMs: number;
   /** One partition's circuit opens after this long: just before the slow request reaches its deadline. */
   readonly #partitionOutageMs: number;
-  readonly #node: CacheNode;
+  readonly #host: GuardedNode;
   readonly #runtime: Runtime;
   /** When each unanswered probe began, by partition. */
   readonly #probes = new Map<number, number>();
@@ -39,9 +55,9 @@ export class CircuitBreaker {
   /** Nor has any member accepted a connection since then. */
   #areMembersDown = false;
 
-  constructor(node: CacheNode, runtime: Runtime) {
-    const { requestDeadlineMs } = node.ring.config;
-    this.#node = node;
+  constructor(host: GuardedNode) {
+    const { requestDeadlineMs, runtime } = host;
+    this.#host = host;
     this.#runtime = runtime;
     this.slowMs = Math.min(slowMsMax, requestDeadlineMs / 4);
     this.#partitionOutageMs = requestDeadlineMs - 2 * this.slowMs;
@@ -50,25 +66,33 @@ export class CircuitBreaker {
 
   /** Whether some partition may be unavailable. */
   get isProbing(): boolean {
-    return this.#probes.size > 0;
+    return this.#probes.size > 0 || this.#host.joining !== undefined;
   }
 
-  isOpen(key: Buffer): boolean {
+  isOpen(key: Target): boolean {
     if (!this.isProbing) return false;
+    if (this.#host.joining !== undefined) return this.#host.joining.isOverdue;
     const nowMs = this.#runtime.monotonicMs();
     const silenceMsMax = this.#areMembersDown ? this.#clusterOutageMs : this.#partitionOutageMs;
     if (this.#isSilent && nowMs - this.#sampledAtMs >= silenceMsMax) return true;
-    const sinceMs = this.#probes.get(this.#node.ring.partitionFor(key));
+    const sinceMs = this.#probes.get(this.#partitionOf(key));
     return sinceMs !== undefined && nowMs - sinceMs >= this.#partitionOutageMs;
   }
 
+  /** Calls `send` unless the circuit is open, and {@link guard}s its request. */
+  call<T>(key: Target, outcome: Outcome, send: () => Promise<T>, blockingMs = 0): Promise<T> {
+    return this.isOpen(key)
+      ? Promise.reject(this.#openError("none"))
+      : this.guard(key, send(), outcome, blockingMs);
+  }
+
   /** As `request`, but rejects once the key's circuit is open, with that `outcome`. `blockingMs`: how long a healthy owner may hold the request. */
-  guard<T>(key: Buffer, request: Promise<T>, outcome: Outcome = "unknown", blockingMs = 0): Promise<T> {
+  guard<T>(key: Target, request: Promise<T>, outcome: Outcome = "unknown", blockingMs = 0): Promise<T> {
     return new Promise((resolve, reject) => {
       let timer: Timer | undefined;
       const check = (delayMs: number): void => {
         if (this.isOpen(key)) {
-          reject(circuitOpenError(outcome));
+          reject(this.#openError(outcome));
           return;
         }
         timer = this.#runtime.after(delayMs, () => {
@@ -82,23 +106,37 @@ export class CircuitBreaker {
   }
 
   /** A request for the key has been slow. */
-  suspect(key: Buffer): void {
+  suspect(key: Target): void {
+    if (this.#host.joining !== undefined) return;
     const nowMs = this.#runtime.monotonicMs();
     if (!this.#isSilent && nowMs - this.#sampledAtMs >= this.#clusterOutageMs) {
       this.#sampledAtMs = nowMs;
       this.#isSilent = true;
       this.#areMembersDown = false;
       this.#runtime.after(this.slowMs, () => void this.#dialMembers(nowMs));
-      const { partitionCount } = this.#node;
+      const { partitionCount } = this.#host.node;
       const step = Math.ceil(partitionCount / sampledPartitionsMax);
       for (let partition = 0; partition < partitionCount; partition += step) this.#probe(partition);
     }
-    this.#probe(this.#node.ring.partitionFor(key));
+    this.#probe(this.#partitionOf(key));
+  }
+
+  #partitionOf(key: Target): number {
+    return typeof key === "number" ? key : this.#host.node.ring.partitionFor(key);
+  }
+
+  #openError(outcome: Outcome): RingcacheError {
+    const notJoined = this.#host.joining?.error();
+    if (notJoined !== undefined) {
+      return new RingcacheError(notJoined.code, notJoined.message, { cause: notJoined.cause, outcome });
+    }
+    const message = "the key's owner is not responding, and the circuit breaker is open";
+    return new RingcacheError("DEADLINE_EXCEEDED", message, { outcome });
   }
 
   /** Silence alone may be a failover: the failed member may have owned every partition. A member knows of one survivor, itself. */
   async #dialMembers(sampledAtMs: number): Promise<void> {
-    const { config, peers, table } = this.#node.ring;
+    const { config, peers, table } = this.#host.node.ring;
     if (!this.#isSilent || config.role !== "client") return;
     const results = await Promise.all(livingMembers(table).map((member) => peers.probe(member, outageMsMax)));
     if (this.#sampledAtMs === sampledAtMs) this.#areMembersDown = !results.includes("alive");
@@ -109,7 +147,7 @@ export class CircuitBreaker {
     if (this.#probes.has(partition)) return;
     this.#probes.set(partition, this.#runtime.monotonicMs());
     const send = (): void =>
-      this.#node.execute(runOf([operation(Code.size, [])], partition), (error) => {
+      this.#host.node.execute(runOf([operation(Code.size, [])], partition), (error) => {
         if (isUnavailable(error)) {
           this.#runtime.after(probeRetryMs, send);
           return;
@@ -119,9 +157,4 @@ export class CircuitBreaker {
       });
     send();
   }
-}
-
-export function circuitOpenError(outcome: Outcome): RingcacheError {
-  const message = "the key's owner is not responding, and the circuit breaker is open";
-  return new RingcacheError("DEADLINE_EXCEEDED", message, { outcome });
 }

@@ -20,6 +20,7 @@ import {
   withDefaults,
 } from "../config/options.ts";
 import { type NearConsistency, nearConsistencies } from "../config/release.ts";
+import { parseNatsUrls } from "../coordination/nats-url.ts";
 import { storedNodeOf } from "../disk/identity.ts";
 import { type Fsync, fsyncPolicies } from "../disk/journal-sync.ts";
 import { NodeDisk } from "../disk/node-disk.ts";
@@ -27,6 +28,8 @@ import { parseSizeBytes } from "../input/size.ts";
 import { buffersBytesMin } from "../net/buffer-budget.ts";
 import { openMembership } from "../ring/join.ts";
 import {
+  configOf,
+  loggerOf,
   type MemberOptions,
   memberOptionNames,
   memberOptionsOf,
@@ -35,12 +38,13 @@ import {
 import { startWithFreeId } from "../ring/node-id.ts";
 import type { PartitionsHook } from "../ring/ownership/ownership.ts";
 import type { Log } from "../telemetry/log.ts";
+import { Namespaces } from "../telemetry/metrics/namespaces.ts";
 import { findSpans } from "../telemetry/tracing.ts";
 import { Cache } from "./cache.ts";
 import { Codec, type CodecOptions, codecOptionNames } from "./encoding/codec.ts";
+import { Host, type HostParts, type JoiningParts } from "./host.ts";
 import type { ErrorHandler } from "./options/hidden-errors.ts";
 import { checkDefaults, type DefaultOptions } from "./options/load-options.ts";
-import { Host } from "./scope.ts";
 
 export interface CacheDataOptions {
   /** Data folder, exclusive to this node. Created if it doesn't exist. */
@@ -70,6 +74,11 @@ export interface NearOptions {
 }
 
 export interface CreateCacheOptions<V> extends MemberOptions, CodecOptions<V> {
+  /**
+   * With `"wait"` (the default), `createCache` resolves once the node has joined. With `"background"` it resolves at
+   * once and keeps trying to join; meanwhile the cache behaves as in an outage.
+   */
+  readonly join?: "wait" | "background";
   /** Defaults for options that a call omits. */
   readonly defaults?: DefaultOptions;
   /** Called with failures that a stale value or the fallback hides, unless `defaults` or the call name another handler. */
@@ -115,6 +124,7 @@ type StorageOptions = Pick<
 const optionNames = [
   ...memberOptionNames,
   ...codecOptionNames,
+  "join",
   "defaults",
   "onError",
   "maxMemory",
@@ -122,6 +132,7 @@ const optionNames = [
   "data",
   "near",
 ];
+const joinModes = ["wait", "background"] as const;
 const embeddedShare = 1 / 10;
 const nearBytesMin = 1024 * 1024;
 /** An application has other things to keep in memory. */
@@ -193,8 +204,8 @@ function sizeOf(name: string, given: number | string, bytesMin: number): number 
 }
 
 /**
- * Starts a cache node in this process and resolves once it has joined the ring. Call `close` before exiting to hand
- * over its data. Throws OPTION_INVALID, COORDINATION_UNAVAILABLE, COORDINATION_REFUSED, NODE_ID_IN_USE,
+ * Starts a cache node in this process and resolves once it has joined the ring. Call `bindToProcess`, or `close` before
+ * exiting, to hand over its data. Throws OPTION_INVALID, COORDINATION_UNAVAILABLE, COORDINATION_REFUSED, NODE_ID_IN_USE,
  * PARTITIONS_MISMATCH, PORT_UNUSABLE, and DEADLINE_EXCEEDED if it hasn't joined within `startTimeoutMs`. With
  * `data`, also throws DATA_DIR_FOREIGN, DATA_DIR_LOCKED, DATA_DIR_TOO_NEW, DATA_DIR_OUT_OF_SYNC, DATA_CORRUPT and ATTIC_FULL.
  */
@@ -204,16 +215,41 @@ export function createCache<V = unknown>(options: CreateCacheOptions<V> = {}): P
 
 async function openCache<V>(options: CreateCacheOptions<V>): Promise<Cache<V>> {
   options = memberOptionsOf(options, optionNames, "createCache");
-  const { onOwn, onRelease, data } = options;
+  const { onOwn, onRelease, onError, defaults, data, join = "wait" } = options;
   if (onOwn !== undefined) requireFunction(onOwn, "onOwn");
   if (onRelease !== undefined) requireFunction(onRelease, "onRelease");
-  if (options.onError !== undefined) requireFunction(options.onError, "onError");
+  if (onError !== undefined) requireFunction(onError, "onError");
+  const isBackground = requireChoice(join, joinModes, "join") === "background";
   const codec = new Codec(options);
-  if (options.defaults !== undefined) checkDefaults(options.defaults, systemRuntime);
+  if (defaults !== undefined) checkDefaults(defaults, systemRuntime);
   if (data !== undefined) options = { ...options, data: checkedData(data, options.role) };
-  const node = options.node ?? (data && (await nodeOfFolder(data.dir)));
+  return new Cache(new Host(isBackground ? joiningParts(options) : await startNode(options)), {
+    codec,
+    defaults: onError === undefined ? defaults : withDefaults<DefaultOptions>({ onError }, defaults),
+  });
+}
+
+/** Invalid options throw here, not in the background. */
+function joiningParts<V>(options: CreateCacheOptions<V>): JoiningParts {
+  const { requestDeadlineMs } = configOf(options, storageOf(options));
+  const log = loggerOf(options);
+  nearOf(options.near);
+  if (options.data !== undefined) dataOf(options.data, log);
+  if (typeof options.nats === "string") parseNatsUrls(options.nats);
+  const namespaces = new Namespaces();
+  const start = (signal: AbortSignal): Promise<HostParts> => startNode(options, { namespaces, signal });
+  return { runtime: systemRuntime, log, requestDeadlineMs, namespaces, start };
+}
+
+interface Background {
+  readonly namespaces?: Namespaces;
+  readonly signal?: AbortSignal;
+}
+
+async function startNode<V>(options: CreateCacheOptions<V>, background: Background = {}): Promise<HostParts> {
+  const node = options.node ?? (options.data && (await nodeOfFolder(options.data.dir)));
   const named = node === undefined ? options : { ...options, node };
-  return await startWithFreeId(named, (attempt) => startCache(attempt, codec));
+  return await startWithFreeId(named, (attempt) => startNodeOnce(attempt, background));
 }
 
 function nodeOfFolder(dir: string): Promise<string | undefined> {
@@ -221,10 +257,13 @@ function nodeOfFolder(dir: string): Promise<string | undefined> {
   return storedNodeOf(new NodeDisk(resolve(dir))).catch(() => undefined);
 }
 
-async function startCache<V>(options: CreateCacheOptions<V>, codec: Codec<V>): Promise<Cache<V>> {
-  const { onOwn, onRelease, onError, defaults } = options;
+async function startNodeOnce<V>(
+  options: CreateCacheOptions<V>,
+  { namespaces, signal }: Background,
+): Promise<HostParts> {
+  const { onOwn, onRelease } = options;
   const near = nearOf(options.near);
-  const membership = await openMembership(options, storageOf(options));
+  const membership = await openMembership(options, storageOf(options), signal);
   try {
     const spans = await findSpans(membership.log);
     const node = await CacheNode.start({
@@ -232,13 +271,11 @@ async function startCache<V>(options: CreateCacheOptions<V>, codec: Codec<V>): P
       spans,
       near: near?.consistency,
       data: options.data && dataOf(options.data, membership.log),
+      ...(namespaces && { namespaces }),
       ...(onOwn && { onOwn }),
       ...(onRelease && { onRelease }),
     });
-    return new Cache(new Host({ node, spans, nearBytesMax: near?.sizeBytesMax, ...membership }), {
-      codec,
-      defaults: onError === undefined ? defaults : withDefaults<DefaultOptions>({ onError }, defaults),
-    });
+    return { node, spans, nearBytesMax: near?.sizeBytesMax, ...membership };
   } catch (error) {
     await membership.release();
     throw error;

@@ -5,20 +5,10 @@ import { sleep } from "../base/runtime.ts";
 import { fromNow } from "../cache/keyspace/expiry.ts";
 import { valueSizeBytesMax } from "../cache/keyspace/limits.ts";
 import { Code, ofKey, operation, runOf } from "../cache/keyspace/operation.ts";
-import { isFailure, isWrongType, type Result, wrongTypeError } from "../cache/keyspace/result.ts";
-import {
-  copyOfFound,
-  type Found,
-  foundOf,
-  hasMore,
-  type Put,
-  putOf,
-  storedOf,
-} from "../cache/operations/types/entries.ts";
-import { ExpireFlag } from "../cache/operations/types/keys.ts";
-import { deltaOf } from "../cache/operations/types/strings.ts";
+import { isFailure, type Result, wrongTypeError } from "../cache/keyspace/result.ts";
+import { copyOfFound, type Found, foundOf, type Put, storedOf } from "../cache/operations/types/entries.ts";
 import { described, requireFunction } from "../config/options.ts";
-import { Flag, opaqueFlags } from "../storage/extension.ts";
+import { Flag } from "../storage/extension.ts";
 import type { Span } from "../storage/span.ts";
 import { structuredSerializer } from "./encoding/serializers.ts";
 import { versionOf, versionText } from "./encoding/versions.ts";
@@ -50,7 +40,7 @@ export interface Stored {
   readonly version?: string;
 }
 
-const updatesMax = 50;
+export const updatesMax = 50;
 /** Doubled with each attempt: of many callers at once few meet again. */
 const pauseMsMax = 250;
 
@@ -160,14 +150,18 @@ export async function update<V>(
     if (await scope.store(key, encoded, kept, (result) => storedOf(result).stored, options)) return value;
     await sleep(runtime, runtime.random() * Math.min(2 ** round, pauseMsMax));
   }
-  throw new RingcacheError(
+  throw tooManyConflicts();
+}
+
+export function tooManyConflicts(): RingcacheError {
+  return new RingcacheError(
     "VERSION_CHANGED",
     `the entry was changed concurrently ${updatesMax} times in a row`,
   );
 }
 
 /** What isn't told anew stays as it is. */
-function keptOf({ lifeMs, idleMs, staleMs, tags }: Found, put: Put, options: SetOptions = {}): Put {
+export function keptOf({ lifeMs, idleMs, staleMs, tags }: Found, put: Put, options: SetOptions = {}): Put {
   return {
     ...put,
     ...(options.ttl === undefined && { expiry: lifeMs === 0 ? 0 : fromNow(lifeMs) }),
@@ -175,70 +169,4 @@ function keptOf({ lifeMs, idleMs, staleMs, tags }: Found, put: Put, options: Set
     ...(options.stale === undefined && { staleMs }),
     ...(options.tags === undefined && { tags }),
   };
-}
-
-/** See `Cache.increment`. */
-export async function increment(
-  scope: Scope<unknown>,
-  key: string,
-  by: number,
-  options: SetOptions | undefined,
-): Promise<number> {
-  if (!Number.isSafeInteger(by)) {
-    throw new RingcacheError("FIELD_INVALID", `increment requires a whole number, not ${described(by)}`);
-  }
-  const put = scope.put(options, "increment");
-  const { expiry = 0 } = put;
-  const bytes = scope.key(key);
-  const add = operation(Code.add, [bytes], deltaOf(BigInt(by)));
-  const expire = operation(Code.expire, [bytes], { numbers: [expiry], flags: ExpireFlag.ifNone });
-  const parts = expiry === 0 ? [add] : [add, expire];
-  // It begins with all that it is to have.
-  if (hasMore(put)) parts.unshift(putOf(bytes, Buffer.from("0"), { ...put, if: "absent" }));
-  const at = parts.indexOf(add);
-  const sumOf = (results: Result): number => {
-    const sum = parts.length === 1 ? results : (results as readonly Result[])[at]!;
-    if (isFailure(sum)) throw isWrongType(sum) ? wrongTypeError() : notAnInteger(key);
-    if (typeof sum === "bigint" && BigInt(Number(sum)) !== sum) throw inexactSum(key, sum);
-    return Number(sum);
-  };
-  for (let round = 1; round <= updatesMax; round++) {
-    try {
-      return await scope.run(parts.length === 1 ? add : runOf(parts), sumOf, options);
-    } catch (error) {
-      if (!(error instanceof RingcacheError && error.code === "WRONG_TYPE")) throw error;
-    }
-    await rewriteAsCounter(scope, key, options);
-  }
-  throw new RingcacheError(
-    "VERSION_CHANGED",
-    `the entry was changed concurrently ${updatesMax} times in a row`,
-  );
-}
-
-/** The owner adds to decimal digits only, so a structured or compressed integer is rewritten as those. Throws WRONG_TYPE for a collection. */
-async function rewriteAsCounter(scope: Scope<unknown>, name: string, call?: CallOptions): Promise<void> {
-  const key = scope.key(name);
-  const found = await find(scope, key, call);
-  if (found === undefined || found.isStale || (found.flags & opaqueFlags) === 0) return;
-  const bytes = await scope.codec.unpack(found);
-  let value: unknown;
-  try {
-    value = structuredSerializer.decode(bytes);
-  } catch {
-    throw notAnInteger(name);
-  }
-  if (!Number.isSafeInteger(value)) throw notAnInteger(name);
-  const put = { ...keptOf(found, {}), if: found.version };
-  await scope.run(putOf(key, Buffer.from(`${value}`), put), storedOf, call);
-}
-
-function notAnInteger(key: string): RingcacheError {
-  return new RingcacheError("FIELD_INVALID", `the value of ${described(key)} isn't a whole number`);
-}
-
-/** Counters have 64 bits, as in Redis. The outcome is `unknown` so that callers don't retry. */
-function inexactSum(key: string, sum: bigint): RingcacheError {
-  const message = `${described(key)} was incremented to ${sum}, which a number can't represent exactly`;
-  return new RingcacheError("FIELD_INVALID", message, { outcome: "unknown" });
 }

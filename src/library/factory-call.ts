@@ -10,13 +10,15 @@ import { type EntryOptions, putFrom, tagBytes } from "./options/entry-options.ts
 
 /** A value that is being made. */
 export interface Making {
-  readonly clusterId: string;
+  readonly clusterId: string | object;
   readonly key: Buffer;
   /** When its factory has failed, on the monotonic clock. */
   readonly untilMs: number;
   /** Its factory has ended, but may have left something behind that goes on: a connection, say, whose events come from within it for ever. */
   isOver: boolean;
 }
+
+const longAgoMs = 1;
 
 const making = new AsyncLocalStorage<readonly Making[]>();
 
@@ -97,17 +99,13 @@ export class FactoryCall<V> implements FactoryContext<V> {
     throw new RingcacheError("FACTORY_FAILED", `there is no stale value of "${this.key}" to reuse`);
   };
 
-  /** What the value is to be stored with; undefined: it isn't. Throws OPTION_INVALID for too many tags, and TTL_INVALID. */
-  putWith(
-    entry: EntryOptions,
-    negativeTtlMs: number,
-    value: V | undefined,
-    runtime: Runtime,
-  ): Put | undefined {
-    if (this.isSkipped || (value === undefined && negativeTtlMs === 0)) return undefined;
+  /** What the value is to be stored with. Throws OPTION_INVALID for too many tags, and TTL_INVALID. */
+  putWith(entry: EntryOptions, negativeTtlMs: number, value: V | undefined, runtime: Runtime): Put {
     const tags = [...new Set([...(entry.tags ?? []), ...this.#tags])];
     if (value !== undefined) return putFrom({ ...entry, tags, ttl: this.#ttl ?? entry.ttl ?? 0 }, runtime);
-    return { ...putFrom({ tags }, runtime), flags: Flag.nothing, expiry: fromNow(negativeTtlMs) };
+    // Storing an entry that has expired removes the previous one.
+    const expiry = negativeTtlMs === 0 ? longAgoMs : fromNow(negativeTtlMs);
+    return { ...putFrom({ tags }, runtime), flags: Flag.nothing, expiry };
   }
 
   /** Throws FACTORY_FAILED with what it has thrown as the cause, and FACTORY_TIMEOUT. */

@@ -27,7 +27,7 @@ export function getOrSet<V>(
   const askedAtMs = runtime.monotonicMs();
   // In a promise reaction, the factory runs in the caller's async context.
   const miss = (): Promise<V | undefined> => {
-    const { breaker } = host.flights;
+    const { breaker } = host;
     if (runtime.monotonicMs() - askedAtMs >= breaker.slowMs) breaker.suspect(scope.key(key));
     return keptAlive(runtime, load(scope, key, factory, options, askedAtMs));
   };
@@ -40,7 +40,7 @@ function tryHit<V>(
   key: string,
   { eager = scope.defaults?.eager, signal, timeout }: LoadOptions,
 ): Read<V> {
-  const { breaker } = scope.host.flights;
+  const { breaker } = scope.host;
   const share = eager === 0 ? undefined : eager;
   try {
     if (breaker.isProbing) return scope.findNear(key, share);

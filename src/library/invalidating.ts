@@ -32,6 +32,7 @@ export async function invalidateTag(
   const names = [...new Set(Array.isArray(tags) ? tags : [tags])].map(tagBytes);
   // An invalidation must be the only write of its request.
   const parts = names.map((name) => operation(Code.invalidate, [], { flags, values: [name] }));
+  if (scope.host.joining !== undefined) await scope.joined(call);
   const tagsAtOnce = Math.ceil(requestsAtOnce / scope.host.node.partitionCount);
   for (let from = 0; from < parts.length; from += tagsAtOnce) {
     await Promise.all(parts.slice(from, from + tagsAtOnce).map((part) => inAll(scope, part, call)));
@@ -40,6 +41,7 @@ export async function invalidateTag(
 
 /** See `Cache.clear`. */
 export async function clear(scope: Scope<unknown>, call: CallOptions = {}): Promise<void> {
+  if (scope.host.joining !== undefined) await scope.joined(call);
   const part =
     scope.prefix === ""
       ? clearOf(0, scope.host.node.ring.featureLevel)

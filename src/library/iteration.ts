@@ -63,6 +63,7 @@ async function* pagesOf(
     throw new RingcacheError("OPTION_INVALID", `prefix must be a string, not ${described(prefix)}`);
   }
   const pattern = patternOf(scope.prefix + prefix);
+  if (scope.host.joining !== undefined) await scope.joined(options);
   const { ring } = scope.host.node;
   const partitions = ring.table.rows.length;
   for (let partition = 0; partition < partitions; partition++) {

@@ -17,10 +17,10 @@ export interface ManyContext<V> {
   of(key: string): FactoryContext<V>;
 }
 
+export type Pairs<V> = Iterable<readonly [string, V | undefined]>;
+
 /** Returns key-value pairs, such as a Map. Omitted keys have no value. */
-export type ManyFactory<V> = (
-  context: ManyContext<V>,
-) => Iterable<readonly [string, V | undefined]> | Promise<Iterable<readonly [string, V | undefined]>>;
+export type ManyFactory<V> = (context: ManyContext<V>) => Pairs<V> | Promise<Pairs<V>>;
 
 /** So long the factory waits for nodes that haven't said yet which keys are missing. */
 const gatherMsMax = 250;
@@ -109,10 +109,10 @@ function valuesOf<V>(made: Iterable<readonly [string, V | undefined]>): Readonly
 
 /** Reads the stored values in one batch. It gives up on a slow batch: single loads find them too, and can fall back key by key. */
 async function readHits<V>(scope: Scope<V>, keys: readonly string[], rules: LoadRules): Promise<Results<V>> {
-  const { flights, runtime } = scope.host;
+  const { breaker, runtime } = scope.host;
   const { eager, forceFresh, timeoutMs = Number.POSITIVE_INFINITY } = rules;
-  if (eager !== 0 || forceFresh || flights.breaker.isProbing) return new Results();
-  const waitMs = Math.min(flights.breaker.slowMs, timeoutMs / 2);
+  if (eager !== 0 || forceFresh || breaker.isProbing) return new Results();
+  const waitMs = Math.min(breaker.slowMs, timeoutMs / 2);
   return await unlessLate(runtime, readMany(scope, keys, undefined), waitMs, () => new Results());
 }
 

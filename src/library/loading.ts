@@ -53,6 +53,10 @@ export class Loading<V> {
   readonly #askedAtMs: number;
   /** What the factory has returned; it may not be stored yet. */
   #result: { readonly value: V | undefined } | undefined;
+  /** The key can no longer hold a value from before this load, or the factory has asked to leave it. */
+  #isSettled = false;
+  /** Set for a call inside another factory: when it stops waiting for other loads, which may be waiting for it. */
+  #nestedUntilMs: number | undefined;
 
   /** `entry`: what the entry is stored with, unless the factory says otherwise. `askedAtMs`: when the caller's timeout began. */
   constructor(
@@ -70,6 +74,27 @@ export class Loading<V> {
   }
 
   async run(): Promise<V | undefined> {
+    try {
+      const value = await this.#load();
+      if (this.#rules.forceFresh && !this.#isSettled) await this.#removeOlder();
+      return value;
+    } catch (error) {
+      const isWrapped = error instanceof RingcacheError && error.code === "FACTORY_FAILED";
+      throw this.#rules.rethrow && isWrapped ? (error.cause ?? error) : error;
+    }
+  }
+
+  /** A forced refresh could not store its value. Once it has returned, nobody may read the older one. */
+  async #removeOlder(): Promise<void> {
+    const { key, room } = this.#subject;
+    try {
+      await this.#inTime(room.remove(key), () => this.#timedOut("the previous value was not removed"));
+    } catch (error) {
+      if (!isUnavailable(error) || this.#rules.whenUnavailable === "throw") throw error;
+    }
+  }
+
+  async #load(): Promise<V | undefined> {
     const { name, key, reader, room, runtime } = this.#subject;
     const { hardTimeoutMs, eager, forceFresh } = this.#rules;
     const nowMs = runtime.monotonicMs();
@@ -82,6 +107,7 @@ export class Loading<V> {
       waitMs = Math.min(waitMs, (outer.untilMs - nowMs) / 2);
     }
     const untilMs = nowMs + waitMs;
+    if (madeHere().length > 0) this.#nestedUntilMs = untilMs;
     while (runtime.monotonicMs() < untilMs) {
       const answer = forceFresh
         ? room.force(key, hardTimeoutMs)
@@ -146,9 +172,7 @@ export class Loading<V> {
   /** What somebody else's factory has brought. */
   async #valueIn(outcome: Outcome): Promise<V | undefined> {
     if (outcome.kind === "found") return await this.#valueOf(outcome.found);
-    if (outcome.kind === "failed") {
-      throw outcome.error ?? new RingcacheError("FACTORY_FAILED", outcome.message);
-    }
+    if (outcome.kind === "failed") throw outcome.error;
     return undefined;
   }
 
@@ -159,7 +183,7 @@ export class Loading<V> {
     } catch (error) {
       this.#report(error, "decode");
       const { key, room } = this.#subject;
-      await room.forget(key, found.version);
+      await room.forget(key, found);
       return undefined;
     }
   }
@@ -194,40 +218,56 @@ export class Loading<V> {
   }
 
   async #bring(token: Token, found: Found | undefined): Promise<Made<V>> {
-    const { key, room, runtime, encode } = this.#subject;
-    const { forceFresh, negativeTtlMs } = this.#rules;
+    const { key, room } = this.#subject;
+    const { forceFresh, retryAfterMs } = this.#rules;
     const call = await this.#newCall(found);
     let value: V | undefined;
     try {
       value = await this.#carryOut(call);
-    } catch (error) {
+    } catch (thrown) {
+      const error = thrown as RingcacheError;
       if (found !== undefined && !forceFresh) this.#report(error, "factory");
-      const message = messageOf(error);
-      await room.abandon(key, token, message, this.#rules.retryAfterMs).catch(ignored);
-      return { kind: "failed", message, error: error as RingcacheError };
+      await room.fail(key, token, error, retryAfterMs).catch(ignored);
+      return { kind: "failed", error };
     }
     this.#result = { value };
-    try {
-      const put = call.putWith(this.#entry, negativeTtlMs, value, runtime);
-      if (put === undefined) {
-        await room.abandon(key, token, undefined, 0, value !== undefined);
-        if (forceFresh && found !== undefined && !call.isSkipped) await room.forget(key, found.version);
-        return value === undefined ? { kind: "nothing" } : { kind: "value", value, found: undefined };
-      }
-      const encoded = value === undefined ? noValue : await encode(value);
-      const flags = encoded.flags | (put.flags ?? 0);
-      const { bytes, plainBytes } = encoded;
-      await room.bring(key, putOf(key, bytes, { ...put, flags, plainBytes, token, isDated: true }));
-      return value === undefined
-        ? { kind: "nothing" }
-        : { kind: "value", value, found: foundOf(bytes, flags, plainBytes) };
-    } catch (error) {
+    this.#isSettled = call.isSkipped;
+    const stored = await this.#store(call, token, value, found).catch(async (error: unknown) => {
       // The caller has its value all the same.
       this.#subject.unstored(error);
       this.#report(error, "store");
-      await room.abandon(key, token, messageOf(error), 0, true).catch(ignored);
-      return value === undefined ? { kind: "nothing" } : { kind: "value", value, found: undefined };
+      await room.abandon(key, token, { outcome: "refused", message: messageOf(error) }).catch(ignored);
+      return undefined;
+    });
+    if (value !== undefined) return { kind: "value", value, found: stored };
+    if (found !== undefined && !this.#isSettled) await room.forget(key, found).catch(ignored);
+    return { kind: "nothing" };
+  }
+
+  /** Ends the load at the owner. Returns what callers in this process may share, if anything. */
+  async #store(
+    call: FactoryCall<V>,
+    token: Token,
+    value: V | undefined,
+    previous: Found | undefined,
+  ): Promise<Found | undefined> {
+    const { key, room, runtime, encode } = this.#subject;
+    const { forceFresh, negativeTtlMs } = this.#rules;
+    const changesNothing =
+      value === undefined && previous === undefined && negativeTtlMs === 0 && !forceFresh;
+    if (call.isSkipped || changesNothing) {
+      await room.abandon(key, token, { outcome: value === undefined ? "nothing" : "refused" });
+      return undefined;
     }
+    const put = call.putWith(this.#entry, negativeTtlMs, value, runtime);
+    const encoded = value === undefined ? noValue : await encode(value);
+    const flags = encoded.flags | (put.flags ?? 0);
+    const { bytes, plainBytes } = encoded;
+    this.#isSettled = await room.bring(
+      key,
+      putOf(key, bytes, { ...put, flags, plainBytes, token, isDated: true }),
+    );
+    return foundOf(bytes, flags, plainBytes);
   }
 
   /** Loads the value without the cache if `error` means that it is unavailable; otherwise throws it. */
@@ -237,10 +277,10 @@ export class Loading<V> {
     const { key, room, runtime, waits } = this.#subject;
     // A load that began before this call may return outdated data, and one load per caller would stampede the source.
     // So callers wait for it to end, and share the next one.
-    const running = madeHere().length > 0 ? undefined : room.madeAlone(key, Number.NEGATIVE_INFINITY);
+    const running = room.madeAlone(key, Number.NEGATIVE_INFINITY);
     if (running !== undefined && room.madeAlone(key, this.#askedAtMs) === undefined) {
       waits?.();
-      await this.#inTime<unknown>(running, ignored);
+      await this.#inTime<unknown>(this.#unlessDeadlocked(running), ignored);
     }
     // The timeout restarts: the cache may have used all of it.
     return await this.#inTime(this.#alone(error), () => this.#timedOut(), runtime.monotonicMs());
@@ -249,12 +289,11 @@ export class Loading<V> {
   /** Without the cluster: what is made isn't stored, but is for all who have asked for it in this process by then. */
   async #alone(why: unknown): Promise<V | undefined> {
     const { counts, encode, key, name, room, runtime, unstored, waits } = this.#subject;
-    // Two factories that ask for each other's value come here because each waited for the other's.
-    const other = madeHere().length > 0 ? undefined : room.madeAlone(key, this.#askedAtMs);
+    const other = room.madeAlone(key, this.#askedAtMs);
     if (other !== undefined) {
       counts.waits++;
       waits?.();
-      const outcome = await other;
+      const outcome = await this.#unlessDeadlocked(other);
       if (outcome.kind === "full") return await this.#forMyself();
       counts.misses++;
       return await this.#valueIn(outcome);
@@ -269,16 +308,25 @@ export class Loading<V> {
       const { bytes, flags, plainBytes } = await encode(value);
       return { kind: "found", found: foundOf(bytes, flags, plainBytes) };
     };
-    const failed = (error: RingcacheError): Outcome => ({ kind: "failed", message: error.message, error });
+    const failed = (error: RingcacheError): Outcome => ({ kind: "failed", error });
     const outcome = made.then((value) => shared(value).catch((): Outcome => ({ kind: "full" })), failed);
     room.makeAlone(key, fromMs, outcome);
     return await made;
   }
 
+  /** Two factories may wait for each other's key. Then each has to load the other's value itself. */
+  #unlessDeadlocked(other: Promise<Outcome>): Promise<Outcome> {
+    if (this.#nestedUntilMs === undefined) return other;
+    const { runtime } = this.#subject;
+    return unlessLate(runtime, other, this.#nestedUntilMs - runtime.monotonicMs(), () => ({ kind: "full" }));
+  }
+
   /** Only for this caller. */
   async #forMyself(call = new FactoryCall<V>(this.#subject.name, undefined)): Promise<V | undefined> {
     this.#subject.counts.misses++;
-    return await this.#carryOut(call);
+    const value = await this.#carryOut(call);
+    this.#isSettled = call.isSkipped;
+    return value;
   }
 
   async #newCall(found: Found | undefined): Promise<FactoryCall<V>> {

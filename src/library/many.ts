@@ -22,13 +22,20 @@ export async function getMany<V>(
   requireIterable(keys, "getMany", '["user:1"]');
   checkCall(call, "getMany");
   const all = [...keys];
-  const { node, runtime } = scope.host;
+  const { host } = scope;
+  const { runtime } = host;
   const startedMs = runtime.monotonicMs();
   const found = await readMany(scope, all, call);
   const durationMs = runtime.monotonicMs() - startedMs;
-  if (durationMs >= node.slowLog.thresholdMs && all.length > 0 && !found.errors.has(all[0]!)) {
+  const slowLog = host.joining === undefined ? host.node.slowLog : undefined;
+  if (
+    slowLog !== undefined &&
+    durationMs >= slowLog.thresholdMs &&
+    all.length > 0 &&
+    !found.errors.has(all[0]!)
+  ) {
     const key = scope.key(all[0]!);
-    node.slowLog.add({ interface: "library", command: "getMany", database: 0, key }, durationMs);
+    slowLog.add({ interface: "library", command: "getMany", database: 0, key }, durationMs);
   }
   scope.counts.hits += found.size;
   scope.counts.misses += all.length - found.size;

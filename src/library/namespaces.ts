@@ -1,12 +1,12 @@
 /** Parts of a cache, told apart by what their keys begin with. */
 import { RingcacheError } from "../base/errors.ts";
-import { described, requireOptions, withDefaults } from "../config/options.ts";
+import { described, requireBoolean, requireOptions, withDefaults } from "../config/options.ts";
 import { Codec, type CodecOptions, codecOptionNames } from "./encoding/codec.ts";
 import { requireKey } from "./encoding/keys.ts";
 import { checkDefaults, type DefaultOptions } from "./options/load-options.ts";
-import { type Scope, type ScopeOptions, separator } from "./scope.ts";
+import { type Policy, type Scope, type ScopeOptions, separator } from "./scope.ts";
 
-export interface NamespaceOptions<V> extends CodecOptions<V> {
+export interface NamespaceOptions<V> extends CodecOptions<V>, Policy {
   /**
    * Defaults that are merged over those of the parent cache. The serializer and compression are also inherited unless
    * set.
@@ -14,10 +14,20 @@ export interface NamespaceOptions<V> extends CodecOptions<V> {
   readonly defaults?: DefaultOptions;
 }
 
+const policyNames = ["near", "failFast"] as const satisfies (keyof Policy)[];
+
 export const namespaceOptionNames: readonly string[] = [
   "defaults",
+  ...policyNames,
   ...codecOptionNames,
 ] satisfies (keyof NamespaceOptions<unknown>)[];
+
+/** The settings that `options` names. Throws OPTION_INVALID. */
+export function policyOf(options: Policy): Policy {
+  const given = policyNames.filter((name) => options[name] !== undefined);
+  for (const name of given) requireBoolean(options[name], name);
+  return Object.fromEntries(given.map((name) => [name, options[name]]));
+}
 
 /** Throws OPTION_INVALID. */
 export function namespaceOf<V>(
@@ -33,10 +43,13 @@ export function namespaceOf<V>(
   }
   requireKey(name);
   requireOptions(options, namespaceOptionNames, "namespace", '{ defaults: { ttl: "10m" } }');
-  const { defaults, ...own } = options;
+  const { defaults, serializer, compress } = options;
   if (defaults !== undefined) checkDefaults(defaults, scope.host.runtime);
   return {
-    codec: new Codec(withDefaults(scope.codec.options as CodecOptions<V>, own)),
+    codec: new Codec(
+      withDefaults(scope.codec.options as CodecOptions<V>, { serializer, compress } as CodecOptions<V>),
+    ),
+    policy: { ...scope.policy, ...policyOf(options) },
     defaults: defaults === undefined ? scope.defaults : withDefaults(scope.defaults, defaults),
     prefix: scope.prefix + name + separator,
   };

@@ -41,3 +41,30 @@ test("a data folder keeps its generated id and its entries, and accepts no other
   const restarted = await open({ nats, data });
   expect([restarted.node.nodeId, await restarted.get("k")]).toEqual([second.node.nodeId, 1]);
 });
+
+test.each(["stops", "crashes"])(
+  "an unnamed cache leaves node-1 to the only member when that %s",
+  async (how) => {
+    const data = { dir: mkdtempSync(join(tmpdir(), "ringcache-id-")), fsync: "always" } as const;
+    onTestFinished(() => rmSync(data.dir, { recursive: true }));
+    const nats = new Embedded();
+    const server = await open({ nats, node: "node-1", data });
+    await server.set("k", 1);
+    if (how === "crashes") await server.node.close();
+    await server.close();
+    const application = await open({ nats });
+    expect(application.node.nodeId).not.toBe("node-1");
+    await open({ nats, node: "node-1", data });
+    expect(await application.get("k")).toBe(1);
+  },
+);
+
+test("an unnamed member is node-1 beside other applications, but not beside servers", async () => {
+  const idBeside = async (options: CreateCacheOptions<unknown>): Promise<string> => {
+    const nats = new Embedded();
+    await open({ nats, node: "node-2", ...options });
+    return (await open({ nats })).node.nodeId;
+  };
+  expect(await idBeside({})).toBe("node-1");
+  expect(await idBeside({ advertiseHttp: "127.0.0.1:8082" })).not.toBe("node-1");
+});

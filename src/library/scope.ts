@@ -1,7 +1,6 @@
 /** What the methods of one cache, or of one of its namespaces, work with. */
 
 import { RingcacheError } from "../base/errors.ts";
-import { keptAlive, type Runtime } from "../base/runtime.ts";
 import { Code, type Operation, operation, type Request, setOf } from "../cache/keyspace/operation.ts";
 import {
   type Failure,
@@ -10,97 +9,38 @@ import {
   type Result,
   wrongTypeError,
 } from "../cache/keyspace/result.ts";
-import type { CacheNode } from "../cache/node.ts";
+import { mayChange } from "../cache/operations/execute.ts";
 import { hasMore, type Put, putOf } from "../cache/operations/types/entries.ts";
-import type { elsewhere, OwnReads } from "../cache/routing/own-reads.ts";
-import { type Span, spanOf } from "../storage/span.ts";
-import type { Log } from "../telemetry/log.ts";
+import { blockingMsOf } from "../cache/operations/types/loads.ts";
+import { elsewhere } from "../cache/routing/own-reads.ts";
+import { spanOf } from "../storage/span.ts";
 import type { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
-import type { Spans } from "../telemetry/tracing.ts";
 import type { Codec, Encoded } from "./encoding/codec.ts";
 import { keyBytes, requireKey } from "./encoding/keys.ts";
-import { NearCache, type NearValues } from "./near-cache.ts";
+import type { Host } from "./host.ts";
+import type { NearValues } from "./near-cache.ts";
 import { type CallOptions, run, unlessDue } from "./options/calls.ts";
 import { putWith, type SetOptions } from "./options/entry-options.ts";
 import type { DefaultOptions } from "./options/load-options.ts";
-import { FlightRoom } from "./shared-loads.ts";
-import { Unstored } from "./unstored.ts";
 
 /** Between a namespace and a key in it. */
 export const separator = ":";
 
-export interface HostParts {
-  readonly node: CacheNode;
-  readonly runtime: Runtime;
-  /** Absent: nothing is logged. */
-  readonly log?: Log;
-  /** Absent: nothing is traced. */
-  readonly spans?: Spans | undefined;
-  /** For values that were read, in this process; absent: none are kept. */
-  readonly nearBytesMax?: number | undefined;
-  /** Closes what was opened for the cache, once the node has left. */
-  release(): Promise<void>;
-}
-
-/** The node that a cache and all its namespaces are of. */
-export class Host {
-  readonly node: CacheNode;
-  readonly runtime: Runtime;
-  readonly ownReads: OwnReads;
-  /** Undefined: what was read isn't kept. */
-  readonly near: NearCache | undefined;
-  readonly flights: FlightRoom;
-  readonly unstored: Unstored;
-  readonly spans: Spans | undefined;
-  /** Of keys whose values are being compressed, by their bytes as Latin-1: see {@link Scope.store}. */
-  readonly #compressing = new Map<string, Promise<void>>();
-  readonly #release: () => Promise<void>;
-  #closing: Promise<void> | undefined;
-
-  constructor({ node, runtime, log, spans, nearBytesMax = 0, release }: HostParts) {
-    this.node = node;
-    this.runtime = runtime;
-    this.ownReads = node.ownReads();
-    this.near = node.near && new NearCache(node.near, runtime, nearBytesMax);
-    this.flights = new FlightRoom(node, runtime);
-    this.unstored = new Unstored(runtime, log);
-    this.spans = spans;
-    this.#release = release;
-  }
-
-  get isCompressing(): boolean {
-    return this.#compressing.size > 0;
-  }
-
-  /** What has to be sent before anything else about that key is; nearly always undefined. */
-  before(key: Span | undefined): Promise<void> | undefined {
-    return this.#compressing.size === 0 || key === undefined ? undefined : this.#compressing.get(key.latin1);
-  }
-
-  /** Whatever is asked about the key from now on is sent after that, or after it has failed. */
-  sends(key: Span, sent: Promise<unknown>): void {
-    const name = key.latin1;
-    const ended = sent.then(ignored, ignored).then(() => {
-      if (this.#compressing.get(name) === ended) this.#compressing.delete(name);
-    });
-    this.#compressing.set(name, ended);
-  }
-
-  close(): Promise<void> {
-    this.#closing ??= keptAlive(this.runtime, this.#leave());
-    return this.#closing;
-  }
-
-  async #leave(): Promise<void> {
-    if (this.#compressing.size > 0) await Promise.all(this.#compressing.values());
-    await this.node.leave();
-    await this.#release();
-  }
+/** How a namespace treats its entries and calls. Each setting is inherited unless it is set. */
+export interface Policy {
+  /** Whether reads use the cache's near cache, whose values are frozen and shared between callers. Default: true. */
+  readonly near?: boolean;
+  /**
+   * Whether every method throws at once while the circuit breaker is open, instead of waiting for its timeout.
+   * Default: false.
+   */
+  readonly failFast?: boolean;
 }
 
 export interface ScopeOptions<V> {
   readonly codec: Codec<V>;
   readonly defaults?: DefaultOptions | undefined;
+  readonly policy?: Policy;
   /** In front of every key. */
   readonly prefix?: string;
 }
@@ -113,17 +53,32 @@ export class Scope<V> {
   readonly codec: Codec<V>;
   readonly defaults: DefaultOptions | undefined;
   readonly counts: NamespaceCounts;
-  /** Undefined: what was read isn't kept. */
-  readonly near: NearValues<V> | undefined;
+  readonly policy: Policy;
+  #near: NearValues<V> | undefined;
 
-  constructor(host: Host, { codec, defaults, prefix = "" }: ScopeOptions<V>) {
+  constructor(host: Host, { codec, defaults, policy = {}, prefix = "" }: ScopeOptions<V>) {
     this.host = host;
     this.prefix = prefix;
     this.codec = codec;
     this.defaults = defaults;
-    this.near = host.near?.of(prefix, codec);
+    this.policy = policy;
     this.namespace = prefix.slice(0, -separator.length);
-    this.counts = host.node.namespaces.of(this.namespace);
+    this.counts = host.namespaces.of(this.namespace);
+  }
+
+  /** Undefined: what was read isn't kept. */
+  get near(): NearValues<V> | undefined {
+    if (this.policy.near === false) return undefined;
+    this.#near ??= this.host.near?.of(this.prefix, this.codec);
+    return this.#near;
+  }
+
+  /** For calls that need to know the cluster before they can build their requests. */
+  joined(call?: CallOptions): Promise<void> {
+    const { host } = this;
+    return this.policy.failFast === true
+      ? host.breaker.call(0, "none", () => host.joined(call))
+      : host.joined(call);
   }
 
   /** Throws KEY_MISSING, KEY_INVALID and KEY_TOO_LONG. */
@@ -140,10 +95,11 @@ export class Scope<V> {
     return isBehind ? undefined : near.find(key, eager);
   }
 
-  /** As {@link OwnReads.read}. Throws KEY_MISSING and KEY_INVALID. */
+  /** As `OwnReads.read`. Throws KEY_MISSING and KEY_INVALID. */
   readOwn(key: string): V | undefined | typeof elsewhere {
     requireKey(key);
     const { codec, host, prefix } = this;
+    if (host.ownReads === undefined) return elsewhere;
     return host.ownReads.read(prefix + key, (value) => codec.decode(value, key));
   }
 
@@ -154,8 +110,9 @@ export class Scope<V> {
 
   /** The factory as it was given or, where OpenTelemetry is set up, with a span around each call. */
   traced<C, T>(factory: (context: C) => T | Promise<T>): (context: C) => T | Promise<T> {
-    const { node, spans } = this.host;
+    const { spans } = this.host;
     if (spans === undefined) return factory;
+    const { node } = this.host;
     const { platform } = node.ring.config;
     const attributes = {
       "db.system.name": "ringcache",
@@ -196,6 +153,18 @@ export class Scope<V> {
   }
 
   #run<T>(request: Request, of: (result: Result) => T, call?: CallOptions, waitMs?: number): Promise<T> {
+    if (this.policy.failFast !== true) return this.#send(request, of, call, waitMs);
+    const target = ("partition" in request ? request.partition : undefined) ?? request.keys[0]!.buffer;
+    const send = (): Promise<T> => this.#send(request, of, call, waitMs);
+    return this.host.breaker.call(
+      target,
+      mayChange(request) ? "unknown" : "none",
+      send,
+      blockingMsOf(request),
+    );
+  }
+
+  #send<T>(request: Request, of: (result: Result) => T, call?: CallOptions, waitMs?: number): Promise<T> {
     const { runtime } = this.host;
     const answer = run(
       this.host,
@@ -220,8 +189,6 @@ function storing(key: Buffer, { bytes, flags, plainBytes }: Encoded, put: Put): 
   }
   return putOf(key, bytes, { ...put, flags: flags | (put.flags ?? 0), plainBytes });
 }
-
-function ignored(): void {}
 
 function refuse(result: Failure): never {
   if (isWrongType(result)) throw wrongTypeError();

@@ -1,43 +1,54 @@
 /** How this process takes part in loads: what it makes for others, and what others make for it. All callers of one key share each. */
 
 import { RingcacheError } from "../base/errors.ts";
-import { microtask, type Runtime } from "../base/runtime.ts";
+import { microtask } from "../base/runtime.ts";
 import { nameOf } from "../cache/keyspace/key-name.ts";
-import type { Operation } from "../cache/keyspace/operation.ts";
+import { Code, type Operation, ofKey, type Request } from "../cache/keyspace/operation.ts";
 import type { Result } from "../cache/keyspace/result.ts";
-import type { CacheNode } from "../cache/node.ts";
 import {
   copyOfFound,
   type Found,
   removalOf,
   storedOf,
-  type Version,
+  wasRemoved,
 } from "../cache/operations/types/entries.ts";
 import { Status, type Token } from "../cache/operations/types/load-completion.ts";
 import {
+  type Abandonment,
   abandonOf,
+  failureCauseLevel,
   forcedLoadLevel,
   type Load,
   type Loaded,
   loadedOf,
   loadOf,
 } from "../cache/operations/types/loads.ts";
-import { CircuitBreaker, circuitOpenError } from "./circuit-breaker.ts";
-import { type CallOptions, run } from "./options/calls.ts";
+import type { CircuitBreaker, GuardedNode } from "./circuit-breaker.ts";
+import { decodeThrown, encodeThrown } from "./encoding/thrown.ts";
+import { type CallOptions, type Executor, run } from "./options/calls.ts";
 
 /** What has become of somebody's wait for a value. `again`: nobody makes it any more. */
 export type Outcome =
   | { readonly kind: "found"; readonly found: Found }
   | { readonly kind: "nothing" | "again" | "full" }
-  | { readonly kind: "failed"; readonly message: string; readonly error?: RingcacheError };
+  | { readonly kind: "failed"; readonly error: RingcacheError };
 
 /** A request waits at the owner for so long; then the next one does. */
 const waitMs = 2_000;
 const waitSeconds = 10;
 
-export class FlightRoom {
+/** A removal that follows a fallback has to outlast the outage. This is the longest deadline of an operation. */
+const removalDeadlineMs = 600_000;
+
+export interface LoadHost extends Executor, Pick<GuardedNode, "node"> {
   readonly breaker: CircuitBreaker;
-  readonly #host: { readonly node: CacheNode; readonly runtime: Runtime };
+  /** Undefined once the node has joined. */
+  readonly joining: object | undefined;
+  joined(): Promise<unknown>;
+}
+
+export class FlightRoom {
+  readonly #host: LoadHost;
   readonly #waits = new Map<string, Promise<Outcome>>();
   /** What this process makes without the cluster, by key, and since when. */
   readonly #alone = new Map<string, { readonly fromMs: number; readonly outcome: Promise<Outcome> }>();
@@ -45,19 +56,20 @@ export class FlightRoom {
   readonly #asked = new Map<string, Promise<Loaded>>();
   #calls = 0;
 
-  constructor(node: CacheNode, runtime: Runtime) {
-    this.#host = { node, runtime };
-    this.breaker = new CircuitBreaker(node, runtime);
+  constructor(host: LoadHost) {
+    this.#host = host;
   }
 
   /** Equal for all caches of one cluster. */
-  get clusterId(): string {
+  get clusterId(): string | object {
+    if (this.#host.joining !== undefined) return this;
     const { ring } = this.#host.node;
     return ring.table.history?.id ?? ring.incarnation;
   }
 
   /** What there is, or who makes it. Waits for nobody. Who asks for the same at once is answered together, and one of them makes the value. */
   ask(key: Buffer, lifeMs: number, eager: number, reader?: number): Promise<Loaded> {
+    if (this.#host.joining !== undefined) return this.#joined(key).then(() => this.ask(key, lifeMs, eager));
     const name = `${lifeMs}:${eager}:${nameOf({ buffer: key })}`;
     const asked = this.#asked.get(name);
     if (asked !== undefined) return asked.then(asOthers);
@@ -77,6 +89,7 @@ export class FlightRoom {
 
   /** Asks for the right to load the value, whatever is stored or being loaded. Throws UPGRADE_INCOMPLETE. */
   async force(key: Buffer, lifeMs: number): Promise<Loaded> {
+    if (this.#host.joining !== undefined) await this.#joined(key);
     if (this.#host.node.ring.featureLevel < forcedLoadLevel) {
       throw new RingcacheError(
         "UPGRADE_INCOMPLETE",
@@ -97,7 +110,7 @@ export class FlightRoom {
   decline(key: Buffer, answer: Promise<Loaded>): void {
     answer
       .then(({ status, token }) =>
-        status === Status.granted ? this.abandon(key, token, undefined, 0, true) : undefined,
+        status === Status.granted ? this.abandon(key, token, { outcome: "refused" }) : undefined,
       )
       .catch(() => {});
   }
@@ -138,33 +151,41 @@ export class FlightRoom {
     });
   }
 
-  /** Whether it was kept: it wasn't if something has overtaken it. */
+  /** Resolves with false if the key may still hold a value from before the load: see `land`. */
   bring(key: Buffer, put: Operation): Promise<boolean> {
-    return this.breaker.guard(
-      key,
-      run(this.#host, put, (result) => storedOf(result).stored),
-    );
+    return this.#run(key, put, (result) => storedOf(result).stored || storedOf(result).since !== 0);
   }
 
-  /** Removes the entry, unless somebody has changed it. */
-  forget(key: Buffer, version: Version): Promise<void> {
-    return this.breaker.guard(
-      key,
-      run(this.#host, removalOf(key, version), () => undefined),
-    );
+  /** Removes the entry that was `found`, unless a fresh value has replaced it. */
+  async forget(key: Buffer, { version }: Found): Promise<void> {
+    if (await this.#run(key, removalOf(key, version), wasRemoved)) return;
+    // To a guard, a stale entry has the version of a missing one.
+    await this.#run(key, removalOf(key, { since: version.since, lsn: 0 }), wasRemoved);
   }
 
-  abandon(key: Buffer, token: Token, why?: string, restMs?: number, isRefused?: boolean): Promise<void> {
-    const request = abandonOf(key, token, why, restMs, isRefused);
-    return this.breaker.guard(
-      key,
-      run(this.#host, request, () => undefined),
-    );
+  /** Deletes the entry. In an outage this rejects, but the delete stays queued without keeping the process alive. */
+  remove(key: Buffer): Promise<void> {
+    const removed = new Promise<void>((resolve, reject) => {
+      const done = (error: unknown): void => (error === undefined ? resolve() : reject(error));
+      this.#host.execute(ofKey(Code.delete, key), done, removalDeadlineMs);
+    });
+    return this.#host.breaker.guard(key, removed);
+  }
+
+  /** The factory has failed with `error`. `restMs`: see {@link Abandonment}. */
+  fail(key: Buffer, token: Token, error: RingcacheError, restMs: number): Promise<void> {
+    const mayPassCause = error.cause !== undefined && this.#host.node.ring.featureLevel >= failureCauseLevel;
+    const cause = mayPassCause ? encodeThrown(error.cause) : undefined;
+    return this.abandon(key, token, { outcome: "failed", message: error.message, cause, restMs });
+  }
+
+  abandon(key: Buffer, token: Token, abandonment: Abandonment): Promise<void> {
+    return this.#run(key, abandonOf(key, token, abandonment), () => undefined);
   }
 
   async #await(key: Buffer): Promise<Outcome> {
     const waiting = { call: ++this.#calls, lifeMs: 0, waitMs, eager: 0, isPatient: true };
-    const { status, found, message } = await this.#load(key, waiting, { timeout: waitSeconds });
+    const { status, found, message, cause } = await this.#load(key, waiting, { timeout: waitSeconds });
     switch (status) {
       case Status.hit:
       case Status.made:
@@ -172,7 +193,10 @@ export class FlightRoom {
       case Status.nothing:
         return { kind: "nothing" };
       case Status.failed:
-        return { kind: "failed", message };
+        return {
+          kind: "failed",
+          error: new RingcacheError("FACTORY_FAILED", message, { cause: cause && decodeThrown(cause) }),
+        };
       case Status.full:
         return { kind: "full" };
       default:
@@ -181,18 +205,26 @@ export class FlightRoom {
   }
 
   #load(key: Buffer, load: Omit<Load, "holder">, call?: CallOptions): Promise<Loaded> {
-    if (this.breaker.isOpen(key)) return Promise.reject(circuitOpenError("none"));
     const request = loadOf(key, { ...load, holder: this.#host.node.ring.incarnation });
     const loadedAs = (result: Result): Loaded => {
       const { found, ...loaded } = loadedOf(result);
       // Nobody else may keep the bytes of a result.
       return { ...loaded, found: found && copyOfFound(found) };
     };
-    const answer = run(this.#host, request, loadedAs, call);
-    return this.breaker.guard(key, answer, "none", load.waitMs).catch((error: unknown) => {
-      this.decline(key, answer);
+    let answer: Promise<Loaded> | undefined;
+    const send = (): Promise<Loaded> => (answer = run(this.#host, request, loadedAs, call));
+    return this.#host.breaker.call(key, "none", send, load.waitMs).catch((error: unknown) => {
+      if (answer !== undefined) this.decline(key, answer);
       throw error;
     });
+  }
+
+  #joined(key: Buffer): Promise<unknown> {
+    return this.#host.breaker.call(key, "none", () => this.#host.joined());
+  }
+
+  #run<T>(key: Buffer, request: Request, of: (result: Result) => T): Promise<T> {
+    return this.#host.breaker.guard(key, run(this.#host, request, of));
   }
 }
 

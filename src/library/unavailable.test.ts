@@ -84,3 +84,34 @@ test("a caller's timeout ends its wait, whatever the node does", async () => {
   await expect(write).rejects.toMatchObject({ code: "DEADLINE_EXCEEDED", outcome: "unknown" });
   never.mockRestore();
 });
+
+test("factories that load the same key inside them share its fallback", async () => {
+  const counts = cache.node.namespaces.of("");
+  const waits = counts.waits + callers - 1;
+  const inner = vi.fn(async () => {
+    await expect.poll(() => counts.waits).toBeGreaterThanOrEqual(waits);
+    return { n: 1 };
+  });
+  const keys = Array.from({ length: callers }, (_, i) => `outer ${i}`);
+  const values = await Promise.all(
+    keys.map((key) => cache.getOrSet(key, () => cache.getOrSet("inner", inner))),
+  );
+  expect(values).toEqual(keys.map(() => ({ n: 1 })));
+  // Callers that arrive during a load share the next one.
+  expect(inner.mock.calls.length).toBeLessThanOrEqual(2);
+});
+
+test("two fallbacks that wait for each other's key load it themselves", async () => {
+  let started = 0;
+  const load = (own: string, other: string) =>
+    cache.getOrSet(
+      own,
+      async () => {
+        started++;
+        await expect.poll(() => started, { interval: 1 }).toBe(2);
+        return await cache.getOrSet(other, () => ({ n: 1 }));
+      },
+      { hardTimeout: 3 },
+    );
+  expect(await Promise.all([load("x", "y"), load("y", "x")])).toEqual([{ n: 1 }, { n: 1 }]);
+});

@@ -86,8 +86,7 @@ class Changes implements AsyncIterableIterator<Change> {
     try {
       while (!this.#isOver) {
         throwIfAborted(this.#signal);
-        this.#watcher ??= this.#scope.host.node.watchKeys(this.#filter);
-        const next = keptAlive(this.#scope.host.runtime, this.#watcher.next());
+        const next = keptAlive(this.#scope.host.runtime, this.#nextFromCluster());
         const told = await (this.#signal === undefined ? next : unlessAborted(next, this.#signal, "none"));
         if (told === undefined) break;
         const change = changeOf(told, this.#scope.prefix);
@@ -100,11 +99,25 @@ class Changes implements AsyncIterableIterator<Change> {
     return await this.return();
   }
 
+  #nextFromCluster(): Promise<Told | undefined> {
+    const { host } = this.#scope;
+    if (this.#isOver) return Promise.resolve(undefined);
+    if (host.joining !== undefined)
+      return host.joining.joined().then(() => this.#nextFromCluster(), endIfClosed);
+    this.#watcher ??= host.node.watchKeys(this.#filter);
+    return this.#watcher.next();
+  }
+
   async return(): Promise<IteratorResult<Change>> {
     this.#isOver = true;
     this.#watcher?.close();
     return { done: true, value: undefined };
   }
+}
+
+function endIfClosed(error: RingcacheError): undefined {
+  if (error.code !== "CLOSED") throw error;
+  return undefined;
 }
 
 const byKey: Readonly<Partial<Record<ChangeKind, EntryChange["type"]>>> = {

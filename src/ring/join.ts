@@ -13,6 +13,7 @@ import type { Transport } from "../peers/transport.ts";
 import type { Log } from "../telemetry/log.ts";
 import { chooseHosts, type Hosts } from "./advertise.ts";
 import { configOf, Embedded, loggerOf, type MemberOptions, type StorageConfig } from "./member-options.ts";
+import { unnamedMemberId } from "./node-id.ts";
 import { readSettings } from "./partition-map/settings.ts";
 import { Startup } from "./startup.ts";
 
@@ -27,10 +28,11 @@ export interface OpenMembership {
   release(): Promise<void>;
 }
 
-/** Throws OPTION_INVALID, COORDINATION_REFUSED and COORDINATION_UNAVAILABLE. `storage`: of a cache. */
+/** Throws OPTION_INVALID, COORDINATION_REFUSED and COORDINATION_UNAVAILABLE. `storage`: of a cache. `signal` aborts the start. */
 export async function openMembership(
   options: MemberOptions,
   storage: Partial<StorageConfig> = {},
+  signal?: AbortSignal,
 ): Promise<OpenMembership> {
   const { nats = "nats://localhost:4222" } = options;
   const embedded = nats instanceof Embedded;
@@ -38,6 +40,8 @@ export async function openMembership(
   const log = loggerOf(options);
   const runtime = systemRuntime;
   const startup = new Startup({ runtime, log, timeoutMs: asked.startTimeoutMs });
+  if (signal?.aborted === true) startup.abort();
+  signal?.addEventListener("abort", () => startup.abort());
   const coordination = embedded
     ? new MemoryCoordination(nats.store)
     : await openNats(
@@ -66,7 +70,11 @@ export async function openMembership(
       asked.role === "client"
         ? { partitions: await partitionsOf(asked.platform, coordination, startup) }
         : await openHosts(asked, coordination, startup);
-    const config = { ...asked, ...found };
+    const isUnnamed = asked.role === "member" && options.node === undefined;
+    const node = isUnnamed
+      ? await unnamedMemberId({ config: asked, coordination, runtime, startup })
+      : asked.node;
+    const config = { ...asked, ...found, node };
     return {
       config,
       coordination,

@@ -1,7 +1,13 @@
 /** The id of a node that the application has not named. */
 import { RingcacheError } from "../base/errors.ts";
 import { machineName } from "../base/machine.ts";
-import { systemRuntime } from "../base/runtime.ts";
+import { type Runtime, systemRuntime } from "../base/runtime.ts";
+import type { NodeConfig } from "../config/config.ts";
+import type { Coordination } from "../coordination/coordination.ts";
+import { silentLog } from "../telemetry/log.ts";
+import { MapStore } from "./partition-map/map-store.ts";
+import { readSettings } from "./partition-map/settings.ts";
+import type { Startup } from "./startup.ts";
 
 /** The host name with a random suffix. */
 export function generateNodeId(): string {
@@ -11,9 +17,46 @@ export function generateNodeId(): string {
   return `${host || "node"}-${systemRuntime.randomBytes(4).toString("hex")}`;
 }
 
+export interface UnnamedMember {
+  /** With the default id. */
+  readonly config: NodeConfig;
+  readonly coordination: Coordination;
+  readonly runtime: Runtime;
+  readonly startup: Startup;
+}
+
+/**
+ * The default id if no other node can need it, and otherwise a generated one. A node that is restarting is still in
+ * the partition map. A server that has left may come back too, so the id is also left free in a cluster with servers.
+ */
+export async function unnamedMemberId({
+  config,
+  coordination,
+  runtime,
+  startup,
+}: UnnamedMember): Promise<string> {
+  const { node, partitions, platform } = config;
+  const { bucket, exists } = await startup.until("NATS", async () => {
+    const opened = await coordination.openBucket(`${platform}-ring`);
+    return { bucket: opened, exists: (await readSettings(opened, platform, partitions)) !== undefined };
+  });
+  const tables = new MapStore({ bucket, partitions, runtime, log: silentLog, writer: "" });
+  try {
+    await startup.within("the partition map", tables.start());
+    const { epoch, members } = tables.table;
+    // Without a map, a cluster is still being created or waits to be restored from data folders.
+    const mayBeAwaited = epoch === 0 && (exists || tables.recoveryRequest !== undefined);
+    return mayBeAwaited || members.some(({ id, http }) => id === node || http !== "")
+      ? generateNodeId()
+      : node;
+  } finally {
+    tables.close();
+  }
+}
+
 /**
  * Starts a node with `options`. If they name no id and the default one is taken, starts it again with a generated id.
- * Checking first would race with other processes: only the registration itself is atomic.
+ * {@link unnamedMemberId} races with other processes: only the registration itself is atomic.
  */
 export async function startWithFreeId<Options extends { readonly node?: string }, T>(
   options: Options,

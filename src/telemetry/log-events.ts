@@ -102,6 +102,11 @@ export const logEvents = {
     fields: { for: "the pending step", "error?": "last NATS error" },
     meaning: "Startup is blocked. The node retries until `--start-timeout` expires.",
   },
+  "join-failed": {
+    level: "warn",
+    fields: { code: "error code", error: "cause of the failure" },
+    meaning: 'A cache with `join: "background"` could not join and keeps trying. Logged once per error code.',
+  },
   "id-waits": {
     level: "warn",
     fields: { address: "address of the other process" },

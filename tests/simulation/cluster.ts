@@ -15,7 +15,7 @@ import type { NearConsistency } from "../../src/config/release.ts";
 import type { Fsync } from "../../src/disk/journal-sync.ts";
 import { Cache } from "../../src/library/cache.ts";
 import { Codec } from "../../src/library/encoding/codec.ts";
-import { Host } from "../../src/library/scope.ts";
+import { Host } from "../../src/library/host.ts";
 import { type RedisServer, startRedis } from "../../src/redis/server/server.ts";
 import type { Log } from "../../src/telemetry/log.ts";
 import { Disks } from "./disks.ts";

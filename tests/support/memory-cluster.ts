@@ -9,7 +9,7 @@ import { type About, thisRelease } from "../../src/config/release.ts";
 import { MemoryCoordination, MemoryStore } from "../../src/coordination/memory.ts";
 import { Cache } from "../../src/library/cache.ts";
 import { Codec } from "../../src/library/encoding/codec.ts";
-import { Host } from "../../src/library/scope.ts";
+import { Host } from "../../src/library/host.ts";
 import { MemoryTransport } from "../../src/peers/memory-transport.ts";
 import { type RedisServer, startRedis } from "../../src/redis/server/server.ts";
 import { silentLog as log } from "../../src/telemetry/log.ts";

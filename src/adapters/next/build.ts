@@ -8,6 +8,7 @@ import { mkdir } from "node:fs/promises";
 import { createRequire } from "node:module";
 import { resolve } from "node:path";
 import { messageOf } from "../../base/errors.ts";
+import { type BuildIdentity, identityOf } from "./build-identity.ts";
 import type { CacheHandler, FoundValue, GetContext, HandlerContext } from "./types.ts";
 
 /** Next.js is told that pages with this tag are stale: a handler has no other way to request a background render. */
@@ -16,8 +17,7 @@ export const staleTag = "_ringcache_stale";
 const modules = "next/dist/server/lib/incremental-cache";
 
 export class Build {
-  /** Empty in development. */
-  readonly id: Promise<string>;
+  readonly identity: Promise<BuildIdentity>;
   /** The file system cache of Next.js, for data. */
   readonly data: CacheHandler | undefined;
   readonly supportsStaleTag: boolean = false;
@@ -25,10 +25,11 @@ export class Build {
   readonly #markerFolder: string;
   readonly #mayWrite: boolean;
 
-  constructor({ dev, flushToDisk = false, fs, serverDistDir = "" }: HandlerContext) {
+  constructor(handlerContext: HandlerContext) {
+    const { dev, flushToDisk = false, fs, serverDistDir = "" } = handlerContext;
     this.#markerFolder = resolve(serverDistDir, "ringcache-replaced");
     this.#mayWrite = flushToDisk;
-    this.id = fs?.readFile(`${serverDistDir}/../BUILD_ID`, "utf8").catch(() => "") ?? Promise.resolve("");
+    this.identity = identityOf(handlerContext);
     if (dev || fs === undefined) return;
     try {
       const load = createRequire(resolve(serverDistDir, "index.js"));

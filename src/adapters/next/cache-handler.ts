@@ -125,11 +125,11 @@ export class ClusterCacheHandler implements CacheHandler {
 
   /** Pages refer to the assets of their build. Data is shared between builds. */
   async #storeKey(key: string, isData: boolean): Promise<string> {
-    return isData ? `data:${key}` : `page:${await this.#build.id}:${key}`;
+    return isData ? `data:${key}` : `page:${(await this.#build.identity).id}:${key}`;
   }
 
   async #prerenderedTag(key: string): Promise<string> {
-    return `_ringcache_prerendered:${await this.#build.id}:${key}`;
+    return `_ringcache_prerendered:${(await this.#build.identity).id}:${key}`;
   }
 }
 

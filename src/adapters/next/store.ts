@@ -7,6 +7,7 @@ import { keptAlive, microtask, sleep, systemRuntime } from "../../base/runtime.t
 import { keySizeBytesMax } from "../../cache/keyspace/limits.ts";
 import type { Cache } from "../../library/cache.ts";
 import type { Entry } from "../../library/entries.ts";
+import { exactly } from "../../library/options/entry-options.ts";
 import { tagBytesMax, tagsMax } from "../../storage/extension.ts";
 import type { LazyCache } from "../shared/lazy-cache.ts";
 import { PendingWrites, withTimeout } from "../shared/pending-writes.ts";
@@ -39,13 +40,13 @@ export class Store {
 
   constructor(lazy: LazyCache) {
     this.#lazy = lazy;
+    if (!this.isBuild) lazy.openOnceListening();
   }
 
   /** Executes `lookUp` after this process's writes of the key. A failure or timeout is a miss. */
   async read<T>(key: string, lookUp: () => Promise<T>): Promise<T | undefined> {
     try {
       await this.#writes.settled(key);
-      await this.#open();
       return await withTimeout(lookUp());
     } catch (error) {
       this.#warnings.add(error);
@@ -71,7 +72,7 @@ export class Store {
   ): Promise<void> {
     const { entries } = await this.#open();
     const ttl = Math.min(Math.max(expireSeconds, 1), ttlSecondsMax);
-    const options = { ttl, stale: ttl, tags: tags.slice(0, tagsMax).map(cacheTag) };
+    const options = { ...exactly(ttl), stale: ttl, tags: tags.slice(0, tagsMax).map(cacheTag) };
     await withTimeout(entries.set(fitted(key, keyBytesMax), value, options));
   }
 
@@ -126,9 +127,9 @@ export class Store {
     if (this.#namespaces !== undefined) return this.#namespaces;
     const cache = await this.#lazy.open();
     this.#namespaces ??= {
-      entries: cache.namespace("next", { serializer: "structured" }),
+      entries: cache.namespace("next", { serializer: "structured", failFast: true }),
       manifest: new TagManifest(cache),
-      legacyPaths: cache.namespace<number>("next-paths", { serializer: "json" }),
+      legacyPaths: cache.namespace<number>("next-paths", { serializer: "json", failFast: true }),
     };
     return this.#namespaces;
   }

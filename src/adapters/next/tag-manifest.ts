@@ -9,6 +9,7 @@ import { createHash } from "node:crypto";
 import { RingcacheError } from "../../base/errors.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import type { Cache } from "../../library/cache.ts";
+import { exactly } from "../../library/options/entry-options.ts";
 
 export type Freshness = "fresh" | "stale" | "expired";
 
@@ -27,7 +28,7 @@ const namespace = "next-tags-1";
 const shardKeys = Array.from({ length: 128 }, (_, index) => String(index));
 const tagsPerShardMax = 128;
 /** Overrides the defaults of the application's cache. */
-const permanent = { ttl: 0, idle: 0, tags: [] } as const;
+const permanent = { ...exactly(0), tags: [] };
 /** Earlier than any entry: reproducible builds give files the time 0. */
 const never = -1;
 
@@ -37,7 +38,7 @@ export class TagManifest {
   #creating: Promise<void> | undefined;
 
   constructor(cache: Cache) {
-    this.#shards = cache.namespace<Shard>(namespace, { serializer: "json" });
+    this.#shards = cache.namespace<Shard>(namespace, { serializer: "json", failFast: true });
   }
 
   /** The state of an entry with these tags whose load started at `startedMs`. */

@@ -1,4 +1,5 @@
 /** The handler for `cacheHandlers`: the results of `'use cache'` functions. */
+import type { Build } from "./build.ts";
 import type { Store } from "./store.ts";
 import type { UseCacheEntry, UseCacheHandler } from "./types.ts";
 
@@ -13,8 +14,12 @@ interface Results {
 /** The default size of the in-memory cache of Next.js. */
 const buildBytesMax = 50 * 1024 * 1024;
 
-export function createUseCacheHandler(store: Store): Required<UseCacheHandler> {
-  const results = store.isBuild ? buildResults() : clusterResults(store);
+/** `build` is known once Next.js has created a `cacheHandler`, which it does at the start of each request. */
+export function createUseCacheHandler(
+  store: Store,
+  build: () => Build | undefined,
+): Required<UseCacheHandler> {
+  const results = store.isBuild ? buildResults() : clusterResults(store, build);
   return {
     get: async (key, softTags = []) => {
       const result = await results.get(`function:${key}`, softTags);
@@ -31,11 +36,12 @@ export function createUseCacheHandler(store: Store): Required<UseCacheHandler> {
   };
 }
 
-function clusterResults(store: Store): Results {
+function clusterResults(store: Store, build: () => Build | undefined): Results {
+  const storeKey = async (key: string): Promise<string> => key + ((await build()?.identity)?.codeHash ?? "");
   return {
     get: (key, softTags) =>
       store.read(key, async () => {
-        const entry = await store.get<Result>(key);
+        const entry = await store.get<Result>(await storeKey(key));
         if (entry === undefined) return undefined;
         const { value: result, isStale } = entry;
         const freshness = await store.freshness(result.tags, softTags, result.timestamp);
@@ -45,7 +51,7 @@ function clusterResults(store: Store): Results {
     set: (key, pending) =>
       store.write(key, async () => {
         const result = await pending;
-        if (result !== undefined) await store.set(key, result, result.tags, result.expire);
+        if (result !== undefined) await store.set(await storeKey(key), result, result.tags, result.expire);
       }),
   };
 }

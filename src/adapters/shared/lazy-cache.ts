@@ -1,21 +1,20 @@
-/** The cache of an adapter that another program starts by a configuration: the application's, or one that is opened when it is first used. */
-import { RingcacheError } from "../../base/errors.ts";
+/** The cache of an adapter that another program starts from a configuration: the application's, or one of its own. */
+import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { machineName } from "../../base/machine.ts";
-import { systemRuntime, unlessLate } from "../../base/runtime.ts";
+import { systemRuntime } from "../../base/runtime.ts";
 import type { Cache } from "../../library/cache.ts";
 import { type CreateCacheOptions, createCache } from "../../library/create-cache.ts";
 
 /**
- * Those of `createCache`: the adapter opens a cache of its own when it is first used. `node` is named after the machine and the process by default, as one
- * configuration may be built for all instances. Or `cache`.
+ * Either `cache`, or the options of `createCache` for a cache that the adapter opens and binds to the process. `node` is
+ * named after the machine and the process by default, as one configuration may be built for all instances.
  */
 export interface AdapterOptions extends CreateCacheOptions<unknown> {
   /** The application's cache, which the application closes. */
   readonly cache?: Cache<never> | Cache;
 }
 
-/** How long the first callers wait for the cache to open. Later ones don't: the application goes on without it until it is there. */
-const patienceMs = 3_000;
+const listenChannel = "tracing:net.server.listen:asyncEnd";
 
 type Options = CreateCacheOptions<unknown>;
 
@@ -32,25 +31,37 @@ export class LazyCache {
   readonly #given: Cache | undefined;
   readonly #options: Options;
   #shared: SharedCache | undefined;
-  #isLate = false;
+  #isSubscribed = false;
 
   constructor({ cache, ...options }: AdapterOptions) {
     this.#given = cache as Cache | undefined;
     this.#options = options;
   }
 
-  /** Rejects as `createCache` does, and then the next call tries again; with NOT_READY while that takes long. */
+  /** Resolves before the node has joined. Rejects with OPTION_INVALID. */
   async open(): Promise<Cache> {
     if (this.#given !== undefined) return this.#given;
+    this.#unsubscribe();
     this.#shared ??= this.#acquire();
-    return await unlessLate(systemRuntime, this.#shared.cache, this.#isLate ? 0 : patienceMs, () => {
-      this.#isLate = true;
-      throw new RingcacheError("NOT_READY", "the cache is still being opened");
-    });
+    return await this.#shared.cache;
+  }
+
+  /**
+   * Opens the cache as soon as the process listens on a port. A new instance has to join before the old one stops,
+   * even if it has had no request yet. Build tools load the same configuration, but don't listen.
+   */
+  openOnceListening(): void {
+    if (this.#given !== undefined) return;
+    if (process.getActiveResourcesInfo().includes("TCPServerWrap")) this.#openEarly();
+    else {
+      this.#isSubscribed = true;
+      subscribe(listenChannel, this.#openEarly);
+    }
   }
 
   /** The last adapter to close a shared cache closes its node. */
   async close(): Promise<void> {
+    this.#unsubscribe();
     const shared = this.#shared;
     shared?.users.delete(this);
     if (shared === undefined || shared.users.size > 0) return;
@@ -59,24 +70,35 @@ export class LazyCache {
     await cache?.close();
   }
 
+  /** The first call reports a failure. */
+  readonly #openEarly = (): void => void this.open().catch(() => {});
+
+  #unsubscribe(): void {
+    if (this.#isSubscribed) unsubscribe(listenChannel, this.#openEarly);
+    this.#isSubscribed = false;
+  }
+
   #acquire(): SharedCache {
     const options = this.#options;
     const existing = [...sharedCaches].find((other) => areEqual(other.options, options));
     const shared = existing ?? { options, cache: start(options), users: new Set<LazyCache>() };
     sharedCaches.add(shared);
     shared.users.add(this);
-    shared.cache.catch(() => {
-      sharedCaches.delete(shared);
-      this.#shared = undefined;
-    });
     return shared;
   }
 }
 
-function start(options: Options): Promise<Cache> {
-  // A data folder belongs to one node id. Otherwise the id must differ between mounts, threads and hot reloads.
-  const suffix = options.data === undefined ? `-${systemRuntime.randomBytes(3).toString("hex")}` : "";
-  return createCache({ ...options, node: options.node ?? instanceName() + suffix });
+async function start(options: Options): Promise<Cache> {
+  // A data folder remembers its node id. Otherwise the id must differ between mounts, threads and hot reloads.
+  const isNamed = options.node !== undefined || options.data !== undefined;
+  const cache = await createCache({
+    ...options,
+    ...(!isNamed && { node: instanceName() }),
+    join: "background",
+  });
+  // The framework decides when the process is ready.
+  void cache.bindToProcess({ reportReady: false });
+  return cache;
 }
 
 /** Compares plain objects and arrays by content, and instances such as `Embedded` by identity. */
@@ -95,5 +117,5 @@ function instanceName(): string {
   const machine = machineName()
     .replace(/[^A-Za-z0-9]+/g, "-")
     .slice(0, 48);
-  return `${machine}-${process.pid}`;
+  return `${machine}-${process.pid}-${systemRuntime.randomBytes(3).toString("hex")}`;
 }

@@ -42,8 +42,8 @@ export class SingleFlight {
   #ids = 0;
   #waiting = 0;
   readonly #byId = new Map<number, Flight>();
-  /** Those that aren't void, by their keys as Latin-1. */
-  readonly #current = new Map<string, Flight>();
+  /** The loads that aren't void, oldest first, by their keys as Latin-1. Only forced loads give a key more than one. */
+  readonly #current = new Map<string, Flight[]>();
   /** Nobody tries to load these before that time, as long as there is a stale value. */
   readonly #resting = new Map<string, number>();
   /** The last invalidations of tags, while somebody may bring a value that was made before. */
@@ -66,8 +66,14 @@ export class SingleFlight {
     return freed;
   }
 
+  /** The key's newest load. */
   of(name: string): Flight | undefined {
-    return this.#current.get(name);
+    return this.#current.get(name)?.at(-1);
+  }
+
+  /** The load that was granted to this call, if it is still valid. */
+  grantedTo(name: string, holder: string, call: number): Flight | undefined {
+    return this.#current.get(name)?.find((flight) => flight.holder === holder && flight.call === call);
   }
 
   isResting(name: string): boolean {
@@ -91,7 +97,7 @@ export class SingleFlight {
       waiters: [],
     };
     this.#byId.set(flight.id, flight);
-    this.#current.set(name, flight);
+    this.#setCurrent(name, [...(this.#current.get(name) ?? []), flight]);
     return flight;
   }
 
@@ -116,7 +122,7 @@ export class SingleFlight {
     const flight = this.#byId.get(id);
     if (flight === undefined) return undefined;
     this.#byId.delete(id);
-    if (this.#current.get(flight.name) === flight) this.#current.delete(flight.name);
+    this.#setCurrent(flight.name, this.#current.get(flight.name)?.filter((other) => other !== flight) ?? []);
     this.#waiting -= flight.waiters.length;
     return flight;
   }
@@ -135,10 +141,22 @@ export class SingleFlight {
 
   /** The key was written to. */
   overtaken(name: string): void {
-    const flight = this.#current.get(name);
-    if (flight !== undefined) flight.isVoid = true;
+    for (const flight of this.#current.get(name) ?? []) flight.isVoid = true;
     this.#current.delete(name);
     this.#resting.delete(name);
+  }
+
+  /** Executes `write`, which stores the result of `flight`. It voids only earlier loads: later ones bring newer values. */
+  storing<T>({ id, name }: Flight, write: () => T): T {
+    const all = this.#current.get(name) ?? [];
+    const later = all.filter((flight) => flight.id > id);
+    this.#setCurrent(name, all.slice(0, all.length - later.length));
+    try {
+      this.overtaken(name);
+      return write();
+    } finally {
+      this.#setCurrent(name, later);
+    }
   }
 
   /** As {@link overtaken}, and there is no entry any more. One of those who wait for that is told: what it may do next, only one can. */
@@ -200,6 +218,11 @@ export class SingleFlight {
     if (this.#byId.size === 0) return none;
     const gone = [...this.#byId.values()].filter(({ holder }) => !isMember(holder));
     return gone.flatMap(({ id }) => this.end(id)!.waiters);
+  }
+
+  #setCurrent(name: string, flights: Flight[]): void {
+    if (flights.length === 0) this.#current.delete(name);
+    else this.#current.set(name, flights);
   }
 
   #lateWatchers(name: string, waiters: readonly Waiter[], nowMs: number): Waiter[] {

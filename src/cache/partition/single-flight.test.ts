@@ -167,7 +167,7 @@ test("a stale value is for all but the one that makes the next, and after a fail
   const other = load().told;
   expect([other?.status, text(other?.found), other?.found?.isStale]).toEqual([Status.others, "old", true]);
   const patient = load({ isPatient: true });
-  now(abandonOf(key, token, "no database", 3_000));
+  now(abandonOf(key, token, { outcome: "failed", message: "no database", restMs: 3_000 }));
   expect([patient.told?.status, patient.told?.message, text(patient.told?.found)]).toEqual([
     Status.failed,
     "no database",

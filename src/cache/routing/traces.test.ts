@@ -11,7 +11,7 @@ import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
 import { Cache } from "../../library/cache.ts";
 import { Codec } from "../../library/encoding/codec.ts";
 import { bytesSerializer } from "../../library/encoding/serializers.ts";
-import { Host } from "../../library/scope.ts";
+import { Host } from "../../library/host.ts";
 import { MemoryTransport } from "../../peers/memory-transport.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { findSpans } from "../../telemetry/tracing.ts";

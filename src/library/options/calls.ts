@@ -34,8 +34,7 @@ export function checkCall(call: CallOptions | undefined, method: string): void {
   if (call !== undefined) requireOptions(call, callOptionNames, method, "{ signal }");
 }
 
-interface Executor {
-  readonly node: Pick<CacheNode, "execute" | "tryRead">;
+export interface Executor extends Pick<CacheNode, "execute" | "tryRead"> {
   readonly runtime: Runtime;
 }
 
@@ -58,7 +57,7 @@ export function run<T>(
 }
 
 function carryOut<T>(
-  { node, runtime }: Executor,
+  host: Executor,
   request: Request,
   of: (result: Result) => T,
   deadlineMs: number | undefined,
@@ -77,10 +76,10 @@ function carryOut<T>(
         reject(thrown);
       }
     };
-    if (waitMs === undefined) node.execute(request, done, deadlineMs);
-    else node.tryRead(request, done, waitMs);
+    if (waitMs === undefined) host.execute(request, done, deadlineMs);
+    else host.tryRead(request, done, waitMs);
     // The hot path: `keptAlive` would add promises, even to operations that complete synchronously.
-    if (!isDone) release = runtime.keepAlive?.();
+    if (!isDone) release = host.runtime.keepAlive?.();
   });
 }
 

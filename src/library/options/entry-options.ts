@@ -39,6 +39,11 @@ const setOptionNames: readonly string[] = [...entryOptionNames, ...callOptionNam
 const conditionalOptionNames: readonly string[] = [...setOptionNames, "if"];
 const none: Put = {};
 
+/** Options for an entry that lives exactly `ttl`, whatever the defaults of the cache are. */
+export function exactly(ttl: Duration): EntryOptions {
+  return { ttl, jitter: 0, idle: 0, stale: 0 };
+}
+
 export function setOptionNamesOf(method: string): readonly string[] {
   return method === "set" ? conditionalOptionNames : setOptionNames;
 }

@@ -1,7 +1,13 @@
 /** How `getOrSet` goes about a value that isn't there, or isn't fresh. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import { described, requireFunction, requireOptions, withDefaults } from "../../config/options.ts";
+import {
+  described,
+  requireBoolean,
+  requireFunction,
+  requireOptions,
+  withDefaults,
+} from "../../config/options.ts";
 import { type CallOptions, callOptionNames, throwIfAborted, timeoutMsOf } from "./calls.ts";
 import { type Duration, requireDuration } from "./durations.ts";
 import { type EntryOptions, entryOptionNames, putWith } from "./entry-options.ts";
@@ -26,12 +32,17 @@ export interface DefaultOptions extends EntryOptions {
   readonly negativeTtl?: Duration;
   /** While the cache can't be reached: run the factory once for this process and store nothing (the default), or throw. */
   readonly whenUnavailable?: "factory" | "throw";
+  /** Throws what the factory threw, instead of a FACTORY_FAILED error with it as the `cause`. Default: false. */
+  readonly rethrow?: boolean;
   /** Called with failures that a stale value or the fallback hides from the caller. */
   readonly onError?: ErrorHandler;
 }
 
 export interface LoadOptions extends DefaultOptions, CallOptions {
-  /** Runs the factory even if a fresh value is stored. Others read the old value meanwhile. If the factory fails, the call rejects and that value stays. */
+  /**
+   * Runs the factory even if a fresh value is stored. Others read the old value until the call resolves, and never
+   * afterwards. If the factory fails, the call rejects and that value stays.
+   */
   readonly forceFresh?: boolean;
 }
 
@@ -45,6 +56,7 @@ export interface LoadRules {
   readonly eager: number;
   readonly negativeTtlMs: number;
   readonly forceFresh: boolean;
+  readonly rethrow: boolean;
   readonly onError: ErrorHandler | undefined;
   readonly timeoutMs: number | undefined;
   readonly whenUnavailable: "factory" | "throw";
@@ -53,6 +65,7 @@ export interface LoadRules {
 const defaultNames: readonly string[] = [
   ...entryOptionNames,
   ...["revalidate", "softTimeout", "hardTimeout", "retryAfter", "eager", "negativeTtl", "whenUnavailable"],
+  "rethrow",
   "onError",
 ];
 const names = [...defaultNames, ...callOptionNames, "forceFresh"];
@@ -69,13 +82,7 @@ export function checkDefaults(defaults: DefaultOptions, runtime: Runtime): void 
 export function checkLoad(options: LoadOptions, method: string): void {
   requireOptions(options, names, method, '{ ttl: "10m" }');
   if (options.timeout !== undefined) timeoutMsOf(options.timeout);
-  const { forceFresh = false } = options;
-  if (typeof forceFresh !== "boolean") {
-    throw new RingcacheError(
-      "OPTION_INVALID",
-      `forceFresh must be true or false, not ${described(forceFresh)}`,
-    );
-  }
+  if (options.forceFresh !== undefined) requireBoolean(options.forceFresh, "forceFresh");
   throwIfAborted(options.signal);
 }
 
@@ -95,12 +102,14 @@ export function loadRulesOf(
     retryAfter = 5,
     eager = 0,
     forceFresh = false,
+    rethrow = false,
     onError,
     ...others
   }: LoadOptions = defaults === undefined ? options : withDefaults<LoadOptions>(defaults, options);
   const { negativeTtl = 0, whenUnavailable = "factory", signal, timeout, ...entry } = others;
   requireOneOf(revalidate, ["wait", "background"], "revalidate");
   requireOneOf(whenUnavailable, ["factory", "throw"], "whenUnavailable");
+  requireBoolean(rethrow, "rethrow");
   if (onError !== undefined) requireFunction(onError, "onError");
   if (typeof eager !== "number" || !(eager >= 0 && eager <= 1)) {
     throw new RingcacheError("OPTION_INVALID", `eager must be a number from 0 to 1, not ${described(eager)}`);
@@ -115,6 +124,7 @@ export function loadRulesOf(
       retryAfterMs: requireDuration(retryAfter, "retryAfter"),
       eager: Math.round(eager * 1_000),
       forceFresh,
+      rethrow,
       onError,
       timeoutMs: timeout === undefined ? undefined : timeoutMsOf(timeout),
       negativeTtlMs: requireDuration(negativeTtl, "negativeTtl"),

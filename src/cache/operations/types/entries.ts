@@ -115,7 +115,10 @@ export const put: Execute = (space, { keys, values, numbers, flags }) => {
   if (plainBytes > valueSizeBytesMax) return { failure: "ERR the value is too large" };
   if ((flags & PutFlag.ofToken) !== 0) {
     const found = foundResult(value, given & givenFlags, plainBytes);
-    if (!land(space, key, { reign: since, id: lsn }, tags, found)) return [0, 0, 0];
+    const isNothing = (given & Flag.nothing) !== 0;
+    const unconditional = { code: Code.put, keys, values, numbers, flags: flags & ~PutFlag.ofToken };
+    const token = { reign: since, id: lsn };
+    return land(space, key, { token, tags, found, isNothing, store: () => put(space, unconditional) });
   }
   const condition = flags & conditions;
   if (condition !== 0) {

@@ -36,20 +36,41 @@ export type Status = (typeof Status)[keyof typeof Status];
 
 export const askAgain: Result = [Status.again, 0, 0, null];
 
-/** Ends the flight of that token, and has those who waited told. Whether what was made may be stored. */
+/** The result of a `put` that was not stored, when the key may still hold a value from before the load. */
+const notStored: Result = [0, 0, 0];
+
+export interface Completion {
+  readonly token: Token;
+  readonly tags: readonly Span[];
+  /** What the waiters receive. */
+  readonly found: Result;
+  /** The factory returned undefined. */
+  readonly isNothing: boolean;
+  store(): Result;
+}
+
+/**
+ * Completes a load: returns the value to waiting callers, and stores it unless the key was written or invalidated
+ * meanwhile. The result is that of a `put`. If the value isn't stored, it has a version only if the key has been
+ * overwritten or deleted since the load began.
+ */
 export function land(
   space: Keyspace,
   key: Key,
-  { reign, id }: Token,
-  tags: readonly Span[],
-  found: Result,
-): boolean {
-  if (reign !== space.reign) return mutants.acceptOldToken;
-  const flight = space.flights.end(id);
-  if (flight === undefined || flight.name !== nameOf(key)) return false;
+  { token, tags, found, isNothing, store }: Completion,
+): Result {
+  if (token.reign !== space.reign) return mutants.acceptOldToken ? store() : notStored;
+  const { flights } = space;
+  const flight = flights.end(token.id);
+  if (flight === undefined || flight.name !== nameOf(key)) return notStored;
   const names = tags.map(({ buffer }) => buffer);
-  tellAll(space, flight, [Status.made, 0, 0, found], space.flights.isOutdated(flight, names));
-  return space.flights.counts(flight, names);
+  // A factory that finds nothing may not know the tags of what it was looking for.
+  const isOutdated = (isNothing && flight.isLate) || flights.isOutdated(flight, names);
+  tellAll(space, flight, [Status.made, 0, 0, found], isOutdated);
+  if (flights.counts(flight, names)) return flights.storing(flight, store);
+  const entry = space.peekAny(key);
+  // `expire` voids a load too, but keeps the old value.
+  return flight.isVoid && entry?.isStale !== true ? [0, space.born, entry?.writtenAt ?? 0] : notStored;
 }
 
 /** Tells all who wait for it what has become of the flight. `isOutdated`: those who came late have to ask again. */

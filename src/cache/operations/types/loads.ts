@@ -26,7 +26,7 @@ export interface Load {
   readonly eager: number;
   /** It waits though there is a stale value. */
   readonly isPatient: boolean;
-  /** The caller loads even if there is a fresh value, and supersedes a running load. Needs {@link forcedLoadLevel}. */
+  /** The caller loads even if there is a fresh value, or a running load. Needs {@link forcedLoadLevel}. */
   readonly isForced?: boolean;
   /** The session of a reader that is going to keep a copy of what it finds; absent: it keeps none. */
   readonly reader?: number | undefined;
@@ -42,6 +42,8 @@ export interface Loaded {
   readonly found: Found | undefined;
   /** Why it has failed. */
   readonly message: string;
+  /** What the factory threw, as its caller encoded it; undefined if it didn't. */
+  readonly cause: string | undefined;
 }
 
 export function loadOf(key: Uint8Array, load: Load): Operation {
@@ -55,13 +57,21 @@ export function loadOf(key: Uint8Array, load: Load): Operation {
 
 /** Its bytes are valid as long as the result's. */
 export function loadedOf(result: Result): Loaded {
-  const [status, reign, id, found, message] = result as readonly [Status, number, number, Result, Span?];
+  const [status, reign, id, found, message, cause] = result as readonly [
+    Status,
+    number,
+    number,
+    Result,
+    Span?,
+    Span?,
+  ];
   return {
     status: status === Status.late ? Status.others : status,
     token: { reign, id },
     isLate: status === Status.late,
     found: foundOf(found),
     message: message === undefined ? "" : message.buffer.toString("utf8"),
+    cause: cause?.buffer.toString("utf8"),
   };
 }
 
@@ -82,7 +92,12 @@ export function waitWhileThere(key: Uint8Array, waitMs: number): Operation {
 
 /** Whether the request may wait at the owner for another caller. */
 export function mayBlock(request: Request): boolean {
-  return request.code === Code.load && request.numbers[2]! > 0;
+  return blockingMsOf(request) > 0;
+}
+
+/** How long it may wait there. */
+export function blockingMsOf(request: Request): number {
+  return request.code === Code.load ? request.numbers[2]! : 0;
 }
 
 /** {@link loadOf} makes one, and {@link loadedOf} reads what it results in. */
@@ -99,19 +114,18 @@ export const load: Execute = (space, { keys, numbers, values, flags }) => {
   const found = entry === undefined ? null : resultOf(space, entry);
   const { flights } = space;
   const name = nameOf(key);
-  const flight = flights.of(name);
   // Its answer was lost on the way.
-  if (flight?.holder === holder && flight.call === call)
-    return [Status.granted, space.reign, flight.id, found];
-  if (flags === forced) flights.overtaken(name);
-  else if (flight !== undefined) {
+  const granted = flights.grantedTo(name, holder, call);
+  if (granted !== undefined) return [Status.granted, space.reign, granted.id, found];
+  const flight = flags === forced ? undefined : flights.of(name);
+  if (flight !== undefined) {
     const isPatient = waitMs > 0 && (entry === undefined || (flags === 1 && entry.isStale));
     if (!isPatient) return [flight.isLate ? Status.late : Status.others, space.reign, flight.id, found];
     if (flights.isFull) return [Status.full, 0, 0, found];
     space.awaited = { what: flight, waitMs };
     return null;
   }
-  if (entry !== undefined && flights.isResting(name)) return [Status.others, 0, 0, found];
+  if (flags !== forced && entry !== undefined && flights.isResting(name)) return [Status.others, 0, 0, found];
   if (lifeMs === 0) return [Status.again, 0, 0, found];
   const begun = flights.begin(name, holder, call, lifeMs, space.version - 1);
   return begun === undefined ? [Status.full, 0, 0, found] : [Status.granted, space.reign, begun.id, found];
@@ -136,18 +150,24 @@ function isOld(space: Keyspace, { extension, expiresAtMs, flags }: Entry, eager:
 const Outcome = { nothing: 0, failed: 1, refused: 2 } as const;
 const statusOf = [Status.nothing, Status.failed, Status.full] as const;
 
-/** `message`: why it has failed; undefined: there is no value; `restMs`: for so long nobody tries again, if there is a stale one. */
-export function abandonOf(
-  key: Uint8Array,
-  token: Token,
-  message?: string,
-  restMs = 0,
-  isRefused = false,
-): Operation {
+/** From this feature level on, a failed load passes its cause to the waiters. */
+export const failureCauseLevel = 4;
+
+export interface Abandonment {
+  readonly outcome: keyof typeof Outcome;
+  readonly message?: string;
+  /** See {@link Loaded.cause}. Needs {@link failureCauseLevel}. */
+  readonly cause?: string | undefined;
+  /** For this long nobody tries again, if there is a stale value. */
+  readonly restMs?: number;
+}
+
+export function abandonOf(key: Uint8Array, token: Token, abandonment: Abandonment): Operation {
+  const { outcome, message = "", cause, restMs = 0 } = abandonment;
   return operation(Code.abandon, [key], {
-    flags: isRefused ? Outcome.refused : message === undefined ? Outcome.nothing : Outcome.failed,
+    flags: Outcome[outcome],
     numbers: [token.reign, token.id, restMs],
-    values: [Buffer.from(message ?? "", "utf8")],
+    values: (cause === undefined ? [message] : [message, cause]).map((text) => Buffer.from(text, "utf8")),
   });
 }
 
@@ -159,9 +179,9 @@ export const abandon: Execute = (space, { keys, numbers, values, flags }) => {
   if (!flight.isVoid) space.flights.failed(nameOf(keys[0]!), restMs);
   const entry = space.peekAny(keys[0]!);
   const found = flags === Outcome.nothing || entry === undefined ? null : resultOf(space, entry);
-  const message = new Span().of(values[0]!.buffer);
+  const reason = values.map(({ buffer }) => new Span().of(buffer));
   // What has no value tells no tags.
   const isOutdated = flags === Outcome.nothing && flight.isLate;
-  tellAll(space, flight, [statusOf[flags as 0] ?? Status.again, 0, 0, found, message], isOutdated);
+  tellAll(space, flight, [statusOf[flags as 0] ?? Status.again, 0, 0, found, ...reason], isOutdated);
   return 1;
 };

@@ -1,0 +1,111 @@
+/** Adapters on an application's cache: its defaults, its near cache and its outages. */
+import { createCache as createManager } from "cache-manager";
+import Keyv from "keyv";
+import { createStorage } from "unstorage";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { type Cache, createCache, Embedded } from "../index.ts";
+import { createTestCache } from "../testing.ts";
+import { KeyvRingcache } from "./keyv.ts";
+import { nextCaches } from "./next.ts";
+import { RingcacheSessionStore } from "./session.ts";
+import { UndiciRingcache } from "./undici.ts";
+import ringcache from "./unstorage.ts";
+
+const request = { origin: "http://origin", method: "GET", path: "/" };
+
+function storeResponse(store: UndiciRingcache, lifeMs: number): Promise<void> {
+  const times = { cachedAt: Date.now(), staleAt: Date.now() + lifeMs, deleteAt: Date.now() + lifeMs };
+  const stream = store.createWriteStream(request, {
+    statusCode: 200,
+    statusMessage: "",
+    headers: {},
+    ...times,
+  });
+  return new Promise((resolve) => stream.end(Buffer.from("body"), resolve));
+}
+
+const keysOf = async (cache: Cache): Promise<string[]> => {
+  const keys: string[] = [];
+  for await (const key of cache.keys()) if (!key.startsWith("next-tags")) keys.push(key.split(":")[0]!);
+  return keys.sort();
+};
+
+test("the cache's defaults don't change how long the entries of an adapter live", async () => {
+  const cache = await createTestCache({ defaults: { ttl: "1s", jitter: "30d", idle: "2s", stale: "30d" } });
+  onTestFinished(() => cache.close());
+  const keyv = new Keyv({ store: new KeyvRingcache(cache) });
+  const storage = createStorage({ driver: ringcache({ cache }) });
+  await Promise.all([keyv.set("hour", 1, 3_600_000), keyv.set("forever", 1)]);
+  await Promise.all([storage.setItem("hour", 1, { ttl: 3_600 }), storage.setItem("forever", 1)]);
+  await storeResponse(new UndiciRingcache(cache), 3_600_000);
+  const cacheControl = { revalidate: 60, expire: 3_600 };
+  await new (nextCaches({ cache }).CacheHandler)({}).set("/page", { kind: "APP_PAGE" }, { cacheControl });
+  await new Promise((resolve) => new RingcacheSessionStore(cache, { ttl: "1h" }).set("id", {}, resolve));
+  cache.advance("50m");
+  expect(await keysOf(cache)).toEqual([
+    "keyv",
+    "keyv",
+    "next",
+    "session",
+    "undici",
+    "unstorage",
+    "unstorage",
+  ]);
+  cache.advance("10m");
+  expect(await keysOf(cache)).toEqual(["keyv", "unstorage"]);
+});
+
+test("with a near cache, Keyv and a namespace with `near: false` return objects that callers may change", async () => {
+  const cache = await createCache({ nats: new Embedded(), near: { maxMemory: "1mb" } });
+  onTestFinished(() => cache.close());
+  const keyv = new Keyv({ store: new KeyvRingcache(cache) });
+  Object.assign(keyv, { serialize: undefined, deserialize: undefined });
+  const sessions = cache.namespace("sessions", { near: false }).namespace("nested");
+  for (const store of [cache, keyv, sessions]) await store.set("key", { cart: { items: 0 } });
+  await expect.poll(async () => Object.isFrozen(await cache.get("key"))).toBe(true);
+  for (const store of [keyv, sessions] as Pick<Cache, "get">[]) {
+    for (let read = 0; read < 3; read++)
+      expect(++(await store.get<{ cart: { items: number } }>("key"))!.cart.items).toBe(1);
+  }
+  expect(() => cache.namespace("a", { near: "no" as never })).toThrow("near must be true or false");
+});
+
+test("in an outage adapters open the circuit, then don't wait, and use the cache again after it", async () => {
+  const nats = new Embedded();
+  const member = await createCache({ nats, partitions: 4 });
+  // A call that waited for the deadline would outlast the test.
+  const cache = await createCache({ nats, role: "client", requestDeadlineMs: 600_000 });
+  const warnings = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
+  onTestFinished(() => cache.close().then(() => warnings.mockRestore()));
+  const manager = createManager({ stores: [new Keyv({ store: new KeyvRingcache(cache) })] });
+  const storage = createStorage({ driver: ringcache({ cache }) });
+  const undici = new UndiciRingcache(cache);
+  const { CacheHandler, useCacheHandler } = nextCaches({ cache });
+  const next = new CacheHandler({});
+  await member.node.close();
+  await member.close();
+  expect(await manager.wrap("key", () => 1)).toBe(1);
+
+  const code = (error: { code: string }): string => error.code;
+  const calls = Promise.all([
+    manager.wrap("key", () => 2),
+    storage.getItem("key").catch(code),
+    storage.setItem("key", 1).catch(code),
+    storage.getKeys().catch(code),
+    storeResponse(undici, 60_000).then(() => undici.get(request)),
+    next.set("/page", {}).then(() => next.get("/page")),
+    next.revalidateTag("tag").catch(code),
+    useCacheHandler.get("function", []),
+    new Promise((resolve) => new RingcacheSessionStore(cache).get("id", resolve)).then(code as never),
+  ]);
+  // No call may need a timer, so all have ended after some turns of the event loop.
+  let results: unknown;
+  void calls.then((all) => (results = all));
+  for (let turn = 0; turn < 20; turn++) await new Promise((resolve) => setImmediate(resolve));
+  const open = "DEADLINE_EXCEEDED";
+  expect(results).toEqual([2, open, open, open, undefined, null, open, undefined, open]);
+
+  const replacement = await createCache({ nats, partitions: 4 });
+  onTestFinished(() => replacement.close());
+  await expect.poll(() => manager.wrap("key", () => 3).then(() => manager.get("key"))).toBe(3);
+});

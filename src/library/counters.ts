@@ -1,0 +1,133 @@
+/** Integers that the owner of their key adds to: `increment` and `rateLimit`. */
+import { RingcacheError } from "../base/errors.ts";
+import { Code, type Operation, ofKey, operation, runOf } from "../cache/keyspace/operation.ts";
+import { isFailure, isWrongType, type Result, wrongTypeError } from "../cache/keyspace/result.ts";
+import { hasMore, type Put, putOf, storedOf } from "../cache/operations/types/entries.ts";
+import { ExpireFlag } from "../cache/operations/types/keys.ts";
+import { deltaOf } from "../cache/operations/types/strings.ts";
+import { described, requireOptions, withDefaults } from "../config/options.ts";
+import { opaqueFlags } from "../storage/extension.ts";
+import { requireKey } from "./encoding/keys.ts";
+import { structuredSerializer } from "./encoding/serializers.ts";
+import { find, keptOf, tooManyConflicts, updatesMax } from "./entries.ts";
+import { type CallOptions, callOptionNames } from "./options/calls.ts";
+import { type Duration, requireDuration } from "./options/durations.ts";
+import { exactly, type SetOptions, setOptionNamesOf } from "./options/entry-options.ts";
+import type { Scope } from "./scope.ts";
+
+export interface RateLimitOptions extends CallOptions {
+  /** Calls that are allowed in one window. */
+  readonly limit: number;
+  /** Length of the window, which starts at its first call. */
+  readonly window: Duration;
+}
+
+export interface RateLimit {
+  /** Whether this call is within the limit. */
+  readonly allowed: boolean;
+  /** Further calls that the window allows. */
+  readonly remaining: number;
+  /** End of the window, in Unix milliseconds on this process's clock. */
+  readonly resetAt: number;
+}
+
+const rateLimitPrefix = "rate-limit:";
+const rateLimitNames = ["limit", "window", ...callOptionNames];
+
+/** See `Cache.increment`. */
+export async function increment(
+  scope: Scope<unknown>,
+  key: string,
+  by: number,
+  options: SetOptions | undefined,
+): Promise<number> {
+  if (!Number.isSafeInteger(by)) {
+    throw new RingcacheError("FIELD_INVALID", `increment requires a whole number, not ${described(by)}`);
+  }
+  if (options !== undefined)
+    requireOptions(options, setOptionNamesOf("increment"), "increment", "{ ttl: 60 }");
+  // Defaults that suit cached values would lengthen or shorten the counter's window.
+  const overrides = options?.ttl === undefined ? { jitter: 0 } : exactly(options.ttl);
+  const put = scope.put(withDefaults<SetOptions>(overrides, options), "increment");
+  const { parts, at } = addition(scope.key(key), by, put);
+  const isAlone = parts.length === 1;
+  const sum = (results: Result): number =>
+    sumOf(key, isAlone ? results : (results as readonly Result[])[at]!);
+  for (let round = 1; round <= updatesMax; round++) {
+    try {
+      return await scope.run(isAlone ? parts[0]! : runOf(parts), sum, options);
+    } catch (error) {
+      if (!(error instanceof RingcacheError && error.code === "WRONG_TYPE")) throw error;
+    }
+    await rewriteAsCounter(scope, key, options);
+  }
+  throw tooManyConflicts();
+}
+
+/** See `Cache.rateLimit`. */
+export async function rateLimit(
+  scope: Scope<unknown>,
+  name: string,
+  options: RateLimitOptions,
+): Promise<RateLimit> {
+  requireOptions(options, rateLimitNames, "rateLimit", '{ limit: 100, window: "1m" }');
+  const { limit, window } = options;
+  if (!Number.isSafeInteger(limit) || limit < 0) {
+    throw new RingcacheError(
+      "OPTION_INVALID",
+      `limit must be a whole number from 0, not ${described(limit)}`,
+    );
+  }
+  requireDuration(window, "window", { minMs: 1 });
+  const key = scope.key(rateLimitPrefix + requireKey(name));
+  const { parts, at } = addition(key, 1, scope.put({ ...exactly(window), tags: [] }, "rateLimit"));
+  const outcome = (result: Result): RateLimit => {
+    const results = result as readonly Result[];
+    const count = sumOf(name, results[at]!);
+    const resetAt = Math.round(scope.host.runtime.wallMs() + (results.at(-1) as number));
+    return { allowed: count <= limit, remaining: Math.max(limit - count, 0), resetAt };
+  };
+  return await scope.run(runOf([...parts, ofKey(Code.expiry, key)]), outcome, options);
+}
+
+/** The operations that add to a counter, and create it with `put` if need be. The sum is the result at index `at`. */
+function addition(key: Buffer, by: number, put: Put): { parts: Operation[]; at: number } {
+  const { expiry = 0 } = put;
+  const create = hasMore(put) ? [putOf(key, Buffer.from("0"), { ...put, if: "absent" })] : [];
+  const add = operation(Code.add, [key], deltaOf(BigInt(by)));
+  const expire = operation(Code.expire, [key], { numbers: [expiry], flags: ExpireFlag.ifNone });
+  return { parts: expiry === 0 ? [...create, add] : [...create, add, expire], at: create.length };
+}
+
+function sumOf(key: string, sum: Result): number {
+  if (isFailure(sum)) throw isWrongType(sum) ? wrongTypeError() : notAnInteger(key);
+  if (typeof sum === "bigint" && BigInt(Number(sum)) !== sum) throw inexactSum(key, sum);
+  return Number(sum);
+}
+
+/** The owner adds to decimal digits only, so a structured or compressed integer is rewritten as those. Throws WRONG_TYPE for a collection. */
+async function rewriteAsCounter(scope: Scope<unknown>, name: string, call?: CallOptions): Promise<void> {
+  const key = scope.key(name);
+  const found = await find(scope, key, call);
+  if (found === undefined || found.isStale || (found.flags & opaqueFlags) === 0) return;
+  const bytes = await scope.codec.unpack(found);
+  let value: unknown;
+  try {
+    value = structuredSerializer.decode(bytes);
+  } catch {
+    throw notAnInteger(name);
+  }
+  if (!Number.isSafeInteger(value)) throw notAnInteger(name);
+  const put = { ...keptOf(found, {}), if: found.version };
+  await scope.run(putOf(key, Buffer.from(`${value}`), put), storedOf, call);
+}
+
+function notAnInteger(key: string): RingcacheError {
+  return new RingcacheError("FIELD_INVALID", `the value of ${described(key)} isn't a whole number`);
+}
+
+/** Counters have 64 bits, as in Redis. The outcome is `unknown` so that callers don't retry. */
+function inexactSum(key: string, sum: bigint): RingcacheError {
+  const message = `${described(key)} was incremented to ${sum}, which a number can't represent exactly`;
+  return new RingcacheError("FIELD_INVALID", message, { outcome: "unknown" });
+}
