@@ -21,6 +21,7 @@ import {
   httpUrl,
   type Kind,
   keyPattern,
+  keyPatterns,
   matching,
   memory,
   name,
@@ -565,6 +566,16 @@ export const options = {
       "Eviction policy at --max-memory: evict rarely used entries (s3-fifo), evict the least recently used (lru), or " +
       "reject writes (none). Must match on all nodes: each owner applies its own policy, and a full replica " +
       "set to none also blocks writes. `ringcache status` warns of a mismatch.",
+  }),
+  "no-evict": option({
+    kind: keyPatterns,
+    default: "",
+    env: "RINGCACHE_NO_EVICT",
+    commands: nodes,
+    description:
+      "Exempts keys that match this Redis glob pattern from eviction, in all databases; they still expire. Repeat the flag, or " +
+      "separate patterns with commas. Exempt entries may fill half of --max-memory; beyond that, writes that add to them are rejected. " +
+      "Set it on all members, not on clients. `ringcache status` warns of a mismatch.",
   }),
   data: option({
     kind: folder,

@@ -41,6 +41,19 @@ describe("spellings", () => {
     expect(run("dev --nodes 3 --nodes 5").values.nodes).toBe(5);
   });
 
+  test("--no-evict collects repeated flags and comma-separated patterns", () => {
+    const patterns = (args: string, env?: Environment) => run(args, env).values["no-evict"];
+    expect(patterns("")).toEqual([]);
+    expect(patterns("--no-evict a:* --no-evict=b:*,c:* --no-evict a:*")).toEqual(["a:*", "b:*", "c:*"]);
+    expect(patterns("dev", { RINGCACHE_NO_EVICT: "a:*, b:*\r\nc:*" })).toEqual(["a:*", "b:*", "c:*"]);
+    expect(patterns("--no-evict a:*", { RINGCACHE_NO_EVICT: "b:*" })).toEqual(["a:*"]);
+    expect(patterns("--no-evict a[,;]*,b\\,c")).toEqual(["a[,;]*", "b\\,c"]);
+  });
+
+  test("--no-evict is refused on a client, where it would have no effect", () => {
+    expect(refusal("--role client --no-evict a:*").message).toContain("set --no-evict on the members");
+  });
+
   test("a value may hold an equals sign", () => {
     expect(run("get --url=http://h:1/?a=b k").values.url).toBe("http://h:1/?a=b");
   });

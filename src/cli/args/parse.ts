@@ -64,7 +64,9 @@ function isSecret(name: OptionName): boolean {
 }
 
 function titleOf(command: CommandName, given: ReadonlyMap<OptionName, string>): string {
-  const shown = [...given].map(([name, value]) => `--${name}=${isSecret(name) ? "***" : value}`);
+  const shown = [...given].map(
+    ([name, value]) => `--${name}=${isSecret(name) ? "***" : value.replaceAll("\n", ",")}`,
+  );
   return ["ringcache", command, ...shown].join(" ");
 }
 
@@ -101,9 +103,9 @@ function split(args: readonly string[]): Split {
       if (options[option].kind.placeholder === "") {
         result.given.set(option, inline ?? "true");
       } else if (inline !== undefined) {
-        result.given.set(option, inline);
+        give(result.given, option, inline);
       } else if (next !== undefined && next !== "--" && !isFlag(next)) {
-        result.given.set(option, next);
+        give(result.given, option, next);
         i++;
       } else if (!args.some((other) => /^--?(h|help)$/.test(other))) {
         throw new CommandError(`--${option} needs a value: ${options[option].kind.bound}.`, 2);
@@ -111,6 +113,12 @@ function split(args: readonly string[]): Split {
     }
   }
   return result;
+}
+
+function give(given: Map<OptionName, string>, name: OptionName, value: string): void {
+  const { kind }: Option<unknown> = options[name];
+  const before = kind.isRepeatable === true ? given.get(name) : undefined;
+  given.set(name, before === undefined ? value : `${before}\n${value}`);
 }
 
 function optionNamed(flag: string): OptionName {
@@ -177,6 +185,12 @@ function resolve(command: CommandName, given: ReadonlyMap<OptionName, string>, e
   }
   if (checked.role === "client" && checked.data !== "") {
     throw new CommandError("A node with --role client stores no entries: remove --data.", 2);
+  }
+  if (checked.role === "client" && checked["no-evict"].length > 0) {
+    throw new CommandError(
+      "A node with --role client evicts nothing: set --no-evict on the members instead.",
+      2,
+    );
   }
   checkTls(checked);
   return { ...checked, json: checked.json || checked.output === "json" };

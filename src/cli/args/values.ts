@@ -21,6 +21,8 @@ export interface Kind<T> {
   readonly schema: v.GenericSchema<string, T>;
   /** A value may be or contain a password: none is ever shown. */
   readonly isSecret?: boolean;
+  /** The flag may be given several times: the schema gets its values, one per line. Otherwise the last one wins. */
+  readonly isRepeatable?: boolean;
 }
 
 export const toggle: Kind<boolean> = {
@@ -320,4 +322,18 @@ export const keyPattern: Kind<string> = {
   unit: "",
   bound: "a glob pattern of 1 to 1024 bytes",
   schema: v.pipe(v.string(), v.minLength(1), v.maxBytes(1_024)),
+};
+
+/** Separated by commas or line breaks. A comma that is escaped or in brackets belongs to its pattern. */
+export const keyPatterns: Kind<readonly string[]> = {
+  placeholder: "PATTERN",
+  unit: "",
+  bound: "up to 32 comma-separated glob patterns of up to 128 bytes each",
+  schema: v.pipe(
+    v.string(),
+    v.transform((text) => text.match(/(?:\\.|\[(?:\\.|[^\]\\\n])*\]|[^,\n])+/g) ?? []),
+    v.transform((list) => [...new Set(list.map((item) => item.trim()))].filter((item) => item !== "")),
+    v.check((list) => list.length <= 32 && list.every((item) => Buffer.byteLength(item) <= 128)),
+  ),
+  isRepeatable: true,
 };
