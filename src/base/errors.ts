@@ -87,7 +87,8 @@ export const errorTable = {
   },
   MEMORY_FULL: {
     status: 507,
-    meaning: "The memory of a node is full and `--eviction` is `none`; the write was not executed.",
+    meaning:
+      "The memory of a node is full and `--eviction` is `none`, or entries that are exempt from eviction have filled their share; the write was not executed.",
   },
   DISK_FULL: {
     status: 507,

@@ -182,6 +182,7 @@ function writeOf({ key, value: stored, expiresAtMs, flags }: BackupEntry, option
     ...extension,
     expiry: expiryOf(endsAtMs, options),
     flags: flags & givenFlags,
+    isExempt: (flags & Flag.exempt) !== 0,
     ...(!replace && { if: "absent" }),
   });
 }

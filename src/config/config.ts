@@ -35,6 +35,8 @@ export interface NodeConfig {
   /** For everything else: requests, answers, queues; 0: a quarter of {@link maxMemoryBytes}, at least 64 MiB. */
   readonly maxBuffersBytes: number;
   readonly eviction: EvictionPolicy;
+  /** Glob patterns of keys that this node never evicts, in any database. */
+  readonly noEvict?: readonly string[];
   /** How long an operation may wait before it fails. */
   readonly requestDeadlineMs: number;
   /** How often a node renews its member record. */
@@ -68,6 +70,9 @@ export type Role = (typeof roles)[number];
  */
 export const evictionPolicies = ["s3-fifo", "lru", "none"] as const;
 export type EvictionPolicy = (typeof evictionPolicies)[number];
+
+/** The share of a node's memory that entries which are exempt from eviction may fill, replicas included. */
+export const exemptShare = 0.5;
 
 /** 4 MiB. */
 export const maxMemoryBytesMin = 4 * 1024 * 1024;

@@ -5,7 +5,7 @@ import type { Compactor } from "./compactor.ts";
 import { databaseOf } from "./databases.ts";
 import type { Entries } from "./entries.ts";
 import type { Evictor } from "./evictor.ts";
-import { Flag, hasIdleAt, isKept, staleMsAt, tagsAt } from "./extension.ts";
+import { Flag, hasIdleAt, staleMsAt, tagsAt } from "./extension.ts";
 import { hashOf } from "./hash.ts";
 import { digitsMax, minus, smallIntegerAt, zero } from "./integer.ts";
 import { type Invalidations, Verdict } from "./invalidations.ts";
@@ -308,9 +308,12 @@ export class Access {
     flags: number,
   ): void {
     const { index, segments } = this;
+    const { exemptions } = this.#entries;
     if (ref === 0) {
-      const queue = this.#evictor.queueFor(hash, flags);
-      index.insert(hash, segments.append(queue, key, value, expiresAtMs, version, flags, 0));
+      const queue = this.#evictor.queueFor(hash, key, flags);
+      const added = segments.append(queue, key, value, expiresAtMs, version, flags, 0);
+      index.insert(hash, added);
+      if (queue === Queue.exempt) exemptions.add(added);
       this.#entries.countIn(databaseOf(key.bytes, key.from, key.to), 1, expiresAtMs === 0 ? 0 : 1);
       if (flags !== 0) this.#entries.withFlags++;
       if ((flags & Flag.fragment) !== 0) this.#entries.fragments++;
@@ -324,18 +327,23 @@ export class Access {
     // Overwriting in place avoids reading the segment's object, which is rarely in the CPU cache.
     if (
       marks === (before & ~Mark.frequency) &&
-      (flags === 0 || isKept(flags) === (segments.segmentOf(ref).queue === Queue.kept)) &&
+      (flags === 0 || this.#evictor.belongsIn(segments.segmentOf(ref).queue, key, flags)) &&
       recordBytesOf(marks, key.length, value.length) === recordBytesAt(bytes, at)
     ) {
       if (expiresAtMs < expiresAtMsAt(bytes, at)) segments.due(segments.segmentOf(ref), expiresAtMs);
+      // What is counted for the head of a large collection depends on its value.
+      if (flags !== 0) exemptions.subtract(ref);
       writeHeader(bytes, at, marks | frequency, key.length, value.length, version, expiresAtMs, flags);
       copyBytes(value.bytes, value.from, value.to, bytes, at + headerBytesOf(marks) + key.length);
+      if (flags !== 0) exemptions.add(ref);
       return;
     }
     const place = segments.segmentOf(ref).queue as LogQueue;
-    const queue = this.#evictor.queueAfter(place, before & Mark.frequency, flags);
+    const queue = this.#evictor.queueAfter(place, before & Mark.frequency, key, flags);
     const moved = segments.append(queue, key, value, expiresAtMs, version, flags, frequency);
     index.replace(moved);
+    exemptions.subtract(ref);
+    if (queue === Queue.exempt) exemptions.add(moved);
     segments.kill(ref);
     const withTtl = (expiresAtMs === 0 ? 0 : 1) - ((before & Mark.expires) === 0 ? 0 : 1);
     if (withTtl !== 0) this.#entries.countIn(this.#entries.databaseAt(moved), 0, withTtl);
@@ -359,8 +367,13 @@ export class Access {
     const marks = record[at]!;
     const before = valueLengthAt(record, at);
     const length = before - removed + bytes.length;
+    const { exemptions } = this.#entries;
     if (length === before && (marks & Mark.own) === 0) {
+      // It may be the head of a large collection, whose length never changes.
+      const isCounted = exemptions.count > 0;
+      if (isCounted) exemptions.subtract(ref);
       copyBytes(bytes.bytes, bytes.from, bytes.to, record, at + headerBytesOf(marks) + key.length + place);
+      if (isCounted) exemptions.add(ref);
       writeVersion(record, at, version);
       this.use(ref);
       return length;

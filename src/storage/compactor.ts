@@ -10,7 +10,7 @@ import { type LogQueue, Queue, type Segment } from "./segments.ts";
 /** One of so many bytes may be dead before segments are compacted; fewer while memory is short. */
 const deadParts = 6;
 const deadPartsIfShort = 16;
-const queues: readonly LogQueue[] = [Queue.small, Queue.main, Queue.kept];
+const queues: readonly LogQueue[] = [Queue.small, Queue.main, Queue.kept, Queue.exempt];
 /** Segments that are compared to choose one. */
 const comparedMax = 128;
 

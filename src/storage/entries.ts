@@ -1,6 +1,7 @@
 /** The index and the segments of one store, held in step. What isn't about one caller's operation is built on this. */
 import { invariant } from "../base/invariant.ts";
 import { type DatabaseSize, databaseOf } from "./databases.ts";
+import { Exemptions, type ExemptKeys } from "./exemptions.ts";
 import { Flag } from "./extension.ts";
 import { type HashSeed, hashOf } from "./hash.ts";
 import { Invalidations } from "./invalidations.ts";
@@ -17,6 +18,7 @@ export class Entries {
   readonly memory: StoreMemory;
   readonly index: KeyIndex;
   readonly segments: Segments;
+  readonly exemptions: Exemptions;
   readonly seed: HashSeed;
   readonly invalidations = new Invalidations();
   /** How many have an expiry, and how many have flags. */
@@ -27,11 +29,12 @@ export class Entries {
   /** Of databases 1 to 15, if they have keys. Database 0 has the rest. */
   readonly databases = new Map<number, DatabaseSize>();
 
-  constructor(memory: StoreMemory, seed: HashSeed, segmentBytesMax?: number) {
+  constructor(memory: StoreMemory, seed: HashSeed, segmentBytesMax?: number, exemptKeys?: ExemptKeys) {
     this.memory = memory;
     this.seed = seed;
     this.index = new KeyIndex(memory);
     this.segments = new Segments(memory, segmentBytesMax);
+    this.exemptions = new Exemptions(memory, this.segments, exemptKeys);
   }
 
   hash(key: Buffer): number {
@@ -81,10 +84,11 @@ export class Entries {
     this.#seek(ref, hash);
     this.index.remove();
     this.#count(ref, -1);
+    this.exemptions.subtract(ref);
     this.segments.kill(ref);
   }
 
-  /** Makes a record that lies in a segment already its key's entry, in place of one that there was. It has no segments of its own. */
+  /** Makes a record that lies in a segment already its key's entry, in place of one that there was. It has no segments of its own, and is not exempt. */
   adopt(ref: number): void {
     const { index, segments } = this;
     const bytes = segments.bytesOf(ref);
@@ -97,6 +101,7 @@ export class Entries {
     if (before === 0) index.insert(hash, ref);
     else {
       this.#count(before, -1);
+      this.exemptions.subtract(before);
       index.replace(ref);
       segments.kill(before);
     }
@@ -105,6 +110,7 @@ export class Entries {
   clear(): void {
     this.index.clear();
     this.segments.clear();
+    this.exemptions.clear();
     this.invalidations.clear();
     this.withTtl = 0;
     this.withFlags = 0;

@@ -9,6 +9,7 @@ import { isKept } from "./extension.ts";
 import { Ghost } from "./ghost.ts";
 import { flagsAt, isExpiredAt, Mark, recordBytesAt } from "./record.ts";
 import { type LogQueue, Queue, type Segment } from "./segments.ts";
+import type { Span } from "./span.ts";
 
 /** What the small queue may have of all bytes, the paper's figure. */
 const smallShare = 0.1;
@@ -22,6 +23,10 @@ const ghostEveryMs = 10;
 
 /** The queues that it goes through. */
 type Walked = typeof Queue.small | typeof Queue.main;
+
+function isWalked(queue: Queue): queue is Walked {
+  return queue === Queue.small || queue === Queue.main;
+}
 
 export class Evictor {
   readonly #entries: Entries;
@@ -46,16 +51,24 @@ export class Evictor {
   }
 
   /** Where a new entry goes. */
-  queueFor(hash: number, flags: number): LogQueue {
-    if (isKept(flags)) return Queue.kept;
+  queueFor(hash: number, key: Span, flags: number): LogQueue {
+    const apart = this.#queueApart(key, flags);
+    if (apart !== undefined) return apart;
     if (this.#policy !== "s3-fifo") return Queue.main;
     return this.#ghost?.take(hash) === true ? Queue.main : Queue.small;
   }
 
   /** Where an entry goes that gets another record. */
-  queueAfter(queue: LogQueue, frequency: number, flags: number): LogQueue {
-    if (isKept(flags)) return Queue.kept;
-    return frequency >= promotedFrom || queue === Queue.kept ? Queue.main : queue;
+  queueAfter(queue: LogQueue, frequency: number, key: Span, flags: number): LogQueue {
+    return (
+      this.#queueApart(key, flags) ?? (frequency >= promotedFrom || !isWalked(queue) ? Queue.main : queue)
+    );
+  }
+
+  /** Whether an entry with these flags may be in that queue. */
+  belongsIn(queue: Queue, key: Span, flags: number): boolean {
+    const apart = this.#queueApart(key, flags);
+    return apart === undefined ? isWalked(queue) : apart === queue;
   }
 
   /** Looks at up to `limit` records and returns at how many; 0 if there are none, or nothing may go. Stops at a pinned entry, which it requeues. */
@@ -91,6 +104,12 @@ export class Evictor {
     this.#ghost = undefined;
   }
 
+  /** Undefined: the entry may be evicted. */
+  #queueApart(key: Span, flags: number): LogQueue | undefined {
+    if (isKept(flags)) return Queue.kept;
+    return this.#entries.exemptions.covers(key, flags) ? Queue.exempt : undefined;
+  }
+
   #next(): Walked {
     const { segments } = this.#entries;
     const smallBytes = segments.liveBytes(Queue.small);
@@ -124,7 +143,8 @@ export class Evictor {
       this.#entries.move(ref, Queue.kept, frequency);
       return;
     }
-    const maySpare = !hasExpired && this.#spared <= sparedRounds * (index.size - this.#entries.fragments);
+    const evictable = index.size - this.#entries.fragments - this.#entries.exemptions.count;
+    const maySpare = !hasExpired && this.#spared <= sparedRounds * evictable;
     if (maySpare && queue === Queue.small && frequency >= promotedFrom) {
       this.#entries.move(ref, Queue.main, 0);
     } else if (maySpare && queue === Queue.main && frequency > 0) {
@@ -132,7 +152,8 @@ export class Evictor {
     } else {
       this.#spared = 0;
       const hash = this.#entries.hashAt(ref);
-      if (queue === Queue.small && !hasExpired) this.#remember(hash, index.size, nowMs);
+      if (queue === Queue.small && !hasExpired)
+        this.#remember(hash, index.size - this.#entries.exemptions.count, nowMs);
       evicted(segments.keyOf(ref), hasExpired);
       this.#entries.remove(ref, hash);
     }

@@ -16,12 +16,14 @@ export const Flag = {
   collection: 0x80_0000,
   /** How the value is compressed; see {@link compressionOf}. */
   compression: 0xf00_0000,
-  /** It is never evicted. */
+  /** A library lock. It is never evicted, and doesn't count as exempt. */
   pinned: 0x1000_0000,
   /** Known to be nothing: only those who ask for it find it. */
   nothing: 0x2000_0000,
   /** A part of a large collection: scans and counts leave it out, and it is never evicted alone. */
   fragment: 0x4000_0000,
+  /** It is never evicted, and counts against the exempt share: see `exemptions.ts`. From feature level 4 on. */
+  exempt: 0x8000_0000,
 } as const;
 
 /** Whether the entry isn't evicted by itself. */
@@ -29,7 +31,7 @@ export function isKept(flags: number): boolean {
   return (flags & (Flag.pinned | Flag.fragment)) !== 0;
 }
 
-/** What whoever stores an entry may say of it: all but the length of its extension. */
+/** What whoever stores an entry may say of it: all but the length of its extension, `fragment` and `exempt`. */
 export const givenFlags = 0x3fff_0000;
 /** Only who has made such a value can read it byte by byte. */
 export const opaqueFlags = Flag.serializer | Flag.compression;

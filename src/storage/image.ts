@@ -23,6 +23,7 @@ import {
   writeHeader,
 } from "./record.ts";
 import { Queue, type Segments } from "./segments.ts";
+import { Span } from "./span.ts";
 
 /** Entries that are taken from the index at once. */
 const entriesAtOnce = 64;
@@ -132,8 +133,20 @@ type SetRecord = (key: Buffer, value: Buffer, expiresAtMs: number, version: numb
 /** See `PartitionStore.apply`; `set` is that of the store. */
 export function applyImage(entries: Entries, image: Buffer, set: SetRecord): void {
   const isWhole = check(entries.segments, image);
-  if (isWhole) adopt(entries, image);
+  if (isWhole && !mayHaveExempt(entries, image)) adopt(entries, image);
   else visitRecords(image, set);
+}
+
+/** An adopted segment joins the main queue, where exempt entries and their fragments don't belong. */
+function mayHaveExempt({ exemptions }: Entries, image: Buffer): boolean {
+  const key = new Span();
+  for (let at = 0; at < image.length; at += recordBytesAt(image, at)) {
+    const flags = flagsAt(image, at);
+    if (exemptions.keys !== undefined && (flags & Flag.fragment) !== 0) return true;
+    const from = at + headerBytesOf(image[at]!);
+    if (exemptions.covers(key.of(image, from, from + keyLengthAt(image, at)), flags)) return true;
+  }
+  return false;
 }
 
 function visitRecords(image: Buffer, visit: SetRecord): void {

@@ -48,6 +48,8 @@ export class StoreMemory {
   limitBytes: number;
   /** When the last store got its ghost, by the clock that evictions go by: the next one gets its own later. */
   ghostAtMs: number = Number.NEGATIVE_INFINITY;
+  /** What the entries that are exempt from eviction take, in all stores: see `exemptions.ts`. */
+  exemptBytes = 0;
   #usedBytes = 0;
   #peakBytes = 0;
   #blocks = 0;

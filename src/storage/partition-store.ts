@@ -8,6 +8,7 @@ import { Compactor } from "./compactor.ts";
 import type { DatabaseSize } from "./databases.ts";
 import { Entries } from "./entries.ts";
 import { Evictor } from "./evictor.ts";
+import type { ExemptKeys } from "./exemptions.ts";
 import { compressionOf, decodeExtension, Flag, typeOf } from "./extension.ts";
 import type { HashSeed } from "./hash.ts";
 import { applyImage, imageOf } from "./image.ts";
@@ -28,6 +29,8 @@ export interface StoreOptions {
   readonly seed: HashSeed;
   /** What {@link PartitionStore.evict} takes; default `s3-fifo`. */
   readonly eviction?: EvictionPolicy;
+  /** Never evicted, like entries with `Flag.exempt`. */
+  readonly exemptKeys?: ExemptKeys | undefined;
   /** Of one segment, in bytes: 1,024 to 65,536 (the default), a power of 4. An entry larger than an eighth gets its own. */
   readonly segmentBytesMax?: number;
 }
@@ -67,9 +70,15 @@ export class PartitionStore {
   readonly #evictor: Evictor;
   readonly #sweeper: Sweeper;
 
-  constructor({ memory = new StoreMemory(), seed, eviction, segmentBytesMax = blockBytesMax }: StoreOptions) {
+  constructor({
+    memory = new StoreMemory(),
+    seed,
+    eviction,
+    exemptKeys,
+    segmentBytesMax = blockBytesMax,
+  }: StoreOptions) {
     this.seed = seed;
-    this.#entries = new Entries(memory, seed, segmentBytesMax);
+    this.#entries = new Entries(memory, seed, segmentBytesMax, exemptKeys);
     this.#compactor = new Compactor(this.#entries);
     this.#evictor = new Evictor(this.#entries, eviction ?? "s3-fifo");
     this.#sweeper = new Sweeper(this.#entries);
@@ -145,7 +154,32 @@ export class PartitionStore {
   /** Bytes of its entries, each with its header; what is dead, empty or index is not in it. */
   get liveBytes(): number {
     const { segments } = this.#entries;
-    return segments.liveBytes(Queue.small) + segments.liveBytes(Queue.main) + segments.liveBytes(Queue.kept);
+    return this.#queuedBytes + segments.liveBytes(Queue.kept) + segments.liveBytes(Queue.exempt);
+  }
+
+  /** Memory that the entries take which are exempt from eviction. */
+  get exemptBytes(): number {
+    return this.#entries.exemptions.sizeBytes;
+  }
+
+  /** About how much of {@link liveBytes} eviction can free; 0 only if {@link evict} finds nothing. */
+  get evictableBytes(): number {
+    const queuedBytes = this.#queuedBytes;
+    if (queuedBytes === 0 || this.fragments === 0) return queuedBytes;
+    return Math.max(this.liveBytes - this.exemptBytes, queuedBytes);
+  }
+
+  get #queuedBytes(): number {
+    const { segments } = this.#entries;
+    return segments.liveBytes(Queue.small) + segments.liveBytes(Queue.main);
+  }
+
+  /** Whether the key is exempt from eviction, or has an entry that is. */
+  isExempt(key: Key): boolean {
+    const { exemptions } = this.#entries;
+    if (exemptions.covers(key, 0)) return true;
+    const ref = exemptions.count === 0 ? 0 : this.access.refOf(this.hash(key), key);
+    return ref !== 0 && exemptions.holds(ref);
   }
 
   /** Never an entry after its expiry, whether it was removed or not. Counts as a use of the entry. */

@@ -20,10 +20,10 @@ import {
 } from "./record.ts";
 import { copyBytes, equalBytes, type Span } from "./span.ts";
 
-/** Where a segment belongs; in `kept` are fragments and pinned entries, in `own` a part of one large entry, whose record names it. */
-export const Queue = { small: 0, main: 1, kept: 2, own: 3, free: 4 } as const;
+/** Where a segment belongs; in `kept` are fragments and pinned entries, in `exempt` those of `exemptions.ts`, in `own` a part of one large entry, whose record names it. */
+export const Queue = { small: 0, main: 1, kept: 2, exempt: 3, own: 4, free: 5 } as const;
 export type Queue = (typeof Queue)[keyof typeof Queue];
-export type LogQueue = typeof Queue.small | typeof Queue.main | typeof Queue.kept;
+export type LogQueue = Exclude<Queue, typeof Queue.own | typeof Queue.free>;
 
 /** A reference to a record is its segment's number and, in the lowest 14 bits, its place in units of 4 bytes. */
 const placeBits = 14;
@@ -63,7 +63,7 @@ export class Segments {
   readonly #bytes: Buffer[] = [noBytes];
   readonly #offsets: number[] = [0];
   readonly #spare: number[] = [];
-  readonly #lists: readonly [List, List, List] = [newList(), newList(), newList()];
+  readonly #lists: readonly [List, List, List, List] = [newList(), newList(), newList(), newList()];
   #allocatedBytes = 0;
   /** No entry expires before. */
   dueMs: number = Number.POSITIVE_INFINITY;

@@ -7,6 +7,7 @@ export function testHost(nodeId: string, overrides: Partial<OwnerHost> = {}): Ow
     nodeId,
     isMemoryFull: () => false,
     isDiskFull: () => false,
+    exemptRoomBytes: () => Number.POSITIVE_INFINITY,
     written() {},
     undoMemory: new UndoMemory(),
     unlocked() {},

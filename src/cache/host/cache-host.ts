@@ -121,6 +121,7 @@ export class CacheHost implements PartitionHost {
       stores,
       partitions,
       isDiskFull: () => saver?.isFull === true,
+      featureLevel: () => ring.featureLevel,
       copies: () => this.#copiesByOwner(),
       member: (incarnation) => ring.table.members.find((member) => member.incarnation === incarnation),
     });
@@ -128,6 +129,7 @@ export class CacheHost implements PartitionHost {
       nodeId: ring.nodeId,
       isMemoryFull: (owned) => !mutants.writeWhenFull && this.#pressure.isFull(owned),
       isDiskFull: (owned) => this.#pressure.isDiskFull(owned),
+      exemptRoomBytes: (owned) => this.#pressure.exemptRoomBytes(owned),
       written: (sizeBytes) => this.#pressure.written(sizeBytes),
       undoMemory: stores.undo,
       unlocked: options.wake,

@@ -5,6 +5,7 @@ import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { orphansIn } from "../../../tests/support/orphans.ts";
 import { testHost } from "../../../tests/support/owner-host.ts";
 import { type EvictionPolicy, evictionPolicies } from "../../config/config.ts";
+import { thisRelease } from "../../config/release.ts";
 import type { IncomingRequest, RequestHandler } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Member } from "../../ring/partition-map/partition-map.ts";
@@ -86,6 +87,7 @@ class Node {
       stores: this.stores,
       partitions: this.partitions,
       isDiskFull: () => this.isDiskFull,
+      featureLevel: () => thisRelease.level,
       copies: () => this.copies,
       member: (incarnation) => network.memberOf(incarnation),
     });

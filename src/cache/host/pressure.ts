@@ -2,6 +2,7 @@
  * Keeps what a node stores within its memory. What is too much is evicted by the owners, whose copies lose it by the same writes:
  * a node evicts from the partitions that it owns, and asks the owners of the copies that it holds to evict from theirs. The largest
  * partition gives first, so that all together are one cache. A node whose disk is full tells those owners, too: they add nothing that it would have to keep.
+ * So does a node whose share of exempt entries is full.
  */
 
 import type { Runtime, Timer } from "../../base/runtime.ts";
@@ -10,6 +11,7 @@ import type { Peers } from "../../peers/peers.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import { noBytes } from "../keyspace/limits.ts";
+import { exemptLevel } from "../operations/types/entries.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 import type { Partitions } from "../partition/partitions.ts";
 import type { Stores } from "../partition/stores.ts";
@@ -31,9 +33,11 @@ const sharePerChoice = 1 / 8;
 const evenShare = 0.8;
 /** For how long a node counts as full after it said so; while it is, it says so every {@link reliefEveryMs}. */
 const fullForMs = 1_000;
+/** The exempt share may stay full for long, so that is repeated less often. */
+const exemptNoticeEveryMs = 200;
 const requestBytes = 7;
 /** What of a node is full: bits of a request's first byte. */
-const Full = { memory: 1, disk: 2 } as const;
+const Full = { memory: 1, disk: 2, exempt: 4 } as const;
 
 export interface PressureOptions {
   readonly peers: Peers;
@@ -42,6 +46,7 @@ export interface PressureOptions {
   readonly partitions: Partitions;
   /** This node's disk has no room for what is added. */
   isDiskFull(): boolean;
+  featureLevel(): number;
   /** The copies that this node holds for others, each with its owner; undefined if that can't be reached. */
   copies(): Iterable<{ readonly store: PartitionStore; readonly owner: PeerIdentity | undefined }>;
   /** How a member is reached; undefined if it isn't one any more. */
@@ -60,6 +65,9 @@ export class MemoryPressure {
   readonly #fullUntilMs = new Map<string, number>();
   /** The same for its disk. */
   readonly #diskFullUntilMs = new Map<string, number>();
+  /** The same for its exempt share. */
+  readonly #exemptFullUntilMs = new Map<string, number>();
+  #exemptNoticeAtMs = Number.NEGATIVE_INFINITY;
   #working = false;
   #closed = false;
 
@@ -94,6 +102,7 @@ export class MemoryPressure {
     if (this.#timer !== undefined || this.#closed || !this.#hasToTell()) return;
     this.#timer = this.#options.runtime.after(reliefEveryMs, () => {
       this.#timer = undefined;
+      this.#tellLimits();
       this.#work();
       this.noticed();
     });
@@ -112,18 +121,42 @@ export class MemoryPressure {
     return isDiskFull() || isAnyFull(owned, this.#diskFullUntilMs, runtime);
   }
 
+  /** What is left of this node's exempt share; 0 if that of one of the partition's replicas is full. */
+  exemptRoomBytes(owned: OwnedPartition): number {
+    const { stores, runtime } = this.#options;
+    if (isAnyFull(owned, this.#exemptFullUntilMs, runtime)) return 0;
+    return stores.exemptBytesMax - stores.memory.exemptBytes;
+  }
+
   #hasToTell(): boolean {
     const { isDiskFull, stores } = this.#options;
-    return stores.memory.isShort || isDiskFull();
+    return stores.memory.isShort || isDiskFull() || this.#isExemptFull();
+  }
+
+  #isExemptFull(): boolean {
+    const { stores } = this.#options;
+    return stores.memory.exemptBytes >= stores.exemptBytesMax;
+  }
+
+  /** Tells the owners of the copies what they must not add. */
+  #tellLimits(): void {
+    const { isDiskFull, featureLevel, runtime } = this.#options;
+    if (isDiskFull()) this.#tellOwners(Full.disk);
+    if (!this.#isExemptFull() || featureLevel() < exemptLevel) return;
+    const nowMs = runtime.monotonicMs();
+    if (nowMs < this.#exemptNoticeAtMs) return;
+    this.#exemptNoticeAtMs = nowMs + exemptNoticeEveryMs;
+    this.#tellOwners(Full.exempt);
+  }
+
+  #tellOwners(full: number): void {
+    const owners = new Set([...this.#options.copies()].map(({ owner }) => owner?.incarnation ?? ""));
+    for (const incarnation of owners) this.#ask(incarnation, 0, full);
   }
 
   /** Evicts here, and asks the owners of the copies for their share. */
   #work(): void {
-    const { isDiskFull, stores, partitions, copies } = this.#options;
-    if (isDiskFull()) {
-      const owners = new Set([...copies()].map(({ owner }) => owner?.incarnation ?? ""));
-      for (const incarnation of owners) this.#ask(incarnation, 0, Full.disk);
-    }
+    const { stores, partitions, copies } = this.#options;
     const { memory } = stores;
     const tooMuchBytes = memory.costBytes - memory.shortFromBytes;
     if (tooMuchBytes <= 0) return;
@@ -134,14 +167,13 @@ export class MemoryPressure {
       // What its owner has evicted already may only wait to be compacted.
       store.compact(looksPerTurn >> 3);
     }
-    let count = 0;
-    for (const one of held.values()) count += one.count;
+    const evenBytes = evenBytesOf(held, memory.costBytes);
     const evicts = stores.eviction !== "none";
     // Who has more of this node's memory than others gives more of it back, if this node may say so for itself.
     let allOver = 0;
     for (const [incarnation, one] of held) {
       if (incarnation === "" && !evicts) continue;
-      one.overBytes = Math.max(one.bytes - (evenShare * memory.costBytes * one.count) / count, 0);
+      one.overBytes = Math.max(one.bytes - evenShare * evenBytes * one.count, 0);
       allOver += one.overBytes;
     }
     this.#gives = (held.get("")?.overBytes ?? 0) > 0;
@@ -168,6 +200,7 @@ export class MemoryPressure {
 
   #heard(from: PeerIdentity, full: number, sizeBytes: number): void {
     if ((full & Full.disk) !== 0) this.#note(this.#diskFullUntilMs, from, true);
+    else if ((full & Full.exempt) !== 0) this.#note(this.#exemptFullUntilMs, from, true);
     else this.#relieve(from, sizeBytes, (full & Full.memory) !== 0);
   }
 
@@ -233,21 +266,21 @@ export class MemoryPressure {
   #choose(incarnation: string | undefined, skipped?: readonly OwnedPartition[]): Choice | undefined {
     const owned = this.#largest(incarnation, skipped);
     if (owned === undefined) return undefined;
-    const { liveBytes } = owned.data.store;
-    return { owned, looksLeft: looksPerChoice, untilBytes: liveBytes * (1 - sharePerChoice) };
+    const { evictableBytes } = owned.data.store;
+    return { owned, looksLeft: looksPerChoice, untilBytes: evictableBytes * (1 - sharePerChoice) };
   }
 
   #largest(incarnation: string | undefined, skipped?: readonly OwnedPartition[]): OwnedPartition | undefined {
     let largest: OwnedPartition | undefined;
     let most = 0;
     for (const owned of this.#options.partitions.all()) {
-      const { liveBytes } = owned.data.store;
-      if (liveBytes <= most || !mayGive(owned) || skipped?.includes(owned) === true) continue;
+      const { evictableBytes } = owned.data.store;
+      if (evictableBytes <= most || !mayGive(owned) || skipped?.includes(owned) === true) continue;
       const isThere =
         incarnation === undefined || owned.streams.some(({ to }) => to.incarnation === incarnation);
       if (!isThere) continue;
       largest = owned;
-      most = liveBytes;
+      most = evictableBytes;
     }
     return largest;
   }
@@ -264,7 +297,7 @@ function isAnyFull(
   return owned.streams.some(({ required, to }) => required && (fullUntilMs.get(to.incarnation) ?? 0) > nowMs);
 }
 
-/** A partition that gives, until its entries have so many bytes or so many were looked at. */
+/** A partition that gives, until its evictable entries have so many bytes or so many were looked at. */
 interface Choice {
   readonly owned: OwnedPartition;
   readonly untilBytes: number;
@@ -272,21 +305,38 @@ interface Choice {
 }
 
 function isOver({ owned, looksLeft, untilBytes }: Choice): boolean {
-  return looksLeft <= 0 || owned.data.store.liveBytes <= untilBytes || !mayGive(owned);
+  return looksLeft <= 0 || owned.data.store.evictableBytes <= untilBytes || !mayGive(owned);
 }
 
 /** What a node holds of one owner. */
 interface Held {
+  /** Without `exemptBytes`, which the owner can't give back. */
   bytes: number;
+  exemptBytes: number;
   count: number;
   overBytes: number;
 }
 
 function add(held: Map<string, Held>, owner: string, store: PartitionStore): void {
-  const one = held.get(owner) ?? { bytes: 0, count: 0, overBytes: 0 };
-  one.bytes += store.allocatedBytes;
+  const one = held.get(owner) ?? { bytes: 0, exemptBytes: 0, count: 0, overBytes: 0 };
+  const { allocatedBytes } = store;
+  const bytes =
+    store.exemptBytes === 0 ? allocatedBytes : (allocatedBytes * store.evictableBytes) / store.liveBytes;
+  one.bytes += bytes;
+  one.exemptBytes += allocatedBytes - bytes;
   one.count++;
   held.set(owner, one);
+}
+
+/** Each partition's even share of the memory in use, without the part that exempt entries take. */
+function evenBytesOf(held: ReadonlyMap<string, Held>, costBytes: number): number {
+  let [bytes, exemptBytes, count] = [0, 0, 0];
+  for (const one of held.values()) {
+    bytes += one.bytes;
+    exemptBytes += one.exemptBytes;
+    count += one.count;
+  }
+  return (exemptBytes === 0 ? costBytes : (costBytes * bytes) / (bytes + exemptBytes)) / count;
 }
 
 /** While a partition is sealed, opening or behind with its backups, nothing is written that nobody asked for. */

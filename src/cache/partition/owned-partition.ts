@@ -14,17 +14,19 @@ import { dropFragments } from "../keyspace/fragments.ts";
 import { Keyspace, type ScriptRunner } from "../keyspace/keyspace.ts";
 import { Code, type Operation, type Request } from "../keyspace/operation.ts";
 import { kept, type Result } from "../keyspace/result.ts";
+import { Savepoint } from "../keyspace/rollback.ts";
 import { UndoLog, type UndoMemory } from "../keyspace/undo-log.ts";
 import type { PartitionReaders } from "../near/partition-readers.ts";
 import { execute, fits, mayAdd, mayChange, partsOf } from "../operations/execute.ts";
 import type { Answer } from "../protocol/answers.ts";
 import { lockOperationOf, refused } from "../protocol/lock-wire.ts";
-import { type RefusalCode, refusalOf } from "../protocol/refusals.ts";
+import { errorCodeOf, type RefusalCode, refusalOf } from "../protocol/refusals.ts";
 import { resultOf, type WriteAnswer, writeAnswerOf } from "../protocol/wire.ts";
 import type { Cause, DedupRecord, OneWrite } from "../protocol/write-wire.ts";
 import type { Follower } from "../replication/follower.ts";
 import { oneWrite, onlyReplica, resultOnly } from "../replication/one-write.ts";
 import { ReplicaStream, type StreamOwner } from "../replication/replica-stream.ts";
+import { mayExceedShare } from "./exempt-share.ts";
 import type { HotKeys } from "./hot-keys.ts";
 import { LazyFree } from "./lazy-free.ts";
 import { LoadWaiters } from "./load-waiters.ts";
@@ -41,6 +43,8 @@ export interface OwnerHost {
   isMemoryFull(owned: OwnedPartition): boolean;
   /** The same for their disks. */
   isDiskFull(owned: OwnedPartition): boolean;
+  /** How many bytes of exempt entries the partition may still add; 0 or less: none. */
+  exemptRoomBytes(owned: OwnedPartition): number;
   /** A request has added about that many bytes. */
   written(sizeBytes: number): void;
   /** Absent on a node without a Redis server. */
@@ -121,6 +125,11 @@ export class OwnedPartition implements StreamOwner {
   /** Whether nothing may be added. */
   isFull(): boolean {
     return this.#host.isMemoryFull(this);
+  }
+
+  /** Whether the request may be refused because of the exempt share. */
+  mayExceedShare(request: Request): boolean {
+    return mayExceedShare(request, this.data.store, this.#host.exemptRoomBytes(this));
   }
 
   /** Keys that were looked up and there, or not there. */
@@ -293,11 +302,18 @@ export class OwnedPartition implements StreamOwner {
     const space = this.#space;
     space.begin(nowMs, data.lsn + 1, this.#isFollowed(), this.mayPatch);
     space.undo = undo;
-    let result: Result;
+    let result: Result | undefined;
     try {
-      result = execute(space, request);
+      const isLimited = adds && !isAdmitted && this.mayExceedShare(request);
+      result = isLimited ? this.#executeWithinShare(request) : execute(space, request);
     } catch (thrown) {
       return this.#failed(answer, thrown);
+    }
+    if (result === undefined) {
+      const { landed } = space;
+      this.#refuse(answer, "EXEMPT_FULL");
+      this.#end(landed);
+      return true;
     }
     if (space.awaited !== undefined) {
       this.#arrivals.wait(request, answer);
@@ -326,11 +342,28 @@ export class OwnedPartition implements StreamOwner {
     // Last: to make room moves entries, and the result may name one.
     if (addedBytes > 0) this.#host.written(addedBytes);
     if (used.length > 0 && !this.#closed) this.#prolong(used, nowMs);
+    this.#end(landed);
+    return isAnswered;
+  }
+
+  /** Undefined: the request added more exempt bytes than there is room for, and was rolled back. */
+  #executeWithinShare(request: Request): Result | undefined {
+    const { store } = this.data;
+    const sizeBytesMax = store.exemptBytes + Math.max(this.#host.exemptRoomBytes(this), 0);
+    const savepoint = new Savepoint(this.#space);
+    const result = execute(this.#space, request);
+    if (store.exemptBytes > sizeBytesMax && savepoint.rollBack()) return undefined;
+    savepoint.release();
+    return result;
+  }
+
+  /** Ends a request. Those who waited for a load that it completed get the value, even if it wasn't stored. */
+  #end(landed: Keyspace["landed"]): void {
+    const space = this.#space;
     if (landed.length > 0) for (const one of landed) this.#arrivals.land(one);
     space.end();
     const { freed } = space.flights;
     if (freed.length > 0) this.#arrivals.free(freed);
-    return isAnswered;
   }
 
   /**
@@ -470,7 +503,7 @@ export class OwnedPartition implements StreamOwner {
   }
 
   #refuse(answer: Answer, code: RefusalCode): true {
-    answer.failed(new RingcacheError(code, refusalOf(code, this.#host.nodeId)));
+    answer.failed(new RingcacheError(errorCodeOf(code), refusalOf(code, this.#host.nodeId)));
     return true;
   }
 

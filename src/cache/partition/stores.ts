@@ -2,13 +2,15 @@
 
 import { machineMemoryBytes } from "../../base/machine.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import type { EvictionPolicy } from "../../config/config.ts";
+import { type EvictionPolicy, exemptShare } from "../../config/config.ts";
+import type { ExemptKeys } from "../../storage/exemptions.ts";
 import { type HashSeed, seedBytes, seedOf } from "../../storage/hash.ts";
 import { StoreMemory } from "../../storage/memory.ts";
 import { PartitionStore } from "../../storage/partition-store.ts";
 import { UndoMemory } from "../keyspace/undo-log.ts";
 import type { Ancestry } from "./ancestry.ts";
 import { LargeAnswers } from "./deduplication.ts";
+import { exemptKeysOf } from "./exempt-share.ts";
 import { History, Removals } from "./history.ts";
 
 export interface StoresOptions {
@@ -16,6 +18,7 @@ export interface StoresOptions {
   /** For all stores together; 0: half of what the machine or its container has. */
   readonly maxMemoryBytes: number;
   readonly eviction: EvictionPolicy;
+  readonly noEvict?: readonly string[];
   readonly partitions?: number;
 }
 
@@ -27,16 +30,22 @@ const lineageBytes = 8;
 export class Stores {
   readonly memory: StoreMemory;
   readonly eviction: EvictionPolicy;
+  /** The limit of `memory.exemptBytes`. Infinity if nothing is evicted: then there is no cache to leave room for. */
+  readonly exemptBytesMax: number;
   readonly answers = new LargeAnswers();
   readonly undo = new UndoMemory();
   readonly #runtime: Runtime;
   readonly #partitions: number;
+  readonly #exemptKeys: ExemptKeys | undefined;
 
-  constructor({ runtime, maxMemoryBytes, eviction, partitions = 1 }: StoresOptions) {
+  constructor({ runtime, maxMemoryBytes, eviction, noEvict = [], partitions = 1 }: StoresOptions) {
     this.#partitions = partitions;
     this.#runtime = runtime;
     this.memory = new StoreMemory(maxMemoryBytes || Math.floor(machineMemoryBytes() / 2));
     this.eviction = eviction;
+    this.exemptBytesMax =
+      eviction === "none" ? Number.POSITIVE_INFINITY : Math.floor(this.memory.limitBytes * exemptShare);
+    this.#exemptKeys = exemptKeysOf(noEvict);
   }
 
   /** Of a partition of which there may be copies on disks; they have nothing that was removed up to `lsn`. */
@@ -54,6 +63,11 @@ export class Stores {
 
   /** A copy is given the seed of what it is a copy of: then a scan can go on in it. */
   create(seed: HashSeed = seedOf(this.#runtime.randomBytes(seedBytes))): PartitionStore {
-    return new PartitionStore({ memory: this.memory, seed, eviction: this.eviction });
+    return new PartitionStore({
+      memory: this.memory,
+      seed,
+      eviction: this.eviction,
+      exemptKeys: this.#exemptKeys,
+    });
   }
 }

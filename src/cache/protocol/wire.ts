@@ -281,6 +281,8 @@ export const AnswerCode = {
   behind: 13,
   /** Only in a frame. Not executed, because the frame has used up its time or space: to be sent alone. */
   alone: 14,
+  /** Not executed, because the share of entries that are exempt from eviction is full. From feature level 4 on. */
+  exemptFull: 15,
 } as const;
 
 const foundHeaderBytes = 9;

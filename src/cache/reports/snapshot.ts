@@ -91,6 +91,7 @@ export function snapshotOf(node: Node, parts: CountedParts, runtime: Runtime): N
     backup: { entries, sizeBytes },
     memoryBytes: stores.memory.usedBytes,
     memoryMaxBytes: stores.memory.limitBytes,
+    exemptBytes: stores.memory.exemptBytes,
     buffersBytes: budget.heldBytes,
     buffersMaxBytes: budget.sizeBytesMax,
     clientsClosed: budget.closed,

@@ -240,7 +240,8 @@ export class Batch {
 
   /** Whether the key is here, and there is memory for its value. */
   mayAdd(i: number): boolean {
-    return this.#owned[i]?.isFull() === false;
+    const owned = this.#owned[i];
+    return owned?.isFull() === false && !owned.mayExceedShare(this.operation(i));
   }
 
   /**

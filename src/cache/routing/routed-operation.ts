@@ -10,7 +10,7 @@ import { mayChange, runSizeBytesMax } from "../operations/execute.ts";
 import { fromAbsoluteExpiry, relativeExpiryLevel, toAbsoluteExpiry } from "../protocol/absolute-expiry.ts";
 import type { Answer } from "../protocol/answers.ts";
 import { recordBytesMax, recordSizeBytes } from "../protocol/frame-wire.ts";
-import { type RefusalCode, refusalOf } from "../protocol/refusals.ts";
+import { errorCodeOf, type RefusalCode, refusalOf } from "../protocol/refusals.ts";
 import { AnswerCode, originLevel, requestSizeBytes, resultOf, type WriteAnswer } from "../protocol/wire.ts";
 import type { ClientAnswer } from "./client-answer.ts";
 import type { Pending } from "./deadlines.ts";
@@ -23,6 +23,7 @@ import type { Waiter } from "./waiting-room.ts";
 const retryMs = 20;
 const refusals: Readonly<Partial<Record<number, RefusalCode>>> = {
   [AnswerCode.full]: "MEMORY_FULL",
+  [AnswerCode.exemptFull]: "EXEMPT_FULL",
   [AnswerCode.diskFull]: "DISK_FULL",
   [AnswerCode.tooLarge]: "OPERATION_TOO_LARGE",
 };
@@ -329,7 +330,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
   }
 
   #refuse(code: RefusalCode): void {
-    this.#fail(code, refusalOf(code, this.#sentTo));
+    this.#fail(errorCodeOf(code), refusalOf(code, this.#sentTo));
   }
 
   #fail(code: RingcacheError["code"], message: string, outcome: RingcacheError["outcome"] = "none"): void {

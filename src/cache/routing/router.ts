@@ -4,6 +4,7 @@
  * own a partition says so, and the origin's router asks the next. Writes are numbered, so one whose link broke can be
  * sent again, wherever its partition is by then, and is executed once.
  */
+
 import { RingcacheError } from "../../base/errors.ts";
 import { mutants } from "../../base/mutants.ts";
 import type { Runtime } from "../../base/runtime.ts";
@@ -15,6 +16,7 @@ import type { OperationCounters } from "../../telemetry/metrics/operations.ts";
 import { type Request, runCode } from "../keyspace/operation.ts";
 import { mayChange } from "../operations/execute.ts";
 import { operationsLevelMax } from "../operations/table.ts";
+import { exemptLevel, withoutExemptions } from "../operations/types/entries.ts";
 import { mayBlock } from "../operations/types/loads.ts";
 import type { Partitions } from "../partition/partitions.ts";
 import { type Done, DoneListener } from "../protocol/answers.ts";
@@ -92,7 +94,8 @@ export class Router implements RoutingContext {
    * Answers in this tick if this node serves the partition and no replica has to confirm anything. The request's bytes
    * must not change until it is answered. Requests of one `caller` take effect in their order on each key.
    */
-  execute(request: Request, partition: number, client: ClientAnswer, caller: Caller): void {
+  execute(given: Request, partition: number, client: ClientAnswer, caller: Caller): void {
+    const request = this.ring.featureLevel < exemptLevel ? withoutExemptions(given) : given;
     // Wherever its key is now, it may be at an older node next.
     if (this.#isBehind && levelOf(request) > this.ring.featureLevel) {
       client.failed(new RingcacheError("UPGRADE_INCOMPLETE", notYet));

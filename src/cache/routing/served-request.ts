@@ -1,4 +1,5 @@
 /** Executes the requests that other nodes' routers send, in whichever kind of message they came. */
+
 import type { RingcacheError } from "../../base/errors.ts";
 import { mutants } from "../../base/mutants.ts";
 import type { IncomingRequest } from "../../peers/messages.ts";
@@ -7,7 +8,9 @@ import { batchOperationsMax } from "../keyspace/limits.ts";
 import { Code, type Request } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { costOf, kindOf, partsOf, runSizeBytesMax } from "../operations/execute.ts";
+import { exemptLevel } from "../operations/types/entries.ts";
 import type { Answer, AwaitedReplica } from "../protocol/answers.ts";
+import { isExemptFull } from "../protocol/refusals.ts";
 import { AnswerCode, requestSizeBytes, type SentRequest } from "../protocol/wire.ts";
 import type { RoutingContext } from "./routing-context.ts";
 import type { ServerSpan } from "./traces.ts";
@@ -133,7 +136,8 @@ class ServedRequest implements Waiter, Answer {
 
   failed(error: RingcacheError): void {
     this.isExecuted = false;
-    this.#refuse(answerCodeOf(error));
+    const isExempt = isExemptFull(error) && this.#router.ring.featureLevel >= exemptLevel;
+    this.#refuse(isExempt ? AnswerCode.exemptFull : answerCodeOf(error));
   }
 
   /** Whether the answer can be sent now: else the request waits here, before anything is read for it. */

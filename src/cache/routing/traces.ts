@@ -25,6 +25,7 @@ const refusals: Readonly<Record<number, string>> = {
   [AnswerCode.closed]: "closed",
   [AnswerCode.unsettled]: "unsettled",
   [AnswerCode.full]: "full",
+  [AnswerCode.exemptFull]: "full",
   [AnswerCode.tooLarge]: "too_large",
   [AnswerCode.failed]: "failed",
   [AnswerCode.diskFull]: "disk_full",

@@ -165,6 +165,7 @@ async function startNodes(
         backups: values.backups,
         maxMemoryBytes: Math.max(Math.floor(values["max-memory"] / values.nodes), maxMemoryBytesMin),
         eviction: values.eviction,
+        noEvict: values["no-evict"],
         peerHost: "127.0.0.1",
         advertiseHost: "127.0.0.1",
         advertiseHttp: formatAddress({ host, port }),

@@ -63,7 +63,7 @@ function lossOf(entry: Entry): string | undefined {
   if ((entry.flags & Flag.pinned) !== 0) return "a library lock becomes a plain string";
   if (serializerOf(entry.flags) !== 0) return "a serialized value becomes plain bytes";
   const { tags, staleMs, idleMs } = entry.extension;
-  return tags.length > 0 || staleMs > 0 || idleMs > 0
-    ? "Redis has no tags, stale periods or sliding expiry"
-    : undefined;
+  if (tags.length > 0 || staleMs > 0 || idleMs > 0)
+    return "Redis has no tags, stale periods or sliding expiry";
+  return (entry.flags & Flag.exempt) === 0 ? undefined : "Redis can't exempt an entry from eviction";
 }

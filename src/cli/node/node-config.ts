@@ -30,6 +30,7 @@ export function nodeConfig(
     maxMemoryBytes: values["max-memory"],
     maxBuffersBytes: values["max-buffers"],
     eviction: values.eviction,
+    noEvict: values["no-evict"],
     requestDeadlineMs: values["request-deadline"],
     heartbeatMs: values.heartbeat,
     leaseMs: values.lease,

@@ -33,6 +33,18 @@ test("what another release doesn't tell, or tells beyond this one, is no differe
   expect(differencesOf([...members, { id: "d", settings: newer }])).toEqual([]);
 });
 
+test("--no-evict differs from a member of any release without it, but not by its order", () => {
+  const member = (id: string, noEvict: string[]) => ({
+    id,
+    settings: sharedSettings({ ...defaultNodeConfig, noEvict }),
+  });
+  const same = [member("a", ["s:*", "t:*"]), member("b", ["t:*", "s:*"])];
+  expect(differencesOf(same)).toEqual([]);
+  expect(differencesOf([...same, member("c", []), { id: "d" }])).toEqual([
+    { setting: "no-evict", values: '["s:*","t:*"] on a and b, none on c and d' },
+  ]);
+});
+
 test("a difference is logged once, and when it is over", () => {
   const logged: object[] = [];
   const write = (fields: object): void => void logged.push(fields);

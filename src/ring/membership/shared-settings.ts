@@ -5,16 +5,16 @@ import type { Log } from "../../telemetry/log.ts";
 /** By option. One that another release doesn't have is absent in its records, and isn't compared with it. */
 export type SharedSettings = Readonly<Record<string, string | number>>;
 
-export const sharedSettingNames = ["backups", "eviction", "zone"] as const;
+export const sharedSettingNames = ["backups", "eviction", "no-evict", "zone"] as const;
 
 /** Ids that are named for each value of a setting. */
 const idsShownMax = 5;
 
-export function sharedSettings({ backups, eviction, zone }: NodeConfig): SharedSettings {
+export function sharedSettings({ backups, eviction, noEvict = [], zone }: NodeConfig): SharedSettings {
+  const patterns = noEvict.length > 0 && { "no-evict": JSON.stringify(noEvict.toSorted()) };
   // Zones differ by nature; that some members have one and others none does not.
-  return { backups, eviction, zone: zone === "" ? "none" : "named" } satisfies Record<
-    (typeof sharedSettingNames)[number],
-    string | number
+  return { backups, eviction, zone: zone === "" ? "none" : "named", ...patterns } satisfies Partial<
+    Record<(typeof sharedSettingNames)[number], string | number>
   >;
 }
 
@@ -34,7 +34,8 @@ export function differencesOf(members: readonly Teller[]): Difference[] {
   return sharedSettingNames.flatMap((setting) => {
     const idsByValue = new Map<string, string[]>();
     for (const { id, settings } of members) {
-      const value = settings?.[setting];
+      // A release without --no-evict evicts any key, like a node without the flag.
+      const value = settings?.[setting] ?? (setting === "no-evict" ? "none" : undefined);
       if (value === undefined) continue;
       const ids = idsByValue.get(String(value)) ?? [];
       idsByValue.set(String(value), [...ids, id].sort());
@@ -80,5 +81,6 @@ export class SettingsComparison {
 
 export function describeDifference({ setting, values }: Difference): string {
   const remedy = setting === "zone" ? "Set it on all nodes or on none" : "Use the same value on all nodes";
-  return `--${setting} differs: ${values}. ${remedy}.`;
+  const risk = setting === "no-evict" ? " A node evicts the keys that its own patterns don't match." : "";
+  return `--${setting} differs: ${values}.${risk} ${remedy}.`;
 }

@@ -160,6 +160,15 @@ export const storageMetrics: readonly Metric[] = [
     read: ({ memoryMaxBytes }) => one(memoryMaxBytes),
   },
   {
+    name: "ringcache_memory_exempt_bytes",
+    type: "gauge",
+    help: "Memory used by entries that are exempt from eviction, including replicas.",
+    labels: [],
+    advice:
+      "At half of `ringcache_memory_limit_bytes`, writes that add to them are rejected, unless `--eviction` is `none`.",
+    read: ({ exemptBytes }) => one(exemptBytes),
+  },
+  {
     name: "ringcache_buffers_used_bytes",
     type: "gauge",
     help: "Memory used by incoming requests, pending replies and queues.",

@@ -51,6 +51,8 @@ export interface NodeSnapshot {
   /** Memory that the entries of this node take, and what they may take. */
   readonly memoryBytes: number;
   readonly memoryMaxBytes: number;
+  /** Of entries that are exempt from eviction. */
+  readonly exemptBytes: number;
   /** What requests, answers and queues take, and what they may take. */
   readonly buffersBytes: number;
   readonly buffersMaxBytes: number;

@@ -17,7 +17,16 @@ import { expiryAt, ttlMsAt } from "../../keyspace/expiry.ts";
 import { nameOf } from "../../keyspace/key-name.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { valueSizeBytesMax } from "../../keyspace/limits.ts";
-import { Code, type Operation, ofKey, operation, type Run, runOf } from "../../keyspace/operation.ts";
+import {
+  Code,
+  type Operation,
+  ofKey,
+  operation,
+  type Request,
+  type Run,
+  runCode,
+  runOf,
+} from "../../keyspace/operation.ts";
 import { storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
 import type { Result } from "../../keyspace/result.ts";
 import { withKeyExpiry } from "../../keyspace/timed-hash.ts";
@@ -48,11 +57,16 @@ export interface Put extends Partial<Pick<Extension, "staleMs" | "idleMs" | "pla
   readonly token?: Token;
   /** It is to be known how old its value is. */
   readonly isDated?: boolean;
+  /** It is never evicted, and counts against the exempt share. Ignored below feature level {@link exemptLevel}. */
+  readonly isExempt?: boolean;
 }
 
+/** The feature level from which every member knows `Flag.exempt` and the messages about the exempt share. */
+export const exemptLevel = 4;
+
 /** Whether the entry is to have anything that only {@link put} can give it. */
-export function hasMore({ flags = 0, idleMs = 0, staleMs = 0, tags = [] }: Put): boolean {
-  return flags !== 0 || idleMs !== 0 || staleMs !== 0 || tags.length > 0;
+export function hasMore({ flags = 0, idleMs = 0, staleMs = 0, tags = [], isExempt }: Put): boolean {
+  return flags !== 0 || idleMs !== 0 || staleMs !== 0 || tags.length > 0 || isExempt === true;
 }
 
 const PutFlag = {
@@ -64,6 +78,7 @@ const PutFlag = {
   ifStale: 32,
   /** The value that there must be is in front of the tags. */
   ifValue: 64,
+  exempt: 128,
 } as const;
 const conditions = PutFlag.ifAbsent | PutFlag.ifPresent | PutFlag.ifVersion | PutFlag.ifValue;
 
@@ -79,8 +94,20 @@ export function putOf(key: Uint8Array, value: Uint8Array, put: Put = {}): Operat
   return operation(Code.put, [key], {
     values: expected === undefined ? [value, ...tags] : [value, expected, ...tags],
     numbers: [expiry, staleMs, idleMs, plainBytes, flags, since, number],
-    flags: putFlags(put),
+    flags: putFlags(put) | (put.isExempt === true ? PutFlag.exempt : 0),
   });
+}
+
+export function isExemptPut({ code, flags }: Operation): boolean {
+  return code === Code.put && (flags & PutFlag.exempt) !== 0;
+}
+
+/** The same request for a cluster below {@link exemptLevel}: it stores ordinary entries. */
+export function withoutExemptions(request: Request): Request {
+  const plain = (one: Operation): Operation =>
+    isExemptPut(one) ? { ...one, flags: one.flags & ~PutFlag.exempt } : one;
+  if (request.code !== runCode) return plain(request);
+  return request.parts.some(isExemptPut) ? { ...request, parts: request.parts.map(plain) } : request;
 }
 
 function putFlags({ if: condition, token, isDated }: Put): number {
@@ -132,9 +159,21 @@ export const put: Execute = (space, { keys, values, numbers, flags }) => {
   if ((given & Flag.collection) !== 0 && !isTimed(given) && idleMs + staleMs + tags.length === 0) {
     return storeCollection(space, key, typeOf(given), value, endsAtMs) ?? [1, space.born, space.version];
   }
-  store(space, key, value.buffer, given & givenFlags, endsAtMs, extension, (flags & PutFlag.dated) !== 0);
+  store(
+    space,
+    key,
+    value.buffer,
+    storedFlags(given, flags),
+    endsAtMs,
+    extension,
+    (flags & PutFlag.dated) !== 0,
+  );
   return [1, space.born, space.version];
 };
+
+function storedFlags(given: number, putFlags: number): number {
+  return ((given & givenFlags) | ((putFlags & PutFlag.exempt) === 0 ? 0 : Flag.exempt)) >>> 0;
+}
 
 /** Whether the condition in the flags holds for what there is. `lsn`: of the version that it names. */
 function holds(before: Entry | undefined, flags: number, expected: Span | undefined, lsn: number): boolean {
@@ -208,6 +247,8 @@ export interface Found {
   readonly lifeMs: number;
   readonly idleMs: number;
   readonly staleMs: number;
+  /** It was stored with {@link Put.isExempt}. */
+  readonly isExempt?: boolean;
   /** By which a reader that keeps a copy will be told to drop it: see `cache/near/`. Undefined: it may not keep one. */
   readonly place?: number | undefined;
 }
@@ -249,7 +290,7 @@ export function resultOf(space: Keyspace, entry: Entry, place = -1): Result {
   const { storedAtMs, staleMs, idleMs, plainBytes, tags } = extension;
   return [
     spanOf(entry.stored),
-    (entry.flags & givenFlags) >>> 0,
+    (entry.flags & (givenFlags | Flag.exempt)) >>> 0,
     space.born,
     writtenAt,
     isStale ? 1 : 0,
@@ -276,7 +317,8 @@ export function foundOf(result: Result): Found | undefined {
     result as readonly [Span, ...Seven, readonly Span[], number, number, number, number?];
   return {
     value: value.buffer,
-    flags,
+    flags: flags & givenFlags,
+    isExempt: (flags & Flag.exempt) !== 0,
     version: { since, lsn, isStale: isStale === 1 },
     isStale: isStale === 1,
     ttlMs,
