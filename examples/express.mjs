@@ -4,15 +4,16 @@
  *     npm run example -- examples/express.mjs
  *     curl localhost:3000/users/1
  *
- * Without NATS_URL this process is a cluster of its own. With it, start as many as you like, each with another NODE and PORT.
+ * Without NATS_URL this process is a cluster of its own. With it, start as many as you like, each with another PORT.
  */
 import express from "express";
 import { createCache, Embedded } from "ringcache";
 
-const { NATS_URL, NODE = "web-1", PORT = "3000" } = process.env;
-const cache = await createCache({ node: NODE, nats: NATS_URL ?? new Embedded() });
+const { NATS_URL, PORT = "3000" } = process.env;
+const cache = await createCache({ nats: NATS_URL ?? new Embedded() });
+// Hands over what this process holds before it ends.
+await cache.bindToProcess();
 const users = cache.namespace("users", { defaults: { ttl: "10m", jitter: "1m" } });
-const requests = cache.namespace("requests");
 
 /** Stands for a database. */
 async function selectUser(id) {
@@ -23,9 +24,9 @@ const app = express();
 
 // At most 100 requests a minute from one address, counted over all processes.
 app.use(async (request, response, next) => {
-  const count = await requests.increment(request.ip, 1, { ttl: "1m" });
-  if (count > 100) response.status(429).send("Too many requests");
-  else next();
+  const { allowed } = await cache.rateLimit(request.ip, { limit: 100, window: "1m" });
+  if (allowed) next();
+  else response.status(429).send("Too many requests");
 });
 
 app.get("/users/:id", async (request, response) => {
@@ -42,10 +43,6 @@ const server = app.listen(Number(PORT), () => {
   console.log(`http://localhost:${server.address().port}/users/1`);
 });
 
-// Hands over what this process holds before it ends.
 for (const signal of ["SIGINT", "SIGTERM"]) {
-  process.once(signal, async () => {
-    server.close();
-    await cache.close();
-  });
+  process.once(signal, () => server.close(() => cache.close()));
 }

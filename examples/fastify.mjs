@@ -4,16 +4,22 @@
  *     npm run example -- examples/fastify.mjs
  *     curl -X POST localhost:3000/sessions/alice
  *
- * Without NATS_URL this process is a cluster of its own. With it, start as many as you like, each with another NODE and PORT.
+ * Without NATS_URL this process is a cluster of its own. With it, start as many as you like, each with another PORT.
  */
 import { randomUUID } from "node:crypto";
 import fastify from "fastify";
 import { createCache, Embedded } from "ringcache";
 
-const { NATS_URL, NODE = "web-1", PORT = "3000" } = process.env;
-const cache = await createCache({ node: NODE, nats: NATS_URL ?? new Embedded() });
+const { NATS_URL, PORT = "3000" } = process.env;
+const cache = await createCache({ nats: NATS_URL ?? new Embedded() });
+// Hands over what this process holds before it ends.
+await cache.bindToProcess();
 // A session ends after half an hour without a request.
-const sessions = cache.namespace("sessions", { defaults: { idle: "30m", ttl: "7d" } });
+const sessions = cache.namespace("sessions", {
+  evict: false,
+  near: false,
+  defaults: { idle: "30m", ttl: "7d" },
+});
 const flags = cache.namespace("flags");
 
 const app = fastify();
@@ -35,7 +41,6 @@ app.put("/flags/:name", async (request) => {
 
 app.get("/flags", async () => (await flags.get("all")) ?? {});
 
-// Hands over what this process holds before it ends.
 app.addHook("onClose", () => cache.close());
 for (const signal of ["SIGINT", "SIGTERM"]) process.once(signal, () => app.close());
 

@@ -19,6 +19,8 @@ export interface SessionStoreOptions {
   readonly namespace?: string;
   /** How long a session whose cookie has no expiry outlives its last request. Default: one day. */
   readonly ttl?: Duration;
+  /** Whether sessions may be evicted like cached values. Default: false. */
+  readonly evict?: boolean;
 }
 
 type Callback<T = void> = (error: Error | null, result?: T) => void;
@@ -31,7 +33,8 @@ interface SessionData {
 /** The classes of express-session, which is not a dependency. */
 interface SessionClasses {
   readonly Session: new (request: object, data: object) => object;
-  readonly Cookie: new () => object;
+  /** It has no `constructor`. */
+  readonly cookiePrototype: object;
 }
 
 export class RingcacheSessionStore extends EventEmitter {
@@ -50,11 +53,12 @@ export class RingcacheSessionStore extends EventEmitter {
         `RingcacheSessionStore takes a cache, not ${described(cache)}`,
       );
     }
-    requireOptions(options, ["namespace", "ttl"], "RingcacheSessionStore", '{ ttl: "30m" }');
-    const { namespace = "session", ttl = "1d" } = options;
+    requireOptions(options, ["namespace", "ttl", "evict"], "RingcacheSessionStore", '{ ttl: "30m" }');
+    const { namespace = "session", ttl = "1d", evict = false } = options;
     this.#ttlMs = requireDuration(ttl, "ttl", { minMs: 1 });
     this.#sessions = (cache as Cache).namespace(namespace, {
       serializer: "json",
+      evict,
       near: false,
       failFast: true,
     });
@@ -120,11 +124,14 @@ export class RingcacheSessionStore extends EventEmitter {
   /** Called by express-session: turns stored data into the request's session. */
   createSession<Session>(request: object, data: object): Session {
     this.#classes ??= this.#classesOf(request);
-    const { Cookie, Session } = this.#classes;
-    const { expires, originalMaxAge, ...attributes } = (data as SessionData).cookie ?? {};
+    const { cookiePrototype, Session } = this.#classes;
+    const { expires = null, originalMaxAge = null, ...attributes } = (data as SessionData).cookie ?? {};
     // Setting `expires` changes `originalMaxAge`, so that comes last.
     const times = { expires: typeof expires === "string" ? dateOf(expires) : expires, originalMaxAge };
-    const session = new Session(request, { ...data, cookie: Object.assign(new Cookie(), attributes, times) });
+    const session = new Session(request, {
+      ...data,
+      cookie: Object.assign(Object.create(cookiePrototype), { path: "/", httpOnly: true }, attributes, times),
+    });
     Object.assign(request, { session });
     return session as Session;
   }
@@ -132,7 +139,10 @@ export class RingcacheSessionStore extends EventEmitter {
   #classesOf(request: object): SessionClasses {
     const scratch = Object.create(request);
     this.generate?.(scratch);
-    return { Session: scratch.session.constructor, Cookie: scratch.session.cookie.constructor };
+    return {
+      Session: scratch.session.constructor,
+      cookiePrototype: Object.getPrototypeOf(scratch.session.cookie),
+    };
   }
 
   #ttlMsOf({ cookie }: SessionData): number {

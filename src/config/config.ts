@@ -74,6 +74,10 @@ export type EvictionPolicy = (typeof evictionPolicies)[number];
 /** The share of a node's memory that entries which are exempt from eviction may fill, replicas included. */
 export const exemptShare = 0.5;
 
+/** Patterns travel in member records. */
+export const noEvictPatternsMax = 32;
+export const noEvictPatternBytesMax = 128;
+
 /** 4 MiB. */
 export const maxMemoryBytesMin = 4 * 1024 * 1024;
 

@@ -10,6 +10,8 @@ import {
   atticPolicies,
   type EvictionPolicy,
   maxMemoryBytesMin,
+  noEvictPatternBytesMax,
+  noEvictPatternsMax,
   type Role,
 } from "../config/config.ts";
 import {
@@ -100,6 +102,8 @@ export interface CreateCacheOptions<V> extends MemberOptions, CodecOptions<V> {
   readonly near?: false | NearOptions;
   /** Eviction policy at `maxMemory`; see {@link EvictionPolicy}. Default: `"s3-fifo"`. */
   readonly eviction?: EvictionPolicy;
+  /** As `--no-evict`, for a member of a cluster whose servers have that flag. Must match on all members. */
+  readonly noEvict?: readonly string[];
   /**
    * Persists entries on disk, so that they survive a restart of this process or the whole cluster. Default: memory
    * only.
@@ -119,7 +123,7 @@ export interface CreateCacheOptions<V> extends MemberOptions, CodecOptions<V> {
 
 type StorageOptions = Pick<
   CreateCacheOptions<unknown>,
-  "maxMemory" | "maxMemoryBytes" | "maxBuffers" | "eviction"
+  "maxMemory" | "maxMemoryBytes" | "maxBuffers" | "eviction" | "noEvict" | "role"
 >;
 const optionNames = [
   ...memberOptionNames,
@@ -129,6 +133,7 @@ const optionNames = [
   "onError",
   "maxMemory",
   "maxBuffers",
+  "noEvict",
   "data",
   "near",
 ];
@@ -139,7 +144,7 @@ const nearBytesMin = 1024 * 1024;
 const embeddedBytesMax = 256 * 1024 * 1024;
 
 function storageOf(options: StorageOptions): Partial<StorageConfig> {
-  const { maxMemoryBytes, maxBuffers, eviction } = options;
+  const { maxMemoryBytes, maxBuffers, eviction, noEvict, role } = options;
   const maxMemory = options.maxMemory ?? (maxMemoryBytes === 0 ? "50%" : maxMemoryBytes);
   const preset = Math.min(machineMemoryBytes() * embeddedShare, embeddedBytesMax);
   return {
@@ -149,7 +154,19 @@ function storageOf(options: StorageOptions): Partial<StorageConfig> {
         : sizeOf("maxMemory", maxMemory, maxMemoryBytesMin),
     ...(maxBuffers !== undefined && { maxBuffersBytes: sizeOf("maxBuffers", maxBuffers, buffersBytesMin) }),
     ...(eviction !== undefined && { eviction }),
+    ...(noEvict !== undefined && role !== "client" && { noEvict: patternsOf(noEvict) }),
   };
+}
+
+function patternsOf(given: readonly string[]): readonly string[] {
+  const isPattern = (item: unknown): boolean =>
+    typeof item === "string" && item !== "" && Buffer.byteLength(item) <= noEvictPatternBytesMax;
+  if (Array.isArray(given) && given.length <= noEvictPatternsMax && given.every(isPattern))
+    return [...new Set(given)];
+  throw new RingcacheError(
+    "OPTION_INVALID",
+    `noEvict must be an array of up to ${noEvictPatternsMax} glob patterns of 1 to ${noEvictPatternBytesMax} bytes, not ${described(given)}`,
+  );
 }
 
 function checkedData(data: CacheDataOptions, role: Role | undefined): CacheDataOptions {

@@ -161,9 +161,14 @@ export function tooManyConflicts(): RingcacheError {
 }
 
 /** What isn't told anew stays as it is. */
-export function keptOf({ lifeMs, idleMs, staleMs, tags }: Found, put: Put, options: SetOptions = {}): Put {
+export function keptOf(
+  { lifeMs, idleMs, staleMs, tags, isExempt }: Found,
+  put: Put,
+  options: SetOptions = {},
+): Put {
   return {
     ...put,
+    ...(isExempt && { isExempt }),
     ...(options.ttl === undefined && { expiry: lifeMs === 0 ? 0 : fromNow(lifeMs) }),
     ...(options.idle === undefined && { idleMs }),
     ...(options.stale === undefined && { staleMs }),

@@ -33,6 +33,8 @@ export interface Subject<V> {
   readonly runtime: Runtime;
   readonly room: FlightRoom;
   readonly counts: NamespaceCounts;
+  /** Values are exempt from eviction. Cached misses never are. */
+  readonly isExempt: boolean;
   /** See {@link Load}. */
   readonly reader?: number | undefined;
   encode(value: V): EncodedValue | Promise<EncodedValue>;
@@ -263,9 +265,10 @@ export class Loading<V> {
     const encoded = value === undefined ? noValue : await encode(value);
     const flags = encoded.flags | (put.flags ?? 0);
     const { bytes, plainBytes } = encoded;
+    const isExempt = this.#subject.isExempt && value !== undefined;
     this.#isSettled = await room.bring(
       key,
-      putOf(key, bytes, { ...put, flags, plainBytes, token, isDated: true }),
+      putOf(key, bytes, { ...put, flags, plainBytes, token, isDated: true, isExempt }),
     );
     return foundOf(bytes, flags, plainBytes);
   }
@@ -419,6 +422,7 @@ export function subjectOf<V>(scope: Scope<V>, key: string): Subject<V> {
     runtime: host.runtime,
     room: host.flights,
     counts: scope.counts,
+    isExempt: scope.policy.evict === false,
     unstored: (why) => host.unstored.add(scope.counts, why),
     encode: (value) => {
       const encoded = codec.encode(value);

@@ -14,7 +14,7 @@ export interface NamespaceOptions<V> extends CodecOptions<V>, Policy {
   readonly defaults?: DefaultOptions;
 }
 
-const policyNames = ["near", "failFast"] as const satisfies (keyof Policy)[];
+const policyNames = ["near", "evict", "failFast"] as const satisfies (keyof Policy)[];
 
 export const namespaceOptionNames: readonly string[] = [
   "defaults",

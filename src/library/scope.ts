@@ -31,6 +31,11 @@ export interface Policy {
   /** Whether reads use the cache's near cache, whose values are frozen and shared between callers. Default: true. */
   readonly near?: boolean;
   /**
+   * With false, entries that are stored through this namespace are exempt from eviction. They still expire, and may
+   * fill half of `maxMemory`; beyond that, writes throw MEMORY_FULL. Default: true.
+   */
+  readonly evict?: boolean;
+  /**
    * Whether every method throws at once while the circuit breaker is open, instead of waiting for its timeout.
    * Default: false.
    */
@@ -105,7 +110,8 @@ export class Scope<V> {
 
   /** Throws OPTION_INVALID and TTL_INVALID. */
   put(options: SetOptions | undefined, method: string): Put {
-    return putWith(options, this.defaults, method, this.host.runtime);
+    const put = putWith(options, this.defaults, method, this.host.runtime);
+    return this.policy.evict === false ? { ...put, isExempt: true } : put;
   }
 
   /** The factory as it was given or, where OpenTelemetry is set up, with a span around each call. */

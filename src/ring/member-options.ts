@@ -70,12 +70,13 @@ export interface MemberOptions extends Partial<Omit<NodeConfig, keyof StorageCon
 }
 
 /** What only a node with data has. */
-export type StorageConfig = Pick<NodeConfig, "maxMemoryBytes" | "maxBuffersBytes" | "eviction">;
+export type StorageConfig = Pick<NodeConfig, "maxMemoryBytes" | "maxBuffersBytes" | "eviction" | "noEvict">;
 
 const ofStorage: readonly string[] = [
   "maxMemoryBytes",
   "maxBuffersBytes",
   "eviction",
+  "noEvict",
 ] satisfies (keyof StorageConfig)[];
 const configNames = (Object.keys(defaultNodeConfig) as (keyof NodeConfig)[]).filter(
   (name) => !ofStorage.includes(name),

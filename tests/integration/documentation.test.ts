@@ -101,7 +101,7 @@ function runBlocks(selected: readonly Block[]): string {
 }
 
 async function start(example: string): Promise<string> {
-  const env = { ...process.env, PORT: "0", NATS_URL: nats.url, NODE: example };
+  const env = { ...process.env, PORT: "0", NATS_URL: nats.url };
   const child = spawn(process.execPath, [join(root, "examples", `${example}.mjs`)], {
     env,
     stdio: ["ignore", "pipe", "inherit"],

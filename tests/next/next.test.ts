@@ -1,13 +1,15 @@
 /** A Next.js 16 app that is built once, and served with `ringcache/next`, with Next.js's own caches and through Redis. */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { cpSync, readdirSync, rmSync, writeFileSync } from "node:fs";
+import { appendFileSync, cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { promisify } from "node:util";
-import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
+import { createCache } from "../../src/index.ts";
+import { onceCached } from "../applications/application.ts";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { startRedisSubject } from "../support/redis-subject.ts";
 import { installProject, root } from "../support/upstream.ts";
@@ -201,6 +203,61 @@ test("two servers share pages and data, hear of what is revalidated, and keep da
   expect(await third.get("/page")).not.toBe(before[2]);
   expect(await other.get("/page")).toBe(before[2]);
   await Promise.all([other.stop(), third.stop()]);
+});
+
+test("an instance that has had no request takes over the data of the one it replaces", async () => {
+  const ownNats = await startNatsServer();
+  const more = { NATS_URL: ownNats.url };
+  const old = await serve(deploy("old"), more);
+  const observer = await createCache({ nats: ownNats.url, role: "client" });
+  onTestFinished(() => observer.close().then(() => ownNats.stop()));
+  const loadAll = (server: Server) =>
+    Promise.all(Array.from({ length: 20 }, (_, i) => server.get(`/load/0?tag=fetch-deployed-${i}`)));
+  const before = await onceCached(() => loadAll(old));
+  const replacement = await serve(deploy("new"), more);
+  await observer.node.ring.waitForNodes(2);
+  await old.stop();
+  expect(await loadAll(replacement)).toEqual(before);
+  await replacement.stop();
+});
+
+test.each<[string, (deployment: string, release: string) => NodeJS.ProcessEnv]>([
+  [
+    "`deploymentId`s",
+    (deployment, release) => {
+      const manifest = join(deployment, ".next", "required-server-files.json");
+      const { config, ...rest } = JSON.parse(readFileSync(manifest, "utf8"));
+      writeFileSync(manifest, JSON.stringify({ ...rest, config: { ...config, deploymentId: release } }));
+      return {};
+    },
+  ],
+  ["NEXT_DEPLOYMENT_IDs", (_, release) => ({ NEXT_DEPLOYMENT_ID: release })],
+  [
+    "code",
+    (deployment, release) => {
+      appendFileSync(join(deployment, ".next", "server", "app", "page", "page.js"), `// ${release}`);
+      return {};
+    },
+  ],
+])("releases with one build id and different %s keep their pages apart", async (name, distinguish) => {
+  const start = (release: string): Promise<Server> => {
+    const deployment = deploy(`${release}-${name.length}`);
+    // What Next.js 16 writes for every build that has a deployment id.
+    writeFileSync(join(deployment, ".next", "BUILD_ID"), "build-TfctsWXpff2fKS");
+    return serve(deployment, distinguish(deployment, `${release}-${name.length}`));
+  };
+  const one = await start("one");
+  const built = await one.get("/page");
+  await one.revalidate({ tag: "page", profile: { expire: 0 } });
+  const isNewAndShared = async (page: string) => page !== built && page === (await one.get("/page"));
+  await expect.poll(() => one.get("/page").then(isNewAndShared)).toBe(true);
+  const rendered = await one.get("/page");
+  const two = await start("two");
+  // Data is shared, which shows that both have joined.
+  await expect.poll(async () => (await one.get("/data")) === (await two.get("/data"))).toBe(true);
+  expect(await two.get("/page")).not.toBe(rendered);
+  expect(await one.get("/page")).toBe(rendered);
+  await Promise.all([one.stop(), two.stop()]);
 });
 
 test("with @fortedigital/nextjs-cache-handler two servers share data by the Redis doors of two nodes", {

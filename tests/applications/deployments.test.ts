@@ -1,0 +1,94 @@
+/** Deployments by PM2, and of a Nitro server that follows the recipe. */
+import { execFile } from "node:child_process";
+import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { promisify } from "node:util";
+import { beforeAll, expect, onTestFinished, test, vi } from "vitest";
+import { createCache } from "../../src/index.ts";
+import { freePort } from "../support/nats-server.ts";
+import { nodeBinary } from "../support/node-versions.ts";
+import { installProject, root } from "../support/upstream.ts";
+import { fileOf, onceCached, ownNats, startApplication } from "./application.ts";
+
+let folder: string;
+beforeAll(() => {
+  folder = installProject("tests/applications/tools", "application-tools");
+}, 600_000);
+
+const run = promisify(execFile);
+
+test.each([[[]], [["--wait-ready"]]])(
+  "`pm2 reload` of three workers keeps all entries, with flags %j",
+  async (flags) => {
+    const [nats, port] = [await ownNats(), await freePort()];
+    const home = mkdtempSync(join(tmpdir(), "pm2-"));
+    // PM2 would look for updates otherwise.
+    const env = {
+      ...process.env,
+      PM2_HOME: home,
+      PM2_DISCRETE_MODE: "true",
+      PM2_DISABLE_VERSION_CHECK: "true",
+    };
+    const pm2 = (...args: string[]) =>
+      run(process.execPath, [join(folder, "node_modules/pm2/bin/pm2"), ...args], { env });
+    const pids = async (): Promise<number[]> =>
+      JSON.parse((await pm2("jlist")).stdout).map(({ pid }: { pid: number }) => pid);
+    onTestFinished(() => pm2("kill").then(() => rmSync(home, { recursive: true })));
+    await pm2(
+      "start",
+      fileOf("app.mjs"),
+      "-i",
+      "3",
+      ...flags,
+      "--",
+      JSON.stringify({ nats: nats.url, port }),
+    );
+    const ask = async (route: string) =>
+      await (await fetch(`http://127.0.0.1:${port}/${route}`, { headers: { connection: "close" } })).json();
+    await expect.poll(() => ask("fill")).toBe(1_000);
+    for (let round = 0; round < 2; round++) {
+      const before = await pids();
+      await pm2("reload", "app");
+      expect((await pids()).filter((pid) => !before.includes(pid))).toHaveLength(3);
+      // PM2 stops waiting for a slow worker to listen.
+      expect(await vi.waitFor(() => ask("count"), 30_000)).toBe(1_000);
+    }
+  },
+);
+
+test("a Nitro server that has had no request takes over the entries of the one it replaces", {
+  timeout: 600_000,
+}, async () => {
+  const nats = await ownNats();
+  const own = join(folder, "node_modules", "ringcache");
+  rmSync(own, { recursive: true, force: true });
+  for (const name of ["dist", "package.json"]) cpSync(join(root, name), join(own, name), { recursive: true });
+  const storage = { cache: { driver: "ringcache/unstorage", nats: nats.url } };
+  writeFileSync(
+    join(folder, "nitro.config.js"),
+    `export default ${JSON.stringify({ storage, compatibilityDate: "2026-01-01" })};`,
+  );
+  mkdirSync(join(folder, "routes"), { recursive: true });
+  const route = `const load = defineCachedFunction(() => Math.random(), { maxAge: 3600, name: "load" });
+    export default defineEventHandler(() => Promise.all(Array.from({ length: 50 }, (_, i) => load(i))));`;
+  writeFileSync(join(folder, "routes", "index.js"), route);
+  // The build ends by itself, because it doesn't join.
+  await run(await nodeBinary(22), ["node_modules/nitropack/dist/cli/index.mjs", "build"], { cwd: folder });
+
+  const start = async () =>
+    startApplication(
+      join(folder, ".output/server/index.mjs"),
+      [],
+      ["env", "HOST=127.0.0.1", `PORT=${await freePort()}`],
+    );
+  const old = await start();
+  const observer = await createCache({ nats: nats.url, role: "client" });
+  onTestFinished(() => observer.close());
+  const values = await onceCached(() => old.ask(""));
+  const next = await start();
+  await observer.node.ring.waitForNodes(2);
+  old.program.signal("SIGTERM");
+  await old.program.exited;
+  expect(await next.ask("")).toEqual(values);
+});
