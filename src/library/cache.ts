@@ -151,8 +151,9 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /**
-   * Invalidates all entries with any of the tags, using one write per tag and partition. Once it resolves, no read
-   * returns those entries again. Rejects if a partition is unreachable; retrying is safe.
+   * Invalidates all entries with any of the tags, using one write per tag and partition. Tags are global: it affects
+   * all namespaces. Once it resolves, no read returns those entries again. Rejects if a partition is unreachable;
+   * retrying is safe.
    */
   invalidateTag(tag: string | readonly string[], options?: InvalidateOptions): Promise<void> {
     return this.#keptAlive(invalidateTag(this.#scope, tag, options));
