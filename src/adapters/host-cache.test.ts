@@ -3,7 +3,8 @@ import { createCache as createManager } from "cache-manager";
 import Keyv from "keyv";
 import { createStorage } from "unstorage";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { type Cache, createCache, Embedded } from "../index.ts";
+import { mayChange } from "../cache/operations/execute.ts";
+import { type Cache, createCache, Embedded, RingcacheError } from "../index.ts";
 import { createTestCache } from "../testing.ts";
 import { KeyvRingcache } from "./keyv.ts";
 import { nextCaches } from "./next.ts";
@@ -108,4 +109,22 @@ test("in an outage adapters open the circuit, then don't wait, and use the cache
   const replacement = await createCache({ nats, partitions: 4 });
   onTestFinished(() => replacement.close());
   await expect.poll(() => manager.wrap("key", () => 3).then(() => manager.get("key"))).toBe(3);
+});
+
+test("a Next.js revalidation that fails applies to its own instance at once, and to the others after the outage", async () => {
+  const cache = await createTestCache();
+  onTestFinished(() => cache.close());
+  const [own, other] = [1, 2].map(() => new (nextCaches({ cache }).CacheHandler)({}));
+  const read = (handler = own!) => handler.get("data", { kind: "FETCH", tags: ["tag"] });
+  await own!.set("data", { kind: "FETCH" }, { fetchCache: true, tags: ["tag"] });
+  expect(await read()).not.toBeNull();
+  const execute = cache.node.execute.bind(cache.node);
+  const outage = vi.spyOn(cache.node, "execute").mockImplementation((request, done, deadlineMs) => {
+    if (mayChange(request)) done(new RingcacheError("LINK_LOST", "down"), null, "");
+    else execute(request, done, deadlineMs);
+  });
+  await expect(own!.revalidateTag("tag")).rejects.toThrow(RingcacheError);
+  expect([await read(), await read(other)]).toEqual([null, expect.anything()]);
+  outage.mockRestore();
+  await expect.poll(() => read(other)).toBeNull();
 });

@@ -240,11 +240,13 @@ test.each<[string, (deployment: string, release: string) => NodeJS.ProcessEnv]>(
     },
   ],
 ])("releases with one build id and different %s keep their pages apart", async (name, distinguish) => {
+  const ownNats = await startNatsServer();
+  onTestFinished(() => ownNats.stop());
   const start = (release: string): Promise<Server> => {
     const deployment = deploy(`${release}-${name.length}`);
     // What Next.js 16 writes for every build that has a deployment id.
     writeFileSync(join(deployment, ".next", "BUILD_ID"), "build-TfctsWXpff2fKS");
-    return serve(deployment, distinguish(deployment, `${release}-${name.length}`));
+    return serve(deployment, { NATS_URL: ownNats.url, ...distinguish(deployment, release) });
   };
   const one = await start("one");
   const built = await one.get("/page");

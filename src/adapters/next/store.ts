@@ -12,6 +12,7 @@ import { tagBytesMax, tagsMax } from "../../storage/extension.ts";
 import type { LazyCache } from "../shared/lazy-cache.ts";
 import { PendingWrites, withTimeout } from "../shared/pending-writes.ts";
 import { Warnings } from "../shared/warnings.ts";
+import { FailedRevalidations, type Revalidation } from "./failed-revalidations.ts";
 import { type Freshness, TagManifest } from "./tag-manifest.ts";
 import type { Durations } from "./types.ts";
 
@@ -36,6 +37,7 @@ export class Store {
   readonly #revalidations = new PendingWrites();
   /** Next.js passes each revalidation to all its handlers in one tick. */
   readonly #revalidatedThisTick = new Map<string, Promise<unknown>>();
+  readonly #failed = new FailedRevalidations((revalidation) => this.#revalidate(revalidation));
   #namespaces: Namespaces | undefined;
 
   constructor(lazy: LazyCache) {
@@ -89,6 +91,7 @@ export class Store {
     const { manifest, legacyPaths } = await this.#open();
     const all = [...new Set([...tags, ...softTags])];
     await Promise.all(all.map((tag) => this.#revalidations.settled(tag)));
+    if (all.some((tag) => this.#failed.has(tag, startedMs))) return "expired";
     const [freshness, paths] = await Promise.all([
       manifest.freshness(all, startedMs),
       legacyPaths.getMany(softTags.map(cacheTag)),
@@ -97,14 +100,14 @@ export class Store {
     return [...paths.values()].some((atMs) => startedMs < atMs) ? "expired" : freshness;
   }
 
-  /** Rejects if a partition is unreachable. Safe to retry. */
+  /** Rejects if a partition is unreachable, and is then retried in the background. */
   async revalidate(tags: readonly string[], { expire }: Durations = { expire: 0 }): Promise<void> {
     if (this.isBuild) return;
     const call = JSON.stringify([tags, String(expire)]);
     if (!this.#revalidatedThisTick.has(call)) {
       const atMs = systemRuntime.wallMs();
       const writes = tags.map((tag) =>
-        this.#revalidations.add(tag, () => this.#revalidate(tag, atMs, expire)),
+        this.#revalidations.add(tag, () => this.#revalidateOrRetry({ tag, atMs, expireSeconds: expire })),
       );
       this.#revalidatedThisTick.set(call, Promise.all(writes));
       microtask(() => this.#revalidatedThisTick.delete(call));
@@ -112,7 +115,16 @@ export class Store {
     await this.#revalidatedThisTick.get(call);
   }
 
-  async #revalidate(tag: string, atMs: number, expireSeconds: number | undefined): Promise<void> {
+  async #revalidateOrRetry(revalidation: Revalidation): Promise<void> {
+    try {
+      await this.#revalidate(revalidation);
+    } catch (error) {
+      this.#failed.add(revalidation);
+      throw error;
+    }
+  }
+
+  async #revalidate({ tag, atMs, expireSeconds }: Revalidation): Promise<void> {
     const { entries, manifest, legacyPaths } = await this.#open();
     await Promise.all([
       manifest.revalidate(tag, atMs, expireSeconds),
