@@ -100,8 +100,9 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
           runtime,
           used: (keys) => usedAt(partitions, joining, keys),
         });
-        const near =
-          options.near && new NearReader({ ring: joining, runtime, isEventual: options.near === "eventual" });
+        const { namespaces = new Namespaces() } = options;
+        const isEventual = options.near === "eventual";
+        const near = options.near && new NearReader({ ring: joining, runtime, isEventual, namespaces });
         readers.local = near;
         const watches = new Watches(joining, runtime, partitions);
         const keeper = new CacheHost({
@@ -166,7 +167,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
           keeper,
           stores,
           counters,
-          namespaces: options.namespaces ?? new Namespaces(),
+          namespaces,
           tables,
           budget,
           persistence,

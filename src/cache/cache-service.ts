@@ -7,6 +7,7 @@ import type { SlowLog } from "../telemetry/slow-log.ts";
 import type { ScriptRunner } from "./keyspace/keyspace.ts";
 import type { Request } from "./keyspace/operation.ts";
 import type { Done } from "./protocol/answers.ts";
+import type { NamespaceReport } from "./reports/namespace-report.ts";
 import type {
   ClusterReport,
   ClusterWatcher,
@@ -54,6 +55,8 @@ export interface CacheService {
   metrics(): Promise<string>;
   /** The whole cluster; asks its other nodes, for up to a second. */
   cluster(): Promise<ClusterReport>;
+  /** Reads, hits and loads per namespace, summed over all members and clients. */
+  namespaceUsage(): Promise<NamespaceReport>;
   /** The slow logs of all nodes, which it asks for up to a second. */
   slowOperations(): Promise<SlowLogReport>;
   /** Tells the watcher the state of the cluster, then what changes, until {@link unwatch}. Throws OVERLOADED and CLOSED. */

@@ -20,6 +20,8 @@ import type { Persistence } from "./persistence/persistence.ts";
 import { type Done, DoneListener } from "./protocol/answers.ts";
 import { ClusterView } from "./reports/cluster-view.ts";
 import { measuresOf, standingOf } from "./reports/measures.ts";
+import type { NamespaceReport } from "./reports/namespace-report.ts";
+import { servePolls } from "./reports/poll.ts";
 import { type Queue, queuesOf } from "./reports/queues.ts";
 import { Readiness } from "./reports/readiness.ts";
 import type {
@@ -77,6 +79,7 @@ export class CacheNode implements CacheService {
     this.transactions = new Transactions(parts.router);
     this.slowLog = new SlowLog(runtime, config.slowLogThresholdMs ?? defaultSlowLogThresholdMs);
     serveSlowLog(ring, this.slowLog);
+    servePolls(ring);
     this.#runtime = runtime;
     this.#view = new ClusterView({
       ring,
@@ -232,6 +235,11 @@ export class CacheNode implements CacheService {
 
   cluster(): Promise<ClusterReport> {
     return keptAlive(this.#runtime, this.#view.report());
+  }
+
+  /** Reads, hits and loads per namespace, summed over all members and clients. */
+  namespaceUsage(): Promise<NamespaceReport> {
+    return keptAlive(this.#runtime, this.#view.namespaces());
   }
 
   slowOperations(): Promise<SlowLogReport> {

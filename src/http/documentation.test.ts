@@ -7,6 +7,7 @@ import { systemRuntime } from "../base/runtime.ts";
 import { eventKinds } from "../cache/reports/report.ts";
 import { type Measures, Sampler } from "../cache/reports/sampler.ts";
 import { Histogram } from "../telemetry/metrics/histogram.ts";
+import { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
 import { OperationCounters } from "../telemetry/metrics/operations.ts";
 import { defaultHttpLimits } from "./connection/limits.ts";
 
@@ -14,9 +15,7 @@ const measures: Measures = {
   ...{ entries: 0, backupEntries: 0, memoryBytes: 0, memoryMaxBytes: 0, evicted: 0, executed: 0 },
   ...{ incarnation: "a", atMs: 0, hits: 0, misses: 0, coordination: "connected", warnings: [] },
   operations: new OperationCounters(new ManualRuntime()).read(),
-  namespaces: [
-    { namespace: "users", hits: 1, stale: 0, misses: 0, loads: 0, failedLoads: 0, unstored: 0, waits: 0 },
-  ],
+  namespaces: [{ ...new NamespaceCounts("users"), hits: 1 }],
   hotKeys: [{ key: "user:1", operationsPerSecond: 100 }],
   disk: {
     ...{

@@ -66,6 +66,7 @@ const routes: ReadonlyMap<DescribedPath, Route> = new Map<DescribedPath, Route>(
     }),
   ],
   ["/cluster", of("GET", "read", cluster)],
+  ["/namespaces", of("GET", "read", json(namespaces))],
   [
     "/lookup",
     of("GET", roleFor(Code.inspect), (context, req, res, query) =>
@@ -220,6 +221,12 @@ function report(
 function cluster(context: RouteContext, req: IncomingMessage, res: HttpAnswer): void {
   res.caller.mayUse(undefined);
   report(context, res, "cluster", (_res, text) => sendReport(res, text, originHeaders(context.door, req)));
+}
+
+function namespaces({ door }: RouteContext, caller: Caller): Promise<object> {
+  // A namespace is the beginning of its keys.
+  caller.mayUse(undefined);
+  return door.namespaceUsage();
 }
 
 function slowLog({ door }: RouteContext, caller: Caller): Promise<object> {

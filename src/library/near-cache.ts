@@ -8,6 +8,7 @@ import type { Runtime } from "../base/runtime.ts";
 import type { Copy, NearReader, Source } from "../cache/near/near-reader.ts";
 import { copyOfFound, type Found } from "../cache/operations/types/entries.ts";
 import { spanOf } from "../storage/span.ts";
+import type { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
 import { type Codec, isPacked } from "./encoding/codec.ts";
 import { requireKey } from "./encoding/keys.ts";
 import { share } from "./encoding/sharing.ts";
@@ -191,6 +192,7 @@ export class NearValues<V> {
   readonly #prefix: string;
   readonly #codec: Codec<V>;
   readonly #registry: Registry<V>;
+  readonly #counts: NamespaceCounts;
   /** Saves the look-up in the registry. Once empty, it has been unregistered. */
   #lastGroup: Group<V> | undefined;
 
@@ -201,6 +203,8 @@ export class NearValues<V> {
     this.#runtime = near.runtime;
     this.#codec = codec;
     this.#prefix = prefix;
+    // A prefix is the namespace and a separator.
+    this.#counts = near.reader.countsOf(prefix.slice(0, -1));
   }
 
   get #group(): Group<V> | undefined {
@@ -220,7 +224,10 @@ export class NearValues<V> {
 
   /** As {@link find}, for callers who look at many at once. */
   peek(name: string): V | undefined {
-    return this.#group === undefined ? undefined : this.find(name, undefined, this.#reader.callbackMs);
+    const value = this.#group === undefined ? undefined : this.find(name, undefined, this.#reader.callbackMs);
+    // Hits include near hits. A miss isn't counted: it says nothing about the cluster, and a `get` usually follows.
+    if (value !== undefined) this.#counts.hits++;
+    return value;
   }
 
   /** Undefined: there is none here. `eager`: nor if that share of its life is over. */
@@ -241,6 +248,7 @@ export class NearValues<V> {
     entry.isUsed = true;
     entry.hits++;
     reader.hits++;
+    this.#counts.nearHits++;
     const { source } = entry;
     if (entry.toldIn !== source.renewals) {
       entry.toldIn = source.renewals;

@@ -9,6 +9,7 @@ import { Keyspace } from "../../src/cache/keyspace/keyspace.ts";
 import type { Request } from "../../src/cache/keyspace/operation.ts";
 import { execute } from "../../src/cache/operations/execute.ts";
 import type { Done } from "../../src/cache/protocol/answers.ts";
+import type { NamespaceReport } from "../../src/cache/reports/namespace-report.ts";
 import type {
   ClusterReport,
   ClusterState,
@@ -172,6 +173,10 @@ export class StoreDoor implements CacheService {
 
   async cluster(): Promise<ClusterReport> {
     return this.#state();
+  }
+
+  async namespaceUsage(): Promise<NamespaceReport> {
+    return { namespaces: [], missing_nodes: [], partial_nodes: [] };
   }
 
   async slowOperations(): Promise<SlowLogReport> {

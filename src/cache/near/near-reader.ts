@@ -10,6 +10,7 @@ import type { Peers } from "../../peers/peers.ts";
 import { memberOf, type Table } from "../../ring/partition-map/partition-map.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
+import type { NamespaceCounts, Namespaces } from "../../telemetry/metrics/namespaces.ts";
 import { readLeaseMs, renewEveryMs } from "../protocol/leases.ts";
 import { decodeRenewal, encodeRenewRequest, everyPlace, partsOfPlace, Renewal } from "./near-wire.ts";
 import type { LocalReader } from "./readers.ts";
@@ -73,6 +74,7 @@ export interface NearReaderOptions {
   };
   readonly runtime: Runtime;
   readonly isEventual: boolean;
+  readonly namespaces: Namespaces;
 }
 
 /** What a near cache needs of the rest of its node. */
@@ -114,6 +116,10 @@ export class NearReader implements LocalReader {
     this.#partitionsDroppedAt = new Float64Array(ring.config.partitions);
     this.ownSession = newSession(runtime);
     this.#own = new Source(this.ownSession, undefined, runtime.monotonicMs());
+  }
+
+  countsOf(namespace: string): NamespaceCounts {
+    return this.#options.namespaces.of(namespace);
   }
 
   /** To be kept with what is asked for from now on: see {@link Copy}. */

@@ -185,3 +185,33 @@ test("the slow log covers members and clients, and names a node that fails to re
   };
   expect((await a.slowOperations()).missing_nodes).toEqual(["b"]);
 });
+
+test("a client collects slow logs and namespaces from other clients, even if one member fails to relay", async () => {
+  const [a, , web] = [await start("a"), await start("b"), await start("web", "client")];
+  const viewer = await start("viewer", "client");
+  web.slowLog.add({ interface: "library", command: "get", database: 0, key: Buffer.from("k") }, 20);
+  for (const { namespaces } of nodes) namespaces.of("users").hits += 5;
+  a.ring.handle("cache.pollClients", () => Promise.reject(new Error("broken")));
+  await expect
+    .poll(() => viewer.slowOperations())
+    .toMatchObject({ entries: [{ node: "web" }], missing_nodes: [] });
+  await expect
+    .poll(() => viewer.namespaceUsage())
+    .toMatchObject({ namespaces: [{ namespace: "users", total: { hits: 20 } }], missing_nodes: [] });
+  web.ring.handle("cache.sample", () => Promise.reject(new Error("broken")));
+  expect(await viewer.namespaceUsage()).toMatchObject({
+    namespaces: [{ total: { hits: 15 } }],
+    missing_nodes: ["web"],
+  });
+});
+
+test("namespaces beyond the report's bound are summed as *, so no read is lost", async () => {
+  for (const id of ["a", "b", "c", "d", "e"]) {
+    const { namespaces } = await start(id, id === "a" ? "member" : "client");
+    for (let i = 0; i < 70; i++) namespaces.of(`${id}${i}`).hits++;
+  }
+  const hits = async (): Promise<number[]> =>
+    (await nodes[0]!.namespaceUsage()).namespaces.map(({ total }) => total.hits);
+  await expect.poll(async () => (await hits()).reduce((sum, one) => sum + one, 0)).toBe(350);
+  expect(await hits()).toHaveLength(256);
+});

@@ -10,6 +10,8 @@ import type { Log } from "../../telemetry/log.ts";
 import { logHappenings } from "./event-lines.ts";
 import { EventLog } from "./event-log.ts";
 import { LocalEvents } from "./local-events.ts";
+import { type NamespaceReport, namespaceReport, type UsageAnswer } from "./namespace-report.ts";
+import { nodesOf, poll } from "./poll.ts";
 import type {
   ClusterEvent,
   ClusterReport,
@@ -51,10 +53,11 @@ export interface ClusterViewOptions {
 interface SampleRequest {
   readonly since: number;
   readonly history: boolean;
+  /** Asks for the figures of all namespaces. Releases before 0.4.0 ignore it. */
+  readonly usage?: boolean;
 }
 
-interface SampleAnswer {
-  readonly sample?: NodeSample;
+interface SampleAnswer extends UsageAnswer {
   readonly history?: SampleHistory;
   /** What only it knows. */
   readonly events: readonly ClusterEvent[];
@@ -107,6 +110,7 @@ export class ClusterView {
   #coordinator = "";
   #seeded: Promise<void> | undefined;
   #reporting: Promise<ClusterReport> | undefined;
+  #summing: Promise<NamespaceReport> | undefined;
   #timer: Timer | undefined;
   #closed = false;
 
@@ -132,6 +136,19 @@ export class ClusterView {
       return this.#report();
     });
     return this.#reporting;
+  }
+
+  /** Asks every member and client. Concurrent callers share one result. */
+  namespaces(): Promise<NamespaceReport> {
+    const { ring } = this.#options;
+    const payload: SampleRequest = { since: Number.MAX_SAFE_INTEGER, history: false, usage: true };
+    this.#summing ??= poll<SampleAnswer>(ring, { method: sampleMethod, payload }, nodesOf(ring)).then(
+      (answers) => {
+        this.#summing = undefined;
+        return namespaceReport(answers);
+      },
+    );
+    return this.#summing;
   }
 
   /** The watcher is told a state, and then everything that comes after it. Throws OVERLOADED. */
@@ -296,11 +313,12 @@ export class ClusterView {
     this.#happened([withoutId(event)], false, Math.min(event.at_ms, this.#options.runtime.wallMs()));
   }
 
-  #answer({ since, history }: SampleRequest): SampleAnswer {
+  #answer({ since, history, usage }: SampleRequest): SampleAnswer {
     const latest = this.#sampler.latest();
     return {
       ...(latest !== undefined && { sample: latest }),
       ...(history && { history: this.#sampler.history() }),
+      ...(usage === true && { usage: this.#sampler.usage() }),
       ...this.#local.since(since),
     };
   }

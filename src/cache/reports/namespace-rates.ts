@@ -1,41 +1,45 @@
-/** How much each namespace is read, and found: smoothed, as the ratio of a single second says little of one that is read now and then. */
+/** Read rates per namespace over a sliding window, because one second says little about a namespace that is rarely read. */
 import { NamespaceCounts, type NamespaceReading } from "../../telemetry/metrics/namespaces.ts";
 import type { NamespaceSample } from "./report.ts";
 
-/** What is older counts for less and less. */
-const memorySeconds = 30;
+const windowSeconds = 30;
 /** A sample goes to whoever watches, every second and from every node. */
 const shownMax = 10;
-/** Reads a second below which a namespace is idle. */
-const idleBelow = 0.01;
 
-interface Rate {
-  last: NamespaceReading;
-  reads: number;
-  hits: number;
-  loads: number;
+export const figureNames = ["reads", "hits", "near_hits", "stale", "misses", "loads"] as const;
+
+/** `reads` is the sum of `hits`, `stale` and `misses`. `hits` includes `near_hits`. */
+export type Figures = Readonly<Record<(typeof figureNames)[number], number>>;
+
+export interface NamespaceUsage {
+  /** Empty: the cache itself; `*`: those that aren't told apart. */
+  readonly namespace: string;
+  /** Since the process started. */
+  readonly total: Figures;
+  /** Average of the last 30 s, or since the start of a younger process. */
+  readonly per_second: Figures;
+}
+
+interface Snapshot {
+  readonly atSeconds: number;
+  readonly readings: readonly NamespaceReading[];
 }
 
 export class NamespaceRates {
-  readonly #rates = new Map<string, Rate>();
+  /** Oldest first. The window begins at the first. */
+  readonly #snapshots: Snapshot[] = [{ atSeconds: 0, readings: [] }];
 
-  /** Of those that are read most, after `seconds` since the call before. */
+  /** Records the counters, `seconds` after the previous call, and returns the namespaces that are read most. */
   take(readings: readonly NamespaceReading[], seconds: number): NamespaceSample[] {
-    const kept = Math.exp(-seconds / memorySeconds);
-    const smoothed = (rate: number, count: number): number => rate * kept + (count / seconds) * (1 - kept);
-    for (const reading of readings) {
-      const rate = this.#rateOf(reading.namespace);
-      const { last } = rate;
-      rate.reads = smoothed(rate.reads, readsOf(reading) - readsOf(last));
-      rate.hits = smoothed(rate.hits, reading.hits - last.hits);
-      rate.loads = smoothed(rate.loads, reading.loads - last.loads);
-      rate.last = reading;
-    }
-    return [...this.#rates]
-      .filter(([, { reads }]) => reads >= idleBelow)
-      .sort(([, a], [, b]) => b.reads - a.reads)
+    const snapshots = this.#snapshots;
+    const atSeconds = snapshots.at(-1)!.atSeconds + seconds;
+    snapshots.push({ atSeconds, readings });
+    while (atSeconds - snapshots[1]!.atSeconds >= windowSeconds) snapshots.shift();
+    return this.usage()
+      .filter(({ per_second }) => per_second.reads > 0)
+      .sort((a, b) => b.per_second.reads - a.per_second.reads)
       .slice(0, shownMax)
-      .map(([namespace, { reads, hits, loads }]) => ({
+      .map(({ namespace, per_second: { reads, hits, loads } }) => ({
         namespace,
         reads_per_second: rounded(reads, 2),
         hit_ratio: rounded(hits / reads, 4),
@@ -43,18 +47,26 @@ export class NamespaceRates {
       }));
   }
 
-  #rateOf(namespace: string): Rate {
-    let rate = this.#rates.get(namespace);
-    if (rate === undefined) {
-      rate = { last: new NamespaceCounts(namespace), reads: 0, hits: 0, loads: 0 };
-      this.#rates.set(namespace, rate);
-    }
-    return rate;
+  /** Every namespace, as of the last {@link take}. */
+  usage(): NamespaceUsage[] {
+    const [first, last] = [this.#snapshots[0]!, this.#snapshots.at(-1)!];
+    const seconds = last.atSeconds - first.atSeconds;
+    const earlier = new Map(first.readings.map((reading) => [reading.namespace, reading]));
+    return last.readings.map((reading) => {
+      const { namespace } = reading;
+      const total = totalOf(reading);
+      const before = totalOf(earlier.get(namespace) ?? new NamespaceCounts(namespace));
+      return { namespace, total, per_second: figuresOf((name) => (total[name] - before[name]) / seconds) };
+    });
   }
 }
 
-function readsOf({ hits, stale, misses }: NamespaceReading): number {
-  return hits + stale + misses;
+export function figuresOf(figure: (name: keyof Figures) => number): Figures {
+  return Object.fromEntries(figureNames.map((name) => [name, figure(name)])) as Figures;
+}
+
+function totalOf({ hits, nearHits, stale, misses, loads }: NamespaceReading): Figures {
+  return { reads: hits + stale + misses, hits, near_hits: nearHits, stale, misses, loads };
 }
 
 function rounded(value: number, digits: number): number {

@@ -7,7 +7,7 @@ import { type Runtime, type Timer, untilNext } from "../../base/runtime.ts";
 import type { NamespaceReading } from "../../telemetry/metrics/namespaces.ts";
 import { type Counted, type DiskReading, ratesBetween } from "../../telemetry/metrics/snapshot.ts";
 import type { HotKey } from "../partition/hot-keys.ts";
-import { NamespaceRates } from "./namespace-rates.ts";
+import { NamespaceRates, type NamespaceUsage } from "./namespace-rates.ts";
 import type { DiskSample, HotKeySample, NodeSample, SampleHistory } from "./report.ts";
 
 export const sampleEveryMs = 1_000;
@@ -74,6 +74,12 @@ export class Sampler {
   latest(): NodeSample | undefined {
     if (this.#isResting && this.#ageSamples >= 0.75) this.#sample();
     return this.#samples.at(-1);
+  }
+
+  /** Every namespace of this process, as of the latest sample. */
+  usage(): NamespaceUsage[] {
+    this.latest();
+    return this.#namespaces.usage();
   }
 
   history(): SampleHistory {

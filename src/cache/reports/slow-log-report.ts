@@ -1,12 +1,11 @@
 /** The slow logs of all members and clients, merged on request. */
-import { livingMembers } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { type SlowLog, slowEntriesMax } from "../../telemetry/slow-log.ts";
 import { keyText } from "../keyspace/key-name.ts";
+import { nodesOf, poll } from "./poll.ts";
 
 const method = "cache.slowLog";
 const methodLevel = 3;
-const timeoutMs = 800;
 
 export interface SlowOperationReport {
   readonly node: string;
@@ -48,19 +47,13 @@ export function serveSlowLog(ring: Ring, log: SlowLog): void {
 }
 
 export async function collectSlowLogs(ring: Ring, { thresholdMs }: SlowLog): Promise<SlowLogReport> {
-  const known = [...livingMembers(ring.table), ...ring.clients].map(({ id }) => id);
-  const nodes = [...new Set([ring.nodeId, ...known])];
-  const logs = await Promise.all(
-    nodes.map((node) =>
-      node === ring.nodeId || ring.featureLevel >= methodLevel
-        ? ring.call<SlowOperationReport[]>(node, method, undefined, timeoutMs).catch(() => undefined)
-        : undefined,
-    ),
-  );
-  const entries = logs.flatMap((log) => log ?? []).sort((a, b) => b.at_ms - a.at_ms);
+  const nodes = nodesOf(ring);
+  const asked = ring.featureLevel >= methodLevel ? nodes : [ring.nodeId];
+  const { answers } = await poll<SlowOperationReport[]>(ring, { method }, asked);
+  const entries = [...answers.values()].flat().sort((a, b) => b.at_ms - a.at_ms);
   return {
     threshold_seconds: thresholdMs / 1_000,
     entries: entries.slice(0, slowEntriesMax),
-    missing_nodes: nodes.filter((_, i) => logs[i] === undefined),
+    missing_nodes: nodes.filter((node) => !answers.has(node)),
   };
 }

@@ -2,6 +2,7 @@ import { RingcacheError } from "../../base/errors.ts";
 import type { CacheService, LookedUp, ScriptSetup } from "../../cache/cache-service.ts";
 import type { Request } from "../../cache/keyspace/operation.ts";
 import type { Done } from "../../cache/protocol/answers.ts";
+import type { NamespaceReport } from "../../cache/reports/namespace-report.ts";
 import type {
   ClusterReport,
   ClusterWatcher,
@@ -104,6 +105,10 @@ export class ServiceSlot implements CacheService {
 
   async cluster(): Promise<ClusterReport> {
     return await this.#filled().cluster();
+  }
+
+  async namespaceUsage(): Promise<NamespaceReport> {
+    return await this.#filled().namespaceUsage();
   }
 
   async slowOperations(): Promise<SlowLogReport> {

@@ -127,6 +127,11 @@ export const descriptions = {
     summary: "Partition map, samples and events",
     responses: { 200: schemas.cluster },
   },
+  "/namespaces": {
+    operationId: "getNamespaces",
+    summary: "Reads, hits and loads per namespace, of all members and clients",
+    responses: { 200: schemas.namespaces },
+  },
   "/lookup": {
     operationId: "lookUpKey",
     summary: "Location, size and TTL of a key",

@@ -1,4 +1,5 @@
 /** JSON Schemas of the HTTP API's bodies. Objects stay open, because later releases may add fields. */
+import { figureNames } from "../../cache/reports/namespace-rates.ts";
 import { eventKinds, type LookUpReport, type StatsReport } from "../../cache/reports/report.ts";
 import type { SlowOperationReport } from "../../cache/reports/slow-log-report.ts";
 import type { KeySummary } from "../keys/browse.ts";
@@ -149,6 +150,15 @@ export const cluster: Schema = object({
       { from: text, more_nodes: count, more_from: count, partitions: count, reason: text },
     ),
   ),
+});
+
+const figures = (figure: Schema): Schema =>
+  object(Object.fromEntries(figureNames.map((name) => [name, figure])));
+
+export const namespaces: Schema = object({
+  namespaces: list(object({ namespace: text, total: figures(count), per_second: figures(number) })),
+  missing_nodes: list(text),
+  partial_nodes: list(text),
 });
 
 export const lookUp: Schema = object({

@@ -102,6 +102,16 @@ export const namespaceMetrics: readonly Metric[] = [
       ),
   },
   {
+    name: "ringcache_namespace_near_hits_total",
+    type: "counter",
+    help: "Hits in this process that its near cache served, by namespace.",
+    labels: ["namespace"],
+    advice:
+      "A low share of the namespace's hits means that its values change often or `near.maxMemory` is too small.",
+    read: ({ namespaces }) =>
+      namespaces.map(({ namespace, nearHits }) => ({ labels: { namespace }, value: nearHits })),
+  },
+  {
     name: "ringcache_namespace_loads_total",
     type: "counter",
     help: "Factory calls by `getOrSet` and `getOrSetMany` in this process, by outcome.",

@@ -8,6 +8,8 @@ export interface NamespaceReading {
   readonly hits: number;
   readonly stale: number;
   readonly misses: number;
+  /** The hits that the near cache served. */
+  readonly nearHits: number;
   /** Calls of factories, and those of them that failed or took too long. */
   readonly loads: number;
   readonly failedLoads: number;
@@ -22,6 +24,7 @@ export class NamespaceCounts implements NamespaceReading {
   hits = 0;
   stale = 0;
   misses = 0;
+  nearHits = 0;
   loads = 0;
   failedLoads = 0;
   unstored = 0;
