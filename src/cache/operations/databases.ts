@@ -30,3 +30,15 @@ export function scanOf(
   if (database !== 0) values.push(Buffer.of(database));
   return operation(Code.scan, [], { numbers: [cursor, count], values });
 }
+
+/** As {@link scanOf}, for entries in the given `State`s. Needs `statesLevel`. */
+export function scanOfStates(
+  database: number,
+  cursor: number,
+  count: number,
+  pattern: Buffer,
+  states: number,
+): Operation {
+  const values = [pattern, noBytes, Buffer.of(database), Buffer.of(states)];
+  return operation(Code.scan, [], { numbers: [cursor, count], values });
+}

@@ -1,35 +1,54 @@
 /** The routes under `/keys`, for the key browser and `ringcache keys`. Each resolves with its response body. */
 import { RingcacheError } from "../../base/errors.ts";
+import type { CacheService } from "../../cache/cache-service.ts";
 import { keySizeBytesMax, noBytes } from "../../cache/keyspace/limits.ts";
 import { Code, ofKey, operation } from "../../cache/keyspace/operation.ts";
+import { State, statesLevel } from "../../cache/operations/types/describe.ts";
 import { patternSizeBytesMax } from "../../cache/operations/types/glob.ts";
-import { clientKey, databaseCount } from "../../storage/databases.ts";
+import { parseChoice } from "../../input/choice.ts";
+import { clientKey, databaseCount, hasPrefix, storedKey } from "../../storage/databases.ts";
 import type { Caller } from "../connection/caller.ts";
 import { entryOptionsOf, parametersOf, wholeOfQuery } from "../connection/request.ts";
-import { readKeys, readValue, run } from "../keys/browse.ts";
+import {
+  readKey,
+  readKeys,
+  readValue,
+  run,
+  type StateName,
+  type States,
+  stateNames,
+} from "../keys/browse.ts";
 import type { EntryContext } from "./entries.ts";
 
 export const memberCursorMax: number = 2 ** 32 - 1;
+
+export const stateChoices: readonly (StateName | "any")[] = [...stateNames, "any"];
 
 export async function listKeys({ door }: EntryContext, caller: Caller, query: string): Promise<object> {
   const [pattern = noBytes] = parametersOf(query, "match");
   if (pattern.length > patternSizeBytesMax)
     throw new RingcacheError("FIELD_INVALID", `The pattern is longer than ${patternSizeBytesMax} bytes.`);
-  return await readKeys(door, {
-    pattern,
-    database: wholeOfQuery(query, "db", databaseCount - 1),
-    cursor: wholeOfQuery(query, "cursor", Number.MAX_SAFE_INTEGER),
-    isVisible: (key) => caller.hasKey(key),
-  });
+  const [key] = parametersOf(query, "key");
+  if (key !== undefined && key.length > keySizeBytesMax)
+    throw new RingcacheError("KEY_TOO_LONG", `The key is longer than ${keySizeBytesMax} bytes.`);
+  const database = wholeOfQuery(query, "db", databaseCount - 1);
+  const cursor = wholeOfQuery(query, "cursor", Number.MAX_SAFE_INTEGER);
+  const { states, ...remark } = selectionOf(door, query);
+  const isVisible = (name: Buffer): boolean => caller.hasKey(name);
+  if (key === undefined)
+    return { ...(await readKeys(door, { pattern, database, cursor, states, isVisible })), ...remark };
+  // A key that has a database's prefix would name an entry of that database.
+  const isListed = isVisible(key) && !hasPrefix(key);
+  const page = isListed ? await readKey(door, storedKey(database, key), states) : { keys: [], cursor: 0 };
+  return { ...page, ...remark };
 }
 
 export async function showKey({ door }: EntryContext, caller: Caller, query: string): Promise<object> {
-  const page = await readValue(
-    door,
-    permittedKey(caller, query),
-    wholeOfQuery(query, "cursor", memberCursorMax),
-  );
-  return { found: page !== undefined, ...page };
+  const key = permittedKey(caller, query);
+  const cursor = wholeOfQuery(query, "cursor", memberCursorMax);
+  const { states, ...remark } = selectionOf(door, query);
+  const page = await readValue(door, key, cursor, states);
+  return { found: page !== undefined, ...page, ...remark };
 }
 
 export async function deleteKey({ door }: EntryContext, caller: Caller, query: string): Promise<object> {
@@ -62,4 +81,19 @@ function permittedKey(caller: Caller, query: string): Buffer {
     throw new RingcacheError("FIELD_INVALID", '"id" must be the id of a key, as returned by /keys.');
   caller.mayUse(clientKey(key));
   return key;
+}
+
+/** The entries that `state` asks for. `fresh_only`: the cluster can't find the others yet. Throws FIELD_INVALID and UPGRADE_INCOMPLETE. */
+function selectionOf(door: CacheService, query: string): { states: States; fresh_only?: true } {
+  const state = parseChoice(parametersOf(query, "state")[0]?.toString() ?? "fresh", stateChoices);
+  if (state === undefined)
+    throw new RingcacheError("FIELD_INVALID", `"state" must be one of ${stateChoices.join(", ")}.`);
+  if (state === "fresh") return { states: undefined };
+  if ((door.status().feature_level ?? 0) >= statesLevel)
+    return { states: state === "any" ? State.fresh | State.stale | State.negative : State[state] };
+  if (state === "any") return { states: undefined, fresh_only: true };
+  throw new RingcacheError(
+    "UPGRADE_INCOMPLETE",
+    `Finding ${state} entries needs feature level ${statesLevel}. See \`ringcache upgrade\`.`,
+  );
 }

@@ -6,8 +6,8 @@ import { noBytes } from "../../cache/keyspace/limits.ts";
 import { Code, type Operation, operation, runOf } from "../../cache/keyspace/operation.ts";
 import { Members, scoreAt } from "../../cache/keyspace/packed.ts";
 import { isFailure, isOverLimit, isWrongType, kept, type Result } from "../../cache/keyspace/result.ts";
-import { scanOf } from "../../cache/operations/databases.ts";
-import type { Description } from "../../cache/operations/types/describe.ts";
+import { scanOf, scanOfStates } from "../../cache/operations/databases.ts";
+import { type Description, State } from "../../cache/operations/types/describe.ts";
 import { clientKey, storedKey } from "../../storage/databases.ts";
 import { Type, typeNameOf } from "../../storage/extension.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
@@ -23,12 +23,17 @@ const pageMembers = 100;
 const stringBytesMax = 128 * 1024;
 const memberBytesMax = 4 * 1024;
 
+export type StateName = keyof typeof State;
+export const stateNames = Object.keys(State) as readonly StateName[];
+
 export interface KeySummary {
   /** The stored key in hex. */
   readonly id: string;
   readonly key: string;
   readonly type: string;
+  readonly state: StateName;
   readonly size_bytes: number;
+  /** A stale entry is kept for that long. */
   readonly ttl_seconds: number | null;
   readonly tags: readonly string[];
   readonly owner: string;
@@ -48,7 +53,7 @@ export interface Member {
   readonly score?: string;
 }
 
-/** A string has `value`; a collection has `length` and `members`. */
+/** A string has `value`; a collection has `length` and `members`. A negative entry has neither. */
 export interface ValuePage extends KeySummary {
   readonly value?: Excerpt;
   readonly length?: number;
@@ -56,22 +61,30 @@ export interface ValuePage extends KeySummary {
   readonly cursor: number;
 }
 
+/** Bits of {@link State}. Undefined selects fresh entries, in the form that older releases know. */
+export type States = number | undefined;
+
 export interface Search {
   readonly database: number;
   readonly pattern: Buffer;
   readonly cursor: number;
+  readonly states: States;
   isVisible(key: Buffer): boolean;
 }
 
 export async function readKeys(service: CacheService, search: Search): Promise<KeyPage> {
-  const { database, pattern, isVisible } = search;
+  const { database, pattern, states, isVisible } = search;
   const keys: KeySummary[] = [];
   const end = service.partitionCount * cursorEnd;
   let { cursor } = search;
   let keyBytes = 0;
   for (let scans = 0; cursor < end && scans < pageScans; scans++) {
     const partition = Math.floor(cursor / cursorEnd);
-    const scan = scanOf(database, cursor % cursorEnd, scanEntries, pattern);
+    const from = cursor % cursorEnd;
+    const scan =
+      states === undefined
+        ? scanOf(database, from, scanEntries, pattern)
+        : scanOfStates(database, from, scanEntries, pattern, states);
     const [[next, found]] = await run<[[number, Span[]]]>(service, [scan], partition);
     cursor = partition * cursorEnd + next;
     const visible = found
@@ -80,7 +93,7 @@ export async function readKeys(service: CacheService, search: Search): Promise<K
     if (visible.length === 0) continue;
     const descriptions = await run<(Description | null)[]>(
       service,
-      visible.map((key) => describeOf(key, 0)),
+      visible.map((key) => describeOf(key, 0, states)),
     );
     for (const [i, key] of visible.entries()) {
       const description = descriptions[i];
@@ -92,16 +105,24 @@ export async function readKeys(service: CacheService, search: Search): Promise<K
   return { keys, cursor: cursor < end ? cursor : 0 };
 }
 
+/** A page with the one key, or an empty one. It takes no scan. */
+export async function readKey(service: CacheService, key: Buffer, states: States): Promise<KeyPage> {
+  const [description] = await run<[Description | null]>(service, [describeOf(key, 0, states)]);
+  return { keys: description === null ? [] : [summaryOf(service, key, description)], cursor: 0 };
+}
+
 /** Undefined if the key doesn't exist. */
 export async function readValue(
   service: CacheService,
   key: Buffer,
   cursor: number,
+  states: States,
 ): Promise<ValuePage | undefined> {
-  const [description] = await run<[Description | null]>(service, [describeOf(key, stringBytesMax)]);
+  const [description] = await run<[Description | null]>(service, [describeOf(key, stringBytesMax, states)]);
   if (description === null) return undefined;
   const summary = summaryOf(service, key, description);
   const [type, sizeBytes, , , start] = description;
+  if (summary.state === "negative") return { ...summary, cursor: 0 };
   if (type === Type.string) return { ...summary, value: excerptOf(start.buffer, sizeBytes), cursor: 0 };
   const [length] = await run<[number]>(service, [operation(Code.countMembers, [key], { flags: type })]);
   if (type === Type.hash || type === Type.set) {
@@ -148,19 +169,22 @@ function membersOf(type: number, packed: Span, firstIndex: number): Member[] {
   return members;
 }
 
-function describeOf(key: Buffer, valueBytes: number): Operation {
-  return operation(Code.describe, [key], { numbers: [valueBytes] });
+function describeOf(key: Buffer, valueBytes: number, states: States): Operation {
+  return operation(Code.describe, [key], {
+    numbers: states === undefined ? [valueBytes] : [valueBytes, states],
+  });
 }
 
 function summaryOf(
   service: CacheService,
   key: Buffer,
-  [type, sizeBytes, ttlMs, tags]: Description,
+  [type, sizeBytes, ttlMs, tags, , state]: Description,
 ): KeySummary {
   return {
     id: key.toString("hex"),
     key: keyText(clientKey(key)),
     type: typeNameOf(type),
+    state: stateNames.find((name) => State[name] === state) ?? "fresh",
     size_bytes: sizeBytes,
     ttl_seconds: ttlMs > 0 ? ttlMs / 1000 : null,
     tags: tags.map(({ text }) => text),

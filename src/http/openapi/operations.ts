@@ -5,7 +5,7 @@ import { databaseCount } from "../../storage/databases.ts";
 import { tagBytesMax, tagsMax } from "../../storage/extension.ts";
 import { passwordBytesMax } from "../../users/password.ts";
 import { roles } from "../../users/role.ts";
-import { memberCursorMax } from "../handlers/keys.ts";
+import { memberCursorMax, stateChoices } from "../handlers/keys.ts";
 import { nameBytesMax } from "../handlers/sign-in.ts";
 import * as schemas from "./schemas.ts";
 import { count, type Fields, flag, list, nullable, object, type Schema, text } from "./schemas.ts";
@@ -39,6 +39,7 @@ const bytes = "application/octet-stream";
 const node = text;
 const key = { ...bounded(1, keySizeBytesMax), examples: ["user:1"] };
 const id = { ...text, pattern: "^([0-9a-f]{2})+$", description: "From /keys.", examples: ["757365723a31"] };
+const state = { enum: stateChoices, default: "fresh" };
 const tag = bounded(1, tagBytesMax);
 const tags = { ...list(tag), maxItems: tagsMax };
 const duration = {
@@ -144,14 +145,20 @@ export const descriptions = {
     parameters: parameters(
       "query",
       {},
-      { match: bounded(0, patternSizeBytesMax), db: { ...count, maximum: databaseCount - 1 }, cursor },
+      {
+        match: bounded(0, patternSizeBytesMax),
+        key: bounded(0, keySizeBytesMax),
+        db: { ...count, maximum: databaseCount - 1 },
+        state,
+        cursor,
+      },
     ),
     responses: { 200: schemas.keyPage },
   },
   "/keys/value": {
     operationId: "showKey",
     summary: "Preview a listed key's value",
-    parameters: parameters("query", { id }, { cursor: { ...cursor, maximum: memberCursorMax } }),
+    parameters: parameters("query", { id }, { state, cursor: { ...cursor, maximum: memberCursorMax } }),
     responses: { 200: schemas.valuePage },
   },
   "/keys/delete": {

@@ -2,7 +2,7 @@
 import { figureNames } from "../../cache/reports/namespace-rates.ts";
 import { eventKinds, type LookUpReport, type StatsReport } from "../../cache/reports/report.ts";
 import type { SlowOperationReport } from "../../cache/reports/slow-log-report.ts";
-import type { KeySummary } from "../keys/browse.ts";
+import { type KeySummary, stateNames } from "../keys/browse.ts";
 
 export type Schema = Readonly<Record<string, unknown>>;
 export type Fields = Readonly<Record<string, Schema>>;
@@ -178,6 +178,7 @@ const keySummary: Record<keyof KeySummary, Schema> = {
   id: text,
   key: text,
   type: { enum: ["string", "hash", "list", "set", "zset"] },
+  state: { enum: stateNames },
   size_bytes: count,
   ttl_seconds: nullable(number),
   tags: list(text),
@@ -191,10 +192,13 @@ const excerpt = object({
 });
 const member = object({ value: excerpt }, { field: excerpt, index: count, score: text });
 
-export const keyPage: Schema = object({ keys: list(object(keySummary)), cursor: count });
+export const keyPage: Schema = object(
+  { keys: list(object(keySummary)), cursor: count },
+  { fresh_only: flag },
+);
 export const valuePage: Schema = object(
   { found: flag },
-  { ...keySummary, value: excerpt, length: count, members: list(member), cursor: count },
+  { ...keySummary, value: excerpt, length: count, members: list(member), cursor: count, fresh_only: flag },
 );
 
 const slowOperation: Record<keyof SlowOperationReport, Schema> = {

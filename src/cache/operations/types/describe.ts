@@ -1,31 +1,61 @@
 /** Looks at an entry without counting a hit, protecting it from eviction or extending its idle timeout. */
-import { Type } from "../../../storage/extension.ts";
+import { Flag, Type } from "../../../storage/extension.ts";
 import { type Span, spanOf } from "../../../storage/span.ts";
+import type { Entry } from "../../keyspace/entry.ts";
 import { ttlMsAt } from "../../keyspace/expiry.ts";
 import { headUnder } from "../../keyspace/fragments.ts";
 import { noBytes } from "../../keyspace/limits.ts";
+import type { Failure } from "../../keyspace/result.ts";
 import type { Execute } from "./strings.ts";
 
-/** `sizeBytes` is uncompressed, `ttlMs` is 0 without expiry, and `start` is empty for a collection. */
+/** Bits, so that a request can select several; the numbers are on the wire. Ordinary reads find only fresh entries. */
+export const State = { fresh: 1, stale: 2, negative: 4 } as const;
+/** Owners of a lower feature level ignore a selection of states, and find only fresh entries. */
+export const statesLevel = 4;
+
+export function stateOf({ flags, isStale }: Entry): number {
+  if ((flags & Flag.nothing) !== 0) return State.negative;
+  return isStale ? State.stale : State.fresh;
+}
+
+/**
+ * `sizeBytes` is uncompressed, and `start` is empty for a collection. `ttlMs` is 0 without expiry; a stale entry is kept for that long.
+ * `state` is present if the request selected states.
+ */
 export type Description = readonly [
   type: number,
   sizeBytes: number,
   ttlMs: number,
   tags: readonly Span[],
   start: Span,
+  ...state: readonly number[],
 ];
 
-/** Number: how many bytes of a string to return. Null, or a {@link Description}. */
-export const describe: Execute = (space, { keys, numbers }): Description | null => {
-  const entry = space.peek(keys[0]!);
-  if (entry === undefined) return null;
+const damaged: Failure = { failure: "The value is damaged: it cannot be decompressed." };
+
+/** Numbers: how many bytes of a string to return; the {@link State}s to find, absent: fresh. Null, or a {@link Description}. */
+export const describe: Execute = (space, { keys, numbers }) => {
+  const [valueBytes, states] = numbers as readonly [number, number?];
+  const entry = space.peekAny(keys[0]!);
+  if (entry === undefined || (stateOf(entry) & (states ?? State.fresh)) === 0) return null;
   const { plainBytes, tags } = entry.extension;
-  const wanted = entry.type === Type.string ? numbers[0]! : 0;
-  return [
+  const start = startOf(entry, entry.type === Type.string ? valueBytes : 0);
+  if (start === undefined) return damaged;
+  const description = [
     entry.type,
     headUnder(space.store, keys[0]!)?.sizeBytes ?? (plainBytes || entry.storedBytes),
-    ttlMsAt(entry.expiresAtMs, space.nowMs),
+    ttlMsAt(entry.isStale ? entry.endsAtMs : entry.expiresAtMs, space.nowMs),
     tags.map((tag) => spanOf(tag)),
-    spanOf(wanted > 0 ? entry.value.subarray(0, wanted) : noBytes),
-  ];
+    spanOf(start),
+  ] satisfies Description;
+  return states === undefined ? description : [...description, stateOf(entry)];
 };
+
+/** Undefined if decompression fails. */
+function startOf(entry: Entry, sizeBytes: number): Buffer | undefined {
+  try {
+    return sizeBytes > 0 ? entry.value.subarray(0, sizeBytes) : noBytes;
+  } catch {
+    return undefined;
+  }
+}

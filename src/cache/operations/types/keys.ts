@@ -12,6 +12,7 @@ import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
 import { ok, type Result } from "../../keyspace/result.ts";
 import { compensate } from "../../keyspace/rollback.ts";
+import { stateOf } from "./describe.ts";
 import { globOf, globWork } from "./glob.ts";
 import { Large } from "./large.ts";
 import type { Execute } from "./strings.ts";
@@ -177,7 +178,7 @@ export const inspect: Execute = (space, { keys }) => {
 
 /**
  * Numbers: cursor, 0 at first; about how many. Values: a glob pattern, empty: all; the `Type` of entries, one byte, absent or empty: any;
- * the database, one byte, absent: 0. The next cursor, {@link cursorEnd} at the end, and the keys without its prefix.
+ * the database, one byte, absent: 0; the `State`s of entries, one byte, absent: fresh. The next cursor, {@link cursorEnd} at the end, and the keys without its prefix.
  * There may be fewer than asked for: a pattern holds some back, and long keys or patterns end it early.
  */
 export const scan: Execute = (space, { numbers, values }) => {
@@ -186,12 +187,20 @@ export const scan: Execute = (space, { numbers, values }) => {
   const type = values[1]?.buffer[0];
   const database = values[2]?.buffer[0] ?? 0;
   if (space.store.sizeOf(database).keys === 0) return [cursorEnd, []];
+  const states = values[3]?.buffer[0];
+  const isSelected = (stored: Buffer): boolean => {
+    if (states === undefined) return true;
+    const entry = space.peekAny(keyOf(stored));
+    return entry !== undefined && (stateOf(entry) & states) !== 0;
+  };
+  // At that time the store hides no entry.
+  const nowMs = states === undefined ? space.nowMs : Number.NEGATIVE_INFINITY;
   const matches = globOf(pattern);
   const found: Span[] = [];
   let [foundBytes, seenBytes] = [0, 0];
   const visit = (stored: Buffer, { flags }: { readonly flags: number }): boolean => {
     const key = clientKey(stored);
-    if ((type === undefined || type === typeOf(flags)) && matches(key)) {
+    if ((type === undefined || type === typeOf(flags)) && matches(key) && isSelected(stored)) {
       found.push(spanOf(Buffer.from(key)));
       foundBytes += key.length;
     }
@@ -200,7 +209,7 @@ export const scan: Execute = (space, { numbers, values }) => {
   };
   let next = cursor;
   for (let page = 0; page < fragmentPagesMax && next < cursorEnd && seenBytes === 0; page++) {
-    next = space.store.scan(next, Math.min(count, entriesMax), space.nowMs, visit, database);
+    next = space.store.scan(next, Math.min(count, entriesMax), nowMs, visit, database);
   }
   return [next, found];
 };
