@@ -62,6 +62,10 @@ async function load(
       const { dev } = await import("./commands/dev.ts");
       return () => dev(values, systemRuntime);
     },
+    dashboard: async () => {
+      const { dashboard } = await import("./commands/dashboard.ts");
+      return () => dashboard(values, systemRuntime, flags.has("node"));
+    },
     status: async () => client((await import("./commands/status.ts")).status),
     top: async () => client((await import("./commands/status.ts")).top),
     drain: async () => client((await import("./commands/drain.ts")).drain),

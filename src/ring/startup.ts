@@ -12,12 +12,15 @@ export interface StartupOptions {
   readonly runtime: Runtime;
   readonly log: Log;
   readonly timeoutMs: number;
+  /** Rewords a pending step for messages. */
+  readonly describe?: ((waitsFor: string) => string) | undefined;
 }
 
 export class Startup {
   readonly #runtime: Runtime;
   readonly #log: Log;
   readonly #timeoutMs: number;
+  readonly #describe: (waitsFor: string) => string;
   #deadline: Timer;
   /** Of the time that it may take, on the monotonic clock. */
   #endsAtMs: number;
@@ -33,7 +36,8 @@ export class Startup {
   /** Empty: for nobody else. */
   #waitsFor = "NATS";
 
-  constructor({ runtime, log, timeoutMs }: StartupOptions) {
+  constructor({ runtime, log, timeoutMs, describe = (waitsFor) => waitsFor }: StartupOptions) {
+    this.#describe = describe;
     this.#runtime = runtime;
     this.#log = log;
     this.#over = new Promise((_resolve, reject) => {
@@ -113,7 +117,7 @@ export class Startup {
       const what = this.#waitsFor;
       if (what === "") return;
       const error = this.#lastFailure?.message;
-      const text = `startup is waiting for ${what}${error === undefined ? "" : `: ${error}`}`;
+      const text = `startup is waiting for ${this.#describe(what)}${error === undefined ? "" : `: ${error}`}`;
       if (text === this.#said) return;
       this.#said = text;
       this.#log.warn({ event: "start-waits", for: what, ...(error !== undefined && { error }) }, text);
@@ -127,7 +131,7 @@ export class Startup {
   #timedOut(): void {
     const last = this.#lastFailure;
     const why = last === undefined ? "" : `; last NATS error: ${last.message}`;
-    const message = `startup timed out after ${this.#timeoutMs} ms waiting for ${this.#waitsFor}${why}`;
+    const message = `startup timed out after ${this.#timeoutMs} ms waiting for ${this.#describe(this.#waitsFor)}${why}`;
     this.#end(new RingcacheError("DEADLINE_EXCEEDED", message, { cause: last }));
   }
 

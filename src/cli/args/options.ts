@@ -39,7 +39,7 @@ import {
   whole,
 } from "./values.ts";
 
-const ofNats = { kind: file, default: "", commands: ["start", "recover"] } as const;
+const ofNats = { kind: file, default: "", commands: ["start", "dashboard", "recover"] } as const;
 
 /** They are read anew for each connection. */
 const natsFileOptions = {
@@ -72,6 +72,10 @@ const natsFileOptions = {
 
 const node: readonly CommandName[] = ["start"];
 const nodes: readonly CommandName[] = ["start", "dev"];
+/** They join a cluster through NATS. */
+const joining: readonly CommandName[] = [...node, "dashboard"];
+/** They run an HTTP server. */
+const serving: readonly CommandName[] = [...nodes, "dashboard"];
 const migrating: readonly CommandName[] = ["import", "export"];
 const client: readonly CommandName[] = [
   "status",
@@ -99,7 +103,7 @@ const tlsOptions = {
     kind: file,
     default: "",
     env: "RINGCACHE_TLS_CERT",
-    commands: [...nodes, ...client],
+    commands: [...serving, ...client],
     description:
       "PEM certificate chain. With it, the HTTP and Redis servers accept only TLS. All TLS files are reloaded when they " +
       "change. For client commands, this is the client certificate.",
@@ -108,14 +112,14 @@ const tlsOptions = {
     kind: file,
     default: "",
     env: "RINGCACHE_TLS_KEY",
-    commands: [...nodes, ...client],
+    commands: [...serving, ...client],
     description: "Unencrypted private key file for --tls-cert.",
   }),
   "tls-ca": option({
     kind: file,
     default: "",
     env: "RINGCACHE_TLS_CA",
-    commands: [...nodes, ...client],
+    commands: [...serving, ...client],
     description:
       "CA bundle for verifying client certificates or, in client commands, the node's certificate. Default: the system trust store.",
   }),
@@ -123,7 +127,7 @@ const tlsOptions = {
     kind: oneOf(...clientAuths),
     default: "none",
     env: "RINGCACHE_TLS_CLIENT_AUTH",
-    commands: nodes,
+    commands: serving,
     description:
       "Whether HTTP and Redis clients need a certificate signed by --tls-ca: no (none), verified if presented (request), or always (require).",
   }),
@@ -135,7 +139,7 @@ const peerTlsOptions = {
     kind: oneOf(...peerTlsModes),
     default: "secret",
     env: "RINGCACHE_PEER_TLS",
-    commands: node,
+    commands: joining,
     description:
       "Security of peer links: TLS with the cluster secret (secret), mutual TLS with --tls-cert, --tls-key and --tls-ca " +
       "(certificate), or no encryption between nodes that both opt out, for private networks only (off).",
@@ -144,7 +148,7 @@ const peerTlsOptions = {
     kind: file,
     default: "",
     env: "RINGCACHE_SECRET_FILE",
-    commands: node,
+    commands: joining,
     description:
       "File with the peer link secret (64 hexadecimal digits). Must match on all nodes. A second line holds another secret " +
       "to accept during rotation. Default: a secret stored in NATS.",
@@ -223,6 +227,11 @@ export const commands = {
     summary: "Runs one node of a cluster coordinated through NATS. This is the default command.",
   },
   dev: { operands: [], summary: "Runs a whole cluster in one process, without NATS." },
+  dashboard: {
+    operands: [],
+    summary:
+      "Serves the dashboard of a running cluster, such as one of applications. Joins as a client under a generated id, so it stores nothing and moves no data.",
+  },
   status: {
     operands: [],
     summary:
@@ -337,8 +346,8 @@ export const options = {
     kind: name("_.-", "`-`, `_` or `.`"),
     default: "node-1",
     env: "RINGCACHE_NODE",
-    commands: node,
-    description: "Unique node identifier.",
+    commands: joining,
+    description: "Unique node identifier. `dashboard` generates one unless it is given on the command line.",
     // The command line is well formed; it is the platform that can't have such a member.
     refusedWith: 1,
   }),
@@ -355,7 +364,7 @@ export const options = {
     kind: natsServers,
     default: "nats://localhost:4222",
     env: "RINGCACHE_NATS",
-    commands: [...node, "recover"],
+    commands: [...joining, "recover"],
     description: "NATS server URL, or a comma-separated list.",
   }),
   ...natsFileOptions,
@@ -381,9 +390,9 @@ export const options = {
   http: option({
     kind: address,
     default: ":8080",
-    defaultIn: { dev: ":8081" },
+    defaultIn: { dev: ":8081", dashboard: "127.0.0.1:8090" },
     env: "RINGCACHE_HTTP",
-    commands: nodes,
+    commands: serving,
     description: "HTTP server address; `dev` uses consecutive ports, one per node.",
   }),
   redis: option({
@@ -400,7 +409,7 @@ export const options = {
     kind: file,
     default: "",
     env: "RINGCACHE_USERS",
-    commands: ["start", "dev", "user"],
+    commands: [...serving, "user"],
     description:
       "Users file, written by `ringcache user add`. Requires authentication for HTTP, Redis and the dashboard. Changes apply within " +
       "seconds. Must match on all nodes.",
@@ -430,7 +439,7 @@ export const options = {
     kind: hostNames,
     default: "",
     env: "RINGCACHE_HOST",
-    commands: nodes,
+    commands: serving,
     description:
       "Additional Host headers that a node without users accepts; `*` allows any. IP addresses, the machine's name, members and names without a dot " +
       "are always accepted. Prevents DNS rebinding.",
@@ -439,7 +448,7 @@ export const options = {
     kind: toggle,
     default: "false",
     env: "RINGCACHE_INSECURE",
-    commands: nodes,
+    commands: serving,
     description:
       "Gives remote clients full read, write and admin access where no users or Redis password are configured. By " +
       "default, such a server accepts only local clients.",
@@ -483,7 +492,7 @@ export const options = {
     kind: name("_-", "`-` or `_`"),
     default: "cache-platform",
     env: "RINGCACHE_PLATFORM",
-    commands: [...nodes, "recover"],
+    commands: [...serving, "recover"],
     description: "Cluster name. Nodes with the same name on the same NATS form a cluster.",
     refusedWith: 1,
   }),
@@ -630,7 +639,7 @@ export const options = {
     kind: duration("10ms", "10m"),
     default: "5s",
     env: "RINGCACHE_REQUEST_DEADLINE",
-    commands: nodes,
+    commands: serving,
     description:
       "Operation timeout, including time spent waiting for a partition to move. The value on " +
       "the node that receives the request applies.",
@@ -655,7 +664,7 @@ export const options = {
     kind: duration("1s", "60m"),
     default: "1m",
     env: "RINGCACHE_START_TIMEOUT",
-    commands: node,
+    commands: joining,
     description:
       "Timeout for connecting to NATS and joining the cluster. A permanent NATS error aborts startup immediately.",
   }),
@@ -695,15 +704,16 @@ export const options = {
   "log-level": option({
     kind: oneOf("debug", "info", "warn", "error", "silent"),
     default: "info",
+    defaultIn: { dashboard: "warn" },
     env: "RINGCACHE_LOG_LEVEL",
-    commands: nodes,
+    commands: serving,
     description: "Minimum log level.",
   }),
   "log-format": option({
     kind: oneOf("auto", "human", "json"),
     default: "auto",
     env: "RINGCACHE_LOG_FORMAT",
-    commands: nodes,
+    commands: serving,
     description: "Log format on stdout; auto is human on a terminal and json otherwise.",
   }),
   dir: option({

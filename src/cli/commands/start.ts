@@ -34,14 +34,27 @@ const diskFailedCode = 74;
 /** Beyond the drain itself: writes to a NATS that is gone run into their time-outs, HTTP answers what is under way. */
 const closingMs = 30_000;
 
+/** What another command that runs a node says differently. */
+export interface Wording {
+  /** See `StartupOptions.describe`. */
+  waitsFor?(step: string): string;
+  /** Printed once the node serves at `url`. */
+  serving?(url: string): string;
+}
+
 /** `ringcache start`: joins the cluster and serves until a signal, then hands everything over and leaves. */
-export async function start(values: Values, runtime: Runtime): Promise<number> {
+export async function start(values: Values, runtime: Runtime, wording: Wording = {}): Promise<number> {
   const outlet = new LogSink(1, runtime);
   const { "log-level": level, "log-format": format } = values;
   const log = (await createLog({ level, format, outlet })).child({ node: values.node });
   exitOnDefect(log);
   const stop = listenForStop(runtime, log);
-  const startup = new Startup({ runtime, log, timeoutMs: values["start-timeout"] });
+  const startup = new Startup({
+    runtime,
+    log,
+    timeoutMs: values["start-timeout"],
+    describe: wording.waitsFor,
+  });
   void stop.asked.then(() => startup.abort());
   let running: Running;
   try {
@@ -63,6 +76,7 @@ export async function start(values: Values, runtime: Runtime): Promise<number> {
     `serving on ${schemeOf("http", values)}${http}${doors.redis === undefined ? "" : ` and ${schemeOf("redis", values)}${doors.redis}`}`,
   );
   warnIfProtected(values, log);
+  if (wording.serving !== undefined) outlet.write(wording.serving(`${schemeOf("http", values)}${http}/`));
   void running.ready.then(tellSupervisor);
   fixHeapGrowth();
   const by = await stop.asked;
