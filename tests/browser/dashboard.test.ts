@@ -101,7 +101,7 @@ test("looks a key up: where it is, and how long it lives", async () => {
   const key = "user:ü 1";
   await node("node-2").http.set(key, "Alice", 600);
   await page.getByRole("textbox", { name: "Key" }).fill(key);
-  await page.getByRole("button", { name: "Look up" }).click();
+  await page.getByRole("button", { name: "Search" }).click();
   const fact = (name: string): Promise<string | null> =>
     page.locator("dl div", { hasText: name }).locator("dd").textContent();
   await page.locator("dl").waitFor();
@@ -109,17 +109,20 @@ test("looks a key up: where it is, and how long it lives", async () => {
   const owned = body as { partition: number; owner: string };
   expect(await fact("Partition")).toBe(String(owned.partition));
   expect(await fact("Owner")).toContain(owned.owner);
-  expect(await fact("Entry")).toContain("5 B");
-  expect(await fact("Time to live")).toMatch(/^(9|10) min left$/);
+  expect(await fact("Size")).toBe("5 B");
+  expect(await fact("Memory")).toMatch(/^\d+ B$/);
+  expect(await fact("Replicas on")).toMatch(/node-\d/);
+  expect(await fact("TTL")).toMatch(/^(9|10) min$/);
+  expect(await page.locator("pre").textContent()).toBe("Alice");
   // It is shown on the ring.
   await page.locator(".middle", { hasText: `partition ${owned.partition}` }).waitFor();
   expect(await page.locator(".cursor").getAttribute("d")).not.toBe("");
   await page.getByRole("textbox", { name: "Key" }).fill("nobody has it");
-  await page.getByRole("button", { name: "Look up" }).click();
+  await page.getByRole("button", { name: "Search" }).click();
   await page.locator("dl", { hasText: "not found" }).waitFor();
   await page.getByRole("textbox", { name: "Key" }).fill("");
-  await page.getByRole("button", { name: "Look up" }).click();
-  await page.locator(".result .bad").waitFor();
+  await page.getByRole("button", { name: "Search" }).click();
+  await page.locator("#key-list tbody tr").nth(19).waitFor();
 });
 
 test("follows a node that joins: picture, plots and events", async () => {
@@ -163,7 +166,7 @@ test("goes on through another node when the one that served it is killed, and sa
   const before = await page.evaluate<string>(second);
   await whenHolds(page, `${second} !== ${JSON.stringify(before)}`);
   await page.getByRole("textbox", { name: "Key" }).fill("user:1");
-  await page.getByRole("button", { name: "Look up" }).click();
+  await page.getByRole("button", { name: "Search" }).click();
   await page.locator("dl", { hasText: "Partition" }).waitFor();
   await watched.screenshot("without-its-node");
   // The browser itself writes down what it could not reach; nothing else went wrong.

@@ -123,7 +123,7 @@ async function press(scope: Page | Locator, name: string): Promise<void> {
 }
 
 async function search(page: Page, pattern: string, db = "0"): Promise<string[]> {
-  await page.getByLabel("Pattern").fill(pattern);
+  await page.getByLabel("Key or pattern").fill(pattern);
   await page.getByLabel("Database").selectOption(db);
   await press(page, "Search");
   return await page.locator("#key-list tbody th").allTextContents();

@@ -34,7 +34,7 @@ test("everything is reached and used by keyboard, and says what it is", async ()
       return (element.getAttribute("role") ?? element.tagName.toLowerCase()) + ": " + (element.getAttribute("aria-valuetext") ?? name).slice(0, 100);
     })()`);
   const stops: string[] = [];
-  for (let i = 0; i < 13; i++) {
+  for (let i = 0; i < 15; i++) {
     await page.keyboard.press("Tab");
     stops.push(await focused());
     // Whoever uses the keyboard sees where they are.
@@ -45,8 +45,10 @@ test("everything is reached and used by keyboard, and says what it is", async ()
     "button: Colours: auto. Change",
     "slider: partition 0",
     "button: node-1",
-    "input: ",
-    "button: Look up",
+    "input: Key or pattern",
+    "select: Entries",
+    "select: Database",
+    "button: Search",
     "log: Events, the newest first",
     "region: Table of nodes",
     "button: node-1",
@@ -185,7 +187,7 @@ test("a phone shows everything without scrolling sideways", async () => {
   });
   const { page, complaints } = watched;
   expect(await page.evaluate("document.documentElement.scrollWidth")).toBe(390);
-  for (const id of ["ring", "lookup", "charts", "events", "nodes"]) {
+  for (const id of ["ring", "keys", "charts", "events", "nodes"]) {
     const box = await page.locator(`#${id}`).boundingBox();
     expect(box!.x).toBeGreaterThanOrEqual(0);
     expect(box!.x + box!.width).toBeLessThanOrEqual(390);

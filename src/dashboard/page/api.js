@@ -2,7 +2,7 @@
 /** Requests to the node that the page is connected to. */
 
 /**
- * Resolves with the JSON response. Throws an error whose message is meant for the user.
+ * Resolves with the JSON response. Throws an error whose message is meant for the user, and whose cause is the node's error code.
  * @param {import("./feed.js").Feed} feed @param {string} path @param {RequestInit} [init] @returns {Promise<any>}
  */
 export async function request(feed, path, init) {
@@ -11,5 +11,5 @@ export async function request(feed, path, init) {
   if (response === undefined || body === undefined) throw new Error("The node is not responding.");
   if (response.ok) return body;
   const { message = "The node rejected the request.", code = response.status } = body.error ?? {};
-  throw new Error(`${message} (${code})`);
+  throw new Error(`${message} (${code})`, { cause: code });
 }

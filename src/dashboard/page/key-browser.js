@@ -1,23 +1,38 @@
 // @ts-check
-/** Searches, shows and changes keys. The node enforces permissions; the page only hides what it would refuse. */
+/** Looks up, searches, shows and changes keys. The node enforces permissions; the page only hides what it would refuse. */
 import { Component } from "preact";
 import { request } from "./api.js";
 import { html } from "./html.js";
-import { KeyFacts, KeyTable, MemberTable, StringValue } from "./key-views.js";
+import { LocationFacts } from "./key-location.js";
+import { KeyFacts, KeyTable, MemberTable, StateMark, StateNote, StringValue } from "./key-views.js";
 import { PageButtons, Pager } from "./pager.js";
 import { visible } from "./value-text.js";
 
 /** @typedef {import("../../http/keys/browse.ts").KeySummary} KeySummary */
 /** @typedef {import("../../http/keys/browse.ts").ValuePage} ValuePage */
 /** @typedef {import("../../http/keys/browse.ts").Member} Member */
+/** @typedef {import("./key-location.js").KeyLocation} KeyLocation */
+/** @typedef {{ text: string, db: string, state: string }} Search */
+/** @typedef {{ feed: import("./feed.js").Feed, selection: import("./selection.js").Selection }} Props */
 
 const databases = Array.from({ length: 16 }, (_, db) => db);
+const states = [
+  ["any", "All entries"],
+  ["fresh", "Fresh"],
+  ["stale", "Stale"],
+  ["negative", "Negative"],
+];
+/** The node rejects a longer pattern, so longer text can only be a key. */
+const patternBytesMax = 1_024;
 
-/** @extends {Component<{ feed: import("./feed.js").Feed }, { notice?: string, error?: string }>} */
+/** @extends {Component<Props, { notice?: string, error?: string }>} */
 export class KeyBrowser extends Component {
-  /** @type {Record<string, string>} */ #query = {};
+  /** The search whose results are shown. @type {Search} */ #last = { text: "", db: "0", state: "any" };
   /** @type {Pager<KeySummary> | undefined} */ #keys;
-  /** @type {{ entry: ValuePage, members: Pager<Member> } | undefined} */ #opened;
+  /** @type {{ entry: ValuePage, members: Pager<Member>, location?: KeyLocation } | undefined} */ #opened;
+  /** Of a key that was looked up and can't be shown. @type {KeyLocation | undefined} */ #location;
+  /** The search that was submitted last; it may still be queued. @type {Search | undefined} */ #submitted;
+  #isFreshOnly = false;
   #queue = Promise.resolve();
   #pending = 0;
 
@@ -42,22 +57,72 @@ export class KeyBrowser extends Component {
     return request(this.props.feed, `${path}?${new URLSearchParams(query)}`, { method });
   }
 
-  /** @param {Record<string, string>} query */
-  async #search(query) {
-    this.#query = query;
-    this.#opened = undefined;
-    this.#keys = new Pager(async (cursor) => {
-      const page = await this.#request("GET", "/keys", { ...query, cursor: String(cursor) });
-      return [page.keys, page.cursor];
-    });
-    await this.#keys.move(0);
-    return this.#keys.items.length === 0 ? "No keys match." : undefined;
+  /** The text is always tried as a key, which may contain wildcards itself. @param {Search} search */
+  async #search(search) {
+    const { text, db, state } = search;
+    const isPattern = text === "" || /[*?[\\]/.test(text);
+    this.#last = search;
+    this.#keys = this.#opened = this.#location = undefined;
+    const exact = text === "" ? undefined : await this.#find(search);
+    const first =
+      exact !== undefined && (!isPattern || state === "any" || state === exact.state) ? [exact] : [];
+    const notice = first[0] && (await this.#open(first[0].id));
+    if (search !== this.#submitted) return undefined;
+    if (isPattern && new Blob([text]).size <= patternBytesMax) {
+      // The scan may take long.
+      this.forceUpdate();
+      this.#keys = new Pager(async (cursor) => {
+        const page = await this.#list({ match: text, db, state, cursor: String(cursor) });
+        return [page.keys.filter(({ id }) => id !== first[0]?.id), page.cursor];
+      });
+      this.#keys.items.push(...first);
+      await this.#keys.move(0);
+    }
+    if (first.length > 0 || this.#keys?.items.length) return notice;
+    if (exact === undefined) this.#location = await this.#locate(text);
+    return isPattern
+      ? "No keys match."
+      : "No key has this name. Add * to search for keys that begin with it.";
+  }
+
+  /** @param {Search} search @returns {Promise<KeySummary | undefined>} */
+  async #find({ text, db }) {
+    try {
+      return (await this.#list({ key: text, db, state: "any" })).keys[0];
+    } catch (error) {
+      // Below feature level 3, only the look-up works.
+      if (/** @type {Error} */ (error).cause === "UPGRADE_INCOMPLETE")
+        this.#location = await this.#locate(text);
+      throw error;
+    }
+  }
+
+  /** @param {Record<string, string>} query @returns {Promise<import("../../http/keys/browse.ts").KeyPage>} */
+  async #list(query) {
+    const page = await this.#request("GET", "/keys", query);
+    // A node of 0.3.0 ignores `key` and `state`. The page may have failed over to one.
+    const keys = page.keys.filter(
+      (/** @type {KeySummary} */ { key, state = "fresh" }) =>
+        key === (query.key ?? key) && (query.state === "any" || query.state === state),
+    );
+    this.#isFreshOnly = page.fresh_only === true;
+    return { keys, cursor: page.cursor };
+  }
+
+  /** Also marks the partition on the ring. @param {string} key @returns {Promise<KeyLocation | undefined>} */
+  async #locate(key) {
+    if (key === "") return undefined;
+    const location = await this.#request("GET", "/lookup", { key }).catch(() => undefined);
+    if (location === undefined) return undefined;
+    this.props.selection.show(location.partition);
+    // A key has the same place in all databases, but the entry that is reported is that of database 0.
+    return this.#last.db === "0" ? location : { ...location, found: false };
   }
 
   /** Also updates or removes the key's row. @param {string} id */
   async #open(id) {
     const read = (/** @type {number} */ cursor) =>
-      this.#request("GET", "/keys/value", { id, cursor: String(cursor) });
+      this.#request("GET", "/keys/value", { id, state: "any", cursor: String(cursor) });
     const entry = await read(0);
     /** @type {Pager<Member>} */
     const members = new Pager(async (cursor) => {
@@ -66,7 +131,8 @@ export class KeyBrowser extends Component {
       return [page.members ?? [], page.cursor ?? 0];
     });
     await members.move(0);
-    this.#opened = entry.found ? { entry, members } : undefined;
+    const location = entry.found && isText(entry) ? await this.#locate(entry.key) : undefined;
+    this.#opened = entry.found ? { entry, members, location } : undefined;
     if (this.#keys !== undefined) {
       const current = entry.found ? [entry] : [];
       this.#keys.items = this.#keys.items.flatMap((row) => (row.id === id ? current : [row]));
@@ -85,43 +151,72 @@ export class KeyBrowser extends Component {
 
   /** @param {string} id @param {Record<string, string>} fields */
   async #expire(id, fields) {
-    await this.#request("POST", "/keys/expire", { id, ...fields });
-    return (await this.#open(id)) ?? "TTL changed.";
+    const { found } = await this.#request("POST", "/keys/expire", { id, ...fields });
+    return (
+      (await this.#open(id)) ??
+      (found ? "TTL changed." : "The entry has expired, so its TTL was not changed.")
+    );
   }
 
   /** @param {string} tag */
   async #invalidate(tag) {
     if (!confirm(`Delete all entries with the tag ${visible(tag)}?`)) return undefined;
     await request(this.props.feed, "/invalidate", { method: "POST", body: JSON.stringify({ tag }) });
-    await this.#search(this.#query);
+    await this.#search(this.#last);
     return "Tag invalidated.";
   }
 
   #onSearch = submitted((fields) => {
     if (this.#keys !== undefined) this.#keys.isClosed = true;
-    this.#act(() => this.#search(fields));
+    const search = /** @type {Search} */ (fields);
+    this.#submitted = search;
+    this.#act(async () => {
+      const notice = await this.#search(search);
+      if (this.#keys === undefined) this.forceUpdate(revealResult);
+      return notice;
+    });
   });
+
+  /** @param {string} id */
+  #onSelect = (id) =>
+    this.#act(async () => {
+      const notice = await this.#open(id);
+      this.forceUpdate(() => document.getElementById("key-details")?.focus({ preventScroll: true }));
+      return notice;
+    });
+
+  #onClose = () => {
+    /** @type {HTMLElement | null} */ (document.querySelector("#key-list .selected button"))?.focus({
+      preventScroll: true,
+    });
+    this.#opened = undefined;
+    this.forceUpdate();
+  };
 
   render() {
     const { notice, error } = this.state;
-    const keys = this.#keys;
-    const open = (/** @type {string} */ id) => this.#act(() => this.#open(id));
+    const keys = this.#keys?.items.length ? this.#keys : undefined;
     return html`
       <h2>Keys</h2>
       <form onSubmit=${this.#onSearch}>
-        <input name="match" aria-label="Pattern" placeholder="user:*" autocomplete="off" spellcheck=${false} />
+        <input name="text" aria-label="Key or pattern" placeholder="user:1 or user:*" autocomplete="off" autocapitalize="off" spellcheck=${false} maxlength="65536" />
+        <select name="state" aria-label="Entries">${states.map(([state, name]) => html`<option value=${state}>${name}</option>`)}</select>
         <select name="db" aria-label="Database">${databases.map((db) => html`<option value=${db}>db ${db}</option>`)}</select>
         <button type="submit">Search</button>
       </form>
+      ${this.#isFreshOnly && html`<p><small>Stale and negative entries are hidden until the cluster reaches feature level 4.</small></p>`}
       <p role="status" class=${error ? "notice bad" : "notice"}>${this.#pending > 0 ? "Loading …" : (error ?? notice)}</p>
+      ${this.#location && html`<${LocationFacts} location=${this.#location} />`}
       ${
-        keys !== undefined &&
-        keys.items.length > 0 &&
+        (keys ?? this.#opened) &&
         html`<div class="panes">
-        <div id="key-list">
-          <${KeyTable} rows=${keys.shown} selected=${this.#opened?.entry.id} open=${open} />
+        ${
+          keys &&
+          html`<div id="key-list">
+          <${KeyTable} rows=${keys.shown} selected=${this.#opened?.entry.id} open=${this.#onSelect} />
           ${this.#pageButtons(keys, "Pages of keys")}
-        </div>
+        </div>`
+        }
         ${this.#details()}
       </div>`
       }
@@ -136,25 +231,51 @@ export class KeyBrowser extends Component {
 
   #details() {
     if (this.#opened === undefined) return null;
-    const { entry, members } = this.#opened;
-    const { who } = this.props.feed;
-    const tags = who?.all_keys ? entry.tags : [];
-    const onExpire = submitted((fields) => this.#act(() => this.#expire(entry.id, fields)));
-    return html`<div id="key-details" key=${entry.id}>
-      <${KeyFacts} entry=${entry} />
-      ${
-        who?.role !== "read" &&
-        html`<form onSubmit=${onExpire}>
-        <input name="ttl" aria-label="New TTL" placeholder="60, 10m, or 0 for none" autocomplete="off" required />
-        <button type="submit">Set TTL</button>
-        <button type="button" class="bad" onClick=${() => this.#act(() => this.#delete(entry))}>Delete</button>
-        ${tags.map((tag) => html`<button type="button" class="bad" onClick=${() => this.#act(() => this.#invalidate(tag))}>Invalidate ${visible(tag)}</button>`)}
-      </form>`
-      }
-      ${entry.value ? html`<${StringValue} value=${entry.value} />` : html`<${MemberTable} type=${entry.type} members=${members.shown} />`}
-      ${this.#pageButtons(members, "Pages of members")}
+    const { entry, members, location } = this.#opened;
+    const onKeyDown = (/** @type {KeyboardEvent} */ { key }) => key === "Escape" && this.#onClose();
+    return html`<div id="key-details" key=${entry.id} role="region" aria-label="Selected key" tabindex="-1" onKeyDown=${onKeyDown}>
+      <header>
+        <h3 class="data">${visible(entry.key)}</h3><${StateMark} entry=${entry} />
+        <button type="button" class="theme" onClick=${this.#onClose}>Close</button>
+      </header>
+      <${KeyFacts} entry=${entry} location=${location} />
+      ${this.props.feed.who?.role !== "read" && this.#changes(entry)}
+      <div id="key-value">
+        <${StateNote} entry=${entry} />
+        ${entry.value && html`<${StringValue} value=${entry.value} />`}
+        ${entry.members && html`<${MemberTable} type=${entry.type} members=${members.shown} />`}
+        ${this.#pageButtons(members, "Pages of members")}
+      </div>
     </div>`;
   }
+
+  /** Only a fresh entry has a TTL that can be changed. @param {ValuePage} entry */
+  #changes(entry) {
+    const { state = "fresh" } = entry;
+    const tags = this.props.feed.who?.all_keys ? entry.tags : [];
+    const onExpire = submitted((fields) => this.#act(() => this.#expire(entry.id, fields)));
+    return html`<form onSubmit=${onExpire}>
+      ${
+        state === "fresh" &&
+        html`<input name="ttl" aria-label="New TTL" placeholder="60, 10m, or 0 for none" autocomplete="off" required />
+        <button type="submit">Set TTL</button>`
+      }
+      <button type="button" class="bad" onClick=${() => this.#act(() => this.#delete(entry))}>Delete</button>
+      ${tags.map((tag) => html`<button type="button" class="bad" onClick=${() => this.#act(() => this.#invalidate(tag))}>Invalidate ${visible(tag)}</button>`)}
+    </form>`;
+  }
+}
+
+/** A single key appears under the form, which may be at the bottom of the screen. */
+function revealResult() {
+  document.getElementById("keys")?.scrollIntoView({ block: "nearest" });
+}
+
+/** Whether the key's text is its exact bytes, and has no escapes. @param {KeySummary} entry */
+function isText({ id, key }) {
+  return id.endsWith(
+    Array.from(new TextEncoder().encode(key), (byte) => byte.toString(16).padStart(2, "0")).join(""),
+  );
 }
 
 /** @param {(fields: Record<string, string>) => void} handle @returns {(event: Event) => void} */

@@ -3,6 +3,8 @@
 import { Component } from "preact";
 import * as format from "./format.js";
 import { html } from "./html.js";
+import { Facts, locationFacts } from "./key-location.js";
+import { structuredText } from "./structured/text.js";
 import { hexDump, indented, visible } from "./value-text.js";
 
 /** @typedef {import("../../http/keys/browse.ts").KeySummary} KeySummary */
@@ -12,12 +14,20 @@ const listedCharsMax = 160;
 
 /** @type {[string, (entry: KeySummary) => string][]} */
 const facts = [
-  ["Type", ({ type }) => type],
+  ["Type", ({ type, state }) => (state === "negative" ? "–" : type)],
   ["Size", ({ size_bytes }) => format.bytes(size_bytes)],
-  ["TTL", ({ ttl_seconds }) => (ttl_seconds === null ? "none" : format.duration(ttl_seconds))],
+  ["TTL", ttlText],
   ["Tags", ({ tags }) => tags.map(visible).join(", ") || "–"],
   ["Owner", ({ owner }) => owner],
 ];
+
+/** @type {Record<string, string>} */
+const stateNotes = {
+  stale:
+    "This entry has expired. Ordinary reads miss it, but getOrSet may serve it until it is refreshed or removed.",
+  negative:
+    "The factory found no value. Until this entry expires, getOrSet returns undefined without calling it again.",
+};
 
 /** @type {Record<string, string>} */
 const memberLabels = { hash: "Field", list: "Index", zset: "Score" };
@@ -29,7 +39,7 @@ export function KeyTable({ rows, selected, open }) {
     <tbody>
       ${rows.map(
         (row) => html`<tr key=${row.id} class=${row.id === selected ? "selected" : ""}>
-          <th scope="row"><button type="button" class="data" onClick=${() => open(row.id)}>${shortened(visible(row.key))}</button></th>
+          <th scope="row"><button type="button" class="data" onClick=${() => open(row.id)}>${shortened(visible(row.key))}</button><${StateMark} entry=${row} /></th>
           ${facts.map(([name, text]) => html`<td data-name=${name}>${shortened(text(row))}</td>`)}
         </tr>`,
       )}
@@ -37,13 +47,26 @@ export function KeyTable({ rows, selected, open }) {
   </table>`;
 }
 
-/** @param {{ entry: import("../../http/keys/browse.ts").ValuePage }} props */
-export function KeyFacts({ entry }) {
-  return html`<h3 class="data">${visible(entry.key)}</h3>
-    <dl>
-      ${facts.map(([name, text]) => html`<div><dt>${name}</dt><dd>${text(entry)}</dd></div>`)}
-      ${entry.length !== undefined && html`<div><dt>Length</dt><dd>${entry.length.toLocaleString("en")}</dd></div>`}
-    </dl>`;
+/** Nothing for a fresh entry. @param {{ entry: KeySummary }} props */
+export function StateMark({ entry: { state } }) {
+  return stateNotes[state] && html`<span class="entry-state">${state}</span>`;
+}
+
+/** @param {{ entry: KeySummary }} props */
+export function StateNote({ entry: { state } }) {
+  return stateNotes[state] && html`<p>${stateNotes[state]}</p>`;
+}
+
+/** @param {{ entry: import("../../http/keys/browse.ts").ValuePage, location?: import("./key-location.js").KeyLocation }} props */
+export function KeyFacts({ entry, location }) {
+  const own = facts.filter(([name]) => name !== "Owner" || location === undefined);
+  const all = [
+    ...own.map(([name, text]) => [name, text(entry)]),
+    ...(entry.length === undefined ? [] : [["Length", entry.length.toLocaleString("en")]]),
+    ...(location?.found ? [["Memory", format.bytes(location.memory_bytes)]] : []),
+    ...(location === undefined ? [] : locationFacts(location)),
+  ];
+  return html`<${Facts} facts=${all} />`;
 }
 
 /** @extends {Component<{ value: Excerpt }>} */
@@ -55,8 +78,15 @@ export class StringValue extends Component {
 
   render() {
     const { value } = this.props;
-    const text = value.encoding === "hex" ? hexDump(value.data) : indented(value.data);
-    return html`${remark(value)}<pre class="data" tabindex="0">${text}</pre>`;
+    const block = (/** @type {string} */ text) => html`<pre class="data" tabindex="0">${text}</pre>`;
+    const structured = structuredText(value);
+    if (structured !== undefined && "text" in structured) {
+      const isPart = value.truncated || structured.isShortened;
+      return html`<small>Structured value.${isPart && ` It is too large to show in full: ${format.bytes(value.size_bytes)} serialized.`}</small>
+        ${block(structured.text.split("\n").map(visible).join("\n"))}`;
+    }
+    return html`${structured && html`<p class="bad">This structured value is damaged, or in an unknown format: ${structured.problem}.</p>`}
+      ${remark(value)}${block(value.encoding === "hex" ? hexDump(value.data) : indented(value.data))}`;
   }
 }
 
@@ -81,6 +111,13 @@ export function MemberTable({ type, members }) {
 function remark({ encoding, truncated, size_bytes }) {
   return html`${encoding === "hex" && html`<small>Binary, shown as hex. </small>`}
     ${truncated && html`<small>Truncated: the whole value has ${format.bytes(size_bytes)}.</small>`}`;
+}
+
+/** @param {KeySummary} entry */
+function ttlText({ state, ttl_seconds }) {
+  if (state === "stale")
+    return ttl_seconds === null ? "expired" : `expired, kept ${format.duration(ttl_seconds)}`;
+  return ttl_seconds === null ? "none" : format.duration(ttl_seconds);
 }
 
 /** @param {string} text */

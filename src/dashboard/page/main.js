@@ -8,7 +8,6 @@ import { HotKeyTable } from "./hot-keys.js";
 import { html } from "./html.js";
 import { KeyBrowser } from "./key-browser.js";
 import { Login } from "./login.js";
-import { LookUp } from "./look-up.js";
 import { afterglowMs, Model } from "./model.js";
 import { NamespaceTable } from "./namespaces.js";
 import { Bar, EventList, NodeTable } from "./panels.js";
@@ -56,11 +55,12 @@ function draw() {
   render(
     html`<${NodeTable} model=${model} selection=${selection} />
       <${ClientTable} clients=${model.clients} />
-      <${HotKeyTable} samples=${model.samples} /><${NamespaceTable} samples=${model.samples} />`,
+      <${HotKeyTable} samples=${model.samples} />`,
     place("nodes"),
   );
   render(html`<${EventList} model=${model} />`, place("events"));
-  render(html`<${LookUp} model=${model} feed=${feed} selection=${selection} />`, place("lookup"));
+  const hasCluster = model.platform !== "" && feed.status !== "signed-out";
+  render(hasCluster ? html`<${NamespaceTable} feed=${feed} />` : null, place("namespaces"));
   // A user who is restricted to some keys may browse them, but not see the cluster.
   const isRestricted = feed.status === "signed-out" && Boolean(feed.who?.role);
   const isOut = feed.status === "signed-out" && !isRestricted;
@@ -68,7 +68,10 @@ function draw() {
   place("login").hidden = !isOut;
   main.hidden = isOut;
   main.classList.toggle("keys-only", isRestricted);
-  render(feed.who?.role ? html`<${KeyBrowser} key=${feed.who.user} feed=${feed} />` : null, place("keys"));
+  render(
+    feed.who?.role ? html`<${KeyBrowser} key=${feed.who.user} feed=${feed} selection=${selection} />` : null,
+    place("keys"),
+  );
   const isAdmin = feed.who?.role === "admin" && feed.who.all_keys;
   render(isAdmin ? html`<${SlowLog} feed=${feed} />` : null, place("slow-log"));
   document.title = model.platform === "" ? "ringcache" : `${model.platform} – ringcache`;

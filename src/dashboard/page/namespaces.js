@@ -1,54 +1,121 @@
 // @ts-check
-/** The namespaces of the applications' caches: how much each is read, and how much of that is there. */
+/** Hits, near-cache hits and loads in each namespace, of all application processes together. */
+import { Component } from "preact";
+import { request } from "./api.js";
 import * as format from "./format.js";
 import { html } from "./html.js";
+import { visible } from "./value-text.js";
 
-/** @typedef {import("./model.js").Samples} Samples */
+/** @typedef {import("../../cache/reports/namespace-report.ts").NamespaceReport} Report */
+/** @typedef {[name: string, text: (usage: Report["namespaces"][number]) => string]} Column */
+
+const refreshMs = 2_000;
+const timeoutMs = 10_000;
+const namedMax = 10;
+
+const whole = (/** @type {number} */ count) => count.toLocaleString("en");
+const ratio = (/** @type {{ hits: number, reads: number }} */ { hits, reads }) =>
+  format.percent(reads > 0 ? hits / reads : null);
+
+/** @type {Column[]} */
+const totals = [
+  ["Hit ratio", ({ total }) => ratio(total)],
+  ["Hits", ({ total }) => whole(total.hits)],
+  ["Near-cache hits", ({ total }) => whole(total.near_hits)],
+  ["Stale reads", ({ total }) => whole(total.stale)],
+  ["Misses", ({ total }) => whole(total.misses)],
+  ["Loads", ({ total }) => whole(total.loads)],
+];
+
+/** @type {Column[]} */
+const rates = [
+  ["Recent hit ratio", ({ per_second }) => ratio(per_second)],
+  ["Reads/s", ({ per_second }) => format.count(per_second.reads)],
+  ["Near hits/s", ({ per_second }) => format.count(per_second.near_hits)],
+  ["Loads/s", ({ per_second }) => format.count(per_second.loads)],
+];
+
+const columns = [...totals, ...rates];
+
+/** Nothing until an application has read. @extends {Component<{ feed: import("./feed.js").Feed }, { report?: Report, error?: string }>} */
+export class NamespaceTable extends Component {
+  #timer = 0;
+  #isMounted = true;
+
+  /** @override */
+  componentDidMount() {
+    void this.#refresh();
+  }
+
+  /** @override */
+  componentWillUnmount() {
+    this.#isMounted = false;
+    clearTimeout(this.#timer);
+  }
+
+  /** The page redraws with every sample. @override @param {unknown} _props @param {object} state */
+  shouldComponentUpdate(_props, state) {
+    return state !== this.state;
+  }
+
+  #refresh = async () => {
+    const { feed } = this.props;
+    if (!document.hidden && feed.status === "live") {
+      await request(feed, "/namespaces", { signal: AbortSignal.timeout(timeoutMs) }).then(
+        (report) => this.setState({ report, error: undefined }),
+        ({ message }) => this.setState({ error: message }),
+      );
+    }
+    if (this.#isMounted) this.#timer = window.setTimeout(this.#refresh, refreshMs);
+  };
+
+  render() {
+    const { report, error } = this.state;
+    // Clients that were not reached may be the only readers.
+    if (report === undefined || report.namespaces.length + report.missing_nodes.length === 0) return null;
+    const { namespaces, missing_nodes: missing, partial_nodes: partial } = report;
+    return html`
+      <h2>Namespaces <small>library reads of all running processes</small></h2>
+      ${error !== undefined && html`<p class="notice bad">These figures are out of date. ${error}</p>`}
+      ${missing.length > 0 && html`<p class="notice bad">Not included, because they could not be reached: ${listed(missing)}.</p>`}
+      ${partial.length > 0 && html`<p class="notice bad">Not included in totals and near-cache hits, because they run an older release: ${listed(partial)}.</p>`}
+      ${namespaces.length > 0 && html`<${Table} namespaces=${namespaces} />`}
+    `;
+  }
+}
+
+/** @param {{ namespaces: Report["namespaces"] }} props */
+function Table({ namespaces }) {
+  return html`<div class="scroll" tabindex="0" role="region" aria-label="Table of namespaces">
+    <table>
+      <thead>
+        <tr>
+          <th scope="col" rowspan="2">Namespace</th>
+          <th scope="colgroup" colspan=${totals.length}>Since each process started</th>
+          <th scope="colgroup" colspan=${rates.length}>Last 30 seconds</th>
+        </tr>
+        <tr>${columns.map(([name]) => html`<th scope="col">${name}</th>`)}</tr>
+      </thead>
+      <tbody>
+        ${namespaces.map(
+          (usage) => html`<tr key=${usage.namespace}>
+            <th scope="row">${nameOf(usage.namespace)}</th>
+            ${columns.map(([name, text]) => html`<td data-name=${name}>${text(usage)}</td>`)}
+          </tr>`,
+        )}
+      </tbody>
+    </table>
+  </div>`;
+}
 
 /** @param {string} namespace */
 function nameOf(namespace) {
   if (namespace === "") return html`<em>no namespace</em>`;
-  return namespace === "*" ? html`<em>all others</em>` : namespace;
+  return namespace === "*" ? html`<em>all others</em>` : visible(namespace);
 }
 
-/** Of all nodes together, those that are read most first. @param {Samples} samples */
-export function namespacesOf(samples) {
-  /** @type {Map<string, { reads: number, hits: number, loads: number }>} */
-  const all = new Map();
-  for (const { namespaces = [] } of Object.values(samples)) {
-    for (const { namespace, reads_per_second: reads, hit_ratio, loads_per_second } of namespaces) {
-      const sum = all.get(namespace) ?? { reads: 0, hits: 0, loads: 0 };
-      sum.reads += reads;
-      sum.hits += reads * hit_ratio;
-      sum.loads += loads_per_second;
-      all.set(namespace, sum);
-    }
-  }
-  return [...all].sort(([, a], [, b]) => b.reads - a.reads);
-}
-
-/** Nothing while no application reads. @param {{ samples: Samples }} props */
-export function NamespaceTable({ samples }) {
-  const rows = namespacesOf(samples);
-  if (rows.length === 0) return null;
-  return html`
-    <h2>Namespaces <small>of the applications' caches, over the last half minute</small></h2>
-    <div class="scroll" tabindex="0" role="region" aria-label="Table of namespaces">
-      <table id="namespaces">
-        <thead>
-          <tr><th scope="col">Namespace</th><th scope="col">Hit ratio</th><th scope="col">Reads</th><th scope="col">Loads</th></tr>
-        </thead>
-        <tbody>
-          ${rows.map(
-            ([namespace, { reads, hits, loads }]) => html`<tr key=${namespace}>
-              <th scope="row">${nameOf(namespace)}</th>
-              <td data-name="Hit ratio">${format.percent(hits / reads)}</td>
-              <td data-name="Reads">${format.count(reads)}/s</td>
-              <td data-name="Loads">${format.count(loads)}/s</td>
-            </tr>`,
-          )}
-        </tbody>
-      </table>
-    </div>
-  `;
+/** @param {readonly string[]} nodes */
+function listed(nodes) {
+  const more = nodes.length - namedMax;
+  return nodes.slice(0, namedMax).join(", ") + (more > 0 ? ` and ${more} more` : "");
 }
