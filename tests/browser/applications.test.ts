@@ -190,7 +190,8 @@ test("hits, near-cache hits, stale reads and loads per namespace equal a known l
   await expect.poll(() => totals(page, "prices")).toEqual(["0", "0", "3", "0", "3"]);
   for (let i = 0; i < 12; i++)
     await expect.poll(() => totals(page, `rare-${i}`)).toEqual(["0", "0", "0", "3", "0"]);
-  expect(await page.locator("#namespaces .notice").count()).toBe(0);
+  // The dashboards that earlier tests killed are named until they are declared dead.
+  await expect.poll(() => page.locator("#namespaces .notice").allTextContents()).toEqual([]);
   await watched.screenshot("applications", true);
   await client.run(async (cache) => {
     const flags = cache.namespace("flags");
