@@ -10,8 +10,12 @@ const withOptionalPrograms = [
   "src/{cli/main,cli/run,http/entries,peers/tls,tls/certificates}.test.ts",
   "tests/integration/walkthrough.test.ts",
 ];
-/** Run one at a time: frameworks keep their default timeouts of about a second, and fifty nodes need a whole core. */
-const exclusive = ["tests/redis/frameworks.test.ts", "tests/browser/many-nodes.test.ts"];
+/** Run one at a time: frameworks keep their default timeouts of about a second, as does PM2, and fifty nodes need a whole core. */
+const exclusive = [
+  "tests/applications/deployments.test.ts",
+  "tests/redis/frameworks.test.ts",
+  "tests/browser/many-nodes.test.ts",
+];
 const withNodeOnly = [
   "tests/*.test.ts",
   "tests/{compatibility,fuzz,simulation,storage}/*.test.ts",

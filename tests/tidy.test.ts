@@ -69,7 +69,7 @@ const layers: Readonly<Record<string, string>> = {
   "src/cli": ". commands node|migration client terminal args",
   "src/dashboard": ".|page",
   "src/http": ". openapi handlers keys auth connection json",
-  "src/library": ". options|encoding",
+  "src/library": ". lifecycle options|encoding",
   "src/net": "tls .",
   "src/redis": "server commands scripting lua|execution cluster registry resp",
   "src/redis/commands": ". connection admin transactions data pubsub",
@@ -201,6 +201,10 @@ test("only machine.ts asks the system for something that may fail while a node r
   );
   // Its marker files are optional: a failure to read or write one is handled.
   prepared.push("src/adapters/next/build.ts");
+  // It reads the build once, and a failure is handled.
+  prepared.push("src/adapters/next/build-identity.ts");
+  // Of os it takes a constant.
+  prepared.push("src/library/lifecycle/shutdown-signals.ts");
   // Of v8 it takes what works on bytes alone.
   prepared.push("src/library/encoding/serializers.ts");
   const modules = /from "(node:)?(os|fs|fs\/promises|child_process|dns|dns\/promises|v8|worker_threads)"/;

@@ -2,7 +2,7 @@
 import { promisify } from "node:util";
 import type { SessionStore } from "@fastify/session";
 import session, { MemoryStore, type SessionData, type Store } from "express-session";
-import { afterEach, beforeEach, expect, test } from "vitest";
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { createTestCache, type TestCache } from "../testing.ts";
 import { RingcacheSessionStore } from "./session.ts";
 
@@ -75,4 +75,18 @@ test("wrong arguments are refused when the store is created", () => {
   expect(() => new RingcacheSessionStore({ cache } as never)).toThrow("takes a cache, not an object");
   expect(() => new RingcacheSessionStore(cache, { ttl: 0 })).toThrow(/^ttl must be/);
   expect(() => new RingcacheSessionStore(cache, { prefix: "sess:" } as never)).toThrow('no option "prefix"');
+});
+
+test("a session that touches have kept alive can be saved after its first expiry", async () => {
+  vi.useFakeTimers({ toFake: ["Date"] });
+  onTestFinished(() => void vi.useRealTimers());
+  const call = callsOf(new RingcacheSessionStore(cache));
+  await call("set", "rolling", dataOf(3_600_000));
+  for (let i = 0; i < 2; i++) {
+    cache.advance("40m");
+    vi.advanceTimersByTime(2_400_000);
+    await call("touch", "rolling", dataOf(3_600_000));
+  }
+  await call("set", "rolling", await call("load", "rolling"));
+  expect(await call("get", "rolling")).toMatchObject({ user: { name: "Alice" } });
 });

@@ -27,7 +27,10 @@ type Callback<T = void> = (error: Error | null, result?: T) => void;
 
 /** The fields that the store reads. Stored as JSON, `expires` is a string. */
 interface SessionData {
-  readonly cookie?: { readonly expires?: Date | string | null; readonly originalMaxAge?: number | null };
+  readonly cookie?: {
+    readonly expires?: ReturnType<typeof dateOf> | string | null;
+    readonly originalMaxAge?: number | null;
+  };
 }
 
 /** The classes of express-session, which is not a dependency. */
@@ -66,7 +69,7 @@ export class RingcacheSessionStore extends EventEmitter {
 
   get<Data>(id: string, callback: Callback<Data | null>): void {
     settle(
-      this.#sessions.get(id).then((data) => (data as Data | undefined) ?? null),
+      this.#read(id).then((data) => (data as Data | undefined) ?? null),
       callback,
     );
   }
@@ -116,7 +119,7 @@ export class RingcacheSessionStore extends EventEmitter {
   load<Session>(id: string, callback: Callback<Session>): void {
     const request = { sessionID: id, sessionStore: this, headers: {} };
     settle(
-      this.#sessions.get(id).then((data) => data && this.createSession<Session>(request, data)),
+      this.#read(id).then((data) => data && this.createSession<Session>(request, data)),
       callback,
     );
   }
@@ -134,6 +137,16 @@ export class RingcacheSessionStore extends EventEmitter {
     });
     Object.assign(request, { session });
     return session as Session;
+  }
+
+  /** `touch` extends the entry without rewriting it, so a rolling cookie takes its expiry from the entry. */
+  async #read(id: string): Promise<SessionData | undefined> {
+    const entry = await this.#sessions.entry(id);
+    if (entry === undefined || entry.isStale) return undefined;
+    const { value: data, expiresAt = 0 } = entry;
+    const { expires, originalMaxAge } = data.cookie ?? {};
+    if (!originalMaxAge || typeof expires !== "string" || wallMsOf(expires) >= expiresAt) return data;
+    return { ...data, cookie: { ...data.cookie, expires: dateOf(expiresAt).toISOString() } };
   }
 
   #classesOf(request: object): SessionClasses {

@@ -56,3 +56,8 @@ function readDescriptorsMax(): number {
   const count = Number(soft);
   return count > 0 ? count : Number.POSITIVE_INFINITY;
 }
+
+/** Whether this process has an open TCP server. */
+export function isListening(): boolean {
+  return process.getActiveResourcesInfo().includes("TCPServerWrap");
+}

@@ -105,7 +105,7 @@ export function wallMsOf(date: string): number {
   return Date.parse(date);
 }
 
-export function dateOf(date: string): Date {
+export function dateOf(date: string | number): Date {
   return new Date(date);
 }
 

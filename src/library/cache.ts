@@ -44,6 +44,7 @@ import { type Change, type WatchOptions, watch } from "./watching.ts";
  */
 export type Inferred<V, T> = V & (unknown extends V ? T : unknown);
 
+// Generic methods are overloaded, with equal type parameters, so that a mock or wrapper that isn't generic still matches them.
 export class Cache<V = unknown> implements AsyncDisposable {
   readonly #scope: Scope<V>;
 
@@ -80,8 +81,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
    * error's `outcome` says whether the operation may have been executed. Here and in `has` and `delete`, a number as
    * `call` is ignored, so `keys.map(cache.get, cache)` works.
    */
-  get(key: string, call?: CallOptions | number): Promise<V | undefined>;
-  get<T extends V>(key: string, call?: CallOptions | number): Promise<T | undefined>;
+  get<T extends V = V>(key: string): Promise<T | undefined>;
+  get<T extends V = V>(key: string, call?: CallOptions | number): Promise<T | undefined>;
   get(key: string, call?: CallOptions | number): Promise<V | undefined> {
     try {
       const { counts } = this.#scope;
@@ -96,8 +97,6 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /** Synchronously returns a valid value from the near cache, or undefined. Throws KEY_MISSING and KEY_INVALID. */
-  peek(key: string): V | undefined;
-  peek<T extends V>(key: string): T | undefined;
   peek(key: string): V | undefined {
     const value = this.#scope.near?.peek(key);
     if (value === undefined) requireKey(key);
@@ -122,7 +121,11 @@ export class Cache<V = unknown> implements AsyncDisposable {
     factory: (context: FactoryContext<V>) => T | undefined | PromiseLike<T | undefined>,
     options?: LoadOptions,
   ): Promise<Inferred<Own, T> | undefined>;
-  getOrSet(key: string, factory: Factory<V>, options?: LoadOptions): Promise<V | undefined>;
+  getOrSet<_T extends V, _Own = V>(
+    key: string,
+    factory: Factory<V>,
+    options?: LoadOptions,
+  ): Promise<V | undefined>;
   getOrSet(key: string, factory: Factory<V>, options?: LoadOptions): Promise<V | undefined> {
     try {
       return getOrSet(this.#scope, key, factory, options);
@@ -141,7 +144,11 @@ export class Cache<V = unknown> implements AsyncDisposable {
     factory: (context: ManyContext<V>) => Pairs<T> | Promise<Pairs<T>>,
     options?: LoadOptions,
   ): Promise<Results<Inferred<Own, T>>>;
-  getOrSetMany(keys: Iterable<string>, factory: ManyFactory<V>, options?: LoadOptions): Promise<Results<V>>;
+  getOrSetMany<_T extends V, _Own = V>(
+    keys: Iterable<string>,
+    factory: ManyFactory<V>,
+    options?: LoadOptions,
+  ): Promise<Results<V>>;
   getOrSetMany(
     keys: Iterable<string>,
     factory: ManyFactory<V>,
@@ -214,14 +221,14 @@ export class Cache<V = unknown> implements AsyncDisposable {
 
   /**
    * Adds an integer to a counter and returns the sum. A missing key counts as 0. The `ttl` starts at the first
-   * increment, and the default `jitter`, `idle` and `stale` don't change it.
+   * increment, and the cache's `defaults` don't change it.
    */
   increment(key: string, by = 1, options?: SetOptions): Promise<number> {
     return increment(this.#scope, key, by, options);
   }
 
   /**
-   * Counts a call against a fixed window, in one round trip. The counter is the entry `rate-limit:KEY`. Throws
+   * Counts a call against a fixed window, in one round trip. Each window length has its own counter. Throws
    * OPTION_INVALID.
    */
   rateLimit(key: string, options: RateLimitOptions): Promise<RateLimit> {
@@ -238,8 +245,6 @@ export class Cache<V = unknown> implements AsyncDisposable {
   }
 
   /** Atomically reads and deletes the entry: of concurrent callers, only one gets the value. */
-  pull(key: string, call?: CallOptions): Promise<V | undefined>;
-  pull<T extends V>(key: string, call?: CallOptions): Promise<T | undefined>;
   pull(key: string, call?: CallOptions): Promise<V | undefined> {
     return pull(this.#scope, key, call);
   }
@@ -273,8 +278,8 @@ export class Cache<V = unknown> implements AsyncDisposable {
   /**
    * Reads several keys with one message per owner. Missing keys are omitted, and failed keys are listed in `errors`.
    */
-  getMany(keys: Iterable<string>, call?: CallOptions): Promise<Results<V>>;
-  getMany<T extends V>(keys: Iterable<string>, call?: CallOptions): Promise<Results<T>>;
+  getMany<T extends V = V>(keys: Iterable<string>): Promise<Results<T>>;
+  getMany<T extends V = V>(keys: Iterable<string>, call?: CallOptions): Promise<Results<T>>;
   getMany(keys: Iterable<string>, call?: CallOptions): Promise<Results<V>> {
     return this.#keptAlive(getMany(this.#scope, keys, call));
   }

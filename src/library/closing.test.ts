@@ -24,3 +24,15 @@ test.each([
   expect(await member.get("key")).toBe(value);
   expect(failures).toBeLessThan(0);
 });
+
+test("a node that was drained while alone hands over to a node that joins before it closes", async () => {
+  const options = { nats: new Embedded(), backups: 0 };
+  const keys = Array.from({ length: 200 }, (_, i) => `key ${i}`);
+  const old = await createCache(options);
+  await old.setMany(keys.map((key) => [key, 1]));
+  await old.node.drain();
+  const successor = await createCache(options);
+  onTestFinished(() => successor.close());
+  await old.close();
+  expect((await successor.getMany(keys)).size).toBe(200);
+});

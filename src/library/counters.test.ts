@@ -36,7 +36,7 @@ test("rateLimit allows `limit` calls per window, and says what remains and when 
   const take = () => cache.rateLimit("alice", { limit: 2, window: "10s" });
   await cache.set("alice", "a value of the same name");
   const first = await take();
-  const resetAt = (await cache.entry("rate-limit:alice"))!.expiresAt!;
+  const resetAt = (await cache.entry("rate-limit:10000:alice"))!.expiresAt!;
   cache.advance("9s");
   await cache.invalidateTag("all");
   expect([first, await take(), await take()]).toEqual([
@@ -47,6 +47,16 @@ test("rateLimit allows `limit` calls per window, and says what remains and when 
   cache.advance("1s");
   expect(await take()).toEqual({ allowed: true, remaining: 1, resetAt: resetAt + 10_000 });
   expect(await cache.rateLimit("bob", { limit: 0, window: 1 })).toMatchObject({ allowed: false });
+});
+
+test("a burst limit and a sustained limit on one key count separately", async () => {
+  const allowed: boolean[] = [];
+  for (let i = 0; i < 4; i++) {
+    await cache.rateLimit("ip", { limit: 100, window: "1s" });
+    allowed.push((await cache.rateLimit("ip", { limit: 3, window: "1m" })).allowed);
+    cache.advance("1s");
+  }
+  expect(allowed).toEqual([true, true, true, false]);
 });
 
 test.each([

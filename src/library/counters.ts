@@ -31,7 +31,6 @@ export interface RateLimit {
   readonly resetAt: number;
 }
 
-const rateLimitPrefix = "rate-limit:";
 const rateLimitNames = ["limit", "window", ...callOptionNames];
 
 /** See `Cache.increment`. */
@@ -78,8 +77,9 @@ export async function rateLimit(
       `limit must be a whole number from 0, not ${described(limit)}`,
     );
   }
-  requireDuration(window, "window", { minMs: 1 });
-  const key = scope.key(rateLimitPrefix + requireKey(name));
+  const windowMs = requireDuration(window, "window", { minMs: 1 });
+  // A burst limit and a sustained limit often have the same key.
+  const key = scope.key(`rate-limit:${windowMs}:${requireKey(name)}`);
   const { parts, at } = addition(key, 1, scope.put({ ...exactly(window), tags: [] }, "rateLimit"));
   const outcome = (result: Result): RateLimit => {
     const results = result as readonly Result[];

@@ -39,7 +39,7 @@ test("every way of writing to a namespace with `evict: false` survives a burst o
     "getOrSet",
     "increment",
     "nested:rewritten",
-    "rate-limit:ip",
+    "rate-limit:3600000:ip",
   ];
   expect([...(await kept.getMany(keys))]).toEqual(keys.map((key) => [key, 1]));
   expect([await ordinary.get("setMany"), await cache.get("flag:beta")]).toEqual([undefined, 1]);

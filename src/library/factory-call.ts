@@ -45,7 +45,7 @@ export interface FactoryContext<V> {
   /** Adds tags to those in the options. */
   tags(...tags: string[]): void;
   /** Returns the value to the caller without storing it. */
-  skip(value?: V): V | undefined;
+  skip<T extends V = never>(value?: T): T | undefined;
   /** Reuses the stale value, with its tags, as the fresh one. */
   notModified(): V;
 }
@@ -88,7 +88,7 @@ export class FactoryCall<V> implements FactoryContext<V> {
     }
   };
 
-  readonly skip = (value?: V): V | undefined => {
+  readonly skip = <T extends V>(value?: T): T | undefined => {
     this.isSkipped = true;
     return value;
   };

@@ -132,6 +132,11 @@ export class Host {
     await (this.#closing ?? this.#parts?.node.drain());
   }
 
+  get isStalled(): boolean {
+    const ring = this.#parts?.node.ring;
+    return ring?.state === "leaving" && !ring.isMember;
+  }
+
   close(): Promise<void> {
     this.#closing ??= keptAlive(this.runtime, this.#leave());
     return this.#closing;

@@ -18,7 +18,7 @@ afterAll(async () => {
   for (const cache of caches.toReversed()) await cache.close();
 });
 
-const entry = { ttl: 600, stale: 600, tags: ["tag"] };
+const entry = { ttl: 600, idle: 600, stale: 600, tags: ["tag"] };
 const modes = {
   awaited: {},
   background: { revalidate: "background" },
@@ -111,6 +111,7 @@ const changes: Record<string, (cache: Cache<number>, world: World) => Promise<un
     await cache.delete(world.key);
     world.floor = world.step;
   },
+  touch: (cache, { key }) => cache.touch(key, 600),
   expire: (cache, { key }) => cache.expire(key),
   expireTag: (cache) => cache.invalidateTag("tag", { mode: "expire" }),
 };
@@ -139,7 +140,7 @@ test("no load or read returns a value older than an acknowledged refresh, remova
       if (does in modes) await world.load(cache, does as Mode);
       else if (does === "finish") await world.finish(index, ending);
       else {
-        world.removedIn = world.step;
+        if (does !== "touch") world.removedIn = world.step;
         await changes[does]!(cache, world);
       }
       world.check(await caches[1]!.get(world.key), world.floor, "get");

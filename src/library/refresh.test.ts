@@ -106,6 +106,13 @@ test("each of 15 overlapping forced refreshes is read once it has returned, even
   expect(await other.get("forced")).toBe(14);
 });
 
+test("a touch doesn't keep a forced refresh from replacing the value", async () => {
+  await one.set("touched", "old", { idle: 60 });
+  const refresh = await start(one, "touched");
+  await other.touch("touched", 100);
+  expect([await refresh.finish("new"), await other.get("touched")]).toEqual(["new", "new"]);
+});
+
 test("a forced refresh that ends late doesn't replace the value of a later one", async () => {
   const [earlier, later] = [await start(one, "late"), await start(other, "late")];
   expect([await later.finish(2), await earlier.finish(1), await one.get("late")]).toEqual([2, 1, 2]);

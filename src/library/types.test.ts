@@ -23,6 +23,8 @@ test("getOrSet infers its result from the factory, and reads take a type argumen
   expectTypeOf(await cache.get<User>("a")).toEqualTypeOf<User | undefined>();
   expectTypeOf(await cache.getMany<User>(["a"])).toEqualTypeOf<Results<User>>();
 
+  const orSkipped = await cache.getOrSet("e", async ({ skip }) => (await selectIfAny()) ?? skip());
+  expectTypeOf(orSkipped).toEqualTypeOf<User | undefined>();
   const wrap = <T>(load: () => Promise<T>): Promise<T> => cache.getOrSet("a", load);
   expect((await wrap(select)).name).toBe("Alice");
 
@@ -44,6 +46,15 @@ test("wrappers, mocks and subclasses that were written against 0.3.0 still compi
     get: async () => ({ name: "Alice" }),
     getOrSet: async (_key: string, _factory: Factory<User>): Promise<User | undefined> => undefined,
   };
+  const wrapperOf = (
+    cache: Cache<User>,
+  ): Pick<Cache<User>, "get" | "getMany" | "getOrSet" | "getOrSetMany"> => ({
+    get: (key) => cache.get(key),
+    getMany: (keys) => cache.getMany(keys),
+    getOrSet: (key, factory, options) => cache.getOrSet(key, factory, options),
+    getOrSetMany: (keys, factory) => cache.getOrSetMany(keys, factory),
+  });
+  expectTypeOf(wrapperOf).toBeFunction();
   expect(await through(mock, select)).toBeUndefined();
   expectTypeOf<ReturnType<Cache<User>["get"]>>().toEqualTypeOf<Promise<User | undefined>>();
   expectTypeOf<ReturnType<Cache<User>["getOrSet"]>>().toEqualTypeOf<Promise<User | undefined>>();

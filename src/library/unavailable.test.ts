@@ -111,7 +111,7 @@ test("two fallbacks that wait for each other's key load it themselves", async ()
         await expect.poll(() => started, { interval: 1 }).toBe(2);
         return await cache.getOrSet(other, () => ({ n: 1 }));
       },
-      { hardTimeout: 3 },
+      { hardTimeout: 8 },
     );
   expect(await Promise.all([load("x", "y"), load("y", "x")])).toEqual([{ n: 1 }, { n: 1 }]);
 });

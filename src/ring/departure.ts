@@ -51,6 +51,9 @@ export class Departure {
   /** Drains and leaves the ring; false if it has left it already. */
   async leave(): Promise<boolean> {
     await this.drain();
+    // A drain that found no other node has handed nothing over. One may have joined since.
+    if (this.state === "leaving" && this.#alone?.isConfirmed === true && this.hasOthers())
+      await this.#handOver();
     if (this.state !== "leaving") return false;
     await this.#resign();
     // Whoever asks this node is told to look at the table until the table is without it.
@@ -139,7 +142,10 @@ export class Departure {
     if (this.state !== "open") return;
     this.state = "leaving";
     // Nothing is to be handed over.
-    if (this.#options.config.role === "client") return;
+    if (this.#options.config.role !== "client") await this.#handOver();
+  }
+
+  async #handOver(): Promise<void> {
     const { config, coordinator, incarnation, log, owned, membership, tables } = this.#options;
     try {
       await membership.announce({ leaving: true });

@@ -1,9 +1,11 @@
 /** Applications that start, stop and are replaced. */
+import { execFile } from "node:child_process";
 import cluster from "node:cluster";
 import { once } from "node:events";
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { promisify } from "node:util";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { createCache } from "../../src/index.ts";
 import { startNatsServer } from "../support/nats-server.ts";
@@ -34,6 +36,36 @@ test("the last processes of a cluster end together, without waiting for a succes
   const apps = [await startApp(options), await startApp(options)];
   for (const { program } of apps) program.signal("SIGTERM");
   for (const { program } of apps) expect((await program.exited).signal).toBe("SIGTERM");
+});
+
+test("without NATS a process doesn't wait for a handover that can't happen", async () => {
+  const nats = await ownNats();
+  const options = { nats: nats.url, drainTimeoutMs: 3_600_000 };
+  const [{ program }] = [await startApp(options), await startApp(options)];
+  await nats.kill();
+  program.signal("SIGTERM");
+  expect((await program.exited).signal).toBe("SIGTERM");
+});
+
+test("a mount that was never used doesn't keep the process alive after its server has closed", async () => {
+  const script = `
+    import { createServer } from "node:http";
+    import { createCache } from "ringcache";
+    import driver from "ringcache/unstorage";
+    const nats = ${JSON.stringify((await ownNats()).url)};
+    driver({ nats });
+    const server = createServer(() => {}).listen(0, "127.0.0.1");
+    const observer = await createCache({ nats, role: "client" });
+    await observer.node.ring.waitForNodes(1);
+    await observer.close();
+    server.close();`;
+  const args = ["--input-type=module", "--eval", script];
+  const run = promisify(execFile)(process.execPath, args, {
+    cwd: fileOf("."),
+    timeout: 90_000,
+    killSignal: "SIGKILL",
+  });
+  expect(await run).toEqual({ stdout: "", stderr: "" });
 });
 
 test("a node:cluster worker reports that it is ready, and can then replace the old one", async () => {

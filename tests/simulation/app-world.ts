@@ -123,6 +123,8 @@ export class AppWorld {
   async #judgeMirrors(): Promise<void> {
     const { sim } = this;
     this.#guests.end();
+    // A partition that is still being taken over has yet to report its gap.
+    await sim.runUntil(() => this.#isWhole(), takeOverMsMax);
     await sim.run(sim.nowMs + calmMs);
     let left = this.#mirrors.length;
     for (const mirror of this.#mirrors) {

@@ -2,7 +2,9 @@
  * The entries and tags behind both handlers. The tag manifest decides whether an entry is fresh. Entries also carry the
  * cache's own tags, which free their memory, and through which `cache.invalidateTag` and 0.2.0 instances reach them.
  */
+import cluster from "node:cluster";
 import { createHash } from "node:crypto";
+import { isListening } from "../../base/machine.ts";
 import { keptAlive, microtask, sleep, systemRuntime } from "../../base/runtime.ts";
 import { keySizeBytesMax } from "../../cache/keyspace/limits.ts";
 import type { Cache } from "../../library/cache.ts";
@@ -42,7 +44,10 @@ export class Store {
 
   constructor(lazy: LazyCache) {
     this.#lazy = lazy;
-    if (!this.isBuild) lazy.openOnceListening();
+    if (this.isBuild) return;
+    // `next start` listens before it loads its handlers. The listener of a cluster worker is in the primary.
+    if (cluster.isWorker || isListening()) lazy.openEarly();
+    else lazy.openOnceListening();
   }
 
   /** Executes `lookUp` after this process's writes of the key. A failure or timeout is a miss. */

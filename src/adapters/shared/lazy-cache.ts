@@ -1,5 +1,6 @@
 /** The cache of an adapter that another program starts from a configuration: the application's, or one of its own. */
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
+import type { Server } from "node:net";
 import { machineName } from "../../base/machine.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import type { Cache } from "../../library/cache.ts";
@@ -32,6 +33,7 @@ export class LazyCache {
   readonly #options: Options;
   #shared: SharedCache | undefined;
   #isSubscribed = false;
+  #isUsed = false;
 
   constructor({ cache, ...options }: AdapterOptions) {
     this.#given = cache as Cache | undefined;
@@ -40,23 +42,23 @@ export class LazyCache {
 
   /** Resolves before the node has joined. Rejects with OPTION_INVALID. */
   async open(): Promise<Cache> {
-    if (this.#given !== undefined) return this.#given;
-    this.#unsubscribe();
-    this.#shared ??= this.#acquire();
-    return await this.#shared.cache;
+    this.#isUsed = true;
+    return this.#given ?? (await this.#join());
+  }
+
+  /** Opens the cache ahead of its first use, which reports any failure. */
+  openEarly(): void {
+    if (this.#given === undefined) this.#join().catch(() => {});
   }
 
   /**
-   * Opens the cache as soon as the process listens on a port. A new instance has to join before the old one stops,
-   * even if it has had no request yet. Build tools load the same configuration, but don't listen.
+   * Opens the cache as soon as an HTTP server of the process listens. A new instance has to join before the old one
+   * stops, even if it has had no request yet. Build tools load the same configuration, but don't listen.
    */
   openOnceListening(): void {
     if (this.#given !== undefined) return;
-    if (process.getActiveResourcesInfo().includes("TCPServerWrap")) this.#openEarly();
-    else {
-      this.#isSubscribed = true;
-      subscribe(listenChannel, this.#openEarly);
-    }
+    this.#isSubscribed = true;
+    subscribe(listenChannel, this.#onListening);
   }
 
   /** The last adapter to close a shared cache closes its node. */
@@ -70,11 +72,26 @@ export class LazyCache {
     await cache?.close();
   }
 
-  /** The first call reports a failure. */
-  readonly #openEarly = (): void => void this.open().catch(() => {});
+  readonly #onListening = (message: unknown): void => {
+    const { server } = message as { readonly server: Server };
+    if (server.listenerCount("request") === 0) return;
+    this.openEarly();
+    server.once("close", () => {
+      // An application that never used the cache has no reason to close it, and must still be able to exit.
+      if (this.#isUsed) return;
+      void this.close();
+      this.#shared = undefined;
+    });
+  };
+
+  #join(): Promise<Cache> {
+    this.#unsubscribe();
+    this.#shared ??= this.#acquire();
+    return this.#shared.cache;
+  }
 
   #unsubscribe(): void {
-    if (this.#isSubscribed) unsubscribe(listenChannel, this.#openEarly);
+    if (this.#isSubscribed) unsubscribe(listenChannel, this.#onListening);
     this.#isSubscribed = false;
   }
 

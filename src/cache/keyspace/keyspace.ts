@@ -348,7 +348,8 @@ export class Keyspace {
     if (entry.flags !== 0 && entry.extension.idleMs !== 0) {
       // From now on it ends then, used or not.
       const value = entry.flagged(entry.stored, { idleMs: 0 });
-      this.setFlagged(key, value, expiresAtMs && expiresAtMs + entry.staleMs);
+      const write = (): void => this.setFlagged(key, value, expiresAtMs && expiresAtMs + entry.staleMs);
+      this.flights.voidingUpTo(nameOf(key), 0, write);
       return true;
     }
     this.retime(key, expiresAtMs && expiresAtMs + entry.staleMs);

@@ -146,10 +146,13 @@ export class SingleFlight {
     this.#resting.delete(name);
   }
 
-  /** Executes `write`, which stores the result of `flight`. It voids only earlier loads: later ones bring newer values. */
-  storing<T>({ id, name }: Flight, write: () => T): T {
+  /**
+   * Executes a write of the key that voids only the loads up to `lastId`. Later ones bring a newer value than the result
+   * of that load. With 0 it voids none, for a write that keeps the value.
+   */
+  voidingUpTo<T>(name: string, lastId: number, write: () => T): T {
     const all = this.#current.get(name) ?? [];
-    const later = all.filter((flight) => flight.id > id);
+    const later = all.filter((flight) => flight.id > lastId);
     this.#setCurrent(name, all.slice(0, all.length - later.length));
     try {
       this.overtaken(name);

@@ -275,6 +275,7 @@ describe("the configuration of a node", () => {
     expect(config("")).toEqual({
       ...defaultNodeConfig,
       maxMemoryBytes: Math.floor(machineMemoryBytes() / 2),
+      noEvict: [],
       ...hosts,
       advertiseHttp: "10.0.0.7:8080",
     });

@@ -1,7 +1,12 @@
 /** The kinds of value that an option can take: how each is written, read and bounded. */
 import { isIPv6 } from "node:net";
 import * as v from "valibot";
-import { machinePattern, maxMemoryBytesMin } from "../../config/config.ts";
+import {
+  machinePattern,
+  maxMemoryBytesMin,
+  noEvictPatternBytesMax,
+  noEvictPatternsMax,
+} from "../../config/config.ts";
 import type { Syntax } from "../../coordination/names.ts";
 import { parseBoolean, parseChoice } from "../../input/choice.ts";
 import { parseDurationMs, parseSeconds } from "../../input/duration.ts";
@@ -328,12 +333,16 @@ export const keyPattern: Kind<string> = {
 export const keyPatterns: Kind<readonly string[]> = {
   placeholder: "PATTERN",
   unit: "",
-  bound: "up to 32 comma-separated glob patterns of up to 128 bytes each",
+  bound: `up to ${noEvictPatternsMax} comma-separated glob patterns of up to ${noEvictPatternBytesMax} bytes each`,
   schema: v.pipe(
     v.string(),
     v.transform((text) => text.match(/(?:\\.|\[(?:\\.|[^\]\\\n])*\]|[^,\n])+/g) ?? []),
     v.transform((list) => [...new Set(list.map((item) => item.trim()))].filter((item) => item !== "")),
-    v.check((list) => list.length <= 32 && list.every((item) => Buffer.byteLength(item) <= 128)),
+    v.check(
+      (list) =>
+        list.length <= noEvictPatternsMax &&
+        list.every((item) => Buffer.byteLength(item) <= noEvictPatternBytesMax),
+    ),
   ),
   isRepeatable: true,
 };

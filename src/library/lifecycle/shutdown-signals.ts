@@ -13,6 +13,9 @@ type Signal = (typeof signals)[number];
 
 /** The application's shutdown begins after this long, even if the handover is still running. */
 const delayMsMax = 10_000;
+/** From then on, a handover that can't succeed is given up. */
+const stalledAfterMs = 3_000;
+const stalledCheckMs = 250;
 /** Process managers and `npm run` forward a signal that the terminal has also sent. */
 const duplicateMs = 1_000;
 
@@ -32,6 +35,8 @@ export interface Stoppable {
   /** Hands over, and keeps executing operations. */
   drain(): Promise<void>;
   close(): Promise<void>;
+  /** The handover can't go on, because the node has lost its lease. */
+  readonly isStalled: boolean;
 }
 
 export class ShutdownSignals {
@@ -74,6 +79,11 @@ export class ShutdownSignals {
     // Not in a promise reaction, so that a listener's exception stays an uncaught exception.
     const passOn = (): void => runtime.soon(() => this.#passOn(signal));
     if (hasOwnShutdown) runtime.after(delayMsMax, passOn);
+    const check = (): void => {
+      if (this.#target.isStalled) passOn();
+      else if (this.#state !== "released") runtime.after(stalledCheckMs, check);
+    };
+    runtime.after(stalledAfterMs, check);
     keptAlive(runtime, hasOwnShutdown ? this.#target.drain() : this.#target.close()).then(passOn, passOn);
   }
 

@@ -67,7 +67,7 @@ export function land(
   // A factory that finds nothing may not know the tags of what it was looking for.
   const isOutdated = (isNothing && flight.isLate) || flights.isOutdated(flight, names);
   tellAll(space, flight, [Status.made, 0, 0, found], isOutdated);
-  if (flights.counts(flight, names)) return flights.storing(flight, store);
+  if (flights.counts(flight, names)) return flights.voidingUpTo(flight.name, flight.id, store);
   const entry = space.peekAny(key);
   // `expire` voids a load too, but keeps the old value.
   return flight.isVoid && entry?.isStale !== true ? [0, space.born, entry?.writtenAt ?? 0] : notStored;
