@@ -44,6 +44,7 @@ export type { Duration } from "./library/options/durations.ts";
 export type { Condition, EntryOptions, SetOptions } from "./library/options/entry-options.ts";
 export type { ErrorContext, ErrorHandler } from "./library/options/hidden-errors.ts";
 export type { DefaultOptions, LoadOptions } from "./library/options/load-options.ts";
+export type { NamespacePolicy } from "./library/scope.ts";
 export type {
   Change,
   ClearChange,

@@ -38,13 +38,11 @@ import { read } from "./reading.ts";
 import { Scope, type ScopeOptions } from "./scope.ts";
 import { type Change, type WatchOptions, watch } from "./watching.ts";
 
-/**
- * A cache of type `V` returns that type, and an untyped one the type `T` of the factory's result. Methods infer `V` from
- * `this`: a condition on the class's own parameter would stop a typed cache from being passed as a `Cache`.
- */
+/** A cache of type `V` returns that type, and an untyped one the type `T` of the factory's result. */
 export type Inferred<V, T> = V & (unknown extends V ? T : unknown);
 
 // Generic methods are overloaded, with equal type parameters, so that a mock or wrapper that isn't generic still matches them.
+// They infer `Own` from `this`, because a condition on `V` would stop a typed cache from being passed as a `Cache`.
 export class Cache<V = unknown> implements AsyncDisposable {
   readonly #scope: Scope<V>;
 

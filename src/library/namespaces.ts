@@ -4,9 +4,9 @@ import { described, requireBoolean, requireOptions, withDefaults } from "../conf
 import { Codec, type CodecOptions, codecOptionNames } from "./encoding/codec.ts";
 import { requireKey } from "./encoding/keys.ts";
 import { checkDefaults, type DefaultOptions } from "./options/load-options.ts";
-import { type Policy, type Scope, type ScopeOptions, separator } from "./scope.ts";
+import { type NamespacePolicy, type Scope, type ScopeOptions, separator } from "./scope.ts";
 
-export interface NamespaceOptions<V> extends CodecOptions<V>, Policy {
+export interface NamespaceOptions<V> extends CodecOptions<V>, NamespacePolicy {
   /**
    * Defaults that are merged over those of the parent cache. The serializer and compression are also inherited unless
    * set.
@@ -14,7 +14,7 @@ export interface NamespaceOptions<V> extends CodecOptions<V>, Policy {
   readonly defaults?: DefaultOptions;
 }
 
-const policyNames = ["near", "evict", "failFast"] as const satisfies (keyof Policy)[];
+const policyNames = ["near", "evict", "failFast"] as const satisfies (keyof NamespacePolicy)[];
 
 export const namespaceOptionNames: readonly string[] = [
   "defaults",
@@ -23,7 +23,7 @@ export const namespaceOptionNames: readonly string[] = [
 ] satisfies (keyof NamespaceOptions<unknown>)[];
 
 /** The settings that `options` names. Throws OPTION_INVALID. */
-export function policyOf(options: Policy): Policy {
+export function policyOf(options: NamespacePolicy): NamespacePolicy {
   const given = policyNames.filter((name) => options[name] !== undefined);
   for (const name of given) requireBoolean(options[name], name);
   return Object.fromEntries(given.map((name) => [name, options[name]]));

@@ -27,7 +27,7 @@ import type { DefaultOptions } from "./options/load-options.ts";
 export const separator = ":";
 
 /** How a namespace treats its entries and calls. Each setting is inherited unless it is set. */
-export interface Policy {
+export interface NamespacePolicy {
   /** Whether reads use the cache's near cache, whose values are frozen and shared between callers. Default: true. */
   readonly near?: boolean;
   /**
@@ -45,7 +45,7 @@ export interface Policy {
 export interface ScopeOptions<V> {
   readonly codec: Codec<V>;
   readonly defaults?: DefaultOptions | undefined;
-  readonly policy?: Policy;
+  readonly policy?: NamespacePolicy;
   /** In front of every key. */
   readonly prefix?: string;
 }
@@ -58,7 +58,7 @@ export class Scope<V> {
   readonly codec: Codec<V>;
   readonly defaults: DefaultOptions | undefined;
   readonly counts: NamespaceCounts;
-  readonly policy: Policy;
+  readonly policy: NamespacePolicy;
   #near: NearValues<V> | undefined;
 
   constructor(host: Host, { codec, defaults, policy = {}, prefix = "" }: ScopeOptions<V>) {

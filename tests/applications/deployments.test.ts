@@ -88,7 +88,13 @@ test("a Nitro server that has had no request takes over the entries of the one i
   const values = await onceCached(() => old.ask(""));
   const next = await start();
   await observer.node.ring.waitForNodes(2);
+  await observer.close();
   old.program.signal("SIGTERM");
   await old.program.exited;
   expect(await next.ask("")).toEqual(values);
+
+  // An instance that starts during an outage does without the cache.
+  await next.program.kill();
+  await nats.kill();
+  expect(await (await start()).ask("")).toHaveLength(50);
 });
