@@ -77,7 +77,12 @@ test("in an outage adapters open the circuit, then don't wait, and use the cache
   // A call that waited for the deadline would outlast the test.
   const cache = await createCache({ nats, role: "client", requestDeadlineMs: 600_000 });
   const warnings = vi.spyOn(process, "emitWarning").mockImplementation(() => {});
-  onTestFinished(() => cache.close().then(() => warnings.mockRestore()));
+  onTestFinished(async () => {
+    warnings.mockRestore();
+    // A graceful close would wait for the requests that the outage left unanswered.
+    await cache.node.close();
+    await cache.close();
+  });
   const manager = createManager({ stores: [new Keyv({ store: new KeyvRingcache(cache) })] });
   const storage = createStorage({ driver: ringcache({ cache }) });
   const undici = new UndiciRingcache(cache);

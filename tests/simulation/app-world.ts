@@ -123,18 +123,17 @@ export class AppWorld {
   async #judgeMirrors(): Promise<void> {
     const { sim } = this;
     this.#guests.end();
-    // A partition that is still being taken over has yet to report its gap.
-    await sim.runUntil(() => this.#isWhole(), takeOverMsMax);
+    // A new owner reports its gap only when it begins to serve. The first comparison waits for that.
+    await this.#compareMirrors();
     await sim.run(sim.nowMs + calmMs);
-    let left = this.#mirrors.length;
-    for (const mirror of this.#mirrors) {
-      void mirror.differences().then((found) => {
-        left--;
-        if (found !== "") this.judge.violation("mirror", found);
-      });
-    }
-    if (!(await sim.runUntil(() => left === 0, startMsMax)))
-      this.judge.violation("mirror", "it can't be compared");
+    for (const found of await this.#compareMirrors()) this.judge.violation("mirror", found);
+  }
+
+  async #compareMirrors(): Promise<string[]> {
+    const all: string[] = [];
+    for (const mirror of this.#mirrors) void mirror.differences().then((found) => all.push(found));
+    const isDone = await this.sim.runUntil(() => all.length === this.#mirrors.length, startMsMax);
+    return isDone ? all.filter((found) => found !== "") : ["it can't be compared"];
   }
 
   #applicationOf(node: ClusterNode): Application {
