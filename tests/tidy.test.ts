@@ -67,6 +67,7 @@ const layers: Readonly<Record<string, string>> = {
     ". reports persistence exports transactions routing replica-reads host watches sync partition near replication protocol operations keyspace",
   "src/cache/operations": ". scripts types",
   "src/cli": ". commands node|migration client terminal args",
+  "src/coordination": "folder|nats|postgres .",
   "src/dashboard": ".|page",
   "src/http": ". openapi handlers keys auth connection json",
   "src/library": ". lifecycle options|encoding",
@@ -189,7 +190,7 @@ test("only machine.ts asks the system for something that may fail while a node r
   // Each of its writes is expected to fail.
   const prepared = ["src/cli/terminal/log-sink.ts", "src/disk/node-disk.ts"];
   // While it can't read a file it goes on with what that held last.
-  prepared.push("src/coordination/nats-sign-in.ts", "src/net/tls/live-files.ts");
+  prepared.push("src/coordination/nats/sign-in.ts", "src/net/tls/live-files.ts");
   // They run in a process of their own, not in a node.
   prepared.push(
     "src/cli/client/attic.ts",

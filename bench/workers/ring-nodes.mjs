@@ -6,7 +6,7 @@ import { systemRuntime } from "../../build/base/runtime.js";
 import { Code, ofKey, setOf } from "../../build/cache/keyspace/operation.js";
 import { CacheNode } from "../../build/cache/node.js";
 import { defaultNodeConfig } from "../../build/config/config.js";
-import { connectNats } from "../../build/coordination/nats.js";
+import { connectNats } from "../../build/coordination/nats/nats.js";
 import { tcpTransport as transport } from "../../build/peers/tcp.js";
 import { isAtRest } from "../../build/ring/partition-map/partition-map.js";
 import { silentLog as log } from "../../build/telemetry/log.js";

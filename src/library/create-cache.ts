@@ -22,7 +22,7 @@ import {
   withDefaults,
 } from "../config/options.ts";
 import { type NearConsistency, nearConsistencies } from "../config/release.ts";
-import { parseNatsUrls } from "../coordination/nats-url.ts";
+import { parseNatsUrls } from "../coordination/nats/url.ts";
 import { storedNodeOf } from "../disk/identity.ts";
 import { type Fsync, fsyncPolicies } from "../disk/journal-sync.ts";
 import { NodeDisk } from "../disk/node-disk.ts";

@@ -4,7 +4,7 @@ import { type Runtime, systemRuntime } from "../base/runtime.ts";
 import type { NodeConfig } from "../config/config.ts";
 import type { Bucket, Coordination } from "../coordination/coordination.ts";
 import { MemoryCoordination } from "../coordination/memory.ts";
-import { connectNats, type NatsCoordination, type NatsOptions } from "../coordination/nats.ts";
+import { connectNats, type NatsCoordination, type NatsOptions } from "../coordination/nats/nats.ts";
 import { parseBoolean } from "../input/choice.ts";
 import { openCertificates } from "../net/tls/certificates.ts";
 import { type Links, openLinks } from "../peers/links.ts";

@@ -21,7 +21,7 @@ import {
 } from "../config/options.ts";
 import { MemoryStore } from "../coordination/memory.ts";
 import { domainSyntax, inboxPrefixSyntax } from "../coordination/names.ts";
-import { type NatsFiles, natsFileNames } from "../coordination/nats-files.ts";
+import { type NatsFiles, natsFileNames } from "../coordination/nats/files.ts";
 import { parseBoolean, parseChoice } from "../input/choice.ts";
 import type { CertificateFiles } from "../net/tls/certificates.ts";
 import { type PeerTls, peerTlsModes } from "../peers/links.ts";

@@ -4,7 +4,7 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from
 import { systemRuntime as runtime } from "../../src/base/runtime.ts";
 import type { Presence } from "../../src/coordination/coordination.ts";
 import { MemoryCoordination, MemoryStore } from "../../src/coordination/memory.ts";
-import { connectNats, isOlder, type NatsCoordination } from "../../src/coordination/nats.ts";
+import { connectNats, isOlder, type NatsCoordination } from "../../src/coordination/nats/nats.ts";
 import { silentLog } from "../../src/telemetry/log.ts";
 import { freePort, type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { bytes, Recorder, text, until, written } from "../support/recorder.ts";

@@ -5,7 +5,7 @@ import { pipeline } from "node:stream";
 import { createServer } from "node:tls";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { systemRuntime } from "../../src/base/runtime.ts";
-import { connectNats } from "../../src/coordination/nats.ts";
+import { connectNats } from "../../src/coordination/nats/nats.ts";
 import { createCache } from "../../src/index.ts";
 import type { MemberOptions } from "../../src/ring/member-options.ts";
 import { silentLog } from "../../src/telemetry/log.ts";

@@ -3,7 +3,7 @@ import { jetstreamManager, type StreamInfo } from "@nats-io/jetstream";
 import { connect } from "@nats-io/transport-node";
 import { expect, onTestFinished, test } from "vitest";
 import { systemRuntime } from "../../src/base/runtime.ts";
-import { connectNats } from "../../src/coordination/nats.ts";
+import { connectNats } from "../../src/coordination/nats/nats.ts";
 import { silentLog } from "../../src/telemetry/log.ts";
 import { freePort, type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, eventually, type NodeProcess } from "../support/node-process.ts";

@@ -6,7 +6,7 @@ import { encodeAccount, encodeOperator, encodeUser, fmtCreds } from "@nats-io/jw
 import { createAccount, createOperator, createUser } from "@nats-io/nkeys";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { systemRuntime } from "../../src/base/runtime.ts";
-import { connectNats } from "../../src/coordination/nats.ts";
+import { connectNats } from "../../src/coordination/nats/nats.ts";
 import { createCache } from "../../src/index.ts";
 import { silentLog } from "../../src/telemetry/log.ts";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";

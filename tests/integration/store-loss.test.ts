@@ -3,7 +3,7 @@ import { jetstream, type StreamAPI } from "@nats-io/jetstream";
 import { connect } from "@nats-io/transport-node";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { systemRuntime } from "../../src/base/runtime.ts";
-import { connectNats } from "../../src/coordination/nats.ts";
+import { connectNats } from "../../src/coordination/nats/nats.ts";
 import { joinRing, type Ring, type Table } from "../../src/ring/index.ts";
 import { type Log, silentLog } from "../../src/telemetry/log.ts";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";

@@ -1,4 +1,4 @@
-import { connectNats } from "../../coordination/nats.ts";
+import { connectNats } from "../../coordination/nats/nats.ts";
 import { requestRecovery } from "../../ring/recovery/request-recovery.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { CommandError } from "../args/command-error.ts";

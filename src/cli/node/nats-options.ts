@@ -1,4 +1,4 @@
-import type { NatsOptions } from "../../coordination/nats.ts";
+import type { NatsOptions } from "../../coordination/nats/nats.ts";
 import type { Values } from "../args/options.ts";
 
 export function natsOptionsOf(values: Values): Omit<NatsOptions, "runtime" | "log"> {

@@ -4,10 +4,10 @@
  */
 import { connect } from "node:net";
 import { errors as natsErrors } from "@nats-io/transport-node";
-import { RingcacheError } from "../base/errors.ts";
-import type { Presence } from "./coordination.ts";
-import { requireBucketName } from "./names.ts";
-import type { NatsSession } from "./nats-session.ts";
+import { RingcacheError } from "../../base/errors.ts";
+import type { Presence } from "../coordination.ts";
+import { requireBucketName } from "../names.ts";
+import type { NatsSession } from "./session.ts";
 
 const routeTimeoutMs = 2_000;
 

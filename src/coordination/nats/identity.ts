@@ -1,6 +1,6 @@
 import { isIP } from "node:net";
 import { checkServerIdentity } from "node:tls";
-import { hostOf } from "./nats-url.ts";
+import { hostOf } from "./url.ts";
 
 /**
  * When the NATS client upgrades a connection to an IP address, it gives Node no host, and Node checks the certificate against

@@ -1,11 +1,11 @@
 /** The NATS connection as buckets and watches see it: requests with a deadline, errors in this project's words. */
 import { JetStreamApiError, type JetStreamClient, type JetStreamManager } from "@nats-io/jetstream";
 import { type NatsConnection, errors as natsErrors } from "@nats-io/transport-node";
-import { isError, messageOf, RingcacheError } from "../base/errors.ts";
-import { type Runtime, unlessLate } from "../base/runtime.ts";
-import type { Log } from "../telemetry/log.ts";
-import type { CoordinationStatus } from "./coordination.ts";
-import { isConsumerLimit, isOrdinary, refusalOf } from "./nats-refusal.ts";
+import { isError, messageOf, RingcacheError } from "../../base/errors.ts";
+import { type Runtime, unlessLate } from "../../base/runtime.ts";
+import type { Log } from "../../telemetry/log.ts";
+import type { CoordinationStatus } from "../coordination.ts";
+import { isConsumerLimit, isOrdinary, refusalOf } from "./refusal.ts";
 
 /** A process that was killed leaves its consumers behind for a while: until then they may be what reaches a limit. */
 export const consumerInactiveMs = 5_000;

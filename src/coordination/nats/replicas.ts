@@ -1,10 +1,10 @@
 /** Reports a bucket that has too few replicas in a NATS cluster, and raises the count once NATS can place them. */
 import type { StreamInfo } from "@nats-io/jetstream";
 import { errors as natsErrors } from "@nats-io/transport-node";
-import { messageOf } from "../base/errors.ts";
-import { sleep } from "../base/runtime.ts";
-import { streamOf } from "./nats-layout.ts";
-import type { NatsSession } from "./nats-session.ts";
+import { messageOf } from "../../base/errors.ts";
+import { sleep } from "../../base/runtime.ts";
+import { streamOf } from "./layout.ts";
+import type { NatsSession } from "./session.ts";
 
 /** Enough for a bucket to survive the loss of one server. */
 export const clusterReplicas = 3;

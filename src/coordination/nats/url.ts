@@ -1,6 +1,6 @@
 /** NATS addresses: what the client needs of them, and what may be shown to people. */
-import { RingcacheError } from "../base/errors.ts";
-import { withHost } from "../input/url.ts";
+import { RingcacheError } from "../../base/errors.ts";
+import { withHost } from "../../input/url.ts";
 
 export interface NatsServers {
   /** `host:port`, or `tls://host:port`. */

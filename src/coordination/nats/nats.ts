@@ -1,9 +1,9 @@
 /** Coordination through NATS JetStream. */
 import { jetstream, jetstreamManager } from "@nats-io/jetstream";
 import { connect, type NatsConnection } from "@nats-io/transport-node";
-import { isError, messageOf, RingcacheError } from "../base/errors.ts";
-import type { Runtime } from "../base/runtime.ts";
-import type { Log } from "../telemetry/log.ts";
+import { isError, messageOf, RingcacheError } from "../../base/errors.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import type { Log } from "../../telemetry/log.ts";
 import type {
   Bucket,
   BucketOptions,
@@ -12,21 +12,21 @@ import type {
   CoordinationStatus,
   Presence,
   Vantage,
-} from "./coordination.ts";
-import { requireBucketName } from "./names.ts";
-import { NatsBucket } from "./nats-bucket.ts";
-import { openNatsChannel } from "./nats-channel.ts";
-import type { NatsFiles } from "./nats-files.ts";
-import { complaintOf, firstGreeting, type Greeting } from "./nats-greeting.ts";
-import { identityCheck } from "./nats-identity.ts";
-import { answerOverNats, hostTowardsNats, seekOverNats } from "./nats-presence.ts";
-import { refusalOf, requirePayload } from "./nats-refusal.ts";
-import { type BucketReplicas, isUpdateDenied } from "./nats-replicas.ts";
-import { closedError, NatsSession } from "./nats-session.ts";
-import { authenticatorOf, certificatesOf, type NatsCertificates } from "./nats-sign-in.ts";
-import { NatsStream } from "./nats-stream.ts";
-import { type NatsServers, parseNatsUrls } from "./nats-url.ts";
-import type { NatsWatch } from "./nats-watch.ts";
+} from "../coordination.ts";
+import { requireBucketName } from "../names.ts";
+import { NatsBucket } from "./bucket.ts";
+import { openNatsChannel } from "./channel.ts";
+import type { NatsFiles } from "./files.ts";
+import { complaintOf, firstGreeting, type Greeting } from "./greeting.ts";
+import { identityCheck } from "./identity.ts";
+import { answerOverNats, hostTowardsNats, seekOverNats } from "./presence.ts";
+import { refusalOf, requirePayload } from "./refusal.ts";
+import { type BucketReplicas, isUpdateDenied } from "./replicas.ts";
+import { closedError, NatsSession } from "./session.ts";
+import { authenticatorOf, certificatesOf, type NatsCertificates } from "./sign-in.ts";
+import { NatsStream } from "./stream.ts";
+import { type NatsServers, parseNatsUrls } from "./url.ts";
+import type { NatsWatch } from "./watch.ts";
 
 export interface NatsOptions {
   /** One or several comma-separated `nats://` or `tls://` URLs, with `user:password@` or `token@` if need be. */

@@ -1,9 +1,9 @@
 /** Files by which a node signs in to NATS. They are read anew for each connection, so a new one is in force from the next on. */
 import { readFileSync } from "node:fs";
 import { type Authenticator, credsAuthenticator, nkeyAuthenticator } from "@nats-io/transport-node";
-import { messageOf, RingcacheError } from "../base/errors.ts";
-import { normalizeLines } from "../input/text-file.ts";
-import type { NatsFiles } from "./nats-files.ts";
+import { messageOf, RingcacheError } from "../../base/errors.ts";
+import { normalizeLines } from "../../input/text-file.ts";
+import type { NatsFiles } from "./files.ts";
 
 /** Throws OPTION_INVALID for what can't be read, or doesn't go together. */
 export function authenticatorOf({ creds = "", nkey = "" }: NatsFiles): Authenticator | undefined {

@@ -1,8 +1,8 @@
 /** What NATS refuses until somebody changes something: trying again is of no use, so the error says what to change. */
 import { JetStreamApiError } from "@nats-io/jetstream";
 import { errors as natsErrors } from "@nats-io/transport-node";
-import { isError, RingcacheError } from "../base/errors.ts";
-import { payloadBytesMin } from "./nats-layout.ts";
+import { isError, RingcacheError } from "../../base/errors.ts";
+import { payloadBytesMin } from "./layout.ts";
 
 const moreRoom = "free disk space, or raise `max_file_store` of the server or `max_file` of the account";
 

@@ -1,13 +1,13 @@
 /** Compare-and-set on a NATS bucket: by the expected last sequence of the key's subject. */
 import { JetStreamApiError, type StoredMsg } from "@nats-io/jetstream";
 import { type MsgHdrs, headers as newHeaders } from "@nats-io/transport-node";
-import { isError } from "../base/errors.ts";
-import type { Bucket, Entry, Watch, WatchHandlers, WriteResult } from "./coordination.ts";
-import { requireKey, requireRevision } from "./names.ts";
-import { isMarker, operationHeader, type StreamLife, streamOf, subjectOf } from "./nats-layout.ts";
-import type { NatsSession } from "./nats-session.ts";
-import type { NatsStream } from "./nats-stream.ts";
-import { NatsWatch } from "./nats-watch.ts";
+import { isError } from "../../base/errors.ts";
+import type { Bucket, Entry, Watch, WatchHandlers, WriteResult } from "../coordination.ts";
+import { requireKey, requireRevision } from "../names.ts";
+import { isMarker, operationHeader, type StreamLife, streamOf, subjectOf } from "./layout.ts";
+import type { NatsSession } from "./session.ts";
+import type { NatsStream } from "./stream.ts";
+import { NatsWatch } from "./watch.ts";
 
 const wrongLastSequence = 10071;
 /** A clustered server's answer when another write to the subject is still being agreed on; ours was dropped. */

@@ -12,8 +12,8 @@ import {
   type StreamInfo,
 } from "@nats-io/jetstream";
 import { type MsgHdrs, nanos } from "@nats-io/transport-node";
-import { RingcacheError } from "../base/errors.ts";
-import { type BucketOptions, quietPrefix } from "./coordination.ts";
+import { RingcacheError } from "../../base/errors.ts";
+import { type BucketOptions, quietPrefix } from "../coordination.ts";
 
 /** A message that a node may have to send: a table of the most partitions, or what a Redis client publishes. */
 export const payloadBytesMin = 1024 * 1024;

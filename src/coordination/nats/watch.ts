@@ -5,9 +5,9 @@
  */
 import { AckPolicy, DeliverPolicy, type StreamInfo } from "@nats-io/jetstream";
 import { createInbox, type Msg, nanos, type Subscription } from "@nats-io/transport-node";
-import { messageOf, RingcacheError } from "../base/errors.ts";
-import type { Timer } from "../base/runtime.ts";
-import type { Change, Watch, WatchHandlers } from "./coordination.ts";
+import { messageOf, RingcacheError } from "../../base/errors.ts";
+import type { Timer } from "../../base/runtime.ts";
+import type { Change, Watch, WatchHandlers } from "../coordination.ts";
 import {
   isMarker,
   keyOf,
@@ -16,9 +16,9 @@ import {
   streamOf,
   subjectOf,
   watchedSubjects,
-} from "./nats-layout.ts";
-import { closedError, consumerInactiveMs, type NatsSession } from "./nats-session.ts";
-import { isGone, type NatsStream, type StreamUser } from "./nats-stream.ts";
+} from "./layout.ts";
+import { closedError, consumerInactiveMs, type NatsSession } from "./session.ts";
+import { isGone, type NatsStream, type StreamUser } from "./stream.ts";
 
 /** When nothing else goes on, these are all that the server sends to a node. */
 const heartbeatMs = 1_500;

@@ -1,5 +1,5 @@
 import { describe, expect, it } from "vitest";
-import { parseNatsUrls } from "./nats-url.ts";
+import { parseNatsUrls } from "./url.ts";
 
 describe("parseNatsUrls", () => {
   it("reads one URL, with and without scheme and port", () => {

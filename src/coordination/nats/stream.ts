@@ -3,8 +3,8 @@
  * one stands in its place is told to everyone who uses it, in one turn in which nobody can write.
  */
 import { JetStreamApiCodes, JetStreamApiError, type StreamInfo } from "@nats-io/jetstream";
-import { isError, RingcacheError } from "../base/errors.ts";
-import type { BucketOptions } from "./coordination.ts";
+import { isError, RingcacheError } from "../../base/errors.ts";
+import type { BucketOptions } from "../coordination.ts";
 import {
   bucketBytesMax,
   lifeOf,
@@ -12,9 +12,9 @@ import {
   type StreamLife,
   streamConfigOf,
   streamOf,
-} from "./nats-layout.ts";
-import { BucketReplicas, clusterReplicas } from "./nats-replicas.ts";
-import type { NatsSession } from "./nats-session.ts";
+} from "./layout.ts";
+import { BucketReplicas, clusterReplicas } from "./replicas.ts";
+import type { NatsSession } from "./session.ts";
 
 const tokenSizeBytes = 6;
 /** Lives that are remembered as over. */

@@ -6,10 +6,10 @@
 import { connect, isIP } from "node:net";
 import { connect as connectTls } from "node:tls";
 import type { ServerInfo } from "@nats-io/transport-node";
-import { isAggregateError } from "../base/errors.ts";
-import type { Runtime } from "../base/runtime.ts";
-import type { NatsCertificates } from "./nats-sign-in.ts";
-import { hostOf } from "./nats-url.ts";
+import { isAggregateError } from "../../base/errors.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import type { NatsCertificates } from "./sign-in.ts";
+import { hostOf } from "./url.ts";
 
 const textSizeMax = 64 * 1024;
 const complaintMs = 1_000;

@@ -1,7 +1,7 @@
 /** A channel is a subject of plain NATS; what its own sender hears is left out. */
-import { type Channel, channelMessageBytesMax } from "./coordination.ts";
-import { requireMessage } from "./names.ts";
-import type { NatsSession } from "./nats-session.ts";
+import { type Channel, channelMessageBytesMax } from "../coordination.ts";
+import { requireMessage } from "../names.ts";
+import type { NatsSession } from "./session.ts";
 
 /** Of whoever opened the channel, at the start of each of its messages. */
 const senderBytes = 16;
