@@ -1,6 +1,6 @@
 /**
- * The small key-value store through which nodes agree: who is alive, who owns what. Two implementations, NATS
- * JetStream KV and in-process memory, pass one contract suite (`tests/contract/coordination.ts`).
+ * The small key-value store through which nodes agree: who is alive, who owns what. NATS JetStream KV, PostgreSQL, a
+ * folder and in-process memory pass one contract suite (`tests/contract/coordination.ts`).
  *
  * What a caller may rely on, and no more:
  * - a compare-and-set (`create`, `update`, `remove`) that answers `written: true` was applied exactly once, on
@@ -84,8 +84,13 @@ export interface Bucket {
 }
 
 export interface BucketOptions {
-  /** Old entries are collected this many milliseconds after their write; absent: never. No proof of anything. */
+  /** Old entries are collected this many milliseconds after their write; absent: never. Only NATS and memory support it. */
   readonly ttlMs?: number;
+  /**
+   * Marks a bucket of heartbeats: each live writer rewrites its entry at least this often. Such a bucket need not
+   * survive a power failure of all its writers.
+   */
+  readonly leaseMs?: number;
 }
 
 export type CoordinationStatus = "connected" | "disconnected" | "closed";
@@ -108,13 +113,15 @@ export interface Vantage {
   readonly server: string;
   /** Nobody can be connected elsewhere: who is absent here is absent everywhere. */
   readonly isOnly: boolean;
+  /** All nodes are processes of this machine and its kernel answers for them, so no network fault can feign an absence. */
+  readonly isLocal?: boolean;
 }
 
 /** 1 MiB, which NATS takes unless it is told otherwise, less what names the sender. */
 export const channelMessageBytesMax = 1024 * 1024 - 64;
 
 export interface Coordination {
-  /** Where the store is, for messages: a NATS URL without credentials, or "memory". */
+  /** Where the store is, for messages: a URL without credentials, a folder's path, or "memory". */
   readonly location: string;
   readonly status: CoordinationStatus;
   /** Why watches can't be resumed though the store is connected: this node hears of no changes. Empty if it does. */
@@ -125,9 +132,9 @@ export interface Coordination {
   openBucket(name: string, options?: BucketOptions): Promise<Bucket>;
   /**
    * Opens a channel: what one who has it open sends, all the others receive, if they are connected at that moment; nothing is
-   * kept, and nothing is sent again. Names: letters, digits, `-` and `_`.
+   * kept, and nothing is sent again. Names: letters, digits, `-` and `_`. Absent if the store has no channels.
    */
-  openChannel(name: string, receive: (message: Uint8Array) => void): Channel;
+  openChannel?(name: string, receive: (message: Uint8Array) => void): Channel;
   readonly vantage: Vantage;
   /** Answers those who {@link seek} `name` until the returned function is called. Names: letters, digits, `-` and `_`. */
   answerAs(name: string): () => void;

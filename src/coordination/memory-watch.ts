@@ -1,4 +1,4 @@
-/** What one watch of a bucket in memory has still to deliver. */
+/** What one watch has still to deliver of a bucket that is kept or mirrored in memory. */
 import type { Runtime } from "../base/runtime.ts";
 import type { Change, Watch, WatchHandlers } from "./coordination.ts";
 
@@ -12,6 +12,7 @@ export class MemoryWatch implements Watch {
   #current = false;
   #stopped = false;
   #paused = false;
+  #isHeld = false;
   /** The data is gone, and {@link lost} hasn't been told yet. */
   #suspended = false;
 
@@ -33,6 +34,19 @@ export class MemoryWatch implements Watch {
     this.#pending.delete(change.key);
     this.#pending.set(change.key, change);
     this.#schedule();
+  }
+
+  /** Delivers nothing until `ready` resolves. */
+  holdUntil(ready: Promise<void>): void {
+    this.#isHeld = true;
+    void ready.then(() => {
+      this.#isHeld = false;
+      this.#schedule();
+    });
+  }
+
+  get isPaused(): boolean {
+    return this.#paused;
   }
 
   suspend(): void {
@@ -81,14 +95,15 @@ export class MemoryWatch implements Watch {
 
   #deliver(): void {
     this.#scheduled = false;
-    if (this.#suspended || this.#paused) return;
+    if (this.#suspended || this.#paused || this.#isHeld) return;
     const changes = this.#pending;
     this.#pending = new Map();
     for (const change of changes.values()) {
-      if (this.#stopped) return;
+      // A handler's own call may have found that the data is gone.
+      if (this.#stopped || this.#suspended) return;
       this.#handlers.change({ ...change, value: change.value?.slice() });
     }
-    if (this.#current || this.#stopped) return;
+    if (this.#current || this.#stopped || this.#suspended) return;
     this.#current = true;
     this.#handlers.current?.();
   }

@@ -336,7 +336,7 @@ function count(session: Session, { channels, patterns, shards }: Subscriptions, 
 }
 
 function openChannel({ coordination, config }: RingView, receive: (bytes: Uint8Array) => void): Channel {
-  return coordination.openChannel(`${config.platform}-redis`, receive);
+  return coordination.openChannel!(`${config.platform}-redis`, receive);
 }
 
 const hubs = new WeakMap<RedisContext, Hub>();
