@@ -19,7 +19,7 @@ const exclusive = [
 const withNodeOnly = [
   "tests/*.test.ts",
   "tests/{compatibility,fuzz,simulation,storage}/*.test.ts",
-  "tests/{chaos/judge,contract/disk}.test.ts",
+  "tests/{chaos/judge,contract/disk,contract/folder}.test.ts",
 ];
 
 function nativeSimulator(): Plugin {

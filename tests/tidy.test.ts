@@ -191,6 +191,12 @@ test("only machine.ts asks the system for something that may fail while a node r
   const prepared = ["src/cli/terminal/log-sink.ts", "src/disk/node-disk.ts"];
   // While it can't read a file it goes on with what that held last.
   prepared.push("src/coordination/nats/sign-in.ts", "src/net/tls/live-files.ts");
+  // A failure is reported as one of the coordination store.
+  prepared.push(
+    ...["bucket", "change-hints", "files", "generations", "origin", "revision-log", "root"].map(
+      (name) => `src/coordination/folder/${name}.ts`,
+    ),
+  );
   // They run in a process of their own, not in a node.
   prepared.push(
     "src/cli/client/attic.ts",
@@ -236,10 +242,9 @@ test("only what Node documents of itself is used", () => {
 });
 
 test("only listening.ts opens a port: none is shared with another process", () => {
-  // A name that only this machine's processes see, to claim a folder with, is no port.
-  const elsewhere = shipped.filter(
-    ({ path }) => !["src/net/listening.ts", "src/disk/node-disk.ts"].includes(path),
-  );
+  // A name that only this machine's processes see, to claim a folder or to answer probes, is no port.
+  const local = ["src/disk/node-disk.ts", "src/coordination/folder/presence.ts"];
+  const elsewhere = shipped.filter(({ path }) => !["src/net/listening.ts", ...local].includes(path));
   expect(linesThatMatch(elsewhere, /\blisten\(\s*(\{|\d|port)/)).toEqual([]);
 });
 
@@ -412,7 +417,7 @@ test("docs/options.md is the table of options", async () => {
     "`RINGCACHE_NATS_FILE` names a file that contains the value of `RINGCACHE_NATS`. Errors, logs and reports never show",
     "passwords.",
     "",
-    "**Exit codes** are 2 for a usage error and 1 if the command fails, for example because a port is in use or NATS is",
+    "**Exit codes** are 2 for a usage error and 1 if the command fails, for example because a port is in use or the store is",
     "unreachable. The reason is printed on stderr.",
     "",
     generatedFrom("src/cli/args/options.ts"),

@@ -22,7 +22,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $value }} partitions have no live owner"
-          description: "Operations on their keys wait and fail at their deadline. A failover needs NATS and a coordinator."
+          description: "Operations on their keys wait and fail at their deadline. A failover needs the coordination store and a coordinator."
 
       - alert: RingcacheNodeDown
         expr: up{job="ringcache"} == 0
@@ -43,7 +43,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.instance }} isn't serving"
-          description: "It has been starting or leaving for two minutes, or its NATS lease and peer leases have expired."
+          description: "It has been starting or leaving for two minutes, or its store lease and peer leases have expired."
 
       - alert: RingcacheOperationsFail
         expr: >-
@@ -80,7 +80,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "{{ $labels.instance }} can't reach NATS"
+          summary: "{{ $labels.instance }} can't reach the coordination store"
           description: "Replicated partitions stay available; others stop when the lease expires. Moves, joins and failovers are blocked."
 
       - alert: RingcacheStoresNothing
@@ -89,7 +89,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          summary: "NATS rejects writes from {{ $labels.instance }}"
+          summary: "The coordination store rejects writes from {{ $labels.instance }}"
           description: "The cause is a full disk, a permission or a limit. See ringcache status."
 
       - alert: RingcacheSettingsDiffer
@@ -135,7 +135,7 @@ groups:
           severity: warning
         annotations:
           summary: "A node has an outdated partition map"
-          description: "It is {{ $value }} epochs behind. Check its NATS connection."
+          description: "It is {{ $value }} epochs behind. Check its connection to the coordination store."
 
       - alert: RingcacheMovesStuck
         expr: max by (cluster) (ringcache_cluster_moving_partitions) > 0

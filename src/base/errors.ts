@@ -98,7 +98,7 @@ export const errorTable = {
   NOT_READY: {
     status: 503,
     meaning:
-      "This node is starting or joining in the background, leaving, or waiting for its partitions or for missing replicas, or both its NATS lease and its peer leases have expired.",
+      "This node is starting or joining in the background, leaving, or waiting for its partitions or for missing replicas, or both its store lease and its peer leases have expired.",
   },
   UPGRADE_INCOMPLETE: {
     status: 503,
@@ -133,17 +133,17 @@ export const errorTable = {
   OPTION_INVALID: { status: 500, meaning: "An option is unknown, missing or out of range." },
   COORDINATION_UNAVAILABLE: {
     status: 503,
-    meaning: "The NATS server can't be reached, or has no JetStream.",
+    meaning: "The coordination store can't be reached, or a NATS server has no JetStream.",
   },
   COORDINATION_REFUSED: {
     status: 503,
     meaning:
-      "NATS rejected the node because of credentials, TLS, permissions, limits, storage space or incompatible bucket settings. " +
+      "The coordination store rejected the node because of credentials, TLS, permissions, limits, storage space or incompatible bucket settings. " +
       "The message says what to change.",
   },
   COORDINATION_TIMEOUT: {
     status: 503,
-    meaning: "NATS didn't answer in time; whether a write was stored is unknown.",
+    meaning: "The coordination store didn't answer in time; whether a write was stored is unknown.",
   },
   NODE_ID_IN_USE: { status: 500, meaning: "A live member of the cluster already has this node id." },
   PARTITIONS_MISMATCH: {
@@ -168,7 +168,7 @@ export const errorTable = {
   DATA_DIR_OUT_OF_SYNC: {
     status: 500,
     meaning:
-      "Either the data folder or the partition map in NATS was rolled back. The message names the command that recovers the data.",
+      "Either the data folder or the partition map in the coordination store was rolled back. The message names the command that recovers the data.",
   },
   ATTIC_FULL: {
     status: 500,

@@ -3,7 +3,7 @@
  * has no descriptor left. Inside a timer that would end the process, so nothing here throws, and nothing else in `src/` asks.
  */
 import { readFileSync } from "node:fs";
-import { hostname, totalmem } from "node:os";
+import { homedir, hostname, tmpdir, totalmem } from "node:os";
 
 /** What the machine has, or its container if that has less. */
 export function machineMemoryBytes(): number {
@@ -19,6 +19,24 @@ export function machineName(): string {
   } catch {
     return "node";
   }
+}
+
+/** `~` if the user has none. */
+export function homeFolder(): string {
+  try {
+    return homedir();
+  } catch {
+    return "~";
+  }
+}
+
+export function temporaryFolder(): string {
+  return tmpdir();
+}
+
+/** The effective user ID; undefined on Windows. */
+export function processOwner(): number | undefined {
+  return process.geteuid?.();
 }
 
 /** Resident memory of this process; its peak where the present size can't be read. */

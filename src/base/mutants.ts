@@ -115,7 +115,7 @@ export const mutants = {
   rotIsTornTail: false,
   /** A copy on a disk is deleted although the partition's history doesn't descend from it. */
   deleteUnsuperseded: false,
-  /** A node joins although its data folder contradicts the partition map in NATS. */
+  /** A node joins although its data folder contradicts the partition map in the coordination store. */
   joinDespiteConflict: false,
   /** A partition resumes from any holder's disk, not from the newest. */
   ignorePositions: false,

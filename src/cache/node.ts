@@ -368,7 +368,7 @@ export class CacheNode implements CacheService {
   #notReady(): string | undefined {
     const { state, mayServe, table } = this.ring;
     if (this.#closed || state !== "open") return "This node is leaving.";
-    if (!mayServe) return "This node isn't serving: its NATS lease and peer leases have expired.";
+    if (!mayServe) return "This node isn't serving: its store lease and peer leases have expired.";
     if (this.#readiness.isComplete) return undefined;
     const partitions = incompletePartitions(table).length;
     return `This node is serving, but ${partitions} partitions are still moving or under-replicated.`;

@@ -37,7 +37,7 @@ async function withPassword(user: string, terminal: Terminal): Promise<string> {
   return `${user}:${await askPassword(terminal, `Password for ${user}: `)}`;
 }
 
-/** Each command is loaded when it is asked for: `get` needs neither NATS nor the logger. */
+/** Each command is loaded when it is asked for: `get` needs neither a coordination store nor the logger. */
 async function load(
   { command, operands, values, flags }: CommandLine,
   terminal: Terminal,
@@ -103,8 +103,8 @@ Try it, without installing anything else:
   ringcache get user:1 --url http://localhost:8082
   ringcache top --url http://localhost:8081
 
-Start a node of a real cluster, with a running nats-server:
-  ringcache start --node node-1
+Start a node of a real cluster, coordinated through a folder, PostgreSQL or NATS:
+  ringcache start --node node-1 --coordination ./.ringcache
 
 \`ringcache --help\` lists all commands and options.
 `;

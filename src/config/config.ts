@@ -12,7 +12,7 @@ export interface NodeConfig {
   readonly peerHost: string;
   /** 0: any free port. */
   readonly peerPort: number;
-  /** The host that other nodes reach this one at; empty: chosen by where it listens and where NATS is. */
+  /** The host that other nodes reach this one at; empty: chosen by where it listens and where the coordination store is. */
   readonly advertiseHost: string;
   /** Where the HTTP door is reached, `host:port`; empty if there is none. Told to other nodes, not listened on here. */
   readonly advertiseHttp: string;
@@ -43,7 +43,7 @@ export interface NodeConfig {
   readonly heartbeatMs: number;
   /** For how long a node may trust its last renewal; at least two heartbeats. */
   readonly leaseMs: number;
-  /** How long a start may take, from the connection to NATS until the cluster has taken the node in. */
+  /** How long a start may take, from the connection to the coordination store until the cluster has taken the node in. */
   readonly startTimeoutMs: number;
   /** How long a drain may take before the node leaves with what it still holds. */
   readonly drainTimeoutMs: number;

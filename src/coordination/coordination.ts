@@ -121,6 +121,8 @@ export interface Vantage {
 export const channelMessageBytesMax = 1024 * 1024 - 64;
 
 export interface Coordination {
+  /** What messages call the store, in the middle of a sentence: "NATS", "the coordination folder". */
+  readonly name: string;
   /** Where the store is, for messages: a URL without credentials, a folder's path, or "memory". */
   readonly location: string;
   readonly status: CoordinationStatus;

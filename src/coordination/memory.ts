@@ -253,6 +253,7 @@ function closedError(): RingcacheError {
 
 /** One node's view of a {@link MemoryStore}. */
 export class MemoryCoordination implements Coordination {
+  readonly name = "the embedded store";
   readonly location = "memory";
   readonly deafness = "";
   readonly vantage: Vantage = { server: "memory", isOnly: true };

@@ -22,7 +22,6 @@ import {
   withDefaults,
 } from "../config/options.ts";
 import { type NearConsistency, nearConsistencies } from "../config/release.ts";
-import { parseNatsUrls } from "../coordination/nats/url.ts";
 import { storedNodeOf } from "../disk/identity.ts";
 import { type Fsync, fsyncPolicies } from "../disk/journal-sync.ts";
 import { NodeDisk } from "../disk/node-disk.ts";
@@ -31,13 +30,16 @@ import { buffersBytesMin } from "../net/buffer-budget.ts";
 import { openMembership } from "../ring/join.ts";
 import {
   configOf,
+  Embedded,
   loggerOf,
   type MemberOptions,
   memberOptionNames,
   memberOptionsOf,
   type StorageConfig,
+  storeOf,
 } from "../ring/member-options.ts";
 import { startWithFreeId } from "../ring/node-id.ts";
+import { checkStoreAddress } from "../ring/open-coordination.ts";
 import type { PartitionsHook } from "../ring/ownership/ownership.ts";
 import type { Log } from "../telemetry/log.ts";
 import { Namespaces } from "../telemetry/metrics/namespaces.ts";
@@ -252,7 +254,8 @@ function joiningParts<V>(options: CreateCacheOptions<V>): JoiningParts {
   const log = loggerOf(options);
   nearOf(options.near);
   if (options.data !== undefined) dataOf(options.data, log);
-  if (typeof options.nats === "string") parseNatsUrls(options.nats);
+  const store = storeOf(options);
+  if (!(store instanceof Embedded)) checkStoreAddress(store);
   const namespaces = new Namespaces();
   const start = (signal: AbortSignal): Promise<HostParts> => startNode(options, { namespaces, signal });
   return { runtime: systemRuntime, log, requestDeadlineMs, namespaces, start };

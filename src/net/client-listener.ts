@@ -1,5 +1,5 @@
 /**
- * What every front door does alike with its connections. It takes in as many as it may have, so that descriptors are left for NATS, the other
+ * What every front door does alike with its connections. It takes in as many as it may have, so that descriptors are left for the coordination store, the other
  * nodes and files; a flood of connections that say nothing doesn't keep others out, as the oldest of those gives way. And it closes without
  * cutting anyone off.
  */

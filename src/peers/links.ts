@@ -24,7 +24,7 @@ export interface LinksOptions {
   readonly peerTls: PeerTls;
   /** Of this node; needed for `certificate`. They are closed with the links, or if these can't be opened. */
   readonly certificates: LiveFiles<Certificates> | undefined;
-  /** Holds the secret in place of NATS; empty: NATS does. */
+  /** The file with the peer secret; empty: it is in the coordination store. */
   readonly secretFile: string;
   readonly runtime: Runtime;
   readonly log: Log;

@@ -68,7 +68,7 @@ function withoutZone(address: string, interfaces: Interfaces): string {
   if (other !== undefined) return other.address;
   throw new RingcacheError(
     "OPTION_INVALID",
-    `this machine reaches NATS from the link-local address ${address}, which other nodes can't use: set --advertise`,
+    `this machine reaches the coordination store from the link-local address ${address}, which other nodes can't use: set --advertise`,
   );
 }
 

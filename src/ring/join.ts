@@ -4,16 +4,23 @@ import { type Runtime, systemRuntime } from "../base/runtime.ts";
 import type { NodeConfig } from "../config/config.ts";
 import type { Bucket, Coordination } from "../coordination/coordination.ts";
 import { MemoryCoordination } from "../coordination/memory.ts";
-import { connectNats, type NatsCoordination, type NatsOptions } from "../coordination/nats/nats.ts";
 import { parseBoolean } from "../input/choice.ts";
 import { openCertificates } from "../net/tls/certificates.ts";
-import { type Links, openLinks } from "../peers/links.ts";
+import { type Links, openLinks, type PeerTls } from "../peers/links.ts";
 import { tcpTransport } from "../peers/tcp.ts";
 import type { Transport } from "../peers/transport.ts";
 import type { Log } from "../telemetry/log.ts";
 import { chooseHosts, type Hosts } from "./advertise.ts";
-import { configOf, Embedded, loggerOf, type MemberOptions, type StorageConfig } from "./member-options.ts";
+import {
+  configOf,
+  Embedded,
+  loggerOf,
+  type MemberOptions,
+  type StorageConfig,
+  storeOf,
+} from "./member-options.ts";
 import { unnamedMemberId } from "./node-id.ts";
+import { defaultPeerTls, openCoordination, type StoreOptions } from "./open-coordination.ts";
 import { readSettings } from "./partition-map/settings.ts";
 import { Startup } from "./startup.ts";
 
@@ -34,28 +41,17 @@ export async function openMembership(
   storage: Partial<StorageConfig> = {},
   signal?: AbortSignal,
 ): Promise<OpenMembership> {
-  const { nats = "nats://localhost:4222" } = options;
-  const embedded = nats instanceof Embedded;
   const asked = configOf(options, storage);
+  const store = storeOf(options);
   const log = loggerOf(options);
   const runtime = systemRuntime;
   const startup = new Startup({ runtime, log, timeoutMs: asked.startTimeoutMs });
   if (signal?.aborted === true) startup.abort();
   signal?.addEventListener("abort", () => startup.abort());
-  const coordination = embedded
-    ? new MemoryCoordination(nats.store)
-    : await openNats(
-        {
-          url: nats,
-          files: options.natsFiles,
-          domain: options.natsDomain,
-          inboxPrefix: options.natsInboxPrefix,
-          tlsFirst: parseBoolean(options.natsTlsFirst),
-          runtime,
-          log,
-        },
-        startup,
-      );
+  const coordination =
+    store instanceof Embedded
+      ? new MemoryCoordination(store.store)
+      : await openCoordination({ address: store, nats: natsSettingsOf(options), runtime, log }, startup);
   let links: Links | undefined;
   const release = async (): Promise<void> => {
     startup.close();
@@ -64,7 +60,9 @@ export async function openMembership(
   };
   try {
     // Nodes of one process have no network between them.
-    if (!embedded) links = await linksOf(options, runtime, log);
+    if (!(store instanceof Embedded)) {
+      links = await linksOf(options, options.peerTls ?? defaultPeerTls(store, asked), runtime, log);
+    }
     const transport = links?.transport ?? tcpTransport;
     const found =
       asked.role === "client"
@@ -90,8 +88,17 @@ export async function openMembership(
   }
 }
 
-async function linksOf(options: MemberOptions, runtime: Runtime, log: Log): Promise<Links> {
-  const { peerTls = "secret", tlsFiles, secretFile = "" } = options;
+function natsSettingsOf(options: MemberOptions): StoreOptions["nats"] {
+  return {
+    files: options.natsFiles,
+    domain: options.natsDomain,
+    inboxPrefix: options.natsInboxPrefix,
+    tlsFirst: parseBoolean(options.natsTlsFirst),
+  };
+}
+
+async function linksOf(options: MemberOptions, peerTls: PeerTls, runtime: Runtime, log: Log): Promise<Links> {
+  const { tlsFiles, secretFile = "" } = options;
   const certificates = tlsFiles && (await openCertificates(tlsFiles, runtime, log));
   return openLinks({ peerTls, certificates, secretFile, runtime, log });
 }
@@ -102,7 +109,7 @@ export function ringBucketOf(
   coordination: Coordination,
   startup: Startup,
 ): Promise<Bucket> {
-  return startup.until("NATS", () => coordination.openBucket(`${platform}-ring`));
+  return startup.until(coordination.name, () => coordination.openBucket(`${platform}-ring`));
 }
 
 /** As many as the cluster has: a client needn't know. Waits until there is one. */
@@ -118,20 +125,5 @@ export async function partitionsOf(
 /** Where this node is to be reached and where it listens, as a part of that start. Throws as {@link chooseHosts}. */
 export function openHosts(given: Hosts, coordination: Coordination, startup: Startup): Promise<Hosts> {
   const chosen = chooseHosts(given, () => coordination.localHost(), networkInterfaces());
-  return startup.within("the local address of the NATS connection", chosen);
-}
-
-/** Connects as a part of that start; leaves no connection behind if the start ends first. Throws as {@link connectNats}. */
-export async function openNats(
-  options: Omit<NatsOptions, "failed">,
-  startup: Startup,
-): Promise<NatsCoordination> {
-  const connecting = connectNats({ ...options, failed: startup.storeFailed });
-  try {
-    return await startup.within("NATS", connecting);
-  } catch (error) {
-    startup.close();
-    connecting.then((coordination) => coordination.close()).catch(() => {});
-    throw error;
-  }
+  return startup.within(`the local address of the connection to ${coordination.name}`, chosen);
 }

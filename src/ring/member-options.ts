@@ -19,6 +19,7 @@ import {
   requireOptions,
   warnOnce,
 } from "../config/options.ts";
+import { parseStoreAddress, type StoreAddress } from "../coordination/address.ts";
 import { MemoryStore } from "../coordination/memory.ts";
 import { domainSyntax, inboxPrefixSyntax } from "../coordination/names.ts";
 import { type NatsFiles, natsFileNames } from "../coordination/nats/files.ts";
@@ -28,7 +29,7 @@ import { type PeerTls, peerTlsModes } from "../peers/links.ts";
 import { guarded, type Log, silentLog } from "../telemetry/log.ts";
 import { generateNodeId } from "./node-id.ts";
 
-/** A cluster without NATS: every node that is given the same instance, all in one process, is a member of it. */
+/** A cluster without an external store: every node that is given the same instance, all in one process, is a member of it. */
 export class Embedded {
   /** What the nodes agree through. */
   readonly store: MemoryStore = new MemoryStore(systemRuntime);
@@ -37,10 +38,15 @@ brand(Embedded, "Embedded");
 
 /**
  * All optional; `docs/library.md` has defaults and bounds. `advertiseHost` is chosen if it isn't given: the one by
- * which this machine reaches NATS. One that isn't this node's is refused.
+ * which this machine reaches the coordination store. One that isn't this node's is refused.
  */
 export interface MemberOptions extends Partial<Omit<NodeConfig, keyof StorageConfig>> {
-  /** A NATS URL, several separated by commas, or an embedded cluster. Default nats://localhost:4222. */
+  /**
+   * Where the nodes agree on membership and ownership: a folder such as `"./.ringcache"` for the processes of one
+   * machine, a `postgres://` URL, a `nats://` URL, or an embedded cluster. Default: as `nats`.
+   */
+  readonly coordination?: string | Embedded | undefined;
+  /** In place of `coordination`: a NATS URL, several separated by commas, or an embedded cluster. Default nats://localhost:4222. */
   readonly nats?: string | Embedded;
   /** Files by which this node signs in to NATS, beside what the URL says. */
   readonly natsFiles?: NatsFiles;
@@ -52,12 +58,12 @@ export interface MemberOptions extends Partial<Omit<NodeConfig, keyof StorageCon
   readonly natsTlsFirst?: boolean;
   /**
    * How the links to the other nodes are protected: by TLS with the platform's secret (`"secret"`, the default) or with the certificates of `tlsFiles`
-   * (`"certificate"`), or not at all (`"off"`).
+   * (`"certificate"`), or not at all (`"off"`, the default for loopback links with a coordination folder).
    */
   readonly peerTls?: PeerTls;
   /** This node's certificate and key, and whose signatures it trusts. */
   readonly tlsFiles?: CertificateFiles;
-  /** A file that holds the secret of the links, in place of NATS. */
+  /** A file that holds the secret of the links, in place of the coordination store. */
   readonly secretFile?: string;
   /** A pino logger fits. Default: nothing is logged. */
   readonly log?: Log;
@@ -85,6 +91,7 @@ const configNames = (Object.keys(defaultNodeConfig) as (keyof NodeConfig)[]).fil
 /** The names of {@link MemberOptions}, and of the hooks that every ring has. */
 export const memberOptionNames: readonly string[] = [
   ...configNames,
+  "coordination",
   "nats",
   "natsFiles",
   "natsDomain",
@@ -134,20 +141,39 @@ export function memberOptionsOf<T extends MemberOptions>(
 
 /** Throws OPTION_INVALID. */
 export function configOf(options: MemberOptions, storage: Partial<StorageConfig>): NodeConfig {
-  const { nats, natsFiles } = options;
+  const { natsFiles } = options;
   if (natsFiles !== undefined) {
     checkFiles("natsFiles", natsFiles, natsFileNames, '{ creds: "/run/secrets/nats.creds" }');
   }
   checkNatsSettings(options);
   checkLinks(options);
-  if (nats !== undefined && typeof nats !== "string" && !(nats instanceof Embedded)) {
-    throw new RingcacheError("OPTION_INVALID", `nats must be a URL or an Embedded, not ${described(nats)}`);
-  }
   const set = configNames.filter((name) => options[name] !== undefined).map((name) => [name, options[name]]);
   const unnamed = options.role === "client" && options.node === undefined ? { node: generateNodeId() } : {};
   const config: NodeConfig = { ...defaultNodeConfig, ...Object.fromEntries(set), ...unnamed, ...storage };
   checkConfig(config);
   return config;
+}
+
+/** Throws OPTION_INVALID. */
+export function storeOf({ coordination, nats }: MemberOptions): StoreAddress | Embedded {
+  const refuse = (why: string): never => {
+    throw new RingcacheError("OPTION_INVALID", why);
+  };
+  if (coordination === undefined) {
+    if (nats instanceof Embedded) return nats;
+    if (nats === undefined || typeof nats === "string")
+      return { kind: "nats", url: nats ?? "nats://localhost:4222" };
+    return refuse(`nats must be a URL or an Embedded, not ${described(nats)}`);
+  }
+  if (nats !== undefined) refuse("coordination and nats are both set: remove one of them");
+  if (coordination instanceof Embedded) return coordination;
+  const given: unknown = coordination;
+  if (typeof given === "string" || given instanceof URL)
+    return parseStoreAddress(String(given), "coordination");
+  // Not its value: a database client's configuration contains a password.
+  return refuse(
+    `coordination must be a folder's path, a URL or an Embedded, not a value of type ${typeof given}`,
+  );
 }
 
 function checkNatsSettings(options: MemberOptions): void {

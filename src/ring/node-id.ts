@@ -36,7 +36,7 @@ export async function unnamedMemberId({
   startup,
 }: UnnamedMember): Promise<string> {
   const { node, partitions, platform } = config;
-  const { bucket, exists } = await startup.until("NATS", async () => {
+  const { bucket, exists } = await startup.until(coordination.name, async () => {
     const opened = await coordination.openBucket(`${platform}-ring`);
     return { bucket: opened, exists: (await readSettings(opened, platform, partitions)) !== undefined };
   });

@@ -27,7 +27,11 @@ export async function openParts(options: RingOptions, startup: Startup): Promise
   const { platform, partitions } = config;
   const open = (name: string, bucketOptions?: BucketOptions): Promise<Bucket> =>
     startup.until(`the bucket ${name}`, () => coordination.openBucket(name, bucketOptions));
-  const members = await open(`${platform}-members`, mutants.expiryIsDeath ? { ttlMs: config.leaseMs } : {});
+  const { leaseMs } = config;
+  const members = await open(`${platform}-members`, {
+    leaseMs,
+    ...(mutants.expiryIsDeath && { ttlMs: leaseMs }),
+  });
   const bucket = await open(`${platform}-ring`);
   const isClient = config.role === "client";
   const settings = await startup.until(isClient ? "a member" : "the settings", () =>

@@ -55,8 +55,10 @@ export function ringInside(services: RingServices, ownership: Ownership): RingIn
   const { problem, deafness } = store;
   const { differences } = settings;
   const { id } = membership.self;
-  const refused = problem === "" ? [] : [`${id} is connected to NATS, but its writes fail: ${problem}`];
-  const deaf = deafness === "" ? [] : [`${id} is connected to NATS, but receives no updates: ${deafness}`];
+  const refused =
+    problem === "" ? [] : [`${id} is connected to ${store.name}, but its writes fail: ${problem}`];
+  const deaf =
+    deafness === "" ? [] : [`${id} is connected to ${store.name}, but receives no updates: ${deafness}`];
   return {
     leaseAgeMs,
     owned: ownership.states(),

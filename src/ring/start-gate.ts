@@ -30,7 +30,7 @@ export async function precheckStart(options: StartGateOptions): Promise<void> {
   const { config, coordination, runtime, log, startup, saved } = options;
   if (saved?.table === undefined) return;
   const { platform, partitions } = config;
-  const bucket = await startup.until("NATS", async () => {
+  const bucket = await startup.until(coordination.name, async () => {
     const opened = await coordination.openBucket(`${platform}-ring`);
     await readSettings(opened, platform, partitions);
     return opened;
@@ -76,16 +76,22 @@ function correctionOf(saved: SavedState | undefined): string {
   return own ? ` (to restore this folder's cluster instead, run \`ringcache recover --cluster ${own}\`)` : "";
 }
 
+function shellWord(text: string): string {
+  return /^[\w./:@-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
+}
+
 function refusalOf(reason: Conflict, { config, coordination, saved }: StartGateOptions): RingcacheError {
-  const command = `ringcache recover --cluster ${saved?.table?.history?.id} --platform ${config.platform} --nats ${coordination.location}`;
+  const { location, name } = coordination;
+  const storeFlag = name === "NATS" ? `--nats ${location}` : `--coordination ${shellWord(location)}`;
+  const command = `ringcache recover --cluster ${saved?.table?.history?.id} --platform ${config.platform} ${storeFlag}`;
   // Embedded coordination forgets its map with the process.
   const recover =
-    coordination.location === "memory"
+    location === "memory"
       ? "restart the process and start the nodes that have data first, together"
       : `stop all nodes, run \`${command}\` and start them again`;
   const messages: Record<Conflict, string> = {
-    "other-cluster": `The data folder belongs to a different cluster than the one in NATS. To recover the folder's cluster, ${recover}. To join the current cluster instead, use an empty folder.`,
-    "nats-older": `NATS has an older partition map than the data folder; it may have been restored from a backup. To continue from the data folders, ${recover}.`,
+    "other-cluster": `The data folder belongs to a different cluster than the one in ${name}. To recover the folder's cluster, ${recover}. To join the current cluster instead, use an empty folder.`,
+    "nats-older": `${name[0]!.toUpperCase()}${name.slice(1)} has an older partition map than the data folder; it may have been restored from a backup. To continue from the data folders, ${recover}.`,
     "folder-older": `The data folder is older than the one that ${config.node} last used, and partitions still depend on that one. Put it back, or start the other nodes first. To continue from the folders as they are, ${recover}.`,
   };
   return new RingcacheError(

@@ -73,7 +73,7 @@ test("work of the node's own may take as long as it does, and the rest has its t
   const own = startup.untimed(new Promise((resolve) => runtime.after(9 * timeoutMs, () => resolve("read"))));
   await runtime.advance(9 * timeoutMs);
   expect(await own).toBe("read");
-  expect(logged).toEqual([{ event: "start-waits", for: "NATS" }]);
+  expect(logged).toEqual([{ event: "start-waits", for: "the coordination store" }]);
   const ended = outcome(startup.within("the others", never()));
   let isOver = false;
   void ended.then(() => {

@@ -34,7 +34,7 @@ export class Startup {
   /** What the store said last that it could not do. */
   #lastFailure: RingcacheError | undefined;
   /** Empty: for nobody else. */
-  #waitsFor = "NATS";
+  #waitsFor = "the coordination store";
 
   constructor({ runtime, log, timeoutMs, describe = (waitsFor) => waitsFor }: StartupOptions) {
     this.#describe = describe;
@@ -130,7 +130,7 @@ export class Startup {
 
   #timedOut(): void {
     const last = this.#lastFailure;
-    const why = last === undefined ? "" : `; last NATS error: ${last.message}`;
+    const why = last === undefined ? "" : `; last error: ${last.message}`;
     const message = `startup timed out after ${this.#timeoutMs} ms waiting for ${this.#describe(this.#waitsFor)}${why}`;
     this.#end(new RingcacheError("DEADLINE_EXCEEDED", message, { cause: last }));
   }

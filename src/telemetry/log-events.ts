@@ -17,7 +17,7 @@ const partition = "partition number";
 const peer = "the other node's id";
 const asker = "requesting user; empty without users";
 const door = "`http` or `redis`";
-const location = "the NATS servers, without passwords";
+const location = "the store's URL without credentials, or its folder";
 
 export const logEvents = {
   // The life of a process.
@@ -39,7 +39,8 @@ export const logEvents = {
       "redis?": "`host:port` of the Redis server",
       "redisCluster?": "`host:port` for Redis Cluster clients",
       platform: "name",
-      nats: location,
+      coordination: location,
+      "nats?": "as `coordination`, with NATS",
     },
     meaning: "This node has joined and is serving requests.",
   },
@@ -83,7 +84,7 @@ export const logEvents = {
     level: "warn",
     fields: { error },
     meaning:
-      "A logout could not be stored in NATS. Other nodes accept the token until it is. Retried every two seconds.",
+      "A logout could not be written to the coordination store. Other nodes accept the token until it is. Retried every two seconds.",
   },
   ready: {
     level: "info",
@@ -99,7 +100,7 @@ export const logEvents = {
   },
   "start-waits": {
     level: "warn",
-    fields: { for: "the pending step", "error?": "last NATS error" },
+    fields: { for: "the pending step", "error?": "last error of the store" },
     meaning: "Startup is blocked. The node retries until `--start-timeout` expires.",
   },
   "join-failed": {
@@ -193,7 +194,7 @@ export const logEvents = {
       proof: "`refused` (connection refused) or `replaced` (another process is listening)",
     },
     meaning:
-      "A peer's process has exited: its links were closed, and probes of its address and through NATS confirm it.",
+      "A peer's process has exited: its links were closed, and probes of its address and through the coordination store confirm it.",
   },
   "address-suspected": {
     level: "warn",
@@ -203,7 +204,7 @@ export const logEvents = {
       found: "`refused` (connection refused) or `replaced` (another node answers)",
     },
     meaning:
-      "A member responds through NATS but not at its advertised address. Check its `--advertise` and any firewalls.",
+      "A member responds through the coordination store but not at its advertised address. Check its `--advertise` and any firewalls.",
   },
   "member-refused": {
     level: "warn",
@@ -221,7 +222,7 @@ export const logEvents = {
     level: "warn",
     fields: { member: "node id" },
     meaning:
-      "A member doesn't answer probes through NATS: it runs an older release or may not subscribe to `ringcache.here.>`. A crash is detected only when its lease expires.",
+      "A member doesn't answer probes through NATS: it runs an older release, may not subscribe to `ringcache.here.>` on a NATS server, or is behind a PostgreSQL transaction pooler. A crash is detected only when its lease expires.",
   },
   unreachable: {
     level: "warn",
@@ -279,9 +280,13 @@ export const logEvents = {
     level: "warn",
     fields: { error },
     meaning:
-      "This node is connected to NATS, but its writes fail, so it can't renew its lease. The error says what to change.",
+      "This node is connected to the coordination store, but its writes fail, so it can't renew its lease. The error says what to change.",
   },
-  "store-takes": { level: "info", fields: {}, meaning: "NATS accepts this node's writes again." },
+  "store-takes": {
+    level: "info",
+    fields: {},
+    meaning: "The coordination store accepts this node's writes again.",
+  },
   "single-zone": {
     level: "warn",
     fields: { zone: "the zone" },
@@ -301,28 +306,30 @@ export const logEvents = {
   "heartbeat-unanswered": {
     level: "warn",
     fields: { error },
-    meaning: "NATS didn't confirm a heartbeat. The lease is not renewed until the next one.",
+    meaning:
+      "The coordination store didn't confirm a heartbeat. The lease is not renewed until the next one.",
   },
   "leave-unanswered": {
     level: "warn",
     fields: { error },
-    meaning: "NATS didn't confirm this node's departure. Other nodes notice when its lease expires.",
+    meaning:
+      "The coordination store didn't confirm this node's departure. Other nodes notice when its lease expires.",
   },
   "resign-unanswered": {
     level: "warn",
     fields: { error },
     meaning:
-      "NATS didn't confirm the coordinator's resignation. Another node takes over when the lease expires.",
+      "The coordination store didn't confirm the coordinator's resignation. Another node takes over when the lease expires.",
   },
   "declare-dead-unanswered": {
     level: "warn",
     fields: { member: "node id", error },
-    meaning: "NATS didn't confirm a node's death; it will be retried.",
+    meaning: "The coordination store didn't confirm a node's death; it will be retried.",
   },
   "coordinator-claim-unanswered": {
     level: "debug",
     fields: { error },
-    meaning: "NATS didn't answer this node's claim to become coordinator.",
+    meaning: "The coordination store didn't answer this node's claim to become coordinator.",
   },
   // Tables and partitions.
   "table-published": {
@@ -522,14 +529,14 @@ export const logEvents = {
   },
   "table-refused": {
     level: "error",
-    fields: { epoch, known: "epoch known to this node", revision: "epoch in NATS" },
-    meaning: "NATS holds an outdated partition map. This is handled like `table-lost`.",
+    fields: { epoch, known: "epoch known to this node", revision: "epoch in the store" },
+    meaning: "The coordination store holds an outdated partition map. This is handled like `table-lost`.",
   },
   "table-unreadable": {
     level: "error",
-    fields: { revision: "epoch in NATS", error },
+    fields: { revision: "epoch in the coordination store", error },
     meaning:
-      "The partition map in NATS is invalid, and this newly started node has none. Members that have one restore it; otherwise the cluster starts empty.",
+      "The partition map in the coordination store is invalid, and this newly started node has none. Members that have one restore it; otherwise the cluster starts empty.",
   },
   "table-watch-ended": {
     level: "error",
@@ -539,14 +546,26 @@ export const logEvents = {
   "table-write-unanswered": {
     level: "debug",
     fields: { error },
-    meaning: "NATS didn't confirm a partition map write. The map is read back before any further decision.",
+    meaning:
+      "The coordination store didn't confirm a partition map write. The map is read back before any further decision.",
   },
   "table-read-failed": {
     level: "debug",
     fields: { error },
     meaning: "The partition map can't be read at the moment.",
   },
-  // NATS and what it holds.
+  // The coordination store and what it holds.
+  "store-disconnected": {
+    level: "warn",
+    fields: { location, error },
+    meaning:
+      "The PostgreSQL connection was lost, or the coordination folder can't be read. Partitions with replicas stay available while the node retries.",
+  },
+  "store-reconnected": {
+    level: "info",
+    fields: { location },
+    meaning: "PostgreSQL or the coordination folder is available again.",
+  },
   "nats-disconnected": {
     level: "warn",
     fields: { location },
@@ -584,45 +603,48 @@ export const logEvents = {
   "bucket-lost": {
     level: "error",
     fields: { bucket: "name" },
-    meaning: "A NATS bucket lost its data and restarts empty.",
+    meaning: "A bucket in the coordination store lost its data and restarts empty.",
   },
   "table-recalled": {
     level: "info",
     fields: { epoch },
     meaning:
-      "NATS has no partition map, but this node has one on disk. It is restored once a majority of its members are running with their disks.",
+      "The coordination store has no partition map, but this node has one on disk. It is restored once a majority of its members are running with their disks.",
   },
   "table-lost": {
     level: "error",
     fields: { epoch },
     meaning:
-      "The partition map in NATS was lost, deleted or overwritten. This node keeps using it until it is restored; see `table-restored`.",
+      "The partition map in the coordination store was lost, deleted or overwritten. This node keeps using it until it is restored; see `table-restored`.",
   },
   "forget-failed": {
     level: "debug",
     fields: { error },
-    meaning: "Records of departed clients could not be removed from NATS. Cleanup is retried later.",
+    meaning:
+      "Records of departed clients could not be removed from the coordination store. Cleanup is retried later.",
   },
   "table-awaited": {
     level: "warn",
     fields: { epoch },
-    meaning: "NATS lost the partition map. This client uses the last known map until a member restores it.",
+    meaning:
+      "The coordination store lost the partition map. This client uses the last known map until a member restores it.",
   },
   "cluster-replaced": {
     level: "warn",
     fields: { epoch },
     meaning:
-      "NATS lost the partition map, and no member known to this client remains. The client switches to the new cluster.",
+      "The coordination store lost the partition map, and no member known to this client remains. The client switches to the new cluster.",
   },
   "table-overheard": {
     level: "info",
     fields: { epoch, from: "member that sent the map" },
-    meaning: "This node received a newer partition map from a peer while NATS is unreachable.",
+    meaning:
+      "This node received a newer partition map from a peer while the coordination store is unreachable.",
   },
   "table-restored": {
     level: "warn",
     fields: { epoch },
-    meaning: "This node restored the partition map in NATS.",
+    meaning: "This node restored the partition map in the coordination store.",
   },
   "restore-waits": {
     level: "error",
@@ -632,7 +654,7 @@ export const logEvents = {
   "restore-unanswered": {
     level: "debug",
     fields: { error },
-    meaning: "NATS didn't confirm a write that restores lost state. It will be retried.",
+    meaning: "The coordination store didn't confirm a write that restores lost state. It will be retried.",
   },
   "table-undone": {
     level: "error",
@@ -644,7 +666,7 @@ export const logEvents = {
     level: "error",
     fields: {},
     meaning:
-      "The cluster settings were restored because they were unreadable, or because a node created a new cluster while NATS was empty.",
+      "The cluster settings were restored because they were unreadable, or because a node created a new cluster while the coordination store was empty.",
   },
   "settings-refused": {
     level: "error",
@@ -654,13 +676,14 @@ export const logEvents = {
   "secret-replaced": {
     level: "error",
     fields: {},
-    meaning: "This node started while NATS was empty and has adopted the restored cluster's secret.",
+    meaning:
+      "This node started while the coordination store was empty and has adopted the restored cluster's secret.",
   },
   "platform-replaced": {
     level: "error",
     fields: { epoch },
     meaning:
-      "This node started while NATS was empty and is joining the restored cluster. Writes that it accepted in the meantime are lost.",
+      "This node started while the coordination store was empty and is joining the restored cluster. Writes that it accepted in the meantime are lost.",
   },
   "traces-unavailable": {
     level: "warn",

@@ -70,7 +70,7 @@ export class SignOuts {
       await this.#share(key);
     } catch (cause) {
       const message =
-        "The token is revoked on this node; other nodes will reject it once NATS stores the revocation.";
+        "The token is revoked on this node; other nodes will reject it once the coordination store has the revocation.";
       throw new RingcacheError("COORDINATION_UNAVAILABLE", message, { cause });
     }
   }

@@ -1,5 +1,5 @@
 /**
- * What every scenario of failures runs on: a nats-server and three nodes, each a process of its own, clients at all of
+ * What every scenario of failures runs on: a coordination store and three nodes, each a process of its own, clients at all of
  * them all the time, and the judgement at the end.
  */
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
@@ -13,8 +13,8 @@ import {
   describeVerdict,
   type Operation,
 } from "../simulation/linearizability.ts";
-import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, eventually, type NodeProcess, settled, spread } from "../support/node-process.ts";
+import { startNatsStore, type TestStore } from "../support/test-store.ts";
 import { Ballast } from "./ballast.ts";
 import { admissible, type Gap, longestGap } from "./judge.ts";
 import { Door, Load } from "./load.ts";
@@ -40,6 +40,8 @@ export interface StageOptions {
   readonly gapMsMax: number;
   /** Nodes, nats-server and clients on machines of their own, as far as IP goes. */
   readonly network?: Network;
+  /** Starts the coordination store, which the stage stops at its end. Default: a nats-server. */
+  readonly store?: () => Promise<TestStore>;
   /** The folder in `tests` whose scenario it is; `chaos` if absent. */
   readonly suite?: string;
   /** The program that the first nodes run, if it isn't that of this tree. */
@@ -47,7 +49,7 @@ export interface StageOptions {
 }
 
 export class Stage {
-  readonly nats: NatsServer;
+  readonly store: TestStore;
   readonly cluster: Cluster;
   readonly doors: readonly Door[];
   readonly load: Load;
@@ -55,9 +57,9 @@ export class Stage {
   readonly #ballast: Ballast;
   readonly #processes: NodeProcess[];
 
-  private constructor(options: StageOptions, nats: NatsServer, cluster: Cluster, nodes: NodeProcess[]) {
+  private constructor(options: StageOptions, store: TestStore, cluster: Cluster, nodes: NodeProcess[]) {
     this.#options = options;
-    this.nats = nats;
+    this.store = store;
     this.cluster = cluster;
     this.#processes = nodes;
     this.doors = nodes.map((node) => new Door(node));
@@ -69,21 +71,22 @@ export class Stage {
 
   static async open(options: StageOptions): Promise<Stage> {
     const { network, script } = options;
-    const nats = await startNatsServer(
-      network && { host: network.address("nats"), port: 4222, launcher: network.launcher("nats") },
-    );
-    const cluster = new Cluster(nats.url, ["--partitions", String(partitions), "--log-level", "debug"]);
+    const store = await (options.store?.() ??
+      startNatsStore(
+        network && { host: network.address("nats"), port: 4222, launcher: network.launcher("nats") },
+      ));
+    const cluster = new Cluster(store.url, ["--partitions", String(partitions), "--log-level", "debug"]);
     try {
       const start = (id: string): Promise<NodeProcess> =>
         cluster.spawn(id, { ...placeOf(network, id), ...(script && { script }) }).serving();
       const nodes = await Promise.all(ids.map(start));
-      const stage = new Stage(options, nats, cluster, nodes);
+      const stage = new Stage(options, store, cluster, nodes);
       await stage.#restored(nodes);
       await stage.#ballast.store(nodes);
       return stage;
     } catch (error) {
       await cluster.end();
-      await nats.stop();
+      await store.stop();
       throw error;
     }
   }
@@ -91,7 +94,7 @@ export class Stage {
   async close(): Promise<void> {
     this.load.close();
     await this.cluster.end();
-    await this.nats.stop();
+    await this.store.stop();
   }
 
   get nodes(): NodeProcess[] {
@@ -204,7 +207,7 @@ export class Stage {
     this.#processes.forEach((node, i) => {
       writeFileSync(join(folder, `${i + 1}.${node.id}.log`), node.stdout + node.stderr);
     });
-    writeFileSync(join(folder, "nats-server.log"), this.nats.output);
+    writeFileSync(join(folder, "store.log"), this.store.output);
     const { errors, excused, late, history } = this.load;
     for (const [name, lines] of Object.entries({ errors, excused, late }))
       writeFileSync(join(folder, `${name}.log`), lines.join("\n"));

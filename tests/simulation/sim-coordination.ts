@@ -31,6 +31,7 @@ const reconnectMsMax = 300;
 const unansweredMax = 2;
 
 export class SimCoordination implements Coordination, StoreClient, Answering {
+  readonly name = "NATS";
   readonly location = "simulation";
   readonly deafness = "";
   readonly vantage: Vantage = { server: "simulation", isOnly: true };

@@ -5,7 +5,7 @@ const widthMax = 100;
 
 /** Those of `start` that most people need. */
 const common: readonly OptionName[] = [
-  ...(["node", "nats", "http", "redis", "platform", "partitions"] as const),
+  ...(["node", "coordination", "nats", "http", "redis", "platform", "partitions"] as const),
   ...(["backups", "max-memory", "data", "users"] as const),
 ];
 

@@ -31,10 +31,12 @@ import {
   optionalHost,
   optionalMachine,
   optionalName,
+  orUnset,
   patterns,
   redisCluster,
   seconds,
   secret,
+  storeAddress,
   toggle,
   whole,
 } from "./values.ts";
@@ -72,7 +74,7 @@ const natsFileOptions = {
 
 const node: readonly CommandName[] = ["start"];
 const nodes: readonly CommandName[] = ["start", "dev"];
-/** They join a cluster through NATS. */
+/** They join a cluster through a coordination store. */
 const joining: readonly CommandName[] = [...node, "dashboard"];
 /** They run an HTTP server. */
 const serving: readonly CommandName[] = [...nodes, "dashboard"];
@@ -136,13 +138,14 @@ const tlsOptions = {
 /** For the links between nodes. */
 const peerTlsOptions = {
   "peer-tls": option({
-    kind: oneOf(...peerTlsModes),
-    default: "secret",
+    kind: orUnset(oneOf(...peerTlsModes)),
+    default: "",
     env: "RINGCACHE_PEER_TLS",
     commands: joining,
     description:
       "Security of peer links: TLS with the cluster secret (secret), mutual TLS with --tls-cert, --tls-key and --tls-ca " +
-      "(certificate), or no encryption between nodes that both opt out, for private networks only (off).",
+      "(certificate), or no encryption between nodes that both opt out, for private networks only (off). Default: " +
+      "secret; off for loopback links with a coordination folder.",
   }),
   "secret-file": option({
     kind: file,
@@ -151,7 +154,7 @@ const peerTlsOptions = {
     commands: joining,
     description:
       "File with the peer link secret (64 hexadecimal digits). Must match on all nodes. A second line holds another secret " +
-      "to accept during rotation. Default: a secret stored in NATS.",
+      "to accept during rotation. Default: a secret in the coordination store.",
   }),
 };
 
@@ -224,9 +227,9 @@ export const diskErrorPolicies = ["stop", "go-on"] as const;
 export const commands = {
   start: {
     operands: [],
-    summary: "Runs one node of a cluster coordinated through NATS. This is the default command.",
+    summary: "Runs one node of a cluster. This is the default command.",
   },
-  dev: { operands: [], summary: "Runs a whole cluster in one process, without NATS." },
+  dev: { operands: [], summary: "Runs a whole cluster in one process, for development." },
   dashboard: {
     operands: [],
     summary:
@@ -360,12 +363,21 @@ export const options = {
       "Node role: store partitions and replicas (member), or only forward HTTP and Redis requests, as a sidecar (client). " +
       "A client starts and stops without moving data. It needs running members, but no inbound peer connections.",
   }),
+  coordination: option({
+    kind: storeAddress,
+    default: "",
+    env: "RINGCACHE_COORDINATION",
+    commands: [...joining, "dev", "recover"],
+    description:
+      "Coordination store: a folder for the processes of one machine, or a postgres:// or nats:// URL. Default: the " +
+      "server of --nats. `dev` takes only a folder, and defaults to a temporary one.",
+  }),
   nats: option({
     kind: natsServers,
     default: "nats://localhost:4222",
     env: "RINGCACHE_NATS",
     commands: [...joining, "recover"],
-    description: "NATS server URL, or a comma-separated list.",
+    description: "NATS server URL, or a comma-separated list, in place of --coordination.",
   }),
   ...natsFileOptions,
   "nats-domain": option({
@@ -493,7 +505,7 @@ export const options = {
     default: "cache-platform",
     env: "RINGCACHE_PLATFORM",
     commands: [...serving, "recover"],
-    description: "Cluster name. Nodes with the same name on the same NATS form a cluster.",
+    description: "Cluster name. Nodes with the same name on the same coordination store form a cluster.",
     refusedWith: 1,
   }),
   backups: option({
@@ -519,7 +531,7 @@ export const options = {
     commands: node,
     description:
       "Host that other nodes use to reach this one. Default: the host in `--peer-port` if it has one, " +
-      "otherwise the local address of the NATS connection.",
+      "otherwise the local address of the connection to the coordination store.",
   }),
   "peer-port": option({
     kind: address,
@@ -666,7 +678,7 @@ export const options = {
     env: "RINGCACHE_START_TIMEOUT",
     commands: joining,
     description:
-      "Timeout for connecting to NATS and joining the cluster. A permanent NATS error aborts startup immediately.",
+      "Timeout for connecting to the coordination store and joining the cluster. A permanent error aborts startup immediately.",
   }),
   "drain-timeout": option({
     kind: duration("100ms", "60m"),
@@ -791,7 +803,7 @@ export const options = {
     default: "",
     commands: ["recover"],
     description:
-      "Restore this cluster's partition map from the data folders at the next start, replacing the one in NATS. A refused start prints the id. Stop all nodes first.",
+      "Restore this cluster's partition map from the data folders at the next start, replacing the one in the coordination store. A refused start prints the id. Stop all nodes first.",
   }),
   "accept-loss": option({
     kind: toggle,

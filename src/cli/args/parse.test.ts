@@ -356,7 +356,14 @@ describe("secrets", () => {
   }
 
   test("every option whose value may hold a password says so", () => {
-    expect(secretOptions).toEqual(["nats", "redis-password", "url", "user", "remote-password"]);
+    expect(secretOptions).toEqual([
+      "coordination",
+      "nats",
+      "redis-password",
+      "url",
+      "user",
+      "remote-password",
+    ]);
   });
 
   test.each(optionNames)("--%s never shows a password, however it is written", (name) => {

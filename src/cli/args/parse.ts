@@ -193,7 +193,31 @@ function resolve(command: CommandName, given: ReadonlyMap<OptionName, string>, e
     );
   }
   checkTls(checked);
-  return { ...checked, json: checked.json || checked.output === "json" };
+  const coordination = chosenStore(checked, command, given, env);
+  return { ...checked, coordination, json: checked.json || checked.output === "json" };
+}
+
+/** The value of --coordination, unless --nats overrides its variable. Nodes on different stores would form separate clusters. */
+function chosenStore(
+  { coordination, nats }: Values,
+  command: CommandName,
+  given: ReadonlyMap<OptionName, string>,
+  env: Environment,
+): string {
+  const refuse = (message: string): never => {
+    throw new CommandError(message, 2);
+  };
+  if (given.has("coordination")) {
+    if (coordination === "") refuse(`--coordination needs a value: ${options.coordination.kind.bound}.`);
+    if (given.has("nats")) refuse("--coordination can't be combined with --nats.");
+    return coordination;
+  }
+  if (given.has("nats") || coordination === "") return "";
+  const hasNats =
+    options.nats.commands.includes(command) && cleanVariable(env.RINGCACHE_NATS, options.nats.kind) !== "";
+  if (hasNats && nats !== coordination)
+    refuse("RINGCACHE_COORDINATION and RINGCACHE_NATS are both set: unset one of them.");
+  return coordination;
 }
 
 function checkTls(values: Values): void {

@@ -41,6 +41,12 @@ export const toggle: Kind<boolean> = {
   ),
 };
 
+/** For an option whose default depends on others. */
+export function orUnset<T>(kind: Kind<T>): Kind<T | ""> {
+  const unset = v.pipe(v.string(), v.literal(""));
+  return { ...kind, schema: v.union([unset, kind.schema]) };
+}
+
 export function matching({ pattern, bound }: Syntax): Kind<string> {
   return { placeholder: "NAME", unit: "", bound, schema: v.pipe(v.string(), v.regex(pattern)) };
 }
@@ -269,6 +275,15 @@ export const hostNames: Kind<readonly string[]> = {
     v.transform(listOf),
     v.check((names) => names.every((name) => name === "*" || isHost(name))),
   ),
+};
+
+/** Checked by `parseStoreAddress`, which can say what is wrong with it. */
+export const storeAddress: Kind<string> = {
+  placeholder: "STORE",
+  unit: "",
+  bound: "a folder, a postgres:// URL or a nats:// URL",
+  schema: v.string(),
+  isSecret: true,
 };
 
 /** One NATS server or several, with commas between them. */

@@ -6,7 +6,7 @@ import type { Runtime } from "../../base/runtime.ts";
 import { normalizeLines } from "../../input/text-file.ts";
 import { openCertificates } from "../../net/tls/certificates.ts";
 import type { ServerTls } from "../../net/tls/secure-port.ts";
-import { openLinks } from "../../peers/links.ts";
+import { openLinks, type PeerTls } from "../../peers/links.ts";
 import type { Transport } from "../../peers/transport.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { CommandError } from "../args/command-error.ts";
@@ -21,9 +21,14 @@ export interface NodeTls {
 }
 
 /** Throws OPTION_INVALID for files that are no good. */
-export async function openTls(values: Values, runtime: Runtime, log: Log): Promise<NodeTls> {
+export async function openTls(
+  values: Values,
+  peerTls: PeerTls,
+  runtime: Runtime,
+  log: Log,
+): Promise<NodeTls> {
   const door = await openDoorTls(values, runtime, log);
-  const { "peer-tls": peerTls, "secret-file": secretFile } = values;
+  const secretFile = values["secret-file"];
   const links = await openLinks({ peerTls, certificates: door?.certificates, secretFile, runtime, log });
   if (secretFile !== "") process.on("SIGHUP", () => void links.reload());
   return { door, transport: links.transport, close: links.close };

@@ -11,7 +11,7 @@ export function dashboard(values: Values, runtime: Runtime, isNamed: boolean): P
   return start({ ...values, node, role: "client" }, runtime, {
     waitsFor: (step) =>
       step === "a member"
-        ? `a member of ${cluster}. Start an application that is not a client, or check that --platform and --nats match its options`
+        ? `a member of ${cluster}. Start an application that is not a client, or check that --platform and --coordination match its options`
         : step,
     serving: (url) => `The dashboard of ${cluster}: ${url}\nCtrl-C stops it.\n`,
   });

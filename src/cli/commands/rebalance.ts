@@ -63,6 +63,7 @@ function work(report: StatusReport): string {
     [report.unowned_partitions, "without an owner"],
   ] as const;
   const said = parts.filter(([count]) => count > 0).map(([count, what]) => `${count} ${what}`);
-  const disconnected = report.coordination === "disconnected" ? "; this node can't reach NATS" : "";
+  const disconnected =
+    report.coordination === "disconnected" ? "; this node can't reach the coordination store" : "";
   return `partitions: ${said.join(", ") || "none is left"}${disconnected}`;
 }

@@ -1,11 +1,11 @@
-import { connectNats } from "../../coordination/nats/nats.ts";
+import { connectStore } from "../../ring/open-coordination.ts";
 import { requestRecovery } from "../../ring/recovery/request-recovery.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { CommandError } from "../args/command-error.ts";
 import { answer, type ClientContext } from "../client/client.ts";
-import { natsOptionsOf } from "../node/nats-options.ts";
+import { storeOptionsOf } from "../node/store-options.ts";
 
-/** `ringcache recover --cluster ID`. It talks to NATS, because no node is running. */
+/** `ringcache recover --cluster ID`. It talks to the coordination store, because no node is running. */
 export async function recoverCluster(context: ClientContext): Promise<number> {
   const { operands, runtime, values } = context;
   const { cluster, platform } = values;
@@ -13,11 +13,7 @@ export async function recoverCluster(context: ClientContext): Promise<number> {
     throw new CommandError("--cluster can't be combined with --accept-loss or node ids.", 2);
   if (!/^[0-9a-f]{16}$/.test(cluster))
     throw new CommandError("--cluster must be the 16-digit id that the refused node printed.", 2);
-  const coordination = await connectNats({
-    ...natsOptionsOf(values),
-    runtime,
-    log: silentLog,
-  });
+  const coordination = await connectStore({ ...storeOptionsOf(values), runtime, log: silentLog });
   try {
     await requestRecovery(coordination, platform, cluster);
   } finally {

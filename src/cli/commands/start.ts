@@ -6,7 +6,8 @@ import { dashboardPages } from "../../dashboard/pages.ts";
 import { type HttpApi, startHttp } from "../../http/server.ts";
 import { BufferBudget, buffersBytesOf } from "../../net/buffer-budget.ts";
 import type { RedisServer } from "../../redis/server/server.ts";
-import { openHosts, openNats, partitionsOf, ringBucketOf } from "../../ring/join.ts";
+import { openHosts, partitionsOf, ringBucketOf } from "../../ring/join.ts";
+import { defaultPeerTls, openCoordination } from "../../ring/open-coordination.ts";
 import { Startup } from "../../ring/startup.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { ProcessExposition } from "../../telemetry/metrics/process.ts";
@@ -19,11 +20,11 @@ import { fixHeapGrowth } from "../node/heap.ts";
 import { exitOnDefect, listenForStop, stopWithin } from "../node/lifecycle.ts";
 import { explainLoading, showLoading } from "../node/loading.ts";
 import { createLog } from "../node/log.ts";
-import { natsOptionsOf } from "../node/nats-options.ts";
 import { clientsPerDoor, httpLimits, nodeConfig, reachedAt } from "../node/node-config.ts";
 import { isOpen, warnIfProtected } from "../node/protected.ts";
 import { openRedis } from "../node/redis-server.ts";
 import { slotsOf } from "../node/service-slot.ts";
+import { storeOptionsOf } from "../node/store-options.ts";
 import { openUsers } from "../node/users-file.ts";
 import { LogSink } from "../terminal/log-sink.ts";
 
@@ -31,7 +32,7 @@ import { LogSink } from "../terminal/log-sink.ts";
 const diskFailed = "disk";
 const drainAsked = "drain";
 const diskFailedCode = 74;
-/** Beyond the drain itself: writes to a NATS that is gone run into their time-outs, HTTP answers what is under way. */
+/** Beyond the drain itself: writes to a store that is gone run into their time-outs, HTTP answers what is under way. */
 const closingMs = 30_000;
 
 /** What another command that runs a node says differently. */
@@ -72,7 +73,7 @@ export async function start(values: Values, runtime: Runtime, wording: Wording =
     ...(redisCluster !== "" && { redisCluster }),
   };
   log.info(
-    { event: "serving", ...doors, platform, nats: running.location },
+    { event: "serving", ...doors, platform, ...running.store },
     `serving on ${schemeOf("http", values)}${http}${doors.redis === undefined ? "" : ` and ${schemeOf("redis", values)}${doors.redis}`}`,
   );
   warnIfProtected(values, log);
@@ -95,7 +96,8 @@ function tellSupervisor(): void {
 interface Running {
   readonly config: NodeConfig;
   readonly redis: RedisServer | undefined;
-  readonly location: string;
+  /** For the log. */
+  readonly store: { readonly coordination: string; readonly nats?: string };
   /** See {@link CacheNode.whenReady}. */
   readonly ready: Promise<void>;
   /** `isForGood`: what its disk has is handed over, too. */
@@ -116,9 +118,12 @@ async function startNode(
   try {
     const spans = await findSpans(log);
     const users = await openUsers(values.users, runtime, log);
-    const tls = await openTls(values, runtime, log);
+    const store = storeOptionsOf(values);
+    const given = { advertiseHost: values.advertise, peerHost: values["peer-port"].host };
+    const peerTls = values["peer-tls"] || defaultPeerTls(store.address, given);
+    const tls = await openTls(values, peerTls, runtime, log);
     opened.push(async () => tls.close());
-    const coordination = await openNats({ ...natsOptionsOf(values), runtime, log }, startup);
+    const coordination = await openCoordination({ ...store, runtime, log }, startup);
     opened.push(() => coordination.close());
     const doors = slotsOf(values.node);
     const clientsMax = clientsPerDoor(values.redis === undefined ? 1 : 2);
@@ -157,7 +162,6 @@ async function startNode(
     doors.http.redisPort = redis?.port;
     if (redis !== undefined) open.push(redis);
     opened.push(async () => redis?.close());
-    const given = { advertiseHost: values.advertise, peerHost: values["peer-port"].host };
     const hosts = await openHosts(given, coordination, startup);
     const asked = nodeConfig(values, { host: values.http.host, port: http.port }, redis?.cluster, hosts);
     const isClient = asked.role === "client";
@@ -185,10 +189,11 @@ async function startNode(
     });
     node = joined;
     doors.fill(node);
+    const { location } = coordination;
     return {
       config,
       redis,
-      location: coordination.location,
+      store: { coordination: location, ...(store.address.kind === "nats" && { nats: location }) },
       ready: joined.whenReady(),
       async stop(isForGood) {
         // The doors stay open while the node drains: what still comes in is carried out at the new owners.

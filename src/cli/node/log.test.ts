@@ -18,7 +18,7 @@ test("json: one object per event, with its fields", async () => {
   const [line = ""] = await linesOf({ level: "info", format: "json" }, (log) =>
     log
       .child({ node: "node-1" })
-      .info({ event: "serving", http: "h:1", platform: "p", nats: "n" }, "serving on h:1"),
+      .info({ event: "serving", http: "h:1", platform: "p", coordination: "n" }, "serving on h:1"),
   );
   expect(JSON.parse(line)).toEqual({
     level: "info",
@@ -27,14 +27,14 @@ test("json: one object per event, with its fields", async () => {
     event: "serving",
     http: "h:1",
     platform: "p",
-    nats: "n",
+    coordination: "n",
     msg: "serving on h:1",
   });
 });
 
 test("human: one line per event, also with an error in it", async () => {
   const lines = await linesOf({ level: "info", format: "human" }, (log) => {
-    log.info({ event: "serving", http: "h:1", platform: { a: [1, 2] }, nats: "n" }, "serving");
+    log.info({ event: "serving", http: "h:1", platform: { a: [1, 2] }, coordination: "n" }, "serving");
     log.error({ event: "defect", err: new Error("broken") }, "a defect");
   });
   expect(lines).toHaveLength(2);

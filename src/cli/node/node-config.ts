@@ -47,7 +47,7 @@ export function reachedAt({ host, port }: Address, advertiseHost: string): strin
   return formatAddress({ host: isSpecific(host) ? host : advertiseHost, port });
 }
 
-/** Descriptors for NATS, the links between nodes, files, strangers, and clients that are being refused: at least so many, and a quarter of all. */
+/** Descriptors for the coordination store, the links between nodes, files, strangers, and clients that are being refused: at least so many, and a quarter of all. */
 const reservedMin = 256;
 
 /** How many clients each of `doors` front doors of this process may have at one time. */

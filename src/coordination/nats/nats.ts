@@ -112,6 +112,7 @@ async function requireJetstream(
 }
 
 export class NatsCoordination implements Coordination {
+  readonly name = "NATS";
   readonly location: string;
   /** Of the server that was connected to first. */
   readonly serverVersion: string;
@@ -307,7 +308,7 @@ function unreachable(location: string, error: unknown): RingcacheError {
     refusalOf(error, location) ??
     new RingcacheError(
       "COORDINATION_UNAVAILABLE",
-      `No NATS server can be reached at ${location} (${messageOf(error)}): start one with \`nats-server -js\`, or use \`ringcache dev\`, which needs none.`,
+      `No NATS server can be reached at ${location} (${messageOf(error)}): start one with \`nats-server -js\`, or use \`ringcache dev\`, which needs none. A folder or PostgreSQL can replace it: see the option \`coordination\`.`,
       { cause: error },
     )
   );

@@ -208,8 +208,8 @@ function stateOf(model, { id, dead, leaving }) {
   if (leaving) return { level: "warn", text: "↪ leaving" };
   const sample = model.samples[id];
   if (sample === undefined) return { level: "warn", text: "? no answer" };
-  if (sample.coordination === "refusing") return { level: "warn", text: "⚠ NATS errors" };
-  if (sample.coordination !== "connected") return { level: "warn", text: "⚠ no NATS" };
+  if (sample.coordination === "refusing") return { level: "warn", text: "⚠ store errors" };
+  if (sample.coordination !== "connected") return { level: "warn", text: "⚠ no store" };
   if (sample.evicted_per_second > 0)
     return { level: "warn", text: `⇣ evicting ${format.count(sample.evicted_per_second)}/s` };
   return { level: "good", text: id === model.coordinator ? "♛ serving" : "✓ serving" };
@@ -293,9 +293,9 @@ export function describe({ kind, node, from, more_nodes, more_from, partitions =
     case "evicting-ended":
       return html`${name} stopped evicting`;
     case "disconnected":
-      return html`${name} lost NATS`;
+      return html`${name} lost the coordination store`;
     case "reconnected":
-      return html`${name} reconnected to NATS`;
+      return html`${name} reconnected to the coordination store`;
     case "fenced":
       return html`${name} was declared dead and is rejoining`;
     default:

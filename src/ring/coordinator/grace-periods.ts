@@ -52,7 +52,7 @@ export class GracePeriods {
     if (this.#logged !== newer) {
       this.#options.log.error(
         { event: "restore-waits", missing: newer.node },
-        `the data folder of ${newer.node} has a newer partition map than NATS: stop all nodes and run \`ringcache recover --cluster ${newer.cluster}\``,
+        `the data folder of ${newer.node} has a newer partition map than the coordination store: stop all nodes and run \`ringcache recover --cluster ${newer.cluster}\``,
       );
     }
     this.#logged = newer;

@@ -107,7 +107,7 @@ export class LeaderElection {
     } catch (error) {
       log.warn(
         { event: "resign-unanswered", error: messageOf(error) },
-        "NATS did not confirm the coordinator's resignation",
+        "the coordination store did not confirm the coordinator's resignation",
       );
     }
   }
@@ -181,7 +181,7 @@ export class LeaderElection {
       stored?.(error);
       log.debug(
         { event: "coordinator-claim-unanswered", error: messageOf(error) },
-        "NATS did not answer the coordinator claim",
+        "the coordination store did not answer the coordinator claim",
       );
     }
   }

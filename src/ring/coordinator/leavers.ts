@@ -26,7 +26,7 @@ export async function forgetLeavers(
     for (const { key, revision } of leavers) await membership.bucket.forget(key, revision);
   } catch (error) {
     // The next node to coordinate sees them anew.
-    const message = "cannot remove the records of departed clients from NATS";
+    const message = "cannot remove the records of departed clients from the coordination store";
     log.debug({ event: "forget-failed", error: messageOf(error) }, message);
   }
 }

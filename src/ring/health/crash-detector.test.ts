@@ -46,6 +46,7 @@ beforeEach(() => {
   evidence = new CrashDetector({
     ...{ runtime, log, platform: "p" },
     coordination: {
+      name: "NATS",
       seek: async (name) => (name === "p-b1" ? presence : "present"),
       get vantage() {
         return vantage;

@@ -51,7 +51,7 @@ export interface CrashDetectorOptions {
   readonly runtime: Runtime;
   readonly log: Log;
   readonly platform: string;
-  readonly coordination: Pick<Coordination, "seek" | "vantage">;
+  readonly coordination: Pick<Coordination, "name" | "seek" | "vantage">;
   readonly peers: Pick<Peers, "handle" | "requestPromise">;
   /** The process is dead. Told again for every attempt to connect that is refused. */
   dead(peer: PeerIdentity): void;
@@ -192,7 +192,7 @@ export class CrashDetector {
         return;
       }
       if (greetings === greetingsMax && isCurrent() && known.member.dead === "") {
-        const message = `${id} can't be probed through NATS: a crash will be detected only when its lease expires`;
+        const message = `${id} can't be probed through ${coordination.name}: a crash will be detected only when its lease expires`;
         log.warn({ event: "presence-unknown", member: id }, message);
       }
       await sleep(runtime, waitMs);

@@ -32,7 +32,7 @@ export interface FencingOptions {
   readonly membership: Membership;
   readonly contacts: Pick<PeerHeartbeats, "holdsGrant" | "revoke">;
   readonly isolation: Pick<Isolation, "mayRejoin">;
-  /** The members whose peer leases together let this node serve the partition without its NATS lease; empty if none do. */
+  /** The members whose peer leases together let this node serve the partition without its store lease; empty if none do. */
   grantors(partition: number): readonly PeerIdentity[];
   fenced(): void;
 }

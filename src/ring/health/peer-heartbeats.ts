@@ -4,7 +4,7 @@
  * with it; one that doesn't, or for which something else waits, several times as many. This is also the pulse of a node: while all is well, it rests from one heartbeat to the next.
  *
  * A grant is a promise: "I shall not serve as your successor for the time that you asked for." An owner whose backups have
- * all granted may serve without NATS. It counts from before the ping was sent, the promise from when the ping came.
+ * all granted may serve without the coordination store. It counts from before the ping was sent, the promise from when the ping came.
  */
 
 import { mutants } from "../../base/mutants.ts";

@@ -12,7 +12,7 @@ let events: unknown[];
 let health: StoreHealth;
 
 beforeEach(() => {
-  coordination = { status: "connected", deafness: "" };
+  coordination = { status: "connected", deafness: "", name: "NATS" };
   events = [];
   const write = ({ event }: { event: string }): void => void events.push(event);
   health = new StoreHealth(coordination, { ...silentLog, warn: write, info: write });

@@ -8,15 +8,19 @@ import type { Log } from "../../telemetry/log.ts";
 const unansweredMin = 2;
 
 export class StoreHealth {
-  readonly #coordination: Pick<Coordination, "status" | "deafness" | "warnings">;
+  readonly #coordination: Pick<Coordination, "name" | "status" | "deafness" | "warnings">;
   readonly #log: Log;
   /** By writer: how many writes in a row have failed. */
   readonly #failures = new Map<string, number>();
   #problem = "";
 
-  constructor(coordination: Pick<Coordination, "status" | "deafness" | "warnings">, log: Log) {
+  constructor(coordination: Pick<Coordination, "name" | "status" | "deafness" | "warnings">, log: Log) {
     this.#coordination = coordination;
     this.#log = log;
+  }
+
+  get name(): string {
+    return this.#coordination.name;
   }
 
   /** Why the store takes nothing though it is connected; empty while it does. */
@@ -40,7 +44,7 @@ export class StoreHealth {
       else if (this.#coordination.status === "connected") this.#failed(name, error);
       if (this.#failures.size > 0 || this.#problem === "") return;
       this.#problem = "";
-      this.#log.info({ event: "store-takes" }, "NATS accepts this node's writes again");
+      this.#log.info({ event: "store-takes" }, `${this.name} accepts this node's writes again`);
     };
   }
 
@@ -52,7 +56,7 @@ export class StoreHealth {
     const isNew = this.#problem === "";
     this.#problem = messageOf(error);
     if (isNew) {
-      const text = `connected to NATS, but writes fail: ${this.#problem}`;
+      const text = `connected to ${this.name}, but writes fail: ${this.#problem}`;
       this.#log.warn({ event: "store-refuses", error: this.#problem }, text);
     }
   }

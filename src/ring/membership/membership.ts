@@ -189,7 +189,7 @@ export class Membership {
     } catch (error) {
       this.#options.log.warn(
         { event: "leave-unanswered", error: messageOf(error) },
-        "NATS did not confirm the removal of the member record",
+        "the coordination store did not confirm the removal of the member record",
       );
     }
   }
@@ -267,7 +267,7 @@ export class Membership {
     } catch (error) {
       log.warn(
         { event: "declare-dead-unanswered", member: member.id, error: messageOf(error) },
-        "NATS did not confirm marking a node dead",
+        "the coordination store did not confirm marking a node dead",
       );
       return false;
     }
@@ -401,7 +401,7 @@ export class Membership {
       this.#options.stored?.(error);
       log.warn(
         { event: "heartbeat-unanswered", error: messageOf(error) },
-        "NATS did not confirm a heartbeat",
+        "the coordination store did not confirm a heartbeat",
       );
     }
   }

@@ -150,7 +150,7 @@ export class MapBases {
       await sleep(this.#runtime, delayMs);
       delayMs = Math.min(2 * delayMs, fetchDelayMsMax);
     }
-    throw new Error(`its base, partition map ${name.epoch}, is missing from NATS`);
+    throw new Error(`its base, partition map ${name.epoch}, is missing from the coordination store`);
   }
 
   /**

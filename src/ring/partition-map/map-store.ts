@@ -210,14 +210,14 @@ export class MapStore {
           ? await bucket.create(tableKey, value)
           : await bucket.update(tableKey, value, revision);
       if (result.written) {
-        const message = `restored partition map ${this.#table.epoch} to NATS as ${table.epoch}`;
+        const message = `restored partition map ${this.#table.epoch} to the coordination store as ${table.epoch}`;
         log.warn({ event: "table-restored", epoch: table.epoch }, message);
         this.#adopt(value, result.revision);
       }
     } catch (error) {
       log.debug(
         { event: "restore-unanswered", error: messageOf(error) },
-        "NATS did not confirm restoring the partition map",
+        "the coordination store did not confirm restoring the partition map",
       );
     }
     await this.look();
@@ -289,7 +289,7 @@ export class MapStore {
         // this one's or that of the same change tried again on the same base.
         this.#options.log.debug(
           { event: "table-write-unanswered", error: messageOf(error) },
-          "NATS did not confirm a partition map write",
+          "the coordination store did not confirm a partition map write",
         );
         this.#options.stored?.(error);
         if (mutants.timeoutIsFailure) return;
@@ -329,7 +329,7 @@ export class MapStore {
     this.#spoiltAt = 0;
     // A node that has seen no table has nothing to restore.
     if (this.#closed || this.#table.epoch === 0) return;
-    this.#beginRestoration("NATS has lost its data");
+    this.#beginRestoration("the coordination store has lost its data");
   }
 
   /** Nobody publishes what isn't a table, or one before the known: it was written by hand, say. */
@@ -340,14 +340,14 @@ export class MapStore {
       if (this.recoveryRequest !== undefined) return;
       this.#options.log.error(
         { event: "table-unreadable", revision, error: why },
-        `NATS has no valid partition map: ${why}`,
+        `the coordination store has no valid partition map: ${why}`,
       );
       return;
     }
     this.#revision = 0;
     this.#intruder = { revision, epoch };
     this.#spoiltAt = revision;
-    this.#beginRestoration(`NATS no longer has the latest partition map: ${why}`);
+    this.#beginRestoration(`the coordination store no longer has the latest partition map: ${why}`);
   }
 
   #beginRestoration(why: string | undefined): void {
@@ -410,7 +410,7 @@ export class MapStore {
     if (isAnother(table.history, known.history)) {
       this.#options.log.error(
         { event: "platform-replaced", epoch: table.epoch },
-        "this node started while NATS was empty: joining the restored cluster",
+        "this node started while the coordination store was empty: joining the restored cluster",
       );
     }
     this.#revision = revision;

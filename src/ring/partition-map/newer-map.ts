@@ -1,5 +1,5 @@
 /**
- * The record that a starting node leaves in the ring bucket when its folder has a newer partition map than NATS. Without it, nodes
+ * The record that a starting node leaves in the ring bucket when its folder has a newer partition map than the coordination store. Without it, nodes
  * that had stopped earlier would agree with the old map and serve their stale disks.
  */
 import type { Bucket } from "../../coordination/coordination.ts";

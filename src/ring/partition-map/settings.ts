@@ -1,4 +1,4 @@
-/** What a platform's creation fixed for good: it lies in the ring bucket, where only who may use NATS can read it. */
+/** What a platform's creation fixed for good: it lies in the ring bucket, where only who may use the coordination store can read it. */
 
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
@@ -54,14 +54,14 @@ export async function restoreSettings(bucket: Bucket, settings: Settings, log: L
     if (sameSettings(entry.value, settings)) return true;
     const { written } = await bucket.update(settingsKey, encode(settings), entry.revision);
     const why = isReadable(entry.value)
-      ? "a node started while NATS was empty and created a new cluster"
-      : "the settings in NATS were unreadable";
+      ? "a node started while the coordination store was empty and created a new cluster"
+      : "the settings in the coordination store were unreadable";
     if (written) log.error({ event: "settings-overwritten" }, `${why}: restored this cluster's settings`);
     return written;
   } catch (error) {
     log.debug(
       { event: "restore-unanswered", error: messageOf(error) },
-      "NATS did not confirm restoring the settings",
+      "the coordination store did not confirm restoring the settings",
     );
     return false;
   }

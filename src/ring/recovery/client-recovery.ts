@@ -59,7 +59,7 @@ export class ClientRecovery {
     const { epoch } = tables.table;
     log.warn(
       { event: "table-awaited", epoch },
-      `NATS has lost partition map ${epoch}: waiting for the members to restore it`,
+      `the coordination store has lost partition map ${epoch}: waiting for the members to restore it`,
     );
     while (tables.isRestoring && !this.#stopped) {
       await sleep(runtime, lookEveryMs);

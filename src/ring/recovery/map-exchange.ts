@@ -59,7 +59,7 @@ export class MapExchange {
           if (answer.length <= revisionBytes || tables.generation !== generation) return;
           const revision = answer.readUIntBE(0, revisionBytes);
           if (!tables.overhear(answer.subarray(revisionBytes), revision)) return;
-          const message = `received partition map ${tables.table.epoch} from ${id} while NATS is unreachable`;
+          const message = `received partition map ${tables.table.epoch} from ${id} while the coordination store is unreachable`;
           log.info({ event: "table-overheard", epoch: tables.table.epoch, from: id }, message);
         },
         failed: () => this.#asked.delete(incarnation),

@@ -60,6 +60,7 @@ class Cable implements Transport {
 }
 
 class FaultyCoordination implements Coordination {
+  readonly name = "the faulty store";
   readonly deafness = "";
   readonly location = "memory";
   readonly buckets: FaultyBucket[] = [];

@@ -72,7 +72,8 @@ export class MapRestorer {
     this.#settings = settings;
     this.#watch = followSettings(bucket, settings, log, {
       changed: (found) => {
-        const message = "this node started while NATS was empty: adopting the restored cluster's secret";
+        const message =
+          "this node started while the coordination store was empty: adopting the restored cluster's secret";
         log.error({ event: "secret-replaced" }, message);
         this.#settings = found;
         peers.setSecret(found.secret);
@@ -107,7 +108,7 @@ export class MapRestorer {
     else
       log.info(
         { event: "table-recalled", epoch },
-        `NATS has no partition map: this node's disk has map ${epoch}`,
+        `the coordination store has no partition map: this node's disk has map ${epoch}`,
       );
     // So that the others know what this node knows.
     void membership.renew();
@@ -247,7 +248,7 @@ export class MapRestorer {
     const names = missing.map(({ id }) => id).join(", ");
     log.error(
       { event: "restore-waits", missing: names },
-      `NATS has lost its data, and most members are unresponsive: waiting for ${names}, which may have a newer partition map (cluster ${tables.table.history?.id})`,
+      `the coordination store has lost its data, and most members are unresponsive: waiting for ${names}, which may have a newer partition map (cluster ${tables.table.history?.id})`,
     );
   }
 }

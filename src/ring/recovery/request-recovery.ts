@@ -1,4 +1,4 @@
-/** `ringcache recover --cluster`: makes the next start trust the data folders instead of NATS. */
+/** `ringcache recover --cluster`: makes the next start trust the data folders instead of the coordination store. */
 
 import { RingcacheError } from "../../base/errors.ts";
 import type { Bucket, Coordination, Entry, WriteResult } from "../../coordination/coordination.ts";

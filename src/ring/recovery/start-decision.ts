@@ -1,4 +1,4 @@
-/** Whether a node may join, given what its data folder and NATS say. Pure; `docs/recovery.md` lists the cases. */
+/** Whether a node may join, given what its data folder and the coordination store say. Pure; `docs/recovery.md` lists the cases. */
 import type { SavedState } from "../partition-map/disks.ts";
 import { aboutOf, holds, isAnother, memberOf, type Row, type Table } from "../partition-map/partition-map.ts";
 import type { RecoveryRequest } from "../partition-map/recovery-request.ts";
@@ -7,7 +7,7 @@ export interface StartFacts {
   readonly node: string;
   /** Undefined: the node has no data folder. */
   readonly saved: SavedState | undefined;
-  /** The partition map in NATS, if there is one. */
+  /** The partition map in the coordination store, if there is one. */
   readonly table: Table | undefined;
   readonly request: RecoveryRequest | undefined;
   /** The node has waited long enough for a conflict to resolve itself. */
@@ -17,7 +17,7 @@ export interface StartFacts {
 export type Conflict = "other-cluster" | "nats-older" | "folder-older";
 
 export type StartDecision =
-  /** `restore`: join, and write the folder's map back to NATS. */
+  /** `restore`: join, and write the folder's map back to the coordination store. */
   | { readonly action: "join" | "restore" }
   | { readonly action: "wait"; readonly reason: Conflict | "recovery-pending" }
   | { readonly action: "refuse"; readonly reason: Conflict };
@@ -36,7 +36,7 @@ export function decideStart({ node, saved, table, request, hasWaited }: StartFac
       : { action: "refuse", reason: "other-cluster" };
   }
   const action = hasWaited ? "refuse" : "wait";
-  // A NATS replica may only be lagging.
+  // A replica of the store may only be lagging.
   if (table.epoch < own.epoch) return { action, reason: "nats-older" };
   const member = memberOf(table, node);
   const boot = member && aboutOf(member).disk;

@@ -37,7 +37,7 @@ export const partitionMetrics: readonly Metric[] = [
     help: "Partition handovers from this node, completed or cancelled.",
     labels: ["outcome"],
     advice:
-      "`completed` rises when nodes join or leave. Repeated `called_off` means that the target is slow or NATS is unavailable; see `handover-retry` in the log.",
+      "`completed` rises when nodes join or leave. Repeated `called_off` means that the target is slow or the coordination store is unavailable; see `handover-retry` in the log.",
     read: ({ moves }) =>
       each("outcome", { completed: moves.handedOver, called_off: moves.handoffsCalledOff }),
   },
@@ -55,7 +55,7 @@ export const partitionMetrics: readonly Metric[] = [
     help: "Time for which a handover blocked operations, including cancelled handovers.",
     labels: [],
     advice:
-      "Normally milliseconds. Includes flushing writes to replicas, your `onRelease` hook and one NATS write.",
+      "Normally milliseconds. Includes flushing writes to replicas, your `onRelease` hook and one write to the coordination store.",
     read: ({ moves }) => one(moves.sealed),
   },
   {
@@ -118,25 +118,25 @@ export const standingMetrics: readonly Metric[] = [
     help: "1 if GET /ready would return 200: this node is serving, and its initial rebalancing and replication have finished.",
     labels: [],
     advice:
-      "0 during startup, initial rebalancing and shutdown, or while both its NATS lease and its peer leases are expired.",
+      "0 during startup, initial rebalancing and shutdown, or while both its store lease and its peer leases are expired.",
     read: ({ ready }) => flag(ready),
   },
   {
     name: "ringcache_coordination_connected",
     type: "gauge",
-    help: "Whether this node is connected to NATS.",
+    help: "Whether this node is connected to the coordination store.",
     labels: [],
     advice:
-      "Without NATS, replicated partitions stay available, but moves, joins and failovers stop. Unreplicated partitions become unavailable when the lease expires.",
+      "Without the coordination store, replicated partitions stay available, but moves, joins and failovers stop. Unreplicated partitions become unavailable when the lease expires.",
     read: ({ isConnected }) => flag(isConnected),
   },
   {
     name: "ringcache_coordination_storing",
     type: "gauge",
-    help: "Whether NATS accepts this node's writes while it is connected.",
+    help: "Whether the coordination store accepts this node's writes while it is connected.",
     labels: [],
     advice:
-      "If 0, check NATS storage, permissions and limits. The error is in `warnings` of `GET /status` and in the `store-refuses` log event.",
+      "If 0, check the store's free space, permissions and limits. The error is in `warnings` of `GET /status` and in the `store-refuses` log event.",
     read: ({ isStoring }) => flag(isStoring),
   },
   {
@@ -157,7 +157,7 @@ export const standingMetrics: readonly Metric[] = [
     help: "Time since this node's lease was last renewed.",
     labels: [],
     advice:
-      "Normally at most one heartbeat (1 s). Higher values mean that NATS or this process is slow. Past the lease duration, the node may be declared dead.",
+      "Normally at most one heartbeat (1 s). Higher values mean that the coordination store or this process is slow. Past the lease duration, the node may be declared dead.",
     read: ({ leaseAgeMs }) => (leaseAgeMs === null ? [] : one(leaseAgeMs / 1_000)),
   },
   {
@@ -174,7 +174,7 @@ export const standingMetrics: readonly Metric[] = [
     help: "Epoch of this node's latest partition map.",
     labels: [],
     advice:
-      "Should match on all nodes. A lagging node isn't receiving NATS updates. Constant growth indicates a flapping node.",
+      "Should match on all nodes. A lagging node isn't receiving updates from the coordination store. Constant growth indicates a flapping node.",
     read: ({ epoch }) => one(epoch),
   },
   {
@@ -224,7 +224,7 @@ export const standingMetrics: readonly Metric[] = [
     help: "Partitions without a live owner, according to this node.",
     labels: [],
     advice:
-      "Their operations wait or time out. Expected for up to one lease after a failure. If it persists, check NATS and the coordinator.",
+      "Their operations wait or time out. Expected for up to one lease after a failure. If it persists, check the coordination store and the coordinator.",
     read: ({ cluster }) => one(cluster.unowned),
   },
   {

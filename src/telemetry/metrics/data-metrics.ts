@@ -10,7 +10,7 @@ export const operationMetrics: readonly Metric[] = [
     help: "Operations from this node's clients, wherever they were executed, by API and outcome.",
     labels: ["door", "operation", "outcome"],
     advice:
-      "Any `outcome` other than `ok` is an [error](errors.md) returned to a client. `deadline_exceeded` and `link_lost` indicate node or NATS failures, `overloaded` excess load, and `memory_full` a full node with `--eviction none`.",
+      "Any `outcome` other than `ok` is an [error](errors.md) returned to a client. `deadline_exceeded` and `link_lost` indicate failures of nodes or the coordination store, `overloaded` excess load, and `memory_full` a full node with `--eviction none`.",
     read: ({ operations }) =>
       doors.flatMap((door, i) =>
         operationKinds.flatMap((operation, kind) =>
@@ -79,7 +79,7 @@ export const operationMetrics: readonly Metric[] = [
     help: "Operations waiting for a partition that is moving, activating or without a serving owner.",
     labels: [],
     advice:
-      "Rises briefly during a move. If it persists, check `ringcache_cluster_unowned_partitions`, the lease and the connection to NATS.",
+      "Rises briefly during a move. If it persists, check `ringcache_cluster_unowned_partitions`, the lease and the connection to the coordination store.",
     read: ({ waiting }) => one(waiting),
   },
 ];

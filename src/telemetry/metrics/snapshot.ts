@@ -16,7 +16,7 @@ export interface NodeSnapshot {
   readonly isCoordinator: boolean;
   /** Whether it reaches what the nodes agree through. */
   readonly isConnected: boolean;
-  /** False while NATS is connected and takes nothing that this node writes. */
+  /** False while the coordination store is connected and takes nothing that this node writes. */
   readonly isStoring: boolean;
   /** Of each option that all members should have alike, whether they have it differently. */
   readonly differingSettings: Readonly<Record<string, boolean>>;

@@ -1,10 +1,11 @@
-/** The nats-server is stopped, restarted and robbed of its data: with backups, clients don't notice. */
+/** The coordination store is stopped, restarted and robbed of its data: with backups, clients don't notice. */
 import { expect, test } from "vitest";
 import { eventually } from "../support/node-process.ts";
+import { backends, startNatsStore } from "../support/test-store.ts";
 import { onStage, pause, type Stage } from "./stage.ts";
 
 const leaseMs = 3_000;
-/** Beyond every lease, grant and deadline, so that whatever rested on NATS has run out. */
+/** Beyond every lease, grant and deadline, so that whatever rested on the store has run out. */
 const awayMs = 5 * leaseMs;
 /** No partition has to wait for anything: this is only for a busy machine. */
 const gapMsMax = 10_000;
@@ -16,12 +17,12 @@ async function expectDisconnected(stage: Stage): Promise<void> {
     await eventually(
       () => node.status(),
       (status) => status.coordination === "disconnected",
-      `${node.id} notices that NATS is away`,
+      `${node.id} notices that the store is away`,
     );
   }
 }
 
-/** The clocks of everyone's lease have run out since NATS is back, and nobody was declared dead. */
+/** The clocks of everyone's lease have run out since the store is back, and nobody was declared dead. */
 async function expectNobodyDead(stage: Stage): Promise<void> {
   await pause(leaseMs * 1.5);
   for (const node of stage.nodes) {
@@ -30,34 +31,35 @@ async function expectNobodyDead(stage: Stage): Promise<void> {
 }
 
 test.concurrent("NATS stands still", async () => {
-  await onStage({ title: "NATS stands still (SIGSTOP)", thinkMs, gapMsMax }, async (stage) => {
-    await stage.nats.pause();
+  const server = await startNatsStore();
+  const options = { title: "NATS stands still (SIGSTOP)", thinkMs, gapMsMax, store: async () => server };
+  await onStage(options, async (stage) => {
+    await server.pause();
     await pause(awayMs);
-    stage.nats.resume();
+    server.resume();
     await expectNobodyDead(stage);
     return stage.nodes;
   });
 });
 
-test.concurrent("NATS is away", async () => {
-  await onStage({ title: "NATS is away (SIGTERM, restart)", thinkMs, gapMsMax }, async (stage) => {
-    await stage.nats.terminate();
+test.concurrent.each(backends)("the store is away: $name", async ({ name, start }) => {
+  await onStage({ title: `the store is away: ${name}`, thinkMs, gapMsMax, store: start }, async (stage) => {
+    await stage.store.terminate();
     await Promise.all([pause(awayMs), expectDisconnected(stage)]);
-    await stage.nats.restart();
+    await stage.store.restart();
     await expectNobodyDead(stage);
     return stage.nodes;
   });
 });
 
-test("NATS is killed and comes back without its data", async () => {
-  const title = "NATS is killed and comes back without its data";
-  await onStage({ title, gapMsMax }, async (stage) => {
+test.each(backends)("the store fails and comes back without its data: $name", async ({ name, start }) => {
+  const title = `the store fails and comes back without its data: ${name}`;
+  await onStage({ title, gapMsMax, store: start }, async (stage) => {
     const [first] = stage.nodes;
     const { epoch } = await first!.status();
-    await stage.nats.kill();
-    stage.nats.wipe();
+    await stage.store.destroy();
     await expectDisconnected(stage);
-    await stage.nats.restart();
+    await stage.store.restart();
     await eventually(
       () => first!.status(),
       (status) => status.epoch > epoch && status.coordination === "connected",

@@ -1,0 +1,192 @@
+/**
+ * One generation of a bucket: a folder with a file for each recent revision, named by its number. A writer finishes a
+ * file elsewhere and links it to the next number, which succeeds for one writer only. Nobody holds a lock, so a
+ * process can be killed or paused at any point.
+ *
+ * Every {@link snapshotEvery}th revision contains the whole bucket, and its writer deletes old files. That frees their
+ * names: a process that was paused can link a number that has been used before. Files are therefore deleted in
+ * ascending order, and whoever has read or linked a file then checks that the revision it started from still exists.
+ * If so, no later name has been freed yet, and the files are the original ones.
+ */
+import { linkSync, mkdirSync, unlinkSync, writeFileSync } from "node:fs";
+import { basename, join } from "node:path";
+import type { Runtime } from "../../base/runtime.ts";
+import type { Change } from "../coordination.ts";
+import { fileMode, folderMode, listIfPresent, readIfPresent, systemCodeOf, unlessMissing } from "./files.ts";
+import type { Origin } from "./origin.ts";
+import { decodeRevision, encodeRevision, idOf, type Revision, type RevisionFile } from "./revision-file.ts";
+
+export const snapshotEvery = 32;
+
+export interface Writer {
+  readonly runtime: Runtime;
+  readonly origin: Origin;
+}
+
+/** Sets or removes a key's value, or drops the trace of a removed key. */
+export type Edit =
+  | { readonly key: string; readonly value: Uint8Array | undefined }
+  | { readonly forgets: string };
+
+/** The next revision, not yet linked. */
+export interface Draft {
+  readonly file: RevisionFile;
+  readonly content: string;
+}
+
+/** `unknown`: the link succeeded, but perhaps on a name that had been freed. */
+export type AppendResult = "appended" | "taken" | "unknown";
+
+export class RevisionLog {
+  readonly path: string;
+  #head: RevisionFile;
+  /** Oldest first. Removed keys have an entry without a value. */
+  #entries = new Map<string, Change>();
+
+  private constructor(path: string, snapshot: RevisionFile) {
+    this.path = path;
+    this.#head = snapshot;
+    this.#apply(snapshot);
+  }
+
+  /** Creates the folder of an empty log. */
+  static initialize(path: string, writer: Writer): void {
+    mkdirSync(path, { mode: folderMode });
+    const { content } = encodeRevision({ ...stampOf(writer), revision: 0, parent: "", entries: [] });
+    writeFileSync(join(path, "0"), content, { mode: fileMode });
+  }
+
+  /** Undefined if the log is missing or damaged. */
+  static load(path: string): RevisionLog | undefined {
+    for (;;) {
+      const listed = revisionsIn(path);
+      const start = latestSnapshot(listed);
+      const snapshot = start === undefined ? undefined : readRevision(path, start);
+      const log = snapshot && snapshot !== "damaged" ? new RevisionLog(path, snapshot) : undefined;
+      const end = log && (log.#readOn() ? log.head.revision : undefined);
+      const isWhole = end !== undefined && end >= listed.at(-1)!;
+      // A cleanup follows a new snapshot. Without one, no name was freed while the files were read.
+      if (latestSnapshot(revisionsIn(path)) === start) return isWhole ? log : undefined;
+    }
+  }
+
+  get generation(): string {
+    return basename(this.path);
+  }
+
+  get head(): RevisionFile {
+    return this.#head;
+  }
+
+  get entries(): ReadonlyMap<string, Change> {
+    return this.#entries;
+  }
+
+  /** Reads the latest revision. False, and unchanged, if the log is missing or damaged, or has lost revisions. */
+  advance(): boolean {
+    if (this.#readOn()) return true;
+    const reloaded = RevisionLog.load(this.path);
+    if (reloaded === undefined) return false;
+    // Only a cleanup may have removed the head, and none comes within a snapshot interval of the latest revision.
+    if (reloaded.head.revision <= this.#head.revision + snapshotEvery) return false;
+    this.#head = reloaded.#head;
+    this.#entries = reloaded.#entries;
+    return true;
+  }
+
+  draft(edit: Edit, writer: Writer): Draft {
+    const revision = this.#head.revision + 1;
+    const next: Revision = {
+      ...stampOf(writer),
+      revision,
+      parent: this.#head.id,
+      ...("forgets" in edit ? { ...edit, entries: [] } : { entries: [{ ...edit, revision }] }),
+    };
+    if (!isSnapshot(revision)) return encodeRevision(next);
+    const entries = new Map(this.#entries);
+    applyTo(entries, next);
+    return encodeRevision({ ...next, entries: [...entries.values()] });
+  }
+
+  /** The compare-and-set. `source` is a finished file with the draft's content. */
+  append({ file }: Draft, source: string): AppendResult {
+    const parent = this.#head;
+    if (parent.id !== file.parent) return "taken";
+    try {
+      linkSync(source, join(this.path, String(file.revision)));
+    } catch (error) {
+      if (["EEXIST", "ENOENT"].includes(systemCodeOf(error))) return "taken";
+      throw error;
+    }
+    if (!this.#exists(parent)) return "unknown";
+    this.#apply(file);
+    return "appended";
+  }
+
+  /** Deletes the files before the previous snapshot. The order matters: see the top of this file. */
+  cleanUp(): void {
+    const keptFrom = this.#head.revision - (this.#head.revision % snapshotEvery) - snapshotEvery;
+    for (const revision of revisionsIn(this.path)) {
+      if (revision < keptFrom) unlessMissing(() => unlinkSync(join(this.path, String(revision))));
+    }
+  }
+
+  /** Applies the files after the head. False, and unchanged, unless they are certain to be all, and the original ones. */
+  #readOn(): boolean {
+    const files: RevisionFile[] = [];
+    for (let last = this.#head; ; ) {
+      const file = readRevision(this.path, last.revision + 1);
+      if (file === undefined) break;
+      if (file === "damaged" || file.parent !== last.id) return false;
+      files.push(file);
+      last = file;
+    }
+    if (!this.#exists(this.#head)) return false;
+    for (const file of files) this.#apply(file);
+    return true;
+  }
+
+  #exists({ revision, id }: RevisionFile): boolean {
+    return idOf(readIfPresent(join(this.path, String(revision))) ?? "") === id;
+  }
+
+  #apply(file: RevisionFile): void {
+    if (isSnapshot(file.revision)) this.#entries.clear();
+    applyTo(this.#entries, file);
+    this.#head = file;
+  }
+}
+
+export function isSnapshot(revision: number): boolean {
+  return revision % snapshotEvery === 0;
+}
+
+function applyTo(entries: Map<string, Change>, revision: Revision): void {
+  if (revision.forgets !== undefined) entries.delete(revision.forgets);
+  for (const entry of revision.entries) {
+    entries.delete(entry.key);
+    entries.set(entry.key, entry);
+  }
+}
+
+function stampOf({ runtime, origin }: Writer): Pick<Revision, "nonce" | "origin" | "writtenAtMs"> {
+  return { nonce: runtime.randomBytes(8).toString("hex"), origin, writtenAtMs: runtime.wallMs() };
+}
+
+function readRevision(folder: string, revision: number): RevisionFile | "damaged" | undefined {
+  const path = join(folder, String(revision));
+  const content = readIfPresent(path);
+  if (content === undefined) return undefined;
+  const file = decodeRevision(content, path);
+  return file?.revision === revision ? file : "damaged";
+}
+
+/** Ascending. */
+function revisionsIn(folder: string): number[] {
+  const names = listIfPresent(folder).filter((name) => /^(0|[1-9]\d{0,14})$/.test(name));
+  return names.map(Number).sort((a, b) => a - b);
+}
+
+function latestSnapshot(revisions: readonly number[]): number | undefined {
+  return revisions.findLast(isSnapshot);
+}

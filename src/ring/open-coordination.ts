@@ -1,0 +1,55 @@
+/** Opens the coordination store that the options name. */
+import type { RingcacheError } from "../base/errors.ts";
+import type { Runtime } from "../base/runtime.ts";
+import type { StoreAddress } from "../coordination/address.ts";
+import type { Coordination } from "../coordination/coordination.ts";
+import { FolderCoordination } from "../coordination/folder/folder.ts";
+import { connectNats, type NatsOptions } from "../coordination/nats/nats.ts";
+import { parseNatsUrls } from "../coordination/nats/url.ts";
+import { isExposed } from "../net/addresses.ts";
+import type { PeerTls } from "../peers/links.ts";
+import type { Log } from "../telemetry/log.ts";
+import type { Hosts } from "./advertise.ts";
+import type { Startup } from "./startup.ts";
+
+export interface StoreOptions {
+  readonly address: StoreAddress;
+  /** Ignored for other stores. */
+  readonly nats: Pick<NatsOptions, "files" | "domain" | "inboxPrefix" | "tlsFirst">;
+  readonly runtime: Runtime;
+  readonly log: Log;
+}
+
+/** Throws OPTION_INVALID, COORDINATION_REFUSED and COORDINATION_UNAVAILABLE. `failed` is told of later errors. */
+export async function connectStore(
+  { address, nats, runtime, log }: StoreOptions,
+  failed: (error: RingcacheError) => void = () => {},
+): Promise<Coordination> {
+  if (address.kind === "folder") return new FolderCoordination({ path: address.path, runtime, log });
+  return await connectNats({ ...nats, url: address.url, runtime, log, failed });
+}
+
+/** Throws OPTION_INVALID for a malformed URL, without connecting. */
+export function checkStoreAddress(address: StoreAddress): void {
+  if (address.kind === "nats") parseNatsUrls(address.url);
+}
+
+const storeNames = { nats: "NATS", postgres: "PostgreSQL", folder: "the coordination folder" } as const;
+
+/** Connects as a step of `startup`, and leaves no connection behind if that ends first. Throws as {@link connectStore}. */
+export async function openCoordination(options: StoreOptions, startup: Startup): Promise<Coordination> {
+  const connecting = connectStore(options, startup.storeFailed);
+  try {
+    return await startup.within(storeNames[options.address.kind], connecting);
+  } catch (error) {
+    startup.close();
+    connecting.then((coordination) => coordination.close()).catch(() => {});
+    throw error;
+  }
+}
+
+/** Nodes that share a folder connect over loopback, where encryption protects nothing. Links are authenticated either way. */
+export function defaultPeerTls(address: StoreAddress, { advertiseHost, peerHost }: Hosts): PeerTls {
+  const isLoopback = [advertiseHost, peerHost].every((host) => host === "" || !isExposed(host));
+  return address.kind === "folder" && isLoopback ? "off" : "secret";
+}
