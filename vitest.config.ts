@@ -18,7 +18,7 @@ const exclusive = [
 ];
 const withNodeOnly = [
   "tests/*.test.ts",
-  "tests/{compatibility,fuzz,simulation,storage}/*.test.ts",
+  "tests/{compatibility,folder,fuzz,simulation,storage}/*.test.ts",
   "tests/{chaos/judge,contract/disk,contract/folder}.test.ts",
 ];
 

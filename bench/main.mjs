@@ -15,6 +15,7 @@ import { printJson, printTable } from "./support/report.mjs";
 
 const benches = {
   cluster: "three nodes with one replica, three applications and one node, against Redis and Valkey",
+  coordination: "failover, idle cost and getOrSet with a folder and PostgreSQL, against NATS",
   start: "startup time, idle cost and package size",
   application: "library calls, against cache-manager, bentocache and lru-cache",
   near: "near-cache reads against the same, and the cost to writes and failover",
@@ -38,7 +39,7 @@ const benches = {
 };
 
 function usage() {
-  const lines = Object.entries(benches).map(([name, what]) => `  ${name.padEnd(12)}${what}`);
+  const lines = Object.entries(benches).map(([name, what]) => `  ${name.padEnd(14)}${what}`);
   return [
     "npm run bench -- NAME [--json] [--rounds N] [--seconds S]",
     "npm run bench -- revisions --base REVISION [--json] [--rounds N] [--seconds S]",
@@ -50,7 +51,7 @@ function usage() {
     "  --json       one line of JSON per comparison",
     "  --rounds N   rounds in which all take turns, 1 to 100 (5)",
     "  --seconds S  how long each takes in a round, 0.1 to 60 (2)",
-    "  --only RE    of cluster and moves: only the cases whose names match",
+    "  --only RE    of cluster, coordination and moves: only the cases whose names match",
     "  --base R     of revisions: a commit, a branch or a tag to compare with",
     "  --minutes M  of full-memory: from when all nodes are full, 0.5 to 600 (3)",
     "  --entries N  of storage, may be given more than once: 1,000 to 16,000,000 (1000000 and 10000000)",

@@ -10,9 +10,10 @@
  *   copy of as many bytes over one TCP connection between two processes, and how long requests take meanwhile and before.
  */
 import { compare, compareToBound, measure } from "./support/compare.mjs";
-import { startNats, startServer, startWorker } from "./support/processes.mjs";
+import { measureFailover, startCluster, thinkMs } from "./support/failover.mjs";
+import { startNats, startWorker } from "./support/processes.mjs";
 import { step } from "./support/progress.mjs";
-import { getJson, settled } from "./support/settle.mjs";
+import { getJson } from "./support/settle.mjs";
 
 const inFlight = 64;
 const valueBytes = 100;
@@ -21,10 +22,7 @@ const nodeCount = 3;
 /** The promise of the design for default settings. */
 const gapMsMax = 500;
 const killsPerRound = 4;
-const thinkMs = 20;
 const largeBytes = 64 * 1024;
-/** Before a kill and after what follows it, so that a gap is seen to its ends. */
-const marginMs = 200;
 
 export async function run(plan) {
   const nats = await startNats();
@@ -92,51 +90,13 @@ async function setCluster(nats, backups) {
   };
 }
 
-/** Three servers, of which any can be killed and followed by another of the same id. */
-async function startCluster(nats, load) {
-  const start = async (id) => ({ id, ...(await startServer(nats.url, id)) });
-  let servers = [];
-  for (let i = 1; i <= nodeCount; i++) servers.push(await start(`node-${i}`));
-  const whole = async () => {
-    for (const { port } of servers) await settled(port, servers.length);
-  };
-  await whole();
-  return {
-    load,
-    get servers() {
-      return servers;
-    },
-    whole,
-    async kill(victim) {
-      servers = servers.filter((server) => server !== victim);
-      await victim.worker.kill();
-    },
-    async restart(victim) {
-      servers = [...servers, await start(victim.id)];
-      await whole();
-    },
-  };
-}
-
 async function measureFailovers(cluster, { rounds, seconds }) {
-  const { load } = cluster;
-  const quietMs = Math.min(seconds * 1000, 1000);
   const results = { killed: [], quiet: [] };
   for (let i = 0; i < rounds * killsPerRound; i++) {
     step(i, rounds * killsPerRound, "nodes killed and started again");
-    const { coordinator } = await getJson(cluster.servers[0].port, "/status");
-    const victim = cluster.servers.find(({ id }) => (id === coordinator) === (i % 2 === 0));
-    const doors = cluster.servers.filter((server) => server !== victim).map(({ port }) => port);
-    await load.call("start", doors, thinkMs);
-    await pause(quietMs);
-    results.quiet.push(await load.call("stop"));
-    await load.call("start", doors, thinkMs);
-    await pause(marginMs);
-    await cluster.kill(victim);
-    await cluster.whole();
-    await pause(marginMs);
-    results.killed.push(await load.call("stop"));
-    await cluster.restart(victim);
+    const { killed, quiet } = await measureFailover(cluster, i % 2 === 0, Math.min(seconds * 1000, 1000));
+    results.killed.push(killed);
+    results.quiet.push(quiet);
   }
   return results;
 }

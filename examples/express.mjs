@@ -4,13 +4,13 @@
  *     npm run example -- examples/express.mjs
  *     curl localhost:3000/users/1
  *
- * Without NATS_URL this process is a cluster of its own. With it, start as many as you like, each with another PORT.
+ * Start as many as you like, each with another PORT. On several machines, set COORDINATION to a PostgreSQL or NATS URL.
  */
 import express from "express";
-import { createCache, Embedded } from "ringcache";
+import { createCache } from "ringcache";
 
-const { NATS_URL, PORT = "3000" } = process.env;
-const cache = await createCache({ nats: NATS_URL ?? new Embedded() });
+const { COORDINATION = "./.ringcache", PORT = "3000" } = process.env;
+const cache = await createCache({ coordination: COORDINATION });
 // Hands over what this process holds before it ends.
 await cache.bindToProcess();
 const users = cache.namespace("users", { defaults: { ttl: "10m", jitter: "1m" } });

@@ -4,14 +4,14 @@
  *     npm run example -- examples/fastify.mjs
  *     curl -X POST localhost:3000/sessions/alice
  *
- * Without NATS_URL this process is a cluster of its own. With it, start as many as you like, each with another PORT.
+ * Start as many as you like, each with another PORT. On several machines, set COORDINATION to a PostgreSQL or NATS URL.
  */
 import { randomUUID } from "node:crypto";
 import fastify from "fastify";
-import { createCache, Embedded } from "ringcache";
+import { createCache } from "ringcache";
 
-const { NATS_URL, PORT = "3000" } = process.env;
-const cache = await createCache({ nats: NATS_URL ?? new Embedded() });
+const { COORDINATION = "./.ringcache", PORT = "3000" } = process.env;
+const cache = await createCache({ coordination: COORDINATION });
 // Hands over what this process holds before it ends.
 await cache.bindToProcess();
 // A session ends after half an hour without a request.

@@ -13,6 +13,7 @@ export const menu: Readonly<Record<string, readonly string[]>> = {
   Operations: docs(
     "operations",
     "deployment",
+    "coordination",
     "nats",
     "security",
     "memory",
@@ -29,6 +30,7 @@ export const menu: Readonly<Record<string, readonly string[]>> = {
   Internals: docs(
     "architecture",
     "internals/ring",
+    "internals/folder",
     "internals/requests",
     "internals/transactions",
     "internals/scripts",

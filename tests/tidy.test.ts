@@ -193,7 +193,7 @@ test("only machine.ts asks the system for something that may fail while a node r
   prepared.push("src/coordination/nats/sign-in.ts", "src/net/tls/live-files.ts");
   // A failure is reported as one of the coordination store.
   prepared.push(
-    ...["bucket", "change-hints", "files", "generations", "origin", "revision-log", "root"].map(
+    ...["change-hints", "files", "generations", "origin", "revision-log", "root"].map(
       (name) => `src/coordination/folder/${name}.ts`,
     ),
   );

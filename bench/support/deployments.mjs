@@ -80,12 +80,15 @@ export async function startBaseline(name, hasReplica) {
  * Three application processes and their servers.
  *
  * @param {string | object} backend One of {@link baselineNames}, {@link waitingBaseline}, or options of `createCache`.
+ * @param {() => object} [startStore] Starts the library's coordination store.
  */
-export async function startApplications(backend) {
+export async function startApplications(backend, startStore = startNats) {
   const isLibrary = typeof backend === "object";
   const waits = backend === waitingBaseline;
-  const server = isLibrary ? await startNats() : await startBaseline(waits ? "Redis" : backend, true);
-  const address = isLibrary ? { options: { nats: server.url, ...backend } } : { port: server.port, waits };
+  const server = isLibrary ? await startStore() : await startBaseline(waits ? "Redis" : backend, true);
+  const address = isLibrary
+    ? { options: { coordination: server.url, ...backend } }
+    : { port: server.port, waits };
   const workers = [1, 2, 3].map((i) => startWorker(`application ${i}`, "zipf-application.mjs"));
   await Promise.all(workers.map((worker, i) => worker.call("open", i + 1, address)));
   const processes = [...workers, ...(isLibrary ? [server] : server.processes)];

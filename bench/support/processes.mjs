@@ -142,15 +142,16 @@ export function startWorker(name, file, execArgv = []) {
  * Starts the command line as a user would, with `more` of it; resolves once it serves with the node, its HTTP port and, if it has
  * one, that for Redis clients. `folder`: of the revision, this one by default.
  */
-export async function startServer(natsUrl, node, more = [], folder = root) {
+export async function startServer(storeUrl, node, more = [], folder = root) {
   const main = join(folder, "dist", "cli", "main.js");
   const preload = new URL("./serve.mjs", import.meta.url).href;
   const args = [
     "start",
     "--node",
     node,
-    "--nats",
-    natsUrl,
+    // Earlier revisions know only --nats.
+    storeUrl.startsWith("nats:") ? "--nats" : "--coordination",
+    storeUrl,
     "--http",
     "127.0.0.1:0",
     "--log-format",
@@ -230,6 +231,17 @@ export async function startNats() {
       return { messages: in_msgs + out_msgs, inBytes: in_bytes, outBytes: out_bytes };
     },
   };
+}
+
+/** A coordination folder of this benchmark's own. */
+export function startFolder() {
+  const url = mkdtempSync(join(tmpdir(), "ringcache-bench-"));
+  const stop = () => {
+    rmSync(url, { recursive: true, force: true, maxRetries: 5 });
+    running.delete(stop);
+  };
+  running.add(stop);
+  return { url, stop, cpuMicros: () => 0 };
 }
 
 /** The first line that a server sends says whether it has JetStream, which it has once it is ready. */

@@ -91,6 +91,8 @@ export interface BucketOptions {
    * survive a power failure of all its writers.
    */
   readonly leaseMs?: number;
+  /** Keys that are renewed all the time, and whose last writes a power failure of all writers may undo. */
+  readonly volatileKeys?: readonly string[];
 }
 
 export type CoordinationStatus = "connected" | "disconnected" | "closed";
@@ -125,6 +127,8 @@ export interface Coordination {
   readonly name: string;
   /** Where the store is, for messages: a URL without credentials, a folder's path, or "memory". */
   readonly location: string;
+  /** The store starts empty with the process that hosts it, so a recovery request can't be left in it. */
+  readonly isTemporary?: boolean;
   readonly status: CoordinationStatus;
   /** Why watches can't be resumed though the store is connected: this node hears of no changes. Empty if it does. */
   readonly deafness: string;

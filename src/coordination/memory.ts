@@ -255,6 +255,7 @@ function closedError(): RingcacheError {
 export class MemoryCoordination implements Coordination {
   readonly name = "the embedded store";
   readonly location = "memory";
+  readonly isTemporary = true;
   readonly deafness = "";
   readonly vantage: Vantage = { server: "memory", isOnly: true };
   readonly #store: MemoryStore;

@@ -39,7 +39,7 @@ const strangersShare = 1 / 16;
 /** How long `close` waits for what was written to be sent. */
 const closeTimeoutMs = 1_000;
 
-type ProbeResult = "alive" | "refused" | "replaced" | "silent";
+export type ProbeResult = "alive" | "refused" | "replaced" | "silent";
 
 export interface PeersOptions {
   readonly runtime: Runtime;

@@ -5,6 +5,7 @@ import { type About, thisRelease } from "../config/release.ts";
 import type { Bucket, BucketOptions } from "../coordination/coordination.ts";
 import { Peers } from "../peers/peers.ts";
 import { requireReachable } from "./advertise.ts";
+import { coordinatorKey } from "./coordinator/leader-election.ts";
 import { pingIntervalMs } from "./health/peer-heartbeats.ts";
 import { newIncarnation } from "./membership/registration.ts";
 import { type Member, redisAddressOf } from "./partition-map/partition-map.ts";
@@ -32,7 +33,7 @@ export async function openParts(options: RingOptions, startup: Startup): Promise
     leaseMs,
     ...(mutants.expiryIsDeath && { ttlMs: leaseMs }),
   });
-  const bucket = await open(`${platform}-ring`);
+  const bucket = await open(`${platform}-ring`, { volatileKeys: [coordinatorKey] });
   const isClient = config.role === "client";
   const settings = await startup.until(isClient ? "a member" : "the settings", () =>
     isClient

@@ -130,6 +130,7 @@ export class RingServices {
         const answers = [peers.probe(peer, askTimeoutMs), options.coordination.seek(name, askTimeoutMs)];
         return (await Promise.all(answers)).some((answer) => answer === "alive" || answer === "present");
       },
+      hasExited: (peer) => this.evidence.hasExited(peer),
       isPredecessor: (record) => isPredecessor(memberOfRecord(record), options.disk),
       ...(!isClient && { settings: sharedSettings(config) }),
       changed: () => {
@@ -224,6 +225,7 @@ export class RingServices {
       runtime,
       log,
       peers,
+      address: self,
       platform: config.platform,
       coordination: options.coordination,
       dead: (peer) => {

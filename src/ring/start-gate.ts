@@ -84,9 +84,8 @@ function refusalOf(reason: Conflict, { config, coordination, saved }: StartGateO
   const { location, name } = coordination;
   const storeFlag = name === "NATS" ? `--nats ${location}` : `--coordination ${shellWord(location)}`;
   const command = `ringcache recover --cluster ${saved?.table?.history?.id} --platform ${config.platform} ${storeFlag}`;
-  // Embedded coordination forgets its map with the process.
   const recover =
-    location === "memory"
+    coordination.isTemporary === true
       ? "restart the process and start the nodes that have data first, together"
       : `stop all nodes, run \`${command}\` and start them again`;
   const messages: Record<Conflict, string> = {

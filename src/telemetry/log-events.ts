@@ -561,6 +561,12 @@ export const logEvents = {
     meaning:
       "The PostgreSQL connection was lost, or the coordination folder can't be read. Partitions with replicas stay available while the node retries.",
   },
+  "dev-in-memory": {
+    level: "warn",
+    fields: { error },
+    meaning:
+      "`ringcache dev` can't use its temporary folder and coordinates in memory, so applications can't join it.",
+  },
   "store-reconnected": {
     level: "info",
     fields: { location },

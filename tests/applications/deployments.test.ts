@@ -8,6 +8,7 @@ import { beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { createCache } from "../../src/index.ts";
 import { freePort } from "../support/nats-server.ts";
 import { nodeBinary } from "../support/node-versions.ts";
+import { backends } from "../support/test-store.ts";
 import { installProject, root } from "../support/upstream.ts";
 import { fileOf, onceCached, ownNats, startApplication } from "./application.ts";
 
@@ -18,10 +19,14 @@ beforeAll(() => {
 
 const run = promisify(execFile);
 
-test.each([[[]], [["--wait-ready"]]])(
-  "`pm2 reload` of three workers keeps all entries, with flags %j",
-  async (flags) => {
-    const [nats, port] = [await ownNats(), await freePort()];
+test.each([
+  ...backends.map((backend) => ({ ...backend, flags: [] })),
+  { ...backends[0]!, flags: ["--wait-ready"] },
+])(
+  "`pm2 reload` of three workers keeps all entries, with $name and flags $flags",
+  async ({ start, flags }) => {
+    const [store, port] = [await start(), await freePort()];
+    onTestFinished(() => store.stop());
     const home = mkdtempSync(join(tmpdir(), "pm2-"));
     // PM2 would look for updates otherwise.
     const env = {
@@ -42,7 +47,7 @@ test.each([[[]], [["--wait-ready"]]])(
       "3",
       ...flags,
       "--",
-      JSON.stringify({ nats: nats.url, port }),
+      JSON.stringify({ coordination: store.url, port }),
     );
     const ask = async (route: string) =>
       await (await fetch(`http://127.0.0.1:${port}/${route}`, { headers: { connection: "close" } })).json();

@@ -45,20 +45,25 @@ function run(...args: string[]): { status: number | null; output: string } {
   return { status, output: `${stdout}${stderr}` };
 }
 
-test("every block of TypeScript in the documentation compiles and runs to its end", {
-  timeout: 300_000,
-}, () => {
-  for (const { name, text } of blocks) {
-    // Each cluster has a platform of its own; the pages name the NATS server that everybody has.
-    const own = `nats: ${JSON.stringify(nats.url)}, platform: ${JSON.stringify(name)}, `;
-    const here = text
-      .replace(/(nats|platform): "[^"]*"(, )?/g, "")
-      .replace(/(createCache(?:<\w+>)?|joinRing)\(\{ ?/g, `$1({ ${own}`);
-    // One that shows an embedded cluster needs none.
-    writeFileSync(join(folder, `${name}.ts`), text.includes("new Embedded()") ? text : here);
-  }
-  runBlocks(blocks);
-});
+test.each(["NATS", "a folder"])(
+  "every block of TypeScript in the documentation compiles and runs to its end, with %s",
+  {
+    timeout: 300_000,
+  },
+  (store) => {
+    const coordination = store === "NATS" ? nats.url : join(folder, ".ringcache");
+    for (const { name, text } of blocks) {
+      // Each cluster has a platform of its own.
+      const own = `coordination: ${JSON.stringify(coordination)}, platform: ${JSON.stringify(name)}, `;
+      const here = text
+        .replace(/(coordination|platform): "[^"]*"(, )?/g, "")
+        .replace(/(createCache(?:<\w+>)?|joinRing)\(\{ ?/g, `$1({ ${own}`);
+      // One that shows an embedded cluster needs none.
+      writeFileSync(join(folder, `${name}.ts`), text.includes("new Embedded()") ? text : here);
+    }
+    runBlocks(blocks);
+  },
+);
 
 test("the README's examples run in order, on the cluster that it starts", { timeout: 300_000 }, async () => {
   const server = await startNatsServer();
@@ -71,13 +76,14 @@ test("the README's examples run in order, on the cluster that it starts", { time
   expect(cli("set", "user:1", "Alice", "--ttl", "60").status).toBe(0);
   const examples = blocks.filter(({ name }) => name.startsWith("README"));
   for (const { name, text } of examples) {
-    // Only the server's address differs from the page.
+    // Only the server's address and the folder's place differ from the page.
     const here = text
-      .replace(/nats: "[^"]*"(, )?/g, "")
-      .replace(/(createCache(?:<\w+>)?|joinRing)\(\{/g, `$& nats: ${JSON.stringify(server.url)},`);
-    writeFileSync(join(folder, `${name}.ts`), text.includes("new Embedded()") ? text : here);
+      .replace("nats://localhost:4222", server.url)
+      .replace("./.ringcache", join(folder, "readme"))
+      .replace("joinRing({", `$& nats: ${JSON.stringify(server.url)},`);
+    writeFileSync(join(folder, `${name}.ts`), here);
   }
-  expect(runBlocks(examples)).toMatch(/Alice.*Bob.*hello Alice from worker-1/s);
+  expect(runBlocks(examples)).toMatch(/Alice.*\b1\n.*Bob.*hello Alice from worker-1/s);
   await settled(nodes);
   expect(cli("get", "user:1").output).toContain('{"name":"Bob"}');
 });
@@ -101,7 +107,7 @@ function runBlocks(selected: readonly Block[]): string {
 }
 
 async function start(example: string): Promise<string> {
-  const env = { ...process.env, PORT: "0", NATS_URL: nats.url };
+  const env = { ...process.env, PORT: "0", COORDINATION: nats.url };
   const child = spawn(process.execPath, [join(root, "examples", `${example}.mjs`)], {
     env,
     stdio: ["ignore", "pipe", "inherit"],

@@ -12,6 +12,7 @@ import { createCache } from "../../src/index.ts";
 import { onceCached } from "../applications/application.ts";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { startRedisSubject } from "../support/redis-subject.ts";
+import { backends } from "../support/test-store.ts";
 import { installProject, root } from "../support/upstream.ts";
 import { handlerTests } from "./scenarios.ts";
 
@@ -95,7 +96,7 @@ async function serve(deployment: string, more: NodeJS.ProcessEnv = {}): Promise<
 
 beforeAll(async () => {
   nats = await startNatsServer();
-  env = { ...process.env, NODE_ENV: "production", NEXT_TELEMETRY_DISABLED: "1", NATS_URL: nats.url };
+  env = { ...process.env, NODE_ENV: "production", NEXT_TELEMETRY_DISABLED: "1", COORDINATION: nats.url };
   await once(originServer.listen(0, "127.0.0.1"), "listening");
   env.ORIGIN_URL = `http://127.0.0.1:${(originServer.address() as AddressInfo).port}`;
   installProject("tests/next/app", "next");
@@ -116,7 +117,7 @@ describe.each(["next", "ringcache"])("a server with the caches of %s", (name) =>
     loads.clear();
     loads.set("fetch-built", 100).set("function-built", 100);
     ownNats = await startNatsServer();
-    server = await serve(deploy(name), { CACHE: name, NATS_URL: ownNats.url });
+    server = await serve(deploy(name), { CACHE: name, COORDINATION: ownNats.url });
     // A busy machine may answer the first requests before it has joined the cluster.
     await vi.waitFor(async () => expect(await load("fetch-warm")).toBe(await load("fetch-warm")), startMsMax);
   });
@@ -205,21 +206,25 @@ test("two servers share pages and data, hear of what is revalidated, and keep da
   await Promise.all([other.stop(), third.stop()]);
 });
 
-test("an instance that has had no request takes over the data of the one it replaces", async () => {
-  const ownNats = await startNatsServer();
-  const more = { NATS_URL: ownNats.url };
-  const old = await serve(deploy("old"), more);
-  const observer = await createCache({ nats: ownNats.url, role: "client" });
-  onTestFinished(() => observer.close().then(() => ownNats.stop()));
-  const loadAll = (server: Server) =>
-    Promise.all(Array.from({ length: 20 }, (_, i) => server.get(`/load/0?tag=fetch-deployed-${i}`)));
-  const before = await onceCached(() => loadAll(old));
-  const replacement = await serve(deploy("new"), more);
-  await observer.node.ring.waitForNodes(2);
-  await old.stop();
-  expect(await loadAll(replacement)).toEqual(before);
-  await replacement.stop();
-});
+test.each(backends)(
+  "an instance that has had no request takes over the data of the one it replaces, with $name",
+  async (backend) => {
+    const store = await backend.start();
+    const more = { COORDINATION: store.url };
+    const suffix = backends.indexOf(backend);
+    const old = await serve(deploy(`old-${suffix}`), more);
+    const observer = await createCache({ coordination: store.url, role: "client" });
+    onTestFinished(() => observer.close().then(() => store.stop()));
+    const loadAll = (server: Server) =>
+      Promise.all(Array.from({ length: 20 }, (_, i) => server.get(`/load/0?tag=fetch-deployed-${i}`)));
+    const before = await onceCached(() => loadAll(old));
+    const replacement = await serve(deploy(`new-${suffix}`), more);
+    await observer.node.ring.waitForNodes(2);
+    await old.stop();
+    expect(await loadAll(replacement)).toEqual(before);
+    await replacement.stop();
+  },
+);
 
 test.each<[string, (deployment: string, release: string) => NodeJS.ProcessEnv]>([
   [
@@ -246,7 +251,7 @@ test.each<[string, (deployment: string, release: string) => NodeJS.ProcessEnv]>(
     const deployment = deploy(`${release}-${name.length}`);
     // What Next.js 16 writes for every build that has a deployment id.
     writeFileSync(join(deployment, ".next", "BUILD_ID"), "build-TfctsWXpff2fKS");
-    return serve(deployment, { NATS_URL: ownNats.url, ...distinguish(deployment, release) });
+    return serve(deployment, { COORDINATION: ownNats.url, ...distinguish(deployment, release) });
   };
   const one = await start("one");
   const built = await one.get("/page");

@@ -65,6 +65,8 @@ const own = {
     new Promise((resolve) => {
       void target.getOrSet(key, () => new Promise(() => resolve()));
     }),
+  /** How it protects its peer links. */
+  links: () => target.node.ring.table.members.find(({ id }) => id === target.node.ring.nodeId).about.links,
   stats: () => (kind === "cache" ? target.node.stats() : target.stats()),
 };
 

@@ -328,6 +328,27 @@ describe("the configuration of a node", () => {
   });
 });
 
+describe("--coordination", () => {
+  const storeOf = (args: string[], env: Record<string, string>): string => {
+    const request = parse(["start", ...args], env);
+    return request.kind === "run" ? request.values.coordination || request.values.nats : "";
+  };
+
+  test("either flag overrides the other's variable", () => {
+    expect(storeOf([], {})).toBe("nats://localhost:4222");
+    expect(storeOf([], { RINGCACHE_COORDINATION: "./a" })).toBe("./a");
+    expect(storeOf(["--coordination", "./a"], { RINGCACHE_NATS: "nats://b" })).toBe("./a");
+    expect(storeOf(["--nats", "nats://b"], { RINGCACHE_COORDINATION: "./a" })).toBe("nats://b");
+  });
+
+  test("two variables that name different stores are refused", () => {
+    expect(() => storeOf([], { RINGCACHE_COORDINATION: "./a", RINGCACHE_NATS: "nats://b" })).toThrow(
+      "both set",
+    );
+    expect(storeOf([], { RINGCACHE_COORDINATION: "nats://b", RINGCACHE_NATS: "nats://b" })).toBe("nats://b");
+  });
+});
+
 describe("secrets", () => {
   const secret = "hunter2";
   const secretOptions = optionNames.filter((name) => (options[name].kind as { isSecret?: boolean }).isSecret);

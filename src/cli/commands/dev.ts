@@ -1,12 +1,11 @@
 import type { Runtime } from "../../base/runtime.ts";
 import { CacheNode } from "../../cache/node.ts";
 import { defaultNodeConfig, maxMemoryBytesMin } from "../../config/config.ts";
-import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
 import { dashboardPages } from "../../dashboard/pages.ts";
 import { type HttpApi, startHttp } from "../../http/server.ts";
 import { type Address, formatAddress } from "../../net/addresses.ts";
 import { BufferBudget, buffersBytesOf } from "../../net/buffer-budget.ts";
-import { tcpTransport } from "../../peers/tcp.ts";
+import { TlsTransport } from "../../peers/tls.ts";
 import type { RingView } from "../../redis/cluster/ring-view.ts";
 import type { RedisServer } from "../../redis/server/server.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -17,6 +16,7 @@ import type { Values } from "../args/options.ts";
 import { openDoorTls, schemeOf } from "../client/tls.ts";
 import { nodeControl } from "../node/control.ts";
 import { dataOf, returningNodes } from "../node/data.ts";
+import { type DevStore, openDevStore } from "../node/dev-store.ts";
 import { fixHeapGrowth } from "../node/heap.ts";
 import { exitOnDefect, listenForStop, stopWithin } from "../node/lifecycle.ts";
 import { explainLoading } from "../node/loading.ts";
@@ -39,11 +39,13 @@ type Close = () => Promise<void>;
 interface Opened {
   readonly doors: Close[];
   readonly nodes: Close[];
+  store?: DevStore;
 }
 
-async function closeAll({ doors, nodes }: Opened): Promise<void> {
+async function closeAll({ doors, nodes, store }: Opened): Promise<void> {
   await Promise.all(doors.map((close) => close()));
   await Promise.all(nodes.map((close) => close()));
+  store?.close();
 }
 
 /** `ringcache dev`: a whole cluster in this process, for trying out and for development. */
@@ -68,7 +70,7 @@ export async function dev(values: Values, runtime: Runtime): Promise<number> {
     throw error;
   }
   warnIfProtected(values, log);
-  outlet.write(whatToTry(nodes, values["tls-ca"]));
+  outlet.write(whatToTry(nodes, values["tls-ca"], howToJoin(opened.store?.path, values.platform)));
   fixHeapGrowth();
   await stop.asked;
   await stopWithin(runtime, log, closingMs, () => closeAll(opened));
@@ -86,7 +88,6 @@ async function startNodes(
 ): Promise<Reached[]> {
   const spans = await findSpans(log);
   const users = await openUsers(values.users, runtime, log);
-  const store = new MemoryStore(runtime);
   const open: (HttpApi | RedisServer)[] = [];
   const ofProcess = new ProcessExposition(runtime, { log: outlet, doors: open });
   const doors: Doors[] = [];
@@ -153,9 +154,22 @@ async function startNodes(
     doorsOfNode.redis = redis;
   }
   const host = values.http.host === "" ? "localhost" : values.http.host;
+  const store = await openDevStore(
+    values.coordination,
+    { ...values.http, port: doors[0]!.port },
+    runtime,
+    log,
+  );
+  opened.store = store;
   const start = async (doorsOfNode: Doors): Promise<void> => {
     const { slots, budget, port, redis } = doorsOfNode;
-    const coordination = new MemoryCoordination(store);
+    const nodeLog = log.child({ node: slots.http.nodeId });
+    const coordination = store.connect(nodeLog);
+    // Nothing to hand over to: all nodes end together.
+    opened.nodes.push(async () => {
+      await doorsOfNode.node?.close();
+      await coordination.close();
+    });
     const node = await CacheNode.start({
       config: {
         ...defaultNodeConfig,
@@ -180,16 +194,11 @@ async function startNodes(
       },
       coordination,
       runtime,
-      transport: tcpTransport,
+      transport: new TlsTransport({ protection: "plain" }),
       spans,
       budget,
-      log: log.child({ node: slots.http.nodeId }),
+      log: nodeLog,
       data: dataOf(values, slots.http.nodeId, log, (look) => explainLoading(slots, look)),
-    });
-    opened.nodes.push(async () => {
-      // Nothing to hand over to: all nodes end together.
-      await node.close();
-      await coordination.close();
     });
     slots.fill(node);
     doorsOfNode.node = node;
@@ -247,8 +256,19 @@ interface Reached {
   readonly redis: string;
 }
 
+function howToJoin(folder: string | undefined, platform: string): string {
+  if (folder === undefined) return "";
+  const named = platform === defaultNodeConfig.platform ? "" : `, platform: ${JSON.stringify(platform)}`;
+  return `
+From an application on this machine:
+
+  import { createCache } from "ringcache";
+  const cache = await createCache({ coordination: ${JSON.stringify(folder)}${named}, role: "client" });
+`;
+}
+
 /** The walk-through of a running cluster, with addresses that can be pasted. `ca`: whom to trust if its doors speak TLS. */
-function whatToTry(nodes: readonly Reached[], ca: string): string {
+function whatToTry(nodes: readonly Reached[], ca: string, joining: string): string {
   const urls = nodes.map(({ url }) => url);
   const [first = ""] = urls;
   const second = urls[1] ?? first;
@@ -288,7 +308,7 @@ ${
   # The same cache, with any Redis client
   ${redisCli} -p ${redis.slice(redis.lastIndexOf(":") + 1)} set user:2 Bob
 `
-}
+}${joining}
 Ctrl-C stops it.
 
 `;

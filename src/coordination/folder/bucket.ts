@@ -1,30 +1,36 @@
 /** A bucket in the coordination folder. Every call first reads the latest revision, so none is ever stale. */
-import { unlinkSync, writeFileSync } from "node:fs";
 import { RingcacheError } from "../../base/errors.ts";
 import { sleep } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { BucketMirror } from "../bucket-mirror.ts";
-import type { Bucket, Change, Entry, Watch, WatchHandlers, WriteResult } from "../coordination.ts";
+import type {
+  Bucket,
+  BucketOptions,
+  Change,
+  Entry,
+  Watch,
+  WatchHandlers,
+  WriteResult,
+} from "../coordination.ts";
 import { requireKey, requireRevision } from "../names.ts";
 import { ChangeHints } from "./change-hints.ts";
-import { fileMode, removeQuietly, syncFile, syncFolder, systemCodeOf, unlessMissing } from "./files.ts";
+import { removeFileQuietly, syncFolder, systemCodeOf } from "./files.ts";
 import { openGeneration } from "./generations.ts";
 import { foreignOriginError, isSameOrigin } from "./origin.ts";
 import { type AppendResult, type Edit, isSnapshot, type RevisionLog, type Writer } from "./revision-log.ts";
 import type { Root } from "./root.ts";
 
 /** A failed attempt means that another writer succeeded, so this many take extreme contention. */
-const attemptsMax = 1_000;
+const attemptsMax = 100;
 const retryMs = 100;
 /** Heartbeats older than this are over, even if the writer's clock differs from this machine's. */
 const clockSkewMsMax = 60_000;
 
-export interface FolderBucketOptions extends Writer {
+/** A bucket with `leaseMs` is never synced to disk, and belongs to one origin at a time. */
+export interface FolderBucketOptions extends Writer, BucketOptions {
   readonly name: string;
   readonly root: Root;
   readonly log: Log;
-  /** See `BucketOptions.leaseMs`. Such a bucket is never synced to disk, and belongs to one origin at a time. */
-  readonly leaseMs: number | undefined;
   /** Called after each read, with its error if it failed. */
   reportRead(error?: RingcacheError): void;
 }
@@ -40,8 +46,6 @@ export class FolderBucket implements Bucket {
   #mirroredRevision = -1;
   /** The last revision of another origin whose nodes have stopped. */
   #inheritedId = "";
-  /** One write at a time: concurrent ones would sync their files only to compete for the same name. */
-  #writing: Promise<unknown> = Promise.resolve();
   #isClosed = false;
 
   constructor(options: FolderBucketOptions) {
@@ -111,66 +115,67 @@ export class FolderBucket implements Bucket {
     return this.#mirror.watch(handlers);
   }
 
-  /** Resolves when no write touches the folder any more. */
-  async close(error: RingcacheError): Promise<void> {
+  close(error: RingcacheError): void {
     this.#isClosed = true;
     this.#mirror.end(error);
-    await this.#writing;
   }
 
-  #write(key: string, edit: Edit, isExpected: Condition): Promise<WriteResult> {
+  async #write(key: string, edit: Edit, isExpected: Condition): Promise<WriteResult> {
     requireKey(key);
-    this.#mirror.requireUsable();
+    const { leaseMs, root, volatileKeys = [] } = this.#options;
     const revisions = this.#revisions;
-    const result = this.#writing.then(async (): Promise<WriteResult> => {
-      for (let attempt = 0; attempt < attemptsMax; attempt++) {
-        this.#refreshFor(revisions);
-        this.#requireOwnOrigin();
-        if (!isExpected(revisions.entries.get(key))) return { written: false };
-        const revision = revisions.head.revision + 1;
-        const outcome = await this.#append(revisions, edit).catch((error) => this.#writeFailed(error));
-        if (outcome === "taken") continue;
-        this.#requireGeneration(revisions);
-        if (outcome === "appended") return { written: true, revision };
-        break;
-      }
+    try {
+      const result = this.#compareAndSet(key, edit, isExpected);
+      if (!result.written || leaseMs !== undefined || volatileKeys.includes(key)) return result;
+      await syncFolder(revisions.path);
+      this.#requireGeneration(revisions);
+      return result;
+    } catch (error) {
+      throw root.translate(error);
+    }
+  }
+
+  #compareAndSet(key: string, edit: Edit, isExpected: Condition): WriteResult {
+    const revisions = this.#revisions;
+    let outcome: AppendResult = "taken";
+    for (let attempt = 0; attempt < attemptsMax && outcome === "taken"; attempt++) {
+      this.#refreshFor(revisions);
+      this.#requireOwnOrigin();
+      if (!isExpected(revisions.entries.get(key))) return { written: false };
+      outcome = this.#append(edit);
+    }
+    if (outcome !== "appended") {
       const message = `The outcome of a write to ${revisions.path} is unknown: other processes overtook this one.`;
       throw new RingcacheError("COORDINATION_TIMEOUT", message);
-    });
-    this.#writing = result.catch(() => {});
-    return result;
+    }
+    this.#updateMirror();
+    const { revision } = revisions.head;
+    if (isSnapshot(revision)) this.#cleanUp();
+    return { written: true, revision };
   }
 
-  async #append(revisions: RevisionLog, edit: Edit): Promise<AppendResult> {
-    const { leaseMs, root } = this.#options;
-    const isDurable = leaseMs === undefined;
-    const draft = revisions.draft(edit, this.#options);
+  #append(edit: Edit): AppendResult {
+    const { root } = this.#options;
     const source = root.scratchPath();
-    let outcome: AppendResult;
     try {
-      writeFileSync(source, draft.content, { mode: fileMode });
-      if (isDurable) await syncFile(source);
-      this.#requireGeneration(revisions);
-      outcome = revisions.append(draft, source);
+      return this.#revisions.append(edit, source, this.#options);
     } catch (error) {
-      removeQuietly(source);
       if (systemCodeOf(error) !== "ENOENT") throw error;
+      // The scratch folder or the log has been deleted.
       root.prepare();
       return "taken";
+    } finally {
+      removeFileQuietly(source);
     }
-    unlessMissing(() => unlinkSync(source));
-    if (outcome !== "appended") return outcome;
-    this.#updateMirror();
-    if (isDurable) await syncFolder(revisions.path);
-    if (isSnapshot(draft.file.revision)) {
-      revisions.cleanUp();
-      root.sweep();
-    }
-    return outcome;
   }
 
-  #writeFailed(error: unknown): never {
-    throw this.#options.root.translate(error);
+  #cleanUp(): void {
+    try {
+      this.#revisions.cleanUp();
+      this.#options.root.sweep();
+    } catch {
+      // The write has succeeded, and the next snapshot's writer tries again.
+    }
   }
 
   /** Reads the latest revision for a call that was made in the generation of `revisions`. */

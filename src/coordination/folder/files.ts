@@ -2,7 +2,7 @@
  * File operations of the folder backend. They are synchronous: each takes microseconds on a local file system, and
  * heartbeats must not queue behind the application's work in the thread pool. Only fsync runs there.
  */
-import { closeSync, fsync, openSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";
+import { closeSync, fsync, openSync, readdirSync, readFileSync, rmSync, statSync, unlinkSync } from "node:fs";
 import { promisify } from "node:util";
 
 /** The folder holds the peer secret. */
@@ -33,6 +33,14 @@ export function listIfPresent(path: string): string[] {
   return unlessMissing(() => readdirSync(path)) ?? [];
 }
 
+export function removeFileQuietly(path: string): void {
+  try {
+    unlinkSync(path);
+  } catch {
+    // It was never created, or a later sweep of the scratch folder tries again.
+  }
+}
+
 export function removeQuietly(path: string): void {
   try {
     rmSync(path, { recursive: true, force: true });
@@ -41,16 +49,11 @@ export function removeQuietly(path: string): void {
   }
 }
 
-export async function syncFile(path: string): Promise<void> {
-  await syncOpened(openSync(path, "r+"));
-}
-
+/** Makes the names in the folder durable. Torn content is detected by its checksum, but a lost name would not be. */
 export async function syncFolder(path: string): Promise<void> {
   // Windows can't open a folder.
-  if (process.platform !== "win32") await syncOpened(openSync(path, "r"));
-}
-
-async function syncOpened(fd: number): Promise<void> {
+  const fd = process.platform === "win32" ? undefined : unlessMissing(() => openSync(path, "r"));
+  if (fd === undefined) return;
   try {
     await promisify(fsync)(fd);
   } finally {

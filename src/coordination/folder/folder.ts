@@ -21,6 +21,8 @@ export interface FolderOptions {
   readonly path: string;
   readonly runtime: Runtime;
   readonly log: Log;
+  /** See {@link Coordination.isTemporary}. */
+  readonly isTemporary?: boolean;
   /** Default: that of this process. */
   readonly origin?: Origin;
 }
@@ -28,6 +30,7 @@ export interface FolderOptions {
 export class FolderCoordination implements Coordination {
   readonly name = "the coordination folder";
   readonly location: string;
+  readonly isTemporary: boolean;
   readonly deafness = "";
   readonly vantage: Vantage = { server: "folder", isOnly: true, isLocal: true };
   readonly #options: FolderOptions;
@@ -45,6 +48,7 @@ export class FolderCoordination implements Coordination {
   constructor(options: FolderOptions) {
     const { path, runtime, origin = ownOrigin() } = options;
     this.location = path;
+    this.isTemporary = options.isTemporary ?? false;
     this.#options = options;
     this.#origin = origin;
     this.#root = new Root(path, runtime);
@@ -63,14 +67,14 @@ export class FolderCoordination implements Coordination {
     return this.#status;
   }
 
-  async openBucket(name: string, { leaseMs }: BucketOptions = {}): Promise<Bucket> {
+  async openBucket(name: string, options: BucketOptions = {}): Promise<Bucket> {
     if (this.#status === "closed") throw closedError();
     requireBucketName(name);
     const { log, runtime } = this.#options;
     try {
       const bucket = new FolderBucket({
+        ...options,
         name,
-        leaseMs,
         log,
         runtime,
         root: this.#root,
@@ -104,10 +108,9 @@ export class FolderCoordination implements Coordination {
 
   async close(): Promise<void> {
     if (this.#status === "closed") return;
-    const closings = this.#buckets.map((bucket) => bucket.close(closedError()));
+    for (const bucket of this.#buckets) bucket.close(closedError());
     this.#presence.close();
     this.#setStatus("closed");
-    await Promise.all(closings);
     // By then every watch has been told, because `soon` keeps its order.
     await new Promise<void>((resolve) => this.#options.runtime.soon(resolve));
     this.#releaseProcess?.();

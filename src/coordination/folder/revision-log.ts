@@ -28,12 +28,6 @@ export type Edit =
   | { readonly key: string; readonly value: Uint8Array | undefined }
   | { readonly forgets: string };
 
-/** The next revision, not yet linked. */
-export interface Draft {
-  readonly file: RevisionFile;
-  readonly content: string;
-}
-
 /** `unknown`: the link succeeded, but perhaps on a name that had been freed. */
 export type AppendResult = "appended" | "taken" | "unknown";
 
@@ -94,28 +88,15 @@ export class RevisionLog {
     return true;
   }
 
-  draft(edit: Edit, writer: Writer): Draft {
-    const revision = this.#head.revision + 1;
-    const next: Revision = {
-      ...stampOf(writer),
-      revision,
-      parent: this.#head.id,
-      ...("forgets" in edit ? { ...edit, entries: [] } : { entries: [{ ...edit, revision }] }),
-    };
-    if (!isSnapshot(revision)) return encodeRevision(next);
-    const entries = new Map(this.#entries);
-    applyTo(entries, next);
-    return encodeRevision({ ...next, entries: [...entries.values()] });
-  }
-
-  /** The compare-and-set. `source` is a finished file with the draft's content. */
-  append({ file }: Draft, source: string): AppendResult {
+  /** The compare-and-set. The file is written to the unused path `source`, which the caller removes. */
+  append(edit: Edit, source: string, writer: Writer): AppendResult {
     const parent = this.#head;
-    if (parent.id !== file.parent) return "taken";
+    const { file, content } = encodeRevision(this.#next(edit, writer));
+    writeFileSync(source, content, { mode: fileMode });
     try {
       linkSync(source, join(this.path, String(file.revision)));
     } catch (error) {
-      if (["EEXIST", "ENOENT"].includes(systemCodeOf(error))) return "taken";
+      if (systemCodeOf(error) === "EEXIST") return "taken";
       throw error;
     }
     if (!this.#exists(parent)) return "unknown";
@@ -129,6 +110,20 @@ export class RevisionLog {
     for (const revision of revisionsIn(this.path)) {
       if (revision < keptFrom) unlessMissing(() => unlinkSync(join(this.path, String(revision))));
     }
+  }
+
+  #next(edit: Edit, writer: Writer): Revision {
+    const revision = this.#head.revision + 1;
+    const next: Revision = {
+      ...stampOf(writer),
+      revision,
+      parent: this.#head.id,
+      ...("forgets" in edit ? { ...edit, entries: [] } : { entries: [{ ...edit, revision }] }),
+    };
+    if (!isSnapshot(revision)) return next;
+    const entries = new Map(this.#entries);
+    applyTo(entries, next);
+    return { ...next, entries: [...entries.values()] };
   }
 
   /** Applies the files after the head. False, and unchanged, unless they are certain to be all, and the original ones. */

@@ -13,7 +13,7 @@ import type { Membership } from "../membership/membership.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
 import { featureLevelOf, type Member } from "../partition-map/partition-map.ts";
 
-const coordinatorKey = "coordinator";
+export const coordinatorKey = "coordinator";
 /** All nodes are told of every renewal, so from this feature level on there are few. */
 const longTermLevel = 2;
 const longTermLeases = 8;

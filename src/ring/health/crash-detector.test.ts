@@ -2,6 +2,7 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import type { Presence, Vantage } from "../../coordination/coordination.ts";
 import type { LinkEvent, RequestHandler } from "../../peers/messages.ts";
+import type { ProbeResult } from "../../peers/peers.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { Member } from "../partition-map/partition-map.ts";
 import { CrashDetector } from "./crash-detector.ts";
@@ -14,6 +15,7 @@ let presence: Presence;
 let vantage: Vantage;
 /** What c says of b, and through which server. */
 let elsewhere: { presence: Presence; server: string };
+let probed: ProbeResult;
 let dead: string[];
 let lines: string[];
 let evidence: CrashDetector;
@@ -38,6 +40,7 @@ beforeEach(() => {
   presence = "present";
   vantage = { server: "one", isOnly: true };
   elsewhere = { presence: "absent", server: "two" };
+  probed = "refused";
   dead = [];
   lines = [];
   const note = ({ event }: { event: string }, message: string): void =>
@@ -52,7 +55,9 @@ beforeEach(() => {
         return vantage;
       },
     },
+    address: { host: "10.0.0.7", port: 9 },
     peers: {
+      probe: async () => probed,
       handle: (_kind, handler) => {
         asked = handler;
       },
@@ -121,6 +126,41 @@ test("who answers after a link was closed lives: it had no more use for the link
   tell("replaced");
   await runtime.advance(5_000);
   expect(dead).toEqual([]);
+});
+
+test("on this machine, a refused connection and an absence prove a crash although the links were reset", async () => {
+  vantage = { ...vantage, isLocal: true };
+  await known();
+  presence = "absent";
+  tell("up", "down", "refused");
+  await runtime.advance(1);
+  expect(dead).toEqual(["b"]);
+});
+
+describe("a member that this node has never had a link to", () => {
+  test.each([
+    { isLocal: true, seen: "absent", port: "refused", expected: ["b"] },
+    { isLocal: false, seen: "absent", port: "refused", expected: [] },
+    { isLocal: true, seen: "unknown", port: "refused", expected: [] },
+    { isLocal: true, seen: "present", port: "refused", expected: [] },
+    { isLocal: true, seen: "absent", port: "silent", expected: [] },
+    { isLocal: true, seen: "absent", port: "replaced", expected: [] },
+  ] as const)("on this machine: $isLocal, $seen, port $port: dead are $expected", async (given) => {
+    vantage = { ...vantage, isLocal: given.isLocal };
+    presence = given.seen;
+    probed = given.port;
+    await known();
+    await runtime.advance(5_000);
+    expect(dead).toEqual(given.expected);
+  });
+
+  test("is dead if it is absent from this machine and this node has its port", async () => {
+    vantage = { ...vantage, isLocal: true };
+    presence = "absent";
+    probed = "replaced";
+    expect(await evidence.hasExited({ ...b, port: 9 })).toBe(true);
+    expect(dead).toEqual(["b"]);
+  });
 });
 
 describe("a member that fell silent, whose links nobody here saw close,", () => {

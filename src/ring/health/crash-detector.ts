@@ -8,6 +8,9 @@
  * - the incarnation, which has answered through the store before, doesn't any more: twice, {@link apartMs} apart;
  * - if the store has several servers, members at two of them see that: a server that is cut off from others misses everybody there.
  *
+ * Among the processes of one machine the kernel answers for both the address and the store, so those two suffice,
+ * also for a node that has never had a link to the member: see {@link CrashDetector.hasExited}.
+ *
  * Otherwise the lease decides. Who answers through the store lives, whatever its address does.
  *
  * A member whose lease has run out may still serve, cut off from the store. When nobody is left who saw its links close, it counts as
@@ -17,7 +20,7 @@
 import { mutants } from "../../base/mutants.ts";
 import { type Runtime, sleep, type Timer } from "../../base/runtime.ts";
 import type { Coordination, Presence } from "../../coordination/coordination.ts";
-import { formatAddress } from "../../net/addresses.ts";
+import { type Address, formatAddress } from "../../net/addresses.ts";
 import type { LinkEvent, PeerAddress, PeerIdentity } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { hasNoAddress } from "../../peers/return-calls.ts";
@@ -52,7 +55,9 @@ export interface CrashDetectorOptions {
   readonly log: Log;
   readonly platform: string;
   readonly coordination: Pick<Coordination, "name" | "seek" | "vantage">;
-  readonly peers: Pick<Peers, "handle" | "requestPromise">;
+  readonly peers: Pick<Peers, "handle" | "probe" | "requestPromise">;
+  /** Where this node listens. */
+  readonly address: Address;
   /** The process is dead. Told again for every attempt to connect that is refused. */
   dead(peer: PeerIdentity): void;
 }
@@ -161,12 +166,46 @@ export class CrashDetector {
     return this.#proofs.has(incarnation);
   }
 
+  /**
+   * Whether the kernel of this machine proves that the process has ended: nothing listens under its name or on its port, unless this node
+   * now has that port. Another incarnation on the port is no proof, because it may be the same process, fenced and about to offer its data.
+   */
+  async hasExited(peer: PeerAddress): Promise<boolean> {
+    const { address, coordination, peers, platform } = this.#options;
+    if (coordination.vantage.isLocal !== true) return false;
+    if ((await coordination.seek(nameInStore(platform, peer), askTimeoutMs)) !== "absent") return false;
+    if (hasNoAddress(peer)) return true;
+    const isReplaced = peer.host === address.host && peer.port === address.port;
+    if (!isReplaced && (await peers.probe(peer, askTimeoutMs)) !== "refused") return false;
+    if (!this.#stopped && !this.isDead(peer)) this.#announce(peer, isReplaced ? "replaced" : "refused");
+    return true;
+  }
+
   /** Bounds the proofs, keeping those of the partition map's members. */
   pruneProofs(members: readonly Member[]): void {
     if (this.#proofs.size > proofsMax) {
       const known = new Set(members.map((member) => member.incarnation));
       for (const incarnation of this.#proofs) if (!known.has(incarnation)) this.#proofs.delete(incarnation);
     }
+  }
+
+  /** A client has no port that could be a second witness. */
+  #isLocal(member: Member): boolean {
+    return this.#options.coordination.vantage.isLocal === true && !hasNoAddress(member);
+  }
+
+  #announce(peer: PeerIdentity, proof: "refused" | "replaced"): void {
+    const { id, incarnation } = peer;
+    const known = this.#known.get(incarnation);
+    if (known !== undefined) {
+      known.isDead = true;
+      known.isSuspected = false;
+    }
+    this.#options.log.warn(
+      { event: "peer-process-gone", peer: id, incarnation, proof },
+      `the process of ${id} is gone`,
+    );
+    this.#prove(peer);
   }
 
   #prove(peer: PeerIdentity): void {
@@ -191,6 +230,8 @@ export class CrashDetector {
         known.hasAnswered = true;
         return;
       }
+      if (presence === "absent" && this.#isLocal(known.member) && (await this.hasExited(known.member)))
+        return;
       if (greetings === greetingsMax && isCurrent() && known.member.dead === "") {
         const message = `${id} can't be probed through ${coordination.name}: a crash will be detected only when its lease expires`;
         log.warn({ event: "presence-unknown", member: id }, message);
@@ -204,6 +245,10 @@ export class CrashDetector {
   async #inquire(known: Known): Promise<void> {
     const { member } = known;
     known.isAskedFor = true;
+    if (this.#isLocal(member) && (await this.hasExited(member))) {
+      known.isAskedFor = false;
+      return;
+    }
     const askedAtMs = this.#options.runtime.monotonicMs();
     const presence = await this.#seek(member);
     // Whoever answers after its machine has closed a link has only had no more use for the link.
@@ -218,18 +263,7 @@ export class CrashDetector {
     if (this.#stopped || known.refusal === undefined) return;
     if (presence === "present") this.#suspect(known, known.refusal);
     if (!isDead || !isProven() || this.#known.get(member.incarnation) !== known) return;
-    known.isDead = true;
-    known.isSuspected = false;
-    this.#options.log.warn(
-      {
-        event: "peer-process-gone",
-        peer: member.id,
-        incarnation: member.incarnation,
-        proof: known.refusal,
-      },
-      `the process of ${member.id} is gone`,
-    );
-    this.#prove(member);
+    this.#announce(member, known.refusal);
   }
 
   #countMissed(known: Known, presence: Presence): void {

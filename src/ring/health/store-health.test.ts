@@ -7,7 +7,7 @@ import { StoreHealth } from "./store-health.ts";
 const noAnswer = new RingcacheError("COORDINATION_TIMEOUT", "NATS didn't answer");
 const noRoom = new RingcacheError("COORDINATION_REFUSED", "NATS has no room");
 
-let coordination: { status: CoordinationStatus; deafness: string };
+let coordination: { status: CoordinationStatus; name: string; deafness: string };
 let events: unknown[];
 let health: StoreHealth;
 

@@ -51,6 +51,8 @@ export interface MembershipOptions extends MembershipViewOptions, SharingOptions
   isStillMember?(): Promise<boolean>;
   /** Whether the incarnation of a record that is in this node's way answers, at its address or through the store. */
   isAlive(peer: PeerAddress): Promise<boolean>;
+  /** Whether the process of that record has certainly ended, as this machine's kernel says. */
+  hasExited?(peer: PeerAddress): Promise<boolean>;
   /** Whether the incarnation of that record has certainly ended, as this node has its disk. */
   isPredecessor?(record: MemberRecord): boolean;
   /** The lease was renewed after it had lapsed, or for the first time. */

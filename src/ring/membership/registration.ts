@@ -22,6 +22,8 @@ export interface Registration {
   readonly leaseMs: number;
   /** Whether the incarnation of a record that is in the way answers, at its address or through the store. */
   isAlive(peer: PeerAddress): Promise<boolean>;
+  /** Whether the process of that record has certainly ended, as this machine's kernel says. */
+  hasExited?(peer: PeerAddress): Promise<boolean>;
   /** Writes the own record over that revision, 0 for none; false if another is there. */
   write(revision: number): Promise<boolean>;
   /** That incarnation has certainly ended: this process was it and has given it up, or a process that it follows. */
@@ -40,7 +42,8 @@ export async function claimId(
   { id, incarnation }: PeerIdentity,
   registration: Registration,
 ): Promise<boolean> {
-  const { bucket, runtime, log, leaseMs, isAlive, isPast, write, waitMs, isStopped } = registration;
+  const { bucket, runtime, log, leaseMs, isAlive, hasExited, isPast, write, waitMs, isStopped } =
+    registration;
   let rival: { revision: number; sinceMs: number } | undefined;
   const giveUpAtMs = runtime.monotonicMs() + 10 * leaseMs;
   while (!isStopped()) {
@@ -61,14 +64,8 @@ export async function claimId(
         } else if (isRenewed || (await isAlive(record))) throw idInUse(record);
         // No answer proves nothing. The other members may: if its process has ended, they mark the record at once.
         free = runtime.monotonicMs() - rival.sinceMs >= waitMs(record);
-        if (isFirst && !free) {
-          const address = record === undefined ? "" : formatAddress(record);
-          const why =
-            record === undefined
-              ? `the member record of ${id} is unreadable: waiting one lease in case a live node rewrites it`
-              : `another process has the id ${id} and is unresponsive at ${address}: waiting for its lease to expire`;
-          log.warn({ event: "id-waits", address }, why);
-        }
+        free ||= record !== undefined && (await hasExited?.(record)) === true;
+        if (isFirst && !free) logWait(log, id, record);
       }
       if (free && (await write(entry?.revision ?? 0))) return true;
     } catch (error) {
@@ -77,6 +74,15 @@ export async function claimId(
     await sleep(runtime, Math.min(100, leaseMs / 10));
   }
   throw new RingcacheError("CLOSED", "the ring was closed");
+}
+
+function logWait(log: Log, id: string, record: MemberRecord | undefined): void {
+  const address = record === undefined ? "" : formatAddress(record);
+  const why =
+    record === undefined
+      ? `the member record of ${id} is unreadable: waiting one lease in case a live node rewrites it`
+      : `another process has the id ${id} and is unresponsive at ${address}: waiting for its lease to expire`;
+  log.warn({ event: "id-waits", address }, why);
 }
 
 function recordOf({ value }: Entry): MemberRecord | undefined {

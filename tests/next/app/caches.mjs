@@ -10,7 +10,7 @@ const builtIn = () => ({
 const caches = {
   next: builtIn,
   redis: async () => ({ ...builtIn(), CacheHandler: (await import("./redis-cache-handler.mjs")).default }),
-  ringcache: () => nextCaches({ nats: process.env.NATS_URL }),
+  ringcache: () => nextCaches({ coordination: process.env.COORDINATION }),
 };
 
 export const { CacheHandler, useCacheHandler } = await caches[process.env.CACHE ?? "ringcache"]();
