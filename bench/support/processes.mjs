@@ -237,7 +237,7 @@ export async function startNats() {
 export function startFolder() {
   const url = mkdtempSync(join(tmpdir(), "ringcache-bench-"));
   const stop = () => {
-    rmSync(url, { recursive: true, force: true, maxRetries: 5 });
+    rmSync(url, { recursive: true, force: true });
     running.delete(stop);
   };
   running.add(stop);

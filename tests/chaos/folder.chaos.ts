@@ -4,7 +4,8 @@ import { appendFileSync, chownSync, mkdirSync, mkdtempSync, readFileSync, rmSync
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, type TestContext, test } from "vitest";
-import { Cluster, eventually } from "../support/node-process.ts";
+import { Cluster, eventually, Program, settled } from "../support/node-process.ts";
+import { nodeBinary } from "../support/node-versions.ts";
 import { needsPrograms } from "../support/requirements.ts";
 import { startFolderStore } from "../support/test-store.ts";
 import { onStage, pause, type Stage, type StageOptions } from "./stage.ts";
@@ -61,8 +62,8 @@ async function expectWarnings(stage: Stage, cause: string): Promise<void> {
 test("the folder is deleted again and again", async () => {
   await onStage(optionsOf("the coordination folder is deleted"), async (stage) => {
     for (let round = 1; round <= 3; round++) {
-      // A heartbeat can create a file in a folder that is about to be removed.
-      rmSync(cluster.nats, { recursive: true, maxRetries: 5 });
+      const remove = async () => rmSync(cluster.nats, { recursive: true });
+      await eventually(remove, () => true, "no node has written to the folder during its removal");
       await eventually(
         async () => stage.nodes.flatMap((node) => node.events("table-restored")).length,
         (count) => count >= round,
@@ -148,6 +149,18 @@ test("a node in another network namespace is refused while others run, and takes
   expect((await first.status()).members).toHaveLength(1);
   await first.kill();
   await cluster.spawn("b", { launcher }).serving();
+});
+
+test("nodes on different versions of Node.js find each other present", async () => {
+  const binary = await nodeBinary(24);
+  const nodes = await Promise.all([cluster.start("a"), cluster.spawn("b", { binary }).serving()]);
+  await settled(nodes);
+  const args = ["recover", "--cluster", "0123456789abcdef", "--coordination", cluster.nats];
+  for (const node of [process.execPath, binary]) {
+    const command = cluster.add(new Program(args, undefined, [], node));
+    expect((await command.exited).code).toBe(1);
+    expect(command.stderr).toMatch(/Still running: (a, b|b, a)\./);
+  }
 });
 
 test("a folder of another user is refused", async (context) => {

@@ -3,6 +3,7 @@ import { mkdirSync, mkdtempSync, renameSync, rmSync, symlinkSync, writeFileSync 
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type NatsServerOptions, startNatsServer } from "./nats-server.ts";
+import { eventually } from "./node-process.ts";
 
 export interface TestStore {
   /** The value of `--coordination`. */
@@ -57,7 +58,12 @@ export async function startFolderStore(): Promise<TestStore> {
     terminate: async () => pointAt(blocker),
     async destroy() {
       pointAt(blocker);
-      rmSync(data, { recursive: true, maxRetries: 5 });
+      // A write may have resolved the link just before.
+      await eventually(
+        async () => rmSync(data, { recursive: true }),
+        () => true,
+        "the folder is deleted",
+      );
       mkdirSync(data, { mode: 0o700 });
     },
     restart: async () => pointAt(data),
