@@ -13,6 +13,7 @@ import { FailedDisk } from "./failed-disk.ts";
 import type { Relay } from "./health/relay.ts";
 import { kindMisfitOf, requireSameKind } from "./membership/node-kind.ts";
 import { newIncarnation } from "./membership/registration.ts";
+import { Mesh } from "./mesh/mesh.ts";
 import { Ownership, type PartitionsHook } from "./ownership/ownership.ts";
 import { MapStore } from "./partition-map/map-store.ts";
 import {
@@ -45,6 +46,8 @@ export class Ring extends RingEmitter {
   readonly peers: Peers;
   /** The way to members that this node can't reach, too. */
   readonly relay: Relay;
+  /** Carries Redis pub/sub. Every node relays it, with or without a Redis server. */
+  readonly mesh: Mesh;
   readonly coordination: Coordination;
   readonly #log: Log;
   readonly #runtime: Runtime;
@@ -124,6 +127,7 @@ export class Ring extends RingEmitter {
       membersChanged: () => this.#coordinator.membersChanged(),
       clientsChanged: () => {
         this.#coordinator.upgrade.look();
+        this.mesh.membershipChanged();
         this.tell("clients", this.clients);
       },
       peersChanged: () => this.#ownership.check(),
@@ -137,6 +141,7 @@ export class Ring extends RingEmitter {
       beat: () => this.#coordinator.tick(),
     });
     this.relay = this.#services.relay;
+    this.mesh = new Mesh(this, runtime);
     const { admission, membership, store } = this.#services;
     this.#coordinator = new Coordinator({
       bucket,
@@ -450,6 +455,7 @@ export class Ring extends RingEmitter {
     if (this.#departure.state === "closed") return;
     this.#departure.state = "closed";
     this.#services.stop();
+    this.mesh.stop();
     this.#coordinator.stop();
     this.#tables.close();
     await this.#ownership.stop();
@@ -467,6 +473,7 @@ export class Ring extends RingEmitter {
     this.#ownership.loseAll({ ...this.#services.membership.self, ...identity });
     this.tell("fenced");
     this.peers.setSelf(identity);
+    this.mesh.restart();
     await this.#services.fencing.rejoin(identity.incarnation, () => this.#departure.state === "open");
   }
 
@@ -474,6 +481,7 @@ export class Ring extends RingEmitter {
     this.peers.retain(table.members.filter((member) => member.id !== this.nodeId));
     this.#services.tableChanged(table, previous);
     this.#ownership.reconcile(table);
+    this.mesh.membershipChanged();
     this.tellTable(table, previous, this.nodeId);
   }
 

@@ -181,6 +181,10 @@ export class RingServices {
       peers,
       self: () => this.membership.self,
       table: () => options.tables.table,
+      client: (id) => {
+        const record = this.membership.sightings.get(id)?.record;
+        return record?.role === undefined || record.dead === true ? undefined : memberOfRecord(record);
+      },
       contacts: this.#heartbeats,
       reports: () => this.membership.reports(),
     });

@@ -35,6 +35,7 @@ class Node {
       peers: this.peers,
       self: () => self,
       table: () => ({ featureLevel: 2, members: open.map(({ member }) => member) }) as unknown as Table,
+      client: () => undefined,
       contacts: { unreachable: () => this.unreachable, unknown: () => [] },
       reports: () => open.map(({ member, reported }) => ({ ...member, unreachable: reported, unknown: [] })),
     });

@@ -16,6 +16,8 @@ export interface RelayOptions {
   readonly peers: Pick<Peers, "call" | "handle">;
   readonly self: () => PeerIdentity;
   readonly table: () => Table;
+  /** The living client with that ID, if any. */
+  readonly client: (id: string) => Member | undefined;
   readonly contacts: Pick<PeerHeartbeats, "unreachable" | "unknown">;
   /** What the other members say of whom they reach. */
   readonly reports: () => readonly (PeerIdentity & Reach)[];
@@ -65,6 +67,19 @@ export class Relay {
       peers.call(to, kind, payload, timeoutMs, handler);
       return;
     }
+    this.callThrough(between, to, kind, payload, timeoutMs, handler);
+  }
+
+  /** As {@link call}, through that member. From feature level 4, `to` may be a client. */
+  callThrough(
+    between: Member,
+    to: PeerIdentity,
+    kind: number,
+    payload: Uint8Array,
+    timeoutMs: number,
+    handler: CallHandler,
+  ): void {
+    const { peers } = this.#options;
     const heading = { peer: { id: to.id, incarnation: to.incarnation }, kind, timeoutMs };
     peers.call(between, PeerKind.relay, encode(heading, payload), timeoutMs + relayGraceMs, {
       reply: (answer) => {
@@ -94,8 +109,8 @@ export class Relay {
   /** In between: passes a request on, over this node's own link and never by a further member. */
   #pass(request: IncomingRequest): void {
     const { heading, payload } = decode(request.payload);
-    const { peers, table } = this.#options;
-    const to = memberOf(table(), heading.peer.id);
+    const { client, peers, table } = this.#options;
+    const to = client(heading.peer.id) ?? memberOf(table(), heading.peer.id);
     // Whoever asks may not know yet that it is dead. Nobody would end a call to it any more, so it would last until its deadline.
     const lives = to?.incarnation === heading.peer.incarnation && to.dead === "";
     if (to === undefined || !lives || !this.reaches(to)) {
@@ -125,7 +140,7 @@ export class Relay {
   }
 }
 
-function lost(to: Member, between: Member, outcome: Outcome): RingcacheError {
+function lost(to: PeerIdentity, between: Member, outcome: Outcome): RingcacheError {
   const why = `can't reach ${to.id}, and ${between.id} got no answer from it`;
   return new RingcacheError(outcome === "none" ? "PEER_UNREACHABLE" : "LINK_LOST", why, { outcome });
 }

@@ -32,6 +32,8 @@ export const PeerKind = {
   /** These two are notices. */
   watermarks: 23,
   readHints: 24,
+  meshGreeting: 25,
+  meshRequest: 26,
 } as const;
 
 /** The copy of a partition is made of what arrives in this order. */
