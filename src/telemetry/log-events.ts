@@ -735,6 +735,12 @@ export const logEvents = {
     fields: { error: "why" },
     meaning: "Keyspace notifications (`--notify`) have stopped until the next client subscribes.",
   },
+  "pubsub-dropped": {
+    level: "warn",
+    fields: { peer: "the node whose subscribers miss messages" },
+    meaning:
+      "A node with subscribers is not accepting published messages, and its queue is full. Further messages for it are dropped until it responds.",
+  },
   "redis-refused": {
     level: "warn",
     fields: {

@@ -1,6 +1,7 @@
 /** What the door needs of the ring, for the answers of a cluster. */
 import type { NodeConfig } from "../../config/config.ts";
 import type { Coordination } from "../../coordination/coordination.ts";
+import type { Mesh } from "../../ring/mesh/mesh.ts";
 import type { Table } from "../../ring/partition-map/partition-map.ts";
 
 /** A `Ring` is one. */
@@ -8,6 +9,7 @@ export interface RingView {
   readonly nodeId: string;
   readonly config: Pick<NodeConfig, "platform">;
   readonly coordination: Pick<Coordination, "openChannel">;
+  readonly mesh: Mesh;
   readonly table: Table;
   /** Nodes without partitions. */
   readonly clients?: Table["members"];

@@ -13,6 +13,7 @@ import { Mastership } from "../cluster/mastership.ts";
 import type { RingView } from "../cluster/ring-view.ts";
 import { TrackedKeys } from "../commands/connection/tracked-keys.ts";
 import { commandDefinitions } from "../commands/index.ts";
+import { hubOf } from "../commands/pubsub/hub.ts";
 import type { Handlers } from "../execution/call.ts";
 import type { RedisContext, Statistics } from "../execution/context.ts";
 import { CommandCounts } from "../registry/command-counts.ts";
@@ -274,6 +275,7 @@ class ServerContext implements RedisContext {
 
   async drain(): Promise<void> {
     await this.#front.drain();
+    await hubOf(this).flush();
     this.#overdue?.stop();
   }
 }

@@ -7,7 +7,7 @@ import { portOf, type RedisContext } from "../../execution/context.ts";
 import type { Session } from "../../execution/session.ts";
 import { redisVersion } from "../../registry/version.ts";
 import { scriptingOf } from "../../scripting/scripting.ts";
-import { hubOf } from "../pubsub/pubsub.ts";
+import { hubOf } from "../pubsub/hub.ts";
 
 /** Redis's closest equivalents. Like LFU, S3-FIFO keeps what is used most often. */
 export const policyNames: Readonly<Record<EvictionPolicy, string>> = {

@@ -19,7 +19,7 @@ import { scriptOperation } from "../../scripting/at-owner.ts";
 import { type Evaluation, writeScriptReply } from "../../scripting/evaluation.ts";
 import { shaOf } from "../../scripting/script-cache.ts";
 import { type Scripting, scriptingOf } from "../../scripting/scripting.ts";
-import { hubOf } from "../pubsub/pubsub.ts";
+import { hubOf } from "../pubsub/hub.ts";
 
 const noScript = "NOSCRIPT No matching script. Please use EVAL.";
 const crossSlot = "CROSSSLOT Keys in request don't hash to the same slot";
@@ -176,7 +176,7 @@ function nativePlan(
   const [channel, message] = [clientKey(keys[1]), args[0]];
   const after: Plan["after"] = ({ session }, [result]) => {
     if (result === 1 && session.user?.mayHear(channel) === true)
-      hubOf(context).publish(channel, message, wordOf(args[command]) === "SPUBLISH");
+      hubOf(context).publishDetached({ channel, message, isShard: wordOf(args[command]) === "SPUBLISH" });
   };
   return { ...plan, after };
 }

@@ -8,6 +8,7 @@ import { ChangeKind } from "../../../cache/watches/change.ts";
 import { clientKey, databaseCount, databaseOf } from "../../../storage/databases.ts";
 import type { RedisContext } from "../../execution/context.ts";
 import type { Session } from "../../execution/session.ts";
+import type { Publication } from "./topics.ts";
 
 /** The letters of `notify-keyspace-events` that mean something here, with the events that each stands for. */
 const classes: Readonly<Record<string, RegExp>> = {
@@ -41,7 +42,7 @@ interface Hub {
   readonly patterns: ReadonlyMap<string, unknown>;
   /** Messages that not all of them have yet. */
   readonly waiting: number;
-  deliver(channel: Buffer, message: Buffer, isShard: boolean): void;
+  deliver(publication: Publication): void;
 }
 
 export class Notifications {
@@ -104,7 +105,7 @@ export class Notifications {
   #deliver(channel: Buffer, message: Buffer): void {
     const { channels, patterns } = this.#hub;
     if (patterns.size === 0 && !channels.has(channel.toString("latin1"))) return;
-    this.#hub.deliver(channel, message, false);
+    this.#hub.deliver({ channel, message, isShard: false });
   }
 }
 

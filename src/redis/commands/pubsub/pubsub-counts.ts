@@ -1,14 +1,15 @@
 /**
- * PUBSUB: who subscribes to what. A plain client is told of the whole cluster, for which the other nodes are asked; a client of Redis
- * Cluster asks each node by itself.
+ * PUBSUB: who subscribes to what. The plain port covers the whole cluster, for which the other nodes are asked. The cluster port
+ * covers only this node.
  */
 
 import { patternSizeBytesMax } from "../../../cache/operations/types/glob.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
+import type { RedisContext } from "../../execution/context.ts";
 import { writeEach } from "../../execution/write-each.ts";
 import { longPattern } from "../../resp/numbers.ts";
-import { channelBytesMax, hubOf, longChannel } from "./pubsub.ts";
+import { hubOf } from "./hub.ts";
 import {
   answer,
   answerMsMax,
@@ -17,22 +18,23 @@ import {
   countMethod,
   type Question,
 } from "./subscribers.ts";
+import { channelBytesMax, longChannel } from "./topics.ts";
 
 /** Channels that nodes are asked about at once. */
 const namesAtOnce = 1_024;
 const namesAtOnceBytes = 256 * 1024;
 
+/** Resolves with undefined if the node doesn't answer in time. */
+type AskNode = (question: Question) => Promise<Counts | undefined>;
+
 /** Asks this node and, for a plain client, all others. */
 class Inquiry {
   readonly #call: Call;
   /** The others, without those that didn't answer. */
-  #nodes: readonly string[] = [];
+  #nodes: readonly AskNode[] | undefined;
 
   constructor(call: Call) {
     this.#call = call;
-    const { ring } = call.context;
-    if (call.session.atClusterDoor || ring === undefined) return;
-    this.#nodes = ring.table.members.map(({ id }) => id).filter((id) => id !== ring.nodeId);
   }
 
   /** Calls `then` with this node's answer and those of the others. */
@@ -44,21 +46,29 @@ class Inquiry {
   }
 
   async #ask(question: Question): Promise<readonly Counts[]> {
-    const { context } = this.#call;
+    const { context, session } = this.#call;
+    const nodes = this.#nodes ?? (session.atClusterDoor ? [] : await otherNodes(context));
     const own = answer(hubOf(context), question, context.scheduler);
-    const answers = await Promise.all(this.#nodes.map((node) => this.#askOne(node, question)));
-    this.#nodes = this.#nodes.filter((_, i) => answers[i] !== undefined);
+    const answers = await Promise.all(nodes.map((ask) => ask(question)));
+    this.#nodes = nodes.filter((_, i) => answers[i] !== undefined);
     return [await own, ...answers.filter((counts) => counts !== undefined)];
   }
+}
 
-  async #askOne(node: string, question: Question): Promise<Counts | undefined> {
-    try {
-      return await this.#call.context.ring!.call<Counts>(node, countMethod, question, answerMsMax);
-    } catch {
-      // Nobody has subscribed there yet, or it doesn't answer: others don't wait for it.
-      return undefined;
-    }
-  }
+async function otherNodes(context: RedisContext): Promise<AskNode[]> {
+  const { ring } = context;
+  const { backplane } = hubOf(context);
+  if (ring === undefined || backplane === undefined) return [];
+  await new Promise<void>((resolve) => backplane.whenConnected(resolve));
+  if (backplane.channel === undefined)
+    return backplane.peers.map((peer) => (question) => backplane.ask(peer, question));
+  const members = ring.table.members.filter(({ id }) => id !== ring.nodeId);
+  // A member also fails to answer if it has never had a subscriber.
+  return members.map(
+    ({ id }) =>
+      (question) =>
+        ring.call<Counts>(id, countMethod, question, answerMsMax).catch(() => undefined),
+  );
 }
 
 function channels(of: Channels): (call: Call) => void {

@@ -1,8 +1,9 @@
-/** What nodes tell each other about who subscribes to what. */
+/** The questions that nodes ask each other for PUBSUB, and one node's answers. */
 
 import type { Scheduler } from "../../../base/scheduler.ts";
 import { globOf, globWork } from "../../../cache/operations/types/glob.ts";
 
+/** Carries the questions while pub/sub uses the store's channel. */
 export const countMethod = "redis.subscriptions";
 /** A node that doesn't answer within this is left out. */
 export const answerMsMax = 500;
@@ -24,7 +25,7 @@ export type Question =
 /** Names, or how many subscribers each channel has that was asked for. */
 export type Counts = readonly (string | number)[];
 
-type Topics = ReadonlyMap<string, { readonly subscribers: ReadonlySet<unknown> }>;
+type Topics = ReadonlyMap<string, ReadonlySet<unknown>>;
 
 /** Looks at many names in pieces. */
 export async function answer(
@@ -36,7 +37,7 @@ export async function answer(
   if (question.about === "patterns") return find(topics.patterns, "", scheduler, bytesMax);
   const channels = topics[question.of];
   if (question.about === "channels") return find(channels, question.like, scheduler, bytesMax);
-  return question.names.map((name) => channels.get(name)?.subscribers.size ?? 0);
+  return question.names.map((name) => channels.get(name)?.size ?? 0);
 }
 
 /** One that is given up and made again meanwhile may be named twice. */

@@ -1,0 +1,255 @@
+/**
+ * Connects this node's pub/sub with that of the other nodes. They announce their subscriber counts to each other over the mesh,
+ * so a publisher can count the receivers in the cluster and send a message only to the nodes that have some.
+ *
+ * Below the mesh's feature level, messages use the store's channel instead, if it has one. A node changes over once and for
+ * all. It first sends a marker behind its last message on the channel, and waits until the others have seen it: otherwise a
+ * message on the links could overtake one on the channel.
+ */
+import type { Timer } from "../../../base/runtime.ts";
+import type { IncomingRequest, PeerIdentity } from "../../../peers/messages.ts";
+import { meshLevel } from "../../../ring/mesh/mesh.ts";
+import type { RingView } from "../../cluster/ring-view.ts";
+import type { RedisContext } from "../../execution/context.ts";
+import type { Announcements } from "./announcements.ts";
+import { BatchReply, decodeBatch, RequestType } from "./batch.ts";
+import { Outbox, stallMs } from "./outbox.ts";
+import type { PatternMatcher } from "./pattern-matcher.ts";
+import { RemoteNode } from "./remote-node.ts";
+import { StoreChannel } from "./store-channel.ts";
+import { answerMsMax, type Counts, type Question } from "./subscribers.ts";
+import { decodePublication, encodePublication, type Publication } from "./topics.ts";
+
+/** The marker is repeated for nodes that were not listening yet. */
+const markerIntervalMs = 50;
+
+export interface BackplaneOptions {
+  readonly context: Pick<RedisContext, "log" | "runtime">;
+  readonly ring: RingView;
+  readonly announcements: Announcements;
+  readonly matcher: PatternMatcher;
+  /** Another node has published it. Its buffers may be kept. */
+  received(publication: Publication): void;
+  /** Another node asks, for PUBSUB. */
+  answer(question: Question): Promise<Counts>;
+}
+
+interface Peer {
+  readonly identity: PeerIdentity;
+  readonly node: RemoteNode;
+  readonly outbox: Outbox;
+}
+
+/** Where a message is wanted. */
+export interface Audience {
+  readonly receivers: number;
+  readonly outboxes: readonly Outbox[];
+}
+
+export class Backplane {
+  readonly #options: BackplaneOptions;
+  readonly #channel: StoreChannel | undefined;
+  /** By incarnation. */
+  readonly #peers = new Map<string, Peer>();
+  /** `connecting`: commands wait until the other nodes' subscriptions are known, for at most {@link stallMs}. */
+  #state: "channel" | "connecting" | "links" = "channel";
+  #waiting: (() => void)[] = [];
+  #deadline: Timer | undefined;
+  #markerTimer: Timer | undefined;
+  #sequence = 0;
+
+  constructor(options: BackplaneOptions) {
+    this.#options = options;
+    const { context, received, ring } = options;
+    const ended = (incarnation: string): void => this.#peers.get(incarnation)?.outbox.confirmChannelDrained();
+    this.#channel = StoreChannel.open(ring, context.runtime, { received, ended });
+    ring.mesh.attach({
+      started: () => this.#connect(),
+      discovered: () => this.#checkConnected(),
+      added: (peer) => this.#add(peer),
+      removed: (peer) => this.#remove(peer),
+      received: (request) => this.#serve(request),
+    });
+    const startIfAllowed = (): void => {
+      if (this.#channel === undefined || ring.featureLevel >= meshLevel) ring.mesh.start();
+    };
+    startIfAllowed();
+    if (!ring.mesh.isStarted) ring.on("table", startIfAllowed);
+  }
+
+  /** The store's channel, as long as messages are published on it. */
+  get channel(): StoreChannel | undefined {
+    return this.#state === "channel" ? this.#channel : undefined;
+  }
+
+  /** The other nodes that use pub/sub. */
+  get peers(): PeerIdentity[] {
+    return [...this.#peers.values()].map(({ identity }) => identity);
+  }
+
+  /** Calls `then` once messages can be published and counted. Callers are resumed in order. */
+  whenConnected(then: () => void): void {
+    if (this.#state === "connecting") this.#waiting.push(then);
+    else then();
+  }
+
+  /** The subscriber count of that topic has changed. */
+  announce(key: string): void {
+    for (const { outbox } of this.#peers.values()) outbox.announce(key);
+  }
+
+  /** Calls `then` once every node that responds knows this node's current subscriptions. */
+  whenAnnounced(then: () => void): void {
+    const { channel } = this;
+    if (channel !== undefined) channel.whenListening(then);
+    else this.whenConnected(() => waitForAll(this.#outboxes, (one, done) => one.whenAnnounced(done), then));
+  }
+
+  /** Yields whenever the caller may pause. */
+  *audienceOf({ channel, isShard }: Publication): Generator<undefined, Audience> {
+    const name = channel.toString("latin1");
+    const outboxes: Outbox[] = [];
+    let receivers = 0;
+    for (const { node, outbox } of this.#peers.values()) {
+      const wantedEverything = node.wantsEverything;
+      const count = yield* node.receivers(channel, name, isShard);
+      if (count > 0 || wantedEverything || node.wantsEverything) outboxes.push(outbox);
+      receivers += count;
+    }
+    return { receivers, outboxes };
+  }
+
+  /** Copies the publication into the outboxes, and calls `then` once they have room for more. */
+  send(publication: Publication, { outboxes }: Audience, then: () => void): void {
+    if (outboxes.length > 0) {
+      const message = encodePublication(publication);
+      for (const outbox of outboxes) outbox.publish(message);
+    }
+    waitForAll(outboxes, (one, done) => one.whenRoom(done), then);
+  }
+
+  /** Calls `then` once every node that responds has everything that was sent. */
+  whenFlushed(then: () => void): void {
+    waitForAll(this.#outboxes, (one, done) => one.whenIdle(done), then);
+  }
+
+  /** Resolves with undefined if the node doesn't answer within {@link answerMsMax}. */
+  ask(peer: PeerIdentity, question: Question): Promise<Counts | undefined> {
+    const { context, ring } = this.#options;
+    const request = Buffer.concat([
+      Uint8Array.of(RequestType.question),
+      Buffer.from(JSON.stringify(question)),
+    ]);
+    return new Promise((resolve) => {
+      const abandon = ring.mesh.send(peer, request, (reply) => {
+        timer.cancel();
+        resolve(reply.length === 0 ? undefined : (JSON.parse(reply.toString()) as Counts));
+      });
+      const timer = context.runtime.after(answerMsMax, () =>
+        context.runtime.soon(() => {
+          abandon();
+          resolve(undefined);
+        }),
+      );
+    });
+  }
+
+  get #outboxes(): Outbox[] {
+    return [...this.#peers.values()].map(({ outbox }) => outbox);
+  }
+
+  #connect(): void {
+    const { runtime } = this.#options.context;
+    this.#state = "connecting";
+    this.#deadline?.cancel();
+    this.#deadline = runtime.after(stallMs, () => runtime.soon(() => this.#connected()));
+    if (this.#channel?.wasUsed === true) this.#sendMarker(this.#channel);
+    // The mesh has yet to add the peers that it already knows.
+    runtime.soon(() => this.#checkConnected());
+  }
+
+  #sendMarker(channel: StoreChannel): void {
+    const { context, ring } = this.#options;
+    channel.sendEndMarker(ring.mesh.self.incarnation);
+    this.#markerTimer?.cancel();
+    this.#markerTimer = context.runtime.after(markerIntervalMs, () => this.#sendMarker(channel));
+  }
+
+  #checkConnected(): void {
+    if (this.#state !== "connecting" || !this.#options.ring.mesh.isDiscovered) return;
+    const mustDrain = this.#channel?.wasUsed === true;
+    const isReady = ({ node, outbox }: Peer): boolean =>
+      outbox.isStalled || (node.snapshot === "complete" && (node.hasDrainedChannel || !mustDrain));
+    if ([...this.#peers.values()].every(isReady)) this.#connected();
+  }
+
+  #connected(): void {
+    this.#state = "links";
+    this.#deadline?.cancel();
+    this.#markerTimer?.cancel();
+    if (this.#channel !== undefined) this.#channel.wasUsed = false;
+    const waiting = this.#waiting;
+    this.#waiting = [];
+    for (const resume of waiting) resume();
+  }
+
+  #add(peer: PeerIdentity): void {
+    const { announcements, context, matcher, ring } = this.#options;
+    const outbox = new Outbox({
+      runtime: context.runtime,
+      announcements,
+      nextSequence: () => ++this.#sequence,
+      send: (batch, answered) => ring.mesh.send(peer, batch, answered),
+      stalled: () => this.#checkConnected(),
+      overflowed: () =>
+        context.log.warn(
+          { event: "pubsub-dropped", peer: peer.id },
+          `dropping published messages for ${peer.id}: its queue is full`,
+        ),
+    });
+    this.#peers.set(peer.incarnation, { identity: peer, node: new RemoteNode(matcher), outbox });
+  }
+
+  #remove({ incarnation }: PeerIdentity): void {
+    const peer = this.#peers.get(incarnation);
+    this.#peers.delete(incarnation);
+    peer?.node.clear();
+    peer?.outbox.close();
+    this.#checkConnected();
+  }
+
+  #serve(request: IncomingRequest): void {
+    const { from, payload } = request;
+    if (payload[0] === RequestType.batch) {
+      request.reply(this.#receive(from, payload));
+      return;
+    }
+    this.#options.answer(JSON.parse(payload.toString("utf8", 1)) as Question).then(
+      (counts) => request.reply(Buffer.from(JSON.stringify(counts))),
+      () => request.reply(Buffer.alloc(0)),
+    );
+  }
+
+  #receive(from: PeerIdentity, payload: Buffer): Uint8Array {
+    const { node } = this.#peers.get(from.incarnation)!;
+    const batch = decodeBatch(Buffer.from(payload));
+    if (node.apply(batch)) {
+      for (const message of batch.messages) this.#options.received(decodePublication(message)!);
+      this.#checkConnected();
+    }
+    return Uint8Array.of(node.snapshot === "none" ? BatchReply.snapshotNeeded : BatchReply.ok);
+  }
+}
+
+function waitForAll<T>(
+  items: readonly T[],
+  wait: (item: T, done: () => void) => void,
+  then: () => void,
+): void {
+  let left = items.length + 1;
+  const done = (): void => {
+    if (--left === 0) then();
+  };
+  for (const item of items) wait(item, done);
+  done();
+}

@@ -1,0 +1,287 @@
+/** The subscribers of one Redis server, and the way of a message to them and to the other nodes. Nothing is stored, as in Redis. */
+
+import { keptAlive, settledWithin } from "../../../base/runtime.ts";
+import type { RedisContext } from "../../execution/context.ts";
+import type { Session } from "../../execution/session.ts";
+import { Announcements } from "./announcements.ts";
+import { Backplane } from "./backplane.ts";
+import { DeliveryQueue, queuedBytesMax, queuedSizeBytes } from "./delivery-queue.ts";
+import { hearersOf, Notifications } from "./notifications.ts";
+import { stallMs } from "./outbox.ts";
+import { PatternMatcher } from "./pattern-matcher.ts";
+import { pusherOf } from "./push.ts";
+import { answer, type Counts, countMethod, namesBytesMax, type Question } from "./subscribers.ts";
+import {
+  channelBytesMax,
+  decodePublication,
+  encodePublication,
+  type Kind,
+  kinds,
+  longChannel,
+  type Publication,
+  topicKey,
+} from "./topics.ts";
+
+const namesAtOnce = 256;
+/** About what a subscription takes beside its name. */
+const subscriptionBytes = 320;
+
+/** Of one connection. */
+interface Subscriptions extends Readonly<Record<Kind, Set<string>>> {
+  /** Ends them all. */
+  readonly forget: () => void;
+}
+
+/** How many deliveries a message causes. */
+export interface Receivers {
+  readonly local: number;
+  readonly remote: number;
+}
+
+class Hub {
+  readonly channels = new Map<string, Set<Session>>();
+  readonly patterns = new Map<string, Set<Session>>();
+  readonly shards = new Map<string, Set<Session>>();
+  readonly notifications: Notifications;
+  readonly #of = new WeakMap<Session, Subscriptions>();
+  readonly #context: RedisContext;
+  readonly #announcements = new Announcements();
+  readonly #matcher = new PatternMatcher();
+  readonly #deliveries: DeliveryQueue;
+  #backplane: Backplane | undefined;
+  /** Of the messages of {@link publishDetached} that wait for the backplane. */
+  #detachedBytes = 0;
+
+  constructor(context: RedisContext) {
+    this.#context = context;
+    this.#deliveries = new DeliveryQueue(context, this.#matcher);
+    this.notifications = new Notifications(context.notify, context, this);
+  }
+
+  /** Messages that not all subscribers have yet. */
+  get waiting(): number {
+    return this.#deliveries.length;
+  }
+
+  /** Opened on first use, so that a server without pub/sub costs nothing. Undefined without a ring. */
+  get backplane(): Backplane | undefined {
+    const context = this.#context;
+    const { ring } = context;
+    if (ring === undefined || this.#backplane !== undefined) return this.#backplane;
+    const answerPeer = (question: Question): Promise<Counts> =>
+      answer(this, question, context.scheduler, namesBytesMax);
+    ring.handle(countMethod, answerPeer);
+    this.#backplane = new Backplane({
+      context,
+      ring,
+      announcements: this.#announcements,
+      matcher: this.#matcher,
+      received: (publication) => this.deliver(publication),
+      answer: answerPeer,
+    });
+    return this.#backplane;
+  }
+
+  subscriptionsOf(session: Session): Subscriptions {
+    let known = this.#of.get(session);
+    if (known === undefined) {
+      const none = { channels: new Set<string>(), patterns: new Set<string>(), shards: new Set<string>() };
+      known = { ...none, forget: () => this.#forget(session) };
+      this.#of.set(session, known);
+    }
+    return known;
+  }
+
+  /** Returns the connection's number of subscriptions, as its client is told. */
+  subscribe(session: Session, name: string, kind: Kind): number {
+    const own = this.subscriptionsOf(session);
+    // The same each time: it stays until the connection ends.
+    session.cleanups.add(own.forget);
+    if (!own[kind].has(name)) session.subscribedBytes += subscriptionBytes + name.length;
+    own[kind].add(name);
+    const subscribers = this[kind].get(name) ?? new Set();
+    this[kind].set(name, subscribers);
+    const before = subscribers.size;
+    this.#announce(kind, name, before, subscribers.add(session).size);
+    return subscriptionCount(session, own, kind);
+  }
+
+  /** As {@link subscribe}. */
+  unsubscribe(session: Session, name: string, kind: Kind): number {
+    const own = this.subscriptionsOf(session);
+    if (own[kind].delete(name)) session.subscribedBytes -= subscriptionBytes + name.length;
+    this.#leave(session, name, kind);
+    return subscriptionCount(session, own, kind);
+  }
+
+  /** Calls `then` once the other nodes know this node's current subscriptions. */
+  whenAnnounced(then: () => void): void {
+    const { backplane } = this;
+    if (backplane === undefined) then();
+    else backplane.whenAnnounced(then);
+  }
+
+  /** Calls `then` once the other nodes' subscriptions are known here. */
+  whenConnected(then: () => void): void {
+    const { backplane } = this;
+    if (backplane === undefined) then();
+    else backplane.whenConnected(then);
+  }
+
+  /** Sends the message to this node's subscribers, after earlier ones. */
+  deliver(publication: Publication): void {
+    this.#deliveries.add(publication, this.#deliverSteps(publication));
+  }
+
+  /** The error for a message that can't be published. */
+  refusalOf(publication: Publication): string | undefined {
+    const tooLarge = this.backplane?.channel?.refusalOf(publication);
+    return tooLarge ?? (publication.channel.length > channelBytesMax ? longChannel : undefined);
+  }
+
+  /**
+   * Sends a message without a {@link refusalOf refusal} to the subscribers of all nodes. Calls `then` once the publisher may
+   * continue; the buffers must not change before.
+   */
+  publish(publication: Publication, then: (receivers: Receivers) => void): void {
+    this.whenConnected(() => {
+      const { backplane } = this;
+      const channel = backplane?.channel;
+      channel?.send(publication);
+      const links = channel === undefined ? backplane : undefined;
+      this.#deliveries.add(publication, this.#publishSteps(publication, links, then));
+    });
+  }
+
+  /** For a caller that can't wait. The message is dropped if it would be refused, or if too many are waiting already. */
+  publishDetached(publication: Publication): void {
+    if (this.refusalOf(publication) !== undefined || this.#detachedBytes > queuedBytesMax) return;
+    const sizeBytes = queuedSizeBytes(publication);
+    const copy = decodePublication(encodePublication(publication))!;
+    this.#detachedBytes += sizeBytes;
+    this.whenConnected(() => {
+      this.#detachedBytes -= sizeBytes;
+      this.publish(copy, () => {});
+    });
+  }
+
+  /** Counts without publishing, in one tick. */
+  receiversOf(publication: Publication): Receivers {
+    let local = 0;
+    for (const send of this.#sends(publication)) if (send !== undefined) local++;
+    const audience = this.backplane?.audienceOf(publication);
+    let step = audience?.next();
+    while (step !== undefined && step.done !== true) step = audience?.next();
+    return { local, remote: step?.value.receivers ?? 0 };
+  }
+
+  /** Resolves once the other nodes have what was published here, or if that takes too long. */
+  async flush(): Promise<void> {
+    const backplane = this.#backplane;
+    if (backplane === undefined) return;
+    const flushed = new Promise<void>((resolve) =>
+      backplane.whenConnected(() => {
+        this.#deliveries.finish();
+        backplane.whenFlushed(resolve);
+      }),
+    );
+    const { runtime } = this.#context;
+    await keptAlive(runtime, settledWithin(runtime, flushed, 2 * stallMs));
+  }
+
+  *#publishSteps(
+    publication: Publication,
+    links: Backplane | undefined,
+    then: (receivers: Receivers) => void,
+  ): Generator<unknown, void> {
+    const local = yield* this.#deliverSteps(publication);
+    if (links === undefined) return then({ local, remote: 0 });
+    const audience = yield* links.audienceOf(publication);
+    links.send(publication, audience, () => then({ local, remote: audience.receivers }));
+  }
+
+  /** Returns the number of deliveries. */
+  *#deliverSteps(publication: Publication): Generator<undefined, number> {
+    let count = 0;
+    for (const send of this.#sends(publication)) {
+      if (send !== undefined) count++;
+      send?.();
+      yield;
+    }
+    return count;
+  }
+
+  /** Yields a function that sends to the next subscriber, or undefined for a pattern that doesn't match. */
+  *#sends({ channel, message, isShard }: Publication): Generator<(() => void) | undefined, void> {
+    const { buffers } = this.#context;
+    const exact = (isShard ? this.shards : this.channels).get(channel.toString("latin1"));
+    const toOne = pusherOf(buffers, isShard ? "smessage" : "message", channel, message);
+    for (const session of hearersOf(exact ?? [], channel, message)) yield () => toOne(session);
+    if (isShard) return;
+    for (const [pattern, subscribers] of this.patterns) {
+      if (!this.#matcher.matches(pattern, channel)) yield undefined;
+      else {
+        const toEach = pusherOf(buffers, "pmessage", Buffer.from(pattern, "latin1"), channel, message);
+        for (const session of hearersOf(subscribers, channel, message)) yield () => toEach(session);
+      }
+    }
+  }
+
+  #announce(kind: Kind, name: string, before: number, after: number): void {
+    if (before === after) return;
+    const key = topicKey(kind, name);
+    this.#announcements.update(key, before, after);
+    this.#backplane?.announce(key);
+  }
+
+  #leave(session: Session, name: string, kind: Kind): void {
+    const subscribers = this[kind].get(name);
+    if (subscribers?.delete(session) !== true) return;
+    this.#announce(kind, name, subscribers.size + 1, subscribers.size);
+    if (subscribers.size > 0) return;
+    this[kind].delete(name);
+    if (kind === "patterns") this.#matcher.forget(name);
+  }
+
+  #forget(session: Session): void {
+    const own = this.subscriptionsOf(session);
+    this.#of.delete(session);
+    session.subscribedBytes = 0;
+    const names = kinds.flatMap((kind) => [...own[kind]].map((key) => [kind, key] as const));
+    const leave = (count: number): void => {
+      for (const [kind, key] of names.splice(-count)) this.#leave(session, key, kind);
+    };
+    if (!session.isClosed) {
+      // The client may subscribe again at once.
+      leave(names.length);
+      return;
+    }
+    const piece = (): void => {
+      leave(namesAtOnce);
+      if (names.length > 0) this.#context.scheduler.run(session, piece, (thrown) => session.fail(thrown));
+    };
+    piece();
+  }
+}
+
+/** Redis counts channels and patterns together, and those of slots apart. */
+export function subscriptionCount(
+  session: Session,
+  { channels, patterns, shards }: Subscriptions,
+  kind: Kind,
+): number {
+  const plain = channels.size + patterns.size;
+  session.subscriptions = plain + shards.size;
+  return kind === "shards" ? shards.size : plain;
+}
+
+const hubs = new WeakMap<RedisContext, Hub>();
+
+export function hubOf(context: RedisContext): Hub {
+  let hub = hubs.get(context);
+  if (hub === undefined) {
+    hub = new Hub(context);
+    hubs.set(context, hub);
+  }
+  return hub;
+}

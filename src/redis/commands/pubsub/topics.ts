@@ -1,0 +1,45 @@
+/** What clients subscribe to and publish. Names are kept as latin-1 strings, with one character for each byte. */
+
+/** `shards`: the sharded channels of Redis Cluster, which belong to a slot. */
+export const kinds = ["channels", "patterns", "shards"] as const;
+export type Kind = (typeof kinds)[number];
+
+/** Longer names would not be told apart by V8's hashes; see `nameOf` of keys. */
+export const channelBytesMax = 16_000;
+export const longChannel: string = `ERR the channel name is longer than ${channelBytesMax} bytes`;
+
+/** A kind and a name in one string. */
+export function topicKey(kind: Kind, name: string): string {
+  return String.fromCharCode(kinds.indexOf(kind)) + name;
+}
+
+export function parseTopicKey(key: string): [kind: Kind, name: string] {
+  return [kinds[key.charCodeAt(0)]!, key.slice(1)];
+}
+
+export interface Publication {
+  readonly channel: Buffer;
+  readonly message: Buffer;
+  readonly isShard: boolean;
+}
+
+export const publicationHeaderBytes = 4;
+/** Added to the length of a sharded channel's name. */
+const shardBit = 0x8000_0000;
+
+/** u32 length of the channel name, big-endian | channel name | message. */
+export function encodePublication({ channel, message, isShard }: Publication): Buffer {
+  const header = Buffer.allocUnsafe(publicationHeaderBytes);
+  header.writeUInt32BE(channel.length + (isShard ? shardBit : 0));
+  return Buffer.concat([header, channel, message]);
+}
+
+/** Returns views of `bytes`, or undefined if they are not a publication. */
+export function decodePublication(bytes: Buffer): Publication | undefined {
+  if (bytes.length < publicationHeaderBytes) return undefined;
+  const length = bytes.readUInt32BE(0);
+  const isShard = length >= shardBit;
+  const end = publicationHeaderBytes + (isShard ? length - shardBit : length);
+  if (end > bytes.length) return undefined;
+  return { channel: bytes.subarray(publicationHeaderBytes, end), message: bytes.subarray(end), isShard };
+}
