@@ -231,7 +231,8 @@ export class Backplane {
   }
 
   #receive(from: PeerIdentity, payload: Buffer): Uint8Array {
-    const { node } = this.#peers.get(from.incarnation)!;
+    const { node, outbox } = this.#peers.get(from.incarnation)!;
+    outbox.revive();
     const batch = decodeBatch(Buffer.from(payload));
     if (node.apply(batch)) {
       for (const message of batch.messages) this.#options.received(decodePublication(message)!);

@@ -10,8 +10,12 @@ const matchingPerChunkMax = 256 * 1024;
 export const queuedBytesMax: number = 32 * 1024 * 1024;
 const deliveryOverheadBytes = 300;
 
+/** Runs outside the generator that produced it, because it may cause further deliveries. */
+export type Action = (() => void) | undefined;
+
 interface Delivery {
-  readonly steps: Iterator<unknown, unknown>;
+  /** The returned action runs once the delivery has left the queue. */
+  readonly steps: Iterator<Action, Action>;
   readonly sizeBytes: number;
 }
 
@@ -35,7 +39,7 @@ export class DeliveryQueue {
   }
 
   /** Runs the steps after those of earlier messages, now or in later ticks. */
-  add(publication: Publication, steps: Iterator<unknown, unknown>): void {
+  add(publication: Publication, steps: Iterator<Action, Action>): void {
     const sizeBytes = queuedSizeBytes(publication);
     this.#deliveries.push({ steps, sizeBytes });
     this.#queuedBytes += sizeBytes;
@@ -76,9 +80,10 @@ export class DeliveryQueue {
     if (delivery === undefined) return;
     this.#matcher.work = 0;
     for (let i = 0; i < stepsPerChunkMax && this.#matcher.work < matchingPerChunkMax; i++) {
-      if (delivery.steps.next().done !== true) continue;
-      this.#removeFirst();
-      return;
+      const { done, value: action } = delivery.steps.next();
+      if (done === true) this.#removeFirst();
+      action?.();
+      if (this.#deliveries[0] !== delivery) return;
     }
   }
 

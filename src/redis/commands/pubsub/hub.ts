@@ -5,7 +5,7 @@ import type { RedisContext } from "../../execution/context.ts";
 import type { Session } from "../../execution/session.ts";
 import { Announcements } from "./announcements.ts";
 import { Backplane } from "./backplane.ts";
-import { DeliveryQueue, queuedBytesMax, queuedSizeBytes } from "./delivery-queue.ts";
+import { type Action, DeliveryQueue, queuedBytesMax, queuedSizeBytes } from "./delivery-queue.ts";
 import { hearersOf, Notifications } from "./notifications.ts";
 import { stallMs } from "./outbox.ts";
 import { PatternMatcher } from "./pattern-matcher.ts";
@@ -130,7 +130,7 @@ class Hub {
 
   /** Sends the message to this node's subscribers, after earlier ones. */
   deliver(publication: Publication): void {
-    this.#deliveries.add(publication, this.#deliverSteps(publication));
+    this.#deliveries.add(publication, this.#sends(publication));
   }
 
   /** The error for a message that can't be published. */
@@ -193,26 +193,19 @@ class Hub {
     publication: Publication,
     links: Backplane | undefined,
     then: (receivers: Receivers) => void,
-  ): Generator<unknown, void> {
-    const local = yield* this.#deliverSteps(publication);
-    if (links === undefined) return then({ local, remote: 0 });
-    const audience = yield* links.audienceOf(publication);
-    links.send(publication, audience, () => then({ local, remote: audience.receivers }));
-  }
-
-  /** Returns the number of deliveries. */
-  *#deliverSteps(publication: Publication): Generator<undefined, number> {
-    let count = 0;
+  ): Generator<Action, Action> {
+    let local = 0;
     for (const send of this.#sends(publication)) {
-      if (send !== undefined) count++;
-      send?.();
-      yield;
+      if (send !== undefined) local++;
+      yield send;
     }
-    return count;
+    if (links === undefined) return () => then({ local, remote: 0 });
+    const audience = yield* links.audienceOf(publication);
+    return () => links.send(publication, audience, () => then({ local, remote: audience.receivers }));
   }
 
   /** Yields a function that sends to the next subscriber, or undefined for a pattern that doesn't match. */
-  *#sends({ channel, message, isShard }: Publication): Generator<(() => void) | undefined, void> {
+  *#sends({ channel, message, isShard }: Publication): Generator<Action, undefined> {
     const { buffers } = this.#context;
     const exact = (isShard ? this.shards : this.channels).get(channel.toString("latin1"));
     const toOne = pusherOf(buffers, isShard ? "smessage" : "message", channel, message);

@@ -43,6 +43,7 @@ export class Outbox {
   /** `scheduled`: a batch is built at the end of the tick. `sending` and `stalled`: one is in flight. */
   #state: "idle" | "scheduled" | "sending" | "stalled" | "closed" = "idle";
   #stallTimer: Timer | undefined;
+  #wasRevived = false;
   #waiters: Waiter[] = [];
   #messages: Buffer[] = [];
   #queuedBytes = 0;
@@ -84,6 +85,16 @@ export class Outbox {
     this.#messages.push(message);
     this.#queuedBytes += messageOverheadBytes + message.length;
     this.#schedule();
+  }
+
+  /**
+   * The receiver has sent something, so the next retry will probably succeed, and messages must not be dropped until then. This
+   * counts once per batch, because the way back may remain cut.
+   */
+  revive(): void {
+    if (!this.isStalled || this.#wasRevived) return;
+    this.#wasRevived = true;
+    this.#awaitAcknowledgement(stallMs);
   }
 
   confirmChannelDrained(): void {
@@ -143,7 +154,7 @@ export class Outbox {
   }
 
   #send(): void {
-    const { announcements, nextSequence, runtime, send } = this.#options;
+    const { announcements, nextSequence, send } = this.#options;
     const counts = this.#takeCounts();
     const flags =
       this.#flags |
@@ -152,15 +163,21 @@ export class Outbox {
     const batch = encodeBatch({ flags, sequence: nextSequence(), counts, messages: this.#takeMessages() });
     const { sent } = this.#changes;
     this.#flags = 0;
+    this.#wasRevived = false;
+    this.#awaitAcknowledgement(stallMs + transferMs(batch.length));
+    send(batch, (reply) => this.#acknowledged(sent, reply));
+  }
+
+  #awaitAcknowledgement(timeoutMs: number): void {
+    const { runtime } = this.#options;
     this.#state = "sending";
     // If this node was the one that stalled, the acknowledgement is among the input that is read first.
-    const timer = runtime.after(stallMs + transferMs(batch.length), () =>
+    const timer = runtime.after(timeoutMs, () =>
       runtime.soon(() => {
         if (this.#state === "sending" && this.#stallTimer === timer) this.#stall();
       }),
     );
     this.#stallTimer = timer;
-    send(batch, (reply) => this.#acknowledged(sent, reply));
   }
 
   #stall(): void {

@@ -44,19 +44,23 @@ function whyNotJoined({ door, ring }: RedisContext): RingcacheError | undefined 
 function changeEach(
   call: Call,
   word: string,
-  names: readonly Buffer[],
+  names: readonly (Buffer | string)[],
   change: (name: string) => number,
 ): void {
   const counts: number[] = [];
-  const confirm = (): void => {
-    let i = 0;
-    writeEach(call, names, (name) => writePush(call.out, word, name, counts[i++]!));
+  const apply = (name: Buffer | string): void => {
+    counts.push(change(typeof name === "string" ? name : name.toString("latin1")));
   };
-  writeEach(
-    call,
-    names,
-    (name) => counts.push(change(name.toString("latin1"))),
-    () => hubOf(call.context).whenAnnounced(confirm),
+  let confirmed = 0;
+  const confirm = (name: Buffer | string): void =>
+    writePush(
+      call.out,
+      word,
+      typeof name === "string" ? Buffer.from(name, "latin1") : name,
+      counts[confirmed++]!,
+    );
+  writeEach(call, names, apply, () =>
+    hubOf(call.context).whenAnnounced(() => writeEach(call, names, confirm)),
   );
 }
 
@@ -86,7 +90,7 @@ function unsubscribe(word: string, kind: Kind): Handler {
     const hub = hubOf(call.context);
     const own = hub.subscriptionsOf(session);
     const given = call.args.slice(1);
-    const names = given.length > 0 ? given : [...own[kind]].map((name) => Buffer.from(name, "latin1"));
+    const names = given.length > 0 ? given : [...own[kind]];
     if (names.length > 0) changeEach(call, word, names, (name) => hub.unsubscribe(session, name, kind));
     else {
       writePush(call.out, word, null, subscriptionCount(session, own, kind));
