@@ -19,9 +19,16 @@ beforeAllWith(["mvn"], async () => {
 });
 afterAll(() => subject?.end());
 
-test.for(["Jedis", "Lettuce", "Redisson"])("%s works with one node and with the cluster", (client) => {
+function expectToPass(client: string): void {
   const ports = [subject.ports[0], subject.ports[1], subject.clusterPorts[0]].map(String);
   const args = ["-XX:TieredStopAtLevel=1", "-cp", `${packages}/*`, "Clients.java", client, ...ports];
   const { status, stdout, stderr } = spawnSync("java", args, { cwd, encoding: "utf8", timeout: 80_000 });
   expect({ status, stdout }, stderr).toEqual({ status: 0, stdout: "ok\n" });
-});
+}
+
+test.for(["Jedis", "Lettuce", "Redisson"])("%s works with one node and with the cluster", (client) =>
+  expectToPass(client),
+);
+
+test("Redisson's map cache reports every expiry to a listener on another node", () =>
+  expectToPass("RMapCache"));

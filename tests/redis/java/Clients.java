@@ -6,11 +6,14 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ArrayBlockingQueue;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.TimeUnit;
 import org.redisson.Redisson;
 import org.redisson.api.RBucket;
 import org.redisson.api.RLock;
+import org.redisson.api.RMapCache;
 import org.redisson.api.RedissonClient;
+import org.redisson.api.map.event.EntryExpiredListener;
 import org.redisson.config.Config;
 import redis.clients.jedis.HostAndPort;
 import redis.clients.jedis.JedisCluster;
@@ -35,6 +38,7 @@ public class Clients {
       case "Jedis" -> jedis(ports);
       case "Lettuce" -> lettuce(ports);
       case "Redisson" -> redisson(ports);
+      case "RMapCache" -> expiryEvents(ports);
       default -> throw new IllegalArgumentException(args[0]);
     }
     System.out.println("ok");
@@ -89,13 +93,8 @@ public class Clients {
           }
         });
     subscription.sync().subscribe("lettuce:news");
-    // On a busy machine NATS may take longer to carry the first ones than SUBSCRIBE waits for it.
-    String message = null;
-    for (int i = 0; i < 100 && message == null; i++) {
-      plain.publish("lettuce:news", "hello");
-      message = heard.poll(100, TimeUnit.MILLISECONDS);
-    }
-    check("hello".equals(message), "message");
+    check(plain.publish("lettuce:news", "hello") == 1, "PUBLISH counts the other node's subscriber");
+    check("hello".equals(heard.poll(10, TimeUnit.SECONDS)), "message");
     one.shutdown();
     two.shutdown();
     cluster.shutdown();
@@ -111,6 +110,28 @@ public class Clients {
     excludeOthers("redisson:cluster", Redisson.create(cluster), Redisson.create(cluster));
   }
 
+  /** The eviction script of a map cache stops publishing as soon as PUBLISH counts no subscriber. */
+  static void expiryEvents(int[] ports) throws Exception {
+    var configs = List.of(new Config(), new Config());
+    for (int i = 0; i < 2; i++) configs.get(i).useSingleServer().setAddress("redis://" + host + ":" + ports[i]);
+    // Only the writer evicts, so the script never runs on the listener's node.
+    configs.get(0).setMinCleanUpDelay(1).setMaxCleanUpDelay(1);
+    configs.get(1).setMinCleanUpDelay(3600).setMaxCleanUpDelay(3600);
+    RedissonClient writer = Redisson.create(configs.get(0));
+    RedissonClient listener = Redisson.create(configs.get(1));
+    try {
+      var expired = new CountDownLatch(120);
+      EntryExpiredListener<String, String> count = event -> expired.countDown();
+      listener.<String, String>getMapCache("redisson:expiring").addListener(count);
+      RMapCache<String, String> map = writer.getMapCache("redisson:expiring");
+      for (int i = 0; i < 120; i++) map.put("key" + i, "value", 1, TimeUnit.SECONDS);
+      check(expired.await(40, TimeUnit.SECONDS), expired.getCount() + " of 120 expiry events are missing");
+    } finally {
+      writer.shutdown();
+      listener.shutdown();
+    }
+  }
+
   static void excludeOthers(String name, RedissonClient one, RedissonClient other) throws Exception {
     RLock lock = one.getLock(name);
     RLock same = other.getLock(name);
@@ -122,7 +143,7 @@ public class Clients {
     Thread.sleep(500);
     check(!taken.isDone(), name + " waits");
     lock.unlock();
-    // The first message may be lost, as above.
+    // If the first message is missed, the next unlock sends another.
     for (int i = 0; i < 10 && !taken.isDone(); i++) {
       Thread.sleep(500);
       if (!taken.isDone() && lock.tryLock()) lock.unlock();
