@@ -5,7 +5,6 @@ import { patternSizeBytesMax } from "../../../cache/operations/types/glob.ts";
 import type { Call, Handler } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 import type { RedisContext } from "../../execution/context.ts";
-import { writeEach } from "../../execution/write-each.ts";
 import { keyAt, keysFrom } from "../../registry/command-metadata.ts";
 import { longPattern } from "../../resp/numbers.ts";
 import { hubOf, type Receivers, subscriptionCount } from "./hub.ts";
@@ -15,6 +14,8 @@ import { channelBytesMax, type Kind, longChannel } from "./topics.ts";
 /** How long a command waits for this node to join its cluster. */
 const joinWaitMs = 5_000;
 const joinPollMs = 20;
+/** A fraction of a millisecond's work. */
+const namesPerChunk = 256;
 
 /** The port opens before the node has joined. A command that succeeded then would not reach the other nodes. */
 function onceJoined(handler: Handler): Handler {
@@ -38,8 +39,8 @@ function whyNotJoined({ door, ring }: RedisContext): RingcacheError | undefined 
 }
 
 /**
- * Changes the subscriptions, and confirms them once the other nodes know. Messages that arrive meanwhile are queued behind the
- * confirmations.
+ * Changes the subscriptions in chunks, and confirms each chunk once the other nodes know of it. Messages that arrive meanwhile
+ * are queued behind the confirmations.
  */
 function changeEach(
   call: Call,
@@ -47,21 +48,20 @@ function changeEach(
   names: readonly (Buffer | string)[],
   change: (name: string) => number,
 ): void {
-  const counts: number[] = [];
-  const apply = (name: Buffer | string): void => {
-    counts.push(change(typeof name === "string" ? name : name.toString("latin1")));
+  const from = (first: number): void => {
+    // Nothing would end a subscription of a closed connection.
+    if (call.session.isClosed && call.attempt === undefined) return;
+    const chunk = names.slice(first, first + namesPerChunk);
+    const counts = chunk.map((name) => change(typeof name === "string" ? name : name.toString("latin1")));
+    hubOf(call.context).whenAnnounced(() => {
+      for (const [i, name] of chunk.entries())
+        writePush(call.out, word, typeof name === "string" ? Buffer.from(name, "latin1") : name, counts[i]!);
+      const next = first + chunk.length;
+      if (next === names.length) call.end();
+      else call.whenRoom(() => call.work(() => from(next)));
+    });
   };
-  let confirmed = 0;
-  const confirm = (name: Buffer | string): void =>
-    writePush(
-      call.out,
-      word,
-      typeof name === "string" ? Buffer.from(name, "latin1") : name,
-      counts[confirmed++]!,
-    );
-  writeEach(call, names, apply, () =>
-    hubOf(call.context).whenAnnounced(() => writeEach(call, names, confirm)),
-  );
+  from(0);
 }
 
 function subscribe(word: string, kind: Kind): Handler {
