@@ -2,13 +2,14 @@
 import { createHash } from "node:crypto";
 import { connect } from "@nats-io/transport-node";
 import type { Redis } from "ioredis";
-import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
+import { afterAll, afterEach, beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { LibraryProcess } from "../support/library-process.ts";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, type NodeProcess, settled } from "../support/node-process.ts";
 import { expectReceived, numbered, PubSubClients } from "../support/pubsub.ts";
 import { startRedisServer } from "../support/redis-server.ts";
 import { redisPort } from "../support/redis-subject.ts";
+import { backends } from "../support/test-store.ts";
 
 const mib = 1024 * 1024;
 const asClient = { args: ["--role", "client"] };
@@ -36,6 +37,25 @@ async function startMembers(cluster: Cluster, count: number): Promise<NodeProces
   await settled(members);
   return members;
 }
+
+test.each(backends)(
+  "with $name, every node's subscribers are counted and receive every node's messages",
+  async ({ start }) => {
+    const store = await start();
+    const cluster = new Cluster(store.url, ["--redis", "127.0.0.1:0"]);
+    onTestFinished(() => cluster.end().then(() => store.stop()));
+    const nodes = await startMembers(cluster, 2);
+    nodes.push(...(await Promise.all(["client-0", "client-1"].map((id) => cluster.start(id, asClient)))));
+    const subscribers = await Promise.all(nodes.map((node) => clients.subscribe(redisPort(node), "news")));
+    for (const node of nodes) {
+      const publisher = clients.connect(redisPort(node));
+      expect(await publisher.publish("news", `${node.id} plain`)).toBe(4);
+      expect(await publisher.eval(publishScript, 0, "news", `${node.id} script`)).toBe(4);
+    }
+    const all = nodes.flatMap(({ id }) => [`${id} plain`, `${id} script`]).sort();
+    for (const { messages } of subscribers) await expect.poll(() => messages.toSorted()).toEqual(all);
+  },
+);
 
 describe("two members and two client nodes", () => {
   let cluster: Cluster;
