@@ -213,7 +213,7 @@ test("a NATS cluster without a quorum is waited for, and its last error said at 
   try {
     const node = cluster.spawn("node-1", { nats: alone.url, args: ["--start-timeout", "5s"] });
     expect(await node.exited).toEqual({ code: 1, signal: null });
-    expect(node.stderr).toMatch(/^ringcache: [^\n]*after 5000 ms[^\n]*last NATS error: NATS at [^\n]+\n$/);
+    expect(node.stderr).toMatch(/^ringcache: [^\n]*after 5000 ms[^\n]*last error: NATS at [^\n]+\n$/);
     expect(node.events("start-waits")).not.toEqual([]);
   } finally {
     await alone.stop();
