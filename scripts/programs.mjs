@@ -1,7 +1,7 @@
 // @ts-check
 /** Locates the external programs that tests and benchmarks run. `setup-tools.mjs` installs them. */
 import { spawnSync } from "node:child_process";
-import { accessSync, constants, statSync } from "node:fs";
+import { accessSync, constants, existsSync, readdirSync, statSync } from "node:fs";
 import { delimiter, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 
@@ -15,6 +15,7 @@ export const toolsFolder = fileURLToPath(new URL("../.artefacts/tools", import.m
  * @property {string[]} [probe] Arguments with which it succeeds only if the libraries that tests need are installed.
  * @property {string[]} [apt] Debian packages to install.
  * @property {string[]} [unpack] Debian packages to unpack instead, because installing them enables a system service.
+ * @property {RegExp} [unpackDependencies] Which of their missing dependencies to unpack too. Installing them needs root.
  * @property {string} [conda] The conda-forge package of a program that Debian lacks; needs micromamba.
  * @property {string[]} [brew] Arguments of `brew install`. Absent if macOS includes the program or doesn't need it.
  */
@@ -31,6 +32,27 @@ export const programs = {
   },
   "redis-cli": { apt: ["redis-tools"], brew: ["redis"] },
   "valkey-server": { variable: "VALKEY_SERVER", conda: "valkey-server>=9" },
+  postgres: {
+    variable: "POSTGRES",
+    get aliases() {
+      return [
+        ...versionsIn(join(toolsFolder, "usr/lib/postgresql")),
+        ...versionsIn("/usr/lib/postgresql"),
+        "/opt/homebrew/opt/postgresql@17",
+        "/usr/local/opt/postgresql@17",
+      ].map((folder) => join(folder, "bin/postgres"));
+    },
+    unpack: ["postgresql"],
+    // The server and its libraries, without those of the JIT compiler and of Debian's Perl scripts.
+    unpackDependencies: /^(postgresql-\d+$|lib(?!llvm|z3|.*perl))/,
+    brew: ["postgresql@17"],
+  },
+  pgbouncer: {
+    variable: "PGBOUNCER",
+    unpack: ["pgbouncer"],
+    unpackDependencies: /^lib(?!.*perl)/,
+    brew: ["pgbouncer"],
+  },
   prometheus: { variable: "PROMETHEUS", unpack: ["prometheus"], brew: ["prometheus"] },
   // Before Debian 13 it is part of the prometheus package.
   promtool: { variable: "PROMTOOL", unpack: ["promtool"], brew: ["prometheus"] },
@@ -120,6 +142,15 @@ function locate(name) {
     "/usr/sbin",
   ];
   return folders.map((folder) => join(folder, name)).find(isExecutable);
+}
+
+/**
+ * @param {string} folder
+ * @returns {string[]} Its subfolders, highest version first.
+ */
+function versionsIn(folder) {
+  const versions = existsSync(folder) ? readdirSync(folder) : [];
+  return versions.sort((a, b) => Number(b) - Number(a)).map((version) => join(folder, version));
 }
 
 /**

@@ -26,8 +26,19 @@ function run([command = "", ...args], cwd) {
   if (error !== undefined) console.error(error.message);
 }
 
+/**
+ * @param {string[]} packages
+ * @returns {string[]} The packages that installing these would add. The simulation needs no root.
+ */
+function missingDependencies(packages) {
+  const args = ["--simulate", "--no-install-recommends", "install", ...packages];
+  const { stdout } = spawnSync("apt-get", args, { encoding: "utf8" });
+  // An upgrade has the installed version in brackets after the name.
+  return [...stdout.matchAll(/^Inst (\S+) \(/gm)].map(([, name = ""]) => name);
+}
+
 /** @param {import("./programs.mjs").Program} program */
-function installWithApt({ apt, unpack }) {
+function installWithApt({ apt, unpack, unpackDependencies }) {
   if (!isIndexFresh) run([...asRoot, ...aptGet, "update"]);
   isIndexFresh = true;
   if (apt !== undefined) {
@@ -37,7 +48,10 @@ function installWithApt({ apt, unpack }) {
   if (unpack === undefined) return;
   mkdirSync(toolsFolder, { recursive: true });
   const downloads = mkdtempSync(join(toolsFolder, "downloads-"));
-  run([...aptGet, "download", ...unpack], downloads);
+  const dependencies = unpackDependencies
+    ? missingDependencies(unpack).filter((name) => unpackDependencies.test(name))
+    : [];
+  run([...aptGet, "download", ...unpack, ...dependencies], downloads);
   for (const file of readdirSync(downloads)) run(["dpkg-deb", "--extract", file, toolsFolder], downloads);
   rmSync(downloads, { recursive: true });
 }
