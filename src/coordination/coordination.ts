@@ -93,6 +93,8 @@ export interface BucketOptions {
   readonly leaseMs?: number;
   /** Keys that are renewed all the time, and whose last writes a power failure of all writers may undo. */
   readonly volatileKeys?: readonly string[];
+  /** Whether an update only renews the value. Watches may hear of a renewal later than of other changes. */
+  readonly isRenewal?: (before: Uint8Array, after: Uint8Array) => boolean;
 }
 
 export type CoordinationStatus = "connected" | "disconnected" | "closed";
@@ -142,6 +144,8 @@ export interface Coordination {
    */
   openChannel?(name: string, receive: (message: Uint8Array) => void): Channel;
   readonly vantage: Vantage;
+  /** Although connected, {@link seek} may keep answering `unknown` for a process that has ended, as behind a pooler. */
+  readonly mayLackPresence?: boolean;
   /** Answers those who {@link seek} `name` until the returned function is called. Names: letters, digits, `-` and `_`. */
   answerAs(name: string): () => void;
   /**

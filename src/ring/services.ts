@@ -40,7 +40,7 @@ export interface RingServicesOptions {
   readonly settings: Settings;
   readonly coordination: Pick<
     Coordination,
-    "name" | "status" | "deafness" | "warnings" | "answerAs" | "seek" | "vantage"
+    "name" | "status" | "deafness" | "warnings" | "answerAs" | "seek" | "vantage" | "mayLackPresence"
   >;
   readonly runtime: Runtime;
   readonly log: Log;

@@ -15,7 +15,7 @@ export async function recoverCluster(context: ClientContext): Promise<number> {
     throw new CommandError("--cluster must be the 16-digit id that the refused node printed.", 2);
   const coordination = await connectStore({ ...storeOptionsOf(values), runtime, log: silentLog });
   try {
-    await requestRecovery(coordination, platform, cluster);
+    await requestRecovery(coordination, platform, cluster, runtime);
   } finally {
     await coordination.close();
   }

@@ -16,6 +16,7 @@ let vantage: Vantage;
 /** What c says of b, and through which server. */
 let elsewhere: { presence: Presence; server: string };
 let probed: ProbeResult;
+let mayLackPresence: boolean;
 let dead: string[];
 let lines: string[];
 let evidence: CrashDetector;
@@ -41,6 +42,7 @@ beforeEach(() => {
   vantage = { server: "one", isOnly: true };
   elsewhere = { presence: "absent", server: "two" };
   probed = "refused";
+  mayLackPresence = false;
   dead = [];
   lines = [];
   const note = ({ event }: { event: string }, message: string): void =>
@@ -51,6 +53,9 @@ beforeEach(() => {
     coordination: {
       name: "NATS",
       seek: async (name) => (name === "p-b1" ? presence : "present"),
+      get mayLackPresence() {
+        return mayLackPresence;
+      },
       get vantage() {
         return vantage;
       },
@@ -91,6 +96,17 @@ test.each(["refused", "replaced"] as const)(
     expect(lines).toEqual(["peer-process-gone: the process of b is gone"]);
   },
 );
+
+test("a store that can't tell never proves the crash of a member whose lease may hold", async () => {
+  await known();
+  [presence, mayLackPresence] = ["unknown", true];
+  tell("up", "closed", "down");
+  for (let second = 0; second < 150; second++) {
+    tell("refused");
+    await runtime.advance(1_000);
+  }
+  expect(dead).toEqual([]);
+});
 
 test("the order in which its connections end doesn't matter", async () => {
   await known();
@@ -195,6 +211,14 @@ describe("a member that fell silent, whose links nobody here saw close,", () => 
     presence = "absent";
     await look("refused", 110);
     expect(dead).toEqual([]);
+  });
+
+  test("needs only two minutes of refusals where the store can't tell", async () => {
+    [presence, mayLackPresence] = ["unknown", true];
+    await look("refused", 110);
+    expect([dead, evidence.isMissing(b)]).toEqual([[], true]);
+    await look("refused", 15);
+    expect(dead).toContain("b");
   });
 
   test("isn't missed while this node stands still", async () => {

@@ -54,7 +54,7 @@ export interface CrashDetectorOptions {
   readonly runtime: Runtime;
   readonly log: Log;
   readonly platform: string;
-  readonly coordination: Pick<Coordination, "name" | "seek" | "vantage">;
+  readonly coordination: Pick<Coordination, "name" | "seek" | "vantage" | "mayLackPresence">;
   readonly peers: Pick<Peers, "handle" | "probe" | "requestPromise">;
   /** Where this node listens. */
   readonly address: Address;
@@ -257,7 +257,8 @@ export class CrashDetector {
     const isProven = (): boolean =>
       known.refusal !== undefined &&
       ((known.hasAnswered && known.closedAtMs !== never) || known.missedMs >= lostMs);
-    const isDead = presence === "absent" && isProven() && (await this.#isMissedElsewhere(member));
+    const isMissed = presence === "absent" || known.missedMs >= lostMs;
+    const isDead = isMissed && isProven() && (await this.#isMissedElsewhere(member));
     known.isAskedFor = false;
     // A link may have been opened meanwhile.
     if (this.#stopped || known.refusal === undefined) return;
@@ -269,7 +270,10 @@ export class CrashDetector {
   #countMissed(known: Known, presence: Presence): void {
     const nowMs = this.#options.runtime.monotonicMs();
     const sinceMs = Math.min(nowMs - known.lookedAtMs, lookMsMax);
-    const isMissed = presence === "absent" && known.refusal !== undefined && known.member.dead === "silent";
+    // A silent member that could reach the store would find its record marked dead, and rejoin.
+    const cannotTell = presence === "unknown" && this.#options.coordination.mayLackPresence === true;
+    const isMissed =
+      (presence === "absent" || cannotTell) && known.refusal !== undefined && known.member.dead === "silent";
     known.missedMs = isMissed ? known.missedMs + sinceMs : 0;
     known.lookedAtMs = nowMs;
   }
