@@ -10,6 +10,7 @@ import { defineConfig } from "rolldown";
 import { declarations } from "./scripts/bundle/declarations.mjs";
 import { functionScope } from "./scripts/bundle/function-scope.mjs";
 import { luaBinary } from "./scripts/bundle/lua-binary.mjs";
+import { pgClientOnly } from "./scripts/bundle/pg-client-only.mjs";
 import { thirdParty } from "./scripts/bundle/third-party.mjs";
 
 const manifest = JSON.parse(readFileSync(new URL("package.json", import.meta.url), "utf8"));
@@ -130,6 +131,7 @@ const esm = defineConfig({
     onlyWhatIsUsed,
     constantClasses,
     withoutExemplars,
+    pgClientOnly,
     requireAnywhere,
     functionScope,
     withoutMutants,
@@ -161,7 +163,7 @@ const esm = defineConfig({
 const commonjs = defineConfig({
   ...common,
   input: inputOf(libraryEntries),
-  plugins: [withoutExemplars, withoutMutants, onlyAscii],
+  plugins: [withoutExemplars, pgClientOnly, withoutMutants, onlyAscii],
   output: {
     dir: "dist",
     format: "cjs",

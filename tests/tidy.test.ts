@@ -197,6 +197,8 @@ test("only machine.ts asks the system for something that may fail while a node r
       (name) => `src/coordination/folder/${name}.ts`,
     ),
   );
+  // A file that it can't read fails one attempt to connect.
+  prepared.push("src/coordination/postgres/tls.ts");
   // They run in a process of their own, not in a node.
   prepared.push(
     "src/cli/client/attic.ts",
@@ -223,7 +225,10 @@ test("only machine.ts asks the system for something that may fail while a node r
   const importing = linesThatMatch(elsewhere, /\bawait import\(|[^.\w]import\([^)]*\)\.then/);
   expect(
     importing.filter(
-      (line) => !/^src\/(cli\/main|cli\/run|cli\/node\/log|telemetry\/tracing)\.ts:/.test(line),
+      (line) =>
+        !/^src\/(cli\/main|cli\/run|cli\/node\/log|ring\/open-coordination|telemetry\/tracing)\.ts:/.test(
+          line,
+        ),
     ),
   ).toEqual([]);
 });

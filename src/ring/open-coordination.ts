@@ -6,6 +6,7 @@ import type { Coordination } from "../coordination/coordination.ts";
 import { FolderCoordination } from "../coordination/folder/folder.ts";
 import { connectNats, type NatsOptions } from "../coordination/nats/nats.ts";
 import { parseNatsUrls } from "../coordination/nats/url.ts";
+import { parsePostgresUrl } from "../coordination/postgres/url.ts";
 import { isExposed } from "../net/addresses.ts";
 import type { PeerTls } from "../peers/links.ts";
 import type { Log } from "../telemetry/log.ts";
@@ -26,12 +27,17 @@ export async function connectStore(
   failed: (error: RingcacheError) => void = () => {},
 ): Promise<Coordination> {
   if (address.kind === "folder") return new FolderCoordination({ path: address.path, runtime, log });
+  if (address.kind === "postgres") {
+    const { connectPostgres } = await import("../coordination/postgres/postgres.ts");
+    return await connectPostgres({ url: address.url, runtime, log, failed });
+  }
   return await connectNats({ ...nats, url: address.url, runtime, log, failed });
 }
 
 /** Throws OPTION_INVALID for a malformed URL, without connecting. */
 export function checkStoreAddress(address: StoreAddress): void {
   if (address.kind === "nats") parseNatsUrls(address.url);
+  if (address.kind === "postgres") parsePostgresUrl(address.url, process.env);
 }
 
 const storeNames = { nats: "NATS", postgres: "PostgreSQL", folder: "the coordination folder" } as const;

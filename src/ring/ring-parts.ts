@@ -7,6 +7,7 @@ import { Peers } from "../peers/peers.ts";
 import { requireReachable } from "./advertise.ts";
 import { coordinatorKey } from "./coordinator/leader-election.ts";
 import { pingIntervalMs } from "./health/peer-heartbeats.ts";
+import { isRenewalOf } from "./membership/member-record.ts";
 import { newIncarnation } from "./membership/registration.ts";
 import { type Member, redisAddressOf } from "./partition-map/partition-map.ts";
 import { agreeOnSettings, readSettings, type Settings } from "./partition-map/settings.ts";
@@ -31,9 +32,10 @@ export async function openParts(options: RingOptions, startup: Startup): Promise
   const { leaseMs } = config;
   const members = await open(`${platform}-members`, {
     leaseMs,
+    isRenewal: isRenewalOf,
     ...(mutants.expiryIsDeath && { ttlMs: leaseMs }),
   });
-  const bucket = await open(`${platform}-ring`, { volatileKeys: [coordinatorKey] });
+  const bucket = await open(`${platform}-ring`, { volatileKeys: [coordinatorKey], isRenewal: isRenewalOf });
   const isClient = config.role === "client";
   const settings = await startup.until(isClient ? "a member" : "the settings", () =>
     isClient

@@ -20,6 +20,8 @@ export interface CoordinationSetup {
 export interface Extras {
   readonly ttl: boolean;
   readonly channels: boolean;
+  /** False if `seek` always answers "unknown". */
+  readonly presence?: boolean;
 }
 
 export function coordinationContract(
@@ -29,6 +31,7 @@ export function coordinationContract(
 ): void {
   // Not skipped, which would suggest that something is missing.
   const itWithTtl = extras.ttl ? it : () => {};
+  const itWithPresence = extras.presence === false ? () => {} : it;
   const describeWithChannels = extras.channels ? describe : () => {};
 
   describe(`coordination contract: ${name}`, () => {
@@ -409,6 +412,7 @@ export function coordinationContract(
         let last = written(await again.create("a", bytes("new")));
         while (last < revision + 3) last = written(await again.update("a", bytes("new"), last));
         await seen.sees("a=new");
+        await until(() => seen.changes.at(-1)?.revision === last, "the last revision is delivered");
         expect(seen.events.filter((event) => event === "lost")).toHaveLength(1);
         expect(seen.events.indexOf("lost")).toBeLessThan(seen.events.indexOf("a=new"));
         expect(seen.changes.at(-1)?.revision).toBe(last);
@@ -513,7 +517,7 @@ export function coordinationContract(
           await new Promise((resolve) => setImmediate(resolve));
       };
 
-      it("is who answers under the name, until it ends that", async () => {
+      itWithPresence("is who answers under the name, until it ends that", async () => {
         const name = `somebody-${serial}`;
         expect(await two.seek(name, 5_000)).toBe("absent");
         const end = one.answerAs(name);
@@ -524,7 +528,7 @@ export function coordinationContract(
         await seen(name, "absent");
       });
 
-      it("isn't who has closed, and who has closed can't say", async () => {
+      itWithPresence("isn't who has closed, and who has closed can't say", async () => {
         const name = `closing-${serial}`;
         one.answerAs(name);
         await seen(name, "present");

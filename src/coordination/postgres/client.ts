@@ -1,0 +1,157 @@
+/** One authenticated socket to a server. This is the only file that uses `pg`. */
+import { Socket } from "node:net";
+import type { ConnectionOptions } from "node:tls";
+import { Client, type CustomTypesConfig } from "pg";
+import { type Runtime, settledWithin } from "../../base/runtime.ts";
+import type { Address } from "../../net/addresses.ts";
+import { isTlsUnsupported, LoginError, sqlStateOf } from "./errors.ts";
+import { tlsOptionsOf } from "./tls.ts";
+import { isUnixSocket, type PostgresTarget } from "./url.ts";
+
+/** Values are in PostgreSQL's text format: a boolean is `t` or `f`. */
+export type Row = Readonly<Record<string, string | null>>;
+
+/** Bypasses the global type parsers of `pg`. */
+const asText = { getTypeParser: () => (text: string) => text } as CustomTypesConfig;
+const goodbyeMsMax = 500;
+
+export class PostgresClient {
+  /** Resolves with the reason when the connection has ended. */
+  readonly ended: Promise<Error>;
+  /** The process ID that the server announced at login. A proxy makes one up. */
+  announcedPid = "";
+  onNotification: (channel: string, payload: string) => void = () => {};
+  readonly #socket = new Socket();
+  readonly #client: Client;
+  readonly #target: PostgresTarget;
+  #isChannelBound = false;
+  #isServerVerified = false;
+  #endedBy: Error | undefined;
+  #resolveEnded: (reason: Error) => void = () => {};
+  #rejectPending: ((reason: Error) => void) | undefined;
+
+  /** Tries with and without TLS, as `sslmode` allows. Aborting `signal` destroys the connection, also later. */
+  static async connect(
+    target: PostgresTarget,
+    server: Address,
+    signal: AbortSignal,
+  ): Promise<PostgresClient> {
+    const attempt = async (usesTls: boolean): Promise<PostgresClient> => {
+      signal.throwIfAborted();
+      const client = new PostgresClient(target, server, usesTls && tlsOptionsOf(target.tls));
+      signal.addEventListener("abort", () => client.destroy(signal.reason as Error));
+      await client.#logIn();
+      return client;
+    };
+    const mode = isUnixSocket(server) ? "disable" : target.tls.mode;
+    try {
+      return await attempt(mode !== "disable" && mode !== "allow");
+    } catch (error) {
+      if (mode !== "allow" && mode !== "prefer") throw error;
+      if (isTlsUnsupported(error)) return attempt(false);
+      // pg_hba.conf or a pooler may admit only the other kind of connection.
+      if (!["28000", "08P01"].includes(sqlStateOf(error))) throw error;
+      return attempt(mode === "allow").catch((second: unknown) => {
+        throw mode === "allow" && !isTlsUnsupported(second) ? second : error;
+      });
+    }
+  }
+
+  private constructor(target: PostgresTarget, server: Address, ssl: ConnectionOptions | false) {
+    this.#target = target;
+    this.ended = new Promise((resolve) => {
+      this.#resolveEnded = resolve;
+    });
+    const mayBind = ssl !== false && target.tls.channelBinding !== "disable";
+    this.#client = new Client({
+      ...server,
+      user: target.user,
+      password: () => this.#password(),
+      database: target.database,
+      options: target.options,
+      application_name: target.applicationName,
+      ssl,
+      sslnegotiation: ssl !== false && target.tls.isDirect ? "direct" : "postgres",
+      enableChannelBinding: mayBind,
+      types: asText,
+      stream: () => this.#socket,
+    });
+    this.#client.on("error", (error) => this.destroy(error));
+    this.#client.on("notification", ({ channel, payload = "" }) => this.onNotification(channel, payload));
+    const { connection } = this.#client;
+    connection.on("backendKeyData", ({ processID }: { processID: number }) => {
+      this.announcedPid = String(processID);
+    });
+    connection.on("authenticationSASL", ({ mechanisms }: { mechanisms: string[] }) => {
+      this.#isChannelBound = mayBind && mechanisms.includes("SCRAM-SHA-256-PLUS");
+    });
+    connection.on("authenticationSASLFinal", () => {
+      this.#isServerVerified = true;
+    });
+    for (const request of ["authenticationCleartextPassword", "authenticationMD5Password"]) {
+      connection.on(request, () => {
+        this.#isChannelBound = false;
+      });
+    }
+  }
+
+  /** Undefined for a Unix socket. */
+  get localAddress(): string | undefined {
+    return this.#socket.localAddress;
+  }
+
+  /** One at a time. Statements are unnamed, because a transaction pooler may not support prepared ones. */
+  async query(text: string, values: unknown[] = []): Promise<Row[]> {
+    const { rows = [] } = await this.#untilEnded(() => this.#client.query<Row>(text, values));
+    return rows;
+  }
+
+  /** Ends the session in the way that the server doesn't log as an error. */
+  async close(runtime: Runtime): Promise<void> {
+    if (this.#endedBy === undefined) await settledWithin(runtime, this.#client.end(), goodbyeMsMax);
+    this.destroy(new Error("the connection was closed"));
+  }
+
+  destroy(reason: Error): void {
+    if (this.#endedBy !== undefined) return;
+    this.#endedBy = reason;
+    this.onNotification = () => {};
+    this.#socket.destroy();
+    this.#resolveEnded(reason);
+    this.#rejectPending?.(reason);
+  }
+
+  async #logIn(): Promise<void> {
+    try {
+      await this.#untilEnded(() => this.#client.connect());
+      this.#requireBinding(this.#isChannelBound && this.#isServerVerified);
+    } catch (error) {
+      this.destroy(error as Error);
+      throw error;
+    }
+  }
+
+  #password(): string {
+    this.#requireBinding(this.#isChannelBound);
+    if (this.#target.password === "")
+      throw new LoginError("the server requires a password, but the URL has none");
+    return this.#target.password;
+  }
+
+  /** `pg` uses channel binding if it is offered, but can't require it. */
+  #requireBinding(isBound: boolean): void {
+    if (isBound || this.#target.tls.channelBinding !== "require") return;
+    throw new LoginError(
+      "channel_binding=require needs TLS and SCRAM authentication, which the server didn't offer",
+    );
+  }
+
+  /** Doesn't leave the rejection to `pg`, whose `process.nextTick` an application's fake timers may replace. */
+  #untilEnded<T>(start: () => Promise<T>): Promise<T> {
+    if (this.#endedBy !== undefined) return Promise.reject(this.#endedBy);
+    return new Promise((resolve, reject) => {
+      this.#rejectPending = reject;
+      start().then(resolve, reject);
+    });
+  }
+}

@@ -1,0 +1,129 @@
+/** Coordination through PostgreSQL 13 or newer. `docs/internals/postgres.md` describes the mechanism. */
+import { RingcacheError } from "../../base/errors.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import { plainAddress } from "../../net/addresses.ts";
+import type { Log } from "../../telemetry/log.ts";
+import type {
+  Bucket,
+  BucketOptions,
+  Coordination,
+  CoordinationStatus,
+  Presence,
+  Vantage,
+} from "../coordination.ts";
+import { requireBucketName } from "../names.ts";
+import { PostgresBucket } from "./bucket.ts";
+import { Connection } from "./connection.ts";
+import { closedError } from "./errors.ts";
+import { Feed } from "./feed.ts";
+import { PostgresPresence } from "./presence.ts";
+import { openSession } from "./session.ts";
+import { changesChannel } from "./statements.ts";
+import { parsePostgresUrl } from "./url.ts";
+
+export interface PostgresOptions {
+  /** `postgres://` or `postgresql://`. libpq's environment variables supply what it omits. */
+  readonly url: string;
+  readonly runtime: Runtime;
+  readonly log: Log;
+  /** For one request, including the wait for a connection. Default: 2,000. */
+  readonly requestTimeoutMs?: number;
+  /** For how long after a restart or a lost connection nobody is reported as absent. Default: 10,000. */
+  readonly presenceGraceMs?: number;
+  /** Told of every request that PostgreSQL refuses or doesn't answer. */
+  readonly failed?: ((error: RingcacheError) => void) | undefined;
+}
+
+const pooledWarning =
+  "PostgreSQL is reached through a transaction pooler, so a crash is detected only when its lease expires: " +
+  "use a direct or session-mode URL for faster failover";
+
+/**
+ * Connects, and creates the table if it is missing. Throws OPTION_INVALID for the URL and its files, COORDINATION_REFUSED
+ * for what somebody has to change, and COORDINATION_UNAVAILABLE if no primary can be reached.
+ */
+export async function connectPostgres(options: PostgresOptions): Promise<Coordination> {
+  const { runtime, log, failed, requestTimeoutMs = 2_000, presenceGraceMs = 10_000 } = options;
+  const target = parsePostgresUrl(options.url, process.env);
+  const session = await openSession(target, runtime);
+  const connection = new Connection(session, { target, runtime, log, requestTimeoutMs, failed });
+  return new PostgresCoordination(connection, presenceGraceMs);
+}
+
+class PostgresCoordination implements Coordination {
+  readonly name = "PostgreSQL";
+  readonly location: string;
+  readonly vantage: Vantage;
+  readonly #connection: Connection;
+  readonly #feed: Feed;
+  readonly #presence: PostgresPresence;
+  readonly #buckets: PostgresBucket[] = [];
+
+  constructor(connection: Connection, graceMs: number) {
+    this.location = connection.target.location;
+    // Only the primary accepts sessions of nodes.
+    this.vantage = { server: this.location, isOnly: true };
+    this.#connection = connection;
+    this.#feed = new Feed(connection);
+    // A node is marked dead on the revision of its last renewal, which the feed may not have polled yet.
+    this.#presence = new PostgresPresence({ connection, graceMs, foundAbsent: () => this.#feed.hint() });
+    // The marker rows are lost together with the buckets.
+    this.#feed.onLoss = () => this.#presence.publish();
+    const changes = changesChannel(connection.target.schema);
+    connection.onNotification = (channel, payload) => {
+      if (channel === changes) this.#feed.hint(payload);
+      else this.#presence.notified(channel, payload);
+    };
+  }
+
+  get status(): CoordinationStatus {
+    return this.#connection.status;
+  }
+
+  get mayLackPresence(): boolean {
+    return this.status === "connected";
+  }
+
+  get deafness(): string {
+    return this.#feed.problem;
+  }
+
+  get warnings(): readonly string[] {
+    return this.#connection.session?.isPooled === true ? [pooledWarning] : [];
+  }
+
+  async openBucket(name: string, options: BucketOptions = {}): Promise<Bucket> {
+    requireBucketName(name);
+    if (options.ttlMs !== undefined) throw new RingcacheError("INTERNAL", "PostgreSQL buckets have no TTL.");
+    const bucket = await PostgresBucket.open(name, options, this.#connection, this.#feed);
+    if (this.status === "closed") throw closedError();
+    this.#buckets.push(bucket);
+    return bucket;
+  }
+
+  answerAs(name: string): () => void {
+    requireBucketName(name);
+    return this.#presence.answerAs(name);
+  }
+
+  async seek(name: string, timeoutMs: number): Promise<Presence> {
+    requireBucketName(name);
+    return this.#presence.seek(name, timeoutMs);
+  }
+
+  localHost(): Promise<string> {
+    return this.#connection.run(async ({ client }) => plainAddress(client.localAddress ?? "127.0.0.1"));
+  }
+
+  onStatus(listener: (status: CoordinationStatus) => void): () => void {
+    return this.#connection.onStatus(listener);
+  }
+
+  async close(): Promise<void> {
+    const closed = this.#connection.close();
+    for (const bucket of this.#buckets.splice(0)) bucket.end(closedError());
+    await closed;
+    // By then every watch has been told, because `soon` keeps its order.
+    await new Promise<void>((resolve) => this.#connection.runtime.soon(resolve));
+  }
+}

@@ -1,0 +1,95 @@
+/**
+ * The table. It has one row for each key, and a head row for each bucket. With a single table, TRUNCATE, DELETE and DROP
+ * remove the head together with the keys, so nodes notice the loss.
+ */
+import { messageOf } from "../../base/errors.ts";
+import type { PostgresClient } from "./client.ts";
+import { refused, SqlState, sqlStateOf } from "./errors.ts";
+import type { PostgresTarget } from "./url.ts";
+
+const tableName = "ringcache_state";
+/** Another node created the same object concurrently. */
+const lostRace: readonly string[] = [
+  SqlState.uniqueViolation,
+  SqlState.duplicateSchema,
+  SqlState.duplicateTable,
+  SqlState.duplicateObject,
+];
+/** One each for the schema and the table, and one that finds them. */
+const attemptsMax = 3;
+
+/** The quoted name. The URL parser admits no schema name that needs escaping. */
+export function tableIn(schema: string): string {
+  return `"${schema}".${tableName}`;
+}
+
+/**
+ * Updates change no indexed column and pages keep free space, so heartbeats are heap-only updates that need no vacuum.
+ * Truncation by vacuum is off, because it takes an exclusive lock.
+ */
+function createTable(schema: string): string {
+  return `CREATE TABLE IF NOT EXISTS ${tableIn(schema)} (
+  bucket text COLLATE "C", key text COLLATE "C", generation text NOT NULL, revision bigint NOT NULL,
+  value bytea, announced bigint, origin text, PRIMARY KEY (bucket, key)
+) WITH (fillfactor = 50, vacuum_truncate = false);`;
+}
+
+/** Undoes ALTER DEFAULT PRIVILEGES, by which Supabase, for one, exposes new tables. This one holds the peer secret. */
+function revokeDefaultGrants(schema: string): string {
+  const table = tableIn(schema);
+  return `DO $$ DECLARE name text; BEGIN
+  FOR name IN SELECT DISTINCT CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END
+    FROM pg_class, aclexplode(relacl) WHERE oid = '${table}'::regclass AND grantee <> relowner
+  LOOP EXECUTE 'REVOKE ALL ON ${table} FROM ' || name; END LOOP;
+END $$;`;
+}
+
+/** What an administrator runs for a role that may not create the table. `role` is quoted. */
+export function setupSql(schema: string, role: string): string {
+  return [
+    `CREATE SCHEMA IF NOT EXISTS "${schema}";`,
+    createTable(schema),
+    revokeDefaultGrants(schema),
+    `GRANT USAGE ON SCHEMA "${schema}" TO ${role};`,
+    `GRANT SELECT, INSERT, UPDATE, DELETE ON ${tableIn(schema)} TO ${role};`,
+  ].join("\n");
+}
+
+/** Reads the catalogs directly, which needs no privilege on the schema. */
+const inspect = `
+  SELECT quote_ident(current_user) AS role, n.oid AS schema, c.oid AS table,
+    has_schema_privilege(n.oid, 'USAGE') AND has_table_privilege(c.oid, 'SELECT')
+      AND has_table_privilege(c.oid, 'INSERT') AND has_table_privilege(c.oid, 'UPDATE')
+      AND has_table_privilege(c.oid, 'DELETE') AS usable
+  FROM (SELECT) one
+  LEFT JOIN pg_namespace n ON n.nspname = $1
+  LEFT JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = '${tableName}'`;
+
+/** Creates what is missing. Throws COORDINATION_REFUSED, with the SQL for an administrator, if privileges are lacking. */
+export async function ensureTable(
+  client: PostgresClient,
+  { schema, location }: PostgresTarget,
+): Promise<void> {
+  for (let attempt = 1; ; attempt++) {
+    const found = (await client.query(inspect, [schema]))[0]!;
+    if (found.usable === "t") return;
+    const refusal = (problem: string, cause?: unknown): Error =>
+      refused(
+        `The role ${found.role} ${problem} in PostgreSQL at ${location}. Have an administrator run this in that database:\n${setupSql(schema, found.role!)}`,
+        cause,
+      );
+    if (found.table !== null) throw refusal(`may not read and write the table ${schema}.${tableName}`);
+    // Even with IF NOT EXISTS, CREATE SCHEMA needs a privilege on the database.
+    const createSchema = found.schema === null ? `CREATE SCHEMA "${schema}";` : "";
+    // Without IF NOT EXISTS, so that grants are revoked only from a new table. It is all one transaction.
+    const create = createTable(schema).replace(" IF NOT EXISTS", "");
+    try {
+      await client.query(createSchema + create + revokeDefaultGrants(schema));
+      return;
+    } catch (error) {
+      if (sqlStateOf(error) === SqlState.insufficientPrivilege)
+        throw refusal(`may not create the table ${schema}.${tableName} (${messageOf(error)})`, error);
+      if (!lostRace.includes(sqlStateOf(error)) || attempt === attemptsMax) throw error;
+    }
+  }
+}

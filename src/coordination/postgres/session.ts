@@ -1,0 +1,127 @@
+/** Establishes a session: finds the primary, checks it, and prepares the table and the session's settings. */
+import type { RingcacheError } from "../../base/errors.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import type { Address } from "../../net/addresses.ts";
+import { PostgresClient } from "./client.ts";
+import { connectErrorOf, ReadOnlyError, refused, sqlStateOf } from "./errors.ts";
+import { hasOwnSession } from "./pooler.ts";
+import { ensureTable } from "./schema.ts";
+import { changesChannel, lockTimeout, type Statements, serverHistory, statementsFor } from "./statements.ts";
+import type { PostgresTarget } from "./url.ts";
+
+export interface Session {
+  readonly client: PostgresClient;
+  readonly statements: Statements;
+  /** Behind a transaction pooler: there are no notifications and no session locks. */
+  readonly isPooled: boolean;
+  readonly backendPid: string;
+  /** On this node's monotonic clock. */
+  readonly serverStartedAtMs: number;
+}
+
+const majorVersionMin = 13;
+/** For the statements that follow the login. */
+const prepareMsMax = 5_000;
+
+const describeServer = `
+  SELECT current_setting('server_version_num') AS version, pg_backend_pid() AS pid,
+    pg_is_in_recovery() OR current_setting('transaction_read_only')::boolean AS read_only,
+    extract(epoch FROM now() - pg_postmaster_start_time()) * 1000 AS uptime_ms`;
+
+/**
+ * Overrides the defaults of the role and the database; the join skips settings that the server's version lacks. An idle
+ * timeout would release the presence lock of a live node. The TCP settings release that of a vanished machine.
+ */
+const configureSession = `
+  SELECT set_config(name, wanted, false) FROM pg_settings JOIN (VALUES
+    ('idle_session_timeout', '0'), ('statement_timeout', '5s'), ('lock_timeout', '${lockTimeout}'),
+    ('default_transaction_isolation', 'read committed'), ('tcp_user_timeout', '60s'),
+    ('tcp_keepalives_idle', '30'), ('tcp_keepalives_interval', '10'), ('tcp_keepalives_count', '3')
+  ) overrides (name, wanted) USING (name)`;
+
+/** Throws OPTION_INVALID, COORDINATION_REFUSED or COORDINATION_UNAVAILABLE. `signal` aborts the attempt. */
+export async function openSession(
+  target: PostgresTarget,
+  runtime: Runtime,
+  signal?: AbortSignal,
+): Promise<Session> {
+  const errors: RingcacheError[] = [];
+  for (const server of target.servers) {
+    if (signal?.aborted === true) break;
+    try {
+      return await openAt(server, target, runtime, signal);
+    } catch (error) {
+      errors.push(connectErrorOf(error, target.location));
+    }
+  }
+  throw errors.find(({ code }) => code !== "COORDINATION_UNAVAILABLE") ?? errors[0] ?? signal?.reason;
+}
+
+async function openAt(
+  server: Address,
+  target: PostgresTarget,
+  runtime: Runtime,
+  signal: AbortSignal | undefined,
+): Promise<Session> {
+  const attempt = new AbortController();
+  const abort = (): void => attempt.abort();
+  const abortAfter = (delayMs: number) =>
+    runtime.after(delayMs, () => attempt.abort(new Error(`no answer within ${delayMs} ms`)));
+  const connect = (): Promise<PostgresClient> => PostgresClient.connect(target, server, attempt.signal);
+  signal?.addEventListener("abort", abort);
+  let deadline = abortAfter(target.connectTimeoutMs);
+  try {
+    const client = await connect();
+    deadline.cancel();
+    deadline = abortAfter(prepareMsMax + target.connectTimeoutMs);
+    return await prepare(client, connect, target, runtime).catch(async (error: unknown) => {
+      await client.close(runtime);
+      throw error;
+    });
+  } finally {
+    deadline.cancel();
+    signal?.removeEventListener("abort", abort);
+  }
+}
+
+async function prepare(
+  client: PostgresClient,
+  connect: () => Promise<PostgresClient>,
+  target: PostgresTarget,
+  runtime: Runtime,
+): Promise<Session> {
+  const server = (await client.query(describeServer))[0]!;
+  const serverStartedAtMs = runtime.monotonicMs() - Number(server.uptime_ms);
+  requireVersion(Number(server.version), target.location);
+  if (server.read_only === "t") throw new ReadOnlyError();
+  const isDirect = server.pid === client.announcedPid;
+  const isPooled = !isDirect && (target.isPooled || !(await hasOwnSession(client, connect, runtime)));
+  if (!isPooled) {
+    await client.query(configureSession);
+    await client.query(`LISTEN ${changesChannel(target.schema)}`);
+  }
+  await ensureTable(client, target);
+  const statements = statementsFor(target.schema, await knowsHistory(client));
+  return { client, statements, isPooled, backendPid: server.pid!, serverStartedAtMs };
+}
+
+/** `version` is as `server_version_num`. Throws COORDINATION_REFUSED. */
+export function requireVersion(version: number, location: string): void {
+  const major = Math.floor(version / 10_000);
+  if (major >= majorVersionMin) return;
+  throw refused(
+    `PostgreSQL at ${location} is version ${major}, but ringcache needs ${majorVersionMin} or newer.`,
+  );
+}
+
+/** Aurora rejects the WAL functions, and an administrator can revoke them. */
+async function knowsHistory(client: PostgresClient): Promise<boolean> {
+  try {
+    await client.query(`SELECT ${serverHistory}`);
+    return true;
+  } catch (error) {
+    // The classes "feature not supported", "access rule violation" and "object not in prerequisite state".
+    if (/^(0A|42|55000)/.test(sqlStateOf(error))) return false;
+    throw error;
+  }
+}
