@@ -1,0 +1,62 @@
+/**
+ * An application whose instances share a cache, with no server but its own PostgreSQL. See compose.yaml, or run:
+ *
+ *     DATABASE_URL=postgres://… npm run example -- examples/postgres/app.mjs
+ */
+import { once } from "node:events";
+import { createServer } from "node:http";
+import { text } from "node:stream/consumers";
+import pg from "pg";
+import { createCache } from "ringcache";
+
+const { DATABASE_URL, PORT = "3000" } = process.env;
+if (!DATABASE_URL) throw new Error("Set DATABASE_URL.");
+
+const database = new pg.Pool({ connectionString: DATABASE_URL });
+database.on("error", (error) => console.error(error.message));
+// The lock keeps instances that start together from colliding.
+await database.query(`
+  SELECT pg_advisory_xact_lock(1);
+  CREATE TABLE IF NOT EXISTS users (id text PRIMARY KEY, name text NOT NULL)`);
+
+const cache = await createCache({ coordination: DATABASE_URL });
+// Hands this instance's entries over before it stops.
+await cache.bindToProcess();
+const users = cache.namespace("users", { defaults: { ttl: "10m" } });
+
+async function selectUser(id) {
+  const { rows } = await database.query("SELECT name, now() AS selected FROM users WHERE id = $1", [id]);
+  return rows[0] ?? null;
+}
+
+async function saveUser(id, name) {
+  await database.query("INSERT INTO users VALUES ($1, $2) ON CONFLICT (id) DO UPDATE SET name = $2", [
+    id,
+    name,
+  ]);
+  await users.delete(id);
+}
+
+async function handle(request) {
+  const id = /^\/users\/(\w+)$/.exec(request.url)?.[1];
+  if (id === undefined) return null;
+  if (request.method === "PUT") await saveUser(id, await text(request));
+  // Selected once, however many instances ask for it.
+  return users.getOrSet(id, () => selectUser(id));
+}
+
+const server = createServer(async (request, response) => {
+  try {
+    const user = await handle(request);
+    response.writeHead(user ? 200 : 404, { "content-type": "application/json" }).end(JSON.stringify(user));
+  } catch (error) {
+    console.error(error);
+    response.writeHead(500).end();
+  }
+});
+await once(server.listen(Number(PORT)), "listening");
+console.log(`Listening on port ${server.address().port}`);
+
+for (const signal of ["SIGINT", "SIGTERM"]) {
+  process.once(signal, () => server.close(() => Promise.all([cache.close(), database.end()])));
+}

@@ -1,0 +1,64 @@
+/** `examples/postgres` without Docker: its files are checked, and its application runs as processes. */
+import { existsSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { expect, onTestFinished, test } from "vitest";
+import { parse as parseYaml } from "yaml";
+import { parsePostgresUrl } from "../../src/coordination/postgres/url.ts";
+import { Program } from "../support/node-process.ts";
+import { PostgresServer } from "../support/postgres-server.ts";
+import { needsPrograms } from "../support/requirements.ts";
+
+interface Service {
+  readonly build: { context: string; dockerfile: string };
+  readonly environment: Record<string, string>;
+}
+
+const example = fileURLToPath(new URL("../../examples/postgres", import.meta.url));
+const read = (name: string): string => readFileSync(join(example, name), "utf8");
+
+test("the Compose file has PostgreSQL and three instances that can log in to it and be built", () => {
+  const { services } = parseYaml(read("compose.yaml"), { merge: true }) as {
+    services: Record<string, Service>;
+  };
+  const { postgres, ...instances } = services;
+  expect(Object.keys(instances)).toEqual(["app-1", "app-2", "app-3"]);
+  const { POSTGRES_USER: user, POSTGRES_PASSWORD: password, POSTGRES_DB: database } = postgres!.environment;
+  const copied = [...read("Dockerfile").matchAll(/^COPY (?!--from)(.*) \S+$/gm)].flatMap(([, paths]) =>
+    paths!.split(" "),
+  );
+  expect(read("Dockerfile.dockerignore").split("\n")).toEqual(
+    expect.arrayContaining(copied.map((path) => `!${path}`)),
+  );
+  for (const { build, environment } of Object.values(instances)) {
+    const servers = [{ host: "postgres", port: 5432 }];
+    expect(parsePostgresUrl(environment.DATABASE_URL!)).toMatchObject({ servers, user, password, database });
+    expect(
+      [build.dockerfile, ...copied].filter((path) => !existsSync(join(example, build.context, path))),
+    ).toEqual([]);
+  }
+});
+
+test("three instances share entries, and keep them through a graceful stop and a crash", async (context) => {
+  needsPrograms(context, "postgres");
+  const server = await PostgresServer.start();
+  const launcher = ["env", `DATABASE_URL=${server.url}`, "PORT=0"];
+  const instances = [1, 2, 3].map(() => new Program([], join(example, "app.mjs"), launcher));
+  onTestFinished(async () => {
+    await Promise.all(instances.map((instance) => instance.kill()));
+    await server.stop();
+  });
+  const ports = await Promise.all(
+    instances.map((one) => one.until(() => /port (\d+)/.exec(one.stdout)?.[1], "it listens", 120_000)),
+  );
+  const user = async (index: number, init?: RequestInit): Promise<unknown> =>
+    (await fetch(`http://127.0.0.1:${ports[index]}/users/1`, init)).json();
+  expect(await user(1)).toBeNull();
+  const saved = await user(0, { method: "PUT", body: "Alice" });
+  expect(saved).toEqual({ name: "Alice", selected: expect.any(String) });
+  expect([await user(1), await user(2)]).toEqual([saved, saved]);
+  instances[0]!.signal("SIGTERM");
+  expect(await instances[0]!.exited).toEqual({ code: 0, signal: null });
+  await instances[1]!.kill();
+  expect(await user(2)).toEqual(saved);
+});
