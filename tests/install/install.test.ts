@@ -7,6 +7,7 @@ import { afterAll, describe, expect, onTestFinished, test } from "vitest";
 import manifest from "../../package.json" with { type: "json" };
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, type NodeProcess, settled } from "../support/node-process.ts";
+import { PostgresServer } from "../support/postgres-server.ts";
 import { beforeAllWith } from "../support/requirements.ts";
 import { bin, createProject, createRepository, installTools, pack, root, run } from "./projects.ts";
 
@@ -17,7 +18,7 @@ const urlOf = (node: NodeProcess): string => `http://127.0.0.1:${node.httpPort}`
 let tarball: string;
 let nats: NatsServer;
 
-beforeAllWith(["nats-server"], async () => {
+beforeAllWith(["nats-server", "postgres"], async () => {
   nats = await startNatsServer();
   tarball = await pack(folder);
   await Promise.all([
@@ -102,7 +103,12 @@ test("the package works in a default Jest 29 project", async () => {
   // Jest 29's default pattern does not match .cjs files.
   cpSync(join(fromTarball, "cache.spec.cjs"), join(fromTarball, "cache.spec.js"));
   const args = ["--json", "--cacheDirectory", join(folder, "jest")];
-  const report = await run(fromTarball, bin("jest"), args, { NATS_URL: nats.url });
+  const postgres = await PostgresServer.start();
+  onTestFinished(() => postgres.stop());
+  const report = await run(fromTarball, bin("jest"), args, {
+    NATS_URL: nats.url,
+    DATABASE_URL: postgres.url,
+  });
   expect(JSON.parse(report)).toMatchObject({ success: true, numPassedTestSuites: 1, numPendingTests: 0 });
 });
 
@@ -125,6 +131,7 @@ test("the SBOM lists the shipped libraries with their versions, and no build too
     "@nats-io/transport-node",
     "@nats-io/nats-core",
     "sonic-boom",
+    "pg",
     "pino-pretty",
     "prom-client",
     "valibot",

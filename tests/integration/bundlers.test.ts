@@ -10,6 +10,8 @@ import { build as esbuild } from "esbuild";
 import { rollup } from "rollup";
 import { build as vite } from "vite";
 import { afterAll, beforeAll, expect, test } from "vitest";
+import { PostgresServer } from "../support/postgres-server.ts";
+import { needsPrograms } from "../support/requirements.ts";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const folder = mkdtempSync(join(realpathSync(tmpdir()), "ringcache-bundlers-"));
@@ -32,7 +34,7 @@ beforeAll(() => {
     source,
     `import { createCache, Embedded } from "ringcache";
     async function main() {
-      const cache = await createCache({ nats: new Embedded() });
+      const cache = await createCache({ coordination: process.argv[2] ?? new Embedded() });
       await cache.set("user:1", { name: "Alice" });
       console.log((await cache.get("user:1")).name);
       await cache.close();
@@ -82,13 +84,26 @@ const bundlers: Readonly<Record<string, (folder: string) => Promise<Readonly<Rec
   },
 };
 
+const built = new Map<string, Readonly<Record<Format, string>>>();
+
+async function expectToWork(name: string, args: string[]): Promise<void> {
+  const files = built.get(name) ?? (await bundlers[name]!(join(folder, name)));
+  built.set(name, files);
+  for (const format of formats) {
+    const ran = await promisify(execFile)(process.execPath, [files[format], ...args], { timeout: 60_000 });
+    expect({ format, ...ran }).toEqual({ format, stdout: "Alice\n", stderr: "" });
+  }
+}
+
 test.each(Object.keys(bundlers))(
   "what %s bundles, as ESM and as CJS, sets and gets an entry",
   async (name) => {
-    const files = await bundlers[name]!(join(folder, name));
-    for (const format of formats) {
-      const ran = await promisify(execFile)(process.execPath, [files[format]], { timeout: 60_000 });
-      expect({ format, ...ran }).toEqual({ format, stdout: "Alice\n", stderr: "" });
-    }
+    await expectToWork(name, []);
   },
 );
+
+test.for(Object.keys(bundlers))("what %s bundles coordinates through PostgreSQL", async (name, context) => {
+  needsPrograms(context, "postgres");
+  const server = await PostgresServer.start();
+  await expectToWork(name, [server.url]).finally(() => server.stop());
+});

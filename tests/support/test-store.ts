@@ -4,6 +4,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type NatsServerOptions, startNatsServer } from "./nats-server.ts";
 import { eventually } from "./node-process.ts";
+import { PostgresServer, type PostgresServerOptions } from "./postgres-server.ts";
 
 export interface TestStore {
   /** The value of `--coordination`. */
@@ -71,6 +72,17 @@ export async function startFolderStore(): Promise<TestStore> {
   };
 }
 
+export async function startPostgresStore(options?: PostgresServerOptions) {
+  const server = await PostgresServer.start(options);
+  return Object.assign(server, {
+    async destroy() {
+      await server.kill();
+      await server.wipe();
+    },
+  });
+}
+
 export const nats: Backend = { name: "NATS", start: startNatsStore };
 export const folder: Backend = { name: "a folder", start: startFolderStore };
-export const backends: readonly Backend[] = [nats, folder];
+export const postgres: Backend = { name: "PostgreSQL", start: startPostgresStore };
+export const backends: readonly Backend[] = [nats, folder, postgres];

@@ -7,12 +7,13 @@ test.each(Object.keys(require("ringcache/package.json").exports))("entry point %
 });
 
 test.each([
-  ["Embedded", new Embedded()],
-  ["NATS", process.env.NATS_URL],
+  ["Embedded", { nats: new Embedded() }],
+  ["NATS", { nats: process.env.NATS_URL }],
+  ["PostgreSQL", { coordination: process.env.DATABASE_URL }],
 ])(
   "two nodes share entries through %s",
-  async (_, nats) => {
-    const options = { nats, platform: "jest", partitions: 8, serializer: bytesSerializer };
+  async (_, store) => {
+    const options = { ...store, platform: "jest", partitions: 8, serializer: bytesSerializer };
     const one = await createCache({ ...options, node: "one" });
     const two = await createCache({ ...options, node: "two" });
     await one.set("key", Buffer.from("value"));
