@@ -1,6 +1,6 @@
 /** A real PostgreSQL server or PgBouncer of a test's own, on a free port and in a temporary folder. */
 import { execFileSync } from "node:child_process";
-import { readFileSync, rmSync } from "node:fs";
+import { existsSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { Client } from "pg";
 import type { CertificatePaths } from "./certificates.ts";
@@ -111,9 +111,7 @@ export class PostgresServer {
   async pause(): Promise<void> {
     const { pid } = this.#folder;
     process.kill(pid, "SIGSTOP");
-    const table = execFileSync("ps", ["-A", "-o", "pid=,ppid="], { encoding: "utf8" });
-    const children = [...table.matchAll(/(\d+) +(\d+)/g)].filter(([, , parent]) => Number(parent) === pid);
-    this.#paused = [...children.map(([, child]) => Number(child)), pid];
+    this.#paused = [...childrenOf(pid), pid];
     for (const each of this.#paused) process.kill(each, "SIGSTOP");
   }
 
@@ -200,6 +198,13 @@ export class PostgresServer {
     await this.sql("CREATE DATABASE app OWNER app", "postgres");
     await this.terminate();
   }
+}
+
+/** A minimal Linux image has no `pgrep`, and macOS has no `/proc`. */
+function childrenOf(pid: number): number[] {
+  const file = `/proc/${pid}/task/${pid}/children`;
+  const listed = existsSync(file) ? readFileSync(file) : execFileSync("pgrep", ["-P", String(pid)]);
+  return (String(listed).match(/\d+/g) ?? []).map(Number);
 }
 
 export interface PgBouncer {

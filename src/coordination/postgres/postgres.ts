@@ -66,7 +66,8 @@ class PostgresCoordination implements Coordination {
     this.#connection = connection;
     this.#feed = new Feed(connection);
     // A node is marked dead on the revision of its last renewal, which the feed may not have polled yet.
-    this.#presence = new PostgresPresence({ connection, graceMs, foundAbsent: () => this.#feed.hint() });
+    // Behind a pooler, this also fetches the resulting partition map sooner.
+    this.#presence = new PostgresPresence({ connection, graceMs, suspected: () => this.#feed.hint() });
     // The marker rows are lost together with the buckets.
     this.#feed.onLoss = () => this.#presence.publish();
     const changes = changesChannel(connection.target.schema);

@@ -19,8 +19,8 @@ export interface PresenceOptions {
   readonly connection: Connection;
   /** How long live nodes may need to reconnect. */
   readonly graceMs: number;
-  /** Called before a name is reported as absent. */
-  foundAbsent(): void;
+  /** A node that is sought may have ended. */
+  suspected(): void;
 }
 
 /** What holds for one session. */
@@ -46,6 +46,8 @@ const markerBucket = ".pooled";
 const markerRefreshMs = 30_000;
 const markerLifeSeconds = 86_400;
 const retryMs = 250;
+/** Behind a pooler, being sought is the only sign of a crash. The crash detector asks every 10 ms. */
+const suspectEveryMs = 100;
 const answeredMax = 4_096;
 /** Pings that wait for an answer. Any role can send them. */
 const answersMax = 256;
@@ -64,6 +66,7 @@ export class PostgresPresence {
   readonly #probes = new Map<string, Probe>();
   #state: SessionState;
   #answers = 0;
+  #suspectedAtMs = Number.NEGATIVE_INFINITY;
   #timer: Timer | undefined;
 
   constructor(options: PresenceOptions) {
@@ -91,6 +94,10 @@ export class PostgresPresence {
 
   seek(name: string, timeoutMs: number): Promise<Presence> {
     const { runtime, session } = this.#connection;
+    if (session?.isPooled === true && runtime.monotonicMs() - this.#suspectedAtMs >= suspectEveryMs) {
+      this.#suspectedAtMs = runtime.monotonicMs();
+      this.#options.suspected();
+    }
     if (session === undefined || session.isPooled) return Promise.resolve("unknown");
     // A session's own lock never conflicts with it.
     if (this.#names.has(name)) return Promise.resolve("present");
@@ -213,7 +220,7 @@ export class PostgresPresence {
     if (row?.pid !== backendPid) client.destroy(new Error("a proxy replaced the session"));
     else if (row.free === "t") {
       const isAbsent = isSettled && row.pooled === "f";
-      if (isAbsent) this.#options.foundAbsent();
+      if (isAbsent) this.#options.suspected();
       probe.settle(isAbsent ? "absent" : "unknown");
     }
   }
