@@ -40,7 +40,9 @@ test("a cluster with data folders moves to every backend, and then back to each"
       // This store still has an older map of the cluster.
       const refused = spawn("node-1", store);
       expect((await refused.exited).code).toBe(1);
-      await succeed(.../`ringcache (recover [^`]+)`/.exec(refused.stderr)![1]!.split(" "));
+      const printed = /`ringcache (recover [^`]+)`/.exec(refused.stderr)![1]!.split(" ");
+      // The message omits the credentials, which the operator adds.
+      await succeed(...printed.map((word) => (word.startsWith("postgres://") ? store.url : word)));
     }
     const nodes = await Promise.all(ids.map((id) => spawn(id, store).serving()));
     await settled(nodes);
