@@ -8,12 +8,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { compare, measure, median } from "./support/compare.mjs";
 import { startApplications } from "./support/deployments.mjs";
 import { measureFailover, startCluster } from "./support/failover.mjs";
+import { startPostgres } from "./support/postgres.mjs";
 import { startFolder, startNats, startWorker } from "./support/processes.mjs";
 import { step } from "./support/progress.mjs";
 
 /** @typedef {import("./cluster.mjs").Plan} Plan */
 
-const stores = { NATS: startNats, folder: startFolder };
+const stores = { NATS: startNats, folder: startFolder, PostgreSQL: startPostgres };
 const killsPerRound = 2;
 const quietMs = 500;
 /** Per round. */
@@ -42,7 +43,8 @@ async function servers(plan) {
   if (cases.length === 0) return [];
   const load = startWorker("the clients", "steady-load.mjs");
   const clusters = [];
-  for (const start of Object.values(stores)) clusters.push(await startCluster(await start(), load));
+  const started = await Promise.all(Object.values(stores).map((start) => start()));
+  for (const store of started) clusters.push(await startCluster(store, load));
   const results = [];
   for (const { name, measureAll, ...how } of cases) {
     const [baseline, ...others] = await measureAll(clusters, plan);
@@ -52,6 +54,7 @@ async function servers(plan) {
     }
   }
   for (const { worker } of clusters.flatMap((cluster) => cluster.servers)) await worker.kill();
+  for (const store of started) await store.stop();
   return results;
 }
 
