@@ -8,6 +8,10 @@ export type StoreAddress =
   | { readonly kind: "nats" | "postgres"; readonly url: string }
   | { readonly kind: "folder"; readonly path: string };
 
+const unexpanded = "it looks like a variable that was not set or expanded";
+/** Host names, and words that would name a kind of store or none. */
+const notFolders =
+  /^([\w-]+(\.[\w-]+)+|localhost|nats|postgres(ql)?|memory|embedded|true|false|none|off)(\/|$)/i;
 const choices = "a folder such as ./.ringcache, a postgres:// URL or a nats:// URL";
 
 /**
@@ -43,10 +47,10 @@ function pathOfUrl(url: string): string | undefined {
 /** Why the text is probably not meant as a path. One that starts like a path may contain almost anything. */
 function mistakeIn(text: string): string | undefined {
   if (/[\0\r\n]/.test(text)) return "it contains a control character";
+  if (text.includes("${")) return unexpanded;
   if (/^(\.{1,2}|~|[a-z]:)?[\\/]/i.test(text) && !/:\/\/|^\/\/.*[:@]/.test(text)) return undefined;
-  if (/[$%{<]|^(undefined|null)($|[\\/])/.test(text))
-    return "it looks like a variable that was not set or expanded";
-  if (/[:@=,;"']|^(localhost|nats|postgres|postgresql|\d+(\.\d+){3})(\/|$)/i.test(text)) {
+  if (/[$%{<]|^(undefined|null)($|[\\/])/.test(text)) return unexpanded;
+  if (/[:@=,;"']/.test(text) || notFolders.test(text)) {
     return "it looks like an address without such a scheme (start a folder's name with ./)";
   }
   return undefined;

@@ -1,4 +1,5 @@
 /** What an application may ask of its node, and the checks of it. */
+import { pathToFileURL } from "node:url";
 import { brand } from "../base/brand.ts";
 import { RingcacheError } from "../base/errors.ts";
 import { systemRuntime } from "../base/runtime.ts";
@@ -136,6 +137,9 @@ export function memberOptionsOf<T extends MemberOptions>(
     options[name] = parseChoice(options[name], choices) ?? options[name];
   }
   options.advertiseRedisCluster ??= options.advertiseRedis;
+  // A start may be retried after the working directory has changed.
+  const store = storeOf(options);
+  if ("path" in store) options.coordination = pathToFileURL(store.path).href;
   return options as T;
 }
 

@@ -95,6 +95,23 @@ test("applications, a client and the dashboard share a folder, over links withou
   for (let i = 0; i < 30; i++) expect(await client.do("get", `k${i}`)).toBe(i);
 });
 
+test("a relative path is resolved at the call, and a script ends once it has closed its caches", async () => {
+  const script = join(parent, "script.mjs");
+  mkdirSync(join(parent, "elsewhere"));
+  writeFileSync(
+    script,
+    `import { createCache } from ${library};
+     process.chdir(${JSON.stringify(parent)});
+     const opening = [1, 2].map(() => createCache({ coordination: "./.ringcache" }));
+     process.chdir("elsewhere");
+     const caches = await Promise.all(opening);
+     for (const cache of caches) console.log(await cache.increment("n"));
+     for (const cache of caches) await cache.close();`,
+  );
+  const program = cluster.add(new Program([], script));
+  expect([(await program.exited).code, program.stdout]).toEqual([0, "1\n2\n"]);
+});
+
 test("joinRing takes a folder", async () => {
   const [a] = await Promise.all([application({ node: "a" }, "ring"), application({ node: "b" }, "ring")]);
   await a.do("waitForNodes", 2, 30_000);

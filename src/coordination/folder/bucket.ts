@@ -1,6 +1,6 @@
 /** A bucket in the coordination folder. Every call first reads the latest revision, so none is ever stale. */
 import { RingcacheError } from "../../base/errors.ts";
-import { sleep } from "../../base/runtime.ts";
+import { type Runtime, sleep } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { BucketMirror } from "../bucket-mirror.ts";
 import type {
@@ -15,19 +15,21 @@ import type {
 import { requireKey, requireRevision } from "../names.ts";
 import { ChangeHints } from "./change-hints.ts";
 import { removeFileQuietly, syncFolder, systemCodeOf } from "./files.ts";
+import { ForeignLeases } from "./foreign-leases.ts";
 import { openGeneration } from "./generations.ts";
-import { foreignOriginError, isSameOrigin } from "./origin.ts";
-import { type AppendResult, type Edit, isSnapshot, type RevisionLog, type Writer } from "./revision-log.ts";
+import type { Origin } from "./origin.ts";
+import type { StoredEntry } from "./revision-file.ts";
+import { type AppendResult, type Edit, isSnapshot, type RevisionLog } from "./revision-log.ts";
 import type { Root } from "./root.ts";
 
 /** A failed attempt means that another writer succeeded, so this many take extreme contention. */
 const attemptsMax = 100;
 const retryMs = 100;
-/** Heartbeats older than this are over, even if the writer's clock differs from this machine's. */
-const clockSkewMsMax = 60_000;
 
 /** A bucket with `leaseMs` is never synced to disk, and belongs to one origin at a time. */
-export interface FolderBucketOptions extends Writer, BucketOptions {
+export interface FolderBucketOptions extends BucketOptions {
+  readonly runtime: Runtime;
+  readonly origin: Origin;
   readonly name: string;
   readonly root: Root;
   readonly log: Log;
@@ -42,17 +44,17 @@ export class FolderBucket implements Bucket {
   readonly #options: FolderBucketOptions;
   readonly #mirror: BucketMirror;
   readonly #hints: ChangeHints;
+  #foreign: ForeignLeases;
   #revisions: RevisionLog;
   #mirroredRevision = -1;
-  /** The last revision of another origin whose nodes have stopped. */
-  #inheritedId = "";
   #isClosed = false;
 
   constructor(options: FolderBucketOptions) {
     const { name, root, runtime } = options;
     this.name = name;
     this.#options = options;
-    this.#revisions = openGeneration(root, name, options);
+    this.#revisions = openGeneration(root, name, runtime);
+    this.#foreign = new ForeignLeases(runtime, options.origin);
     this.#hints = new ChangeHints(runtime, () => this.#tryRefresh());
     this.#mirror = new BucketMirror({
       name,
@@ -70,17 +72,15 @@ export class FolderBucket implements Bucket {
     return this.#mirror.generation;
   }
 
-  /** Waits out the lease of nodes that last wrote from another origin. Throws COORDINATION_REFUSED if they still run. */
+  /** Waits out the leases of nodes of another origin. Throws COORDINATION_REFUSED as soon as one is renewed. */
   async inherit(): Promise<void> {
-    const { leaseMs = 0, runtime } = this.#options;
-    const { id, writtenAtMs } = this.#revisions.head;
-    this.#inheritedId = id;
-    if (runtime.wallMs() - writtenAtMs > leaseMs + clockSkewMsMax) return;
-    const untilMs = runtime.monotonicMs() + leaseMs;
-    while (this.#isForeign && runtime.monotonicMs() < untilMs) {
+    const { root, runtime } = this.#options;
+    const revisions = this.#revisions;
+    const openedAt = revisions.head.revision;
+    for (let held = this.#foreignLease(); held !== undefined; held = this.#foreignLease()) {
+      if (held.revision > openedAt) throw this.#foreign.refusal(root.path, held);
       await sleep(runtime, retryMs);
-      this.#refreshFor(this.#revisions);
-      this.#requireOwnOrigin();
+      this.#refreshFor(revisions);
     }
   }
 
@@ -92,12 +92,12 @@ export class FolderBucket implements Bucket {
   }
 
   async create(key: string, value: Uint8Array): Promise<WriteResult> {
-    return this.#write(key, { key, value: new Uint8Array(value) }, (latest) => latest?.value === undefined);
+    return this.#write(key, this.#editOf(key, value), (latest) => latest?.value === undefined);
   }
 
   async update(key: string, value: Uint8Array, revision: number): Promise<WriteResult> {
     requireRevision(revision);
-    return this.#write(key, { key, value: new Uint8Array(value) }, (latest) => latest?.revision === revision);
+    return this.#write(key, this.#editOf(key, value), (latest) => latest?.revision === revision);
   }
 
   async remove(key: string, revision: number): Promise<WriteResult> {
@@ -140,7 +140,8 @@ export class FolderBucket implements Bucket {
     let outcome: AppendResult = "taken";
     for (let attempt = 0; attempt < attemptsMax && outcome === "taken"; attempt++) {
       this.#refreshFor(revisions);
-      this.#requireOwnOrigin();
+      const held = this.#foreignLease();
+      if (held !== undefined) throw this.#foreign.refusal(this.#options.root.path, held);
       if (!isExpected(revisions.entries.get(key))) return { written: false };
       outcome = this.#append(edit);
     }
@@ -158,7 +159,7 @@ export class FolderBucket implements Bucket {
     const { root } = this.#options;
     const source = root.scratchPath();
     try {
-      return this.#revisions.append(edit, source, this.#options);
+      return this.#revisions.append(edit, source, this.#options.runtime);
     } catch (error) {
       if (systemCodeOf(error) !== "ENOENT") throw error;
       // The scratch folder or the log has been deleted.
@@ -215,8 +216,9 @@ export class FolderBucket implements Bucket {
   }
 
   #startOver(): void {
-    const { log, name, root } = this.#options;
-    this.#revisions = openGeneration(root, name, this.#options, this.#revisions.generation);
+    const { log, name, origin, root, runtime } = this.#options;
+    this.#revisions = openGeneration(root, name, runtime, this.#revisions.generation);
+    this.#foreign = new ForeignLeases(runtime, origin);
     this.#mirroredRevision = -1;
     this.#mirror.reset(this.#revisions.generation);
     this.#hints.follow(this.#revisions, this.#mirror.demand);
@@ -227,23 +229,21 @@ export class FolderBucket implements Bucket {
   #updateMirror(): void {
     const { entries, head } = this.#revisions;
     if (head.revision === this.#mirroredRevision) return;
-    for (const entry of entries.values())
-      if (entry.revision > this.#mirroredRevision) this.#mirror.apply(entry);
+    for (const { key, value, revision } of entries.values()) {
+      if (revision > this.#mirroredRevision) this.#mirror.apply({ key, value, revision });
+    }
     this.#mirror.retain((key) => entries.has(key));
     this.#mirroredRevision = head.revision;
   }
 
-  /** Whether the latest heartbeats come from where this process can't connect to. */
-  get #isForeign(): boolean {
-    const { leaseMs, origin } = this.#options;
-    const { entries, head } = this.#revisions;
-    if (leaseMs === undefined || isSameOrigin(head.origin, origin)) return false;
-    return [...entries.values()].some(({ value }) => value !== undefined);
+  #foreignLease(): StoredEntry | undefined {
+    return this.#foreign.latest(this.#revisions.entries.values());
   }
 
-  #requireOwnOrigin(): void {
-    const { head } = this.#revisions;
-    if (!this.#isForeign || head.id === this.#inheritedId) return;
-    throw foreignOriginError(this.#options.root.path, this.#options.origin, head.origin);
+  #editOf(key: string, value: Uint8Array): Edit {
+    const { leaseMs: durationMs, origin, runtime } = this.#options;
+    const lease =
+      durationMs === undefined ? {} : { lease: { origin, renewedAtMs: runtime.wallMs(), durationMs } };
+    return { key, value: new Uint8Array(value), ...lease };
   }
 }

@@ -16,7 +16,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { bytes, Recorder, text, written } from "../../../tests/support/recorder.ts";
-import { systemRuntime as runtime } from "../../base/runtime.ts";
+import { systemRuntime as runtime, sleep } from "../../base/runtime.ts";
 import { silentLog as log } from "../../telemetry/log.ts";
 import type { Bucket } from "../coordination.ts";
 import { FolderCoordination, type FolderOptions } from "./folder.ts";
@@ -171,9 +171,15 @@ describe.each([
   test("are refused while heartbeats go on", async () => {
     const theirs = await connect({ origin }).openBucket("b", { leaseMs: 60_000 });
     const revision = await writeTimes(theirs, 1);
-    const opening = connect().openBucket("b", { leaseMs: 60_000 });
+    // Their lease counts, also for a visitor with a shorter one or with none.
+    const openings = [{ leaseMs: 1 }, {}].map((options) =>
+      connect()
+        .openBucket("b", options)
+        .catch((error) => error),
+    );
+    await sleep(runtime, 250);
     written(await theirs.update("a", bytes("1"), revision));
-    await expect(opening).rejects.toEqual(refusal(cause));
+    expect(await Promise.all(openings)).toEqual([refusal(cause), refusal(cause)]);
   });
 
   test("that start at the same time are refused at their first write", async () => {
@@ -182,12 +188,14 @@ describe.each([
     await expect(ours.create("b", bytes(""))).rejects.toEqual(refusal(cause));
   });
 
-  test("lose the folder after a lease without heartbeats", async () => {
+  test("lose the folder after a lease without heartbeats, until the others have left", async () => {
     const theirs = await connect({ origin }).openBucket("b", { leaseMs: 200 });
     const revision = await writeTimes(theirs, 1);
-    const ours = await connect().openBucket("b", { leaseMs: 200 });
+    const ours = await connect().openBucket("b", { leaseMs: 60_000 });
     expect(text((await ours.get("a"))?.value)).toBe("0");
-    written(await ours.create("b", bytes("")));
+    const visit = written(await ours.create("b", bytes("")));
     await expect(theirs.update("a", bytes("1"), revision)).rejects.toEqual(refusal("is in use by nodes"));
+    written(await ours.remove("b", visit));
+    written(await theirs.update("a", bytes("1"), revision));
   });
 });

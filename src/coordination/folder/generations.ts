@@ -5,8 +5,9 @@
 import { mkdirSync, renameSync, rmdirSync } from "node:fs";
 import { join } from "node:path";
 import { RingcacheError } from "../../base/errors.ts";
+import type { Runtime } from "../../base/runtime.ts";
 import { folderMode, listIfPresent, removeQuietly, systemCodeOf, unlessMissing } from "./files.ts";
-import { RevisionLog, type Writer } from "./revision-log.ts";
+import { RevisionLog } from "./revision-log.ts";
 import type { Root } from "./root.ts";
 
 const generationPattern = /^[0-9a-f]{16}$/;
@@ -15,7 +16,7 @@ const litter = [".DS_Store", "Thumbs.db", "desktop.ini", ".directory"];
 const attemptsMax = 10;
 
 /** Loads the current generation. Starts a new one if there is none, or if it is damaged or the one named `lost`. */
-export function openGeneration(root: Root, bucket: string, writer: Writer, lost?: string): RevisionLog {
+export function openGeneration(root: Root, bucket: string, runtime: Runtime, lost?: string): RevisionLog {
   const folder = join(root.path, bucket);
   for (let attempt = 0; attempt < attemptsMax; attempt++) {
     root.prepare();
@@ -29,7 +30,7 @@ export function openGeneration(root: Root, bucket: string, writer: Writer, lost?
       throw root.refusal(`${join(bucket, foreign)} was not written by ringcache; move it away`);
     }
     for (const name of names) discard(root, join(folder, name));
-    unlessMissing(() => create(root, folder, writer));
+    unlessMissing(() => create(root, folder, runtime));
   }
   const message = `The coordination folder ${root.path} is being deleted or replaced.`;
   throw new RingcacheError("COORDINATION_UNAVAILABLE", message);
@@ -43,11 +44,11 @@ function discard(root: Root, path: string): void {
 }
 
 /** Of several processes one succeeds, because a folder that has content can be neither removed nor replaced. */
-function create(root: Root, folder: string, writer: Writer): void {
+function create(root: Root, folder: string, runtime: Runtime): void {
   const prepared = root.scratchPath();
   try {
     mkdirSync(prepared, { mode: folderMode });
-    RevisionLog.initialize(join(prepared, writer.runtime.randomBytes(8).toString("hex")), writer);
+    RevisionLog.initialize(join(prepared, runtime.randomBytes(8).toString("hex")), runtime);
     unlessMissing(() => rmdirSync(folder));
     renameSync(prepared, folder);
   } catch (error) {

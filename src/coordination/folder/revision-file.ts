@@ -7,16 +7,19 @@ import type { Origin } from "./origin.ts";
 const format = 1;
 const idLength = 32;
 
+export interface StoredEntry extends Change {
+  /** Of a value in a bucket of heartbeats. */
+  readonly lease?: { readonly origin: Origin; readonly renewedAtMs: number; readonly durationMs: number };
+}
+
 export interface Revision {
   readonly revision: number;
   /** The id of the previous revision's file. */
   readonly parent: string;
   /** Random, so that two writers never produce the same file. */
   readonly nonce: string;
-  readonly origin: Origin;
-  readonly writtenAtMs: number;
   /** In a snapshot all of the bucket's entries, oldest first; otherwise the one that changed. */
-  readonly entries: readonly Change[];
+  readonly entries: readonly StoredEntry[];
   /** A removed key of which no trace is kept from now on. */
   readonly forgets?: string;
 }
@@ -29,7 +32,7 @@ export interface RevisionFile extends Revision {
 interface StoredRevision extends Omit<Revision, "entries"> {
   readonly format: number;
   /** Values are Base64, and absent for a removed key. */
-  readonly entries: readonly { readonly key: string; readonly revision: number; readonly value?: string }[];
+  readonly entries: readonly (Omit<StoredEntry, "value"> & { readonly value?: string })[];
 }
 
 export function encodeRevision(revision: Revision): { file: RevisionFile; content: string } {
@@ -52,9 +55,8 @@ export function decodeRevision(content: string, path: string): RevisionFile | un
     const message = `${path} has format ${found}, and this release reads format ${format}: upgrade ringcache.`;
     throw new RingcacheError("COORDINATION_REFUSED", message);
   }
-  const entries = stored.entries.map(({ key, revision, value }) => ({
-    key,
-    revision,
+  const entries = stored.entries.map(({ value, ...entry }) => ({
+    ...entry,
     value: value === undefined ? undefined : new Uint8Array(Buffer.from(value, "base64")),
   }));
   return { ...stored, entries, id };

@@ -3,17 +3,15 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { systemRuntime as runtime } from "../../base/runtime.ts";
-import { ownOrigin } from "./origin.ts";
 import { type AppendResult, RevisionLog, snapshotEvery } from "./revision-log.ts";
 
-const writer = { runtime, origin: ownOrigin() };
 let folder: string;
 let path: string;
 
 beforeEach(() => {
   folder = mkdtempSync(join(tmpdir(), "ringcache-log-"));
   path = join(folder, "log");
-  RevisionLog.initialize(path, writer);
+  RevisionLog.initialize(path, runtime);
 });
 afterEach(() => rmSync(folder, { recursive: true }));
 
@@ -23,7 +21,7 @@ const valueIn = (log: RevisionLog): string => Buffer.from(log.entries.get("a")!.
 /** Without reading first, as a process does that was paused just before the link. */
 function append(log: RevisionLog, value: string): AppendResult {
   const source = join(folder, "draft");
-  const result = log.append({ key: "a", value: Buffer.from(value) }, source, writer);
+  const result = log.append({ key: "a", value: Buffer.from(value) }, source, runtime);
   rmSync(source);
   log.cleanUp();
   return result;

@@ -11,22 +11,20 @@
 import { linkSync, mkdirSync, unlinkSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
 import type { Runtime } from "../../base/runtime.ts";
-import type { Change } from "../coordination.ts";
 import { fileMode, folderMode, listIfPresent, readIfPresent, systemCodeOf, unlessMissing } from "./files.ts";
-import type { Origin } from "./origin.ts";
-import { decodeRevision, encodeRevision, idOf, type Revision, type RevisionFile } from "./revision-file.ts";
+import {
+  decodeRevision,
+  encodeRevision,
+  idOf,
+  type Revision,
+  type RevisionFile,
+  type StoredEntry,
+} from "./revision-file.ts";
 
 export const snapshotEvery = 32;
 
-export interface Writer {
-  readonly runtime: Runtime;
-  readonly origin: Origin;
-}
-
 /** Sets or removes a key's value, or drops the trace of a removed key. */
-export type Edit =
-  | { readonly key: string; readonly value: Uint8Array | undefined }
-  | { readonly forgets: string };
+export type Edit = Omit<StoredEntry, "revision"> | { readonly forgets: string };
 
 /** `unknown`: the link succeeded, but perhaps on a name that had been freed. */
 export type AppendResult = "appended" | "taken" | "unknown";
@@ -35,7 +33,7 @@ export class RevisionLog {
   readonly path: string;
   #head: RevisionFile;
   /** Oldest first. Removed keys have an entry without a value. */
-  #entries = new Map<string, Change>();
+  #entries = new Map<string, StoredEntry>();
 
   private constructor(path: string, snapshot: RevisionFile) {
     this.path = path;
@@ -44,9 +42,9 @@ export class RevisionLog {
   }
 
   /** Creates the folder of an empty log. */
-  static initialize(path: string, writer: Writer): void {
+  static initialize(path: string, runtime: Runtime): void {
     mkdirSync(path, { mode: folderMode });
-    const { content } = encodeRevision({ ...stampOf(writer), revision: 0, parent: "", entries: [] });
+    const { content } = encodeRevision({ nonce: newNonce(runtime), revision: 0, parent: "", entries: [] });
     writeFileSync(join(path, "0"), content, { mode: fileMode });
   }
 
@@ -72,7 +70,7 @@ export class RevisionLog {
     return this.#head;
   }
 
-  get entries(): ReadonlyMap<string, Change> {
+  get entries(): ReadonlyMap<string, StoredEntry> {
     return this.#entries;
   }
 
@@ -89,9 +87,9 @@ export class RevisionLog {
   }
 
   /** The compare-and-set. The file is written to the unused path `source`, which the caller removes. */
-  append(edit: Edit, source: string, writer: Writer): AppendResult {
+  append(edit: Edit, source: string, runtime: Runtime): AppendResult {
     const parent = this.#head;
-    const { file, content } = encodeRevision(this.#next(edit, writer));
+    const { file, content } = encodeRevision(this.#next(edit, runtime));
     writeFileSync(source, content, { mode: fileMode });
     try {
       linkSync(source, join(this.path, String(file.revision)));
@@ -112,10 +110,10 @@ export class RevisionLog {
     }
   }
 
-  #next(edit: Edit, writer: Writer): Revision {
+  #next(edit: Edit, runtime: Runtime): Revision {
     const revision = this.#head.revision + 1;
     const next: Revision = {
-      ...stampOf(writer),
+      nonce: newNonce(runtime),
       revision,
       parent: this.#head.id,
       ...("forgets" in edit ? { ...edit, entries: [] } : { entries: [{ ...edit, revision }] }),
@@ -156,7 +154,7 @@ export function isSnapshot(revision: number): boolean {
   return revision % snapshotEvery === 0;
 }
 
-function applyTo(entries: Map<string, Change>, revision: Revision): void {
+function applyTo(entries: Map<string, StoredEntry>, revision: Revision): void {
   if (revision.forgets !== undefined) entries.delete(revision.forgets);
   for (const entry of revision.entries) {
     entries.delete(entry.key);
@@ -164,8 +162,8 @@ function applyTo(entries: Map<string, Change>, revision: Revision): void {
   }
 }
 
-function stampOf({ runtime, origin }: Writer): Pick<Revision, "nonce" | "origin" | "writtenAtMs"> {
-  return { nonce: runtime.randomBytes(8).toString("hex"), origin, writtenAtMs: runtime.wallMs() };
+function newNonce(runtime: Runtime): string {
+  return runtime.randomBytes(8).toString("hex");
 }
 
 function readRevision(folder: string, revision: number): RevisionFile | "damaged" | undefined {

@@ -5,13 +5,17 @@
  * Callers wait for a receiver that is slow, but not for one that is stalled. Its messages are kept up to a limit.
  */
 import type { Runtime, Timer } from "../../../base/runtime.ts";
+import { defaultNodeConfig } from "../../../config/config.ts";
 import { transferMs } from "../../../ring/mesh/routes.ts";
 import type { Announcements } from "./announcements.ts";
 import { BatchFlag, BatchReply, encodeBatch, type TopicCount } from "./batch.ts";
 
 const mib = 1024 * 1024;
-/** A receiver that has not acknowledged a batch within this time is stalled. */
-export const stallMs = 2_000;
+/**
+ * A receiver that has not acknowledged a batch within this time is stalled. It may then publish without knowing of a
+ * confirmed subscription, so with default settings this is longer than any pause that a node survives as a member.
+ */
+export const stallMs = defaultNodeConfig.leaseMs + 2 * defaultNodeConfig.heartbeatMs;
 const batchBytesMax = 256 * 1024;
 const countsPerBatchMax = 2_048;
 const messageOverheadBytes = 128;
