@@ -237,8 +237,12 @@ export async function startNats() {
 export function startFolder() {
   const url = mkdtempSync(join(tmpdir(), "ringcache-bench-"));
   const stop = () => {
-    rmSync(url, { recursive: true, force: true });
     running.delete(stop);
+    try {
+      rmSync(url, { recursive: true, force: true });
+    } catch {
+      // A node that has yet to end has written a heartbeat. That must not keep the others from being stopped.
+    }
   };
   running.add(stop);
   return { url, stop, cpuMicros: () => 0 };
