@@ -109,7 +109,7 @@ test("the command shows the cluster, takes no partition and no id, and leaves th
 });
 
 test("without a cluster it says what it waits for, then serves one that starts, and its successor", async () => {
-  const hint = /waiting for a member of the cluster \\?"later\\?"\. .* --platform and --nats/;
+  const hint = /waiting for a member of the cluster \\?"later\\?"\. .* --platform and --coordination/;
   const impatient = dashboard("--platform", "later", "--start-timeout", "1s");
   expect((await impatient.exited).code).toBe(1);
   expect(impatient.stderr).toMatch(hint);
