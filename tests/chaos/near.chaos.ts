@@ -1,8 +1,15 @@
 /** Applications with near copies, which write what the others have read, while processes join, hang and die, and the network is cut: no read is out of date. */
+import { mkdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
 import type { Role } from "../../src/config/config.ts";
-import { checkLinearizability, describeVerdict, type Operation } from "../simulation/linearizability.ts";
+import {
+  checkLinearizability,
+  describeOperation,
+  describeVerdict,
+  type Operation,
+} from "../simulation/linearizability.ts";
 import { startNatsServer } from "../support/nats-server.ts";
 import { Program } from "../support/node-process.ts";
 import { Network, whyNoNetwork } from "./network.ts";
@@ -80,6 +87,21 @@ function machineOf(id: string): string {
   return `m${(Number(id.slice(1)) - 1) % 3}`;
 }
 
+/** Writes the nodes' logs and the history, whose times are on the same clock. */
+function keepEvidence(all: readonly Application[], history: readonly Operation[]): void {
+  const folder = fileURLToPath(new URL(`../../.artefacts/chaos/near-${process.pid}`, import.meta.url));
+  mkdirSync(folder, { recursive: true });
+  writeFileSync(
+    join(folder, "nodes.log"),
+    all
+      .flatMap(({ stderr }) => stderr.split("\n"))
+      .sort()
+      .join("\n"),
+  );
+  writeFileSync(join(folder, "history.log"), history.map(describeOperation).sort().join("\n"));
+  console.log(`chaos: ${title}: the logs are in ${folder}`);
+}
+
 test(title, async () => {
   const why = whyNoNetwork();
   const network = why === undefined ? new Network(["nats", "m0", "m1", "m2"]) : undefined;
@@ -124,6 +146,8 @@ test(title, async () => {
         running = running.filter((one) => one !== victim);
       }
     }
+    // A node that has just resumed would rejoin only after the others have stopped, and find the cluster empty.
+    await pause(3_000);
     for (const one of [...running, client]) one.signal("SIGTERM");
     await Promise.all(all.map(({ exited }) => exited));
     const seen = all.map((application) => application.read());
@@ -134,6 +158,7 @@ test(title, async () => {
     console.log(
       `chaos: ${title}: ${history.length} operations, ${near} of them answered by near copies, ${errors.length} errors, ${describeVerdict(verdict)}`,
     );
+    if (!verdict.ok) keepEvidence(all, history);
     expect(describeVerdict(verdict)).toBe("linearizable");
     // A process that hangs for longer than an operation waits may have to give up.
     expect(errors.filter((error) => !/DEADLINE_EXCEEDED|LINK_LOST/.test(error))).toEqual([]);

@@ -28,6 +28,7 @@ describe("over one nats-server", () => {
     server = await startNatsServer();
   });
   afterAll(() => server.stop());
+  beforeEach(({ onTestFailed }) => onTestFailed(() => console.log(server.output.slice(-4_000))));
 
   coordinationContract("nats", async () => ({
     connect: () => connectNats({ url: server.url, runtime, log }),

@@ -13,7 +13,8 @@ let calls = 0;
 
 const say = (...line) => process.stdout.write(`${JSON.stringify(line)}\n`);
 const nowMs = () => Number(process.hrtime.bigint()) / 1e6;
-const cache = await createCache(options);
+const note = ({ event }, message) => console.error(nowMs().toFixed(3), options.node, event, message);
+const cache = await createCache({ ...options, log: { debug() {}, info: note, warn: note, error: note } });
 say("ready");
 
 async function call() {
