@@ -58,7 +58,7 @@ export default defineConfig({
       project("standalone", withNodeOnly, { exclude: longSimulations, env: { TEST_SAMPLE: "1" } }),
       project("optional", withOptionalPrograms),
       // At the lowest priority, a test may get almost no CPU time until the other projects have finished.
-      project("simulation", [...sampled, ...longSimulations], { isolate: false, testTimeout: 3_600_000 }),
+      project("simulation", [...sampled, ...longSimulations], { isolate: false, testTimeout: 5_400_000 }),
       project("system", ["tests/**/*.test.ts"], {
         exclude: [...withNodeOnly, ...withOptionalPrograms, ...exclusive],
       }),
