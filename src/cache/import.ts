@@ -14,7 +14,7 @@ import {
 import { readImage } from "../storage/image.ts";
 import { spanOf } from "../storage/span.ts";
 import type { CacheService } from "./cache-service.ts";
-import type { BackupEntry } from "./exports/split-collection.ts";
+import { type BackupEntry, isExpired } from "./exports/split-collection.ts";
 import { fromNow } from "./keyspace/expiry.ts";
 import { keySizeBytesMax, valueSizeBytesMax } from "./keyspace/limits.ts";
 import { Code, type Operation, ofKey, operation, type Request, runOf, setOf } from "./keyspace/operation.ts";
@@ -63,7 +63,7 @@ export async function importImage(
   const imported = { ...none };
   const byPartition = new Map<number, Operation[]>();
   for (const entry of checkedEntriesOf(image)) {
-    if (isExpired(entry, options)) {
+    if (isExpired(entry, options.nowMs)) {
       imported.expired++;
       continue;
     }
@@ -103,7 +103,7 @@ export async function importBatch(
     await execute(door, ofKey(Code.delete, staging));
     return { ...none, ...outcome };
   };
-  if (isExpired(entry, options)) return finish({ expired: 1 });
+  if (isExpired(entry, options.nowMs)) return finish({ expired: 1 });
   const add = addOf(staging, entry, true);
   const renew = operation(Code.expire, [staging], { numbers: [fromNow(stagingTtlMs)] });
   const [targetTtl, renewed] = await executeAll(door, [ofKey(Code.expiry, entry.key), renew]);
@@ -120,24 +120,35 @@ async function commit(
   entry: BackupEntry,
   options: BatchOptions,
 ): Promise<Partial<Imported>> {
+  const writes = await commitOf(door, staging, entry, options);
+  if (writes === undefined) return {};
+  const [unchanged, , renamed] = (await execute(door, runOf(writes))) as readonly Result[];
+  if (unchanged !== 1) return {};
+  return renamed === 0 ? { kept: 1 } : { stored: 1 };
+}
+
+/** A guard on the staging key, then the operations that rename it. Undefined if it lacks members. */
+export async function commitOf(
+  door: CacheService,
+  staging: Buffer,
+  entry: BackupEntry,
+  options: BatchOptions,
+): Promise<Operation[] | undefined> {
   const counting = operation(Code.countMembers, [staging], { flags: typeOf(entry.flags) });
   const reads = runOf([ofKey(Code.version, staging), counting]);
   const [version, count] = (await execute(door, reads)) as readonly [readonly number[], number];
-  if (count !== options.count) return {};
-  const writes = runOf([
+  if (count !== options.count) return undefined;
+  return [
     operation(Code.guard, [staging], { numbers: version }),
     operation(Code.expire, [staging], { numbers: [expiryOf(entry.expiresAtMs, options)] }),
     operation(Code.rename, [staging, entry.key], { flags: options.replace ? 0 : onlyIfNew }),
     // Takes effect only if the target was created meanwhile and is kept.
     operation(Code.expire, [staging], { numbers: [fromNow(1)] }),
-  ]);
-  const [unchanged, , renamed] = (await execute(door, writes)) as readonly Result[];
-  if (unchanged !== 1) return {};
-  return renamed === 0 ? { kept: 1 } : { stored: 1 };
+  ];
 }
 
 /** In the partition of `key`, which makes the rename atomic. A hash tag can't express every key. */
-function stagingKeyOf(key: Buffer, id: string, partitions: number): Buffer {
+export function stagingKeyOf(key: Buffer, id: string, partitions: number): Buffer {
   const partition = partitionOf(slotOf(key), partitions);
   for (let suffix = 0; ; suffix++) {
     const candidate = Buffer.from(`ringcache:restore:${id}:${suffix}`);
@@ -145,7 +156,7 @@ function stagingKeyOf(key: Buffer, id: string, partitions: number): Buffer {
   }
 }
 
-function checkedEntriesOf(image: Buffer): BackupEntry[] {
+export function checkedEntriesOf(image: Buffer): BackupEntry[] {
   const entries: BackupEntry[] = [];
   readImage(image, (key, value, expiresAtMs, version, flags) => {
     const valueBytes = value.length - (flags & Flag.length);
@@ -157,12 +168,8 @@ function checkedEntriesOf(image: Buffer): BackupEntry[] {
   return entries;
 }
 
-function isPart({ flags }: BackupEntry): boolean {
+export function isPart({ flags }: BackupEntry): boolean {
   return (flags & Flag.fragment) !== 0;
-}
-
-function isExpired({ expiresAtMs }: BackupEntry, { nowMs }: ImportOptions): boolean {
-  return expiresAtMs !== 0 && expiresAtMs <= nowMs;
 }
 
 /** An entry that is already stale becomes stale again after a millisecond. */
@@ -170,7 +177,10 @@ function expiryOf(atMs: number, { nowMs }: ImportOptions): number {
   return atMs === 0 ? 0 : fromNow(Math.max(Math.ceil(atMs - nowMs), 1));
 }
 
-function writeOf({ key, value: stored, expiresAtMs, flags }: BackupEntry, options: ImportOptions): Operation {
+export function writeOf(
+  { key, value: stored, expiresAtMs, flags }: BackupEntry,
+  options: ImportOptions,
+): Operation {
   const { nowMs, replace } = options;
   if (flags === 0) return setOf(key, stored, expiryOf(expiresAtMs, options), replace ? 0 : SetFlag.ifAbsent);
   const value = stored.subarray(flags & Flag.length);
@@ -230,7 +240,7 @@ async function executeAll(door: CacheService, operations: readonly Operation[]):
   }
 }
 
-function execute(door: CacheService, request: Request): Promise<Result> {
+export function execute(door: CacheService, request: Request): Promise<Result> {
   return new Promise((resolve, reject) => {
     door.execute(request, (error, result) => {
       const results: readonly Result[] = Array.isArray(result) ? result : [result];

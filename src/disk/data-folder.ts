@@ -8,7 +8,7 @@
  * | `table.json` | what the caller wants to have at the next start |
  * | `journal/N.log` | every write, of all partitions, in frames (`frames.ts`, `journal.ts`) |
  * | `parts/P.ckpt` | the partition P as it was some time ago (`checkpoint-file.ts`, `checkpoints.ts`) |
- * | `attic/` | damaged checkpoints, and backups of copies that can't be served (`cache/persistence/attic.ts`) |
+ * | `attic/` | damaged checkpoints and journals, and backups of copies that can't be served (`cache/persistence/attic.ts`) |
  * | `reserve`, `lock` | room for when the disk is full; who uses the folder |
  *
  * **A start**: {@link DataFolder.open} gives a {@link PartitionLoader} what the disk has: for each partition `begin`, its receipts and images, and then the
@@ -30,7 +30,7 @@ import { DiskWatch } from "./disk-watch.ts";
 import { type DiskOwner, Identity } from "./identity.ts";
 import { Journal } from "./journal.ts";
 import { JournalFiles } from "./journal-files.ts";
-import { journalFolder } from "./journal-reader.ts";
+import { type JournalFile, journalFolder } from "./journal-reader.ts";
 import type { Fsync } from "./journal-sync.ts";
 import { readJson, writeJson } from "./json-file.ts";
 import { Lock } from "./lock.ts";
@@ -50,6 +50,7 @@ export interface DataFolderOptions {
   readonly journalBytesMin?: number;
   /** See `RecoveryOptions`. */
   reading?(progress: ReadProgress): void;
+  preserve?(files: readonly JournalFile[]): Promise<void>;
   /** The partition, for a checkpoint. Undefined: it isn't here, or isn't whole; then what the disk has of it is void. */
   content(partition: number): CheckpointContent | undefined;
   /** The disk fails, or another process has taken the folder: nothing is written or confirmed from now on. Called once. */
@@ -191,6 +192,7 @@ async function openParts(
     partitions: owner.partitions,
     nowMs: runtime.wallMs(),
     reading: (progress) => options.reading?.(progress),
+    preserve: async (files) => options.preserve?.(files),
   });
   const { files: before, journalEnd } = await recovery.read();
   const { from, lastFrames, times, sizes, partitions } = recovery;

@@ -18,6 +18,8 @@ export interface JournalVisitor {
   frame(kind: number, position: number, body: Buffer): void;
   /** The disk has lost what was between these positions. */
   lost(from: number, to: number): void;
+  /** An intact frame after the journal's end. It follows a torn write, or damage to one that wasn't known to be synced. */
+  stray(kind: number, body: Buffer): void;
 }
 
 export interface JournalFile {
@@ -102,6 +104,7 @@ export class JournalReader {
       this.#bodies.interrupt();
       place = await this.#follow(next);
     }
+    await this.#visitStrays(place);
     if (durable > chain.position) {
       visitor.lost(chain.position, durable);
       chain.position = durable;
@@ -110,6 +113,24 @@ export class JournalReader {
     let leftBytes = -place.at;
     for (const { sizeBytes } of files.slice(place.index)) leftBytes += sizeBytes;
     return { end: chain, next: 8 * Math.ceil((chain.position + leftBytes) / 8) };
+  }
+
+  async #visitStrays(from: Place): Promise<void> {
+    const { files, visitor } = this.#options;
+    const bodies = new BodyReader((kind, _, body) => visitor.stray(kind, body));
+    let position = this.#chain.position;
+    for (let { index, at } = from; index < files.length; index++, at = 0) {
+      await this.#open(index, async (reader) => {
+        for (let found = await reader.find(at); found !== undefined; found = await reader.find(at)) {
+          const { frame } = found;
+          at = found.at + frame.sizeBytes;
+          if (frame.position < position) continue;
+          if (frame.position > position) bodies.interrupt();
+          position = frame.position + frame.sizeBytes;
+          bodies.add(frame);
+        }
+      });
+    }
   }
 
   /** Files of which nothing can be read stay as long as those before them. */

@@ -17,6 +17,12 @@ import {
   journalFiles,
 } from "./journal-reader.ts";
 
+/**
+ * What becomes of a write that follows damage. `continue`: it is added to the partition, which isn't whole anyway.
+ * `separate`: the partition is served as it was before the write, which is kept apart.
+ */
+export type SalvageMode = "ignore" | "continue" | "separate";
+
 /** Takes the partitions as they come. Bytes are valid during the call. A RangeError is taken for damage of the disk, another error ends the start. */
 export interface PartitionLoader {
   /** It begins anew, whatever came of it before: empty, or with what its checkpoint's `about` says. */
@@ -28,6 +34,8 @@ export interface PartitionLoader {
    * partition's last one isn't applied: `broken` is told instead.
    */
   writes(bytes: Buffer, counts: (partition: number) => boolean, broken: (partition: number) => void): void;
+  /** The same frames again, once there is damage. Writes that were applied already must be skipped. */
+  salvage(bytes: Buffer, modeOf: (partition: number) => SalvageMode): void;
   note(partition: number, bytes: Buffer): void;
   /** There is nothing of it, after all. */
   drop(partition: number): void;
@@ -58,6 +66,8 @@ export interface RecoveryOptions {
   readonly nowMs: number;
   /** Called once it is known how much there is to read. */
   reading(progress: ReadProgress): void;
+  /** The journal has data that no partition can use. Called before any of its files is removed. */
+  preserve(files: readonly JournalFile[]): Promise<void>;
 }
 
 export class Recovery implements JournalVisitor, ReadProgress {
@@ -73,6 +83,13 @@ export class Recovery implements JournalVisitor, ReadProgress {
   readonly #void = new Set<number>();
   /** Those of them whose checkpoint is void only because the journal lacks what completes it. */
   readonly #stranded = new Set<number>();
+  /** Their checkpoints are damaged. */
+  readonly #unreadable = new Set<number>();
+  /** The places where the disk has lost part of the journal. */
+  readonly #gaps: { readonly from: number; readonly to: number }[] = [];
+  #hasBrokenWrites = false;
+  /** Some writes are intact, but follow a torn one. */
+  #hasStrays = false;
   /** Of the present frame. */
   #position = 0;
 
@@ -110,8 +127,26 @@ export class Recovery implements JournalVisitor, ReadProgress {
     const read = files.filter(({ sizeBytes }) => sizeBytes > 0);
     const reader = new JournalReader({ disk, mark, files: read, visitor: this });
     const journalEnd = await reader.read(durable);
+    // A gap stays in the journal after an earlier start has dealt with it.
+    const damaged = new Set(
+      [...this.#held].flatMap(([partition, held]) => (held.isWhole ? [] : [partition])),
+    );
+    for (const partition of this.#stranded) damaged.add(partition);
+    if (damaged.size > 0 || this.#hasStrays) await this.#options.preserve(read);
+    for (const { from, to } of this.#gaps) this.#logGap(from, to - from, damaged.size);
     await this.#removeVoid();
     return { files, journalEnd };
+  }
+
+  #logGap(from: number, bytes: number, partitions: number): void {
+    const effect =
+      partitions === 0
+        ? "no partition needs them any more"
+        : `the writes in them are lost, and ${partitions} partitions can't be served from this disk. These restart from another replica, or else empty; what is intact goes to the attic`;
+    this.#options.log.error(
+      { event: "journal-damaged", from, bytes, partitions },
+      `${bytes} bytes of the journal are damaged: ${effect}`,
+    );
   }
 
   begins(start: number): void {
@@ -120,16 +155,12 @@ export class Recovery implements JournalVisitor, ReadProgress {
   }
 
   lost(from: number, to: number): void {
-    const { log } = this.#options;
+    this.#gaps.push({ from, to });
     const affected = [...this.#held].filter(([, held]) => held.from < to);
     for (const [partition, held] of affected) {
       if (held.to > from) this.#strand(partition);
       else this.#end(partition, held, to);
     }
-    log.error(
-      { event: "journal-damaged", from, bytes: to - from, partitions: affected.length },
-      `${to - from} bytes of the journal are lost: ${affected.length} partitions need another replica`,
-    );
   }
 
   frame(kind: number, position: number, body: Buffer): void {
@@ -143,10 +174,26 @@ export class Recovery implements JournalVisitor, ReadProgress {
     }
   }
 
+  stray(kind: number, body: Buffer): void {
+    if (kind !== FrameKind.writes) return;
+    try {
+      this.#options.loader.salvage(body, (partition) => {
+        const held = this.#held.get(partition);
+        if (held === undefined) return "ignore";
+        this.#hasStrays = true;
+        return held.isWhole ? "separate" : "continue";
+      });
+    } catch (error) {
+      if (!isRangeError(error)) throw error;
+    }
+  }
+
   #apply(kind: number, body: Buffer): void {
     const { loader } = this.#options;
     if (kind === FrameKind.writes) {
       loader.writes(body, this.#counts, this.#broken);
+      const isDamaged = this.#gaps.length + this.#unreadable.size + this.#stranded.size > 0;
+      if (isDamaged || this.#hasBrokenWrites) loader.salvage(body, this.#salvageMode);
       return;
     }
     if (kind !== FrameKind.note && kind !== FrameKind.begun && kind !== FrameKind.dropped) return;
@@ -154,7 +201,8 @@ export class Recovery implements JournalVisitor, ReadProgress {
     const position = this.#position;
     const held = this.#held.get(partition);
     if (kind === FrameKind.note) {
-      if (this.#counts(partition)) loader.note(partition, body.subarray(2));
+      const isSalvaged = held?.isWhole === false && held.from <= position;
+      if (isSalvaged || this.#counts(partition)) loader.note(partition, body.subarray(2));
     } else if (held !== undefined && held.from > position) return;
     else if (kind === FrameKind.dropped) this.#drop(partition);
     else {
@@ -173,9 +221,24 @@ export class Recovery implements JournalVisitor, ReadProgress {
     return true;
   };
 
+  readonly #salvageMode = (partition: number): SalvageMode => {
+    const position = this.#position;
+    const held = this.#held.get(partition);
+    if (held !== undefined) return held.isWhole || held.from > position ? "ignore" : "continue";
+    // The gap may have held the frame with which the partition began.
+    const hasLostBase =
+      this.#gaps.length > 0 || this.#unreadable.has(partition) || this.#stranded.has(partition);
+    if (!hasLostBase || partition >= this.#options.partitions) return "ignore";
+    this.#held.set(partition, { from: position, to: 0, isWhole: false });
+    this.lastFrames[partition] = position;
+    this.#options.loader.begin(partition, undefined);
+    return "continue";
+  };
+
   /** The journal is sound, but lacks writes of the partition somewhere before the present frame. */
   readonly #broken = (partition: number): void => {
     const held = this.#held.get(partition)!;
+    this.#hasBrokenWrites = true;
     // They may be some that its checkpoint needs.
     if (held.to > 0) this.#strand(partition);
     else this.#end(partition, held, this.#position);
@@ -242,6 +305,7 @@ export class Recovery implements JournalVisitor, ReadProgress {
       return to;
     }
     loader.drop(partition);
+    this.#unreadable.add(partition);
     const aside = await this.#moveToAttic(partition);
     log.error(
       { event: "checkpoint-damaged", partition, file: aside },

@@ -314,9 +314,11 @@ export class Access {
       const added = segments.append(queue, key, value, expiresAtMs, version, flags, 0);
       index.insert(hash, added);
       if (queue === Queue.exempt) exemptions.add(added);
-      this.#entries.countIn(databaseOf(key.bytes, key.from, key.to), 1, expiresAtMs === 0 ? 0 : 1);
+      const isFragment = (flags & Flag.fragment) !== 0;
+      const withTtl = expiresAtMs === 0 || isFragment ? 0 : 1;
+      this.#entries.countIn(databaseOf(key.bytes, key.from, key.to), 1, withTtl);
       if (flags !== 0) this.#entries.withFlags++;
-      if ((flags & Flag.fragment) !== 0) this.#entries.fragments++;
+      if (isFragment) this.#entries.fragments++;
       return;
     }
     const bytes = segments.bytesOf(ref);

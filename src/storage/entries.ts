@@ -122,10 +122,11 @@ export class Entries {
     const bytes = this.segments.bytesOf(ref);
     const at = this.segments.placeOf(ref);
     const marks = bytes[at]!;
-    this.countIn(this.databaseAt(ref), change, (marks & Mark.expires) === 0 ? 0 : change);
-    if ((marks & Mark.flags) === 0) return;
-    this.withFlags += change;
-    if ((flagsAt(bytes, at) & Flag.fragment) !== 0) this.fragments += change;
+    const hasFlags = (marks & Mark.flags) !== 0;
+    const isFragment = hasFlags && (flagsAt(bytes, at) & Flag.fragment) !== 0;
+    this.countIn(this.databaseAt(ref), change, (marks & Mark.expires) === 0 || isFragment ? 0 : change);
+    if (hasFlags) this.withFlags += change;
+    if (isFragment) this.fragments += change;
   }
 
   #seek(ref: number, hash: number): void {

@@ -236,6 +236,7 @@ async function read(contents: readonly Buffer[]): Promise<Result> {
     },
     frame: (_, position, body) => void result.found.push({ position, text: body.toString("latin1") }),
     lost: (from, to) => void result.lost.push({ from, to }),
+    stray() {},
   };
   const { end, next } = await new JournalReader({ disk, mark, files, visitor }).read(0);
   Object.assign(result, { end, next });

@@ -30,10 +30,11 @@ export async function entriesOn(disk: SimDisk, partitions: number): Promise<stri
     loader,
     nowMs: 0,
     reading() {},
+    async preserve() {},
   });
   await sim.settle(recovery.read(), 60_000);
   const entries = [...loader.copies.values()].flatMap(({ store }) => contentsOf(store));
-  for (const path of atticFilesOf(disk)) {
+  for (const path of atticFilesOf(disk).filter((name) => !name.endsWith(".log"))) {
     const [store, bytes] = [stores.create(), disk.content(path)];
     const reader = new BackupReader(path, {
       begin() {},

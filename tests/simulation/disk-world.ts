@@ -63,6 +63,8 @@ class Loader implements PartitionLoader {
 
   receipts(): void {}
 
+  salvage(): void {}
+
   image(partition: number, bytes: Buffer): void {
     const { data } = this.loaded.get(partition)!;
     for (let at = 0; at < bytes.length; at += 5) data.set(bytes[at]!, bytes.readUInt32BE(at + 1));

@@ -93,6 +93,8 @@ export class DiskNode implements PartitionLoader {
     this.#apply(partition, bytes.toString());
   }
 
+  salvage(): void {}
+
   note(): void {}
 
   drop(partition: number): void {

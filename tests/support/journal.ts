@@ -78,6 +78,7 @@ export class JournalBench {
           if (kind === FrameKind.writes) found.bodies.push(body.toString("latin1"));
         },
         lost: (from, to) => void found.lost.push([from, to]),
+        stray: () => {},
       },
     });
     const journalEnd = await reader.read(durable);

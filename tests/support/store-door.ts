@@ -8,6 +8,7 @@ import { encodePiece } from "../../src/cache/exports/chunk.ts";
 import { Keyspace } from "../../src/cache/keyspace/keyspace.ts";
 import type { Request } from "../../src/cache/keyspace/operation.ts";
 import { execute } from "../../src/cache/operations/execute.ts";
+import type { Ancestor } from "../../src/cache/partition/ancestry.ts";
 import type { Done } from "../../src/cache/protocol/answers.ts";
 import type { NamespaceReport } from "../../src/cache/reports/namespace-report.ts";
 import type {
@@ -30,6 +31,9 @@ export class StoreDoor implements CacheService {
   failure: RingcacheError | undefined;
   /** How many operations were carried out. */
   executed = 0;
+  /** What an export says of the store. */
+  ancestors: readonly Ancestor[] = [];
+  featureLevel = 4;
   readonly #runtime: Runtime;
   readonly #space = new Keyspace(testStores().create());
   #held: (() => void)[] | undefined;
@@ -206,8 +210,15 @@ export class StoreDoor implements CacheService {
     if (this.failure !== undefined) throw this.failure;
     const { store } = this.#space;
     const { image } = store.image(0, Number.POSITIVE_INFINITY);
-    const begin = { platform: "store", partitions: 1, nowMs: this.#runtime.wallMs() };
-    const end = { lsn: this.executed, entries: store.size };
+    const begin = {
+      platform: "store",
+      partitions: 1,
+      nowMs: this.#runtime.wallMs(),
+      featureLevel: this.featureLevel,
+    };
+    const lsn = this.executed;
+    const origin = { lineage: "live", epoch: 100, lsn, settled: lsn, ancestors: this.ancestors };
+    const end = { lsn, entries: store.size, origin, born: 0 };
     return encodePiece({ id: "only", kind: "image", bytes: image, begin, end });
   }
 

@@ -1,4 +1,5 @@
 /** What is read out of a partition at a time, as its owner sends it to whoever asks. */
+import type { Origin } from "./origin.ts";
 
 export interface Chunk {
   /** Names what is being read out: to be given back for the next piece. */
@@ -6,8 +7,8 @@ export interface Chunk {
   /** `image`: entries, for `PartitionStore.apply`; `changes`: what has become of some, as `applyRecords` reads it; `failed`: `bytes` say why, and it has to begin anew. */
   readonly kind: "image" | "changes" | "failed";
   readonly bytes: Buffer;
-  /** Of the last one: the number of the write after which the partition was like that, and how many entries it had. */
-  readonly end?: { readonly lsn: number; readonly entries: number };
+  /** Of the last one. */
+  readonly end?: ExportEnd;
   /** Of the first one. */
   readonly begin?: ExportBegin;
 }
@@ -18,6 +19,18 @@ export interface ExportBegin {
   readonly partitions: number;
   /** The partition's clock, by which its entries expire: milliseconds since 1970. */
   readonly nowMs: number;
+  /** Absent before 0.4.0. */
+  readonly featureLevel?: number;
+}
+
+export interface ExportEnd {
+  /** The number of the write after which the partition was like that. */
+  readonly lsn: number;
+  readonly entries: number;
+  /** Absent before 0.4.0. */
+  readonly origin?: Origin;
+  /** See `Partition.born`. Absent before 0.4.0. */
+  readonly born?: number | undefined;
 }
 
 /** u32 length of the heading, the heading as JSON, the bytes. */

@@ -14,6 +14,7 @@ import { Large } from "../operations/types/large.ts";
 import { LazyFree } from "../partition/lazy-free.ts";
 import { applyRecords } from "../sync/transfer-wire.ts";
 import type { Chunk, ExportBegin } from "./chunk.ts";
+import type { Origin } from "./origin.ts";
 
 const imageBytes = 64 * 1024;
 /** Of members of a large collection: never more than an operation adds at a time. */
@@ -28,6 +29,17 @@ export interface ExportedAbout {
   readonly entries: number;
   /** By how much the clock that its entries expire by is ahead of the one of whoever made the backup. */
   readonly clockOffsetMs: number;
+  /** Only in an attic, from 0.4.0. */
+  readonly attic?: AtticAbout;
+}
+
+export interface AtticAbout {
+  readonly origin: Origin;
+  /** Whose disk held the copy, and the cluster's partition count. */
+  readonly node: string;
+  readonly partitions: number;
+  /** It was read past damage: a key may be missing or outdated. */
+  readonly isPartial: boolean;
 }
 
 export class ExportedPartition {
@@ -69,6 +81,13 @@ export class ExportedPartition {
     this.#lsn = end.lsn;
     tidy(store, end.lsn, this.#runtime.wallMs() + this.#offsetMs);
     return true;
+  }
+
+  /** The entries as an operation would find them now. */
+  keyspace(): Keyspace {
+    const space = new Keyspace(this.#store);
+    space.begin(this.#runtime.wallMs() + this.#offsetMs, this.#lsn, false);
+    return space;
   }
 
   images(): Generator<Buffer> {

@@ -13,6 +13,7 @@ import { type OneWrite, runKind } from "../protocol/write-wire.ts";
 import type { Follower } from "../replication/follower.ts";
 import { RecordBatch } from "../sync/transfer-wire.ts";
 import type { Chunk } from "./chunk.ts";
+import { originOf } from "./origin.ts";
 
 /** Below what the HTTP door sends at once. */
 const pieceBytes = 192 * 1024;
@@ -87,9 +88,11 @@ export class PartitionExport implements Follower {
 
   /** In this turn, whoever has all pieces has what the partition has. */
   #end(): Pick<Chunk, "end"> {
-    const { lsn, store } = this.owned.data;
+    const { data } = this.owned;
+    const { lsn, store, born } = data;
     if (this.#cursor < cursorEnd || this.#changed.size > 0) return {};
     if (store.invalidations.last !== 0 && !this.#hasInvalidations) return {};
-    return { end: { lsn, entries: store.size } };
+    // The last piece is held back until this write is committed.
+    return { end: { lsn, entries: store.size, origin: originOf(data, lsn), born } };
   }
 }

@@ -1,6 +1,6 @@
 /** Reassembles a hash, set or sorted set that a backup stores as consecutive parts (see `imagesOf`). */
 import { Flag, Type, typeOf } from "../../storage/extension.ts";
-import { imageWith } from "../../storage/image.ts";
+import type { imageWith } from "../../storage/image.ts";
 import { spanOf } from "../../storage/span.ts";
 import { countOf, Members, storedBytesMax } from "../keyspace/packed.ts";
 
@@ -10,17 +10,23 @@ const batchBytesMax = 256 * 1024;
 
 export type BackupEntry = Parameters<typeof imageWith>[0][0];
 
+export function isExpired({ expiresAtMs }: Pick<BackupEntry, "expiresAtMs">, nowMs: number): boolean {
+  return expiresAtMs !== 0 && expiresAtMs <= nowMs;
+}
+
 export class SplitCollection {
   readonly key: Buffer;
   readonly expiresAtMs: number;
+  readonly version: number;
   readonly #type: number;
   readonly #parts: Buffer[] = [];
   #sizeBytes = 0;
   #count = 0;
 
-  constructor({ key, expiresAtMs, flags }: BackupEntry) {
+  constructor({ key, expiresAtMs, version, flags }: BackupEntry) {
     this.key = Buffer.from(key);
     this.expiresAtMs = expiresAtMs;
+    this.version = version;
     this.#type = typeOf(flags);
   }
 
@@ -41,34 +47,34 @@ export class SplitCollection {
     this.#count += countOf(this.#type, spanOf(members));
   }
 
-  /** An image with the collection as one ordinary entry. */
-  whole(): Buffer {
-    if (this.#type !== Type.sortedSet) return this.#image(this.#parts, 0);
+  /** The collection as one ordinary entry. */
+  whole(): BackupEntry {
+    if (this.#type !== Type.sortedSet) return this.#entry(this.#parts, 0);
     // Parts are in hash order.
     const sorted = Array.from(this.#members(), ({ bytes, from, end, nameFrom, nameTo, score }) => ({
       packed: bytes.subarray(from, end),
       name: bytes.subarray(nameFrom, nameTo),
       score,
     })).sort((a, b) => (a.score === b.score ? Buffer.compare(a.name, b.name) : a.score - b.score));
-    return this.#image(
+    return this.#entry(
       sorted.map(({ packed }) => packed),
       0,
     );
   }
 
-  /** Images that one operation each can add. A part of the file may be too large for that. */
-  *batches(): Generator<{ readonly image: Buffer; readonly isLast: boolean }> {
+  /** Parts that one operation each can add. A part of the file may be too large for that. */
+  *batches(): Generator<{ readonly part: BackupEntry; readonly isLast: boolean }> {
     let batch: Uint8Array[] = [];
     let sizeBytes = 0;
     for (const { bytes, from, end } of this.#members()) {
       if (batch.length === batchMembersMax || (batch.length > 0 && sizeBytes + end - from > batchBytesMax)) {
-        yield { image: this.#image(batch, Flag.fragment), isLast: false };
+        yield { part: this.#entry(batch, Flag.fragment), isLast: false };
         [batch, sizeBytes] = [[], 0];
       }
       batch.push(bytes.subarray(from, end));
       sizeBytes += end - from;
     }
-    yield { image: this.#image(batch, Flag.fragment), isLast: true };
+    yield { part: this.#entry(batch, Flag.fragment), isLast: true };
   }
 
   *#members(): Generator<Members> {
@@ -78,9 +84,9 @@ export class SplitCollection {
     }
   }
 
-  #image(members: readonly Uint8Array[], flags: number): Buffer {
-    const { key, expiresAtMs } = this;
+  #entry(members: readonly Uint8Array[], flags: number): BackupEntry {
+    const { key, expiresAtMs, version } = this;
     const value = Buffer.concat(members);
-    return imageWith([{ key, value, expiresAtMs, version: 0, flags: (this.#type << 16) | flags }]);
+    return { key, value, expiresAtMs, version, flags: (this.#type << 16) | flags };
   }
 }

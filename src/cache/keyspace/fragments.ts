@@ -38,6 +38,11 @@ export class Fragment extends Key {
   grownBytes = 0;
 }
 
+/** A key that no client can use and that names no fragment, as long as `name` is shorter than a fragment's id. */
+export function reservedKey(name: string): Buffer {
+  return Buffer.concat([prefix, Buffer.from(name)]);
+}
+
 /** Whether the key is one that only fragments have. */
 export function isReserved({ bytes, from, to }: Span): boolean {
   // Nearly no key gets further.

@@ -113,6 +113,8 @@ export const Code = {
   label: 120,
   /** See `cache/operations/types/describe.ts`. */
   describe: 125,
+  /** See `cache/operations/types/restore-log.ts`. */
+  logRestore: 126,
 } as const;
 export type Code = (typeof Code)[keyof typeof Code];
 

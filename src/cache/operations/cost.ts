@@ -118,6 +118,7 @@ export const ofKeys: Cost = (lengths, { keys }) => {
   return sizeBytes;
 };
 export const ofDescription: Cost = (_, { numbers }) => tagsMax * (headerBytes + tagBytesMax) + numbers[0]!;
+export const ofGiven: Cost = (_, { values }) => headerBytes + values[0]!.length;
 export const ofFound: Cost = () => foundBytesMax;
 
 export const ofExpire: Cost = (lengths, { keys }) =>

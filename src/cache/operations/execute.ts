@@ -87,6 +87,7 @@ function executeRun(space: Keyspace, run: Run): Result[] {
     if (isStill && result instanceof Span) results.push(new Span().of(result.bytes, result.from, result.to));
     else results.push(kept(result));
     if (part.code === Code.guard && result !== 1) break;
+    if (part.code === Code.logRestore && result === 0) break;
   }
   savepoint?.release();
   return results;

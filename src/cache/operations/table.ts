@@ -15,6 +15,7 @@ import { label } from "./types/label.ts";
 import * as lists from "./types/lists.ts";
 import * as loads from "./types/loads.ts";
 import { randomMembers } from "./types/random-members.ts";
+import { logRestore, restoreLogLevel } from "./types/restore-log.ts";
 import * as scans from "./types/scan-members.ts";
 import * as sets from "./types/sets.ts";
 import * as sortedRanges from "./types/sorted-ranges.ts";
@@ -163,6 +164,7 @@ const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
   evaluate: { ...row("add", "fv", evaluate, cost.ofScript), level: transactionsLevel },
   evaluateWithoutAdding: { ...row("free", "fv", evaluate, cost.ofScript), level: transactionsLevel },
   label: { ...row("read", "v", label), level: transactionsLevel },
+  logRestore: { ...row("add", "nnv", logRestore, cost.ofGiven), level: restoreLogLevel },
   lock: marker("fnv"),
   unlock: marker("v"),
   token: marker("nv"),

@@ -8,27 +8,33 @@ import type { Runtime, Timer } from "../../base/runtime.ts";
 import { thisRelease } from "../../config/release.ts";
 import { BackupWriter } from "../../disk/backup-file.ts";
 import { atticFolder } from "../../disk/checkpoints.ts";
-import { type Disk, isFullError, listIfPresent } from "../../disk/disk.ts";
+import { type Disk, type DiskFile, isFullError, listIfPresent } from "../../disk/disk.ts";
+import { type JournalFile, journalPath } from "../../disk/journal-reader.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { type ExportedAbout, imagesOf, tidy } from "../exports/exported-partition.ts";
-import { type Partition, positionOf } from "../partition/partition.ts";
+import { originOf } from "../exports/origin.ts";
+import { positionOf } from "../partition/partition.ts";
+import type { Replica } from "../sync/replica.ts";
 
 /** How soon the status shows that the operator has emptied the attic. */
 const measureEveryMs = 5_000;
 /** Outside the attic, which holds only complete files. */
 const draftPath = "attic.part";
+const copyBytes = 1024 * 1024;
 
 export interface AtticOptions {
   readonly disk: Disk;
   readonly runtime: Runtime;
   readonly log: Log;
+  readonly node: string;
   readonly platform: string;
+  readonly partitions: number;
   readonly sizeBytesMax: number;
   /** The operator prefers losing further copies to a node that waits for room. */
   readonly mayDiscard: boolean;
 }
 
-type Copies = readonly (readonly [partition: number, copy: Partition])[];
+type Copies = readonly (readonly [partition: number, copy: Replica])[];
 
 export class Attic {
   sizeBytes = 0;
@@ -61,30 +67,50 @@ export class Attic {
   }
 
   /** A copy from which the partition's present history doesn't descend. Resolves when the original may go. One call at a time. */
-  addDiverged(partition: number, copy: Partition): Promise<void> {
+  addDiverged(partition: number, copy: Replica): Promise<void> {
     const copies: Copies = [[partition, copy]];
     return this.#add(
       `partition-${partition}-${idOf(copies)}.bak`,
       copies,
       `partition ${partition} continues without this node's replica`,
+      false,
     );
   }
 
-  /** The same for copies that end at a damaged part of the journal. */
-  addDamaged(copies: Copies): Promise<void> {
+  /** The same for what could be read from a damaged disk. */
+  addDamaged(copies: Copies, why: string): Promise<void> {
     const name = this.#names.has("damaged.bak") ? `damaged-${idOf(copies)}.bak` : "damaged.bak";
-    return this.#add(name, copies, "the journal is damaged");
+    return this.#add(name, copies, why, true);
   }
 
-  async #add(name: string, all: Copies, why: string): Promise<void> {
+  /** Copies a damaged journal byte by byte, including what no release can interpret. */
+  async addJournal(files: readonly JournalFile[]): Promise<void> {
+    const { disk } = this.#options;
+    const chunk = Buffer.allocUnsafe(copyBytes);
+    for (const { number, sizeBytes } of files) {
+      await this.#store(`${atticFolder}/journal-${number}.log`, async (draft) => {
+        const original = await disk.open(journalPath(number), "read");
+        try {
+          for (let at = 0; at < sizeBytes; at += copyBytes)
+            await draft.write(chunk.subarray(0, await original.read(chunk, at)), at);
+          return sizeBytes;
+        } finally {
+          await original.close();
+        }
+      });
+    }
+  }
+
+  async #add(name: string, all: Copies, why: string, isPartial: boolean): Promise<void> {
     const { log, runtime } = this.#options;
     for (const [, { store, lsn, clockOffsetMs }] of all) tidy(store, lsn, runtime.wallMs() + clockOffsetMs);
-    const copies = all.filter(([, { store }]) => store.size > 0);
+    // A whole copy without keys still shows that those of older copies were deleted.
+    const copies = all.filter(([, { store }]) => store.size > 0 || !isPartial);
     if (copies.length === 0) return;
     const entries = copies.reduce((sum, [, { store }]) => sum + store.size - store.fragments, 0);
     const counts = { partitions: copies.length, entries };
     const file = `${atticFolder}/${name}`;
-    if (await this.#store(file, copies)) {
+    if (await this.#store(file, (draft) => this.#writeBackup(draft, copies, isPartial))) {
       log.error(
         { event: "entries-salvaged", ...counts, file },
         `${why}: moved ${entries} entries to ${file}; \`ringcache restore\` brings them back`,
@@ -97,12 +123,12 @@ export class Attic {
     }
   }
 
-  /** False: there is no room, and the copies may be discarded. */
-  async #store(path: string, copies: Copies): Promise<boolean> {
+  /** False: there is no room, and the content may be discarded. `write` returns the size in bytes. */
+  async #store(path: string, write: (draft: DiskFile) => Promise<number>): Promise<boolean> {
     const { disk, mayDiscard, sizeBytesMax } = this.#options;
     if (mayDiscard && this.sizeBytes >= sizeBytesMax) return false;
     try {
-      const sizeBytes = await this.#writeDraft(copies);
+      const sizeBytes = await this.#writeDraft(write);
       // The operator may have removed the folder with its files.
       await disk.makeFolder(atticFolder);
       await disk.syncFolder("");
@@ -118,24 +144,30 @@ export class Attic {
     }
   }
 
-  /** Returns its size in bytes. */
-  async #writeDraft(copies: Copies): Promise<number> {
-    const { disk, platform, runtime } = this.#options;
-    const file = await disk.open(draftPath, "write");
+  async #writeDraft(write: (draft: DiskFile) => Promise<number>): Promise<number> {
+    const draft = await this.#options.disk.open(draftPath, "write");
     try {
-      const writer = new BackupWriter(file);
-      const atMs = runtime.wallMs();
-      await writer.begin({ platform, partitions: copies.length, release: thisRelease.release, atMs });
-      for (const [partition, { store, lsn, clockOffsetMs }] of copies) {
-        const about: ExportedAbout = { lsn, entries: store.size - store.fragments, clockOffsetMs };
-        await writer.add(partition, atMs, Buffer.from(JSON.stringify(about)), imagesOf(store));
-      }
-      await writer.end();
-      await file.sync();
-      return writer.sizeBytes;
+      const sizeBytes = await write(draft);
+      await draft.sync();
+      return sizeBytes;
     } finally {
-      await file.close();
+      await draft.close();
     }
+  }
+
+  async #writeBackup(file: DiskFile, copies: Copies, isPartial: boolean): Promise<number> {
+    const { node, partitions, platform, runtime } = this.#options;
+    const writer = new BackupWriter(file);
+    const atMs = runtime.wallMs();
+    await writer.begin({ platform, partitions: copies.length, release: thisRelease.release, atMs });
+    for (const [partition, copy] of copies) {
+      const { store, lsn, clockOffsetMs, settled } = copy;
+      const attic = { origin: originOf(copy, settled), node, partitions, isPartial };
+      const about: ExportedAbout = { lsn, entries: store.size - store.fragments, clockOffsetMs, attic };
+      await writer.add(partition, atMs, Buffer.from(JSON.stringify(about)), imagesOf(store));
+    }
+    await writer.end();
+    return writer.sizeBytes;
   }
 
   /** Measures the attic again and again until it is empty. */

@@ -5,9 +5,9 @@ import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { testHost } from "../../../tests/support/owner-host.ts";
 import { contentsOf, testStores } from "../../../tests/support/stores.ts";
 import { BackupReader } from "../../disk/backup-file.ts";
-import { keyOf, Span } from "../../storage/span.ts";
+import { keyOf, type Span, spanOf } from "../../storage/span.ts";
 import { silentLog } from "../../telemetry/log.ts";
-import { EffectKind } from "../keyspace/effects.ts";
+import { EffectKind, patchSpan } from "../keyspace/effects.ts";
 import { DedupRecords } from "../partition/deduplication.ts";
 import { OwnedPartition } from "../partition/owned-partition.ts";
 import { Persistence } from "./persistence.ts";
@@ -51,9 +51,44 @@ class Machine {
   }
 
   /** As the partition's write of that number. */
-  set(partition: number, lsn: number, key: string): void {
-    const value = new Span().of(Buffer.from("x"), 0, 1);
-    const write = { kind: EffectKind.set, completes: false, expiresAtMs: 0, value, receipt: undefined };
+  set(partition: number, lsn: number, key: string, text = "x"): void {
+    this.#write(partition, lsn, key, EffectKind.set, spanOf(Buffer.from(text)));
+  }
+
+  /** Inserts the text in front of the value. */
+  prepend(partition: number, lsn: number, key: string, text: string): void {
+    this.#write(partition, lsn, key, EffectKind.patch, patchSpan(0, 0, spanOf(Buffer.from(text))));
+  }
+
+  /** Where the next frame goes. */
+  get journalEnd(): number {
+    return this.disk.content("journal/1.log").length;
+  }
+
+  flip(at: number, path = "journal/1.log"): Buffer {
+    const bytes = this.disk.content(path);
+    bytes[at]! ^= 1;
+    this.disk.put(path, bytes);
+    return bytes;
+  }
+
+  async salvaged(): Promise<[partition: number, entries: string[]][]> {
+    const found: [partition: number, entries: string[]][] = [];
+    const reader = new BackupReader("damaged.bak", {
+      partition: ({ partition }) => found.push([partition, []]),
+      image: (image) => {
+        const store = testStores().create();
+        store.apply(image);
+        found.at(-1)![1].push(...contentsOf(store));
+      },
+    });
+    const backup = this.disk.content("attic/damaged.bak");
+    await reader.read({ read: async (into, from) => backup.copy(into, 0, from) });
+    return found;
+  }
+
+  #write(partition: number, lsn: number, key: string, kind: number, value: Span): void {
+    const write = { kind, completes: false, expiresAtMs: 0, value, receipt: undefined };
     const place = { session: 0, partition, lsn, settled: lsn };
     this.persistence.write(place, { ...write, key: keyOf(Buffer.from(key)) }, { confirmed: () => {} }, lsn);
     this.persistence.flush();
@@ -74,48 +109,88 @@ test("a partition of which the journal lacks a write isn't taken for whole, and 
   await machine.start();
   expect(machine.logged).toMatchObject([
     { event: "writes-missing", partition: 0 },
-    { event: "entries-salvaged", partitions: 1, entries: 2 },
+    { event: "entries-salvaged", partitions: 1, entries: 4 },
   ]);
   expect(machine.found).toEqual([[1, ["key1=x@0", "key2=x@0"]]]);
 });
 
-test("what a damaged journal has from before the damage is kept as a backup, and nothing begins with it", async () => {
+test("a damaged journal goes to the attic with a backup of its intact writes, and nothing begins with it", async () => {
   const machine = new Machine();
   await machine.start();
   for (const partition of [0, 1]) machine.begin(partition);
   machine.set(0, 1, "before");
   machine.set(1, 1, "before");
-  const at = machine.disk.content("journal/1.log").length;
+  const at = machine.journalEnd;
   machine.set(0, 2, "lost");
   machine.set(0, 3, "after");
   await machine.stop();
-  const bytes = machine.disk.content("journal/1.log");
-  bytes[at + 40]! ^= 1;
-  machine.disk.put("journal/1.log", bytes);
+  const damaged = machine.flip(at + 40);
   await machine.start();
   expect(machine.found).toEqual([]);
   const file = "attic/damaged.bak";
   expect(machine.logged).toMatchObject([
     { event: "journal-damaged" },
-    { event: "entries-salvaged", partitions: 2, entries: 2, file },
+    { event: "entries-salvaged", partitions: 2, entries: 3, file },
   ]);
-  const found: [partition: number, entries: string[]][] = [];
-  const reader = new BackupReader(file, {
-    begin: () => {},
-    partition: ({ partition }) => found.push([partition, []]),
-    image: (image) => {
-      const store = testStores().create();
-      store.apply(image);
-      found.at(-1)![1].push(...contentsOf(store));
-    },
-  });
-  const backup = machine.disk.content(file);
-  await reader.read({ read: async (into, from) => backup.copy(into, 0, from) });
-  expect(found).toEqual([
-    [0, ["before=x@0"]],
+  expect(machine.disk.content("attic/journal-1.log")).toEqual(damaged);
+  expect(await machine.salvaged()).toEqual([
+    [0, ["after=x@0", "before=x@0"]],
     [1, ["before=x@0"]],
   ]);
   // The journal still has the gap, but nothing that begins before it.
+  machine.disk.put("attic/journal-1.log", Buffer.from("not copied again"));
   await machine.start();
-  expect(machine.logged).toMatchObject([{ event: "journal-damaged" }]);
+  expect(machine.logged).toMatchObject([{ event: "journal-damaged", partitions: 0 }]);
+  expect(machine.disk.content("attic/journal-1.log").toString()).toBe("not copied again");
+});
+
+test("a change that builds on a lost write is not salvaged, and neither are the changes after it", async () => {
+  const machine = new Machine();
+  await machine.start();
+  machine.begin(0);
+  machine.set(0, 1, "hit", "a");
+  const at = machine.journalEnd;
+  machine.prepend(0, 2, "hit", "b");
+  machine.prepend(0, 3, "hit", "c");
+  machine.set(0, 4, "new", "a");
+  machine.prepend(0, 5, "new", "b");
+  machine.prepend(0, 6, "hit", "d");
+  await machine.stop();
+  machine.flip(at + 40);
+  await machine.start();
+  expect(await machine.salvaged()).toEqual([[0, ["hit=a@0", "new=ba@0"]]]);
+});
+
+test("the writes to a partition are salvaged if the frame with which it began is damaged", async () => {
+  const machine = new Machine();
+  await machine.start();
+  const at = machine.journalEnd;
+  machine.begin(0);
+  machine.set(0, 1, "key");
+  await machine.stop();
+  machine.flip(at + 33);
+  await machine.start();
+  expect(machine.found).toEqual([]);
+  expect(await machine.salvaged()).toEqual([[0, ["key=x@0"]]]);
+  await machine.stop();
+  await machine.start();
+  expect(machine.logged).toMatchObject([{ event: "journal-damaged", partitions: 0 }]);
+});
+
+test("intact writes after damage that looks like a torn write are salvaged, and the earlier state is served", async () => {
+  const machine = new Machine();
+  await machine.start();
+  machine.begin(0);
+  machine.set(0, 1, "before");
+  const at = machine.journalEnd;
+  machine.set(0, 2, "lost");
+  machine.set(0, 3, "after");
+  // No frame says that these were synced.
+  const damaged = machine.flip(at + 40);
+  await machine.start();
+  expect(machine.found).toEqual([[0, ["before=x@0"]]]);
+  expect(await machine.salvaged()).toEqual([[0, ["after=x@0"]]]);
+  expect(machine.disk.content("attic/journal-1.log")).toEqual(damaged);
+  await machine.start();
+  expect(machine.logged).toEqual([]);
 });

@@ -21,7 +21,7 @@ import { cursorEnd } from "../../storage/key-index.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { DiskReading } from "../../telemetry/metrics/snapshot.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
-import type { Partition } from "../partition/partition.ts";
+import { discard, type Partition } from "../partition/partition.ts";
 import type { Stores } from "../partition/stores.ts";
 import { type OneWrite, putWrite, type WritePlace, writeSizeBytes } from "../protocol/write-wire.ts";
 import type { Replica } from "../sync/replica.ts";
@@ -30,6 +30,7 @@ import { Attic } from "./attic.ts";
 import { AtticQueue } from "./attic-queue.ts";
 import { DiskFollower } from "./disk-follower.ts";
 import { Loading, type LoadProgress } from "./loading.ts";
+import { describeSalvage } from "./salvage.ts";
 import { encodeAbout, SavedPartitions } from "./saved-partitions.ts";
 import { readSavedState } from "./saved-state.ts";
 
@@ -138,6 +139,7 @@ export class Persistence implements Saver {
             loading = new Loading({ runtime, log, read, entries: () => saved.entries });
             options.loading?.(() => loading?.progress);
           },
+          preserve: (files) => attic.addJournal(files),
           content: (partition) => made?.content(partition),
           failed: (error) => {
             if (made !== undefined) made.#fail();
@@ -147,6 +149,9 @@ export class Persistence implements Saver {
         saved,
       );
       loading?.loaded(saved.copies.size);
+    } catch (error) {
+      attic.close();
+      throw error;
     } finally {
       loading?.close();
       loading = undefined;
@@ -165,7 +170,10 @@ export class Persistence implements Saver {
   /** A damaged copy is never served: keys that were deleted after the damage would be back. */
   async #setDamagedAside(saved: SavedPartitions): Promise<void> {
     const damaged = [...saved.copies].filter(([partition]) => !this.#folder.partitions.get(partition));
-    await this.#attic.addDamaged(damaged);
+    const salvaged = [...saved.salvaged].map(([partition, { copy }]) => [partition, copy] as const);
+    await this.#attic.addDamaged([...new Map([...damaged, ...salvaged])], describeSalvage(saved.salvaged));
+    for (const [, copy] of salvaged) discard(copy);
+    saved.salvaged.clear();
     for (const [partition] of damaged) {
       this.drop(partition);
       saved.drop(partition);

@@ -1,5 +1,5 @@
 /** Makes copies of what the disk has, as a start reads it. */
-import type { PartitionLoader } from "../../disk/recovery.ts";
+import type { PartitionLoader, SalvageMode } from "../../disk/recovery.ts";
 import { recoveryLevel } from "../../ring/partition-map/position.ts";
 import { encodeSeed, seedOf } from "../../storage/hash.ts";
 import type { Ancestor, Ancestry } from "../partition/ancestry.ts";
@@ -11,6 +11,7 @@ import { readWrites } from "../protocol/write-wire.ts";
 import { applyWrite } from "../sync/apply.ts";
 import { Replica } from "../sync/replica.ts";
 import type { Found } from "../sync/saver.ts";
+import { Salvage } from "./salvage.ts";
 
 /** What a checkpoint says of its partition before anything else. */
 interface About {
@@ -52,6 +53,8 @@ export function encodeAbout({ data, settled }: Found, featureLevel: number): Buf
 
 export class SavedPartitions implements PartitionLoader {
   readonly copies = new Map<number, Replica>();
+  /** What follows damage in the journal. Its copy is the one in {@link copies} if that ends at the damage. */
+  readonly salvaged = new Map<number, Salvage>();
   readonly #stores: Stores;
 
   constructor(stores: Stores) {
@@ -106,6 +109,28 @@ export class SavedPartitions implements PartitionLoader {
     });
   }
 
+  salvage(bytes: Buffer, modeOf: (partition: number) => SalvageMode): void {
+    readWrites(bytes, (write) => {
+      const { partition } = write;
+      const mode = modeOf(partition);
+      if (mode === "ignore") return;
+      if (!this.salvaged.has(partition)) {
+        const copy = this.copies.get(partition)!;
+        const hasBase = mode === "continue" && copy.lsn > 0;
+        this.salvaged.set(partition, new Salvage(mode === "continue" ? copy : this.#emptyAt(copy), hasBase));
+      }
+      this.salvaged.get(partition)!.add(write);
+    });
+  }
+
+  /** At the same place in the partition's history. */
+  #emptyAt({ clockOffsetMs, epoch, history, lsn, settled }: Replica): Replica {
+    const stores = this.#stores;
+    const parts = { store: stores.create(), receipts: new DedupRecords(stores.answers) };
+    const copy = new Replica({ ...parts, history: stores.history(lsn, history) }, 0, "", 0, settled);
+    return Object.assign(copy, { clockOffsetMs, epoch, lsn });
+  }
+
   /** Written when the partition got another owner. */
   note(partition: number, bytes: Buffer): void {
     const copy = this.copies.get(partition)!;
@@ -120,5 +145,7 @@ export class SavedPartitions implements PartitionLoader {
   drop(partition: number): void {
     discard(this.copies.get(partition));
     this.copies.delete(partition);
+    discard(this.salvaged.get(partition)?.copy);
+    this.salvaged.delete(partition);
   }
 }

@@ -160,7 +160,12 @@ export class Replicas {
     const { saver } = this.#options;
     if (saver === undefined || mutants.deleteUnsuperseded) return undefined;
     const copy = this.#copies.get(partition);
-    if (copy?.whole && copy.store.size > 0 && !(successor && supersedes(successor, positionOf(copy)))) {
+    // An empty copy counts if it has writes: they deleted keys that an older copy may still have.
+    if (
+      copy?.whole &&
+      (copy.store.size > 0 || copy.lsn > 0) &&
+      !(successor && supersedes(successor, positionOf(copy)))
+    ) {
       this.#set(partition, undefined);
       saver.archive(partition, copy);
     }

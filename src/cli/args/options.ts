@@ -289,7 +289,7 @@ export const commands = {
     operands: ["FILE"],
     summary:
       "Restores a backup (- for standard input) into a cluster with any partition count. Existing keys are kept unless --replace is given. " +
-      "FILE may be an attic or a data folder: the newest file that has a key wins.",
+      "FILE may be an attic or a data folder: then the newest state of each key wins, and the command exits with code 1 if that is unknown.",
   },
   import: {
     operands: ["URL"],
@@ -797,6 +797,12 @@ export const options = {
     default: "false",
     commands: ["restore", ...migrating],
     description: "Overwrites existing keys, which are skipped by default.",
+  }),
+  "keep-existing": option({
+    kind: toggle,
+    default: "false",
+    commands: ["restore"],
+    description: "Keeps the cluster's value where an attic's differs and neither is known to be newer.",
   }),
   cluster: option({
     kind: optionalName,

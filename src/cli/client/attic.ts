@@ -46,8 +46,14 @@ export async function listAttic(path: string): Promise<Attic | undefined> {
   return { folder, files: files.sort((a, b) => b.modifiedAtMs - a.modifiedAtMs) };
 }
 
+/** Before 0.4.0, only its name shows that a node wrote a backup to its attic. */
+export function isAtticFile(path: string): boolean {
+  return /^(partition-\d+-[0-9a-f]+|damaged(-[0-9a-f]+)?)\.bak$/.test(basename(path));
+}
+
 function problemOf(name: string): string | undefined {
   if (name.endsWith(".bak")) return undefined;
+  if (/^journal-\d+\.log$/.test(name)) return "damaged journal; its intact writes are in damaged*.bak";
   return name.endsWith(".ckpt") ? "damaged checkpoint" : "not a *.bak file";
 }
 

@@ -7,13 +7,22 @@ import { noBytes } from "../../cache/keyspace/limits.ts";
 import type { BackupVisitor } from "../../disk/backup-file.ts";
 import { Flag } from "../../storage/extension.ts";
 import { seedBytes, seedOf } from "../../storage/hash.ts";
-import { imageWith, readImage } from "../../storage/image.ts";
+import { readImage } from "../../storage/image.ts";
 import { PartitionStore } from "../../storage/partition-store.ts";
 
-export interface RestoreUnit {
-  /** An image, or a collection that is too large for one write. */
-  readonly content: Buffer | SplitCollection;
-  readonly clockOffsetMs: number;
+/** The entries of one image, or a collection that is too large for one write. */
+export type RestoreUnit = readonly BackupEntry[] | SplitCollection;
+
+export interface SavedPartition extends ExportedAbout {
+  readonly partition: number;
+  readonly atMs: number;
+}
+
+/** Receives the partitions of a file, in order. */
+export interface UnitSink {
+  add(unit: RestoreUnit, of: SavedPartition): void;
+  /** Not called for a partition in which the file breaks off. */
+  end(of: SavedPartition): void;
 }
 
 export type KeyFilter = (key: Buffer) => boolean;
@@ -28,35 +37,38 @@ export function firstOccurrences(runtime: Runtime): KeyFilter {
   };
 }
 
-/** A collection is emitted only once the file shows that it has no more parts, so a truncated one never is. */
-export function unitVisitor(accepts: KeyFilter, emit: (unit: RestoreUnit) => void): BackupVisitor {
-  let clockOffsetMs = 0;
+/**
+ * A collection is emitted only once the file shows that it has no more parts, so a truncated one never is. `filter`
+ * doesn't apply to attic copies that record their ancestry, which decides instead.
+ */
+export function unitVisitor(filter: KeyFilter, sink: UnitSink): BackupVisitor {
+  let saved: SavedPartition;
   let pending: SplitCollection | undefined;
+  const accepts: KeyFilter = (key) => saved.attic !== undefined || filter(key);
   const flush = (): void => {
-    if (pending !== undefined && accepts(pending.key)) {
-      emit({ content: pending.fitsOneWrite ? pending.whole() : pending, clockOffsetMs });
-    }
+    if (pending !== undefined && accepts(pending.key))
+      sink.add(pending.fitsOneWrite ? [pending.whole()] : pending, saved);
     pending = undefined;
   };
   return {
-    partition({ about }) {
-      ({ clockOffsetMs } = JSON.parse(about.toString("utf8")) as ExportedAbout);
+    partition({ about, partition, atMs }) {
+      saved = { ...(JSON.parse(about.toString("utf8")) as ExportedAbout), partition, atMs };
     },
     image(image) {
       const accepted: BackupEntry[] = [];
-      let count = 0;
-      readImage(image, (key, value, expiresAtMs, version, flags) => {
+      readImage(Buffer.from(image), (key, value, expiresAtMs, version, flags) => {
         const entry = { key, value, expiresAtMs, version, flags };
-        count++;
         if (pending?.key.equals(key) === false) flush();
         if ((flags & Flag.fragment) !== 0) {
           pending ??= new SplitCollection(entry);
           pending.add(value);
         } else if (accepts(key)) accepted.push(entry);
       });
-      if (accepted.length === 0) return;
-      emit({ content: accepted.length === count ? Buffer.from(image) : imageWith(accepted), clockOffsetMs });
+      if (accepted.length > 0) sink.add(accepted, saved);
     },
-    partitionEnd: flush,
+    partitionEnd() {
+      flush();
+      sink.end(saved);
+    },
   };
 }

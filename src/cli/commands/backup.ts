@@ -1,12 +1,11 @@
 import { keepAlive } from "../../base/runtime.ts";
-import { decodePiece, type ExportBegin } from "../../cache/exports/chunk.ts";
-import { ExportedPartition } from "../../cache/exports/exported-partition.ts";
 import { thisRelease } from "../../config/release.ts";
 import { BackupWriter } from "../../disk/backup-file.ts";
 import { StoreMemory } from "../../storage/memory.ts";
 import { openTarget } from "../client/backup-files.ts";
 import { answer, type ClientContext } from "../client/client.ts";
-import { RetryPolicy, TransientError } from "../client/retry-policy.ts";
+import { readPartition } from "../client/read-partition.ts";
+import { RetryPolicy } from "../client/retry-policy.ts";
 import { formatDuration, Progress } from "../terminal/progress.ts";
 import { formatBytes } from "../terminal/status-view.ts";
 
@@ -48,15 +47,12 @@ interface Saved {
 /** One partition after the other: the next is asked for when this one is written. */
 async function save(context: ClientContext, writer: BackupWriter, progress: Progress): Promise<Saved> {
   const { runtime } = context;
-  const patience = new RetryPolicy(context);
-  const memory = new StoreMemory();
+  const reading = { runtime, retries: new RetryPolicy(context), memory: new StoreMemory() };
   let entries = 0;
   let partitions = 1;
   for (let partition = 0; partition < partitions; partition++) {
     const atMs = runtime.wallMs();
-    const { begin, exported } = await patience.until((url) =>
-      read(context, patience, url, partition, memory),
-    );
+    const { begin, exported } = await readPartition(partition, reading);
     if (partition === 0) {
       partitions = begin.partitions;
       await writer.begin({ platform: begin.platform, partitions, release: thisRelease.release, atMs });
@@ -70,33 +66,4 @@ async function save(context: ClientContext, writer: BackupWriter, progress: Prog
   }
   await writer.end();
   return { entries, partitions, sizeBytes: writer.sizeBytes };
-}
-
-async function read(
-  { runtime }: ClientContext,
-  patience: RetryPolicy,
-  url: string,
-  partition: number,
-  memory: StoreMemory,
-): Promise<{ begin: ExportBegin; exported: ExportedPartition }> {
-  const exported = new ExportedPartition(runtime, memory);
-  let begin: ExportBegin | undefined;
-  try {
-    for (let id = ""; ; ) {
-      const path = `/export?partition=${partition}${id === "" ? "" : `&id=${id}`}`;
-      const piece = decodePiece(await patience.ask(url, path));
-      if (piece.kind === "failed") {
-        throw new TransientError(`Partition ${partition} can't be read: ${piece.bytes.toString("utf8")}.`, 1);
-      }
-      if (piece.begin !== undefined) {
-        begin = piece.begin;
-        exported.begin(begin);
-      }
-      if (exported.add(piece)) return { begin: begin!, exported };
-      id = piece.id;
-    }
-  } catch (error) {
-    exported.clear();
-    throw error;
-  }
 }

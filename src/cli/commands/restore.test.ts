@@ -79,9 +79,10 @@ function before(nth: number, code: Code, fault: (staging: Buffer) => void): void
 }
 
 test.each([
-  { flags: [], live: "live" },
-  { flags: ["--replace"], live: "new" },
-])("the newest file of an attic wins with flags $flags", async ({ flags, live }) => {
+  { flags: [], live: "live", code: 1 },
+  { flags: ["--keep-existing"], live: "live", code: 0 },
+  { flags: ["--replace"], live: "new", code: 0 },
+])("the newest file of a 0.3.0 attic wins with flags $flags", async ({ flags, live, code }) => {
   // Neither names nor modification times are in the order of the recorded times.
   await writeBackup("damaged.bak", 1_000, [set("only", "old"), set("expired", "old"), set("key", "old")]);
   await writeBackup("partition-0-a.bak", 3_000, [
@@ -93,7 +94,7 @@ test.each([
   await writeFile(join(attic, "7.ckpt"), "damaged");
   await apply(set("live", "live"));
   expect(await restore(data, ...flags)).toMatchObject({
-    code: 0,
+    code,
     stderr: expect.stringContaining("7.ckpt: not restorable"),
   });
   expect(await Promise.all(["key", "only", "expired", "live"].map(get))).toEqual([

@@ -1,26 +1,35 @@
 import { messageOf } from "../../base/errors.ts";
 import { keepAlive } from "../../base/runtime.ts";
+import type { AtticEntry } from "../../cache/exports/merge-plan.ts";
 import { SplitCollection } from "../../cache/exports/split-collection.ts";
-import type { Imported } from "../../cache/import.ts";
 import { BackupReader } from "../../disk/backup-file.ts";
 import { CommandError } from "../args/command-error.ts";
-import { type Attic, listAttic } from "../client/attic.ts";
+import { type Attic, isAtticFile, listAttic } from "../client/attic.ts";
+import { AtticMerge } from "../client/attic-merge.ts";
 import { type Source, withSource } from "../client/backup-files.ts";
 import { answer, type ClientContext } from "../client/client.ts";
-import { firstOccurrences, type KeyFilter, type RestoreUnit, unitVisitor } from "../client/restore-units.ts";
+import { clockOf, Importer } from "../client/importer.ts";
+import { RestoreTally } from "../client/restore-tally.ts";
+import {
+  firstOccurrences,
+  type KeyFilter,
+  type RestoreUnit,
+  type SavedPartition,
+  unitVisitor,
+} from "../client/restore-units.ts";
 import { RetryPolicy } from "../client/retry-policy.ts";
 import { printable } from "../terminal/printable.ts";
 import { formatDuration, Progress } from "../terminal/progress.ts";
 import { formatBytes } from "../terminal/status-view.ts";
 
-/** Units in flight. Reading pauses while others are queued. */
+/** Units of a backup in flight. Reading pauses while others are queued. */
 const underWayMax = 4;
-/** A staging key can be lost to eviction, expiry or a failover. */
-const stagingAttemptsMax = 3;
 
-/** `ringcache restore FILE|FOLDER|- [--replace]`: exit code 0 once every entry is there, has expired, or had to give way to one that there was. */
+/** `ringcache restore FILE|FOLDER|-`: exit code 0 once every entry is restored, has expired, or has given way to a live key. */
 export async function restore(context: ClientContext): Promise<number> {
-  const { operands, runtime } = context;
+  const { operands, runtime, values } = context;
+  if (values.replace && values["keep-existing"])
+    throw new CommandError("--replace can't be combined with --keep-existing.", 2);
   const [path = ""] = operands;
   const attic = await listAttic(path);
   const paths = attic === undefined ? [path] : await newestFirst(attic, context);
@@ -28,16 +37,19 @@ export async function restore(context: ClientContext): Promise<number> {
   const fromMs = runtime.monotonicMs();
   // The newest file decides a key even if its entry has expired: an older value must not come back.
   const work = new Restore(context, paths.length > 1 ? firstOccurrences(runtime) : () => true);
+  const { tally } = work;
   try {
     for (const file of paths) await withSource(file, context, (source) => work.run(source));
-    const words = `${work.summary} in ${formatDuration(runtime.monotonicMs() - fromMs)}.\n`;
-    await answer(context, work.counts, words);
-    return 0;
   } catch (error) {
-    throw new CommandError(`${messageOf(error)} Before the failure, ${work.summary}.`, 1, { cause: error });
+    throw new CommandError(`${messageOf(error)} Before the failure, ${tally.summary}.`, 1, { cause: error });
   } finally {
     release();
   }
+  const { removed, conflicts, ...counts } = tally.counts;
+  const report = { ...counts, ...(removed > 0 && { removed }), ...(conflicts > 0 && { conflicts }) };
+  await answer(context, report, `${tally.summary} in ${formatDuration(runtime.monotonicMs() - fromMs)}.\n`);
+  if (conflicts > 0) throw new CommandError(tally.conflictReport, 1);
+  return 0;
 }
 
 /** Orders by the time recorded in each backup, which survives copying the folder. */
@@ -57,52 +69,50 @@ async function newestFirst({ folder, files }: Attic, context: ClientContext): Pr
   return backups.sort((a, b) => b.atMs - a.atMs).map(({ path }) => path);
 }
 
-/** What becomes of entries, as nodes say it. */
-const countNames = ["stored", "kept", "expired"] as const;
-
 class Restore {
+  readonly tally = new RestoreTally();
   readonly #context: ClientContext;
   readonly #accepts: KeyFilter;
-  readonly #patience: RetryPolicy;
+  readonly #importer: Importer;
+  readonly #merge: AtticMerge;
   readonly #progress: Progress;
-  readonly #waiting: RestoreUnit[] = [];
+  readonly #waiting: (() => Promise<void>)[] = [];
   #underWay = 0;
+  /** The attic copy that is being read. It is merged once it is whole. */
+  #copy: { readonly saved: SavedPartition; readonly entries: AtticEntry[] } | undefined;
+  /** Copies are merged one at a time, because each needs memory for its live partition. */
+  #merged: Promise<void> = Promise.resolve();
   #readBytes = 0;
   #sizeBytes = 0;
   #failure: unknown;
-  /** Called when a unit has ended. */
+  /** Called when a task has ended. */
   #ended: () => void = () => {};
-  readonly counts: Imported = { stored: 0, kept: 0, expired: 0 };
 
   constructor(context: ClientContext, accepts: KeyFilter) {
-    const { runtime, terminal } = context;
+    const { runtime, terminal, values } = context;
+    const retries = new RetryPolicy(context);
+    const policy = values.replace ? "replace" : values["keep-existing"] ? "keep" : "report";
     this.#context = context;
     this.#accepts = accepts;
-    this.#patience = new RetryPolicy(context);
+    this.#importer = new Importer(runtime, retries);
+    this.#merge = new AtticMerge({ runtime, retries, importer: this.#importer, policy, tally: this.tally });
     this.#progress = new Progress({ stream: terminal.stderr, runtime, env: terminal.env });
-  }
-
-  /** Without an end. */
-  get summary(): string {
-    const { stored, kept, expired } = this.counts;
-    const count = (number: number): string => number.toLocaleString("en-US");
-    const others = [
-      ...(kept > 0 ? [`${count(kept)} already existed and were kept`] : []),
-      ...(expired > 0 ? [`${count(expired)} had expired`] : []),
-    ];
-    return [`${count(stored)} entries were restored`, ...others].join(", ");
   }
 
   async run(source: Source): Promise<void> {
     this.#sizeBytes = source.sizeBytes;
-    const visitor = unitVisitor(this.#accepts, (unit) => {
-      if (this.#failure !== undefined) return;
-      this.#waiting.push(unit);
-      this.#begin();
+    const isAttic = (saved: SavedPartition): boolean => saved.attic !== undefined || isAtticFile(source.name);
+    const visitor = unitVisitor(this.#accepts, {
+      add: (unit, saved) => (isAttic(saved) ? this.#collect(unit, saved) : this.#store(unit, saved)),
+      end: (saved) => isAttic(saved) && this.#mergeCopy(saved),
     });
     const damage = await new BackupReader(source.name, visitor)
       .read({ read: (bytes, at) => this.#read(source, bytes, at) })
       .catch((error: unknown) => error);
+    if (this.#copy !== undefined) {
+      const { attic, ...saved } = this.#copy.saved;
+      this.#mergeCopy({ ...saved, ...(attic && { attic: { ...attic, isPartial: true } }) });
+    }
     await this.#until(() => this.#underWay === 0 && this.#waiting.length === 0);
     this.#progress.clear();
     // First: the reader got no more after it.
@@ -110,9 +120,30 @@ class Restore {
     if (damage !== undefined) throw damage;
   }
 
+  #store(unit: RestoreUnit, { clockOffsetMs }: SavedPartition): void {
+    const { runtime, values } = this.#context;
+    this.#enqueue(async () =>
+      this.tally.add(await this.#importer.store(unit, clockOf(runtime, clockOffsetMs), values.replace)),
+    );
+  }
+
+  #collect(unit: RestoreUnit, saved: SavedPartition): void {
+    this.#copy ??= { saved, entries: [] };
+    this.#copy.entries.push(...(unit instanceof SplitCollection ? [unit] : unit));
+  }
+
+  #mergeCopy(saved: SavedPartition): void {
+    const entries = this.#copy?.entries ?? [];
+    this.#copy = undefined;
+    this.#enqueue(() => {
+      this.#merged = this.#merged.then(() => this.#merge.restore(saved, entries));
+      return this.#merged;
+    });
+  }
+
   /** More of the file, once the nodes have taken most of what there was. */
   async #read({ file }: Source, bytes: Buffer, at: number): Promise<number> {
-    await this.#until(() => this.#waiting.length === 0);
+    await this.#until(() => this.#waiting.length === 0 && (this.#copy === undefined || this.#underWay === 0));
     if (this.#failure !== undefined) return 0;
     const count = await file.read(bytes, at);
     this.#readBytes = at + count;
@@ -127,21 +158,22 @@ class Restore {
     }
   }
 
+  #enqueue(task: () => Promise<void>): void {
+    if (this.#failure !== undefined) return;
+    this.#waiting.push(task);
+    this.#begin();
+  }
+
   #begin(): void {
     while (this.#underWay < underWayMax && this.#waiting.length > 0) {
       this.#underWay++;
-      void this.#import(this.#waiting.shift()!);
+      void this.#execute(this.#waiting.shift()!);
     }
   }
 
-  async #import({ content, clockOffsetMs }: RestoreUnit): Promise<void> {
-    const nowMs = (): number => Math.max(Math.round(this.#context.runtime.wallMs() + clockOffsetMs), 0);
+  async #execute(task: () => Promise<void>): Promise<void> {
     try {
-      const counts =
-        content instanceof SplitCollection
-          ? await this.#stage(content, nowMs)
-          : await this.#post(() => `now=${nowMs()}`, content);
-      for (const name of countNames) this.counts[name] += counts[name];
+      await task();
       this.#show();
     } catch (error) {
       this.#failure ??= error;
@@ -152,35 +184,9 @@ class Restore {
     this.#ended();
   }
 
-  /** See `importBatch`. */
-  async #stage(collection: SplitCollection, nowMs: () => number): Promise<Imported> {
-    for (let attempt = 0; attempt < stagingAttemptsMax; attempt++) {
-      const id = this.#context.runtime.randomBytes(8).toString("hex");
-      for (const { image, isLast } of collection.batches()) {
-        const end = isLast ? `&count=${collection.count}` : "";
-        const counts = await this.#post(() => `staging=${id}&at=${nowMs()}${end}`, image);
-        if (countNames.some((name) => counts[name] > 0)) return counts;
-      }
-    }
-    const key = printable(collection.key.toString("utf8"));
-    throw new CommandError(
-      `Cannot restore ${key}: its staging key was lost ${stagingAttemptsMax} times. Check that it fits in --max-memory.`,
-      1,
-    );
-  }
-
-  /** `query` is evaluated for each retry, because it contains the time. */
-  async #post(query: () => string, image: Buffer): Promise<Imported> {
-    const replace = this.#context.values.replace ? "&replace=true" : "";
-    const body = await this.#patience.until((url) =>
-      this.#patience.ask(url, `/import?${query()}${replace}`, image),
-    );
-    return JSON.parse(body.toString("utf8")) as Imported;
-  }
-
   #show(): void {
     const [done, total] = [this.#readBytes, this.#sizeBytes].map((size) => Math.ceil(size / 1024 ** 2));
     const text = total === 0 ? formatBytes(this.#readBytes) : "MB";
-    this.#progress.step({ done: done!, total: total!, text: `${text}, ${this.summary}` });
+    this.#progress.step({ done: done!, total: total!, text: `${text}, ${this.tally.summary}` });
   }
 }

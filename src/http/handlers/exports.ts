@@ -4,8 +4,10 @@
  */
 import type { IncomingMessage } from "node:http";
 import { isRangeError, RingcacheError } from "../../base/errors.ts";
+import { decodeMerge, type MergeReply } from "../../cache/exports/merge-wire.ts";
 import { type Imported, importBatch, importImage } from "../../cache/import.ts";
 import { keySizeBytesMax, valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
+import { mergeImage } from "../../cache/merge.ts";
 import { Flag } from "../../storage/extension.ts";
 import type { HttpAnswer } from "../connection/http-connection.ts";
 import { sendError, sendJson } from "../connection/reply.ts";
@@ -15,6 +17,8 @@ import type { EntryContext } from "./entries.ts";
 
 /** An entry of the largest size comes alone, with a few bytes of its own. */
 const imageSizeBytesMax = valueSizeBytesMax + Flag.length + keySizeBytesMax + 64;
+/** Mostly the restore log. */
+const mergeHeadingBytesMax = 4 * 1024 * 1024;
 
 /** `query`: `partition`, and `id` of the piece before. Throws FIELD_INVALID. */
 export function sendPiece(context: EntryContext, res: HttpAnswer, query: string): void {
@@ -30,7 +34,7 @@ export function sendPiece(context: EntryContext, res: HttpAnswer, query: string)
   );
 }
 
-/** Responds with {@link Imported}. Throws FIELD_INVALID. */
+/** Responds with {@link Imported} or {@link MergeReply}. Throws FIELD_INVALID. */
 export function importEntries(
   context: EntryContext,
   req: IncomingMessage,
@@ -38,8 +42,9 @@ export function importEntries(
   query: string,
 ): void {
   res.caller.mayUse(undefined);
-  const write = importerOf(context, new URLSearchParams(query));
-  const image = new BoundedBytes(imageSizeBytesMax);
+  const parameters = new URLSearchParams(query);
+  const write = importerOf(context, parameters);
+  const image = new BoundedBytes(imageSizeBytesMax + (parameters.has("merge") ? mergeHeadingBytesMax : 0));
   context.bodies.read(req, image, (refused) => {
     if (refused !== undefined || image.isCut) {
       context.refuse(req, res, refused ?? new RingcacheError("BODY_TOO_LARGE", "The image is too large."));
@@ -60,11 +65,13 @@ export function importEntries(
 /**
  * An image comes with `now` and `replace`; a batch with `staging`, `at`, `replace` and, if it is the last, `count`.
  * Its clock has another name so that a node of 0.2.0 rejects a batch instead of merging it into the key.
+ * With `merge`, the body has all parameters.
  */
 function importerOf(
   { door }: EntryContext,
   parameters: URLSearchParams,
-): (image: Buffer) => Promise<Imported> {
+): (image: Buffer) => Promise<Imported | MergeReply> {
+  if (parameters.has("merge")) return async (body) => mergeImage(door, decodeMerge(body));
   const replace = parameters.get("replace") === "true";
   const id = parameters.get("staging");
   const nowMs = wholeOf(parameters, id === null ? "now" : "at");

@@ -1,0 +1,67 @@
+/**
+ * Which attic copies were restored into a partition, and by which writes. A restored key gets a new version like any
+ * other, so only this log tells a later restore that the key came from an attic and hasn't changed since.
+ */
+import type { Keyspace } from "../keyspace/keyspace.ts";
+import { restoreLogKey } from "../operations/types/restore-log.ts";
+import type { AtticAbout } from "./exported-partition.ts";
+
+const format = 1;
+/** The oldest is forgotten. */
+const copiesMax = 64;
+
+export interface AtticCopy extends AtticAbout {
+  /** When it was moved to the attic, by its node's clock. */
+  readonly atMs: number;
+}
+
+export interface RestoredCopy extends AtticCopy {
+  /** Of the writes that stored its keys. */
+  readonly versions: number[];
+  /** Every key was dealt with, and no conflict was left. */
+  isComplete: boolean;
+}
+
+export class RestoreLog {
+  /** Of the stored log; 0 if there is none. */
+  version = 0;
+  /** The last one has made the latest write. */
+  #copies: RestoredCopy[] = [];
+  readonly #byVersion = new Map<number, RestoredCopy>();
+
+  constructor(space: Keyspace) {
+    const entry = space.peek(restoreLogKey);
+    if (entry === undefined) return;
+    const stored = JSON.parse(entry.stored.toString("utf8")) as { format: number; copies: RestoredCopy[] };
+    if (stored.format === format) this.#copies = stored.copies;
+    this.written(entry.version);
+    for (const copy of this.#copies) for (const version of copy.versions) this.#byVersion.set(version, copy);
+  }
+
+  get completed(): RestoredCopy[] {
+    return this.#copies.filter(({ isComplete }) => isComplete);
+  }
+
+  /** The copy that a live entry of that version came from. */
+  sourceOf(version: number): AtticCopy | undefined {
+    return this.#byVersion.get(version);
+  }
+
+  /** The log to store in the same write as keys of `copy`. */
+  encode(copy: AtticCopy, isComplete: boolean): string {
+    const own = this.#copies.find((one) => isSameCopy(one, copy)) ?? { ...copy, versions: [], isComplete };
+    own.isComplete ||= isComplete;
+    this.#copies = [...this.#copies.filter((one) => one !== own), own].slice(-copiesMax);
+    return JSON.stringify({ format, copies: this.#copies });
+  }
+
+  /** The log can't contain the version of the write that stores it, so that is added afterwards. */
+  written(version: number): void {
+    this.version = version;
+    this.#copies.at(-1)?.versions.push(version);
+  }
+}
+
+export function isSameCopy(a: AtticCopy, b: AtticCopy): boolean {
+  return a.node === b.node && a.atMs === b.atMs && a.origin.lineage === b.origin.lineage;
+}

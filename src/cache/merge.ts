@@ -1,0 +1,76 @@
+/** Applies one write of an attic restore. Keys that have changed since it was planned are left alone. */
+import type { CacheService } from "./cache-service.ts";
+import type { MergeReply, MergeRequest } from "./exports/merge-wire.ts";
+import { type BackupEntry, isExpired } from "./exports/split-collection.ts";
+import { checkedEntriesOf, commitOf, execute, isPart, stagingKeyOf, writeOf } from "./import.ts";
+import { Code, type Operation, ofKey, operation, runOf } from "./keyspace/operation.ts";
+import type { Result } from "./keyspace/result.ts";
+import { logRestoreOf } from "./operations/types/restore-log.ts";
+
+const notApplied: MergeReply = { applied: false, version: 0, changed: [] };
+
+/** Rejects with a RangeError, before any write, if the request is malformed. */
+export async function mergeImage(door: CacheService, request: MergeRequest): Promise<MergeReply> {
+  const { born, log, partition, staged } = request;
+  const entries = checkedEntriesOf(request.image);
+  const fits = (entry: BackupEntry): boolean =>
+    door.owner(entry.key).partition === partition && isPart(entry) === (staged !== undefined);
+  if (partition >= door.partitionCount || !entries.every(fits) || (staged && entries.length !== 1))
+    throw new RangeError("the entries don't match the request");
+  const logging = log === undefined ? [] : [logRestoreOf(Buffer.from(log.text), log.version, born)];
+  // Each round that fails leaves out at least one more key.
+  for (let pending = entries; ; ) {
+    const writes = await writesOf(door, pending, request);
+    if (writes === undefined) return notApplied;
+    const guards = [...guardOf(pending, born), ...writes.guards];
+    const parts = [...guards, ...logging, ...writes.changes];
+    const results = parts.length === 0 ? [] : ((await execute(door, runOf(parts, partition))) as Result[]);
+    if (results.length === parts.length && results[guards.length + logging.length - 1] !== 0) {
+      const written = new Set(pending);
+      const changed = entries.flatMap((entry, i) => (written.has(entry) ? [] : [i]));
+      return { applied: true, version: log ? (results[guards.length] as number) : 0, changed };
+    }
+    const unchanged = await unchangedOf(door, pending, born);
+    if (unchanged === undefined || unchanged.length === pending.length) return notApplied;
+    pending = unchanged;
+  }
+}
+
+function guardOf(entries: readonly BackupEntry[], born: number): Operation[] {
+  if (entries.length === 0) return [];
+  const numbers = [...entries.map(({ version }) => version), born];
+  return [operation(Code.guard, keysOf(entries), { numbers })];
+}
+
+/** Undefined if the partition has restarted, which makes versions incomparable. */
+async function unchangedOf(
+  door: CacheService,
+  entries: readonly BackupEntry[],
+  born: number,
+): Promise<BackupEntry[] | undefined> {
+  if (entries.length === 0) return [];
+  const [versions] = (await execute(door, runOf([operation(Code.version, keysOf(entries))]))) as [number[]];
+  return versions.at(-1) === born ? entries.filter(({ version }, i) => versions[i] === version) : undefined;
+}
+
+/** Undefined if the staging key is incomplete. */
+async function writesOf(
+  door: CacheService,
+  entries: readonly BackupEntry[],
+  { nowMs, staged }: MergeRequest,
+): Promise<{ guards: Operation[]; changes: Operation[] } | undefined> {
+  const options = { nowMs, replace: true };
+  const [first] = entries;
+  if (staged === undefined || first === undefined) {
+    const change = (entry: BackupEntry): Operation =>
+      isExpired(entry, nowMs) ? ofKey(Code.delete, entry.key) : writeOf(entry, options);
+    return { guards: [], changes: entries.map(change) };
+  }
+  const staging = stagingKeyOf(first.key, staged.id, door.partitionCount);
+  const commit = await commitOf(door, staging, first, { ...options, ...staged });
+  return commit && { guards: commit.slice(0, 1), changes: commit.slice(1) };
+}
+
+function keysOf(entries: readonly BackupEntry[]): Buffer[] {
+  return entries.map(({ key }) => key);
+}

@@ -1,0 +1,72 @@
+/** Replays the journal past damage, for the attic. The result is never served, because it may lack any write. */
+import { isLarge } from "../../storage/extension.ts";
+import { decodeEffects, type Effect, EffectKind } from "../keyspace/effects.ts";
+import { isReserved } from "../keyspace/fragments.ts";
+import { nameOf } from "../keyspace/key-name.ts";
+import { runKind, type Write } from "../protocol/write-wire.ts";
+import { applyEffects, applyWrite, isApplicable } from "../sync/apply.ts";
+import type { Replica } from "../sync/replica.ts";
+
+export class Salvage {
+  readonly copy: Replica;
+  /** Writes after the damage that were applied, and those that build on a value that may have changed in it. */
+  applied = 0;
+  unusable = 0;
+  /** The first LSN after the latest gap; undefined while no write is missing. */
+  #resumedAt: number | undefined;
+  /** Keys that have missed a change. */
+  readonly #outdated = new Set<string>();
+
+  /** `hasBase`: the copy is the partition's state at its LSN, and not just empty. */
+  constructor(copy: Replica, hasBase: boolean) {
+    this.copy = copy;
+    if (!hasBase) this.#resumedAt = 0;
+  }
+
+  add(write: Write): void {
+    const { copy } = this;
+    if (write.lsn <= copy.lsn) return;
+    const isNext = write.lsn === copy.lsn + 1;
+    if (isNext && this.#resumedAt === undefined && applyWrite(copy, write, true) !== undefined) {
+      this.applied++;
+      return;
+    }
+    if (!isNext || this.#resumedAt === undefined) this.#resumedAt = write.lsn;
+    copy.lsn = write.lsn;
+    // Fragments of large collections are consistent only if no write is missing, so these keep their earlier state.
+    const all = write.kind === runKind ? decodeEffects(write.value.buffer).effects : [write];
+    const effects = all.filter(({ key }) => !isReserved(key));
+    let isWhole = true;
+    for (const effect of effects) {
+      if (this.#isUsable(effect)) {
+        applyEffects(copy, [effect], write.lsn);
+        this.#outdated.delete(nameOf(effect.key));
+      } else {
+        this.#outdated.add(nameOf(effect.key));
+        isWhole = false;
+      }
+    }
+    if (isWhole) this.applied++;
+    else this.unusable++;
+  }
+
+  #isUsable(effect: Effect): boolean {
+    const { kind, key, value } = effect;
+    if (!isApplicable(this.copy, effect, true)) return false;
+    if (kind === EffectKind.setFlagged) {
+      return !isLarge(value.buffer.readUInt32BE(0));
+    }
+    if (kind !== EffectKind.patch && kind !== EffectKind.patchMore && kind !== EffectKind.touch) return true;
+    // These keep the old value, so it must have been written after the gap.
+    const { store } = this.copy;
+    const ref = store.access.refOf(store.hash(key), key);
+    return ref !== 0 && store.access.version(ref) >= this.#resumedAt! && !this.#outdated.has(nameOf(key));
+  }
+}
+
+export function describeSalvage(all: ReadonlyMap<number, Salvage>): string {
+  let [applied, unusable] = [0, 0];
+  for (const one of all.values()) [applied, unusable] = [applied + one.applied, unusable + one.unusable];
+  const lost = unusable === 0 ? "" : `, and ${unusable} more are lost because they build on missing ones`;
+  return `the data folder is damaged; ${applied} writes after the damage were recovered${lost}`;
+}

@@ -1,0 +1,264 @@
+/** Which state of a key wins. `tests/integration/runbooks.test.ts` restores the attics of real nodes. */
+import { mkdtemp, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { afterEach, beforeEach, expect, test } from "vitest";
+import { Random } from "../../../tests/simulation/random.ts";
+import { ask } from "../../../tests/support/command.ts";
+import { StoreDoor } from "../../../tests/support/store-door.ts";
+import { systemRuntime } from "../../base/runtime.ts";
+import { imagesOf } from "../../cache/exports/exported-partition.ts";
+import { Keyspace } from "../../cache/keyspace/keyspace.ts";
+import { Code, type Operation, ofKey, operation, setOf } from "../../cache/keyspace/operation.ts";
+import { Members } from "../../cache/keyspace/packed.ts";
+import type { Result } from "../../cache/keyspace/result.ts";
+import { execute, partsOf } from "../../cache/operations/execute.ts";
+import type { Ancestor } from "../../cache/partition/ancestry.ts";
+import { BackupWriter } from "../../disk/backup-file.ts";
+import { NodeDisk } from "../../disk/node-disk.ts";
+import { type HttpApi, startHttp } from "../../http/server.ts";
+import { Type } from "../../storage/extension.ts";
+import { PartitionStore } from "../../storage/partition-store.ts";
+import { Span } from "../../storage/span.ts";
+import { silentLog } from "../../telemetry/log.ts";
+
+let door: StoreDoor;
+let http: HttpApi;
+let folder: string;
+
+beforeEach(async () => {
+  door = new StoreDoor(systemRuntime);
+  const options = { door, log: silentLog, runtime: systemRuntime, limits: { closeGraceMs: 0 } };
+  http = await startHttp({ host: "127.0.0.1", port: 0, ...options });
+  folder = await mkdtemp(join(tmpdir(), "ringcache-merge-"));
+});
+afterEach(async () => {
+  await http.close();
+  await rm(folder, { recursive: true });
+});
+
+const set = (key: string, value: string, expiry = 0) => setOf(Buffer.from(key), Buffer.from(value), expiry);
+const del = (key: string) => ofKey(Code.delete, Buffer.from(key));
+const add = (key: string, members: readonly string[]) =>
+  operation(Code.setAdd, [Buffer.from(key)], { values: members.map((member) => Buffer.from(member)) });
+const numbered = (count: number, bytes: number) =>
+  Array.from({ length: count }, (_, i) => String(i).padStart(bytes, "m"));
+const restore = (...args: string[]) => ask(["restore", ...args, "--url", `http://127.0.0.1:${http.port}`]);
+const live = (one: Operation) => new Promise<Result>((resolve) => door.execute(one, (_, r) => resolve(r)));
+
+/** A string, or the sorted members of a set. */
+async function read(run: (one: Operation) => Result | Promise<Result>, key: string) {
+  const value = await run(ofKey(Code.get, Buffer.from(key)));
+  if (value === null || value instanceof Span) return value?.buffer.toString();
+  const members = await run(operation(Code.members, [Buffer.from(key)], { flags: Type.set }));
+  const names = [];
+  for (const one = new Members(Type.set, members as Span); one.next(); )
+    names.push(Buffer.from(one.bytes.subarray(one.nameFrom, one.nameTo)).toString());
+  return names.sort();
+}
+
+async function liveValues(...keys: string[]) {
+  const values = [];
+  for (const key of keys) values.push(await read(live, key));
+  return values;
+}
+
+/** One partition over time. */
+class History {
+  readonly #space = new Keyspace(new PartitionStore({ seed: { low: 1, high: 2 } }));
+  lineage: string;
+  ancestors: Ancestor[] = [];
+  epoch = 1;
+  lsn = 0;
+
+  constructor(lineage = "first") {
+    this.lineage = lineage;
+  }
+
+  get position(): Ancestor {
+    return { lineage: this.lineage, epoch: this.epoch, lsn: this.lsn, settled: this.lsn };
+  }
+
+  write(...writes: Operation[]): this {
+    for (const write of writes) {
+      this.#space.begin(1, ++this.lsn, false);
+      execute(this.#space, write);
+    }
+    return this;
+  }
+
+  /** As a restart from disk does. */
+  resume(lineage: string): this {
+    this.ancestors = [this.position, ...this.ancestors];
+    this.lineage = lineage;
+    this.epoch++;
+    return this;
+  }
+
+  value(key: string) {
+    this.#space.begin(Date.now(), this.lsn, false);
+    return read((one) => execute(this.#space, one), key);
+  }
+
+  /** Returns the path of an attic file with the present state. */
+  async save(node: string, { atMs = 1, isPartial = false } = {}): Promise<string> {
+    const name = `${node}-${this.lineage}-${this.lsn}.bak`;
+    const file = await new NodeDisk(folder).open(name, "write");
+    const writer = new BackupWriter(file);
+    await writer.begin({ platform: "test", partitions: 1, release: "0.4.0", atMs });
+    const attic = { origin: { ...this.position, ancestors: this.ancestors }, node, partitions: 1, isPartial };
+    const about = { lsn: this.lsn, entries: 0, clockOffsetMs: 0, attic };
+    await writer.add(0, atMs, Buffer.from(JSON.stringify(about)), imagesOf(this.#space.store));
+    await writer.end();
+    await file.close();
+    return join(folder, name);
+  }
+}
+
+function randomWrites(random: Random, key: string): Operation[] {
+  const text = String(random.integer(0, 1_000));
+  return random.pick([
+    () => [set(key, text)],
+    () => [set(key, text, 2)],
+    () => [del(key)],
+    () => [del(key), add(key, [text, "other"])],
+    () => [del(key), add(key, [...numbered(300, 50), text])],
+  ])();
+}
+
+test.each([1, 2, 3, 4, 5, 6, 7, 8, 9])("the newest copy wins in any order (seed %i)", async (seed) => {
+  const random = new Random(seed);
+  const keys = numbered(12, 3);
+  const history = new History();
+  const files: string[] = [];
+  for (const node of ["a", "b", "c", "d"]) {
+    for (const key of keys) if (random.chance(0.5)) history.write(...randomWrites(random, key));
+    files.push(await history.save(node, { atMs: random.integer(0, 1_000) }), await history.save(`${node}2`));
+    if (random.chance(0.5)) history.resume(node);
+    else history.epoch++;
+  }
+  const order = files.map((file) => [random.integer(0, 1e6), file] as const).sort(([a], [b]) => a - b);
+  const results = [];
+  if (seed % 3 === 0) results.push(...(await Promise.all(order.map(([, file]) => restore(file)))));
+  else if (seed === 1) results.push(await restore(folder));
+  else for (const [, file] of order) results.push(await restore(file));
+  for (const result of results) expect(result).toMatchObject({ code: 0 });
+  const expected = [];
+  for (const key of keys) expected.push(await history.value(key));
+  expect(await liveValues(...keys)).toEqual(expected);
+  expect(door.stats().entries_with_ttl).toBe(0);
+});
+
+test("a collection that needs staging replaces its older self, and is not replaced by it", async () => {
+  const history = new History().write(...numbered(12, 100_000).map((member) => add("key", [member])));
+  const older = await history.save("a");
+  const newer = await history.write(add("key", ["new"])).save("b");
+  for (const file of [older, newer, older]) expect(await restore(file)).toMatchObject({ code: 0 });
+  expect(await liveValues("key")).toEqual([await history.value("key")]);
+});
+
+test("a cluster that resumed from an older copy takes the attic's later changes, and keeps its own", async () => {
+  const keys = ["same", "changed", "deleted", "changed live", "deleted live", "both"];
+  const history = new History();
+  for (const key of keys) {
+    history.write(set(key, "old"));
+    await live(set(key, "old"));
+  }
+  door.ancestors = [history.position];
+  history.epoch++;
+  history.write(set("changed", "attic"), del("deleted"), set("both", "attic"), set("added", "attic"));
+  for (const write of [set("changed live", "live"), del("deleted live"), set("both", "live")])
+    await live(write);
+  const file = await history.save("b");
+  expect(await restore(file)).toMatchObject({
+    code: 1,
+    stderr: expect.stringMatching(/1 keys differ.*: both\n/),
+  });
+  expect(await liveValues(...keys, "added")).toEqual([
+    "old",
+    "attic",
+    undefined,
+    "live",
+    undefined,
+    "live",
+    "attic",
+  ]);
+});
+
+test("a live key that differs fails every restore until the operator decides", async () => {
+  const history = new History().write(set("key", "old"), add("same", numbered(300, 50)));
+  const older = await history.save("a");
+  history.write(set("key", "new"));
+  const [newer, replica] = [await history.save("b"), await history.save("c")];
+  await live(set("key", "live"));
+  await live(add("same", numbered(300, 50).reverse()));
+  for (const file of [newer, replica, older])
+    expect(await restore(file, "--json")).toMatchObject({
+      code: 1,
+      stdout: expect.stringMatching(/"conflicts": ?1\b/),
+    });
+  expect(await restore(newer, "--keep-existing")).toMatchObject({ code: 0 });
+  for (const file of [newer, replica, older]) expect(await restore(file)).toMatchObject({ code: 0 });
+  expect(await liveValues("key")).toEqual(["live"]);
+  for (const file of [replica, older]) expect(await restore(file, "--replace")).toMatchObject({ code: 0 });
+  expect(await liveValues("key")).toEqual(["new"]);
+  expect(await restore(newer, "--replace", "--keep-existing")).toMatchObject({ code: 2 });
+});
+
+test("a restored key that a client has changed since is not taken for the older copy's", async () => {
+  const history = new History().write(set("key", "old"), set("gone", "old"));
+  await restore(await history.save("a"));
+  for (const key of ["key", "gone"]) await live(set(key, "live"));
+  const newer = await history.write(set("key", "new"), del("gone")).save("b");
+  expect(await restore(newer)).toMatchObject({ code: 1 });
+  expect(await liveValues("key", "gone")).toEqual(["live", "live"]);
+});
+
+test("a key that a client writes during the restore is kept and reported", async () => {
+  const file = await new History().write(set("raced", "attic"), set("other", "attic")).save("a");
+  const original = door.execute.bind(door);
+  door.execute = (request, done) => {
+    if (partsOf(request).some(({ code }) => code === Code.guard)) {
+      door.execute = original;
+      original(set("raced", "live"), () => {});
+    }
+    original(request, done);
+  };
+  expect(await restore(file)).toMatchObject({ code: 1, stderr: expect.stringContaining(": raced") });
+  expect(await liveValues("raced", "other")).toEqual(["live", "attic"]);
+});
+
+test("repeating a restore brings back missing keys, but another replica's copy doesn't", async () => {
+  const history = new History().write(set("key", "attic"));
+  const [file, replica] = [await history.save("a"), await history.save("b")];
+  await restore(file);
+  await live(del("key"));
+  await restore(replica);
+  expect(await liveValues("key")).toEqual([undefined]);
+  await restore(file);
+  expect(await liveValues("key")).toEqual(["attic"]);
+});
+
+test("a copy from a damaged disk neither deletes nor hides the keys that it lacks", async () => {
+  const history = new History().write(set("lacking", "old"), set("key", "old"));
+  const older = await history.save("a");
+  const damaged = await history.write(del("lacking"), set("key", "new")).save("b", { isPartial: true });
+  for (const file of [older, damaged]) expect(await restore(file)).toMatchObject({ code: 0 });
+  expect(await liveValues("lacking", "key")).toEqual(["old", "new"]);
+});
+
+test("unrelated copies are ordered by time only if one node held both", async () => {
+  const later = await new History("second").write(set("key", "later")).save("a", { atMs: 2 });
+  const earlier = new History().write(set("key", "earlier"));
+  for (const file of [await earlier.save("a"), later]) expect(await restore(file)).toMatchObject({ code: 0 });
+  const other = await new History("third").write(set("key", "other")).save("b", { atMs: 3 });
+  expect(await restore(other)).toMatchObject({ code: 1 });
+  expect(await liveValues("key")).toEqual(["later"]);
+});
+
+test("below feature level 4, a newer copy after an older one is reported instead of ignored", async () => {
+  door.featureLevel = 3;
+  const history = new History().write(set("key", "old"));
+  expect(await restore(await history.save("a"))).toMatchObject({ code: 0 });
+  expect(await restore(await history.write(set("key", "new")).save("b"))).toMatchObject({ code: 1 });
+});

@@ -1,0 +1,173 @@
+/** Restores the copies in attic files: reads the live partition, plans the writes, and sends them in batches. */
+import type { Runtime } from "../../base/runtime.ts";
+import {
+  type AtticEntry,
+  type ConflictPolicy,
+  type PlannedWrite,
+  planMerge,
+} from "../../cache/exports/merge-plan.ts";
+import type { MergeRequest } from "../../cache/exports/merge-wire.ts";
+import { Precedence } from "../../cache/exports/precedence.ts";
+import { RestoreLog } from "../../cache/exports/restore-log.ts";
+import { isExpired, SplitCollection } from "../../cache/exports/split-collection.ts";
+import { noBytes } from "../../cache/keyspace/limits.ts";
+import { restoreLogLevel } from "../../cache/operations/types/restore-log.ts";
+import { partitionOf, slotOf, slotRange } from "../../ring/partition-map/slots.ts";
+import { imageWith } from "../../storage/image.ts";
+import { StoreMemory } from "../../storage/memory.ts";
+import { CommandError } from "../args/command-error.ts";
+import { type Clock, clockOf, type Importer } from "./importer.ts";
+import { type PartitionSnapshot, type ReadOptions, readPartition } from "./read-partition.ts";
+import type { RestoreTally } from "./restore-tally.ts";
+import type { SavedPartition } from "./restore-units.ts";
+import type { RetryPolicy } from "./retry-policy.ts";
+
+/** A batch is one write, which must not stall its node. */
+const batchKeysMax = 1_000;
+const batchBytesMax = 256 * 1024;
+/** An attempt fails only if another restore or a restart of the partition intervenes, or a staging key is lost. */
+const attemptsMax = 20;
+
+export interface AtticMergeOptions {
+  readonly runtime: Runtime;
+  readonly retries: RetryPolicy;
+  readonly importer: Importer;
+  readonly policy: ConflictPolicy;
+  readonly tally: RestoreTally;
+}
+
+export class AtticMerge {
+  readonly #options: AtticMergeOptions;
+  readonly #reading: ReadOptions;
+  #partitionCount: number | undefined;
+
+  constructor(options: AtticMergeOptions) {
+    this.#options = options;
+    this.#reading = { ...options, memory: new StoreMemory() };
+  }
+
+  async restore(saved: SavedPartition, entries: readonly AtticEntry[]): Promise<void> {
+    this.#partitionCount ??= await this.#readPartitionCount();
+    for (const [partition, own] of byLivePartition(saved, entries, this.#partitionCount)) {
+      let attempts = 0;
+      while (!(await this.#attempt(partition, saved, own))) {
+        if (++attempts < attemptsMax) continue;
+        throw new CommandError(
+          `Partition ${partition} kept changing. Restore one attic at a time, and check that it fits in --max-memory.`,
+          1,
+        );
+      }
+    }
+  }
+
+  async #readPartitionCount(): Promise<number> {
+    const { begin, exported } = await readPartition(0, this.#reading);
+    exported.clear();
+    return begin.partitions;
+  }
+
+  /** False if the plan became outdated. What it wrote until then is valid. */
+  async #attempt(partition: number, saved: SavedPartition, entries: readonly AtticEntry[]): Promise<boolean> {
+    const snapshot = await readPartition(partition, this.#reading);
+    try {
+      return await this.#merge(partition, snapshot, saved, entries);
+    } finally {
+      snapshot.exported.clear();
+    }
+  }
+
+  async #merge(
+    partition: number,
+    { begin, end: { origin, born }, exported }: PartitionSnapshot,
+    { attic, atMs, clockOffsetMs }: SavedPartition,
+    entries: readonly AtticEntry[],
+  ): Promise<boolean> {
+    const { importer, policy, runtime, tally } = this.#options;
+    if (origin === undefined || born === undefined)
+      throw new CommandError("This command restores an attic only to nodes of 0.4.0 or newer.", 1);
+    const copy = attic && { ...attic, atMs };
+    const live = exported.keyspace();
+    const log = new RestoreLog(live);
+    const precedence = new Precedence({ copy, live: origin, log, reopens: policy === "replace" });
+    const nowMs = clockOf(runtime, clockOffsetMs);
+    const plan = planMerge({ entries, nowMs: nowMs(), live, precedence, policy });
+    const isLogged = copy !== undefined && (begin.featureLevel ?? 0) >= restoreLogLevel;
+    const send = async (batch: readonly PlannedWrite[], isComplete: boolean): Promise<boolean> => {
+      const logging = isLogged && { log: { text: log.encode(copy, isComplete), version: log.version } };
+      const content = await this.#contentOf(batch, nowMs);
+      const reply = await importer.merge({ partition, born, ...logging, ...content }, nowMs);
+      if (!reply.applied) return false;
+      log.written(reply.version);
+      for (const [i, { entry }] of batch.entries()) {
+        if (!reply.changed.includes(i)) tally.counts[isExpired(entry, nowMs()) ? "removed" : "stored"]++;
+        else if (policy === "keep") plan.kept++;
+        else plan.conflicts.push(entry.key);
+      }
+      return true;
+    };
+    for (const batch of batchesOf(plan.writes)) if (!(await send(batch, false))) return false;
+    const isNews = isLogged && !precedence.isSuperseded && plan.conflicts.length === 0;
+    if (isNews && !(await send([], true))) return false;
+    tally.add(plan);
+    for (const key of plan.conflicts) tally.conflict(key);
+    return true;
+  }
+
+  async #contentOf(
+    batch: readonly PlannedWrite[],
+    nowMs: Clock,
+  ): Promise<Pick<MergeRequest, "image" | "staged">> {
+    const entries = [];
+    for (const { entry, liveVersion: version } of batch) {
+      const { key, expiresAtMs } = entry;
+      if (isExpired(entry, nowMs())) entries.push({ key, value: noBytes, expiresAtMs, version, flags: 0 });
+      else if (!(entry instanceof SplitCollection)) entries.push({ ...entry, version });
+      else {
+        const staged = { id: await this.#options.importer.stage(entry, nowMs), count: entry.count };
+        const [first] = entry.batches();
+        return { staged, image: imageWith([{ ...first!.part, version }]) };
+      }
+    }
+    return { image: imageWith(entries) };
+  }
+}
+
+/** Includes live partitions for which the copy has no key, because it may show that theirs were deleted. */
+function byLivePartition(
+  { attic, partition }: SavedPartition,
+  entries: readonly AtticEntry[],
+  partitionCount: number,
+): Map<number, AtticEntry[]> {
+  const groups = new Map<number, AtticEntry[]>();
+  if (attic !== undefined) {
+    const [first, last] = slotRange(partition, attic.partitions).map((slot) =>
+      partitionOf(slot, partitionCount),
+    );
+    for (let live = first!; live <= last!; live++) groups.set(live, []);
+  }
+  for (const entry of entries) {
+    const live = partitionOf(slotOf(entry.key), partitionCount);
+    const group = groups.get(live) ?? [];
+    groups.set(live, group);
+    group.push(entry);
+  }
+  return groups;
+}
+
+/** A staged collection is alone in its batch. */
+function* batchesOf(writes: readonly PlannedWrite[]): Generator<PlannedWrite[]> {
+  let batch: PlannedWrite[] = [];
+  let batchBytes = 0;
+  for (const write of writes) {
+    const { entry, liveBytes } = write;
+    const ownBytes = entry instanceof SplitCollection ? Number.POSITIVE_INFINITY : entry.value.length;
+    const sizeBytes = entry.key.length + ownBytes + liveBytes;
+    if (batch.length === batchKeysMax || (batch.length > 0 && batchBytes + sizeBytes > batchBytesMax)) {
+      yield batch;
+      [batch, batchBytes] = [[], 0];
+    }
+    batch.push(write);
+    batchBytes += sizeBytes;
+  }
+  if (batch.length > 0) yield batch;
+}

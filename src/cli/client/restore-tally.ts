@@ -1,0 +1,55 @@
+/** What a restore has done, in numbers and in words. */
+import type { Imported } from "../../cache/import.ts";
+import { clientKey } from "../../storage/databases.ts";
+import { printable } from "../terminal/printable.ts";
+
+const namedConflictsMax = 10;
+const nameLengthMax = 100;
+
+export interface RestoreCounts extends Imported {
+  /** Live keys that a newer attic copy shows to be deleted or expired. */
+  removed: number;
+  /** Keys that differ between an attic and the cluster, with neither known to be newer. */
+  conflicts: number;
+}
+
+export class RestoreTally {
+  readonly counts: RestoreCounts = { stored: 0, kept: 0, expired: 0, removed: 0, conflicts: 0 };
+  readonly #conflicting: string[] = [];
+
+  add({ stored = 0, kept, expired }: Omit<Imported, "stored"> & Partial<Imported>): void {
+    this.counts.stored += stored;
+    this.counts.kept += kept;
+    this.counts.expired += expired;
+  }
+
+  conflict(key: Buffer): void {
+    if (++this.counts.conflicts > namedConflictsMax) return;
+    this.#conflicting.push(printable(clientKey(key).toString("utf8", 0, nameLengthMax)));
+  }
+
+  /** Without a full stop. */
+  get summary(): string {
+    const { stored, kept, expired, removed } = this.counts;
+    const others = [
+      ...(kept > 0 ? [`${formatted(kept)} already existed and were kept`] : []),
+      ...(expired > 0 ? [`${formatted(expired)} had expired`] : []),
+      ...(removed > 0 ? [`${formatted(removed)} that had been deleted were removed again`] : []),
+    ];
+    return [`${formatted(stored)} entries were restored`, ...others].join(", ");
+  }
+
+  get conflictReport(): string {
+    const { conflicts } = this.counts;
+    const names = `${this.#conflicting.join(", ")}${conflicts > namedConflictsMax ? ", ..." : ""}`;
+    return (
+      `${formatted(conflicts)} keys differ between the attic and the cluster, and it is unknown which value is newer: ${names}\n` +
+      "They were left unchanged, so don't delete the attic yet. Run the command again with --keep-existing to keep " +
+      "the cluster's values, or with --replace to take the attic's."
+    );
+  }
+}
+
+function formatted(number: number): string {
+  return number.toLocaleString("en-US");
+}
