@@ -1,7 +1,6 @@
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive, type Runtime, settledWithin, type Timer } from "../base/runtime.ts";
 import { defaultSlowLogThresholdMs, type NodeConfig } from "../config/config.ts";
-import { incompletePartitions } from "../ring/partition-map/partition-map.ts";
 import type { Ring } from "../ring/ring.ts";
 import { expositionOf } from "../telemetry/metrics/exposition.ts";
 import type { Namespaces } from "../telemetry/metrics/namespaces.ts";
@@ -17,6 +16,7 @@ import { lookUp } from "./look-up.ts";
 import type { NearReader } from "./near/near-reader.ts";
 import { kindOf } from "./operations/execute.ts";
 import type { Persistence } from "./persistence/persistence.ts";
+import { defaultDiskTimeoutMs, StallGuard } from "./persistence/stall-guard.ts";
 import { type Done, DoneListener } from "./protocol/answers.ts";
 import { ClusterView } from "./reports/cluster-view.ts";
 import { measuresOf, standingOf } from "./reports/measures.ts";
@@ -60,6 +60,7 @@ export class CacheNode implements CacheService {
   readonly #runtime: Runtime;
   readonly #view: ClusterView;
   readonly #readiness: Readiness;
+  readonly #stalls: StallGuard;
   readonly #exports: Exports;
   #inFlight = new InFlight();
   #closed = false;
@@ -91,6 +92,12 @@ export class CacheNode implements CacheService {
       sampleEveryMs,
     });
     this.#readiness = new Readiness({ ring, runtime, log, timeoutMs: config.readyTimeoutMs });
+    this.#stalls = new StallGuard({
+      ring,
+      log,
+      persistence: parts.persistence,
+      timeoutMs: options.data?.timeoutMs ?? defaultDiskTimeoutMs,
+    });
     this.#exports = new Exports(ring, runtime, parts.partitions);
     this.#review = this.#scheduleReview();
   }
@@ -119,7 +126,7 @@ export class CacheNode implements CacheService {
 
   /**
    * Resolves when this node has its share of the partitions and no copy is missing in the cluster: then stopping another node loses
-   * nothing. After `readyTimeoutMs` in any case, with a warning in the log; never if the node is closed before.
+   * nothing. After `readyTimeoutMs`, it is enough that no partition has a single copy; never if the node is closed before.
    */
   whenReady(): Promise<void> {
     return this.#readiness.first;
@@ -366,12 +373,13 @@ export class CacheNode implements CacheService {
   }
 
   #notReady(): string | undefined {
-    const { state, mayServe, table } = this.ring;
+    const { state, mayServe } = this.ring;
     if (this.#closed || state !== "open") return "This node is leaving.";
     if (!mayServe) return "This node isn't serving: its store lease and peer leases have expired.";
-    if (this.#readiness.isComplete) return undefined;
-    const partitions = incompletePartitions(table).length;
-    return `This node is serving, but ${partitions} partitions are still moving or under-replicated.`;
+    const stalledMs = this.#stalls.reportedMs;
+    if (stalledMs > 0)
+      return `This node's disk has not completed a write or sync for ${stalledMs / 1_000} s.`;
+    return this.#readiness.obstacle;
   }
 
   #scheduleReview(): Timer {

@@ -71,7 +71,7 @@ async function load(
     drain: async () => client((await import("./commands/drain.ts")).drain),
     rebalance: async () => client((await import("./commands/rebalance.ts")).rebalance),
     recover: async () =>
-      values.cluster === ""
+      values.cluster === "" && !values.cancel
         ? client((await import("./commands/recover.ts")).recover)
         : client((await import("./commands/recover-cluster.ts")).recoverCluster),
     upgrade: async () => client((await import("./commands/upgrade.ts")).upgrade),

@@ -55,6 +55,8 @@ export interface DataFolderOptions {
   content(partition: number): CheckpointContent | undefined;
   /** The disk fails, or another process has taken the folder: nothing is written or confirmed from now on. Called once. */
   failed(error: unknown): void;
+  /** Called every second while {@link DataFolder.stalledMs} is not 0. */
+  stalled?(): void;
 }
 
 interface Parts {
@@ -130,6 +132,11 @@ export class DataFolder {
   /** The disk is full: refuse what adds something. */
   get isFull(): boolean {
     return this.#reserve.isFull;
+  }
+
+  /** See {@link DiskWatch.stalledMs}. */
+  get stalledMs(): number {
+    return this.#watch.stalledMs;
   }
 
   read(): FolderReading {
@@ -216,6 +223,6 @@ async function openParts(
   const shared = { disk, runtime, journal, files, reserve, mark, journalBytesMin };
   const found = { from, lastFrames, times, incomplete, sizes };
   const checkpoints = new Checkpoints({ ...shared, ...found, content, failed });
-  const watch = new DiskWatch({ disk, runtime, journal, files });
+  const watch = new DiskWatch({ disk, runtime, journal, files, stalled: () => options.stalled?.() });
   return { identity, partitions, journal, checkpoints, files, watch, reserve };
 }

@@ -4,7 +4,7 @@ import { DiskWatch } from "./disk-watch.ts";
 
 test("the lag is the time since everything was on the disk itself, and 0 when it all is", async () => {
   const runtime = new ManualRuntime();
-  const files = { written: 0, durable: 0 };
+  const files = { written: 0, durable: 0, pending: new Set<Promise<void>>() };
   const journal = { waitingBytes: 0 };
   const watch = new DiskWatch({ disk: { freeBytes: async () => 7 }, runtime, journal, files });
   await runtime.advance(10_000);

@@ -1,4 +1,4 @@
-/** Looks once a second at how far the disk itself is behind what was written, and at how much room it has. */
+/** Looks once a second at how far the disk itself is behind what was written, whether it has stalled, and how much room it has. */
 import type { Runtime, Timer } from "../base/runtime.ts";
 import type { Disk } from "./disk.ts";
 import type { Journal } from "./journal.ts";
@@ -12,12 +12,17 @@ export interface DiskWatchOptions {
   readonly disk: Pick<Disk, "freeBytes">;
   readonly runtime: Runtime;
   readonly journal: Pick<Journal, "waitingBytes">;
-  readonly files: Pick<JournalFiles, "written" | "durable">;
+  readonly files: Pick<JournalFiles, "written" | "durable" | "pending">;
+  /** Called at every look while {@link DiskWatch.stalledMs} is not 0. */
+  stalled?(): void;
 }
 
 export class DiskWatch {
   /** Of the file system, for this process; undefined: it has yet to say. */
   freeBytes: number | undefined;
+  /** How long the oldest write or sync has been in flight. Counted in looks, so that a paused process is no stall. */
+  stalledMs = 0;
+  #oldest: unknown;
   readonly #options: DiskWatchOptions;
   /** Where the journal ended at some moments, on the monotonic clock; the oldest first. */
   readonly #marks: { readonly position: number; atMs: number }[] = [];
@@ -55,10 +60,18 @@ export class DiskWatch {
     if (last?.position === mark.position) last.atMs = mark.atMs;
     else if (this.#marks.length < marksMax) this.#marks.push(mark);
     this.#forget();
+    this.#noteStall();
     if (!this.#isAsking) void this.#ask();
     return runtime.after(lookEveryMs, () => {
       this.#timer = this.#look();
     });
+  }
+
+  #noteStall(): void {
+    const [oldest] = this.#options.files.pending;
+    this.stalledMs = oldest !== undefined && oldest === this.#oldest ? this.stalledMs + lookEveryMs : 0;
+    this.#oldest = oldest;
+    if (this.stalledMs > 0) this.#options.stalled?.();
   }
 
   #forget(): void {

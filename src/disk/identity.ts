@@ -131,17 +131,20 @@ function check({ location }: Disk, found: Content, owner: DiskOwner): void {
       `${location} was written by a later release of ringcache. Run that release, or use another folder.`,
     );
   }
-  const theirs = `node ${found.node} of cluster ${found.platform} with ${found.partitions} partitions`;
-  const ours = `node ${owner.node} of cluster ${owner.platform} with ${owner.partitions}`;
-  if (
-    (found.node === owner.node || isProvisional(found)) &&
-    found.platform === owner.platform &&
-    found.partitions === owner.partitions
-  ) {
-    return;
+  const isOwn = found.node === owner.node || isProvisional(found);
+  if (!isOwn || found.platform !== owner.platform) {
+    const theirs = `node ${found.node} of cluster ${found.platform}`;
+    const remedy = isOwn
+      ? `Start it with --platform ${found.platform}, or use another folder.`
+      : "Give each node a folder of its own.";
+    throw new RingcacheError(
+      "DATA_DIR_FOREIGN",
+      `${location} belongs to ${theirs}; this is node ${owner.node} of cluster ${owner.platform}. ${remedy}`,
+    );
   }
+  if (found.partitions === owner.partitions) return;
   throw new RingcacheError(
     "DATA_DIR_FOREIGN",
-    `${location} belongs to ${theirs}; this is ${ours}. Give each node a folder of its own.`,
+    `${location} was written with --partitions ${found.partitions}, but this node has --partitions ${owner.partitions}. Start it with --partitions ${found.partitions}. To change the count, restore a backup into a new cluster: see "Changing the partition count" in the manual.`,
   );
 }

@@ -33,6 +33,8 @@ export class JournalFiles {
   durable: number;
   /** How long it took until something was on the disk itself. */
   readonly syncs = new Histogram(syncBoundsMs);
+  /** The writes and syncs that are in flight, oldest first. */
+  readonly pending = new Set<Promise<void>>();
   readonly #disk: Disk;
   readonly #runtime: Runtime;
   readonly #syncsWrites: boolean;
@@ -95,7 +97,7 @@ export class JournalFiles {
   async write(bytes: Buffer, position: number): Promise<void> {
     const { file, from } = this.#fileAt(position);
     const fromMs = this.#runtime.monotonicMs();
-    await file.write(bytes, position - from);
+    await this.#watched(file.write(bytes, position - from));
     this.written = position + bytes.length;
     if (!this.#syncsWrites) return;
     this.durable = this.written;
@@ -109,11 +111,11 @@ export class JournalFiles {
     const { file } = this.#current!;
     const before = this.#unsynced;
     if (before !== undefined) {
-      await before.sync();
+      await this.#watched(before.sync());
       this.#unsynced = undefined;
       await before.close();
     }
-    await file.sync();
+    await this.#watched(file.sync());
     this.durable = written;
     this.#synced(fromMs);
   }
@@ -135,6 +137,15 @@ export class JournalFiles {
     await this.#unsynced?.close();
     await this.#current?.file.close();
     await this.#next?.file.close();
+  }
+
+  async #watched(operation: Promise<void>): Promise<void> {
+    this.pending.add(operation);
+    try {
+      await operation;
+    } finally {
+      this.pending.delete(operation);
+    }
   }
 
   #synced(fromMs: number): void {

@@ -56,6 +56,9 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
   readonly #hello: Buffer;
   /** Of the protocol, once the connection is open. */
   version = 0;
+  /** A process accepted the connection, and closed it during the handshake. */
+  wasRejected = false;
+  #isConnected = false;
   #open = false;
   #over = false;
   #closed: (() => void) | undefined;
@@ -105,6 +108,7 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
 
   open(): void {
     if (this.#over) return;
+    this.#isConnected = true;
     this.writer.write(FrameType.hello, 0, 0, this.#hello);
     this.writer.flush();
   }
@@ -128,6 +132,7 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
   close(reason: CloseReason): void {
     if (reason.error === undefined) this.#lingering?.();
     this.#lingering = undefined;
+    this.wasRejected = !this.#open && (this.#isConnected || reason.wasConnected === true);
     this.#finish(reason.refused && !this.#open ? "refused" : "lost", reason.error);
     this.#closed?.();
     this.#closed = undefined;

@@ -279,20 +279,26 @@ export class Peers implements IncomingOwner {
   }
 
   /** Dials `peer` anew to see whether that very incarnation answers at its address. */
-  probe(peer: PeerAddress, timeoutMs: number): Promise<ProbeResult> {
+  async probe(peer: PeerAddress, timeoutMs: number): Promise<ProbeResult> {
+    const found = await this.identify(peer, timeoutMs);
+    return found === "rejected" ? "silent" : found;
+  }
+
+  /** As {@link probe}, but tells silence from a process that rejects the handshake, as a node with another secret does. */
+  identify(peer: PeerAddress, timeoutMs: number): Promise<ProbeResult | "rejected"> {
     if (this.#closing !== undefined || hasNoAddress(peer)) return Promise.resolve("silent");
     return new Promise((resolve) => {
-      const done = (result: ProbeResult): void => {
+      const done = (result: ProbeResult | "rejected"): void => {
         this.#probes.delete(giveUp);
         resolve(result);
       };
-      const dial = new Dial(this.#context, peer, timeoutMs, {
+      const dial: Dial = new Dial(this.#context, peer, timeoutMs, {
         opened: () => {
           dial.destroy();
           done("alive");
         },
         answer() {},
-        ended: (end) => done(end === "lost" ? "silent" : end),
+        ended: (end) => done(end !== "lost" ? end : dial.wasRejected ? "rejected" : "silent"),
       });
       const giveUp = (): void => {
         dial.destroy();

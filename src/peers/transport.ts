@@ -18,6 +18,8 @@ export interface StreamHandlers {
 export interface CloseReason {
   /** True if the answer was that no process listens there. It may come from a firewall. */
   readonly refused: boolean;
+  /** The connection was established, though perhaps not yet encrypted. Absent: only `open` tells. */
+  readonly wasConnected?: boolean;
   /** Absent if this side closed the stream, or the other side ended it in the regular way, as a machine does for a process that is over. */
   readonly error: Error | undefined;
 }

@@ -72,6 +72,7 @@ export function ringInside(services: RingServices, ownership: Ownership): RingIn
     warnings: [
       ...[...refused, ...deaf, ...store.warnings, ...addresses],
       ...differences.map(describeDifference),
+      ...(services.restoreWaitsFor === "" ? [] : [`${id}: ${services.restoreWaitsFor}`]),
       ...services.singleZone.warnings,
       ...clocks.warnings(id),
     ],

@@ -196,6 +196,7 @@ export class Ring extends RingEmitter {
     const { startTimeoutMs } = this.config;
     this.#tables.subscribe((table, previous) => this.#onTable(table, previous));
     this.peers.onLink((peer, event) => this.#services.evidence.linkEvent(peer, event));
+    startup.cause = () => this.#services.restoreWaitsFor;
     // Both at once; whoever waits for the records is told if they can't be had.
     this.#services.membership.look().catch(() => undefined);
     await passStartGate(this.#tables, { ...options, startup, saved: options.disk });

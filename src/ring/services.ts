@@ -23,6 +23,7 @@ import { SingleZoneCheck } from "./membership/single-zone.ts";
 import type { DiskReport, RingDisk } from "./partition-map/disks.ts";
 import { isPredecessor } from "./partition-map/disks.ts";
 import type { MapStore } from "./partition-map/map-store.ts";
+import { describeNewerMap } from "./partition-map/newer-map.ts";
 import { type Member, memberOf, newlyDead, partners, type Table } from "./partition-map/partition-map.ts";
 import type { Settings } from "./partition-map/settings.ts";
 import { isCertified } from "./partition-map/upgrade.ts";
@@ -202,6 +203,7 @@ export class RingServices {
       ? new ClientRecovery({ ...options, contacts: this.#heartbeats })
       : new MapRestorer({
           ...options,
+          platform: config.platform,
           leaseMs,
           membership: this.membership,
           isCutOff: () => options.coordination.status === "disconnected",
@@ -244,6 +246,15 @@ export class RingServices {
 
   get clocks(): Clocks {
     return this.#heartbeats.clocks;
+  }
+
+  /** Why the cluster has no current partition map, and what an operator can do; empty if nothing is awaited. */
+  get restoreWaitsFor(): string {
+    const { config, tables } = this.#options;
+    if (this.#restorer instanceof MapRestorer && this.#restorer.waitsFor !== "")
+      return this.#restorer.waitsFor;
+    const { newerMap } = tables;
+    return newerMap === undefined || this.#joinedAs !== "" ? "" : describeNewerMap(newerMap, config.platform);
   }
 
   /** To be called with every new table. */

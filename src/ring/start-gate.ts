@@ -48,6 +48,7 @@ export async function passStartGate(tables: MapStore, options: StartGateOptions)
   const { config, runtime, startup, saved } = options;
   await startup.within("the partition map", tables.start());
   const untilMs = runtime.monotonicMs() + Math.min(waitLeases * config.leaseMs, config.startTimeoutMs / 2);
+  let unclaimed = saved?.table?.history?.id;
   for (;;) {
     const table = tables.table.epoch === 0 ? undefined : tables.table;
     const request = tables.recoveryRequest;
@@ -60,20 +61,25 @@ export async function passStartGate(tables: MapStore, options: StartGateOptions)
     });
     if (decision.action === "restore") tables.recall(saved!.table!);
     if (!("reason" in decision) || mutants.joinDespiteConflict) return;
+    if (unclaimed !== undefined && (await startup.within("the partition map", tables.claim(unclaimed))))
+      unclaimed = undefined;
     if (decision.reason === "nats-older") await tables.announce(config.node, saved!.table!);
     if (decision.action === "refuse") throw refusalOf(decision.reason, options);
     const what =
       decision.reason === "recovery-pending"
-        ? `the nodes of cluster ${request?.cluster} to restore it from their data folders${correctionOf(saved)}`
+        ? `the nodes of cluster ${request?.cluster} to restore it from their data folders${correctionOf(saved, config.platform)}`
         : "a partition map that agrees with the data folder";
     await startup.within(what, sleep(runtime, pollMs));
   }
 }
 
 /** The operator may have mistyped the id. */
-function correctionOf(saved: SavedState | undefined): string {
+function correctionOf(saved: SavedState | undefined, platform: string): string {
   const own = saved?.table?.history?.id;
-  return own ? ` (to restore this folder's cluster instead, run \`ringcache recover --cluster ${own}\`)` : "";
+  const instead = own
+    ? `, or \`ringcache recover --cluster ${own} --platform ${platform}\` for this folder's cluster`
+    : "";
+  return ` (if that request was a mistake, run \`ringcache recover --cancel --platform ${platform}\`${instead})`;
 }
 
 function shellWord(text: string): string {

@@ -26,6 +26,8 @@ export class Startup {
   #endsAtMs: number;
   readonly #over: Promise<never>;
   isAborted = false;
+  /** Explains the wait better than the pending step does, unless it returns an empty string. */
+  cause: () => string = () => "";
   #fail: (error: RingcacheError) => void = () => {};
   #isOver = false;
   #retry: Timer | undefined;
@@ -60,6 +62,13 @@ export class Startup {
     }
     this.#lastFailure = error;
   };
+
+  /** What the start is waiting for; empty while it does its own work, and once it is over. */
+  get awaited(): string {
+    if (this.#isOver || this.#waitsFor === "") return "";
+    const cause = this.cause();
+    return cause === "" ? this.#describe(this.#waitsFor) : `the partition map, because ${cause}`;
+  }
 
   /** Ends the start from outside: whatever it waits for rejects with CLOSED. */
   abort(): void {
@@ -117,7 +126,7 @@ export class Startup {
       const what = this.#waitsFor;
       if (what === "") return;
       const error = this.#lastFailure?.message;
-      const text = `startup is waiting for ${this.#describe(what)}${error === undefined ? "" : `: ${error}`}`;
+      const text = `startup is waiting for ${this.awaited}${error === undefined ? "" : `: ${error}`}`;
       if (text === this.#said) return;
       this.#said = text;
       this.#log.warn({ event: "start-waits", for: what, ...(error !== undefined && { error }) }, text);
@@ -131,7 +140,7 @@ export class Startup {
   #timedOut(): void {
     const last = this.#lastFailure;
     const why = last === undefined ? "" : `; last error: ${last.message}`;
-    const message = `startup timed out after ${this.#timeoutMs} ms waiting for ${this.#describe(this.#waitsFor)}${why}`;
+    const message = `startup timed out after ${this.#timeoutMs} ms waiting for ${this.awaited}${why}`;
     this.#end(new RingcacheError("DEADLINE_EXCEEDED", message, { cause: last }));
   }
 

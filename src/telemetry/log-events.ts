@@ -96,7 +96,7 @@ export const logEvents = {
     level: "warn",
     fields: { partitions: "number of moving or under-replicated partitions", timeoutMs: "`--ready-timeout`" },
     meaning:
-      "`--ready-timeout` expired before rebalancing and replication finished. `GET /ready` succeeds anyway; stopping another node now may lose entries.",
+      "`--ready-timeout` expired before rebalancing and replication finished. `GET /ready` succeeds as soon as no partition depends on a single node.",
   },
   "start-waits": {
     level: "warn",
@@ -150,6 +150,12 @@ export const logEvents = {
     level: "error",
     fields: { error },
     meaning: "A write to the data folder failed. The message says whether persistence has stopped.",
+  },
+  "disk-stalled": {
+    level: "error",
+    fields: { stalledMs: "how long the write or sync has been pending" },
+    meaning:
+      "The disk doesn't complete a journal write or sync, so writes wait. After `--disk-timeout` it counts as failed, unless this node is alone or most disks stall together.",
   },
   "defect-survived": {
     level: "error",
@@ -409,10 +415,10 @@ export const logEvents = {
     fields: {
       from: "byte offset in the journal",
       bytes: "bytes lost",
-      partitions: "number of partitions that may be missing writes",
+      partitions: "number of partitions that can't be served from this disk",
     },
     meaning:
-      "Part of the journal is lost. Other replicas replace the affected partitions; those without one restart empty. See `entries-salvaged`.",
+      "The writes in part of the journal are lost. Other replicas replace the affected partitions; those without one restart empty. The journal and its intact writes go to the attic: see `entries-salvaged`.",
   },
   "writes-missing": {
     level: "error",
@@ -655,7 +661,8 @@ export const logEvents = {
   "restore-waits": {
     level: "error",
     fields: { missing: "missing members" },
-    meaning: "The cluster doesn't restart yet, because these members have or may have a newer partition map.",
+    meaning:
+      "The cluster doesn't restart yet, because these members have or may have a newer partition map, or still run on another coordination store. The message says what to do.",
   },
   "restore-unanswered": {
     level: "debug",

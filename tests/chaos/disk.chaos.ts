@@ -1,5 +1,5 @@
 /** Nodes whose disks are slow, full, broken or somebody else's: real ones, made so by strace and by small file systems. */
-import { execFileSync } from "node:child_process";
+import { execFileSync, spawn } from "node:child_process";
 import {
   existsSync,
   mkdirSync,
@@ -187,7 +187,7 @@ test("damaged files are set aside and named, and the others have what was in the
   expect(found.map(({ body }) => (body as { value?: string }).value)).toEqual(keys);
 });
 
-test("a lone node whose journal is damaged begins empty, and what it had before the damage can be restored", async () => {
+test("a lone node whose journal is damaged begins empty, and every write but the damaged one can be restored", async () => {
   const args = ["--partitions", "16", "--data", folder];
   const node = await cluster.start("node-1", { args });
   for (let i = 0; i < 200; i++) expect((await node.http.set(`key:${i}`, `${i}`)).status).toBe(200);
@@ -195,16 +195,22 @@ test("a lone node whose journal is damaged begins empty, and what it had before 
   flipBit(join(folder, "journal", "1.log"));
   const back = await cluster.start("node-1", { args });
   const [salvaged] = back.events("entries-salvaged");
-  const count = Number(salvaged!.entries);
-  expect([count > 50, count < 150]).toEqual([true, true]);
+  expect(salvaged!.entries).toBe(199);
   expect((await back.http.get("key:0")).status).toBe(404);
   await back.http.set("key:1", "newer");
   const url = `http://127.0.0.1:${back.httpPort}`;
-  const restore = new Program(["restore", join(folder, String(salvaged!.file)), "--url", url]);
+  const restore = new Program([
+    "restore",
+    join(folder, String(salvaged!.file)),
+    "--keep-existing",
+    "--url",
+    url,
+  ]);
   expect((await restore.exited).code).toBe(0);
   const found = await Promise.all(Array.from({ length: 200 }, (_, i) => back.http.get(`key:${i}`)));
   const values = found.map(({ body }) => (body as { value?: string }).value);
-  expect(values).toEqual(values.map((_, i) => (i === 1 ? "newer" : i < count ? `${i}` : undefined)));
+  const lost = values.indexOf(undefined);
+  expect(values).toEqual(values.map((_, i) => (i === 1 ? "newer" : i === lost ? undefined : `${i}`)));
 });
 
 function flipBit(path: string): void {
@@ -236,6 +242,44 @@ test("a disk that fails: its node hands over and ends with exit code 74, and cli
   await settled([one]);
   const found = await Promise.all(Array.from({ length: count }, (_, i) => one.http.get(`key:${i}`)));
   expect(found.map(({ body }) => (body as { value?: string }).value)).toEqual(found.map((_, i) => `${i}`));
+});
+
+test("a disk that stalls: the status of other nodes names it, its node steps aside, and no acknowledged write is lost", async (context) => {
+  needsRoot(context);
+  const args = (id: string) => ["--data", join(folder, id), "--partitions", "8"];
+  const sound = await Promise.all(ids.slice(0, 2).map((id) => cluster.start(id, { args: args(id) })));
+  const sick = await cluster.start("node-3", { args: args("node-3") });
+  await settled([...sound, sick]);
+  const delay = ["-e", "inject=fdatasync:delay_enter=600000000"];
+  const tracer = spawn("strace", [
+    "-f",
+    "-qq",
+    "-o",
+    "/dev/null",
+    "-e",
+    "trace=fdatasync",
+    ...delay,
+    "-p",
+    `${sick.pid}`,
+  ]);
+  context.onTestFinished(() => void tracer.kill("SIGKILL"));
+  const acknowledged: string[] = [];
+  const writes: Promise<unknown>[] = [];
+  let isNamed = false;
+  for (let i = 0; sick.events("stopped").length === 0; i++) {
+    const key = `key:${i}`;
+    writes.push(sound[0]!.http.set(key, key).then(({ status }) => status === 200 && acknowledged.push(key)));
+    if (i % 20 === 0) isNamed ||= (await sound[1]!.status()).warnings.join().includes("the disk of node-3");
+    await sleep(thinkMs);
+  }
+  await Promise.all(writes);
+  tracer.kill("SIGKILL");
+  expect(await sick.exited).toEqual({ code: 74, signal: null });
+  expect([isNamed, sick.events("disk-stalled").length]).toEqual([true, 1]);
+  expect(sick.events("disk-failed")).toMatchObject([{ error: expect.stringContaining("has not completed") }]);
+  await settled(sound);
+  for (const key of acknowledged) expect((await sound[1]!.http.get(key)).body).toMatchObject({ value: key });
+  for (let i = 0; i < 50; i++) expect((await sound[0]!.http.set(`later:${i}`, "v")).status).toBe(200);
 });
 
 test("a disk that fails, with --disk-error go-on: its node serves on from memory, and says so", async (context) => {

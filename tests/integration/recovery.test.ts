@@ -1,73 +1,8 @@
 /** Operator actions on real nodes with data folders. The simulator's operator tries their combinations. */
-import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
-import { describe, expect, type TestContext, test } from "vitest";
-import { startNatsServer } from "../support/nats-server.ts";
-import { Cluster, eventually, type NodeProcess, Program, settled } from "../support/node-process.ts";
-
-const ids = ["node-1", "node-2", "node-3"];
-const keys = Array.from({ length: 200 }, (_, i) => `key:${i}`);
-
-async function valuesAt(node: NodeProcess, asked = keys) {
-  const answers = await Promise.all(asked.map((key) => node.http.get(key)));
-  expect(answers.filter(({ status }) => status >= 500)).toEqual([]);
-  return answers.map(({ body }) => (body as { value?: string }).value);
-}
-
-async function ringcache(...args: string[]) {
-  const program = new Program(args);
-  return { code: (await program.exited).code, text: program.stdout + program.stderr };
-}
-
-/** A running cluster in which every key has its name as its value. */
-async function deploy({ onTestFinished }: TestContext, members = ids) {
-  const root = mkdtempSync(join(tmpdir(), "ringcache-recovery-"));
-  const path = (name: string) => join(root, name);
-  const nats = await startNatsServer({ storeDir: path("nats") });
-  const cluster = new Cluster(nats.url);
-  onTestFinished(async () => {
-    await cluster.end();
-    await nats.stop();
-    rmSync(root, { recursive: true });
-  });
-  const spawn = (id: string, args = ["--data", path(id)]) => cluster.spawn(id, { args });
-  const start = async (which = members, args?: string[]) => {
-    const nodes = await Promise.all(which.map((id) => spawn(id, args).serving(60_000)));
-    await settled(nodes, 60_000);
-    return nodes;
-  };
-  const copy = (from: string, to: string) => {
-    rmSync(path(to), { recursive: true, force: true });
-    cpSync(path(from), path(to), { recursive: true, filter: (file) => !/(reserve|\.new)$/.test(file) });
-  };
-  const contents = (id: string) =>
-    readdirSync(path(id), { recursive: true, withFileTypes: true })
-      .filter((file) => file.isFile() && file.name !== "reserve")
-      .map(({ parentPath, name }) => [name, readFileSync(join(parentPath, name), "base64")]);
-  const nodes = await start();
-  await Promise.all(keys.map((key) => nodes[0]!.http.set(key, key)));
-  return {
-    ...{ nats, nodes, path, spawn, start },
-    killAll: () => cluster.end(),
-    save(name: string) {
-      // A volume snapshot is atomic; a copy is only while nothing writes.
-      const node = nodes.find(({ id }) => id === name);
-      node?.signal("SIGSTOP");
-      copy(name, `${name}.saved`);
-      node?.signal("SIGCONT");
-    },
-    putBack: (name: string) => copy(`${name}.saved`, name),
-    /** Expects the nodes to be refused with their folders unchanged; returns the arguments of the advised command. */
-    async refused(which = members) {
-      const before = which.map(contents);
-      const started = which.map((id) => spawn(id));
-      for (const node of started) expect((await node.exited).code).toBe(1);
-      expect(which.map(contents)).toEqual(before);
-      return /`ringcache (recover [^`]+)`/.exec(started[0]!.stderr)![1]!.split(" ");
-    },
-  };
-}
+import { readdirSync, rmSync } from "node:fs";
+import { describe, expect, test } from "vitest";
+import { deploy, ids, keys, ringcache, valuesAt } from "../support/deployment.ts";
+import { eventually } from "../support/node-process.ts";
 
 describe.concurrent("recovery", () => {
   test("after NATS was emptied and an empty node started first, the others are refused until their advice is followed", async (context) => {

@@ -5,7 +5,7 @@
 
 import { messageOf } from "../../base/errors.ts";
 import { mutants } from "../../base/mutants.ts";
-import { type Runtime, sleep } from "../../base/runtime.ts";
+import { type Runtime, settledWithin, sleep } from "../../base/runtime.ts";
 import type { AtticPolicy } from "../../config/config.ts";
 import type { CheckpointContent, Chunk } from "../../disk/checkpoints.ts";
 import { DataFolder } from "../../disk/data-folder.ts";
@@ -39,6 +39,7 @@ const chunkBytes = 64 * 1024;
 const waitingBytesMax = 48 * 1024 * 1024;
 /** While the disk is full. */
 const saveAgainMs = 1_000;
+const failedCloseMs = 2_000;
 const defaultAtticBytesMin = 1024 ** 3;
 
 export interface DataOptions {
@@ -48,6 +49,8 @@ export interface DataOptions {
   readonly atticBytesMax?: number;
   /** `refuse` if absent. */
   readonly atticFull?: AtticPolicy;
+  /** After which a stalled disk counts as failed; see `stall-guard.ts`. */
+  readonly timeoutMs?: number;
   /** See `DataFolderOptions`. */
   readonly journalBytesMin?: number;
   /** Called when the disk begins to be read; `progress` says how far that is, and nothing once it has ended. */
@@ -70,6 +73,8 @@ export interface PersistenceOptions extends DataOptions {
 export class Persistence implements Saver {
   /** What the disk had at the start, for whoever takes it. */
   readonly copies: ReadonlyMap<number, Replica>;
+  /** Called every second while {@link stalledMs} is not 0. */
+  stalled: () => void = () => {};
   readonly #options: PersistenceOptions;
   readonly #folder: DataFolder;
   readonly #attic: Attic;
@@ -140,6 +145,7 @@ export class Persistence implements Saver {
             options.loading?.(() => loading?.progress);
           },
           preserve: (files) => attic.addJournal(files),
+          stalled: () => made?.stalled(),
           content: (partition) => made?.content(partition),
           failed: (error) => {
             if (made !== undefined) made.#fail();
@@ -230,6 +236,16 @@ export class Persistence implements Saver {
   /** It takes writes: it isn't closed, and the disk works. */
   get isOn(): boolean {
     return !this.#isFailed && !this.#isClosed;
+  }
+
+  /** How long a write or sync of the journal has been in flight, in whole seconds. */
+  get stalledMs(): number {
+    return this.isOn ? this.#folder.stalledMs : 0;
+  }
+
+  /** Gives the disk up, as after an I/O error. */
+  fail(error: unknown): void {
+    this.#folder.journal.fail(error);
   }
 
   /** The disk has failed, and nobody counts on it any more: memory is all there is. */
@@ -339,10 +355,16 @@ export class Persistence implements Saver {
     // From this turn on partitions may go from memory, which says nothing about what the disk is to have.
     const ended = this.#folder.checkpoints.close();
     this.#attic.close();
+    const closed = this.#closeFolder(ended);
+    // A disk that has stalled may never answer.
+    await (this.#isFailed ? settledWithin(this.#options.runtime, closed, failedCloseMs) : closed);
+  }
+
+  async #closeFolder(checkpointsEnded: Promise<void>): Promise<void> {
     await this.#atticQueue.idle;
     await this.#saving;
     await this.#renewing;
-    await ended;
+    await checkpointsEnded;
     try {
       await this.#folder.close();
     } catch (error) {

@@ -5,7 +5,12 @@
  */
 
 import type { Runtime, Timer } from "../../base/runtime.ts";
-import { incompletePartitions, memberOf } from "../../ring/partition-map/partition-map.ts";
+import {
+  incompletePartitions,
+  livingMembers,
+  memberOf,
+  type Table,
+} from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import type { Log } from "../../telemetry/log.ts";
 
@@ -13,7 +18,7 @@ export interface ReadinessOptions {
   readonly ring: Ring;
   readonly runtime: Runtime;
   readonly log: Log;
-  /** A member is taken for complete after so long in any case. */
+  /** After this, moves and missing replicas are tolerated as long as stopping one node would lose nothing. */
   readonly timeoutMs: number;
 }
 
@@ -26,6 +31,7 @@ export class Readiness {
   #waitingAs = "";
   #completeAs = "";
   #sinceMs = 0;
+  #hasTimedOut = false;
   #timer: Timer | undefined;
 
   constructor(options: ReadinessOptions) {
@@ -43,6 +49,15 @@ export class Readiness {
     return ring.isClient || this.#completeAs === ring.incarnation;
   }
 
+  /** Why this node isn't complete; undefined if it is. */
+  get obstacle(): string | undefined {
+    if (this.isComplete) return undefined;
+    const { table } = this.#options.ring;
+    if (this.#hasTimedOut)
+      return `This node is serving, but ${singleCopies(table)} partitions have a single copy: stopping another node could lose them.`;
+    return `This node is serving, but ${incompletePartitions(table).length} partitions are still moving or under-replicated.`;
+  }
+
   close(): void {
     this.#timer?.cancel();
   }
@@ -53,11 +68,15 @@ export class Readiness {
     if (this.isComplete || memberOf(table, ring.nodeId)?.incarnation !== incarnation) return;
     if (this.#waitingAs !== incarnation) {
       this.#waitingAs = incarnation;
+      this.#hasTimedOut = false;
       this.#sinceMs = runtime.monotonicMs();
       this.#timer?.cancel();
-      this.#timer = runtime.after(timeoutMs, () => this.#giveUp(incarnation));
+      this.#timer = runtime.after(timeoutMs, () => this.#timedOut(incarnation));
     }
-    if (incompletePartitions(table).length > 0) return;
+    if (incompletePartitions(table).length > 0) {
+      if (this.#hasTimedOut && singleCopies(table) === 0) this.#complete();
+      return;
+    }
     const tookMs = Math.round(runtime.monotonicMs() - this.#sinceMs);
     log.info(
       { event: "ready", tookMs },
@@ -66,15 +85,21 @@ export class Readiness {
     this.#complete();
   }
 
-  #giveUp(incarnation: string): void {
+  #timedOut(incarnation: string): void {
     const { ring, timeoutMs, log } = this.#options;
     if (this.isComplete || ring.incarnation !== incarnation) return;
+    this.#hasTimedOut = true;
     const partitions = incompletePartitions(ring.table).length;
+    const single = singleCopies(ring.table);
+    const outcome =
+      single === 0
+        ? "ready anyway, because stopping one node would lose nothing"
+        : `not ready while ${single} of them have a single copy`;
     log.warn(
       { event: "ready-incomplete", partitions, timeoutMs },
-      `ready after ${timeoutMs} ms although ${partitions} partitions are moving or under-replicated: stopping another node may lose entries`,
+      `${partitions} partitions are still moving or under-replicated after ${timeoutMs} ms: ${outcome}`,
     );
-    this.#complete();
+    if (single === 0) this.#complete();
   }
 
   #complete(): void {
@@ -82,4 +107,13 @@ export class Readiness {
     this.#completeAs = this.#options.ring.incarnation;
     this.#resolveFirst();
   }
+}
+
+/** The number of partitions that should have a replica, but are on only one living member. */
+function singleCopies(table: Table): number {
+  const living = new Set(livingMembers(table).map(({ id }) => id));
+  return table.rows.filter(
+    ({ owner, backups, wanted }) =>
+      wanted.length > 0 && [owner, ...backups].filter((id) => living.has(id)).length === 1,
+  ).length;
 }

@@ -647,6 +647,14 @@ export const options = {
     description:
       "Action on disk failure: hand over all partitions and exit with code 74 (stop), or keep serving from memory (go-on).",
   }),
+  "disk-timeout": option({
+    kind: duration("2s", "60m"),
+    default: "10s",
+    env: "RINGCACHE_DISK_TIMEOUT",
+    commands: node,
+    description:
+      "How long a journal write or sync may take before the disk counts as failed, provided that other nodes can take over.",
+  }),
   "request-deadline": option({
     kind: duration("10ms", "10m"),
     default: "5s",
@@ -694,7 +702,7 @@ export const options = {
     commands: nodes,
     description:
       "How long after joining `GET /ready` waits for this node's partitions and for full replication, " +
-      "which make it safe to stop the next node. After the timeout, the node reports ready anyway and logs why.",
+      "which make it safe to stop the next node. After the timeout, it waits only for partitions that have a single copy.",
   }),
   "slow-log-threshold": option({
     kind: duration("0ms", "60m"),
@@ -810,6 +818,19 @@ export const options = {
     commands: ["recover"],
     description:
       "Restore this cluster's partition map from the data folders at the next start, replacing the one in the coordination store. A refused start prints the id. Stop all nodes first.",
+  }),
+  force: option({
+    kind: toggle,
+    default: "false",
+    commands: ["recover"],
+    description: "With --cluster: accepts an id that no node of this --platform has reported to the store.",
+  }),
+  cancel: option({
+    kind: toggle,
+    default: "false",
+    commands: ["recover"],
+    description:
+      "Withdraws a --cluster request that no node has carried out yet, and puts the partition map back.",
   }),
   "accept-loss": option({
     kind: toggle,

@@ -1,28 +1,50 @@
+import type { Coordination } from "../../coordination/coordination.ts";
 import { connectStore } from "../../ring/open-coordination.ts";
-import { requestRecovery } from "../../ring/recovery/request-recovery.ts";
+import {
+  cancelRecovery,
+  requestRecovery,
+  requireKnownCluster,
+} from "../../ring/recovery/request-recovery.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { CommandError } from "../args/command-error.ts";
 import { answer, type ClientContext } from "../client/client.ts";
 import { storeOptionsOf } from "../node/store-options.ts";
 
-/** `ringcache recover --cluster ID`. It talks to the coordination store, because no node is running. */
+/** `ringcache recover --cluster ID` and `--cancel`. They talk to the coordination store, because no node is running. */
 export async function recoverCluster(context: ClientContext): Promise<number> {
   const { operands, runtime, values } = context;
-  const { cluster, platform } = values;
+  const { cancel, cluster } = values;
   if (values["accept-loss"] || operands.length > 0)
-    throw new CommandError("--cluster can't be combined with --accept-loss or node ids.", 2);
-  if (!/^[0-9a-f]{16}$/.test(cluster))
+    throw new CommandError(
+      `${cancel ? "--cancel" : "--cluster"} can't be combined with --accept-loss or node ids.`,
+      2,
+    );
+  if (!cancel && !/^[0-9a-f]{16}$/.test(cluster))
     throw new CommandError("--cluster must be the 16-digit id that the refused node printed.", 2);
   const coordination = await connectStore({ ...storeOptionsOf(values), runtime, log: silentLog });
   try {
-    await requestRecovery(coordination, platform, cluster, runtime);
+    await (cancel ? withdraw(context, coordination) : request(context, coordination));
   } finally {
     await coordination.close();
   }
+  return 0;
+}
+
+async function request(context: ClientContext, coordination: Coordination): Promise<void> {
+  const { cluster, force, platform } = context.values;
+  if (!force) await requireKnownCluster(coordination, platform, cluster);
+  await requestRecovery(coordination, platform, cluster, context.runtime);
   await answer(
     context,
     { cluster, platform },
     `Start all nodes together. They will restore cluster ${cluster} from their data folders.\n`,
   );
-  return 0;
+}
+
+async function withdraw(context: ClientContext, coordination: Coordination): Promise<void> {
+  const { platform } = context.values;
+  const cluster = await cancelRecovery(coordination, platform, context.runtime);
+  if (cluster === undefined)
+    throw new CommandError(`Platform "${platform}" has no pending recovery request in this store.`, 1);
+  await answer(context, { cancelled: cluster, platform }, `Cancelled the recovery of cluster ${cluster}.\n`);
 }

@@ -32,14 +32,20 @@ export async function restore(context: ClientContext): Promise<number> {
     throw new CommandError("--replace can't be combined with --keep-existing.", 2);
   const [path = ""] = operands;
   const attic = await listAttic(path);
-  const paths = attic === undefined ? [path] : await newestFirst(attic, context);
+  const listed = new Set<string>();
+  const paths = attic === undefined ? [path] : await newestFirst(attic, listed, context);
+  if (paths.length === 0) await context.err(`${attic?.folder} contains no backups.\n`);
   const release = keepAlive();
   const fromMs = runtime.monotonicMs();
   // The newest file decides a key even if its entry has expired: an older value must not come back.
   const work = new Restore(context, paths.length > 1 ? firstOccurrences(runtime) : () => true);
   const { tally } = work;
   try {
-    for (const file of paths) await withSource(file, context, (source) => work.run(source));
+    for (let files = paths; files.length > 0; ) {
+      for (const file of files) await withSource(file, context, (source) => work.run(source));
+      // A node that has just started may have added files, which the operator is about to delete.
+      files = attic === undefined ? [] : await newestFirst((await listAttic(path))!, listed, context);
+    }
   } catch (error) {
     throw new CommandError(`${messageOf(error)} Before the failure, ${tally.summary}.`, 1, { cause: error });
   } finally {
@@ -52,10 +58,12 @@ export async function restore(context: ClientContext): Promise<number> {
   return 0;
 }
 
-/** Orders by the time recorded in each backup, which survives copying the folder. */
-async function newestFirst({ folder, files }: Attic, context: ClientContext): Promise<string[]> {
+/** Orders by the time recorded in each backup, which survives copying the folder. Skips the files in `listed`, and adds the others. */
+async function newestFirst({ files }: Attic, listed: Set<string>, context: ClientContext): Promise<string[]> {
   const backups: { path: string; atMs: number }[] = [];
   for (const { path, problem } of files) {
+    if (listed.has(path)) continue;
+    listed.add(path);
     if (problem !== undefined) {
       await context.err(`Skipping ${printable(path)}: not restorable (${problem}).\n`);
       continue;
@@ -65,7 +73,6 @@ async function newestFirst({ folder, files }: Attic, context: ClientContext): Pr
     );
     backups.push({ path, atMs });
   }
-  if (backups.length === 0) await context.err(`${folder} contains no backups.\n`);
   return backups.sort((a, b) => b.atMs - a.atMs).map(({ path }) => path);
 }
 

@@ -125,7 +125,7 @@ async function startNode(
     opened.push(async () => tls.close());
     const coordination = await openCoordination({ ...store, runtime, log }, startup);
     opened.push(() => coordination.close());
-    const doors = slotsOf(values.node);
+    const doors = slotsOf(values.node, () => startup.awaited);
     const clientsMax = clientsPerDoor(values.redis === undefined ? 1 : 2);
     const open: (HttpApi | RedisServer)[] = [];
     const ofProcess = new ProcessExposition(runtime, { log: outlet, doors: open });

@@ -32,6 +32,7 @@ export function dataOf(
     fsync: values.fsync,
     atticBytesMax: values["attic-max"],
     atticFull: values["attic-full"],
+    timeoutMs: values["disk-timeout"],
     loading,
     failed,
   };

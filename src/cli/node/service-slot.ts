@@ -30,8 +30,11 @@ export class ServiceSlot implements CacheService {
   #scriptSetup: ScriptSetup | undefined;
   /** What the node is doing until it joins; undefined: nothing that takes long. */
   #doing: () => string | undefined = () => undefined;
+  readonly #awaited: () => string;
 
-  constructor(nodeId: string, via: Via) {
+  /** `awaited`: see `Startup.awaited`. */
+  constructor(nodeId: string, via: Via, awaited: () => string = () => "") {
+    this.#awaited = awaited;
     this.nodeId = nodeId;
     this.#via = via;
   }
@@ -146,7 +149,9 @@ export class ServiceSlot implements CacheService {
   }
 
   #notReady(): RingcacheError {
-    return new RingcacheError("NOT_READY", `${this.nodeId} is still ${this.#doing() ?? "joining the ring"}.`);
+    const awaited = this.#awaited();
+    const joining = awaited === "" ? "joining the ring" : `joining the ring: waiting for ${awaited}`;
+    return new RingcacheError("NOT_READY", `${this.nodeId} is still ${this.#doing() ?? joining}.`);
   }
 }
 
@@ -158,9 +163,9 @@ export interface ServiceSlots {
   fill(door: CacheService): void;
 }
 
-export function slotsOf(nodeId: string): ServiceSlots {
-  const http = new ServiceSlot(nodeId, Via.http);
-  const redis = new ServiceSlot(nodeId, Via.redis);
+export function slotsOf(nodeId: string, awaited?: () => string): ServiceSlots {
+  const http = new ServiceSlot(nodeId, Via.http, awaited);
+  const redis = new ServiceSlot(nodeId, Via.redis, awaited);
   return {
     http,
     redis,

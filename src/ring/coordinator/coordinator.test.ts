@@ -70,6 +70,7 @@ async function join(id: string, incarnation = `${id}1`): Promise<Node> {
     beat: () => coordinator.tick(),
   });
   const coordinator = new Coordinator({
+    platform: "p",
     ...{ ...common, bucket: ring, backups, recoveryWaitMs: 60_000, membership, tables },
     admission: { admit: (expected) => expected.filter((one) => !outside.has(one.incarnation)) },
   });

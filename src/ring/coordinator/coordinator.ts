@@ -30,7 +30,7 @@ const planEveryMs = 100;
 /** Until somebody whose process is known dead is declared dead again, after a renewal of the last moment was in the way. */
 const buryAgainMs = 20;
 
-export interface CoordinatorOptions extends Pick<GracePeriodsOptions, "mayBePaused"> {
+export interface CoordinatorOptions extends Pick<GracePeriodsOptions, "mayBePaused" | "platform"> {
   readonly bucket: Bucket;
   readonly runtime: Runtime;
   readonly log: Log;

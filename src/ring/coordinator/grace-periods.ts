@@ -4,7 +4,7 @@ import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { DiskReport } from "../partition-map/disks.ts";
-import type { NewerMap } from "../partition-map/newer-map.ts";
+import { describeNewerMap, type NewerMap } from "../partition-map/newer-map.ts";
 import { featureLevelOf, holdersOf, type Member, type Table } from "../partition-map/partition-map.ts";
 import { recoveryLevel } from "../partition-map/position.ts";
 import { memberStatesOf } from "../placement/member-states.ts";
@@ -13,6 +13,7 @@ import { lacksReports } from "../placement/resumption.ts";
 const replanEveryMs = 200;
 
 export interface GracePeriodsOptions {
+  readonly platform: string;
   readonly runtime: Runtime;
   readonly log: Log;
   readonly backups: number;
@@ -52,7 +53,7 @@ export class GracePeriods {
     if (this.#logged !== newer) {
       this.#options.log.error(
         { event: "restore-waits", missing: newer.node },
-        `the data folder of ${newer.node} has a newer partition map than the coordination store: stop all nodes and run \`ringcache recover --cluster ${newer.cluster}\``,
+        describeNewerMap(newer, this.#options.platform),
       );
     }
     this.#logged = newer;

@@ -11,6 +11,7 @@ import type { Runtime } from "../../base/runtime.ts";
 import { sleep } from "../../base/runtime.ts";
 import type { Bucket, Watch } from "../../coordination/coordination.ts";
 import type { Log } from "../../telemetry/log.ts";
+import { addClaim } from "./claim.ts";
 import { MapBases, tableKey } from "./map-bases.ts";
 import { encodeTable } from "./map-wire.ts";
 import { announceNewerMap, decodeNewerMap, isAheadOf, type NewerMap, newerMapKey } from "./newer-map.ts";
@@ -140,6 +141,11 @@ export class MapStore {
     this.#beginRestoration(undefined);
   }
 
+  /** The map that is being restored comes from this node's disk. */
+  get isRecalled(): boolean {
+    return this.#isRecalled;
+  }
+
   /** The operator has asked for the recalled table to be written back. */
   get isRecoveryRequested(): boolean {
     return this.#isRecalled && this.recoveryRequest !== undefined;
@@ -154,6 +160,14 @@ export class MapStore {
   async announce(node: string, saved: Table): Promise<void> {
     if (this.newerMap === undefined)
       await announceNewerMap(this.#options.bucket, node, saved).catch(() => undefined);
+  }
+
+  /** Never rejects. False: the store didn't answer. */
+  claim(cluster: string): Promise<boolean> {
+    return addClaim(this.#options.bucket, cluster).then(
+      () => true,
+      () => false,
+    );
   }
 
   close(): void {

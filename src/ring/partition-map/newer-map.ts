@@ -18,6 +18,11 @@ export function isAheadOf(newer: NewerMap | undefined, table: Table): newer is N
   return newer !== undefined && newer.cluster === table.history?.id && newer.epoch > table.epoch;
 }
 
+export function describeNewerMap({ node, cluster }: NewerMap, platform: string): string {
+  const command = `ringcache recover --cluster ${cluster} --platform ${platform}`;
+  return `the data folder of ${node} has a newer partition map than the coordination store. Stop all nodes, run \`${command}\` with the store's address, and start them again`;
+}
+
 /** One attempt, which may lose to another node's. Rejects with the errors of the store. */
 export async function announceNewerMap(bucket: Bucket, node: string, saved: Table): Promise<void> {
   if (featureLevelOf(saved) < recoveryLevel) return;

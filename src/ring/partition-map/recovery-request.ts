@@ -10,6 +10,8 @@ export interface RecoveryRequest {
   readonly replaces: string;
   /** Of the removed map. The restored one gets a higher epoch, so that versions and fencing tokens keep growing. */
   readonly epoch: number;
+  /** The completed request that this one has overwritten, for `--cancel` to put back. */
+  readonly previous?: RecoveryRequest | undefined;
 }
 
 export function encodeRecoveryRequest(request: RecoveryRequest): Uint8Array {
@@ -21,9 +23,9 @@ export function decodeRecoveryRequest(value: Uint8Array | undefined): RecoveryRe
   if (value === undefined) return undefined;
   try {
     const found = JSON.parse(Buffer.from(value).toString("utf8")) as RecoveryRequest & { format: number };
-    const { cluster, replaces, epoch } = found;
+    const { cluster, replaces, epoch, previous } = found;
     const isValid = found.format === format && typeof cluster === "string" && Number.isSafeInteger(epoch);
-    return isValid ? { cluster, replaces, epoch } : undefined;
+    return isValid ? { cluster, replaces, epoch, ...(previous && { previous }) } : undefined;
   } catch {
     return undefined;
   }

@@ -3,11 +3,12 @@
  * only if no living member knows a newer one: that may have given a partition to another owner, which serves by it. So
  * each asks the others directly, and each says in its member record what it knows; who has noticed the loss learns of
  * no newer table of before, so its answer is final. A member that neither answers nor is known to be dead is waited for,
- * for a full lease. What is found out too late to be undone {@link MapStore} tells: the node gives itself up.
+ * for a full lease, and one that runs on another store until it comes to this one ({@link StrayMembers}). What is found out too late to be undone {@link MapStore} tells: the node gives itself up.
  */
 
 import { type Runtime, sleep } from "../../base/runtime.ts";
 import type { Bucket, Watch } from "../../coordination/coordination.ts";
+import { formatAddress } from "../../net/addresses.ts";
 import type { IncomingRequest, PeerAddress, PeerIdentity } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -20,6 +21,7 @@ import { encodeTable } from "../partition-map/map-wire.ts";
 import type { Member } from "../partition-map/partition-map.ts";
 import { followSettings, restoreSettings, type Settings } from "../partition-map/settings.ts";
 import { PeerKind } from "../rpc/calls.ts";
+import { StrayMembers } from "./stray-members.ts";
 
 const askTimeoutMsMax = 1_000;
 const retryMs = 50;
@@ -32,10 +34,14 @@ export interface MapRestorerOptions {
   readonly settings: Settings;
   readonly runtime: Runtime;
   readonly log: Log;
+  readonly platform: string;
   readonly leaseMs: number;
-  readonly peers: Pick<Peers, "handle" | "requestPromise" | "setSecret">;
+  readonly peers: Pick<Peers, "handle" | "identify" | "requestPromise" | "setSecret">;
   readonly tables: MapStore;
-  readonly membership: Pick<Membership, "self" | "leaseHolds" | "reports" | "isGone" | "renew" | "isolate">;
+  readonly membership: Pick<
+    Membership,
+    "self" | "leaseHolds" | "reports" | "living" | "isGone" | "renew" | "isolate"
+  >;
   /** Whether the store can't reach this node just now. */
   isCutOff(): boolean;
   /** The process of this incarnation is known to be dead. */
@@ -46,6 +52,9 @@ export class MapRestorer {
   readonly #options: MapRestorerOptions;
   /** Incarnations from which nothing newer is to be expected. */
   readonly #heard = new Set<string>();
+  readonly #strays: StrayMembers;
+  /** Why the map isn't written back, once that has taken a lease. */
+  #waitsFor = "";
   /** The cluster's, as far as this node knows. */
   #settings: Settings;
   #generation = "";
@@ -59,6 +68,7 @@ export class MapRestorer {
 
   constructor(options: MapRestorerOptions) {
     this.#options = options;
+    this.#strays = new StrayMembers(options);
     const { bucket, log, peers, settings, tables, membership } = options;
     peers.handle(PeerKind.lastTable, (request) => this.#answer(request));
     tables.onLoss({
@@ -87,6 +97,11 @@ export class MapRestorer {
     this.#watch?.stop();
   }
 
+  /** What the restoration is waiting for, and what an operator can do; empty if nothing. */
+  get waitsFor(): string {
+    return this.#options.tables.isRestoring ? this.#waitsFor : "";
+  }
+
   /** What this node's record says of the table. Always, so that who starts on an empty store knows that there was one. */
   lastTable(): LastTable | undefined {
     const { generation, table } = this.#options.tables;
@@ -102,6 +117,8 @@ export class MapRestorer {
     this.#generation = tables.generation;
     this.#sinceMs = runtime.monotonicMs();
     this.#heard.clear();
+    this.#strays.reset();
+    this.#waitsFor = "";
     const { epoch } = tables.table;
     if (why !== undefined)
       log.error({ event: "table-lost", epoch }, `${why}; continuing with partition map ${epoch}`);
@@ -126,6 +143,7 @@ export class MapRestorer {
       if (!tables.isRestoring) return;
       const isReady = await restoreSettings(bucket, this.#settings, log);
       await this.#askOthers();
+      void this.#strays.look(this.#missing());
       if (isReady && this.#mayWriteBack()) await tables.writeBack();
       if (tables.isRestoring) await sleep(runtime, retryMs * (1 + runtime.random()));
     }
@@ -144,13 +162,17 @@ export class MapRestorer {
     return tables.table.members.filter(({ id, dead }) => dead === "" && id !== membership.self.id);
   }
 
+  #missing(): Member[] {
+    return this.#others().filter((member) => !this.#heard.has(member.incarnation));
+  }
+
   async #askOthers(): Promise<void> {
     const { membership } = this.#options;
     const generation = this.#generation;
     for (const { incarnation, lastTable } of membership.reports())
       if (lastTable?.generation === generation && this.#isOldNews(lastTable)) this.#heard.add(incarnation);
     for (const member of this.#others()) if (this.#isBack(member)) this.#heard.add(member.incarnation);
-    const asked = this.#others().filter((member) => !this.#heard.has(member.incarnation));
+    const asked = this.#missing();
     const answers = await Promise.all(
       asked.map(async (member) => this.#knowsNothing(member) || (await this.#ask(member))),
     );
@@ -161,7 +183,7 @@ export class MapRestorer {
   /** Its process has ended. During an operator's recovery all have, and it is their disks that are waited for. */
   #knowsNothing(member: Member): boolean {
     const { isDead, membership, tables } = this.#options;
-    if (tables.isRecoveryRequested && hasDisk(member)) return false;
+    if ((tables.isRecoveryRequested && hasDisk(member)) || this.#strays.isAwaited(member)) return false;
     return isDead(member) || membership.isGone(member);
   }
 
@@ -219,13 +241,23 @@ export class MapRestorer {
       return isOfNow && !this.#isForeign(lastTable) && lastTable.epoch > tables.table.epoch;
     });
     if (isBehind) return false;
-    const others = this.#others();
-    const missing = others.filter((member) => !this.#heard.has(member.incarnation));
+    const missing = this.#missing();
     if (missing.length === 0) return true;
-    if (nowMs - this.#sinceMs < waitMs) return false;
-    if (this.#wasCurrent || this.#isMainPart(others.length + 1, missing)) return true;
+    if (nowMs - this.#sinceMs < waitMs || !this.#strays.isKnown) return false;
+    const strays = missing.filter(
+      (member) => this.#strays.isAnswering(member) || this.#strays.isAwaited(member),
+    );
+    if (strays.length > 0) {
+      this.#complain(strays, this.#describeStrays(strays));
+      return false;
+    }
+    if (this.#wasCurrent || this.#isMainPart(this.#others().length + 1, missing)) return true;
     if (tables.isRecoveryRequested && nowMs - this.#sinceMs >= requestedWaitLeases * leaseMs) return true;
-    this.#complain(missing);
+    const remedy = tables.isRecoveryRequested ? "" : `. Start those nodes. ${this.#lastResort}`;
+    this.#complain(
+      missing,
+      `most members are unresponsive, and ${namesOf(missing)} may have a newer one${remedy}`,
+    );
     return false;
   }
 
@@ -240,17 +272,33 @@ export class MapRestorer {
     return !missing.some(({ id }) => id === oldest?.id);
   }
 
-  #complain(missing: readonly Member[]): void {
-    const { log, runtime, tables } = this.#options;
-    const nowMs = runtime.monotonicMs();
-    if (nowMs - this.#complainedAtMs < complainMs) return;
-    this.#complainedAtMs = nowMs;
-    const names = missing.map(({ id }) => id).join(", ");
-    log.error(
-      { event: "restore-waits", missing: names },
-      `the coordination store has lost its data, and most members are unresponsive: waiting for ${names}, which may have a newer partition map (cluster ${tables.table.history?.id})`,
-    );
+  #describeStrays(strays: readonly Member[]): string {
+    const answering = strays.filter((member) => this.#strays.isAnswering(member));
+    if (answering.length === 0)
+      return `${namesOf(strays)} ran on another store, and may have newer data. Start those nodes on this store. ${this.#lastResort}`;
+    const addresses = answering.map(formatAddress).join(", ");
+    return `${namesOf(answering)} still answers at ${addresses} without using this store. Give all nodes the same store: stop those nodes and start them on this one, or start this node on theirs`;
   }
+
+  get #lastResort(): string {
+    const { platform, tables } = this.#options;
+    const command = `ringcache recover --cluster ${tables.table.history?.id} --platform ${platform}`;
+    return `If they are lost, stop all nodes, run \`${command}\` with the store's address, and start them again`;
+  }
+
+  #complain(awaited: readonly Member[], why: string): void {
+    const { log, runtime } = this.#options;
+    const nowMs = runtime.monotonicMs();
+    const text = `the coordination store has no partition map, and this node can't restore its own: ${why}`;
+    if (text === this.#waitsFor && nowMs - this.#complainedAtMs < complainMs) return;
+    this.#complainedAtMs = nowMs;
+    this.#waitsFor = text;
+    log.error({ event: "restore-waits", missing: namesOf(awaited) }, text);
+  }
+}
+
+function namesOf(members: readonly Member[]): string {
+  return members.map(({ id }) => id).join(", ");
 }
 
 const TableAnswer = { unknown: 0, notNewer: 1, newer: 2 } as const;

@@ -3,10 +3,17 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { keptAlive, type Runtime, sleep, systemRuntime } from "../../base/runtime.ts";
 import { defaultNodeConfig } from "../../config/config.ts";
-import type { Bucket, Coordination, Entry, WriteResult } from "../../coordination/coordination.ts";
+import {
+  type Bucket,
+  type Coordination,
+  type Entry,
+  quietPrefix,
+  type WriteResult,
+} from "../../coordination/coordination.ts";
 import { nameInStore } from "../health/crash-detector.ts";
 import { clockDriftMax } from "../membership/clocks.ts";
 import { decodeRecord, isClient, type MemberRecord } from "../membership/member-record.ts";
+import { readClaim } from "../partition-map/claim.ts";
 import { tableKey } from "../partition-map/map-bases.ts";
 import { newerMapKey } from "../partition-map/newer-map.ts";
 import type { Table } from "../partition-map/partition-map.ts";
@@ -17,9 +24,31 @@ import {
 } from "../partition-map/recovery-request.ts";
 
 const seekTimeoutMs = 2_000;
+/** The stored map that the latest request removed. Its base stays in place until another map is published. */
+const removedMapKey = `${quietPrefix}removed-table`;
 
 interface StoredRecord extends Entry {
   readonly record: MemberRecord;
+}
+
+/**
+ * Throws COORDINATION_REFUSED unless the store shows that the cluster belongs to this platform. A request for any other
+ * would recover nothing, and keep this platform's nodes from starting.
+ */
+export async function requireKnownCluster(
+  coordination: Coordination,
+  platform: string,
+  cluster: string,
+): Promise<void> {
+  const ring = await coordination.openBucket(`${platform}-ring`);
+  if (storedMapIn(await ring.get(tableKey))?.history?.id === cluster) return;
+  const request = decodeRecoveryRequest((await ring.get(recoveryKey))?.value);
+  if (request?.cluster === cluster || request?.replaces === cluster) return;
+  if ((await readClaim(ring, cluster)) !== undefined) return;
+  throw new RingcacheError(
+    "COORDINATION_REFUSED",
+    `No node of platform "${platform}" has reported cluster ${cluster} to this store, so nothing was changed. Check the id, --platform and the store's address against the message of the node. If the node is older than 0.4.0 or hasn't been started on this store, add --force.`,
+  );
 }
 
 /**
@@ -34,6 +63,56 @@ export async function requestRecovery(
 ): Promise<void> {
   const ring = await coordination.openBucket(`${platform}-ring`);
   const members = await coordination.openBucket(`${platform}-members`);
+  const records = await requireStopped(coordination, platform, members, runtime);
+  const [map, before] = [await ring.get(tableKey), await ring.get(recoveryKey)];
+  const table = storedMapIn(map);
+  const earlier = decodeRecoveryRequest(before?.value);
+  const isPending = map === undefined || isSame(map, await ring.get(removedMapKey));
+  const request = encodeRecoveryRequest({
+    cluster,
+    replaces: table?.history?.id ?? earlier?.replaces ?? "",
+    epoch: Math.max(table?.epoch ?? 0, earlier?.epoch ?? 0),
+    previous: isPending ? earlier?.previous : earlier && { ...earlier, previous: undefined },
+  });
+  if (map !== undefined) await put(ring, removedMapKey, map.value, await ring.get(removedMapKey));
+  for (const { key, revision } of records) requireWritten(await members.remove(key, revision));
+  await put(ring, recoveryKey, request, before);
+  const newer = await ring.get(newerMapKey);
+  if (newer !== undefined) requireWritten(await ring.remove(newerMapKey, newer.revision));
+  // Last: a node that found neither a map nor the request would found a new cluster.
+  if (map !== undefined) requireWritten(await ring.remove(tableKey, map.revision));
+}
+
+/**
+ * Withdraws a request that no node has carried out, and puts back the map that it removed. Returns the requested
+ * cluster, or undefined if no request is pending. Throws as {@link requestRecovery}, and can be repeated like it.
+ */
+export async function cancelRecovery(
+  coordination: Coordination,
+  platform: string,
+  runtime: Runtime = systemRuntime,
+): Promise<string | undefined> {
+  const ring = await coordination.openBucket(`${platform}-ring`);
+  const stored = await ring.get(recoveryKey);
+  const [map, removed] = [await ring.get(tableKey), await ring.get(removedMapKey)];
+  const request = decodeRecoveryRequest(stored?.value);
+  if (request === undefined || (map !== undefined && !isSame(map, removed))) return undefined;
+  await requireStopped(coordination, platform, await coordination.openBucket(`${platform}-members`), runtime);
+  // First, for the same reason as above.
+  if (map === undefined && removed !== undefined) requireWritten(await ring.create(tableKey, removed.value));
+  if (request.previous === undefined) requireWritten(await ring.remove(recoveryKey, stored!.revision));
+  else await put(ring, recoveryKey, encodeRecoveryRequest(request.previous), stored);
+  if (removed !== undefined) requireWritten(await ring.remove(removedMapKey, removed.revision));
+  return request.cluster;
+}
+
+/** Returns the members' records. */
+async function requireStopped(
+  coordination: Coordination,
+  platform: string,
+  members: Bucket,
+  runtime: Runtime,
+): Promise<StoredRecord[]> {
   const records = (await entriesOf(members)).flatMap((entry) => {
     const record = parsed<MemberRecord>(entry, decodeRecord);
     return record === undefined || isClient(record) ? [] : [{ ...entry, record }];
@@ -46,29 +125,24 @@ export async function requestRecovery(
     else if (presence !== "absent") running.push(stored.record.id);
   }
   if (running.length === 0) running = await renewedWithinLease(members, undecided, runtime);
-  if (running.length > 0) {
-    throw new RingcacheError(
-      "COORDINATION_REFUSED",
-      `Stop all nodes first. Still running: ${running.join(", ")}.`,
-    );
-  }
-  const [map, before] = [await ring.get(tableKey), await ring.get(recoveryKey)];
-  // A map that is stored as a delta has these fields too.
-  const table = parsed<Partial<Table>>(map, (value) => JSON.parse(Buffer.from(value).toString("utf8")));
-  const earlier = decodeRecoveryRequest(before?.value);
-  const request = encodeRecoveryRequest({
-    cluster,
-    replaces: table?.history?.id ?? earlier?.replaces ?? "",
-    epoch: Math.max(table?.epoch ?? 0, earlier?.epoch ?? 0),
-  });
-  for (const { key, revision } of records) requireWritten(await members.remove(key, revision));
-  requireWritten(
-    await (before ? ring.update(recoveryKey, request, before.revision) : ring.create(recoveryKey, request)),
+  if (running.length === 0) return records;
+  throw new RingcacheError(
+    "COORDINATION_REFUSED",
+    `Stop all nodes first. Still running: ${running.join(", ")}.`,
   );
-  const newer = await ring.get(newerMapKey);
-  if (newer !== undefined) requireWritten(await ring.remove(newerMapKey, newer.revision));
-  // Last: a node that found neither a map nor the request would found a new cluster.
-  if (map !== undefined) requireWritten(await ring.remove(tableKey, map.revision));
+}
+
+/** A map that is stored as a delta has its epoch and history too. */
+function storedMapIn(entry: Entry | undefined): Partial<Table> | undefined {
+  return parsed<Partial<Table>>(entry, (value) => JSON.parse(Buffer.from(value).toString("utf8")));
+}
+
+function isSame(entry: Entry, other: Entry | undefined): boolean {
+  return other !== undefined && Buffer.compare(entry.value, other.value) === 0;
+}
+
+async function put(bucket: Bucket, key: string, value: Uint8Array, before: Entry | undefined): Promise<void> {
+  requireWritten(await (before ? bucket.update(key, value, before.revision) : bucket.create(key, value)));
 }
 
 /** Waits out the longest lease. A member that is only paused loses its record, and so is fenced when it resumes. */

@@ -1,0 +1,83 @@
+/**
+ * Counts a stalled disk as failed, so that other nodes serve its partitions. If most disks stall together, the cause is
+ * shared and nobody could take over: giving them all up would turn an outage into a loss.
+ */
+import { livingMembers } from "../../ring/partition-map/partition-map.ts";
+import type { Ring } from "../../ring/ring.ts";
+import type { Log } from "../../telemetry/log.ts";
+import type { Persistence } from "./persistence.ts";
+
+const method = "cache.diskState";
+const askTimeoutMs = 1_000;
+export const defaultDiskTimeoutMs = 10_000;
+/** From here on a stall is reported. Writes have begun to miss the default deadline. */
+const reportedMsMax = 5_000;
+
+export interface StallGuardOptions {
+  readonly ring: Ring;
+  readonly log: Log;
+  readonly persistence: Persistence | undefined;
+  readonly timeoutMs: number;
+}
+
+export class StallGuard {
+  readonly #options: StallGuardOptions;
+  #loggedAtMs = Number.POSITIVE_INFINITY;
+  #isAsking = false;
+
+  constructor(options: StallGuardOptions) {
+    this.#options = options;
+    const { persistence, ring } = options;
+    ring.handle(method, () => ({
+      isSound: persistence === undefined || (persistence.isOn && persistence.stalledMs === 0),
+    }));
+    if (persistence !== undefined) persistence.stalled = () => this.#stalled(persistence);
+  }
+
+  /** How long the disk has stalled; 0 if that is too short to report. */
+  get reportedMs(): number {
+    const { persistence, timeoutMs } = this.#options;
+    const stalledMs = persistence?.stalledMs ?? 0;
+    return stalledMs >= Math.min(timeoutMs / 2, reportedMsMax) ? stalledMs : 0;
+  }
+
+  #stalled(persistence: Persistence): void {
+    const { log, timeoutMs } = this.#options;
+    const stalledMs = this.reportedMs;
+    if (stalledMs === 0) return;
+    // The count begins again with each stall.
+    if (stalledMs <= this.#loggedAtMs) {
+      this.#loggedAtMs = stalledMs;
+      log.error(
+        { event: "disk-stalled", stalledMs },
+        `the disk has not completed a write or sync for ${stalledMs} ms`,
+      );
+    }
+    if (stalledMs >= timeoutMs && !this.#isAsking) void this.#stepAside(persistence, stalledMs);
+  }
+
+  async #stepAside(persistence: Persistence, stalledMs: number): Promise<void> {
+    this.#isAsking = true;
+    const canTakeOver = await this.#othersCanTakeOver();
+    this.#isAsking = false;
+    if (canTakeOver && persistence.stalledMs > 0)
+      persistence.fail(new Error(`a write or sync has not completed for ${stalledMs} ms`));
+  }
+
+  /** At least half of the members are sound, and the store can record the change. */
+  async #othersCanTakeOver(): Promise<boolean> {
+    const { ring } = this.#options;
+    const members = livingMembers(ring.table);
+    const others = members.filter(({ id, leaving }) => id !== ring.nodeId && !leaving);
+    const answers = await Promise.all(
+      others.map(({ id }) =>
+        ring.call<{ isSound: boolean }>(id, method, undefined, askTimeoutMs).then(
+          ({ isSound }) => isSound,
+          // A release before 0.4.0 can't tell.
+          (error: { code?: string }) => error.code === "METHOD_UNKNOWN",
+        ),
+      ),
+    );
+    return ring.isMember && 2 * answers.filter(Boolean).length >= members.length;
+  }
+}

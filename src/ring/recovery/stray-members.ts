@@ -1,0 +1,106 @@
+/**
+ * Finds members that answer at their addresses but have no record in this node's store. They may be serving on another
+ * store, with a newer partition map. Restoring the map without them would split the cluster, and serve old data.
+ */
+import type { Runtime } from "../../base/runtime.ts";
+import type { Bucket } from "../../coordination/coordination.ts";
+import type { Peers } from "../../peers/peers.ts";
+import type { Membership } from "../membership/membership.ts";
+import { addClaim } from "../partition-map/claim.ts";
+import { hasDisk } from "../partition-map/disks.ts";
+import type { MapStore } from "../partition-map/map-store.ts";
+import type { Member } from "../partition-map/partition-map.ts";
+
+const looksPerLease = 6;
+
+export interface StrayMembersOptions {
+  readonly bucket: Bucket;
+  readonly runtime: Runtime;
+  readonly leaseMs: number;
+  readonly peers: Pick<Peers, "identify">;
+  readonly tables: MapStore;
+  readonly membership: Pick<Membership, "living">;
+}
+
+export class StrayMembers {
+  readonly #options: StrayMembersOptions;
+  /** By id: since when each has answered without a break. */
+  #answeringSinceMs = new Map<string, number>();
+  /** Ids of members with a disk that have run elsewhere. The store keeps them across restarts of this node. */
+  #awaited = new Set<string>();
+  #lookedAtMs = Number.NEGATIVE_INFINITY;
+  #isLooking = false;
+  /** False until the store has answered, because it may name awaited members. */
+  isKnown = false;
+
+  constructor(options: StrayMembersOptions) {
+    this.#options = options;
+  }
+
+  reset(): void {
+    this.#answeringSinceMs.clear();
+    this.#awaited.clear();
+    this.#lookedAtMs = Number.NEGATIVE_INFINITY;
+    this.isKnown = false;
+  }
+
+  isAnswering({ id }: Member): boolean {
+    return this.#answeringSinceMs.has(id);
+  }
+
+  /** Even if it has stopped since. An operator's recovery gives it up. */
+  isAwaited({ id }: Member): boolean {
+    return this.#awaited.has(id) && !this.#options.tables.isRecoveryRequested;
+  }
+
+  /** `missing`: the members that haven't told this node their partition map. */
+  async look(missing: readonly Member[]): Promise<void> {
+    const { leaseMs, runtime } = this.#options;
+    const nowMs = runtime.monotonicMs();
+    if (missing.length === 0 || this.#isLooking || nowMs - this.#lookedAtMs < leaseMs / looksPerLease) return;
+    this.#lookedAtMs = nowMs;
+    this.#isLooking = true;
+    await this.#probe(missing, nowMs);
+    await this.#shareAwaited();
+    this.#isLooking = false;
+  }
+
+  async #probe(missing: readonly Member[], nowMs: number): Promise<void> {
+    const { leaseMs, tables } = this.#options;
+    const answers = await Promise.all(missing.map((member) => this.#answers(member)));
+    const answering = missing.filter((_, i) => answers[i]);
+    this.#answeringSinceMs = new Map(
+      answering.map(({ id }) => [id, this.#answeringSinceMs.get(id) ?? nowMs]),
+    );
+    // A running cluster's members need a moment to notice that their store was emptied.
+    const graceMs = tables.isRecalled ? 0 : 2 * leaseMs;
+    for (const member of answering)
+      if (hasDisk(member) && nowMs - this.#answeringSinceMs.get(member.id)! > graceMs)
+        this.#awaited.add(member.id);
+  }
+
+  async #shareAwaited(): Promise<void> {
+    const { bucket, tables } = this.#options;
+    const cluster = tables.table.history?.id;
+    try {
+      if (cluster !== undefined)
+        for (const id of (await addClaim(bucket, cluster, this.#awaited)).awaited) this.#awaited.add(id);
+      this.isKnown = true;
+    } catch {
+      // The next look tries again.
+    }
+  }
+
+  async #answers(member: Member): Promise<boolean> {
+    const { leaseMs, membership, peers, tables } = this.#options;
+    const found = await peers.identify(member, leaseMs / looksPerLease);
+    const isHere = ({ id, host, port }: Member): boolean =>
+      id === member.id || (host === member.host && port === member.port);
+    if (membership.living().some(isHere)) return false;
+    if (found === "alive") return true;
+    // The process may be a proxy, or a node that waits for this recovery.
+    if (tables.isRecoveryRequested) return false;
+    // A node that starts on an empty store makes a new secret.
+    return found === "replaced" || (found === "rejected" && tables.isRecalled);
+  }
+}
