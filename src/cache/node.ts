@@ -379,6 +379,8 @@ export class CacheNode implements CacheService {
     const stalledMs = this.#stalls.reportedMs;
     if (stalledMs > 0)
       return `This node's disk has not completed a write or sync for ${stalledMs / 1_000} s.`;
+    const archiving = this.#parts.persistence?.archivingCount ?? 0;
+    if (archiving > 0) return `This node is still moving ${archiving} partitions to its attic.`;
     return this.#readiness.obstacle;
   }
 

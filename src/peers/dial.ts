@@ -106,6 +106,10 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
     return this.#bytesIn;
   }
 
+  accepted(): void {
+    this.#isConnected = true;
+  }
+
   open(): void {
     if (this.#over) return;
     this.#isConnected = true;
@@ -132,7 +136,7 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
   close(reason: CloseReason): void {
     if (reason.error === undefined) this.#lingering?.();
     this.#lingering = undefined;
-    this.wasRejected = !this.#open && (this.#isConnected || reason.wasConnected === true);
+    this.wasRejected = !this.#open && this.#isConnected;
     this.#finish(reason.refused && !this.#open ? "refused" : "lost", reason.error);
     this.#closed?.();
     this.#closed = undefined;

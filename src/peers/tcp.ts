@@ -114,7 +114,6 @@ export class Ending {
   /** The TCP connection, which is followed first. */
   #wire: Socket | undefined;
   #last: Socket | undefined;
-  #wasConnected = false;
 
   /** `explained`: the error that is told in place of one. */
   constructor(handlers: StreamHandlers, explained = (error: Error): Error => error) {
@@ -126,9 +125,6 @@ export class Ending {
   follow(socket: Socket): void {
     this.#wire ??= socket;
     this.#last = socket;
-    socket.once("connect", () => {
-      this.#wasConnected = true;
-    });
     socket.on("end", () => {
       // If data and a reset arrive within one poll, libuv reports the data and then a normal end, which would count as
       // evidence of a crash. An empty write sends nothing, but fails on a reset connection, as a pending write does.
@@ -139,11 +135,7 @@ export class Ending {
     });
     socket.on("close", () => {
       if (socket !== this.#last) return;
-      this.#handlers.close({
-        refused: isRefusal(this.#error),
-        error: this.#error,
-        wasConnected: this.#wasConnected,
-      });
+      this.#handlers.close({ refused: isRefusal(this.#error), error: this.#error });
     });
   }
 }

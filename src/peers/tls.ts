@@ -185,6 +185,7 @@ export class TlsTransport implements Transport {
       ending.follow(wire);
       wire.once("connect", () => {
         stream.guard();
+        handlers.accepted?.();
         const tls = tlsConnect({ socket: wire, ...this.#clientOptions(wanted) });
         ending.follow(tls);
         tls.once("secureConnect", () => {

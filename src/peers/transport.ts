@@ -7,6 +7,8 @@ import type { LinkProtection } from "../config/release.ts";
  */
 
 export interface StreamHandlers {
+  /** The other side has accepted a connection that still needs a TLS handshake before it opens. */
+  accepted?(): void;
   /** The stream is open; only for streams that this side connected. */
   open?(): void;
   /** The bytes are never written to again, so views of them may be kept. */
@@ -18,8 +20,6 @@ export interface StreamHandlers {
 export interface CloseReason {
   /** True if the answer was that no process listens there. It may come from a firewall. */
   readonly refused: boolean;
-  /** The connection was established, though perhaps not yet encrypted. Absent: only `open` tells. */
-  readonly wasConnected?: boolean;
   /** Absent if this side closed the stream, or the other side ended it in the regular way, as a machine does for a process that is over. */
   readonly error: Error | undefined;
 }

@@ -1,4 +1,6 @@
 /** Nodes that meet a new or emptied NATS, and `ringcache recover --cluster`. */
+import { once } from "node:events";
+import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { describe, expect, type TestContext, test } from "vitest";
 import {
   adviceIn,
@@ -60,6 +62,40 @@ describe.concurrent("another NATS", () => {
     moved.push(spawn("node-3", undefined, url));
     await settled(await Promise.all(moved.map((node) => node.serving())));
     expect(await valuesAt(moved[0]!)).toEqual(values);
+  });
+
+  test("a running node whose address for NATS leads to it waits for the other, and no write is lost", async (context) => {
+    const { nats, nodes, spawn } = await deploy(context, ["node-1"]);
+    const url = await newNats(context);
+    let target = nats.url;
+    const sockets = new Set<Socket>();
+    const proxy = createServer((near) => {
+      const far = connect(Number(new URL(target).port), "127.0.0.1");
+      for (const socket of [near, far]) sockets.add(socket.on("error", () => {}));
+      near.pipe(far).pipe(near);
+    });
+    const cut = () => {
+      for (const socket of sockets) socket.destroy();
+    };
+    await once(proxy.listen(0, "127.0.0.1"), "listening");
+    context.onTestFinished(() => void proxy.close());
+    const moved = await spawn(
+      "node-2",
+      undefined,
+      `nats://127.0.0.1:${(proxy.address() as AddressInfo).port}`,
+    ).serving();
+    await settled([nodes[0]!, moved]);
+    target = url;
+    cut();
+    expect((await moved.logged("restore-waits", 30_000)).msg).toContain("node-1 still answers at");
+    await settled(nodes, 60_000);
+    const values = await changeAll(nodes[0]!);
+    expect((await moved.status()).warnings.join()).toContain("node-1 still answers at");
+    expect((await moved.http.get("key:1")).body).not.toMatchObject({ value: "key:1" });
+    await nodes[0]!.terminate();
+    const back = await spawn("node-1", undefined, url).serving(60_000);
+    await settled([back, moved], 60_000);
+    expect(await valuesAt(moved)).toEqual(values);
   });
 
   test("the manual's steps move a cluster to it, with data folders and without", async (context) => {

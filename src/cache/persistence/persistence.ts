@@ -334,6 +334,11 @@ export class Persistence implements Saver {
     this.#atticQueue.add(partition, copy);
   }
 
+  /** The number of copies that are on their way to the attic. */
+  get archivingCount(): number {
+    return this.#atticQueue.pending.size;
+  }
+
   archiving(partition: number): Promise<void> | undefined {
     return this.#atticQueue.pending.get(partition)?.done;
   }

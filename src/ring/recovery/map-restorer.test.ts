@@ -1,5 +1,5 @@
 /** A store that loses its data under a ring of nodes, some of which know more than others or can't be reached. */
-import { afterEach, beforeEach, expect, test } from "vitest";
+import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { FaultyBucket } from "../../../tests/support/faulty-bucket.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { defaultNodeConfig } from "../../config/config.ts";
@@ -8,6 +8,7 @@ import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
 import { MemoryTransport } from "../../peers/memory-transport.ts";
 import type { ByteStream, Listener, StreamHandlers, Transport } from "../../peers/transport.ts";
 import type { Log } from "../../telemetry/log.ts";
+import { Membership } from "../membership/membership.ts";
 import { encodeTable } from "../partition-map/map-wire.ts";
 import type { Table } from "../partition-map/partition-map.ts";
 import { Ring } from "../ring.ts";
@@ -563,3 +564,23 @@ test.each(["colour=red", "{}", '{"id":"b","incarnation":"b1","unreachable":7}'])
     await until(() => isSettled(a, c), 3 * leaseMs, "the others have its partitions");
   },
 );
+
+test("a member that answers but uses another store is waited for, and never declared dead", async () => {
+  const [a, b, c] = await threeNodes();
+  c.deaf = true;
+  // As if its renewals succeeded there.
+  const leaseHolds = Object.getOwnPropertyDescriptor(Membership.prototype, "leaseHolds")!.get!;
+  const spy = vi.spyOn(Membership.prototype, "leaseHolds", "get").mockImplementation(function (
+    this: Membership,
+  ) {
+    return this.self.id === "c" || leaseHolds.call(this);
+  });
+  onTestFinished(() => spy.mockRestore());
+  store.wipe();
+  await runtime.advance(10 * leaseMs);
+  expect([a, b].map(isBack)).toEqual([false, false]);
+  expect(a.ring.inside().warnings.join()).toContain("c still answers at");
+  await Promise.all([c.ring.stop(), runtime.advance(100)]);
+  await until(() => isBack(a) && isSettled(a, b), 20_000, "the others go on once it has stopped");
+  expect(a.ring.inside().warnings).toEqual([]);
+});

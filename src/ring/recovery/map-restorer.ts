@@ -40,7 +40,7 @@ export interface MapRestorerOptions {
   readonly tables: MapStore;
   readonly membership: Pick<
     Membership,
-    "self" | "leaseHolds" | "reports" | "living" | "isGone" | "renew" | "isolate"
+    "self" | "leaseHolds" | "reports" | "sightings" | "isGone" | "renew" | "isolate"
   >;
   /** Whether the store can't reach this node just now. */
   isCutOff(): boolean;
@@ -52,6 +52,8 @@ export class MapRestorer {
   readonly #options: MapRestorerOptions;
   /** Incarnations from which nothing newer is to be expected. */
   readonly #heard = new Set<string>();
+  /** Incarnations whose latest answer was that they know of no loss and hold their lease. */
+  readonly #leased = new Set<string>();
   readonly #strays: StrayMembers;
   /** Why the map isn't written back, once that has taken a lease. */
   #waitsFor = "";
@@ -68,7 +70,10 @@ export class MapRestorer {
 
   constructor(options: MapRestorerOptions) {
     this.#options = options;
-    this.#strays = new StrayMembers(options);
+    this.#strays = new StrayMembers({
+      ...options,
+      holdsLease: ({ incarnation }) => this.#leased.has(incarnation),
+    });
     const { bucket, log, peers, settings, tables, membership } = options;
     peers.handle(PeerKind.lastTable, (request) => this.#answer(request));
     tables.onLoss({
@@ -117,6 +122,7 @@ export class MapRestorer {
     this.#generation = tables.generation;
     this.#sinceMs = runtime.monotonicMs();
     this.#heard.clear();
+    this.#leased.clear();
     this.#strays.reset();
     this.#waitsFor = "";
     const { epoch } = tables.table;
@@ -183,7 +189,7 @@ export class MapRestorer {
   /** Its process has ended. During an operator's recovery all have, and it is their disks that are waited for. */
   #knowsNothing(member: Member): boolean {
     const { isDead, membership, tables } = this.#options;
-    if ((tables.isRecoveryRequested && hasDisk(member)) || this.#strays.isAwaited(member)) return false;
+    if ((tables.isRecoveryRequested && hasDisk(member)) || this.#strays.includes(member)) return false;
     return isDead(member) || membership.isGone(member);
   }
 
@@ -213,6 +219,8 @@ export class MapRestorer {
       const timeoutMs = Math.min(leaseMs / 4, askTimeoutMsMax);
       const answer = await peers.requestPromise(member, PeerKind.lastTable, frame, timeoutMs);
       if (answer.length === 0 || question.generation !== this.#generation) return false;
+      if (answer[0] === TableAnswer.unknown && answer[1] === 1) this.#leased.add(member.incarnation);
+      else this.#leased.delete(member.incarnation);
       if (answer[0] === TableAnswer.newer) tables.learn(answer.subarray(1));
       return answer[0] === TableAnswer.newer || answer[0] === TableAnswer.notNewer;
     } catch {
@@ -222,11 +230,11 @@ export class MapRestorer {
   }
 
   #answer(request: IncomingRequest): void {
-    const { isCutOff, tables } = this.#options;
+    const { isCutOff, membership, tables } = this.#options;
     const { generation, epoch } = JSON.parse(request.payload.toString("utf8")) as LastTable;
     // Without the store this node learns of no table either, and what it still gets to know of the old one is thrown away.
     const isFinal = (tables.isRestoring && tables.generation === generation) || isCutOff();
-    if (!isFinal) request.reply(Buffer.of(TableAnswer.unknown));
+    if (!isFinal) request.reply(Buffer.of(TableAnswer.unknown, Number(membership.leaseHolds)));
     else if (tables.table.epoch <= epoch) request.reply(Buffer.of(TableAnswer.notNewer));
     else request.reply(Buffer.concat([Buffer.of(TableAnswer.newer), encodeTable(tables.table)]));
   }
@@ -244,9 +252,7 @@ export class MapRestorer {
     const missing = this.#missing();
     if (missing.length === 0) return true;
     if (nowMs - this.#sinceMs < waitMs || !this.#strays.isKnown) return false;
-    const strays = missing.filter(
-      (member) => this.#strays.isAnswering(member) || this.#strays.isAwaited(member),
-    );
+    const strays = missing.filter((member) => this.#strays.includes(member));
     if (strays.length > 0) {
       this.#complain(strays, this.#describeStrays(strays));
       return false;
@@ -301,4 +307,5 @@ function namesOf(members: readonly Member[]): string {
   return members.map(({ id }) => id).join(", ");
 }
 
+/** From 0.4.0, `unknown` is followed by 1 if the member holds its lease. Older releases read only the first byte. */
 const TableAnswer = { unknown: 0, notNewer: 1, newer: 2 } as const;

@@ -19,7 +19,9 @@ export interface StrayMembersOptions {
   readonly leaseMs: number;
   readonly peers: Pick<Peers, "identify">;
   readonly tables: MapStore;
-  readonly membership: Pick<Membership, "living">;
+  readonly membership: Pick<Membership, "sightings">;
+  /** As the member said last. */
+  holdsLease(member: Member): boolean;
 }
 
 export class StrayMembers {
@@ -48,9 +50,10 @@ export class StrayMembers {
     return this.#answeringSinceMs.has(id);
   }
 
-  /** Even if it has stopped since. An operator's recovery gives it up. */
-  isAwaited({ id }: Member): boolean {
-    return this.#awaited.has(id) && !this.#options.tables.isRecoveryRequested;
+  /** It answers, or has answered and may have newer data on its disk. An operator's recovery gives that disk up. */
+  includes(member: Member): boolean {
+    const isAwaited = this.#awaited.has(member.id) && !this.#options.tables.isRecoveryRequested;
+    return isAwaited || this.isAnswering(member);
   }
 
   /** `missing`: the members that haven't told this node their partition map. */
@@ -73,7 +76,7 @@ export class StrayMembers {
       answering.map(({ id }) => [id, this.#answeringSinceMs.get(id) ?? nowMs]),
     );
     // A running cluster's members need a moment to notice that their store was emptied.
-    const graceMs = tables.isRecalled ? 0 : 2 * leaseMs;
+    const graceMs = tables.isRecalled ? 0 : leaseMs;
     for (const member of answering)
       if (hasDisk(member) && nowMs - this.#answeringSinceMs.get(member.id)! > graceMs)
         this.#awaited.add(member.id);
@@ -92,12 +95,15 @@ export class StrayMembers {
   }
 
   async #answers(member: Member): Promise<boolean> {
-    const { leaseMs, membership, peers, tables } = this.#options;
+    const { holdsLease, leaseMs, membership, peers, tables } = this.#options;
     const found = await peers.identify(member, leaseMs / looksPerLease);
     const isHere = ({ id, host, port }: Member): boolean =>
       id === member.id || (host === member.host && port === member.port);
-    if (membership.living().some(isHere)) return false;
-    if (found === "alive") return true;
+    // Records from before the loss are still known, at revision 0.
+    const { sightings } = membership;
+    if (sightings.living().some((one) => isHere(one) && sightings.get(one.id)!.revision > 0)) return false;
+    // One that has merely failed to notice the loss can't renew its lease.
+    if (found === "alive") return tables.isRecalled || holdsLease(member);
     // The process may be a proxy, or a node that waits for this recovery.
     if (tables.isRecoveryRequested) return false;
     // A node that starts on an empty store makes a new secret.
