@@ -136,7 +136,7 @@ class Restore {
 
   #collect(unit: RestoreUnit, saved: SavedPartition): void {
     this.#copy ??= { saved, entries: [] };
-    this.#copy.entries.push(...(unit instanceof SplitCollection ? [unit] : unit));
+    for (const entry of unit instanceof SplitCollection ? [unit] : unit) this.#copy.entries.push(entry);
   }
 
   #mergeCopy(saved: SavedPartition): void {
