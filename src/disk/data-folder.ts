@@ -50,7 +50,7 @@ export interface DataFolderOptions {
   readonly journalBytesMin?: number;
   /** See `RecoveryOptions`. */
   reading?(progress: ReadProgress): void;
-  preserve?(files: readonly JournalFile[]): Promise<void>;
+  preserve?(files: readonly JournalFile[], folderBytes: number): Promise<void>;
   /** The partition, for a checkpoint. Undefined: it isn't here, or isn't whole; then what the disk has of it is void. */
   content(partition: number): CheckpointContent | undefined;
   /** The disk fails, or another process has taken the folder: nothing is written or confirmed from now on. Called once. */
@@ -199,7 +199,7 @@ async function openParts(
     partitions: owner.partitions,
     nowMs: runtime.wallMs(),
     reading: (progress) => options.reading?.(progress),
-    preserve: async (files) => options.preserve?.(files),
+    preserve: async (files, folderBytes) => options.preserve?.(files, folderBytes),
   });
   const { files: before, journalEnd } = await recovery.read();
   const { from, lastFrames, times, sizes, partitions } = recovery;

@@ -67,7 +67,7 @@ export interface RecoveryOptions {
   /** Called once it is known how much there is to read. */
   reading(progress: ReadProgress): void;
   /** The journal has data that no partition can use. Called before any of its files is removed. */
-  preserve(files: readonly JournalFile[]): Promise<void>;
+  preserve(files: readonly JournalFile[], folderBytes: number): Promise<void>;
 }
 
 export class Recovery implements JournalVisitor, ReadProgress {
@@ -132,7 +132,7 @@ export class Recovery implements JournalVisitor, ReadProgress {
       [...this.#held].flatMap(([partition, held]) => (held.isWhole ? [] : [partition])),
     );
     for (const partition of this.#stranded) damaged.add(partition);
-    if (damaged.size > 0 || this.#hasStrays) await this.#options.preserve(read);
+    if (damaged.size > 0 || this.#hasStrays) await this.#options.preserve(read, this.totalBytes);
     for (const { from, to } of this.#gaps) this.#logGap(from, to - from, damaged.size);
     await this.#removeVoid();
     return { files, journalEnd };

@@ -420,6 +420,12 @@ export const logEvents = {
     meaning:
       "The writes in part of the journal are lost. Other replicas replace the affected partitions; those without one restart empty. The journal and its intact writes go to the attic: see `entries-salvaged`.",
   },
+  "journal-not-kept": {
+    level: "warn",
+    fields: { bytes: "size of the journal" },
+    meaning:
+      "The disk or `--attic-max` leaves no room for a copy of a damaged journal. Its intact writes are still salvaged.",
+  },
   "writes-missing": {
     level: "error",
     fields: { partition },

@@ -39,14 +39,16 @@ export interface MergeInput {
 export interface MergePlan {
   readonly writes: PlannedWrite[];
   readonly conflicts: Buffer[];
-  /** Keys for which the cluster has the same or a newer state. */
+  /** Keys for which the cluster has the same or a newer value. */
   kept: number;
+  /** Keys that were deleted after the copy was made. */
+  superseded: number;
   expired: number;
 }
 
 export function planMerge(input: MergeInput): MergePlan {
   const { entries, live, precedence } = input;
-  const plan: MergePlan = { writes: [], conflicts: [], kept: 0, expired: 0 };
+  const plan: MergePlan = { writes: [], conflicts: [], kept: 0, superseded: 0, expired: 0 };
   for (const entry of entries) {
     const found = live.peek(keyOf(entry.key));
     const action = actionFor(entry, found, input);
@@ -70,12 +72,13 @@ function actionFor(
   entry: AtticEntry,
   found: Entry | undefined,
   { live, nowMs, policy, precedence }: MergeInput,
-): "write" | "conflict" | "kept" | "expired" {
+): "write" | "conflict" | "kept" | "superseded" | "expired" {
   const version = entry instanceof SplitCollection ? entry.version : entryOf(entry).writtenAt;
   const winner = precedence.winner(version, found?.writtenAt ?? 0);
   // An expired entry still removes an older value.
   if (isExpired(entry, nowMs)) return winner === "attic" && found !== undefined ? "write" : "expired";
-  if (winner !== "unknown") return winner === "attic" ? "write" : "kept";
+  if (winner === "attic") return "write";
+  if (winner === "live") return found === undefined ? "superseded" : "kept";
   if (policy !== "report") return policy === "replace" ? "write" : "kept";
   const own = entryOf(entry instanceof SplitCollection ? entry.whole() : entry);
   return hasSameValue(own, found!, live, entry.key) ? "kept" : "conflict";

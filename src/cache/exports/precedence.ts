@@ -33,10 +33,11 @@ export class Precedence {
     if (copy === undefined) return;
     this.#sharedLsn = knownUpTo(live, copy.origin) ?? -1;
     this.#supersededLsn = knownUpTo(copy.origin, live) ?? -1;
+    const isRepeated = log.completed.some((restored) => isSameCopy(restored, copy));
+    if (isRepeated && !reopens) this.#resolvedLsn = copy.origin.lsn;
     for (const restored of log.completed) {
-      if (reopens && contains(copy, restored)) continue;
-      if (isSameCopy(restored, copy)) this.#resolvedLsn = copy.origin.lsn;
-      else this.#supersededLsn = Math.max(this.#supersededLsn, knownTo(restored, copy));
+      if ((reopens || isRepeated) && contains(copy, restored)) continue;
+      this.#supersededLsn = Math.max(this.#supersededLsn, knownTo(restored, copy));
     }
   }
 
@@ -69,12 +70,7 @@ export class Precedence {
 function winnerOver(source: AtticCopy, copy: AtticCopy, version: number): Winner {
   if (isSameCopy(source, copy) || version <= knownTo(source, copy)) return "live";
   const sharedLsn = knownUpTo(copy.origin, source.origin);
-  if (sharedLsn === undefined) {
-    // One disk held them one after the other.
-    if (source.node !== copy.node) return "unknown";
-    return copy.atMs > source.atMs ? "attic" : "live";
-  }
-  if (!contains(copy, source)) return "unknown";
+  if (sharedLsn === undefined || !contains(copy, source)) return "unknown";
   return version > sharedLsn || !copy.isPartial ? "attic" : "unknown";
 }
 

@@ -11,7 +11,7 @@ const format = 1;
 const copiesMax = 64;
 
 export interface AtticCopy extends AtticAbout {
-  /** When it was moved to the attic, by its node's clock. */
+  /** When it was moved to the attic. With its node, this identifies the file. */
   readonly atMs: number;
 }
 

@@ -83,22 +83,34 @@ export class Attic {
     return this.#add(name, copies, why, true);
   }
 
-  /** Copies a damaged journal byte by byte, including what no release can interpret. */
-  async addJournal(files: readonly JournalFile[]): Promise<void> {
-    const { disk } = this.#options;
+  /**
+   * Copies a damaged journal byte by byte. It is only for analysis, so it never takes the room of the backup that
+   * follows, which is at most as large as the folder.
+   */
+  async addJournal(files: readonly JournalFile[], folderBytes: number): Promise<void> {
+    const { disk, log, sizeBytesMax } = this.#options;
+    const bytes = files.reduce((sum, file) => sum + file.sizeBytes, 0);
+    const roomBytes = Math.min(sizeBytesMax - this.sizeBytes, (await disk.freeBytes().catch(() => 0)) ?? 0);
+    if (bytes + folderBytes < roomBytes) for (const file of files) await this.#copyJournalFile(file);
+    else
+      log.warn(
+        { event: "journal-not-kept", bytes },
+        "the attic has no room for a copy of the damaged journal",
+      );
+  }
+
+  async #copyJournalFile({ number, sizeBytes }: JournalFile): Promise<void> {
     const chunk = Buffer.allocUnsafe(copyBytes);
-    for (const { number, sizeBytes } of files) {
-      await this.#store(`${atticFolder}/journal-${number}.log`, async (draft) => {
-        const original = await disk.open(journalPath(number), "read");
-        try {
-          for (let at = 0; at < sizeBytes; at += copyBytes)
-            await draft.write(chunk.subarray(0, await original.read(chunk, at)), at);
-          return sizeBytes;
-        } finally {
-          await original.close();
-        }
-      });
-    }
+    await this.#store(`${atticFolder}/journal-${number}.log`, async (draft) => {
+      const original = await this.#options.disk.open(journalPath(number), "read");
+      try {
+        for (let at = 0; at < sizeBytes; at += copyBytes)
+          await draft.write(chunk.subarray(0, await original.read(chunk, at)), at);
+        return sizeBytes;
+      } finally {
+        await original.close();
+      }
+    });
   }
 
   async #add(name: string, all: Copies, why: string, isPartial: boolean): Promise<void> {

@@ -10,7 +10,7 @@ import { silentLog } from "../../telemetry/log.ts";
 import { EffectKind, patchSpan } from "../keyspace/effects.ts";
 import { DedupRecords } from "../partition/deduplication.ts";
 import { OwnedPartition } from "../partition/owned-partition.ts";
-import { Persistence } from "./persistence.ts";
+import { type DataOptions, Persistence } from "./persistence.ts";
 
 /** A node that owns partitions and has a disk, and no more. One process follows the other. */
 class Machine {
@@ -20,7 +20,7 @@ class Machine {
   logged: object[] = [];
   persistence!: Persistence;
 
-  async start(): Promise<void> {
+  async start(options: Partial<DataOptions> = {}): Promise<void> {
     this.disk.cutPower(1);
     this.logged = [];
     const opening = Persistence.open({
@@ -28,6 +28,7 @@ class Machine {
       ...{ node: "a", platform: "p", partitions: 4 },
       log: { ...silentLog, error: (fields) => void this.logged.push(fields) },
       failed: () => {},
+      ...options,
     });
     this.persistence = await this.#settle(opening);
   }
@@ -58,6 +59,10 @@ class Machine {
   /** Inserts the text in front of the value. */
   prepend(partition: number, lsn: number, key: string, text: string): void {
     this.#write(partition, lsn, key, EffectKind.patch, patchSpan(0, 0, spanOf(Buffer.from(text))));
+  }
+
+  delete(partition: number, lsn: number, key: string): void {
+    this.#write(partition, lsn, key, EffectKind.delete, spanOf(Buffer.alloc(0)));
   }
 
   /** Where the next frame goes. */
@@ -185,12 +190,26 @@ test("intact writes after damage that looks like a torn write are salvaged, and 
   const at = machine.journalEnd;
   machine.set(0, 2, "lost");
   machine.set(0, 3, "after");
+  machine.delete(0, 4, "before");
   // No frame says that these were synced.
   const damaged = machine.flip(at + 40);
   await machine.start();
   expect(machine.found).toEqual([[0, ["before=x@0"]]]);
-  expect(await machine.salvaged()).toEqual([[0, ["after=x@0"]]]);
+  expect(await machine.salvaged()).toEqual([[0, ["after=x@0", "before=@1"]]]);
   expect(machine.disk.content("attic/journal-1.log")).toEqual(damaged);
   await machine.start();
   expect(machine.logged).toEqual([]);
+});
+
+test("a journal that doesn't fit in the attic leaves the room to the backup of its writes", async () => {
+  const machine = new Machine();
+  await machine.start();
+  machine.begin(0);
+  const at = machine.journalEnd;
+  for (let lsn = 1; lsn <= 100; lsn++) machine.set(0, lsn, "key", `${lsn}`);
+  await machine.stop();
+  machine.flip(at + 40);
+  await machine.start({ atticBytesMax: 4_000, atticFull: "discard" });
+  expect(await machine.salvaged()).toEqual([[0, ["key=100@0"]]]);
+  expect(machine.disk.names.has("attic/journal-1.log")).toBe(false);
 });

@@ -144,7 +144,7 @@ export class Persistence implements Saver {
             loading = new Loading({ runtime, log, read, entries: () => saved.entries });
             options.loading?.(() => loading?.progress);
           },
-          preserve: (files) => attic.addJournal(files),
+          preserve: (files, folderBytes) => attic.addJournal(files, folderBytes),
           stalled: () => made?.stalled(),
           content: (partition) => made?.content(partition),
           failed: (error) => {
@@ -177,7 +177,17 @@ export class Persistence implements Saver {
   async #setDamagedAside(saved: SavedPartitions): Promise<void> {
     const damaged = [...saved.copies].filter(([partition]) => !this.#folder.partitions.get(partition));
     const salvaged = [...saved.salvaged].map(([partition, { copy }]) => [partition, copy] as const);
-    await this.#attic.addDamaged([...new Map([...damaged, ...salvaged])], describeSalvage(saved.salvaged));
+    try {
+      await this.#attic.addDamaged([...new Map([...damaged, ...salvaged])], describeSalvage(saved.salvaged));
+    } catch (error) {
+      // Writes after a torn one were not known to be synced, and must not keep a node with a full disk from starting.
+      if (damaged.length > 0 || !isFullError(error)) throw error;
+      const entries = salvaged.reduce((sum, [, { store }]) => sum + store.size, 0);
+      this.#options.log.error(
+        { event: "entries-discarded", partitions: salvaged.length, entries },
+        `the disk is full: discarded ${entries} entries that followed a torn write in the journal`,
+      );
+    }
     for (const [, copy] of salvaged) discard(copy);
     saved.salvaged.clear();
     for (const [partition] of damaged) {

@@ -3,6 +3,7 @@ import { isLarge } from "../../storage/extension.ts";
 import { decodeEffects, type Effect, EffectKind } from "../keyspace/effects.ts";
 import { isReserved } from "../keyspace/fragments.ts";
 import { nameOf } from "../keyspace/key-name.ts";
+import { noBytes } from "../keyspace/limits.ts";
 import { runKind, type Write } from "../protocol/write-wire.ts";
 import { applyEffects, applyWrite, isApplicable } from "../sync/apply.ts";
 import type { Replica } from "../sync/replica.ts";
@@ -26,20 +27,31 @@ export class Salvage {
   add(write: Write): void {
     const { copy } = this;
     if (write.lsn <= copy.lsn) return;
-    const isNext = write.lsn === copy.lsn + 1;
-    if (isNext && this.#resumedAt === undefined && applyWrite(copy, write, true) !== undefined) {
-      this.applied++;
-      return;
-    }
-    if (!isNext || this.#resumedAt === undefined) this.#resumedAt = write.lsn;
-    copy.lsn = write.lsn;
-    // Fragments of large collections are consistent only if no write is missing, so these keep their earlier state.
     const all = write.kind === runKind ? decodeEffects(write.value.buffer).effects : [write];
     const effects = all.filter(({ key }) => !isReserved(key));
+    const isNext = write.lsn === copy.lsn + 1;
+    if (isNext && this.#resumedAt === undefined && applyWrite(copy, write, true) !== undefined)
+      this.applied++;
+    else {
+      if (!isNext || this.#resumedAt === undefined) this.#resumedAt = write.lsn;
+      this.#applyUsable(effects, write.lsn);
+    }
+    // A missing key proves nothing in a partial copy, so a deletion is kept as an expired entry.
+    for (const { key, kind } of effects) {
+      const isDeleted =
+        kind === EffectKind.delete && copy.store.access.refOf(copy.store.hash(key), key) === 0;
+      if (isDeleted) copy.store.set(key.buffer, noBytes, 1, write.lsn);
+    }
+  }
+
+  /** Without fragments: a large collection is consistent only if no write is missing, so it keeps its earlier state. */
+  #applyUsable(effects: readonly Effect[], lsn: number): void {
+    const { copy } = this;
+    copy.lsn = lsn;
     let isWhole = true;
     for (const effect of effects) {
       if (this.#isUsable(effect)) {
-        applyEffects(copy, [effect], write.lsn);
+        applyEffects(copy, [effect], lsn);
         this.#outdated.delete(nameOf(effect.key));
       } else {
         this.#outdated.add(nameOf(effect.key));
@@ -68,5 +80,5 @@ export function describeSalvage(all: ReadonlyMap<number, Salvage>): string {
   let [applied, unusable] = [0, 0];
   for (const one of all.values()) [applied, unusable] = [applied + one.applied, unusable + one.unusable];
   const lost = unusable === 0 ? "" : `, and ${unusable} more are lost because they build on missing ones`;
-  return `the data folder is damaged; ${applied} writes after the damage were recovered${lost}`;
+  return `the writes in a damaged part of the data folder are lost; ${applied} writes after the damage were recovered${lost}`;
 }

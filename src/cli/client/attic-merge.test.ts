@@ -247,13 +247,20 @@ test("a copy from a damaged disk neither deletes nor hides the keys that it lack
   expect(await liveValues("lacking", "key")).toEqual(["old", "new"]);
 });
 
-test("unrelated copies are ordered by time only if one node held both", async () => {
-  const later = await new History("second").write(set("key", "later")).save("a", { atMs: 2 });
-  const earlier = new History().write(set("key", "earlier"));
-  for (const file of [await earlier.save("a"), later]) expect(await restore(file)).toMatchObject({ code: 0 });
-  const other = await new History("third").write(set("key", "other")).save("b", { atMs: 3 });
-  expect(await restore(other)).toMatchObject({ code: 1 });
-  expect(await liveValues("key")).toEqual(["later"]);
+test("copies from separate incidents conflict, because the later one may hold an older backup's values", async () => {
+  await new History("second").write(set("key", "later")).save("a", { atMs: 2 });
+  await new History().write(set("key", "earlier"), set("other", "earlier")).save("a");
+  expect(await restore(folder)).toMatchObject({ code: 1, stderr: expect.stringContaining(": key\n") });
+  expect(await liveValues("key", "other")).toEqual(["later", "earlier"]);
+});
+
+test("repeating the restores after a flush or an eviction brings the newest state back", async () => {
+  const history = new History().write(set("same", "old"), set("changed", "old"), set("gone", "old"));
+  const files = [await history.save("a"), await history.write(set("changed", "new"), del("gone")).save("b")];
+  for (const file of files) await restore(file);
+  for (const key of ["same", "changed"]) await live(del(key));
+  for (const file of files) expect(await restore(file)).toMatchObject({ code: 0 });
+  expect(await liveValues("same", "changed", "gone")).toEqual(["old", "new", undefined]);
 });
 
 test("below feature level 4, a newer copy after an older one is reported instead of ignored", async () => {

@@ -7,6 +7,8 @@ const namedConflictsMax = 10;
 const nameLengthMax = 100;
 
 export interface RestoreCounts extends Imported {
+  /** Keys of an attic that were deleted later. */
+  superseded: number;
   /** Live keys that a newer attic copy shows to be deleted or expired. */
   removed: number;
   /** Keys that differ between an attic and the cluster, with neither known to be newer. */
@@ -14,13 +16,26 @@ export interface RestoreCounts extends Imported {
 }
 
 export class RestoreTally {
-  readonly counts: RestoreCounts = { stored: 0, kept: 0, expired: 0, removed: 0, conflicts: 0 };
+  readonly counts: RestoreCounts = {
+    stored: 0,
+    kept: 0,
+    expired: 0,
+    superseded: 0,
+    removed: 0,
+    conflicts: 0,
+  };
   readonly #conflicting: string[] = [];
 
-  add({ stored = 0, kept, expired }: Omit<Imported, "stored"> & Partial<Imported>): void {
+  add({
+    stored = 0,
+    kept = 0,
+    expired = 0,
+    superseded = 0,
+  }: Partial<Imported & { superseded: number }>): void {
     this.counts.stored += stored;
     this.counts.kept += kept;
     this.counts.expired += expired;
+    this.counts.superseded += superseded;
   }
 
   conflict(key: Buffer): void {
@@ -30,10 +45,11 @@ export class RestoreTally {
 
   /** Without a full stop. */
   get summary(): string {
-    const { stored, kept, expired, removed } = this.counts;
+    const { stored, kept, expired, superseded, removed } = this.counts;
     const others = [
       ...(kept > 0 ? [`${formatted(kept)} already existed and were kept`] : []),
       ...(expired > 0 ? [`${formatted(expired)} had expired`] : []),
+      ...(superseded > 0 ? [`${formatted(superseded)} were left out because they were deleted later`] : []),
       ...(removed > 0 ? [`${formatted(removed)} that had been deleted were removed again`] : []),
     ];
     return [`${formatted(stored)} entries were restored`, ...others].join(", ");

@@ -51,10 +51,15 @@ export async function restore(context: ClientContext): Promise<number> {
   } finally {
     release();
   }
-  const { removed, conflicts, ...counts } = tally.counts;
-  const report = { ...counts, ...(removed > 0 && { removed }), ...(conflicts > 0 && { conflicts }) };
+  const { stored, kept, expired, ...ofAttics } = tally.counts;
+  const report = {
+    stored,
+    kept,
+    expired,
+    ...Object.fromEntries(Object.entries(ofAttics).filter(([, n]) => n > 0)),
+  };
   await answer(context, report, `${tally.summary} in ${formatDuration(runtime.monotonicMs() - fromMs)}.\n`);
-  if (conflicts > 0) throw new CommandError(tally.conflictReport, 1);
+  if (ofAttics.conflicts > 0) throw new CommandError(tally.conflictReport, 1);
   return 0;
 }
 
