@@ -297,6 +297,24 @@ groups:
           summary: "{{ $labels.instance }} can't write its log"
           description: "Requests are unaffected. The disk is full, or the reader of stdout has stalled."
 
+      - alert: RingcacheCertificateExpiring
+        expr: ringcache_certificate_remaining_seconds < 14 * 24 * 3600
+        labels:
+          severity: warning
+        annotations:
+          summary: "A certificate in {{ $labels.file }} on {{ $labels.instance }} expires within 14 days, or has expired"
+          description: "Replace the file. The node reloads it without a restart."
+
+      - alert: RingcacheWarnings
+        # Covers every kind of warning, including those without an alert of their own.
+        expr: ringcache_warnings > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value }} warning(s)"
+          description: "ringcache status and the dashboard show them."
+
       # Info: context for other alerts.
       - alert: RingcacheFailover
         expr: increase(ringcache_failovers_total[10m]) > 0

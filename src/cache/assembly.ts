@@ -20,6 +20,7 @@ import { readSavedState } from "./persistence/saved-state.ts";
 import type { WriteAnswer } from "./protocol/wire.ts";
 import { LeaseGrantor } from "./replica-reads/lease-grantor.ts";
 import { ReplicaReader } from "./replica-reads/replica-reader.ts";
+import { CertificateWatch } from "./reports/certificate-watch.ts";
 import { TablesSeen } from "./reports/cluster-view.ts";
 import type { CountedParts } from "./reports/snapshot.ts";
 import { hashOf, libraryCaller } from "./routing/key-order.ts";
@@ -174,6 +175,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
           readers,
           near,
           watches,
+          certificates: certificateWatchOf(options),
         };
         // It may have failed before there was anybody to tell.
         if (persistence?.isOn === false) runtime.soon(forsakeDisk);
@@ -196,6 +198,21 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
     await closed;
     throw error;
   }
+}
+
+function certificateWatchOf({
+  config,
+  transport,
+  coordination,
+  runtime,
+  log,
+}: CacheNodeOptions): CertificateWatch {
+  return new CertificateWatch({
+    node: config.node,
+    runtime,
+    log,
+    certificates: () => [...(transport.certificates?.() ?? []), ...(coordination.certificates?.() ?? [])],
+  });
 }
 
 /** Readers have answered for these keys from their near copies. */

@@ -57,6 +57,8 @@ export interface CacheService {
   cluster(): Promise<ClusterReport>;
   /** Reads, hits and loads per namespace, summed over all members and clients. */
   namespaceUsage(): Promise<NamespaceReport>;
+  /** The warnings of all members and clients, and the members that don't answer. */
+  clusterWarnings(): Promise<readonly string[]>;
   /** The slow logs of all nodes, which it asks for up to a second. */
   slowOperations(): Promise<SlowLogReport>;
   /** Tells the watcher the state of the cluster, then what changes, until {@link unwatch}. Throws OVERLOADED and CLOSED. */

@@ -89,6 +89,7 @@ export class CacheNode implements CacheService {
       ...config,
       tables: parts.tables,
       measure: () => measuresOf(ring, parts, runtime),
+      standing: () => standingOf(ring, parts),
       sampleEveryMs,
     });
     this.#readiness = new Readiness({ ring, runtime, log, timeoutMs: config.readyTimeoutMs });
@@ -236,7 +237,7 @@ export class CacheNode implements CacheService {
       coordinator,
       clients,
       about,
-      ...standingOf(this.ring, this.#parts.persistence),
+      ...standingOf(this.ring, this.#parts),
     });
   }
 
@@ -247,6 +248,11 @@ export class CacheNode implements CacheService {
   /** Reads, hits and loads per namespace, summed over all members and clients. */
   namespaceUsage(): Promise<NamespaceReport> {
     return keptAlive(this.#runtime, this.#view.namespaces());
+  }
+
+  /** The warnings of all members and clients, and the members that don't answer. */
+  clusterWarnings(): Promise<readonly string[]> {
+    return keptAlive(this.#runtime, this.#view.warnings());
   }
 
   slowOperations(): Promise<SlowLogReport> {

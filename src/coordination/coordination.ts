@@ -14,6 +14,7 @@
  *   `generation` changes, every watch is told `lost`, and revisions start over. No write that was given a revision
  *   before that, nor a `create`, takes effect in the new life, and no answer of the old life comes after `lost`.
  */
+import type { CertificateExpiry } from "../net/tls/expiry.ts";
 
 /** Watches aren't told of such keys. So what is large and rarely read doesn't go to everybody who watches. */
 export const quietPrefix = "quiet.";
@@ -136,6 +137,8 @@ export interface Coordination {
   readonly deafness: string;
   /** Risks that do not affect operation yet, such as too few replicas. Shown by `status`. */
   readonly warnings?: readonly string[];
+  /** Of the TLS files that this node uses for the store. */
+  certificates?(): readonly CertificateExpiry[];
   /** Opens the bucket, making it if it isn't there. Names: letters, digits, `-` and `_`. */
   openBucket(name: string, options?: BucketOptions): Promise<Bucket>;
   /**

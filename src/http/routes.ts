@@ -56,6 +56,14 @@ const routes: ReadonlyMap<DescribedPath, Route> = new Map<DescribedPath, Route>(
   ["/owner", of("GET", "read", ({ door }, _req, res, query) => owner(door, res, keyOfQuery(query)))],
   ["/stats", of("GET", "read", (context, _req, res) => report(context, res, "stats", sendOk))],
   ["/status", of("GET", "read", (context, _req, res) => report(context, res, "status", sendOk))],
+  [
+    "/warnings",
+    of(
+      "GET",
+      "read",
+      json(async ({ door }) => ({ warnings: await door.clusterWarnings() })),
+    ),
+  ],
   ["/metrics", of("GET", "read", (context, _req, res) => report(context, res, "metrics", sendMetrics))],
   [
     "/events",

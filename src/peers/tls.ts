@@ -22,6 +22,7 @@ import type { LinkProtection } from "../config/release.ts";
 import { formatAddress, formatEnd } from "../net/addresses.ts";
 import { listenOn } from "../net/listening.ts";
 import type { Certificates } from "../net/tls/certificates.ts";
+import type { CertificateExpiry } from "../net/tls/expiry.ts";
 import type { LiveFiles } from "../net/tls/live-files.ts";
 import { Ending, failedStream, socketOptions, TcpStream, tcpTransport } from "./tcp.ts";
 import type { ByteStream, LinkSecrets, Listener, StreamHandlers, Transport, Wanted } from "./transport.ts";
@@ -140,6 +141,10 @@ export class TlsTransport implements Transport {
     certificates?.onChange(() => {
       this.#context = undefined;
     });
+  }
+
+  certificates(): readonly CertificateExpiry[] {
+    return this.#certificates?.value.expiries ?? [];
   }
 
   async listen(

@@ -1,5 +1,6 @@
 import type { KeyObject } from "node:crypto";
 import type { LinkProtection } from "../config/release.ts";
+import type { CertificateExpiry } from "../net/tls/expiry.ts";
 
 /**
  * Byte streams between nodes, as TCP gives them: ordered, reliable while open, closed as a whole. `tcp.ts` is the
@@ -72,6 +73,8 @@ export interface Transport {
   readonly protection?: LinkProtection;
   /** In place of the platform's secret, as they are now; absent: that one. */
   readonly secrets?: (() => readonly KeyObject[]) | undefined;
+  /** Of the node's TLS files, which its HTTP and Redis servers use too. */
+  certificates?(): readonly CertificateExpiry[];
   /** Throws PORT_UNUSABLE. `accept` returns the handlers of the stream that came in. */
   listen(
     host: string,

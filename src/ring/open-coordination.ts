@@ -15,6 +15,8 @@ import type { Startup } from "./startup.ts";
 
 export interface StoreOptions {
   readonly address: StoreAddress;
+  /** For a URL whose credentials can change: its latest value. */
+  readonly currentUrl?: (() => string) | undefined;
   /** Ignored for other stores. */
   readonly nats: Pick<NatsOptions, "files" | "domain" | "inboxPrefix" | "tlsFirst">;
   readonly runtime: Runtime;
@@ -23,21 +25,22 @@ export interface StoreOptions {
 
 /** Throws OPTION_INVALID, COORDINATION_REFUSED and COORDINATION_UNAVAILABLE. `failed` is told of later errors. */
 export async function connectStore(
-  { address, nats, runtime, log }: StoreOptions,
+  { address, currentUrl, nats, runtime, log }: StoreOptions,
   failed: (error: RingcacheError) => void = () => {},
 ): Promise<Coordination> {
   if (address.kind === "folder") return new FolderCoordination({ path: address.path, runtime, log });
   if (address.kind === "postgres") {
     const { connectPostgres } = await import("../coordination/postgres/postgres.ts");
-    return await connectPostgres({ url: address.url, runtime, log, failed });
+    return await connectPostgres({ url: address.url, currentUrl, runtime, log, failed });
   }
-  return await connectNats({ ...nats, url: address.url, runtime, log, failed });
+  return await connectNats({ ...nats, url: address.url, currentUrl, runtime, log, failed });
 }
 
-/** Throws OPTION_INVALID for a malformed URL, without connecting. */
-export function checkStoreAddress(address: StoreAddress): void {
-  if (address.kind === "nats") parseNatsUrls(address.url);
-  if (address.kind === "postgres") parsePostgresUrl(address.url, process.env);
+/** The address without credentials. Throws OPTION_INVALID for a malformed URL, without connecting. */
+export function checkStoreAddress(address: StoreAddress): string {
+  if (address.kind === "folder") return address.path;
+  return (address.kind === "nats" ? parseNatsUrls(address.url) : parsePostgresUrl(address.url, process.env))
+    .location;
 }
 
 const storeNames = { nats: "NATS", postgres: "PostgreSQL", folder: "the coordination folder" } as const;

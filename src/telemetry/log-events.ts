@@ -32,6 +32,12 @@ export const logEvents = {
     meaning:
       "Changed files are unreadable or invalid. The previous contents remain in use, but a restart would fail.",
   },
+  "certificate-expiring": {
+    level: "warn",
+    fields: { file: "path", subject: "the certificate's subject" },
+    meaning:
+      "A certificate expires within 14 days, or has expired. Replace the file. Repeated daily until the expiry.",
+  },
   serving: {
     level: "info",
     fields: {

@@ -140,6 +140,15 @@ test("follows a node that joins: picture, plots and events", async () => {
   expect(watched.complaints).toEqual([]);
 });
 
+test("shows another node's warning in place of the healthy state", async () => {
+  const odd = await cluster.start("odd", { args: ["--eviction", "none"] });
+  await whenHolds(page, `/^\\d+ warnings?$/.test(document.querySelector("#health.warn")?.textContent)`);
+  expect(await page.locator("#nodes .warnings").textContent()).toContain("--eviction differs");
+  await odd.terminate();
+  await settled(serving());
+  await whenHolds(page, shows.healthy);
+});
+
 test("follows a node that is killed: picture and events, and all is well again on its own", async () => {
   const gone = whenHolds(page, `!(${shows.badge("node-2")}) && ${shows.event("node-2 died")}`);
   const promoted = whenHolds(page, shows.event("over from node-2"));

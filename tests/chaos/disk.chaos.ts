@@ -13,6 +13,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { afterEach, beforeEach, expect, type TestContext, test } from "vitest";
+import { ask } from "../support/command.ts";
 import type { JsonAnswer } from "../support/http-client.ts";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, eventually, type NodeProcess, Program, settled } from "../support/node-process.ts";
@@ -83,6 +84,8 @@ test("one full disk of three: what lies there takes nothing more, reads, deletes
   while (reply === "+OK\r\n" && count < 1_000);
   expect(reply).toMatch(/^-MISCONF the disk of /);
   expect((await two.status()).warnings.join()).toContain("the disk of node-2 is full");
+  const elsewhere = await ask(["status", "--url", `http://${one.httpHost}:${one.httpPort}`]);
+  expect(elsewhere.stdout).toMatch(/^state +ATTENTION[\s\S]*^warning +the disk of node-2 is full/m);
   const tried = async (): Promise<JsonAnswer[]> => {
     const answers = await Promise.all(Array.from({ length: 100 }, (_, i) => one.http.set(`try:${i}`, "v")));
     return answers.filter(({ status }) => status !== 200);

@@ -36,6 +36,8 @@ tests:
       - { series: 'ringcache_connections_refused_total{instance="a",door="http"}', values: "7x120" }
       - { series: 'ringcache_log_dropped_total{instance="a"}', values: "7x120" }
       - { series: 'ringcache_defects_total{instance="a"}', values: "7x120" }
+      - { series: 'ringcache_warnings{instance="a"}', values: "0x120" }
+      - { series: 'ringcache_certificate_remaining_seconds{instance="a",file="tls.crt"}', values: "1300000-10x120" }
       # 40 GB of entries that change all the time, and 50 GB free.
       - { series: 'ringcache_disk_full{instance="a"}', values: "0x120" }
       - { series: 'ringcache_disk_failed{instance="a"}', values: "0x120" }
@@ -134,6 +136,8 @@ tests:
       - { series: 'ringcache_disk_lag_seconds{instance="a"}', values: "1.5x6 5+10x240" }
       - { series: 'ringcache_cluster_on_one_disk_partitions{instance="a"}', values: "0x6 3x240" }
       - { series: 'ringcache_disk_attic_bytes{instance="a"}', values: "0x6 900x240" }
+      - { series: 'ringcache_warnings{instance="a"}', values: "0x6 1x240" }
+      - { series: 'ringcache_certificate_remaining_seconds{instance="a",file="tls.crt"}', values: "1209700-10x240" }
     promql_expr_test:
       - expr: 'count by (alertname, severity) (ALERTS{alertstate="firing"})'
         eval_time: 20m
@@ -162,6 +166,8 @@ tests:
           - { labels: '{alertname="RingcacheDiskSlow",severity="warning"}', value: 1 }
           - { labels: '{alertname="RingcacheCheckpointsOld",severity="warning"}', value: 1 }
           - { labels: '{alertname="RingcacheOnOneDisk",severity="warning"}', value: 1 }
+          - { labels: '{alertname="RingcacheCertificateExpiring",severity="warning"}', value: 1 }
+          - { labels: '{alertname="RingcacheWarnings",severity="warning"}', value: 1 }
 
   - name: what is good to know
     interval: 10s

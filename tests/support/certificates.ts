@@ -1,4 +1,5 @@
 /** Certificates of an authority that lives as long as a test file, made as `ringcache cert` makes them. */
+import { execFileSync } from "node:child_process";
 import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -39,4 +40,15 @@ export async function contentsOf({
   key,
 }: CertificatePaths): Promise<Record<"ca" | "cert" | "key", Buffer>> {
   return { ca: await readFile(ca), cert: await readFile(cert), key: await readFile(key) };
+}
+
+/** Writes a self-signed certificate for this machine, which expires after `days`, to `NAME.pem` and `NAME-key.pem`. */
+export function selfSigned(dir: string, name: string, days: number): CertificatePaths {
+  const [cert, key] = [join(dir, `${name}.pem`), join(dir, `${name}-key.pem`)];
+  const args = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes".split(" ");
+  const names = ["-subj", `/CN=${name}`, "-addext", "subjectAltName=DNS:localhost,IP:127.0.0.1"];
+  execFileSync("openssl", [...args, ...names, "-days", String(days), "-out", cert, "-keyout", key], {
+    stdio: "pipe",
+  });
+  return { ca: cert, cert, key };
 }

@@ -179,6 +179,10 @@ export class StoreDoor implements CacheService {
     return this.#state();
   }
 
+  async clusterWarnings(): Promise<readonly string[]> {
+    return [];
+  }
+
   async namespaceUsage(): Promise<NamespaceReport> {
     return { namespaces: [], missing_nodes: [], partial_nodes: [] };
   }

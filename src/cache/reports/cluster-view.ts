@@ -7,6 +7,7 @@ import type { Runtime, Timer } from "../../base/runtime.ts";
 import { livingMembers, type Table } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import type { Log } from "../../telemetry/log.ts";
+import { collectWarnings, type Standing, type StandingAnswer } from "./cluster-warnings.ts";
 import { logHappenings } from "./event-lines.ts";
 import { EventLog } from "./event-log.ts";
 import { LocalEvents } from "./local-events.ts";
@@ -34,6 +35,8 @@ export const watchersMax = 256;
 const addressesMax = 1_024;
 /** Kept while a node joins. */
 const tablesMax = 256;
+/** Collecting warnings also asks the clients, of which there may be many. */
+const warningsEverySamples = 2;
 /** Two nodes see one event so far apart, at most. */
 const sameWithinMs = 5_000;
 
@@ -44,6 +47,7 @@ export interface ClusterViewOptions {
   readonly backups: number;
   readonly platform: string;
   measure(): Measures;
+  standing(): Standing;
   readonly sampleEveryMs: number | undefined;
   /** What came before this was made. */
   readonly tables: TablesSeen;
@@ -55,9 +59,11 @@ interface SampleRequest {
   readonly history: boolean;
   /** Asks for the figures of all namespaces. Releases before 0.4.0 ignore it. */
   readonly usage?: boolean;
+  /** Asks for the current warnings. Releases before 0.4.0 ignore it. */
+  readonly standing?: boolean;
 }
 
-interface SampleAnswer extends UsageAnswer {
+interface SampleAnswer extends UsageAnswer, StandingAnswer {
   readonly history?: SampleHistory;
   /** What only it knows. */
   readonly events: readonly ClusterEvent[];
@@ -111,6 +117,10 @@ export class ClusterView {
   #seeded: Promise<void> | undefined;
   #reporting: Promise<ClusterReport> | undefined;
   #summing: Promise<NamespaceReport> | undefined;
+  #collecting: Promise<readonly string[]> | undefined;
+  /** As last collected, and told to the watchers. */
+  #warnings: readonly string[] = [];
+  #ticks = 0;
   #timer: Timer | undefined;
   #closed = false;
 
@@ -151,16 +161,31 @@ export class ClusterView {
     return this.#summing;
   }
 
+  /** Asks every member and client. Concurrent callers share one result. */
+  warnings(): Promise<readonly string[]> {
+    const payload: SampleRequest = { since: Number.MAX_SAFE_INTEGER, history: false, standing: true };
+    this.#collecting ??= collectWarnings(this.#options.ring, { method: sampleMethod, payload }).then(
+      (warnings) => {
+        this.#collecting = undefined;
+        const isNew = warnings.join("\n") !== this.#warnings.join("\n");
+        this.#warnings = warnings;
+        if (isNew) for (const watcher of this.#watchers) watcher.warningsChanged?.(warnings);
+        return warnings;
+      },
+    );
+    return this.#collecting;
+  }
+
   /** The watcher is told a state, and then everything that comes after it. Throws OVERLOADED. */
   async watch(watcher: ClusterWatcher): Promise<void> {
     if (this.#watchers.size >= watchersMax) {
       throw new RingcacheError("OVERLOADED", `this node already has ${watchersMax} cluster watchers`);
     }
-    const [, histories] = await Promise.all([this.#seed(), this.#askAll(true)]);
+    const [, histories] = await Promise.all([this.#seed(), this.#askAll(true), this.warnings()]);
     if (this.#closed) throw new RingcacheError("CLOSED", "the node was closed");
     this.#watchers.add(watcher);
     this.#timer ??= this.#schedule();
-    watcher.began({ ...this.#report(), histories });
+    watcher.began({ ...this.#report(), histories, warnings: this.#warnings });
   }
 
   unwatch(watcher: ClusterWatcher): void {
@@ -253,6 +278,7 @@ export class ClusterView {
   #schedule(): Timer {
     return this.#options.runtime.after(sampleEveryMs, () => {
       this.#timer = this.#schedule();
+      if (++this.#ticks % warningsEverySamples === 0) void this.warnings();
       void this.#askAll(false).then(() => {
         if (this.#closed) return;
         if (this.#areClientsNew) this.#tellClients();
@@ -313,12 +339,13 @@ export class ClusterView {
     this.#happened([withoutId(event)], false, Math.min(event.at_ms, this.#options.runtime.wallMs()));
   }
 
-  #answer({ since, history, usage }: SampleRequest): SampleAnswer {
+  #answer({ since, history, usage, standing }: SampleRequest): SampleAnswer {
     const latest = this.#sampler.latest();
     return {
       ...(latest !== undefined && { sample: latest }),
       ...(history && { history: this.#sampler.history() }),
       ...(usage === true && { usage: this.#sampler.usage() }),
+      ...(standing === true && { standing: this.#options.standing() }),
       ...this.#local.since(since),
     };
   }

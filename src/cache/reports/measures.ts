@@ -4,8 +4,6 @@ import type { Runtime } from "../../base/runtime.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { OperationCounters } from "../../telemetry/metrics/operations.ts";
 import type { DiskReading } from "../../telemetry/metrics/snapshot.ts";
-import type { Persistence } from "../persistence/persistence.ts";
-import { atticWarning } from "./attic-warning.ts";
 import type { Measures } from "./sampler.ts";
 import type { CountedParts } from "./snapshot.ts";
 
@@ -31,19 +29,19 @@ export function measuresOf(ring: Ring, parts: CountedParts, runtime: Runtime): M
     memoryBytes: stores.memory.usedBytes,
     memoryMaxBytes: stores.memory.limitBytes,
     disk: persistence?.read(),
-    ...standingOf(ring, persistence),
+    ...standingOf(ring, parts),
   };
 }
 
 /** Whether the node reaches what all agree through, and what is wrong for longer than a moment. */
 export function standingOf(
   ring: Ring,
-  persistence: Persistence | undefined,
+  { persistence, certificates }: CountedParts,
 ): { coordination: string; warnings: readonly string[] } {
   const { isStoring, warnings } = ring.inside();
   return {
     coordination: isStoring ? ring.coordination.status : "refusing",
-    warnings: [...warnings, ...diskWarnings(ring.nodeId, persistence?.read())],
+    warnings: [...warnings, ...diskWarnings(ring.nodeId, persistence?.read()), ...certificates.warnings()],
   };
 }
 
@@ -54,7 +52,8 @@ export function diskWarnings(node: string, disk: DiskReading | undefined): strin
   const warnings: string[] = [];
   if (disk.isFull)
     warnings.push(`the disk of ${node} is full: writes that add data are rejected until space is freed`);
-  if (disk.atticBytes > 0) warnings.push(atticWarning(node));
+  if (disk.atticBytes > 0)
+    warnings.push(`the attic of ${node} holds data that isn't served: see \`ringcache inspect DIR/attic\``);
   if ((disk.lagMs ?? 0) > lagMsMax) {
     const seconds = Math.round(disk.lagMs! / 1_000);
     warnings.push(`the disk of ${node} is slow: writes from the last ${seconds} s are not synced yet`);

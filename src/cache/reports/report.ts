@@ -184,6 +184,8 @@ export interface ClusterReport {
 /** What one who watches begins with. */
 export interface ClusterState extends ClusterReport {
   readonly histories: Readonly<Record<string, SampleHistory>>;
+  /** As in `GET /warnings`. Absent from releases before 0.4.0. */
+  readonly warnings?: readonly string[];
 }
 
 export interface ClusterWatcher {
@@ -192,6 +194,7 @@ export interface ClusterWatcher {
   changed(change: TableChange): void;
   /** At most once a second. */
   clientsChanged(clients: readonly ClientReport[]): void;
+  warningsChanged?(warnings: readonly string[]): void;
   sampled(samples: Samples): void;
   happened(events: readonly ClusterEvent[]): void;
 }

@@ -15,6 +15,7 @@ import type { Partitions } from "../partition/partitions.ts";
 import type { Stores } from "../partition/stores.ts";
 import type { Persistence } from "../persistence/persistence.ts";
 import type { Router } from "../routing/router.ts";
+import type { CertificateWatch } from "./certificate-watch.ts";
 import type { StatusReport } from "./report.ts";
 
 /** What a node consists of beside its ring, and what counts. */
@@ -32,6 +33,7 @@ export interface CountedParts {
   readonly readers: Readers;
   /** Undefined: it keeps no near copies. */
   readonly near: NearReader | undefined;
+  readonly certificates: CertificateWatch;
 }
 
 interface Node {
@@ -70,6 +72,8 @@ export function snapshotOf(node: Node, parts: CountedParts, runtime: Runtime): N
     differingSettings: differing,
     clocksAheadMs,
     suspectedAddresses,
+    warnings: status.warnings.length,
+    certificatesRemainingMs: parts.certificates.remainingMs(),
     featureLevels: { known: thisRelease.level, used: ring.featureLevel },
     release: thisRelease.release,
     epoch: table.epoch,

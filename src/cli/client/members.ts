@@ -1,4 +1,5 @@
 /** Asks the cluster for reports through whichever member answers: the one that was named, or those it has told of. */
+import { mergeWarnings } from "../../cache/reports/cluster-warnings.ts";
 import type { Samples, StatusReport } from "../../cache/reports/report.ts";
 import { CommandError } from "../args/command-error.ts";
 import { shownUrl } from "../args/values.ts";
@@ -69,10 +70,24 @@ export class Members {
     return report;
   }
 
-  /** Both, of the member that answers; within a little more than `leftMs`. */
+  /** The status with the warnings of all nodes, and the samples; within a little more than `leftMs`. */
   async look(leftMs: number): Promise<{ report: StatusReport; samples: Samples }> {
     const report = await this.status(leftMs);
-    return { report, samples: await this.samples(Math.min(leftMs, answerMsMax)) };
+    const timeoutMs = Math.min(leftMs, answerMsMax);
+    const [samples, collected] = await Promise.all([this.samples(timeoutMs), this.#warnings(timeoutMs)]);
+    const warnings = collected ?? warningsOfSamples(report, samples);
+    return { report: { ...report, warnings }, samples };
+  }
+
+  /** Undefined if the member is older than 0.4.0, or doesn't answer. */
+  async #warnings(timeoutMs: number): Promise<readonly string[] | undefined> {
+    try {
+      const { body } = await ask(this.#context, "GET", "/warnings", { url: this.url, timeoutMs });
+      return Array.isArray(body.warnings) ? body.warnings : undefined;
+    } catch (error) {
+      if (error instanceof CommandError) return undefined;
+      throw error;
+    }
   }
 
   /** What all nodes measure of themselves, as the member knows it that answered last; empty if it can't tell. */
@@ -98,4 +113,15 @@ export class Members {
     const asBefore = this.#candidates.filter((other) => known.has(other));
     this.#candidates = [...new Set([url, ...asBefore, ...known])];
   }
+}
+
+/** Without `GET /warnings`, the samples are the only source for other members. */
+function warningsOfSamples({ members, warnings }: StatusReport, samples: Samples): string[] {
+  const unknown = members.filter(({ id }) => samples[id] === undefined).map(({ id }) => id);
+  const merged = mergeWarnings(new Map(Object.entries(samples)));
+  return [
+    ...(unknown.length > 0 ? [`no report from ${unknown.join(", ")}`] : []),
+    ...warnings.filter((own) => !merged.some((warning) => warning.endsWith(own))),
+    ...merged,
+  ];
 }

@@ -194,7 +194,7 @@ async function startNodes(
       },
       coordination,
       runtime,
-      transport: new TlsTransport({ protection: "plain" }),
+      transport: new TlsTransport({ protection: "plain", certificates: tls?.certificates }),
       spans,
       budget,
       log: nodeLog,

@@ -7,7 +7,7 @@ import type { Members } from "../client/members.ts";
 import { viewOfNode } from "../terminal/node-view.ts";
 import { formatDuration, hasColours } from "../terminal/progress.ts";
 import { type Choice, type Key, Screen } from "../terminal/screen.ts";
-import { asJson, isHealthy, type Shown, type View, viewOf } from "../terminal/status-view.ts";
+import { asJson, isComplete, type Shown, type View, viewOf } from "../terminal/status-view.ts";
 
 const everyMs = 1_000;
 /** How long members are looked for before the screen says that none answers. */
@@ -107,7 +107,7 @@ export class StatusWatch {
       screen.close();
       release();
     }
-    return isHealthy(this.#shown.report) && !this.#silent ? 0 : 1;
+    return isComplete(this.#shown.report) && !this.#silent ? 0 : 1;
   }
 
   async #refresh(): Promise<void> {
@@ -168,7 +168,7 @@ export class StatusWatch {
 export async function watchLines(context: ClientContext, members: Members, first: Shown): Promise<number> {
   const release = keepAlive();
   let open = true;
-  let healthy = true;
+  let complete = true;
   context.terminal.stdout.on("error", () => {
     open = false;
   });
@@ -178,7 +178,7 @@ export async function watchLines(context: ClientContext, members: Members, first
   process.on("SIGINT", stop);
   process.on("SIGTERM", stop);
   for (let shown: Shown | undefined = first; open; ) {
-    healthy = shown !== undefined && isHealthy(shown.report);
+    complete = shown !== undefined && isComplete(shown.report);
     const line = shown === undefined ? { healthy: false, error: "no member is responding" } : asJson(shown);
     await context.out(`${JSON.stringify(line)}\n`);
     await sleep(context.runtime, everyMs);
@@ -190,5 +190,5 @@ export async function watchLines(context: ClientContext, members: Members, first
     }
   }
   release();
-  return healthy ? 0 : 1;
+  return complete ? 0 : 1;
 }

@@ -123,11 +123,27 @@ test.each([
   [{ unowned_partitions: 2 }, "UNAVAILABLE: 2 partitions without an owner", false],
   [{ under_replicated_partitions: 0 }, "healthy, partitions or replicas are moving", true],
   [{ under_replicated_partitions: 0, unsettled_partitions: 0 }, "healthy", true],
+  [
+    { under_replicated_partitions: 0, unsettled_partitions: 0, warnings: ["a"] },
+    "ATTENTION: 1 warning",
+    false,
+  ],
+  [
+    { under_replicated_partitions: 0, warnings: ["a", "b"] },
+    "ATTENTION: 2 warnings, partitions or replicas are moving",
+    false,
+  ],
 ])("the state of %j is %s", (change, state, healthy) => {
   const changed = { ...report, ...change };
   expect(isHealthy(changed)).toBe(healthy);
   const [first] = viewOf({ report: changed, samples: {} }, { colours: false }).facts;
   expect(first).toBe(`state           ${state}`);
+});
+
+test("a warning is not cut off at the edge of the terminal", () => {
+  const warning = `the disk of node-2 is full: ${"long ".repeat(20)}end`;
+  const shown = { report: { ...report, warnings: [warning] }, samples };
+  expect(formatStatus(shown, { colours: false, columns: 60 })).toContain(warning);
 });
 
 test("nobody who tells what it measures: the report all the same, without load", () => {

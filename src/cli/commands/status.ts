@@ -2,7 +2,7 @@ import { CommandError } from "../args/command-error.ts";
 import { answer, type ClientContext } from "../client/client.ts";
 import { Members } from "../client/members.ts";
 import { hasColours, isTerminal } from "../terminal/progress.ts";
-import { asJson, formatStatus, isHealthy } from "../terminal/status-view.ts";
+import { asJson, formatStatus, isComplete } from "../terminal/status-view.ts";
 import { StatusWatch, watchLines } from "./status-watch.ts";
 
 /** `ringcache status [--watch]`: exit code 1 if partitions have no owner or too few copies. */
@@ -23,7 +23,7 @@ export async function status(context: ClientContext): Promise<number> {
   // What is read by a program, or cut off by no terminal's edge, is whole.
   const columns = isTerminal(stdout, env) ? stdout.columns || undefined : undefined;
   await answer(context, asJson(shown), formatStatus(shown, { colours: hasColours(stdout, env), columns }));
-  return isHealthy(shown.report) ? 0 : 1;
+  return isComplete(shown.report) ? 0 : 1;
 }
 
 /** `ringcache top`: the same as `status --watch`, for who looks for it under that name. */

@@ -110,6 +110,10 @@ export class ServiceSlot implements CacheService {
     return await this.#filled().cluster();
   }
 
+  async clusterWarnings(): Promise<readonly string[]> {
+    return await this.#filled().clusterWarnings();
+  }
+
   async namespaceUsage(): Promise<NamespaceReport> {
     return await this.#filled().namespaceUsage();
   }

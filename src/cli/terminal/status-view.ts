@@ -1,12 +1,13 @@
 /** What `ringcache status` shows, as lines of text: pure functions of what the nodes have answered. */
 
-import { isAtticWarning } from "../../cache/reports/attic-warning.ts";
 import type { NodeSample, Samples, StatusReport } from "../../cache/reports/report.ts";
 import { firstReleases } from "../../config/release.ts";
+import { printable } from "./printable.ts";
 import type { Choice } from "./screen.ts";
 
 /** The answers that are shown together. */
 export interface Shown {
+  /** Its warnings are those of all nodes. */
   readonly report: StatusReport;
   /** By node; empty if nobody could tell. */
   readonly samples: Samples;
@@ -16,6 +17,8 @@ export interface ViewOptions {
   readonly colours: boolean;
   /** Columns of the terminal: what doesn't fit is left out. Undefined: everything is shown. */
   readonly columns?: number | undefined;
+  /** Leaves warnings whole, for the terminal to wrap. */
+  readonly wrapsWarnings?: boolean;
   /** `keys`: the hottest of them instead of the nodes. Undefined: nodes in the order of their joining. */
   readonly choice?: Choice | undefined;
 }
@@ -36,16 +39,21 @@ export type Member = StatusReport["members"][number];
 
 const clientsShownMax = 10;
 
-/** Partitions without an owner, or with fewer copies than they are to have. */
-export function isHealthy(report: StatusReport): boolean {
+/** Every partition has an owner and its replicas. This decides the exit code: a warning must not block a rollout. */
+export function isComplete(report: StatusReport): boolean {
   return report.unowned_partitions === 0 && report.under_replicated_partitions === 0;
+}
+
+export function isHealthy(report: StatusReport): boolean {
+  return isComplete(report) && report.warnings.length === 0;
 }
 
 export function viewOf({ report, samples }: Shown, options: ViewOptions): View {
   const { colours, columns, choice } = options;
   const cut = cutterTo(columns);
   const all = factsOf(report, samples);
-  const facts = all.map((fact) => cut(factLine(fact)));
+  const isWhole = ([name]: Fact): boolean => name === "warning" && options.wrapsWarnings === true;
+  const facts = all.map((fact) => (isWhole(fact) ? factLine(fact) : cut(factLine(fact))));
   const brief = all.filter(([name]) => briefly.has(name)).map((fact) => cut(factLine(fact)));
   const amountOf = choice === undefined || choice === "keys" ? () => 0 : orders[choice];
   const members = [...report.members].sort(
@@ -59,7 +67,7 @@ export function viewOf({ report, samples }: Shown, options: ViewOptions): View {
   if (choice === "keys") return { facts, brief, head, rows, nodes: [] };
   const nodes = members.map(({ id }) => id);
   if (!colours) return { facts, brief, head, rows, nodes };
-  const state = paint(facts[0]!, isHealthy(report) ? green : red);
+  const state = paint(facts[0]!, isHealthy(report) ? green : isComplete(report) ? yellow : red);
   return {
     facts: [state, ...facts.slice(1)],
     brief: [state, ...brief.slice(1)],
@@ -94,14 +102,8 @@ function paint(text: string, code: number): string {
 
 /** The whole view as one text. */
 export function formatStatus(shown: Shown, options: ViewOptions): string {
-  const { facts, head, rows } = viewOf(shown, options);
+  const { facts, head, rows } = viewOf(shown, { ...options, wrapsWarnings: true });
   return `${[...facts, "", head, ...rows].join("\n")}\n`;
-}
-
-/** Those of the node that was asked, and every other member's attic. */
-function warningsOf(report: StatusReport, samples: Samples): string[] {
-  const ofAll = Object.values(samples).flatMap((sample) => sample?.warnings ?? []);
-  return [...new Set([...report.warnings, ...ofAll.filter(isAtticWarning)])];
 }
 
 function factsOf(report: StatusReport, samples: Samples): [string, string][] {
@@ -110,7 +112,7 @@ function factsOf(report: StatusReport, samples: Samples): [string, string][] {
     ...awaitedDisksOf(report),
     ["platform", report.platform],
     ["coordination", report.coordination],
-    ...warningsOf(report, samples).map((warning): [string, string] => ["warning", warning]),
+    ...report.warnings.map((warning): [string, string] => ["warning", printable(warning)]),
     ["coordinator", report.coordinator || "none known"],
     ["epoch", String(report.epoch)],
     ["release", formatReleases(report)],
@@ -136,7 +138,9 @@ function stateOfAll(report: StatusReport): string {
   const { unowned_partitions: unowned, under_replicated_partitions: lacking } = report;
   if (unowned > 0) return `UNAVAILABLE: ${partitions(unowned)} without an owner`;
   if (lacking > 0) return `DEGRADED: ${partitions(lacking)} with too few replicas`;
-  return report.unsettled_partitions > 0 ? "healthy, partitions or replicas are moving" : "healthy";
+  const { length } = report.warnings;
+  const state = length === 0 ? "healthy" : `ATTENTION: ${length} ${length === 1 ? "warning" : "warnings"}`;
+  return report.unsettled_partitions > 0 ? `${state}, partitions or replicas are moving` : state;
 }
 
 function largest(values: readonly number[]): number {

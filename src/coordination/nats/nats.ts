@@ -3,6 +3,7 @@ import { jetstream, jetstreamManager } from "@nats-io/jetstream";
 import { connect, type NatsConnection } from "@nats-io/transport-node";
 import { isError, messageOf, RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
+import type { CertificateExpiry } from "../../net/tls/expiry.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type {
   Bucket,
@@ -23,7 +24,7 @@ import { answerOverNats, hostTowardsNats, seekOverNats } from "./presence.ts";
 import { refusalOf, requirePayload } from "./refusal.ts";
 import { type BucketReplicas, isUpdateDenied } from "./replicas.ts";
 import { closedError, NatsSession } from "./session.ts";
-import { authenticatorOf, certificatesOf, type NatsCertificates } from "./sign-in.ts";
+import { fileAuthenticator, type NatsCertificates, openTlsFiles, urlAuthenticator } from "./sign-in.ts";
 import { NatsStream } from "./stream.ts";
 import { type NatsServers, parseNatsUrls } from "./url.ts";
 import type { NatsWatch } from "./watch.ts";
@@ -31,6 +32,8 @@ import type { NatsWatch } from "./watch.ts";
 export interface NatsOptions {
   /** One or several comma-separated `nats://` or `tls://` URLs, with `user:password@` or `token@` if need be. */
   readonly url: string;
+  /** The URL whose credentials are used for each connection. Default: `url`. */
+  readonly currentUrl?: (() => string) | undefined;
   /** By which this node signs in, beside what the URL says. */
   readonly files?: NatsFiles | undefined;
   /** JetStream domain; empty or absent: that of the connected server. */
@@ -70,7 +73,8 @@ export async function connectNats(options: NatsOptions): Promise<NatsCoordinatio
   const servers = parseNatsUrls(options.url);
   const { location } = servers;
   const deadlineMs = runtime.monotonicMs() + connectTimeoutMs;
-  const connection = await dial(servers, options, connectTimeoutMs);
+  const { certificates, expiries } = openTlsFiles(options.files ?? {}, runtime, log);
+  const connection = await dial(servers, options, certificates, connectTimeoutMs);
   const domain = options.domain || undefined;
   const session = new NatsSession({
     domain,
@@ -91,7 +95,7 @@ export async function connectNats(options: NatsOptions): Promise<NatsCoordinatio
     await connection.close();
     throw error;
   }
-  const coordination = new NatsCoordination(session);
+  const coordination = new NatsCoordination(session, expiries);
   warnOfOldCluster(connection, log, location);
   return coordination;
 }
@@ -116,11 +120,13 @@ export class NatsCoordination implements Coordination {
   readonly location: string;
   /** Of the server that was connected to first. */
   readonly serverVersion: string;
+  readonly certificates: () => readonly CertificateExpiry[];
   readonly #session: NatsSession;
   readonly #watches = new Set<NatsWatch>();
   readonly #replicas = new Map<string, BucketReplicas>();
 
-  constructor(session: NatsSession) {
+  constructor(session: NatsSession, certificates: () => readonly CertificateExpiry[]) {
+    this.certificates = certificates;
     this.#session = session;
     this.location = session.location;
     this.serverVersion = session.connection.info?.version ?? "unknown";
@@ -216,10 +222,14 @@ export class NatsCoordination implements Coordination {
   }
 }
 
-async function dial(servers: NatsServers, options: NatsOptions, timeoutMs: number): Promise<NatsConnection> {
-  const { files = {}, runtime, inboxPrefix } = options;
-  const authenticator = authenticatorOf(files);
-  const certificates = certificatesOf(files);
+async function dial(
+  servers: NatsServers,
+  options: NatsOptions,
+  certificates: NatsCertificates | undefined,
+  timeoutMs: number,
+): Promise<NatsConnection> {
+  const { files = {}, runtime, log, inboxPrefix, currentUrl = () => options.url } = options;
+  const authenticator = [fileAuthenticator(files, log), urlAuthenticator(currentUrl)];
   const tlsFirst = options.tlsFirst ? (certificates ?? {}) : undefined;
   const deadlineMs = runtime.monotonicMs() + timeoutMs;
   const { server: first, requiresTls } = await greeted(
@@ -241,10 +251,8 @@ async function dial(servers: NatsServers, options: NatsOptions, timeoutMs: numbe
     servers: [first, ...servers.servers.filter((server) => server !== first)],
     noRandomize: true,
     ...((servers.tls || requiresTls || certificates || tlsFirst) && { tls }),
-    ...(authenticator && { authenticator }),
+    authenticator,
     ...(inboxPrefix && { inboxPrefix }),
-    ...(servers.user !== undefined && { user: servers.user, pass: servers.password ?? "" }),
-    ...(servers.token !== undefined && { token: servers.token }),
     name: options.name ?? "ringcache",
     timeout: leftMs,
     maxReconnectAttempts: -1,

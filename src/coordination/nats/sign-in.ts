@@ -1,25 +1,46 @@
-/** Files by which a node signs in to NATS. They are read anew for each connection, so a new one is in force from the next on. */
-import { readFileSync } from "node:fs";
-import { type Authenticator, credsAuthenticator, nkeyAuthenticator } from "@nats-io/transport-node";
+/** Credentials for NATS. They are looked up for each connection, so new ones apply from the next reconnect. */
+import {
+  type Authenticator,
+  credsAuthenticator,
+  nkeyAuthenticator,
+  tokenAuthenticator,
+  usernamePasswordAuthenticator,
+} from "@nats-io/transport-node";
 import { messageOf, RingcacheError } from "../../base/errors.ts";
+import type { Runtime } from "../../base/runtime.ts";
 import { normalizeLines } from "../../input/text-file.ts";
+import { bundleExpiry, type CertificateExpiry, chainExpiry } from "../../net/tls/expiry.ts";
+import type { Log } from "../../telemetry/log.ts";
+import { credentialFile } from "../credential-file.ts";
 import type { NatsFiles } from "./files.ts";
+import { parseNatsUrls } from "./url.ts";
 
-/** Throws OPTION_INVALID for what can't be read, or doesn't go together. */
-export function authenticatorOf({ creds = "", nkey = "" }: NatsFiles): Authenticator | undefined {
+/** The password or token in the current URL. */
+export function urlAuthenticator(currentUrl: () => string): Authenticator {
+  return () => {
+    const { user, password = "", token } = parseNatsUrls(currentUrl());
+    if (token !== undefined) return tokenAuthenticator(token)();
+    return user === undefined ? undefined : usernamePasswordAuthenticator(user, password)();
+  };
+}
+
+/** The creds file or nkey, if there is one. Throws OPTION_INVALID. */
+export function fileAuthenticator({ creds = "", nkey = "" }: NatsFiles, log: Log): Authenticator {
   if (creds !== "" && nkey !== "") refuse("use either a creds file or an nkey for NATS, not both");
-  if (creds === "" && nkey === "") return undefined;
-  const authenticator =
-    creds !== "" ? credsAuthenticator(latest(creds)) : nkeyAuthenticator(seedOf(latest(nkey)));
-  try {
-    // During the handshake, a malformed file would look like an unreachable server.
-    authenticator("nonce");
-  } catch (error) {
-    refuse(
-      `${creds || nkey} is not a valid NATS ${creds === "" ? "nkey" : "creds"} file: ${messageOf(error)}`,
-    );
-  }
-  return authenticator;
+  if (creds === "" && nkey === "") return () => undefined;
+  const current = open(creds || nkey, log, (text) => {
+    try {
+      const authenticator =
+        creds === "" ? nkeyAuthenticator(seedIn(text)) : credsAuthenticator(Buffer.from(text));
+      // An error during the handshake would close the connection permanently.
+      authenticator("nonce");
+      return authenticator;
+    } catch (error) {
+      const kind = creds === "" ? "nkey" : "creds";
+      return refuse(`${creds || nkey} is not a valid NATS ${kind} file: ${messageOf(error)}`);
+    }
+  });
+  return (nonce) => current()(nonce);
 }
 
 export interface NatsCertificates {
@@ -28,51 +49,53 @@ export interface NatsCertificates {
   readonly key?: string;
 }
 
-/** The PEM files, as getters that read them again. Undefined if there are none. Throws OPTION_INVALID. */
-export function certificatesOf({ ca = "", cert = "", key = "" }: NatsFiles): NatsCertificates | undefined {
-  if ((cert === "") !== (key === ""))
-    refuse("the NATS client certificate and its private key must be set together");
-  if (ca === "" && cert === "") return undefined;
-  const certificates = {};
-  for (const [name, file] of Object.entries({ ca, cert, key })) {
-    if (file === "") continue;
-    const content = latest(file);
-    if (!content().includes("-----BEGIN ")) refuse(`${file} is not a PEM file`);
-    Object.defineProperty(certificates, name, { enumerable: true, get: () => content().toString() });
-  }
-  return certificates;
+export interface NatsTlsFiles {
+  /** Getters that return the current contents. Undefined if there are no files. */
+  readonly certificates: NatsCertificates | undefined;
+  expiries(): CertificateExpiry[];
 }
 
-/** What the file holds whenever that is asked; while it can't be read, what it held last. Throws if it can't be read now. */
-function latest(file: string): () => Buffer {
-  let known = read(file);
-  return () => {
-    try {
-      known = read(file);
-    } catch {
-      // It may just be replaced, or this process has no descriptor left.
-    }
-    return known;
+/** Throws OPTION_INVALID. */
+export function openTlsFiles(
+  { ca = "", cert = "", key = "" }: NatsFiles,
+  runtime: Runtime,
+  log: Log,
+): NatsTlsFiles {
+  if ((cert === "") !== (key === ""))
+    refuse("the NATS client certificate and its private key must be set together");
+  const certificates = {};
+  const paths = Object.entries({ ca, cert, key }).filter(([, path]) => path !== "");
+  const files = paths.map(([name, path]) => {
+    const current = open(path, log, (pem) => {
+      if (!/-----BEGIN [\s\S]*-----END /.test(pem)) refuse(`${path} is not a PEM file`);
+      return {
+        pem,
+        expiries: name === "ca" ? bundleExpiry(path, pem, runtime.wallMs()) : chainExpiry(path, pem),
+      };
+    });
+    Object.defineProperty(certificates, name, { enumerable: true, get: () => current().pem });
+    return current;
+  });
+  return {
+    certificates: files.length === 0 ? undefined : certificates,
+    expiries: () => files.flatMap((current) => current().expiries),
   };
 }
 
 /** The file may also hold comments and the public key. */
-function seedOf(content: () => Buffer): () => Buffer {
-  return () => Buffer.from(/^S[A-Z2-7]{57}$/m.exec(content().toString())?.[0] ?? refuse("it has no seed"));
+function seedIn(text: string): Buffer {
+  return Buffer.from(/^S[A-Z2-7]{57}$/m.exec(text)?.[0] ?? refuse("it has no seed"));
 }
 
-function read(file: string): Buffer {
+function open<T>(path: string, log: Log, parseText: (text: string) => T): () => T {
+  // The client's creds parser accepts no blank line within a block.
+  const parse = (content: Buffer): T => parseText(normalizeLines(content).toString().replace(/\n+/g, "\n"));
   try {
-    // The client's creds parser accepts no blank line within a block.
-    return Buffer.from(normalizeLines(readFileSync(file)).toString().replace(/\n+/g, "\n"));
+    return credentialFile({ path, parse, log });
   } catch (cause) {
-    throw new RingcacheError(
-      "OPTION_INVALID",
-      `cannot read a NATS credentials or TLS file: ${messageOf(cause)}`,
-      {
-        cause,
-      },
-    );
+    if (cause instanceof RingcacheError) throw cause;
+    const message = `cannot read a NATS credentials or TLS file: ${messageOf(cause)}`;
+    throw new RingcacheError("OPTION_INVALID", message, { cause });
   }
 }
 

@@ -10,6 +10,8 @@ import type { PostgresTarget } from "./url.ts";
 
 export interface ConnectionOptions {
   readonly target: PostgresTarget;
+  /** `target` with the latest credentials. */
+  currentTarget(): PostgresTarget;
   readonly runtime: Runtime;
   readonly log: Log;
   readonly requestTimeoutMs: number;
@@ -179,18 +181,20 @@ export class Connection {
         `The connection to PostgreSQL is lost (${reason.message}); reconnecting.`,
       );
       // A pooler that was detected once is not probed again.
-      void this.#reconnect({ ...this.target, isPooled: this.target.isPooled || session.isPooled });
+      void this.#reconnect(session.isPooled);
     });
   }
 
-  async #reconnect(target: PostgresTarget): Promise<void> {
+  async #reconnect(wasPooled: boolean): Promise<void> {
     const { signal } = this.#closing;
     let session: Session | undefined;
     while (session === undefined && !signal.aborted) {
       await sleep(this.runtime, this.#reconnectMs * (0.5 + this.runtime.random() / 2));
       this.#reconnectMs = Math.min(1.5 * this.#reconnectMs, reconnectMsMax);
       try {
-        session = await openSession(target, this.runtime, signal);
+        const target = this.#options.currentTarget();
+        const isPooled = target.isPooled || wasPooled;
+        session = await openSession({ ...target, isPooled }, this.runtime, signal);
       } catch (error) {
         this.#obstacle = error as RingcacheError;
       }
@@ -198,7 +202,7 @@ export class Connection {
     if (session === undefined || signal.aborted) return session?.client.close(this.runtime);
     this.#adopt(session);
     this.#options.log.info(
-      { event: "store-reconnected", location: target.location },
+      { event: "store-reconnected", location: this.target.location },
       "Connected to PostgreSQL again.",
     );
     this.#setStatus("connected");

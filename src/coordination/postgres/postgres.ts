@@ -2,6 +2,7 @@
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { plainAddress } from "../../net/addresses.ts";
+import type { CertificateExpiry } from "../../net/tls/expiry.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type {
   Bucket,
@@ -19,11 +20,14 @@ import { Feed } from "./feed.ts";
 import { PostgresPresence } from "./presence.ts";
 import { openSession } from "./session.ts";
 import { changesChannel } from "./statements.ts";
-import { parsePostgresUrl } from "./url.ts";
+import { certificatesOf } from "./tls.ts";
+import { type PostgresTarget, parsePostgresUrl } from "./url.ts";
 
 export interface PostgresOptions {
   /** `postgres://` or `postgresql://`. libpq's environment variables supply what it omits. */
   readonly url: string;
+  /** The URL for each reconnect, which must name the same database. Default: `url`. */
+  readonly currentUrl?: (() => string) | undefined;
   readonly runtime: Runtime;
   readonly log: Log;
   /** For one request, including the wait for a connection. Default: 2,000. */
@@ -46,20 +50,33 @@ export async function connectPostgres(options: PostgresOptions): Promise<Coordin
   const { runtime, log, failed, requestTimeoutMs = 2_000, presenceGraceMs = 10_000 } = options;
   const target = parsePostgresUrl(options.url, process.env);
   const session = await openSession(target, runtime);
-  const connection = new Connection(session, { target, runtime, log, requestTimeoutMs, failed });
-  return new PostgresCoordination(connection, presenceGraceMs);
+  const { currentUrl } = options;
+  const currentTarget = (): PostgresTarget =>
+    currentUrl ? parsePostgresUrl(currentUrl(), process.env) : target;
+  const connection = new Connection(session, {
+    target,
+    currentTarget,
+    runtime,
+    log,
+    requestTimeoutMs,
+    failed,
+  });
+  const certificates = certificatesOf(() => currentTarget().tls, runtime, log);
+  return new PostgresCoordination(connection, presenceGraceMs, certificates);
 }
 
 class PostgresCoordination implements Coordination {
   readonly name = "PostgreSQL";
   readonly location: string;
   readonly vantage: Vantage;
+  readonly certificates: () => readonly CertificateExpiry[];
   readonly #connection: Connection;
   readonly #feed: Feed;
   readonly #presence: PostgresPresence;
   readonly #buckets: PostgresBucket[] = [];
 
-  constructor(connection: Connection, graceMs: number) {
+  constructor(connection: Connection, graceMs: number, certificates: () => readonly CertificateExpiry[]) {
+    this.certificates = certificates;
     this.location = connection.target.location;
     // Only the primary accepts sessions of nodes.
     this.vantage = { server: this.location, isOnly: true };

@@ -1,7 +1,12 @@
 /** Node's TLS options for an `sslmode`. Files are read for each connection, so renewed certificates take effect. */
 import { readFileSync } from "node:fs";
-import { type ConnectionOptions, createSecureContext } from "node:tls";
+import { Socket } from "node:net";
+import { type ConnectionOptions, createSecureContext, TLSSocket } from "node:tls";
 import { messageOf, RingcacheError } from "../../base/errors.ts";
+import type { Runtime } from "../../base/runtime.ts";
+import { bundleExpiry, type CertificateExpiry, chainExpiry, expiryOf } from "../../net/tls/expiry.ts";
+import type { Log } from "../../telemetry/log.ts";
+import { credentialFile } from "../credential-file.ts";
 import type { TlsSettings } from "./url.ts";
 
 /** Throws OPTION_INVALID if a file is unreadable or malformed. */
@@ -22,6 +27,44 @@ export function tlsOptionsOf({ mode, files, passphrase }: TlsSettings): Connecti
     const message = `Cannot use the TLS files of the PostgreSQL URL: ${messageOf(cause)}.`;
     throw new RingcacheError("OPTION_INVALID", message, { cause });
   }
+}
+
+/** Follows the certificate files of `current()`. Files that no connection could use are left out. */
+export function certificatesOf(
+  current: () => TlsSettings,
+  runtime: Runtime,
+  log: Log,
+): () => CertificateExpiry[] {
+  const parsers = {
+    ca: (path: string, content: Buffer) => bundleExpiry(path, content, runtime.wallMs()),
+    cert: chainExpiry,
+    pfx: (path: string, content: Buffer) => pfxExpiry(path, content, current().passphrase),
+  };
+  const opened = new Map<string, () => CertificateExpiry[]>();
+  return () => {
+    const { mode, files } = current();
+    return (["ca", "cert", "pfx"] as const).flatMap((kind) => {
+      const path = files[kind];
+      if (mode === "disable" || path === "") return [];
+      const key = `${kind} ${path}`;
+      try {
+        if (!opened.has(key))
+          opened.set(key, credentialFile({ path, parse: (content) => parsers[kind](path, content), log }));
+        return opened.get(key)!();
+      } catch {
+        // A connection that needs the file reports the error.
+        return [];
+      }
+    });
+  };
+}
+
+/** Node parses PKCS #12 only into a TLS context, and shows a context's certificate only on a socket. */
+function pfxExpiry(path: string, pfx: Buffer, passphrase: string): CertificateExpiry[] {
+  const socket = new TLSSocket(new Socket(), { secureContext: createSecureContext({ pfx, passphrase }) });
+  const certificate = socket.getX509Certificate();
+  socket.destroy();
+  return certificate === undefined ? [] : [expiryOf(path, certificate)];
 }
 
 /** Node ignores a CA file in another format, which would later look like an untrusted server. */

@@ -108,6 +108,9 @@ export class Feed {
     on("clients", (clients) => {
       this.#model.clients = clients;
     });
+    on("warnings", (warnings) => {
+      this.#model.clusterWarnings = warnings;
+    });
     on("samples", (samples) => this.#model.sample(samples));
     on("happened", (events) => this.#model.happen(events));
     on("replaced", () => {

@@ -55,6 +55,8 @@ export class Model {
   rows = [];
   /** @type {Samples} */
   samples = {};
+  /** Undefined if the node is older than 0.4.0. @type {readonly string[] | undefined} */
+  clusterWarnings = undefined;
   /** Newest first. @type {ClusterEvent[]} */
   events = [];
   /** Those that are over. @type {Move[]} */
@@ -72,6 +74,15 @@ export class Model {
   /** From a number of disks to how many partitions are on so many. @type {Map<number, number>} */
   #onDisks = new Map();
   #countedFor = -1;
+
+  /** Of all nodes. @returns {readonly string[]} */
+  get warnings() {
+    return (
+      this.clusterWarnings ?? [
+        ...new Set(Object.values(this.samples).flatMap(({ warnings = [] }) => warnings)),
+      ]
+    );
+  }
 
   /** @param {ClusterState} state */
   begin(state) {
@@ -102,6 +113,7 @@ export class Model {
     this.featureLevel = table.feature_level ?? 1;
     this.members = table.members;
     this.clients = state.clients ?? [];
+    this.clusterWarnings = state.warnings;
     introduce(table.members.map(({ id: name }) => name));
     this.#advance();
     for (const [node, columns] of Object.entries(state.histories)) {

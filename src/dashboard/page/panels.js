@@ -80,6 +80,8 @@ export function healthOf(model) {
   if (unowned > 0) return { level: "bad", text: `${format.plural(unowned, "partition")} without an owner` };
   if (few > 0)
     return { level: "warn", text: `${format.plural(few, "partition")} with too few replicas${moves}` };
+  const { length } = model.warnings;
+  if (length > 0) return { level: "warn", text: `${format.plural(length, "warning")}${moves}` };
   if (moving > 0) return { level: "warn", text: `${format.plural(moving, "partition")} moving` };
   const copies = model.rows.reduce((fewest, { backups }) => Math.min(fewest, backups.length), 99) + 1;
   return {
@@ -109,8 +111,7 @@ const columns = [
 /** @param {{ model: Model, selection: Selection }} props */
 export function NodeTable({ model, selection }) {
   const members = [...model.members].sort((a, b) => identityOf(a.id).number - identityOf(b.id).number);
-  // What concerns the cluster every node says in the same words.
-  const warnings = new Set(Object.values(model.samples).flatMap((sample) => sample.warnings ?? []));
+  const { warnings } = model;
   const releases = model.releases();
   const onDisks = model
     .onDisks()
@@ -119,7 +120,7 @@ export function NodeTable({ model, selection }) {
   return html`
     <h2>Nodes <small id="release">ringcache ${releases.join(" and ")}, feature level ${model.featureLevel}</small>
       ${onDisks.length > 0 && html` <small>·</small> <small id="disks">${onDisks.join(", ")}</small>`}</h2>
-    ${warnings.size > 0 && html`<ul class="warnings" role="status">${[...warnings].map((text) => html`<li key=${text}>⚠ ${text}</li>`)}</ul>`}
+    ${warnings.length > 0 && html`<ul class="warnings" role="status">${warnings.map((text) => html`<li key=${text}>⚠ ${text}</li>`)}</ul>`}
     <div class="scroll" tabindex="0" role="region" aria-label="Table of nodes">
       <table>
         <thead>

@@ -153,6 +153,10 @@ class EventStream implements ClusterWatcher {
     this.#tell("clients", clients);
   }
 
+  warningsChanged(warnings: readonly string[]): void {
+    this.#tell("warnings", warnings);
+  }
+
   sampled(samples: Samples): void {
     this.#tell("samples", samples);
   }

@@ -117,6 +117,11 @@ export const descriptions = {
   },
   "/stats": { operationId: "getStats", summary: "Node statistics", responses: { 200: schemas.stats } },
   "/status": { operationId: "getStatus", summary: "Cluster status", responses: { 200: schemas.status } },
+  "/warnings": {
+    operationId: "getWarnings",
+    summary: "Warnings of all members and clients",
+    responses: { 200: schemas.warnings },
+  },
   "/metrics": { operationId: "getMetrics", summary: "Prometheus metrics", responses: { 200: "text/plain" } },
   "/events": {
     operationId: "streamEvents",

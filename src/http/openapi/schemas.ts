@@ -90,6 +90,8 @@ export const status: Schema = object(
   { on_disks: map(count), on_one_disk_partitions: count, awaited_disks: list(text), redis_port: count },
 );
 
+export const warnings: Schema = object({ warnings: list(text) });
+
 const measured = nullable(number);
 const sample = object(
   {

@@ -4,6 +4,7 @@ import { createSecureContext } from "node:tls";
 import { messageOf } from "../../base/errors.ts";
 import { type Runtime, wallMsOf } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
+import { bundleExpiry, type CertificateExpiry, chainExpiry } from "./expiry.ts";
 import { LiveFiles } from "./live-files.ts";
 
 /** All are paths of PEM files. */
@@ -16,11 +17,12 @@ export interface CertificateFiles {
   readonly ca?: string;
 }
 
-/** As `node:tls` takes them. */
+/** As `node:tls` takes them; it ignores `expiries`. */
 export interface Certificates {
   readonly cert: Buffer;
   readonly key: Buffer;
   readonly ca?: Buffer;
+  readonly expiries: readonly CertificateExpiry[];
 }
 
 /** Throws OPTION_INVALID for files that are missing, don't go together or have expired. */
@@ -47,7 +49,8 @@ function checked(files: CertificateFiles, contents: readonly Buffer[], nowMs: nu
   const certificates = { cert, key, ...(ca !== undefined && { ca }) };
   // Whatever else OpenSSL has to say against them, such as a key that is too weak.
   createSecureContext(certificates);
-  return certificates;
+  const authorities = ca === undefined ? [] : bundleExpiry(files.ca!, ca, nowMs);
+  return { ...certificates, expiries: [...chainExpiry(files.cert, cert), ...authorities] };
 }
 
 function certificateIn(path: string, pem: Buffer): X509Certificate {

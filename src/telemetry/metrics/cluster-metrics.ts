@@ -152,6 +152,26 @@ export const standingMetrics: readonly Metric[] = [
       })),
   },
   {
+    name: "ringcache_warnings",
+    type: "gauge",
+    help: "Current warnings of this node, of any kind.",
+    labels: [],
+    advice: "If above 0, `ringcache status` shows them.",
+    read: ({ warnings }) => one(warnings),
+  },
+  {
+    name: "ringcache_certificate_remaining_seconds",
+    type: "gauge",
+    help: "Time until the next certificate in each of this node's TLS files expires. Negative after the expiry.",
+    labels: ["file"],
+    advice: "Replace the file in time. The node reloads it.",
+    read: ({ certificatesRemainingMs }) =>
+      Object.entries(certificatesRemainingMs).map(([file, ms]) => ({
+        labels: { file },
+        value: Math.round(ms / 1_000),
+      })),
+  },
+  {
     name: "ringcache_lease_age_seconds",
     type: "gauge",
     help: "Time since this node's lease was last renewed.",

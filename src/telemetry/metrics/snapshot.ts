@@ -28,6 +28,10 @@ export interface NodeSnapshot {
   readonly featureLevels: { readonly known: number; readonly used: number };
   /** Of ringcache. */
   readonly release: string;
+  /** The number of this node's own warnings. */
+  readonly warnings: number;
+  /** By file, the time until its next certificate expires. */
+  readonly certificatesRemainingMs: Readonly<Record<string, number>>;
   readonly epoch: number;
   /** Since the lease was last renewed; null before the first time. */
   readonly leaseAgeMs: number | null;

@@ -1,0 +1,46 @@
+/** The warnings of all members and clients, as `ringcache status` and the dashboard show them. */
+import type { Ring } from "../../ring/ring.ts";
+import { nodesOf, poll, type Question } from "./poll.ts";
+import type { NodeSample } from "./report.ts";
+
+/** A node's connection to the coordination store, and its own warnings. */
+export type Standing = Pick<NodeSample, "coordination" | "warnings">;
+
+export interface StandingAnswer {
+  /** Up to a second old, and absent while the node starts. */
+  readonly sample?: NodeSample;
+  /** Current. Absent from releases before 0.4.0. */
+  readonly standing?: Standing;
+}
+
+/** Node ids in front of one warning. */
+const namesMax = 5;
+
+/** Never rejects. A client that doesn't answer is left out, because it holds no data and may just have exited. */
+export async function collectWarnings(ring: Ring, question: Question): Promise<string[]> {
+  const { answers, missing } = await poll<StandingAnswer>(ring, question, nodesOf(ring));
+  const silent = ring.table.members.filter(({ id, dead }) => dead !== "" || missing.includes(id));
+  const standings = [...answers].map(([node, { standing, sample }]) => [node, standing ?? sample] as const);
+  return [
+    ...silent.map(({ id, dead }) => (dead === "" ? `${id} doesn't answer ${ring.nodeId}` : `${id} is down`)),
+    ...mergeWarnings(new Map(standings)),
+  ];
+}
+
+/** Lists each warning once. It is prefixed with the nodes that report it, unless all do or it names its only source. */
+export function mergeWarnings(standings: ReadonlyMap<string, Standing | undefined>): string[] {
+  const sources = new Map<string, string[]>();
+  for (const [node, standing] of [...standings].sort(([a], [b]) => (a < b ? -1 : 1))) {
+    const lost = standing?.coordination === "disconnected" ? ["no connection to the coordination store"] : [];
+    for (const warning of new Set([...lost, ...(standing?.warnings ?? [])])) {
+      if (!sources.has(warning)) sources.set(warning, []);
+      sources.get(warning)!.push(node);
+    }
+  }
+  return [...sources].map(([warning, nodes]) => {
+    const namesSource = nodes.length === 1 && warning.split(/[\s:,;]+/).includes(nodes[0]!);
+    if (namesSource || nodes.length === standings.size) return warning;
+    const more = nodes.length > namesMax ? ` and ${nodes.length - namesMax} more` : "";
+    return `${nodes.slice(0, namesMax).join(", ")}${more}: ${warning}`;
+  });
+}
