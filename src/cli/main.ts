@@ -5,6 +5,7 @@
  */
 import module from "node:module";
 import { constants } from "node:os";
+import { holdReloadSignals } from "./node/reload-signals.ts";
 
 const signals = ["SIGINT", "SIGTERM"] as const;
 
@@ -17,8 +18,9 @@ function end(name: (typeof signals)[number]): void {
 }
 
 for (const name of signals) process.on(name, end);
+const releaseReloadSignals = holdReloadSignals();
 // What was compiled is kept for the next start, in the system's folder for such files. Node has it since 22.8.
 (module as { enableCompileCache?: () => unknown }).enableCompileCache?.();
 const { run } = await import("./run.ts");
 // Everything has been written by the end; what might still keep the process alive is closed or of no use.
-process.exit(await run(process.argv.slice(2), process));
+process.exit(await run(process.argv.slice(2), process, undefined, releaseReloadSignals));

@@ -3,14 +3,14 @@ import { messageOf } from "../base/errors.ts";
 import { systemRuntime } from "../base/runtime.ts";
 import { thisRelease } from "../config/release.ts";
 import { CommandError } from "./args/command-error.ts";
-import { withFiles } from "./args/environment.ts";
+import { optionFiles, withFiles } from "./args/environment.ts";
 import { commandHelp, generalHelp } from "./args/help.ts";
 import { inputWarnings } from "./args/input-warnings.ts";
 import type { CommandName } from "./args/options.ts";
 import { type CommandLine, parse } from "./args/parse.ts";
 import type { ClientContext } from "./client/client.ts";
 import { commandsThatFindDev, urlOrDev } from "./client/find-dev.ts";
-import { askPassword } from "./client/password.ts";
+import { askPassword, followUser } from "./client/password.ts";
 import { LogSink } from "./terminal/log-sink.ts";
 import type { Terminal } from "./terminal/terminal.ts";
 
@@ -38,17 +38,18 @@ async function withPassword(user: string, terminal: Terminal): Promise<string> {
 }
 
 /** Each command is loaded when it is asked for: `get` needs neither a coordination store nor the logger. */
-async function load(
-  { command, operands, values, flags }: CommandLine,
-  terminal: Terminal,
-): Promise<() => Promise<number>> {
+async function load(line: CommandLine, terminal: Terminal): Promise<() => Promise<number>> {
+  const { command, operands, values, flags } = line;
+  const files = optionFiles(line, terminal.env);
   const output = { out: writerTo(terminal.stdout), err: writerTo(terminal.stderr) };
   const context: ClientContext = { ...output, terminal, operands, values, runtime: systemRuntime };
   const client =
     (run: (context: ClientContext) => Promise<number>): (() => Promise<number>) =>
     async () => {
       const user = await withPassword(values.user, terminal);
-      const signedIn = { ...context, values: { ...values, user } };
+      const signedIn = { ...context, values: { ...values, user, watch: values.watch || command === "top" } };
+      if (files.user !== undefined && user === values.user)
+        Object.defineProperty(signedIn.values, "user", { get: followUser(files.user, user) });
       const hasUrl = flags.has("url") || terminal.env.RINGCACHE_URL || terminal.env.RINGCACHE_URL_FILE;
       if (!hasUrl && commandsThatFindDev.includes(command)) signedIn.values.url = await urlOrDev(signedIn);
       return await run(signedIn);
@@ -56,18 +57,18 @@ async function load(
   const commands: Record<CommandName, () => Promise<() => Promise<number>>> = {
     start: async () => {
       const { start } = await import("./commands/start.ts");
-      return () => start(values, systemRuntime);
+      return () => start(values, files, systemRuntime);
     },
     dev: async () => {
       const { dev } = await import("./commands/dev.ts");
-      return () => dev(values, systemRuntime);
+      return () => dev(values, files, systemRuntime);
     },
     dashboard: async () => {
       const { dashboard } = await import("./commands/dashboard.ts");
-      return () => dashboard(values, systemRuntime, flags.has("node"));
+      return () => dashboard(values, files, systemRuntime, flags.has("node"));
     },
     status: async () => client((await import("./commands/status.ts")).status),
-    top: async () => client((await import("./commands/status.ts")).top),
+    top: async () => client((await import("./commands/status.ts")).status),
     drain: async () => client((await import("./commands/drain.ts")).drain),
     rebalance: async () => client((await import("./commands/rebalance.ts")).rebalance),
     recover: async () =>
@@ -115,10 +116,14 @@ function isNewcomer(args: readonly string[], { env, stdin, stdout }: Terminal): 
   return args.length === 0 && stdin.isTTY === true && stdout.isTTY === true && !isSet;
 }
 
+const nodeCommands: readonly CommandName[] = ["start", "dev", "dashboard"];
+
+/** `runsNoNode` is called before a command that doesn't start a node. */
 export async function run(
   args: readonly string[],
   terminal: Terminal,
   complain: (line: string) => void = complainOf,
+  runsNoNode: () => void = () => {},
 ): Promise<number> {
   try {
     if (isNewcomer(args, terminal)) {
@@ -127,6 +132,7 @@ export async function run(
     }
     const request = parse(args, withFiles(terminal.env));
     if (request.kind === "run") {
+      if (!nodeCommands.includes(request.command)) runsNoNode();
       if (request.title !== undefined) process.title = request.title;
       for (const warning of inputWarnings(request.values, terminal.env))
         complain(`ringcache: warning: ${warning}\n`);

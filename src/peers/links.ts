@@ -32,7 +32,7 @@ export interface LinksOptions {
 
 export interface Links {
   readonly transport: Transport;
-  /** Reads the secret anew. */
+  /** Reads the secret and the certificates again. */
   reload(): Promise<void>;
   close(): void;
 }
@@ -58,7 +58,9 @@ export async function openLinks({
     const own = files;
     const secrets = own && ((): readonly KeyObject[] => own.value);
     const transport = new TlsTransport({ protection: protections[peerTls], certificates, secrets });
-    return { transport, reload: async () => own?.reload(), close };
+    const reload = async (): Promise<void> =>
+      void (await Promise.all([own?.reload(), certificates?.reload()]));
+    return { transport, reload, close };
   } catch (error) {
     close();
     throw error;

@@ -21,16 +21,22 @@ const location = "the store's URL without credentials, or its folder";
 
 export const logEvents = {
   // The life of a process.
+  reloading: {
+    level: "info",
+    fields: { signal: "`SIGHUP` or `SIGUSR2`" },
+    meaning:
+      "The node checks its files now. Each one that has changed logs `file-reloaded` or `file-refused`.",
+  },
   "file-reloaded": {
     level: "info",
-    fields: { what: "purpose of the files" },
-    meaning: "Changed files were reloaded without closing any connections.",
+    fields: { what: "purpose or path of the files" },
+    meaning: "Changed files were reloaded.",
   },
   "file-refused": {
     level: "error",
-    fields: { what: "purpose of the files", error },
+    fields: { what: "purpose or path of the files", error },
     meaning:
-      "Changed files are unreadable or invalid. The previous contents remain in use, but a restart would fail.",
+      "Changed files are unreadable or invalid, or name another coordination store. The previous contents remain in use until the node restarts.",
   },
   "certificate-expiring": {
     level: "warn",

@@ -91,8 +91,8 @@ export const everybody: User = new User(
   async () => true,
 );
 
-/** The only user of a door that has a password and no list of users. */
-export function defaultUser(password: string): User {
+/** The only user of a door that has a password and no list of users. `version` must change with the password. */
+export function defaultUser(password: string, version = ""): User {
   const right = Buffer.from(password);
-  return new User(everybody.name, everybody.rights, "", async (given) => isSame(given, right));
+  return new User(everybody.name, everybody.rights, version, async (given) => isSame(given, right));
 }

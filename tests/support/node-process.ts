@@ -133,7 +133,7 @@ export class Program {
 
 export interface NodeOptions {
   readonly node: string;
-  /** A NATS URL, a PostgreSQL URL or an absolute path. */
+  /** A NATS URL, a PostgreSQL URL or an absolute path. Empty if the environment names the store. */
   readonly nats: string;
   /** Default `127.0.0.1:0`. */
   readonly http?: string;
@@ -159,7 +159,8 @@ export class NodeProcess extends Program {
     const { node, nats, http = "127.0.0.1:0", args = [], script, launcher, binary } = options;
     // Released versions know only the flag for NATS.
     const flag = /^(\/|postgres)/.test(nats) ? "--coordination" : "-nats";
-    super(["-node", node, flag, nats, "-http", http, ...args], script, launcher, binary);
+    const store = nats === "" ? [] : [flag, nats];
+    super(["-node", node, ...store, "-http", http, ...args], script, launcher, binary);
     this.id = options.node;
     this.#ca = args.includes("--tls-cert") ? readFileSync(args[args.indexOf("--tls-ca") + 1]!) : undefined;
     void this.exited.then(() => this.#client?.close());

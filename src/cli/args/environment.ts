@@ -1,10 +1,11 @@
 /** The environment, with what its variables have put into files: `RINGCACHE_NATS_FILE` names the file that holds `RINGCACHE_NATS`. */
-import { readFileSync } from "node:fs";
+import { readFileSync, statSync } from "node:fs";
+import * as v from "valibot";
 import { messageOf } from "../../base/errors.ts";
 import { toUtf8 } from "../../input/text-file.ts";
 import { CommandError } from "./command-error.ts";
-import { type Option, optionNames, options } from "./options.ts";
-import type { Environment } from "./parse.ts";
+import { type Option, type OptionName, optionNames, options } from "./options.ts";
+import type { CommandLine, Environment } from "./parse.ts";
 import { file, type Kind } from "./values.ts";
 import { cleanVariable } from "./variable.ts";
 
@@ -35,16 +36,45 @@ export function withFiles(given: Environment): Environment {
   return all;
 }
 
+/** Paths, by the option whose value they hold. */
+export type OptionFiles = Partial<Record<OptionName, string>>;
+
+/** The files from which the command took options, except pipes, which can't be read again. */
+export function optionFiles({ command, flags }: CommandLine, given: Environment): OptionFiles {
+  const env = withoutBom(given);
+  const entries = optionNames.flatMap((name) => {
+    const { env: variable, commands }: Option<unknown> = options[name];
+    if (variable === undefined || flags.has(name) || !commands.includes(command)) return [];
+    const path = cleanVariable(env[`${variable}_FILE`], file);
+    return path !== "" && statSync(path, { throwIfNoEntry: false })?.isFile() === true ? [[name, path]] : [];
+  });
+  return Object.fromEntries(entries);
+}
+
+export type SecretName = "nats" | "coordination" | "redis-password" | "user";
+
+/** The option's value, as a start with this file would read it. Throws an error that doesn't quote the content. */
+export function secretIn(name: SecretName, path: string, content: Buffer): string {
+  const { kind } = options[name];
+  const result = v.safeParse(kind.schema, cleanVariable(textOf(path, content, kind), kind));
+  if (!result.success) throw new Error(`${path} must contain ${kind.bound}`);
+  return result.output;
+}
+
 function valueIn(path: string, variable: string, kind: Kind<unknown>, other: string | undefined): string {
   if (other) throw new CommandError(`${variable} and ${variable}_FILE are both set: unset one of them.`, 2);
   try {
-    const text = toUtf8(readFileSync(path)).toString();
-    if (text.length > sizeMax) throw new Error(`${path} is larger than ${sizeMax} bytes`);
-    // An empty value counts as not set, which would turn authentication off.
-    if (kind.isSecret && text.trim() === "") throw new Error(`${path} is empty`);
-    if (text.includes("\0")) throw new Error(`${path} contains NUL bytes; save it as UTF-8`);
-    return text.replace(/\r?\n$/, "");
+    return textOf(path, readFileSync(path), kind);
   } catch (cause) {
     throw new CommandError(`Cannot read ${variable}_FILE: ${messageOf(cause)}.`, 1, { cause });
   }
+}
+
+function textOf(path: string, content: Buffer, kind: Kind<unknown>): string {
+  const text = toUtf8(content).toString();
+  if (text.length > sizeMax) throw new Error(`${path} is larger than ${sizeMax} bytes`);
+  // An empty value counts as not set, which would turn authentication off.
+  if (kind.isSecret && text.trim() === "") throw new Error(`${path} is empty`);
+  if (text.includes("\0")) throw new Error(`${path} contains NUL bytes; save it as UTF-8`);
+  return text.replace(/\r?\n$/, "");
 }

@@ -1,8 +1,10 @@
 /** A password as it is typed, which nobody else is to see, or as a program gives it. */
 
+import { readFileSync } from "node:fs";
 import { toUtf8 } from "../../input/text-file.ts";
 import { passwordBytesMax } from "../../users/password.ts";
 import { CommandError } from "../args/command-error.ts";
+import { secretIn } from "../args/environment.ts";
 import type { Terminal } from "../terminal/terminal.ts";
 
 const enter = new Set(["\r", "\n", "\x04"]);
@@ -64,4 +66,18 @@ function typed({ stdin, stderr }: Terminal, question: string): Promise<string> {
     stdin.resume();
     stderr.write(question);
   });
+}
+
+/** Reads RINGCACHE_USER_FILE for each request, so that a long command survives a rotation. */
+export function followUser(path: string, first: string): () => string {
+  let user = first;
+  return () => {
+    try {
+      const next = secretIn("user", path, readFileSync(path));
+      if (next.includes(":")) user = next;
+    } catch {
+      // The file is being replaced. If the previous password is no longer valid, the node says so.
+    }
+    return user;
+  };
 }

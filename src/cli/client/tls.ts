@@ -17,6 +17,7 @@ export interface NodeTls {
   /** Undefined: the doors speak plain HTTP and Redis. */
   readonly door: ServerTls | undefined;
   readonly transport: Transport;
+  reload(): Promise<void>;
   close(): void;
 }
 
@@ -30,8 +31,7 @@ export async function openTls(
   const door = await openDoorTls(values, runtime, log);
   const secretFile = values["secret-file"];
   const links = await openLinks({ peerTls, certificates: door?.certificates, secretFile, runtime, log });
-  if (secretFile !== "") process.on("SIGHUP", () => void links.reload());
-  return { door, transport: links.transport, close: links.close };
+  return { door, ...links };
 }
 
 /** Undefined: the doors speak plain HTTP and Redis. Throws OPTION_INVALID for files that are no good. */
@@ -43,8 +43,6 @@ export async function openDoorTls(
   const { "tls-cert": cert, "tls-key": key, "tls-ca": ca, "tls-client-auth": clientAuth } = values;
   if (cert === "") return undefined;
   const certificates = await openCertificates({ cert, key, ca }, runtime, log);
-  // Without this the signal would end the process.
-  process.on("SIGHUP", () => void certificates.reload());
   return { certificates, clientAuth };
 }
 

@@ -1,14 +1,21 @@
 import type { Runtime } from "../../base/runtime.ts";
 import { generateNodeId } from "../../ring/node-id.ts";
+import type { OptionFiles } from "../args/environment.ts";
 import type { Values } from "../args/options.ts";
 import { start } from "./start.ts";
 
 /** `ringcache dashboard`: a client with an HTTP server, for a cluster whose processes have none. */
-export function dashboard(values: Values, runtime: Runtime, isNamed: boolean): Promise<number> {
+export function dashboard(
+  values: Values,
+  files: OptionFiles,
+  runtime: Runtime,
+  isNamed: boolean,
+): Promise<number> {
   // RINGCACHE_NODE doesn't count: where it is set, it names a node of the cluster.
   const node = isNamed ? values.node : `dashboard-${generateNodeId().slice(-40)}`;
   const cluster = `the cluster "${values.platform}"`;
-  return start({ ...values, node, role: "client" }, runtime, {
+  return start({ ...values, node, role: "client" }, files, runtime, {
+    isInteractive: true,
     waitsFor: (step) =>
       step === "a member"
         ? `a member of ${cluster}. Start an application that is not a client, or check that --platform and --coordination match its options`

@@ -12,6 +12,7 @@ import type { Log } from "../../telemetry/log.ts";
 import { ProcessExposition } from "../../telemetry/metrics/process.ts";
 import { findSpans } from "../../telemetry/tracing.ts";
 import { CommandError } from "../args/command-error.ts";
+import type { OptionFiles } from "../args/environment.ts";
 import type { Values } from "../args/options.ts";
 import { openDoorTls, schemeOf } from "../client/tls.ts";
 import { nodeControl } from "../node/control.ts";
@@ -24,6 +25,8 @@ import { createLog, type RootLog } from "../node/log.ts";
 import { clientsPerDoor, httpLimits } from "../node/node-config.ts";
 import { isOpen, warnIfProtected } from "../node/protected.ts";
 import { openRedis } from "../node/redis-server.ts";
+import { listenForReload, onTerminalClosed } from "../node/reload-signals.ts";
+import { type FileContext, openRedisPassword } from "../node/secret-files.ts";
 import { type ServiceSlots, slotsOf } from "../node/service-slot.ts";
 import { openUsers } from "../node/users-file.ts";
 import { LogSink } from "../terminal/log-sink.ts";
@@ -49,7 +52,7 @@ async function closeAll({ doors, nodes, store }: Opened): Promise<void> {
 }
 
 /** `ringcache dev`: a whole cluster in this process, for trying out and for development. */
-export async function dev(values: Values, runtime: Runtime): Promise<number> {
+export async function dev(values: Values, files: OptionFiles, runtime: Runtime): Promise<number> {
   const outlet = new LogSink(1, runtime);
   const log = await createLog({ level: values["log-level"], format: values["log-format"], outlet });
   for (const name of ["http", "redis", "redis-cluster"] as const) {
@@ -61,10 +64,12 @@ export async function dev(values: Values, runtime: Runtime): Promise<number> {
   }
   exitOnDefect(log);
   const stop = listenForStop(runtime, log);
+  const reloads = listenForReload(log);
+  onTerminalClosed(() => stop.ask("SIGHUP"));
   const opened: Opened = { doors: [], nodes: [] };
   let nodes: Reached[];
   try {
-    nodes = await startNodes(values, runtime, log, outlet, opened);
+    nodes = await startNodes(values, { files, reloads, runtime, log }, outlet, opened);
   } catch (error) {
     await closeAll(opened);
     throw error;
@@ -81,18 +86,21 @@ export async function dev(values: Values, runtime: Runtime): Promise<number> {
 
 async function startNodes(
   values: Values,
-  runtime: Runtime,
-  log: RootLog,
+  context: FileContext & { readonly log: RootLog },
   outlet: LogSink,
   opened: Opened,
 ): Promise<Reached[]> {
+  const { reloads, runtime } = context;
+  const log: RootLog = context.log;
   const spans = await findSpans(log);
-  const users = await openUsers(values.users, runtime, log);
+  const users = await openUsers(values.users, context);
+  const redisUsers = users ?? (await openRedisPassword(values, context));
   const open: (HttpApi | RedisServer)[] = [];
   const ofProcess = new ProcessExposition(runtime, { log: outlet, doors: open });
   const doors: Doors[] = [];
   const pages = dashboardPages(runtime);
   const tls = await openDoorTls(values, runtime, log);
+  if (tls !== undefined) reloads.push(tls.certificates);
   const clientsMax = clientsPerDoor(values.nodes * (values.redis === undefined ? 1 : 2));
   // All ports first: with one of them taken, no node should have started.
   for (let i = 0; i < values.nodes; i++) {
@@ -143,7 +151,7 @@ async function startNodes(
       log,
       slots.redis,
       ring,
-      { clientsMax, budget, tls, users },
+      { clientsMax, budget, tls, users: redisUsers },
       i,
     );
     if (redis === undefined) continue;

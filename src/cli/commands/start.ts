@@ -9,9 +9,9 @@ import type { RedisServer } from "../../redis/server/server.ts";
 import { openHosts, partitionsOf, ringBucketOf } from "../../ring/join.ts";
 import { defaultPeerTls, openCoordination } from "../../ring/open-coordination.ts";
 import { Startup } from "../../ring/startup.ts";
-import type { Log } from "../../telemetry/log.ts";
 import { ProcessExposition } from "../../telemetry/metrics/process.ts";
 import { findSpans } from "../../telemetry/tracing.ts";
+import type { OptionFiles } from "../args/environment.ts";
 import type { Values } from "../args/options.ts";
 import { openTls, schemeOf } from "../client/tls.ts";
 import { nodeControl } from "../node/control.ts";
@@ -23,6 +23,8 @@ import { createLog } from "../node/log.ts";
 import { clientsPerDoor, httpLimits, nodeConfig, reachedAt } from "../node/node-config.ts";
 import { isOpen, warnIfProtected } from "../node/protected.ts";
 import { openRedis } from "../node/redis-server.ts";
+import { listenForReload, onTerminalClosed } from "../node/reload-signals.ts";
+import { type FileContext, followStoreUrl, openRedisPassword } from "../node/secret-files.ts";
 import { slotsOf } from "../node/service-slot.ts";
 import { storeOptionsOf } from "../node/store-options.ts";
 import { openUsers } from "../node/users-file.ts";
@@ -35,8 +37,10 @@ const diskFailedCode = 74;
 /** Beyond the drain itself: writes to a store that is gone run into their time-outs, HTTP answers what is under way. */
 const closingMs = 30_000;
 
-/** What another command that runs a node says differently. */
-export interface Wording {
+/** What another command that runs a node does differently. */
+export interface Variation {
+  /** Stops when its terminal is closed. */
+  readonly isInteractive?: boolean;
   /** See `StartupOptions.describe`. */
   waitsFor?(step: string): string;
   /** Printed once the node serves at `url`. */
@@ -44,22 +48,31 @@ export interface Wording {
 }
 
 /** `ringcache start`: joins the cluster and serves until a signal, then hands everything over and leaves. */
-export async function start(values: Values, runtime: Runtime, wording: Wording = {}): Promise<number> {
+export async function start(
+  values: Values,
+  files: OptionFiles,
+  runtime: Runtime,
+  variation: Variation = {},
+): Promise<number> {
   const outlet = new LogSink(1, runtime);
   const { "log-level": level, "log-format": format } = values;
   const log = (await createLog({ level, format, outlet })).child({ node: values.node });
   exitOnDefect(log);
   const stop = listenForStop(runtime, log);
+  const reloads = listenForReload(log);
+  if (variation.isInteractive === true) onTerminalClosed(() => stop.ask("SIGHUP"));
   const startup = new Startup({
     runtime,
     log,
     timeoutMs: values["start-timeout"],
-    describe: wording.waitsFor,
+    describe: variation.waitsFor,
   });
   void stop.asked.then(() => startup.abort());
   let running: Running;
   try {
-    running = await startNode(values, runtime, log, outlet, startup, (by) => stop.ask(by));
+    running = await startNode(values, { files, reloads, runtime, log }, outlet, startup, (by) =>
+      stop.ask(by),
+    );
   } catch (error) {
     if (!startup.isAborted) throw error;
     log.info({ event: "stopped" }, "stopped before the node had joined");
@@ -77,7 +90,7 @@ export async function start(values: Values, runtime: Runtime, wording: Wording =
     `serving on ${schemeOf("http", values)}${http}${doors.redis === undefined ? "" : ` and ${schemeOf("redis", values)}${doors.redis}`}`,
   );
   warnIfProtected(values, log);
-  if (wording.serving !== undefined) outlet.write(wording.serving(`${schemeOf("http", values)}${http}/`));
+  if (variation.serving !== undefined) outlet.write(variation.serving(`${schemeOf("http", values)}${http}/`));
   void running.ready.then(tellSupervisor);
   fixHeapGrowth();
   const by = await stop.asked;
@@ -107,23 +120,30 @@ interface Running {
 /** Whatever was opened is closed again if a later step fails. */
 async function startNode(
   values: Values,
-  runtime: Runtime,
-  log: Log,
+  context: FileContext,
   outlet: LogSink,
   startup: Startup,
   leave: (by: string) => void,
 ): Promise<Running> {
+  const { reloads, runtime, log } = context;
   const opened: (() => Promise<void>)[] = [];
   let node: CacheNode | undefined;
   try {
     const spans = await findSpans(log);
-    const users = await openUsers(values.users, runtime, log);
+    const users = await openUsers(values.users, context);
     const store = storeOptionsOf(values);
     const given = { advertiseHost: values.advertise, peerHost: values["peer-port"].host };
     const peerTls = values["peer-tls"] || defaultPeerTls(store.address, given);
     const tls = await openTls(values, peerTls, runtime, log);
     opened.push(async () => tls.close());
-    const coordination = await openCoordination({ ...store, runtime, log }, startup);
+    reloads.push(tls);
+    const url = await followStoreUrl(values, context);
+    const coordination = await openCoordination(
+      { ...store, currentUrl: url && (() => url.value), runtime, log },
+      startup,
+    );
+    // The store may have closed the connection because the password has just changed.
+    coordination.onStatus(() => void url?.reload());
     opened.push(() => coordination.close());
     const doors = slotsOf(values.node, () => startup.awaited);
     const clientsMax = clientsPerDoor(values.redis === undefined ? 1 : 2);
@@ -157,7 +177,7 @@ async function startNode(
       clientsMax,
       budget,
       tls: tls.door,
-      users,
+      users: users ?? (await openRedisPassword(values, context)),
     });
     doors.http.redisPort = redis?.port;
     if (redis !== undefined) open.push(redis);

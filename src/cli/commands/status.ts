@@ -5,7 +5,7 @@ import { hasColours, isTerminal } from "../terminal/progress.ts";
 import { asJson, formatStatus, isComplete } from "../terminal/status-view.ts";
 import { StatusWatch, watchLines } from "./status-watch.ts";
 
-/** `ringcache status [--watch]`: exit code 1 if partitions have no owner or too few copies. */
+/** `ringcache status [--watch]` and `ringcache top`: exit code 1 if partitions have no owner or too few copies. */
 export async function status(context: ClientContext): Promise<number> {
   const { values, terminal } = context;
   const { stdout, env } = terminal;
@@ -24,9 +24,4 @@ export async function status(context: ClientContext): Promise<number> {
   const columns = isTerminal(stdout, env) ? stdout.columns || undefined : undefined;
   await answer(context, asJson(shown), formatStatus(shown, { colours: hasColours(stdout, env), columns }));
   return isComplete(shown.report) ? 0 : 1;
-}
-
-/** `ringcache top`: the same as `status --watch`, for who looks for it under that name. */
-export function top(context: ClientContext): Promise<number> {
-  return status({ ...context, values: { ...context.values, watch: true } });
 }

@@ -7,7 +7,7 @@ import type { Log } from "../../telemetry/log.ts";
 const sameSignalMs = 250;
 
 export interface StopRequest {
-  /** What asked first: the first SIGINT or SIGTERM, or {@link ask}. */
+  /** What asked first: the first SIGINT, SIGTERM or SIGQUIT, or {@link ask}. */
   readonly asked: Promise<string>;
   /** Asks to stop, as the first signal does. The first signal that follows changes nothing: a supervisor sends it. */
   ask(by: string): void;
@@ -29,8 +29,7 @@ export function listenForStop(runtime: Runtime, log: Log): StopRequest {
         process.exit(1);
       }
     };
-    process.on("SIGINT", onSignal);
-    process.on("SIGTERM", onSignal);
+    for (const signal of ["SIGINT", "SIGTERM", "SIGQUIT"] as const) process.on(signal, onSignal);
   });
   return { asked, ask };
 }

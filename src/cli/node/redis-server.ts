@@ -8,8 +8,7 @@ import type { RingView } from "../../redis/cluster/ring-view.ts";
 import { defaultRedisLimits } from "../../redis/resp/limits.ts";
 import type { RedisServer } from "../../redis/server/server.ts";
 import type { Log } from "../../telemetry/log.ts";
-import { defaultUser } from "../../users/user.ts";
-import { Users } from "../../users/users.ts";
+import type { Users } from "../../users/users.ts";
 import type { Values } from "../args/options.ts";
 import { isOpen } from "./protected.ts";
 import type { ServiceSlot } from "./service-slot.ts";
@@ -31,7 +30,7 @@ export async function openRedis(
   { clientsMax, budget, tls, users }: SharedResources,
   nth = 0,
 ): Promise<RedisServer | undefined> {
-  const { redis, "redis-cluster": cluster, "redis-password": password } = values;
+  const { redis, "redis-cluster": cluster } = values;
   if (redis === undefined) return undefined;
   // A node without this door starts sooner without its commands.
   const [{ startRedis }, { tlsServer }] = await Promise.all([
@@ -53,7 +52,7 @@ export async function openRedis(
     runtime,
     budget,
     ...(tls !== undefined && { createServer: tlsServer({ tls, runtime, log }) }),
-    users: users ?? (password === "" ? undefined : new Users([defaultUser(password)], runtime, log)),
+    users,
     isInsecure: isOpen(values),
     disableLua: values["disable-lua"],
     notify: values.notify,

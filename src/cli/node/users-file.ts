@@ -1,23 +1,26 @@
 /** The file of `--users`: nodes read it, and `ringcache user` edits it. */
 import { readFile } from "node:fs/promises";
 import { messageOf } from "../../base/errors.ts";
-import type { Runtime } from "../../base/runtime.ts";
 import { normalizeLines } from "../../input/text-file.ts";
 import { LiveFiles } from "../../net/tls/live-files.ts";
-import type { Log } from "../../telemetry/log.ts";
 import type { User } from "../../users/user.ts";
 import { usersOf } from "../../users/user-lines.ts";
 import { Users } from "../../users/users.ts";
 import { CommandError } from "../args/command-error.ts";
 import { replaceFile } from "../client/replace-file.ts";
+import type { FileContext } from "./secret-files.ts";
 
 /** Undefined: the path is empty. A later change of the file is in force within seconds. Throws OPTION_INVALID. */
-export async function openUsers(path: string, runtime: Runtime, log: Log): Promise<Users | undefined> {
+export async function openUsers(
+  path: string,
+  { reloads, runtime, log }: FileContext,
+): Promise<Users | undefined> {
   if (path === "") return undefined;
   const parse = ([content]: readonly Buffer[]): User[] => usersOf(String(content));
   const file = await LiveFiles.open({ what: "the users file", paths: [path], parse, runtime, log });
   const users = new Users(file.value, runtime, log);
   file.onChange((next) => users.replace(next));
+  reloads.push(file);
   return users;
 }
 

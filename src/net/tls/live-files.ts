@@ -21,6 +21,8 @@ export interface LiveFilesOptions<T> {
   readonly what: string;
   readonly paths: readonly string[];
   readonly parse: Parse<T>;
+  /** Passes the bytes as they are, for passwords. Default: lines are trimmed. */
+  readonly isRaw?: boolean;
   readonly runtime: Runtime;
   readonly log: Log;
 }
@@ -109,10 +111,10 @@ export class LiveFiles<T> {
   }
 }
 
-function parsed<T>({ what, parse }: LiveFilesOptions<T>, { contents, error }: Finding): T {
+function parsed<T>({ what, parse, isRaw }: LiveFilesOptions<T>, { contents, error }: Finding): T {
   try {
     if (error !== undefined) throw error;
-    return parse(contents.map(normalizeLines));
+    return parse(isRaw === true ? contents : contents.map(normalizeLines));
   } catch (cause) {
     throw new RingcacheError("OPTION_INVALID", `${what} can't be used: ${messageOf(cause)}`, { cause });
   }
