@@ -13,6 +13,7 @@ x-node: &node
     dockerfile: deploy/Dockerfile
   depends_on:
     - nats
+  # Without a limit, because a node exits while NATS is down.
   restart: on-failure
   init: true
   # --max-memory defaults to half of this limit.
@@ -46,6 +47,7 @@ services:
     image: nats:2.12
     # NATS data survives a container restart. If it is lost, the nodes recreate it.
     command: ["-js", "-sd", "/data"]
+    restart: on-failure
     volumes:
       - nats:/data
 

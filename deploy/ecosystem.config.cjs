@@ -19,6 +19,10 @@ module.exports = {
     listen_timeout: 320_000,
     // Covers --drain-timeout (1 min) plus shutdown. PM2's default of 1.6 s is safe only while no replica is missing.
     kill_timeout: 100_000,
+    // A node exits while NATS is down. Without a delay, PM2 would give up after 16 quick restarts.
+    restart_delay: 2_000,
+    // A restart cures neither an invalid option (2) nor a failed disk (74).
+    stop_exit_codes: [2, 74],
     env: {
       RINGCACHE_NODE: `node-${i}`,
       RINGCACHE_HTTP: `:${8080 + i}`,

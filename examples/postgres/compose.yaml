@@ -24,6 +24,7 @@ x-app: &app
 services:
   postgres:
     image: postgres:17
+    restart: on-failure
     environment:
       POSTGRES_USER: app
       POSTGRES_PASSWORD: example

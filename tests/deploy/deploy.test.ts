@@ -14,6 +14,8 @@ import { defaultRedisLimits } from "../../src/redis/resp/limits.ts";
 import { processMetrics } from "../../src/telemetry/metrics/process.ts";
 import { metrics } from "../../src/telemetry/metrics/table.ts";
 import { promqlOf } from "../support/grafana.ts";
+import { freePort } from "../support/nats-server.ts";
+import { Program } from "../support/node-process.ts";
 import { promtool } from "../support/prometheus.ts";
 import { needsPrograms } from "../support/requirements.ts";
 
@@ -297,6 +299,32 @@ test("the unit of systemd: options that a node takes, time to drain, and descrip
   expect(Number(settings.get("TimeoutStopSec")) * 1_000).toBeGreaterThan(values["drain-timeout"] + 30_000);
   const descriptors = Number(settings.get("LimitNOFILE"));
   expect(clientsPerDoor(2, descriptors)).toBeGreaterThanOrEqual(defaultRedisLimits.clientsMax);
+});
+
+test("supervisors keep restarting a node whose store is down, but not one with an invalid option", async () => {
+  const exitCodeOf = async (...args: string[]) =>
+    (await new Program(["start", "--http", "127.0.0.1:0", ...args]).exited).code;
+  const storeDown = await exitCodeOf("--nats", `nats://127.0.0.1:${await freePort()}`);
+  const permanent = [await exitCodeOf("--backups", "many"), 74];
+  expect([0, null, ...permanent]).not.toContain(storeDown);
+
+  const [unit, service] = read("deploy/systemd/ringcache.service").split("[Service]") as [string, string];
+  // systemd ignores this setting in [Service].
+  expect(unit).toMatch(/^StartLimitIntervalSec=0$/m);
+  expect(service).toMatch(/^Restart=on-failure\nRestartSec=[1-9]$/m);
+  expect(service).toContain(`\nRestartPreventExitStatus=${permanent.join(" ")}\n`);
+  expect(service).toMatch(/^ExecReload=.*kill -HUP \$MAINPID$/m);
+
+  const { default: pm2 } = await import(join(root, "deploy/ecosystem.config.cjs"));
+  for (const { restart_delay, stop_exit_codes } of pm2.apps) {
+    // PM2 gives up after 16 restarts within the first 16 s.
+    expect(restart_delay).toBeGreaterThan(1_000);
+    expect(stop_exit_codes).toEqual(permanent);
+  }
+
+  const { services } = parseYaml(read("deploy/compose.yaml"), { merge: true });
+  for (const name of ["nats", "node-1", "node-2", "node-3"])
+    expect(services[name].restart).toBe("on-failure");
 });
 
 describe("the Helm chart", () => {
