@@ -84,6 +84,8 @@ spec:
     spec:
       # A node with a volume stops within seconds. After a disk failure it drains first, for up to --drain-timeout (1 min).
       terminationGracePeriodSeconds: 120
+      # For a private registry:
+      # imagePullSecrets: [{ name: registry }]
       # The node doesn't use the Kubernetes API.
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -112,6 +114,8 @@ spec:
       containers:
         - name: ringcache
           image: ringcache:latest
+          # Kubernetes would always pull a `latest` tag, and ignore an image that was built or loaded on the machine.
+          imagePullPolicy: IfNotPresent
           args: ["start"]
           securityContext:
             allowPrivilegeEscalation: false

@@ -336,9 +336,12 @@ describe("the Helm chart", () => {
     readonly spec: { readonly template: { readonly spec: Parameters<typeof forbidden>[0] } };
   }
   const byName = ({ kind, metadata }: Rendered): string => `${kind} ${metadata.name}`;
+  /** Their order has no meaning, because none refers to another. */
+  const sortVariables = (key: unknown, value: unknown): unknown =>
+    key === "env" ? (value as Container["env"]).sort((a, b) => (a.name < b.name ? -1 : 1)) : value;
   const documentsOf = (text: string): Rendered[] =>
     parseAllDocuments(text)
-      .map((document) => document.toJS() as Rendered)
+      .map((document) => document.toJS({ reviver: sortVariables }) as Rendered)
       .sort((a, b) => (byName(a) < byName(b) ? -1 : 1));
 
   function render(...settings: readonly string[]): Rendered[] {
@@ -374,6 +377,74 @@ describe("the Helm chart", () => {
     expect(stdout).toContain('RINGCACHE_HOST, value: "a.example,b.example"');
     expect(stdout).toContain("maxUnavailable: 1");
     expect(stdout).not.toMatch(/\de\+\d|RINGCACHE_ZONE/);
+  });
+
+  /** The pod, and the options of its node. Fails if a variable is set twice, which server-side apply rejects. */
+  function podOf(...settings: readonly string[]) {
+    const all = render(...settings);
+    const pod = all.find(({ kind }) => kind === "StatefulSet")!.spec.template.spec;
+    const [container] = pod.containers as unknown as [Container];
+    const names = container.env.map(({ name }) => name);
+    expect(names).toEqual([...new Set(names)]);
+    const given = container.env.flatMap(({ name, value }) => (value === undefined ? [] : [[name, value]]));
+    return { all, pod, container, names, values: startWith(Object.fromEntries(given)) };
+  }
+
+  test.for([
+    ["5m", 360],
+    ["90s", 150],
+    ["1m30s", 150],
+    ["2.5 min", 210],
+    ["1h", 3_660],
+    ["1500ms", 62],
+  ] as const)("a drain timeout of %s gives a grace period of %i s", ([timeout, seconds], context) => {
+    needsPrograms(context, "helm");
+    const { pod, values } = podOf(`options.drainTimeout=${timeout}`);
+    expect(pod.terminationGracePeriodSeconds).toBe(seconds);
+    expect(Math.ceil(values["drain-timeout"] / 1_000) + 60).toBe(seconds);
+  });
+
+  test("options replace the chart's own variables", (context) => {
+    needsPrograms(context, "helm");
+    const options = [
+      "backups=2",
+      "maxMemory=64mb",
+      "log-format=human",
+      "zone=z",
+      "machine=m",
+      "tlsCa=/ca",
+      "data=",
+      "coordination=postgres://app@db/app",
+    ];
+    const { all, values } = podOf("tls=cert", ...options.map((option) => `options.${option}`));
+    expect(values).toMatchObject({
+      ...{ backups: 2, "max-memory": 64 * 2 ** 20, "log-format": "human", zone: "z", machine: "m" },
+      ...{ "tls-ca": "/ca", data: "", coordination: "postgres://app@db/app" },
+    });
+    expect(all.find(({ kind }) => kind === "PodDisruptionBudget")!.spec).toMatchObject({ maxUnavailable: 2 });
+    const { names } = podOf("options.natsFile=/etc/ringcache/nats");
+    expect(names.filter((name) => name.includes("NATS"))).toEqual(["RINGCACHE_NATS_FILE"]);
+  });
+
+  test.for([
+    ["options.drainTimeout=300", "must be a duration with a unit"],
+    ["options.http=:9090", "options.http can't be set"],
+    ["options.node=a", "options.node can't be set"],
+    ["options.logLevel=warn,options.log-level=info", "is set twice"],
+  ] as const)("refuses %s", ([setting, message], context) => {
+    needsPrograms(context, "helm");
+    const { status, stderr } = spawnSync(programPath("helm"), ["template", chart, "--set", setting], {
+      encoding: "utf8",
+    });
+    expect([status, stderr]).toEqual([1, expect.stringContaining(message)]);
+  });
+
+  test("uses a local image, and takes pull secrets in each usual form", (context) => {
+    needsPrograms(context, "helm");
+    expect(podOf().container).toMatchObject({ imagePullPolicy: "IfNotPresent" });
+    expect(podOf("imagePullPolicy=Always").container).toMatchObject({ imagePullPolicy: "Always" });
+    for (const setting of ["imagePullSecrets={a}", "imagePullSecrets[0].name=a", "imagePullSecrets=a"])
+      expect(podOf(setting).pod.imagePullSecrets).toEqual([{ name: "a" }]);
   });
 
   test("sets options that a node takes, whatever is asked of it", (context) => {

@@ -5,6 +5,10 @@
 
 # Built from deploy/Dockerfile.
 image: ringcache:latest
+# Kubernetes would always pull a `latest` tag, and ignore an image that was built or loaded on the machine.
+imagePullPolicy: IfNotPresent
+# Names of Secrets for a private registry.
+imagePullSecrets: []
 # Reduce with deploy/kubernetes/scale-in.sh first: stopping several pods at once can make partitions unavailable.
 replicas: 3
 # NATS with JetStream.
@@ -26,7 +30,8 @@ users: ringcache-users
 # A Secret with tls.crt, tls.key and ca.crt, as created by cert-manager. The certificate must cover the Service and,
 # with peerTls: certificate, each pod. Empty disables TLS for HTTP and Redis.
 tls: ""
-# More options of `ringcache start`, such as peerTls: certificate.
+# More options of `ringcache start`, such as peerTls: certificate. They override the values above. Ports, the node ID and
+# the advertised address are fixed. The pod's grace period is drainTimeout (1m) plus 60 s.
 options: {}
 
 # A Secret with the username and password of a user with the read role. Empty disables the ServiceMonitor.

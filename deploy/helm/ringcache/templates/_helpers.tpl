@@ -5,3 +5,61 @@
 {{- else if not (kindIs "invalid" .) }}{{ . }}
 {{- end }}
 {{- end }}
+
+{{/* The node's variables without their prefix, as JSON: a string is a value, and an object is a valueFrom. */}}
+{{- define "ringcache.env" -}}
+{{- $fixed := dict "HTTP" ":8080" "REDIS" ":6379" "REDIS_CLUSTER" ":16379" "PEER_PORT" ":7400" }}
+{{- $fields := dict "NODE" "metadata.name" "ADVERTISE" "status.podIP" "MACHINE" "spec.nodeName" }}
+{{- if ne (toString .Values.zoneAware) "false" }}
+{{- /* Available from Kubernetes 1.35. On older versions, nodes have no zone. */}}
+{{- $_ := set $fields "ZONE" "metadata.labels['topology.kubernetes.io/zone']" }}
+{{- end }}
+{{- $env := merge (dict "DRAIN_TIMEOUT" "1m" "LOG_FORMAT" "json" "USERS" "/etc/ringcache/users") $fixed }}
+{{- range $name, $path := $fields }}
+{{- $_ := set $env $name (dict "fieldRef" (dict "fieldPath" $path)) }}
+{{- end }}
+{{- range $name, $value := dict "NATS" .Values.nats "BACKUPS" .Values.backups "MAX_MEMORY" .Values.maxMemory }}
+{{- $_ := set $env $name (include "ringcache.text" $value) }}
+{{- end }}
+{{- if .Values.storage }}
+{{- $_ := set $env "DATA" "/data" }}
+{{- end }}
+{{- if .Values.tls }}
+{{- range $name, $file := dict "TLS_CERT" "tls.crt" "TLS_KEY" "tls.key" "TLS_CA" "ca.crt" }}
+{{- $_ := set $env $name (print "/etc/ringcache-tls/" $file) }}
+{{- end }}
+{{- end }}
+{{- $given := dict }}
+{{- range $option, $value := .Values.options }}
+{{- $name := $option | snakecase | upper }}
+{{- if or (hasKey $fixed $name) (has $name (list "NODE" "ADVERTISE")) }}
+{{- fail (printf "options.%s can't be set: the chart's Services and probes depend on it" $option) }}
+{{- end }}
+{{- if hasKey $given $name }}
+{{- fail (printf "options.%s is set twice, in different spellings" $option) }}
+{{- end }}
+{{- $_ := set $given $name (include "ringcache.text" $value) }}
+{{- /* A node refuses a variable beside its _FILE form, and two stores. */}}
+{{- $_ := unset $env (trimSuffix "_FILE" $name) }}
+{{- if hasPrefix "COORDINATION" $name }}
+{{- $_ := unset $env "NATS" }}
+{{- end }}
+{{- end }}
+{{- toJson (merge $given $env) }}
+{{- end }}
+
+{{/* A duration such as 90s, 5 min or 1m30s in whole seconds, rounded up. */}}
+{{- define "ringcache.drainSeconds" -}}
+{{- $term := "[0-9]*\\.?[0-9]+ ?(ms|msecs?|milliseconds?|s|secs?|seconds?|m|mins?|minutes?|h|hrs?|hours?)" }}
+{{- $text := . | trim | lower }}
+{{- if not (regexMatch (printf "^(%s ?)+$" $term) $text) }}
+{{- fail (printf "options.drainTimeout must be a duration with a unit, such as 90s or 5m, not %q" .) }}
+{{- end }}
+{{- $seconds := 0.0 }}
+{{- range regexFindAll "[0-9.]+ ?[a-z]+" $text -1 }}
+{{- $unit := regexFind "[a-z]+" . }}
+{{- $factor := ternary 0.001 (get (dict "s" 1 "m" 60 "h" 3600) (substr 0 1 $unit)) (regexMatch "^(ms|mil)" $unit) }}
+{{- $seconds = addf $seconds (mulf (regexFind "[0-9.]+" .) $factor) }}
+{{- end }}
+{{- ceil $seconds | int }}
+{{- end }}

@@ -1,3 +1,4 @@
+{{- $env := include "ringcache.env" . | fromJson -}}
 apiVersion: v1
 kind: Service
 metadata:
@@ -32,7 +33,7 @@ metadata:
   name: {{ .Release.Name }}
 spec:
   # Equals --backups, but at least 1, because 0 would block every node drain.
-  maxUnavailable: {{ max 1 (int .Values.backups) }}
+  maxUnavailable: {{ max 1 (int $env.BACKUPS) }}
   selector:
     matchLabels: { app: {{ .Release.Name }} }
 ---
@@ -78,8 +79,14 @@ spec:
         prometheus.io/scheme: https
         {{- end }}
     spec:
-      # A node with a volume stops within seconds. After a disk failure it drains first, for up to --drain-timeout (1 min).
-      terminationGracePeriodSeconds: 120
+      # A node with a volume stops within seconds. After a disk failure it drains first, for up to --drain-timeout.
+      terminationGracePeriodSeconds: {{ include "ringcache.drainSeconds" ($env.DRAIN_TIMEOUT | default "1m") | add 60 }}
+      {{- with .Values.imagePullSecrets }}
+      imagePullSecrets:
+        {{- range ternary . (list .) (kindIs "slice" .) }}
+        - name: {{ if kindIs "map" . }}{{ .name | quote }}{{ else }}{{ quote . }}{{ end }}
+        {{- end }}
+      {{- end }}
       # The node doesn't use the Kubernetes API.
       automountServiceAccountToken: false
       enableServiceLinks: false
@@ -108,45 +115,15 @@ spec:
       containers:
         - name: ringcache
           image: {{ .Values.image }}
+          imagePullPolicy: {{ .Values.imagePullPolicy | default "IfNotPresent" }}
           args: ["start"]
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
           env:
-            - name: RINGCACHE_NODE
-              valueFrom: { fieldRef: { fieldPath: metadata.name } }
-            - name: RINGCACHE_ADVERTISE
-              valueFrom: { fieldRef: { fieldPath: status.podIP } }
-            # Without zones, replicas prefer a pod on another machine.
-            - name: RINGCACHE_MACHINE
-              valueFrom: { fieldRef: { fieldPath: spec.nodeName } }
-            {{- if ne (toString .Values.zoneAware) "false" }}
-            # Available from Kubernetes 1.35. On older versions, nodes have no zone.
-            - name: RINGCACHE_ZONE
-              valueFrom: { fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" } }
-            {{- end }}
-            - { name: RINGCACHE_NATS, value: {{ .Values.nats | quote }} }
-            - { name: RINGCACHE_HTTP, value: ":8080" }
-            - { name: RINGCACHE_REDIS, value: ":6379" }
-            - { name: RINGCACHE_REDIS_CLUSTER, value: ":16379" }
-            - { name: RINGCACHE_PEER_PORT, value: ":7400" }
-            - { name: RINGCACHE_BACKUPS, value: {{ .Values.backups | quote }} }
-            - { name: RINGCACHE_DRAIN_TIMEOUT, value: "1m" }
-            {{- if .Values.storage }}
-            - { name: RINGCACHE_DATA, value: /data }
-            {{- end }}
-            - { name: RINGCACHE_LOG_FORMAT, value: json }
-            - { name: RINGCACHE_USERS, value: /etc/ringcache/users }
-            # The container needs at least 1.1 times this, plus a quarter of it for buffers, plus 200 MB.
-            - { name: RINGCACHE_MAX_MEMORY, value: {{ include "ringcache.text" .Values.maxMemory | quote }} }
-            {{- if .Values.tls }}
-            - { name: RINGCACHE_TLS_CERT, value: /etc/ringcache-tls/tls.crt }
-            - { name: RINGCACHE_TLS_KEY, value: /etc/ringcache-tls/tls.key }
-            - { name: RINGCACHE_TLS_CA, value: /etc/ringcache-tls/ca.crt }
-            {{- end }}
-            {{- range $name, $value := .Values.options }}
-            - { name: RINGCACHE_{{ $name | snakecase | upper }}, value: {{ include "ringcache.text" $value | quote }} }
+            {{- range $name, $source := $env }}
+            - { name: RINGCACHE_{{ $name }}, {{ if kindIs "map" $source }}valueFrom{{ else }}value{{ end }}: {{ toJson $source }} }
             {{- end }}
           ports:
             - { name: http, containerPort: 8080 }
