@@ -11,6 +11,7 @@ Usage: scale-in.sh STATEFULSET REPLICAS [options of ringcache status]
   RINGCACHE_USER  NAME:PASSWORD of a user with the role read
   NAMESPACE       default: that of the kubectl context
   WAIT_SECONDS    time limit for each pod, default 900
+  ALLOW_FEWER_COPIES=true  proceeds even if the remaining pods can't hold all replicas
 END
   exit 2
 }
@@ -34,6 +35,43 @@ read_status() {
 
 status_has() {
   printf '%s\n' "$status" | grep -qF "$1"
+}
+
+# Prints why the pods that remain at $target can't hold every partition with its replicas, or nothing if they can.
+# Each line of the input is one JSON object up to its first nested one. No replica is placed in its owner's zone.
+obstacle() {
+  printf '%s\n' "$status" | tr '{' '\n' | awk -v name="$name" -v target="$target" '
+    function field(key,  value) {
+      if (!match($0, "\"" key "\":(\"[^\"]*\"|[0-9]+)")) return ""
+      value = substr($0, RSTART + length(key) + 3, RLENGTH - length(key) - 3)
+      gsub(/"/, "", value)
+      return value
+    }
+    function remains(id,  ordinal) {
+      ordinal = substr(id, length(name) + 2)
+      return !(index(id, name "-") == 1 && ordinal ~ /^[0-9]+$/ && ordinal + 0 >= target + 0)
+    }
+    /"members":\[/ { backups = field("backups") + 0; eviction = field("eviction") }
+    /"peer":/ && /"dead":""/ && /"leaving":false/ && remains(field("id")) { pods++; in_zone[field("zone")]++ }
+    /"memory_max_bytes":/ { used += field("memory_bytes"); if (remains(sampled)) room += field("memory_max_bytes") }
+    match($0, /"[^"]*":$/) { sampled = substr($0, RSTART + 1, RLENGTH - 3) }
+    END {
+      if (pods <= backups) { print "--backups " backups " needs at least " backups + 1 " pods"; exit }
+      for (zone in in_zone) {
+        if (zone == "" || pods - in_zone[zone] >= backups) continue
+        print "--backups " backups " needs as many pods outside zone " zone ", but " pods - in_zone[zone] " would remain"
+        exit
+      }
+      if (eviction == "none" && used > room)
+        printf "entries and replicas take %.0f MB, but %.0f MB would remain, and --eviction is none\n", used / 1048576, room / 1048576
+    }'
+}
+
+# From the number of copies that exist: the cluster doesn't count a replica as missing if it has no place for it.
+is_fully_replicated() {
+  backups=$(printf '%s\n' "$status" | sed 's/.*"backups":\([0-9]*\),"members".*/\1/')
+  fewest=$(printf '%s\n' "$status" | sed 's/.*"copies":{"\([0-9]*\)".*/\1/')
+  [ "$fewest" -gt "$backups" ]
 }
 
 # Until the pod that was removed last has left the partition map and no replica is missing.
@@ -64,9 +102,22 @@ while [ "$replicas" -gt "$target" ]; do
   if status_has '"disk":true' && status_has '"copies":{"1":'; then
     fail "Some partitions have only one copy (--backups 0, or all pods in one zone). Stopped at $replicas pods."
   fi
+  why=$(obstacle)
+  if [ -n "$why" ] && [ "${ALLOW_FEWER_COPIES:-}" != true ]; then
+    fail "Refusing to scale to $target: $why. Stopped at $replicas pods." \
+      "To accept fewer copies, set ALLOW_FEWER_COPIES=true."
+  fi
   kube scale statefulset "$name" --current-replicas="$replicas" --replicas=$((replicas - 1))
   replicas=$((replicas - 1))
   echo "Waiting until the replicas of $name-$replicas are rebuilt."
   await_settled "$@"
 done
-echo "$name is scaled to $replicas, and no replica is missing."
+if ! is_fully_replicated; then
+  result="$name is scaled to $replicas, but some partitions have only $fewest of $((backups + 1)) copies."
+  [ "${ALLOW_FEWER_COPIES:-}" = true ] || fail "$result"
+  echo "$result"
+elif [ "$backups" -eq 0 ]; then
+  echo "$name is scaled to $replicas. With --backups 0, every partition has one copy."
+else
+  echo "$name is scaled to $replicas, and no replica is missing."
+fi

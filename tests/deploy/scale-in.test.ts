@@ -5,8 +5,11 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { afterEach, beforeEach, expect, test } from "vitest";
+import type { Samples } from "../../src/cache/reports/report.ts";
+import { ask } from "../support/command.ts";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, eventually, type NodeProcess } from "../support/node-process.ts";
+import { commandsOf } from "../support/runbook.ts";
 
 const program = join(import.meta.dirname, "../../dist/cli/main.js");
 const script = join(import.meta.dirname, "../../deploy/kubernetes/scale-in.sh");
@@ -17,8 +20,10 @@ let nats: NatsServer;
 let folder: string;
 let cluster: Cluster;
 let url: string;
+let allowsFewer: string;
 
 beforeEach(async () => {
+  allowsFewer = "";
   nats = await startNatsServer();
   folder = mkdtempSync(join(tmpdir(), "ringcache-scale-in-"));
   const users = ["--users", join(folder, "users")];
@@ -54,10 +59,19 @@ async function run(
   ...args: string[]
 ): Promise<{ code: number; stdout: string; stderr: string }> {
   const PATH = `${import.meta.dirname}:${folder}:${process.env.PATH}`;
-  const env = { PATH, PODS: folder, RINGCACHE_USER: `read:${password}`, WAIT_SECONDS: "30" };
+  const env = {
+    PATH,
+    PODS: folder,
+    RINGCACHE_USER: `read:${password}`,
+    WAIT_SECONDS: "30",
+    ALLOW_FEWER_COPIES: allowsFewer,
+  };
   const result = await promisify(execFile)(command, [...args, "--url", url], { env }).catch((error) => error);
   return { code: result.code ?? 0, stdout: result.stdout, stderr: result.stderr };
 }
+
+const refusal = (text: string) => ({ code: 1, stdout: "", stderr: expect.stringContaining(text) });
+const success = (text: string) => ({ code: 0, stdout: expect.stringContaining(text), stderr: "" });
 
 async function entry(key: string, init?: RequestInit): Promise<string> {
   const headers = { authorization: `Basic ${btoa(`write:${password}`)}` };
@@ -80,7 +94,11 @@ test("status names the disks of pods that stopped together, and scale-in.sh keep
   expect((await fetch(`${url}/ready`)).status).toBe(200);
 
   const returned = await scaleOut(1, 3);
-  expect(await run(script, "cache", "1")).toMatchObject({ code: 0, stderr: "" });
+  expect(await run(script, "cache", "1")).toEqual(refusal("--backups 1 needs at least 2 pods"));
+  const [, replicas] = commandsOf("deployment.md", "Scaling in")[1]!.match(/scale-in\.sh ringcache (\d+)/)!;
+  expect(await run(script, "cache", replicas!)).toEqual(success("scaled to 2, and no replica is missing."));
+  allowsFewer = "true";
+  expect(await run(script, "cache", "1")).toEqual(success("some partitions have only 1 of 2 copies."));
   for (const pod of returned) expect((await pod.exited).code).toBe(0);
   for (const key of keys) expect(await entry(key)).toBe(key);
   expect((await run("ringcache", "status")).stdout).not.toContain("awaited");
@@ -105,4 +123,46 @@ test("scale-in.sh stops no pod on bad arguments, or if that has the only copy", 
     });
   }
   expect(pods.map((pod) => pod.isRunning)).toEqual([true, true]);
+});
+
+test("scale-in.sh refuses to remove the only pod of the second zone; drain and rebalance say what it costs", async () => {
+  const pods = [...(await scaleOut(0, 2, "--zone", "a")), ...(await scaleOut(2, 3, "--zone", "b"))];
+  for (const key of keys) await entry(key, { method: "PUT", body: key });
+  expect(await run(script, "cache", "2")).toEqual(
+    refusal("needs as many pods outside zone a, but 0 would remain"),
+  );
+  expect(pods.map((pod) => pod.isRunning)).toEqual([true, true, true]);
+
+  execFileSync(join(folder, "ringcache"), ["user", "add", "ops", "admin", "--users", join(folder, "users")], {
+    input: password,
+  });
+  for (const pod of pods) await pod.logged("user-changed");
+  const asAdmin = (command: string, { httpPort }: NodeProcess) =>
+    ask([command, "--url", `http://127.0.0.1:${httpPort}`], { RINGCACHE_USER: `ops:${password}` });
+  expect(await asAdmin("drain", pods[2]!)).toMatchObject({
+    code: 0,
+    stderr: expect.stringContaining("replicas are missing"),
+  });
+  expect((await asAdmin("rebalance", pods[0]!)).stdout).toBe(
+    "Balanced: 16 partitions on 2 nodes. 16 partitions have fewer than 2 copies, because there are too few nodes or zones.\n",
+  );
+  // Running it again must not report success either.
+  writeFileSync(join(folder, "replicas"), "2");
+  expect(await run(script, "cache", "2")).toEqual(refusal("only 1 of 2 copies"));
+  for (const key of keys) expect(await entry(key)).toBe(key);
+});
+
+test("scale-in.sh refuses if entries that can't be evicted wouldn't fit", async () => {
+  const pods = await scaleOut(0, 3, "--eviction", "none", "--max-memory", "8mb");
+  // With its replica, this fills about 70% of three pods.
+  for (const key of keys) await entry(key, { method: "PUT", body: "v".repeat(43_000) });
+  const usedBytes = async (): Promise<number> => {
+    const { samples } = JSON.parse((await run("ringcache", "status", "--json")).stdout) as {
+      samples: Samples;
+    };
+    return Object.values(samples).reduce((sum, sample) => sum + sample.memory_bytes, 0);
+  };
+  await expect.poll(usedBytes).toBeGreaterThan(16 * 2 ** 20);
+  expect(await run(script, "cache", "2")).toEqual(refusal("but 16 MB would remain, and --eviction is none"));
+  expect(pods.map((pod) => pod.isRunning)).toEqual([true, true, true]);
 });

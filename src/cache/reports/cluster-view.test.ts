@@ -113,6 +113,19 @@ test("any node shows all nodes, what they measure, and what happens to them", as
   b.unwatch(watcher);
 });
 
+test("a node that is left alone doesn't report that all partitions are replicated again", async () => {
+  const [a, b] = [await start("a"), await start("b")];
+  await until(
+    () => a.status().copies[2] === 8 && a.status().unsettled_partitions === 0,
+    "all are replicated",
+  );
+  const restorations = async () => (await a.cluster()).events.filter(({ kind }) => kind === "restored");
+  const before = await restorations();
+  await b.close();
+  await until(() => a.status().copies[1] === 8 && a.status().unsettled_partitions === 0, "a has all");
+  expect(await restorations()).toEqual(before);
+});
+
 test("what happens while a node joins is told too", async () => {
   const together = await Promise.all([start("a"), start("b"), start("c")]);
   for (const node of together) {

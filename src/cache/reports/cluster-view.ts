@@ -227,12 +227,16 @@ export class ClusterView {
   }
 
   #tableChanged(table: Table, previous: Table): void {
-    const { ring } = this.#options;
+    const { ring, backups } = this.#options;
     this.#noteAddresses(table);
     const few = countFew(table, previous, this.#few);
     // The first table that a node sees of a cluster that was there before it is nothing that happened.
     const isFirst = previous.epoch === 0 && table.epoch > 1;
-    const events = isFirst ? [] : [...tableEvents(table, previous), ...strengthEvents(few, this.#few)];
+    // With too few nodes or zones no replica counts as missing, but nothing has been restored either.
+    const strength = strengthEvents(few, this.#few).filter(
+      ({ kind }) => kind !== "restored" || table.rows.every((row) => row.backups.length >= backups),
+    );
+    const events = isFirst ? [] : [...tableEvents(table, previous), ...strength];
     this.#few = few;
     const known = new Set(table.members.map(({ incarnation }) => incarnation));
     for (const incarnation of this.#others.keys())

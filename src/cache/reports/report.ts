@@ -278,6 +278,8 @@ export interface StatusReport {
   readonly feature_level?: number;
   /** This node's Redis port; absent if it has none. */
   readonly redis_port?: number;
+  /** This node's eviction policy; absent from releases before 0.4.0. */
+  readonly eviction?: string;
   /** How many this node is configured with; the coordinator's counts. */
   readonly backups: number;
   readonly members: readonly {

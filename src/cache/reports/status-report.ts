@@ -67,7 +67,7 @@ export function statsReport({ node, table, owned, totals, ring }: StatsSources):
 }
 
 export interface StatusSources {
-  readonly config: Pick<NodeConfig, "platform" | "backups">;
+  readonly config: Pick<NodeConfig, "platform" | "backups"> & Partial<Pick<NodeConfig, "eviction">>;
   readonly table: Table;
   /** Empty if none is known. */
   readonly coordinator: string;
@@ -102,6 +102,7 @@ export function statusReport({
     coordination,
     warnings,
     feature_level: featureLevelOf(table),
+    ...(config.eviction !== undefined && { eviction: config.eviction }),
     backups: config.backups,
     members: table.members.map((member) => ({
       ...memberReport(member, about),

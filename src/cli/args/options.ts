@@ -267,7 +267,7 @@ export const commands = {
   },
   rebalance: {
     operands: [],
-    summary: "Triggers a rebalance and waits until all partitions are in place and fully replicated.",
+    summary: "Triggers a rebalance and waits until all partitions and replicas are in place.",
   },
   upgrade: {
     operands: [],

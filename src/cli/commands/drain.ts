@@ -3,6 +3,7 @@ import type { StatusReport } from "../../cache/reports/report.ts";
 import { CommandError } from "../args/command-error.ts";
 import { answer, ask, type ClientContext, UnreachableError } from "../client/client.ts";
 import { Members } from "../client/members.ts";
+import { canHoldReplicas } from "../client/missing-copies.ts";
 import { formatDuration, Progress } from "../terminal/progress.ts";
 
 const pollMs = 200;
@@ -89,6 +90,11 @@ class Drain {
       { node, left: true, handed_over: handedOver },
       `${node} has left: ${what}.\n`,
     );
+    const remaining = first.members.filter(({ id, dead, leaving }) => id !== node && dead === "" && !leaving);
+    if (!canHoldReplicas(remaining, first.backups)) {
+      const why = `the remaining nodes or zones are too few for --backups ${first.backups}`;
+      await this.#context.err(`ringcache: warning: replicas are missing, because ${why}.\n`);
+    }
     return 0;
   }
 

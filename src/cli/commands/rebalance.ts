@@ -3,6 +3,7 @@ import type { StatusReport } from "../../cache/reports/report.ts";
 import { CommandError } from "../args/command-error.ts";
 import { answer, ask, type ClientContext } from "../client/client.ts";
 import { Members } from "../client/members.ts";
+import { missingCopies } from "../client/missing-copies.ts";
 import { formatDuration, Progress } from "../terminal/progress.ts";
 
 const pollMs = 200;
@@ -11,7 +12,7 @@ const lookMsMin = 2_000;
 /** How often in a row nothing may be left to do before it counts: a new table takes a moment to reach every node. */
 const settledLooks = 3;
 
-/** `ringcache rebalance`: exit code 0 once nothing moves and no copy is missing. */
+/** `ringcache rebalance`: exit code 0 once nothing moves and every replica that can be placed is in sync. */
 export async function rebalance(context: ClientContext): Promise<number> {
   const { runtime, values, terminal } = context;
   const release = keepAlive();
@@ -48,10 +49,14 @@ export async function rebalance(context: ClientContext): Promise<number> {
   }
 }
 
-function whole({ members, copies }: StatusReport): string {
+function whole(report: StatusReport): string {
+  const { members, copies } = report;
   const partitions = Object.values(copies).reduce((sum, count) => sum + count, 0);
   const nodes = members.filter(({ dead }) => dead === "").length;
-  return `Balanced and fully replicated: ${partitions} partitions on ${nodes} ${nodes === 1 ? "node" : "nodes"}.`;
+  const placed = `${partitions} partitions on ${nodes} ${nodes === 1 ? "node" : "nodes"}`;
+  const missing = missingCopies(report);
+  if (missing !== "") return `Balanced: ${placed}. ${missing}, because there are too few nodes or zones.`;
+  return `Balanced${report.backups === 0 ? ", without replicas" : " and fully replicated"}: ${placed}.`;
 }
 
 /** What is left to do, in words. */

@@ -87,7 +87,13 @@ export const status: Schema = object(
     unowned_partitions: count,
     unsettled_partitions: count,
   },
-  { on_disks: map(count), on_one_disk_partitions: count, awaited_disks: list(text), redis_port: count },
+  {
+    on_disks: map(count),
+    on_one_disk_partitions: count,
+    awaited_disks: list(text),
+    redis_port: count,
+    eviction: text,
+  },
 );
 
 export const warnings: Schema = object({ warnings: list(text) });
