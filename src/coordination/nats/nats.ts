@@ -1,6 +1,6 @@
 /** Coordination through NATS JetStream. */
-import { jetstream, jetstreamManager } from "@nats-io/jetstream";
-import { connect, type NatsConnection } from "@nats-io/transport-node";
+import { jetstream, jetstreamManager, type StreamInfo } from "@nats-io/jetstream";
+import { connect, type NatsConnection, type ServerInfo } from "@nats-io/transport-node";
 import { isError, messageOf, RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { CertificateExpiry } from "../../net/tls/expiry.ts";
@@ -22,7 +22,7 @@ import { complaintOf, firstGreeting, type Greeting } from "./greeting.ts";
 import { identityCheck } from "./identity.ts";
 import { answerOverNats, hostTowardsNats, seekOverNats } from "./presence.ts";
 import { refusalOf, requirePayload } from "./refusal.ts";
-import { type BucketReplicas, isUpdateDenied } from "./replicas.ts";
+import { type BucketReplicas, clusterOf, isUpdateDenied } from "./replicas.ts";
 import { closedError, NatsSession } from "./session.ts";
 import { fileAuthenticator, type NatsCertificates, openTlsFiles, urlAuthenticator } from "./sign-in.ts";
 import { NatsStream } from "./stream.ts";
@@ -95,9 +95,7 @@ export async function connectNats(options: NatsOptions): Promise<NatsCoordinatio
     await connection.close();
     throw error;
   }
-  const coordination = new NatsCoordination(session, expiries);
-  warnOfOldCluster(connection, log, location);
-  return coordination;
+  return new NatsCoordination(session, expiries);
 }
 
 async function requireJetstream(
@@ -151,6 +149,7 @@ export class NatsCoordination implements Coordination {
   async openBucket(name: string, options: BucketOptions = {}): Promise<Bucket> {
     requireBucketName(name);
     const stream = await NatsStream.open(this.#session, name, options);
+    if (this.#replicas.size === 0) warnOfOldCluster(this.#session, stream.info);
     this.#replicas.set(name, stream.replicas);
     return new NatsBucket(stream, this.#watches);
   }
@@ -164,10 +163,17 @@ export class NatsCoordination implements Coordination {
     return openNatsChannel(this.#session, name, receive);
   }
 
-  /** A server of a cluster says which; alone it has none. */
+  /** A server of a cluster says which. A leaf node may not, but then its streams are in another domain or in a cluster. */
   get vantage(): Vantage {
-    const { server_id = "", cluster = "" } = this.#session.connection.info ?? {};
-    return { server: server_id, isOnly: cluster === "" };
+    const { connection, domain } = this.#session;
+    const {
+      server_id = "",
+      cluster = "",
+      domain: own,
+    }: Partial<ServerInfo> & { domain?: string } = connection.info ?? {};
+    const isRemote =
+      (domain ?? own) !== own || [...this.#replicas.values()].some(({ isClustered }) => isClustered);
+    return { server: server_id, isOnly: cluster === "" && !isRemote };
   }
 
   answerAs(name: string): () => void {
@@ -334,8 +340,11 @@ function jetstreamMissing({ location, domain }: NatsSession, error: unknown): Ri
   );
 }
 
-function warnOfOldCluster(connection: NatsConnection, log: Log, location: string): void {
-  const { version = "", cluster = "" } = connection.info ?? {};
+function warnOfOldCluster({ connection, log, location }: NatsSession, stream: StreamInfo): void {
+  const cluster = clusterOf(stream);
+  const connected = connection.info?.cluster === cluster ? connection.info.version : undefined;
+  // Behind a leaf node only the stream tells the version, which it does from 2.11 on.
+  const version = connected ?? stream.config.metadata?.["_nats.ver"] ?? "older than 2.11";
   if (cluster === "" || !isOlder(version, clusterVersionMin)) return;
   log.warn(
     { event: "nats-old", location, version, cluster },

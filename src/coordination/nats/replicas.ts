@@ -1,5 +1,5 @@
 /** Reports a bucket that has too few replicas in a NATS cluster, and raises the count once NATS can place them. */
-import type { StreamInfo } from "@nats-io/jetstream";
+import { JetStreamApiError, type StreamInfo } from "@nats-io/jetstream";
 import { errors as natsErrors } from "@nats-io/transport-node";
 import { messageOf } from "../../base/errors.ts";
 import { sleep } from "../../base/runtime.ts";
@@ -8,6 +8,9 @@ import type { NatsSession } from "./session.ts";
 
 /** Enough for a bucket to survive the loss of one server. */
 export const clusterReplicas = 3;
+
+/** The answer of a single server to a request for several replicas. */
+const notClustered = 10074;
 
 const retryMsMin = 1_000;
 const retryMsMax = 30_000;
@@ -19,13 +22,25 @@ export function isUpdateDenied(error: unknown): boolean {
   );
 }
 
+/**
+ * The cluster that holds the stream; empty for a single server. The connection's INFO can't tell, because behind a leaf
+ * node it describes the leaf. A single leaf node with its own JetStream gives its server name as the cluster's.
+ */
+export function clusterOf({ cluster: { name = "", leader } = {}, config }: StreamInfo): string {
+  return name === leader && config.num_replicas === 1 ? "" : name;
+}
+
 export class BucketReplicas {
+  /** Whether the stream is in a cluster, as last observed. */
+  isClustered = false;
   readonly #session: NatsSession;
   readonly #bucket: string;
   #count = clusterReplicas;
   /** Why the last attempt did not raise the count. */
   #obstacle = "";
   #isRaising = false;
+  /** The creation time of a stream whose server names a cluster, but has turned out to be alone. */
+  #singleSince = "";
 
   constructor(session: NatsSession, bucket: string) {
     this.#session = session;
@@ -33,15 +48,19 @@ export class BucketReplicas {
   }
 
   get warning(): string | undefined {
-    if (this.#count >= clusterReplicas) return undefined;
+    if (!this.#isShort) return undefined;
     const state = `NATS stream ${streamOf(this.#bucket)} has ${this.#count} of ${clusterReplicas} replicas`;
     return this.#obstacle === "" ? state : `${state}; cannot add more: ${this.#obstacle}`;
   }
 
-  observe({ config }: StreamInfo): void {
-    if (this.#session.connection.info?.cluster === undefined) return;
-    this.#count = config.num_replicas;
-    if (this.#count < clusterReplicas && !this.#isRaising) void this.#raise();
+  observe(info: StreamInfo): void {
+    this.isClustered = clusterOf(info) !== "" && info.created !== this.#singleSince;
+    this.#count = info.config.num_replicas;
+    if (this.#isShort && !this.#isRaising) void this.#raise();
+  }
+
+  get #isShort(): boolean {
+    return this.isClustered && this.#count < clusterReplicas;
   }
 
   async #raise(): Promise<void> {
@@ -52,29 +71,33 @@ export class BucketReplicas {
       { event: "bucket-under-replicated", bucket, replicas: this.#count },
       "The bucket does not tolerate the loss of a NATS server.",
     );
-    for (
-      let delayMs = retryMsMin;
-      this.#count < clusterReplicas;
-      delayMs = Math.min(2 * delayMs, retryMsMax)
-    ) {
+    for (let delayMs = retryMsMin; this.#isShort; delayMs = Math.min(2 * delayMs, retryMsMax)) {
       await sleep(runtime, delayMs * (0.5 + runtime.random() / 2));
       if (this.#session.status === "closed") return;
       if (this.#session.status === "connected") this.#obstacle = await this.#attempt().catch(messageOf);
     }
     this.#isRaising = false;
     this.#obstacle = "";
-    log.info({ event: "bucket-replicated", bucket, replicas: this.#count }, "The bucket is replicated.");
+    if (this.isClustered)
+      log.info({ event: "bucket-replicated", bucket, replicas: this.#count }, "The bucket is replicated.");
   }
 
   /** Returns the obstacle, if any. Bypasses `session.request`, which aborts a node's startup on a refusal. */
   async #attempt(): Promise<string> {
     const { streams } = this.#session.manager;
-    const { config } = await streams.info(streamOf(this.#bucket));
-    this.#count = config.num_replicas;
-    if (this.#count >= clusterReplicas) return "";
+    const info = await streams.info(streamOf(this.#bucket));
+    const { config } = info;
+    this.observe(info);
+    if (!this.#isShort) return "";
     // Without a token in its subject, the stream and its settings are the operator's.
     if (config.subjects[0] === `$KV.${this.#bucket}.>`) return "ringcache did not create it";
-    this.observe(await streams.update(config.name, { num_replicas: clusterReplicas }));
+    try {
+      this.observe(await streams.update(config.name, { num_replicas: clusterReplicas }));
+    } catch (error) {
+      if (!(error instanceof JetStreamApiError) || error.code !== notClustered) throw error;
+      this.#singleSince = info.created;
+      this.observe(info);
+    }
     return "";
   }
 }

@@ -35,6 +35,8 @@ export class NatsStream {
   readonly bucket: string;
   readonly users = new Set<StreamUser>();
   readonly replicas: BucketReplicas;
+  /** As of the opening. */
+  readonly info: StreamInfo;
   readonly #options: BucketOptions;
   /** Undefined between two lives. */
   #life: StreamLife | undefined;
@@ -48,6 +50,7 @@ export class NatsStream {
   private constructor(session: NatsSession, bucket: string, options: BucketOptions, info: StreamInfo) {
     this.session = session;
     this.bucket = bucket;
+    this.info = info;
     this.#options = options;
     this.#life = lifeOf(bucket, info);
     this.replicas = new BucketReplicas(session, bucket);
@@ -144,11 +147,10 @@ const maxBytesRequired = 10113;
 
 /** Several nodes do this at once: the bucket is the first one's, as a stream's name is taken only once. */
 async function openStream(
-  { manager, connection, runtime }: NatsSession,
+  { manager, runtime }: NatsSession,
   name: string,
   options: BucketOptions,
 ): Promise<StreamInfo> {
-  const clustered = connection.info?.cluster !== undefined;
   const token = runtime.randomBytes(tokenSizeBytes).toString("hex");
   const stream = streamOf(name);
   const usable = (info: StreamInfo): StreamInfo => {
@@ -176,8 +178,7 @@ async function openStream(
     }
   };
   try {
-    if (!clustered) return await add(1);
-    // Three replicas need three running servers. `BucketReplicas` reports the fallback and reverts it later.
+    // Three replicas need three running servers. In a cluster, `BucketReplicas` reports the fallback and reverts it later.
     return await add(clusterReplicas).catch(() => add(1));
   } catch (error) {
     const made = await find();
