@@ -199,8 +199,13 @@ test("only machine.ts asks the system for something that may fail while a node r
   );
   // A file that it can't read fails one attempt to connect.
   prepared.push("src/coordination/postgres/tls.ts");
+  // It keeps the previous content if a read fails.
+  prepared.push("src/coordination/credential-file.ts");
+  // It runs before any command.
+  prepared.push("src/cli/args/env-file.ts");
   // They run in a process of their own, not in a node.
   prepared.push(
+    "src/cli/client/password.ts",
     "src/cli/client/attic.ts",
     "src/cli/client/backup-files.ts",
     "src/cli/client/replace-file.ts",
@@ -413,6 +418,9 @@ test("docs/options.md is the table of options", async () => {
     "",
     "**Environment values** are stripped of surrounding whitespace and quotes. A password keeps both, with a warning; only a",
     "trailing line break is removed. An unknown `RINGCACHE_` variable causes a warning on stderr.",
+    "",
+    "**Files of `node --env-file`** are read a second time, to restore settings that Node's parser drops. A line that is not",
+    "`NAME=VALUE`, or a value that an unquoted `#` cuts short, causes a warning.",
     "",
     "**Text files** may be UTF-8 or, with a byte order mark, UTF-16, and may have CRLF line endings. An empty password file",
     "is rejected.",

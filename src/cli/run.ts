@@ -3,6 +3,7 @@ import { messageOf } from "../base/errors.ts";
 import { systemRuntime } from "../base/runtime.ts";
 import { thisRelease } from "../config/release.ts";
 import { CommandError } from "./args/command-error.ts";
+import { readEnvFiles } from "./args/env-file.ts";
 import { optionFiles, withFiles } from "./args/environment.ts";
 import { commandHelp, generalHelp } from "./args/help.ts";
 import { inputWarnings } from "./args/input-warnings.ts";
@@ -126,6 +127,10 @@ export async function run(
   runsNoNode: () => void = () => {},
 ): Promise<number> {
   try {
+    const { corrections, warnings } = readEnvFiles(terminal.execArgv ?? [], terminal.env);
+    // In place, because the PostgreSQL backend reads its variables from the process.
+    Object.assign(terminal.env, corrections);
+    for (const warning of warnings) complain(`ringcache: warning: ${warning}\n`);
     if (isNewcomer(args, terminal)) {
       await writerTo(terminal.stdout)(welcome);
       return 0;

@@ -60,27 +60,24 @@ test("other commands still end on SIGHUP", async () => {
   expect((await top.exited).signal).toBe("SIGHUP");
 });
 
-test.runIf(process.platform === "linux")(
-  "dev survives SIGHUP, but stops when its terminal is closed",
-  async () => {
-    const terminal = cluster.add(new PseudoTerminal([...devArgs(), "--log-level", "info"], 200, 200));
-    await terminal.shows(/Ctrl-C stops it/);
-    const childOf = (pid: number): number =>
-      Number(readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8"));
-    const pid = childOf(childOf(terminal.pid));
-    const isRunning = (): boolean => {
-      try {
-        return !/\) Z/.test(readFileSync(`/proc/${pid}/stat`, "utf8"));
-      } catch {
-        return false;
-      }
-    };
-    onTestFinished(() => void (isRunning() && process.kill(pid, "SIGKILL")));
-    process.kill(pid, "SIGHUP");
-    await terminal.shows(/checking files for changes/);
-    const [url] = /http:\/\/127\.0\.0\.1:\d+/.exec(terminal.screen)!;
-    expect((await fetch(`${url}/ready`)).status).toBe(200);
-    await terminal.kill();
-    await expect.poll(isRunning).toBe(false);
-  },
-);
+test("dev survives SIGHUP, but stops when its terminal is closed", async (context) => {
+  if (process.platform !== "linux") context.skip("needs /proc");
+  const terminal = cluster.add(new PseudoTerminal([...devArgs(), "--log-level", "info"], 200, 200));
+  await terminal.shows(/Ctrl-C stops it/);
+  const childOf = (pid: number): number => Number(readFileSync(`/proc/${pid}/task/${pid}/children`, "utf8"));
+  const pid = childOf(childOf(terminal.pid));
+  const isRunning = (): boolean => {
+    try {
+      return !/\) Z/.test(readFileSync(`/proc/${pid}/stat`, "utf8"));
+    } catch {
+      return false;
+    }
+  };
+  onTestFinished(() => void (isRunning() && process.kill(pid, "SIGKILL")));
+  process.kill(pid, "SIGHUP");
+  await terminal.shows(/checking files for changes/);
+  const [url] = /http:\/\/127\.0\.0\.1:\d+/.exec(terminal.screen)!;
+  expect((await fetch(`${url}/ready`)).status).toBe(200);
+  await terminal.kill();
+  await expect.poll(isRunning).toBe(false);
+});

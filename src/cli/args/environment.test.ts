@@ -46,6 +46,14 @@ test("what a file holds isn't shown if it is no good", () => {
   expect(message).not.toContain("hunter2");
 });
 
+test("a preceding line that Node has added to a variable's name is removed", () => {
+  expect(valuesOf({ " \nRINGCACHE_NODE": "a", "# note\n\tRINGCACHE_ZONE": "z" })).toMatchObject({
+    node: "a",
+    zone: "z",
+  });
+  expect(valuesOf({ "# RINGCACHE_ZONE": "z" }).zone).toBe("");
+});
+
 test("a byte order mark from an environment file is not part of a variable's name", () => {
   expect(valuesOf({ "\uFEFFRINGCACHE_REDIS_PASSWORD": "pw" })["redis-password"]).toBe("pw");
   expect(valuesOf({ "\uFEFFRINGCACHE_USERS_FILE": secret }).users).toBe(secret);

@@ -11,18 +11,21 @@ import { cleanVariable } from "./variable.ts";
 
 const sizeMax = 64 * 1024;
 
-/** `node --env-file` makes a byte order mark part of the first variable's name. As there, the real environment wins. */
-export function withoutBom(env: Environment): Environment {
+/** `node --env-file` makes a byte order mark or a preceding line part of a variable's name. As there, the real environment wins. */
+export function withCleanNames(env: Environment): Environment {
   const all = { ...env };
   for (const name of Object.keys(env)) {
-    if (name.startsWith("\uFEFF")) all[name.slice(1)] ??= env[name];
+    const clean = /(?:^|\n)\s*(?:export\s+)?(RINGCACHE_\w+)\s*$/i.exec(name)?.[1] ?? name;
+    if (clean === name) continue;
+    all[clean] ??= env[name];
+    delete all[name];
   }
   return all;
 }
 
 /** A file is read when its variable is asked for: one that the command doesn't take needn't be there. That throws a {@link CommandError}. */
 export function withFiles(given: Environment): Environment {
-  const env = withoutBom(given);
+  const env = withCleanNames(given);
   const all = { ...env };
   for (const name of optionNames) {
     const { env: variable, kind }: Option<unknown> = options[name];
@@ -41,7 +44,7 @@ export type OptionFiles = Partial<Record<OptionName, string>>;
 
 /** The files from which the command took options, except pipes, which can't be read again. */
 export function optionFiles({ command, flags }: CommandLine, given: Environment): OptionFiles {
-  const env = withoutBom(given);
+  const env = withCleanNames(given);
   const entries = optionNames.flatMap((name) => {
     const { env: variable, commands }: Option<unknown> = options[name];
     if (variable === undefined || flags.has(name) || !commands.includes(command)) return [];

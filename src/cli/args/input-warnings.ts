@@ -2,7 +2,7 @@
 import { isIP } from "node:net";
 import { nearest } from "../../config/options.ts";
 import { formatAddress } from "../../net/addresses.ts";
-import { withoutBom } from "./environment.ts";
+import { withCleanNames } from "./environment.ts";
 import { options, type Values } from "./options.ts";
 import type { Environment } from "./parse.ts";
 import { unquoted } from "./variable.ts";
@@ -13,7 +13,11 @@ const variables = Object.values(options).flatMap(({ env }) =>
 );
 
 export function inputWarnings(values: Values, env: Environment): string[] {
-  return [...unknownVariables(withoutBom(env)), ...hostAsListenAddress(values), ...paddedPassword(values)];
+  return [
+    ...unknownVariables(withCleanNames(env)),
+    ...hostAsListenAddress(values),
+    ...paddedPassword(values),
+  ];
 }
 
 function unknownVariables(env: Environment): string[] {

@@ -4,4 +4,6 @@ export interface Terminal {
   readonly stdout: NodeJS.WriteStream;
   readonly stderr: NodeJS.WriteStream;
   readonly env: Readonly<Record<string, string | undefined>>;
+  /** The options of Node itself. */
+  readonly execArgv?: readonly string[];
 }

@@ -1,0 +1,69 @@
+/**
+ * Reads the files of `node --env-file` again. Node silently drops settings from a file with CR line endings or in UTF-16,
+ * and some versions also the one after an indented comment, a line of spaces or an empty value.
+ */
+import { readFileSync, statSync } from "node:fs";
+import { parseEnv } from "node:util";
+import { toUtf8 } from "../../input/text-file.ts";
+import type { Environment } from "./parse.ts";
+
+/** The variables that ringcache reads. */
+const ownName = /^(RINGCACHE_\w+|PG[A-Z_]+)$/i;
+/** An assignment, whose value may span lines if it is quoted, or any other line. */
+const statement =
+  /^[^\S\n]*(?:export[^\S\n]+)?([\w.-]+)[^\S\n]*=[^\S\n]*("[^"]*"|'[^']*'|`[^`]*`|.*).*$|^.+$/gm;
+
+export interface EnvFileReading {
+  /** The variables that Node has missed or misread. */
+  readonly corrections: Readonly<Record<string, string>>;
+  /** They name lines, but show no values. */
+  readonly warnings: readonly string[];
+}
+
+/** As in Node, a later file overrides an earlier one, and the real environment overrides both. */
+export function readEnvFiles(execArgv: readonly string[], env: Environment): EnvFileReading {
+  const byNode: Record<string, string | undefined> = {};
+  const intended: Record<string, string> = {};
+  const warnings: string[] = [];
+  for (const path of pathsIn(execArgv)) {
+    const content = readFileSync(path);
+    Object.assign(byNode, parseEnv(content.toString()));
+    const text = toUtf8(content).toString().replace(/\r\n?/g, "\n");
+    if (text.trim() === "") warnings.push(`${path} is empty.`);
+    for (const { 0: whole, 1: name, 2: value = "", index } of text.matchAll(statement)) {
+      const problem = problemOf(whole, name, value);
+      if (problem !== "")
+        warnings.push(`${path}, line ${text.slice(0, index).split("\n").length}: ${problem}.`);
+      if (name !== undefined && ownName.test(name)) intended[name] = parseValue(value);
+    }
+  }
+  const isMisread = ([name, value]: [string, string]): boolean =>
+    env[name] === byNode[name] && env[name] !== value;
+  return { corrections: Object.fromEntries(Object.entries(intended).filter(isMisread)), warnings };
+}
+
+/** Regular files only: a pipe can't be read again, and `--env-file-if-exists` may name nothing. */
+function pathsIn(execArgv: readonly string[]): string[] {
+  return execArgv
+    .flatMap((word, i) => {
+      const match = /^--env-file(?:-if-exists)?(?:=(.*))?$/s.exec(word);
+      return match === null ? [] : [match[1] ?? execArgv[i + 1] ?? ""];
+    })
+    .filter((path) => statSync(path, { throwIfNoEntry: false })?.isFile() === true);
+}
+
+function parseValue(value: string): string {
+  return (parseEnv(`A=${value.trim()}\n`) as Environment).A ?? "";
+}
+
+/** Empty if the statement has none. `name` is undefined for a line that is no assignment. */
+function problemOf(whole: string, name: string | undefined, value: string): string {
+  if (name === undefined) {
+    const mentioned = /^[^#;]*?(RINGCACHE_[A-Z_]+)/.exec(whole)?.[1];
+    return mentioned === undefined ? "" : `${mentioned} is ignored, because the line is not NAME=VALUE`;
+  }
+  const swallowed = /\s(RINGCACHE_[A-Z_]+)=/.exec(parseValue(value))?.[1];
+  if (swallowed !== undefined) return `${swallowed} is ignored, because it is part of the value of ${name}`;
+  const isCut = ownName.test(name) && /^([^"'`#][^#]*)?(?<!\s)#\S/.test(value);
+  return isCut ? `the value of ${name} ends at the #; put it in quotes` : "";
+}
