@@ -6,8 +6,11 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { createCache } from "../../src/index.ts";
-import { freePort } from "../support/nats-server.ts";
+import { HttpClient } from "../support/http-client.ts";
+import { freePort, startNatsServer } from "../support/nats-server.ts";
 import { nodeBinary } from "../support/node-versions.ts";
+import { expectEntries, writeEntries } from "../support/numbered-entries.ts";
+import { inlineCommand, Shell } from "../support/runbook.ts";
 import { backends } from "../support/test-store.ts";
 import { installProject, root } from "../support/upstream.ts";
 import { fileOf, onceCached, ownNats, startApplication } from "./application.ts";
@@ -61,6 +64,45 @@ test.each([
     }
   },
 );
+
+test("the supplied PM2 file waits for a late NATS, and the manual's reload keeps every value", async () => {
+  const dir = mkdtempSync(join(tmpdir(), "pm2-"));
+  const shell = new Shell(dir);
+  const [natsPort, ...ports] = [await freePort(), await freePort(), await freePort(), await freePort()];
+  Object.assign(shell.env, {
+    ...{ PM2_HOME: join(dir, "home"), PM2_DISCRETE_MODE: "true", PM2_DISABLE_VERSION_CHECK: "true" },
+    PATH: `${join(folder, "node_modules/.bin")}:${shell.env.PATH}`,
+    RINGCACHE_NATS: `nats://127.0.0.1:${natsPort}`,
+  });
+  onTestFinished(() => shell.run("pm2 kill").then(() => rmSync(dir, { recursive: true })));
+  // The supplied file, on free ports.
+  mkdirSync(join(dir, "deploy"));
+  writeFileSync(
+    join(dir, "deploy/ecosystem.config.cjs"),
+    `module.exports = require(${JSON.stringify(join(root, "deploy/ecosystem.config.cjs"))});
+    for (const [i, { env }] of module.exports.apps.entries())
+      Object.assign(env, { RINGCACHE_HTTP: "127.0.0.1:" + ${JSON.stringify(ports)}[i], RINGCACHE_REDIS: "127.0.0.1:0" });`,
+  );
+  const processes = async (): Promise<{ pid: number; pm2_env: { restart_time: number } }[]> =>
+    JSON.parse(await shell.succeed("pm2 jlist"));
+  await shell.succeed("pm2 ping");
+  const started = shell.succeed("pm2 start deploy/ecosystem.config.cjs");
+  await expect.poll(async () => (await processes())[0]?.pm2_env.restart_time).toBeGreaterThan(0);
+  const nats = await startNatsServer({ port: natsPort });
+  // Without NATS, the nodes would stop only after their drain timeout.
+  onTestFinished(() => shell.run("pm2 kill").then(() => nats.stop()));
+  await started;
+  for (const port of ports)
+    await expect.poll(async () => (await fetch(`http://127.0.0.1:${port}/ready`)).status).toBe(200);
+
+  const node = { http: new HttpClient(ports[0]!) };
+  onTestFinished(() => node.http.close());
+  await writeEntries(node, 1);
+  const before = (await processes()).map(({ pid }) => pid);
+  await shell.succeed(inlineCommand("upgrades.md", "Rolling restarts", "PM2_CONCURRENT_ACTIONS"));
+  expect((await processes()).filter(({ pid }) => pid !== 0 && !before.includes(pid))).toHaveLength(3);
+  await expectEntries(node, 1);
+});
 
 test("a Nitro server that has had no request takes over the entries of the one it replaces", {
   timeout: 600_000,

@@ -95,8 +95,14 @@ test("status names the disks of pods that stopped together, and scale-in.sh keep
 
   const returned = await scaleOut(1, 3);
   expect(await run(script, "cache", "1")).toEqual(refusal("--backups 1 needs at least 2 pods"));
-  const [, replicas] = commandsOf("deployment.md", "Scaling in")[1]!.match(/scale-in\.sh ringcache (\d+)/)!;
-  expect(await run(script, "cache", replicas!)).toEqual(success("scaled to 2, and no replica is missing."));
+  const printed = commandsOf("deployment.md", "Scaling in")
+    .map((line) => line.replace(/ +#.*/, ""))
+    .join("; ")
+    .replace("monitor:PASSWORD", '"$RINGCACHE_USER"')
+    .replace("deploy/kubernetes/scale-in.sh ringcache", `${script} cache`);
+  expect(await run("sh", "-c", `${printed} "$@"`, "sh")).toEqual(
+    success("scaled to 2, and no replica is missing."),
+  );
   allowsFewer = "true";
   expect(await run(script, "cache", "1")).toEqual(success("some partitions have only 1 of 2 copies."));
   for (const pod of returned) expect((await pod.exited).code).toBe(0);

@@ -1,228 +1,136 @@
-/** The manual's procedures for data folders and backups, with the commands as printed. */
-import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { describe, expect, type TestContext, test } from "vitest";
-import {
-  adviceIn,
-  changeAll,
-  deploy,
-  ids,
-  keys,
-  printedCommands,
-  urlOf,
-  valuesAt,
-} from "../support/deployment.ts";
-import { eventually, type NodeProcess, settled } from "../support/node-process.ts";
+/** The procedures of docs/security.md, deployment.md and upgrades.md, with the commands as printed. */
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { jetstreamManager } from "@nats-io/jetstream";
+import { connect } from "@nats-io/transport-node";
+import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
+import { freePort, startNatsServer } from "../support/nats-server.ts";
+import { Cluster, type NodeProcess, settled } from "../support/node-process.ts";
+import { expectEntries, writeEntries } from "../support/numbered-entries.ts";
+import { commandsOf, inlineCommand, Shell, sectionOf } from "../support/runbook.ts";
 
-type Deployment = Awaited<ReturnType<typeof deploy>>;
+let dir: string;
+let shell: Shell;
+let cluster: Cluster;
 
-const nothing = keys.map(() => undefined);
-const stopAll = (nodes: readonly NodeProcess[]) => Promise.all(nodes.map((node) => node.terminate()));
-const ready = (node: NodeProcess) =>
-  eventually(
-    () => node.http.request("GET", "/ready"),
-    ({ status }) => status === 200,
-    `${node.id} is ready`,
-    60_000,
-  );
-
-/** Returns the outcome of the last command. `flag` is added to `restore`. */
-async function restoreAttic({ shell }: Deployment, id: string, node: NodeProcess, flag = "") {
-  const [inspect, restore] = printedCommands("recovery.md", "The attic").map((line) =>
-    line.replaceAll("DIR", id),
-  );
-  expect(await shell(inspect!)).toMatchObject({ code: 0 });
-  return shell(restore!.replace(" &&", ` ${flag} &&`), node);
-}
-
-/** node-1 stops early, and later all nodes start once without their volumes. */
-async function staleAndNewAttics(context: TestContext) {
-  const deployment = await deploy(context, ids, ["--partitions", "32"]);
-  const { nodes, start, killAll } = deployment;
-  await nodes[0]!.terminate();
-  const values = await changeAll(nodes[1]!);
-  await stopAll(nodes.slice(1));
-  await start(ids, []);
-  await killAll();
-  const restarted = await start();
-  await Promise.all(restarted.map(ready));
-  expect(await valuesAt(restarted[0]!)).toEqual(nothing);
-  return { deployment, restarted, values };
-}
-
-describe.concurrent("the attic", () => {
-  test.for([
-    ["oldest", ids],
-    ["newest", ids.toReversed()],
-  ] as const)("restoring the %s first gives the newest values and deletions", async ([, order], context) => {
-    const { deployment, restarted, values } = await staleAndNewAttics(context);
-    let nodes = restarted;
-    for (const id of order) {
-      expect(await restoreAttic(deployment, id, nodes[0]!)).toMatchObject({ code: 0 });
-      expect(readdirSync(deployment.path(`${id}/attic`))).toEqual([]);
-      // What was restored is remembered on the disks.
-      if (id !== order[0]) continue;
-      await stopAll(nodes);
-      nodes = await deployment.start();
-    }
-    expect(await valuesAt(nodes[1]!)).toEqual(values);
-    const stats = await Promise.all(nodes.map((node) => node.stats()));
-    const total = (name: "entries" | "entries_with_ttl") => stats.reduce((sum, one) => sum + one[name], 0);
-    const count = values.filter(Boolean).length;
-    expect([total("entries"), total("entries_with_ttl")]).toEqual([count, 0]);
-    expect((await deployment.shell("ringcache backup all.bak", nodes[0])).text).toContain(
-      `Saved ${count} entries`,
-    );
-  });
-
-  test("a key that was written since fails the restore, and the attic stays until the operator decides", async (context) => {
-    const { deployment, restarted, values } = await staleAndNewAttics(context);
-    const node = restarted[0]!;
-    await node.http.set("key:1", "live");
-    const outcomes = await Promise.all(ids.map((id) => restoreAttic(deployment, id, node)));
-    const failed = ids.filter((_, i) => outcomes[i]!.code !== 0);
-    expect(failed.length).toBeGreaterThanOrEqual(2);
-    for (const id of failed) {
-      expect(outcomes[ids.indexOf(id)]).toEqual({ code: 1, text: expect.stringMatching(/newer: key:1\n/) });
-      expect(readdirSync(deployment.path(`${id}/attic`))).not.toEqual([]);
-    }
-    expect(await valuesAt(node)).toEqual(values.with(1, "live"));
-    for (const id of failed)
-      expect(await restoreAttic(deployment, id, node, "--replace")).toMatchObject({ code: 0 });
-    expect(await valuesAt(node)).toEqual(values);
-  });
-
-  test("a late disk's newer values replace those of the stale disk that the cluster resumed from", async (context) => {
-    const deployment = await deploy(context, ids.slice(0, 2), ["--lease", "1s", "--heartbeat", "250ms"]);
-    const { nats, nodes, spawn, start } = deployment;
-    await nodes[0]!.terminate();
-    const values = await changeAll(nodes[1]!);
-    await nodes[1]!.terminate();
-    await nats.kill();
-    nats.wipe();
-    await nats.restart();
-    const stale = spawn("node-1");
-    const waits = await Promise.race([
-      stale.logged("restore-waits").catch(() => {}),
-      stale.serving().then(() => {}),
-    ]);
-    if (waits !== undefined) {
-      await stale.kill();
-      expect(await deployment.shell(adviceIn(waits.msg))).toMatchObject({ code: 0 });
-    }
-    const first = waits === undefined ? stale : (await start(["node-1"]))[0]!;
-    expect(await valuesAt(first)).toEqual(keys);
-    const late = await spawn("node-2").serving();
-    await ready(late);
-    expect(await restoreAttic(deployment, "node-2", late)).toMatchObject({ code: 0 });
-    expect(await valuesAt(first)).toEqual(values);
-  });
-
-  test("one flipped bit in a lone node's journal loses one write", async (context) => {
-    const deployment = await deploy(context, ["node-1"]);
-    const { nodes, path, spawn, start } = deployment;
-    const journal = path("node-1/journal/1.log");
-    const more = keys.map((key) => `more:${key}`);
-    for (const key of more) await nodes[0]!.http.set(key, key);
-    await nodes[0]!.terminate();
-    const damaged = readFileSync(journal);
-    damaged[damaged.indexOf(more[0]!)]! ^= 1;
-    writeFileSync(journal, damaged);
-    const [node] = await start();
-    expect(node!.events("journal-damaged")[0]!.msg).toMatch(/64 partitions can't be served/);
-    expect(node!.events("entries-salvaged")[0]!.msg).toMatch(
-      /199 writes after the damage were recovered: moved 399 /,
-    );
-    expect(readFileSync(path("node-1/attic/journal-1.log")).equals(damaged)).toBe(true);
-
-    await node!.terminate();
-    writeFileSync(path("node-1/attic/0.ckpt"), Buffer.alloc(32 * 1024 ** 2));
-    const full = spawn("node-1", ["--data", path("node-1"), "--attic-max", "32mb"]);
-    expect([(await full.exited).code, full.stderr]).toEqual([1, expect.stringContaining("--attic-max")]);
-    const [again] = await start();
-    expect(await restoreAttic(deployment, "node-1", again!)).toMatchObject({ code: 0 });
-    expect(await valuesAt(again!, [...keys, ...more])).toEqual([...keys, undefined, ...more.slice(1)]);
-    await again!.terminate();
-    const [last] = await start(undefined, ["--data", path("node-1"), "--attic-max", "32mb"]);
-    expect([await valuesAt(last!), readdirSync(path("node-1/attic"))]).toEqual([keys, []]);
-  });
+beforeEach(() => {
+  dir = mkdtempSync(join(tmpdir(), "ringcache-runbooks-"));
+  shell = new Shell(dir);
+  cluster = new Cluster(join(dir, "store"), ["--partitions", "8"]);
+});
+afterEach(async () => {
+  await cluster.end();
+  rmSync(dir, { recursive: true });
 });
 
-describe.concurrent("disks", () => {
-  test("giving up a lost disk keeps the other keys, and the disk's come back from its attic", async (context) => {
-    const deployment = await deploy(context, ids, ["--backups", "0"]);
-    const { nodes, shell, spawn } = deployment;
-    const node = nodes[0]!;
-    const owners = await Promise.all(keys.map((key) => node.http.request("GET", `/owner?key=${key}`)));
-    await nodes[2]!.kill();
-    const [list, giveUp] = printedCommands("recovery.md", "Giving up a lost disk");
-    await eventually(
-      () => shell(list!, node),
-      ({ code, text }) => code === 1 && text.includes("waiting for node-3"),
-      "node-3 is awaited",
-    );
-    expect((await shell("ringcache status", node)).text).toContain("UNAVAILABLE");
-    expect(await shell(giveUp!, node)).toMatchObject({ code: 0 });
-    await settled(nodes.slice(0, 2));
-    const isLost = (i: number) => (owners[i]!.body as { owner: string }).owner === "node-3";
-    expect(await valuesAt(node)).toEqual(keys.map((key, i) => (isLost(i) ? undefined : key)));
-    await ready(await spawn("node-3").serving());
-    expect(await restoreAttic(deployment, "node-3", node)).toMatchObject({ code: 0 });
-    expect(await valuesAt(node)).toEqual(keys);
-  });
+const urlOf = ({ httpPort }: NodeProcess): string => `http://127.0.0.1:${httpPort}`;
+const startAs = (command: string): Promise<NodeProcess> =>
+  cluster.add(shell.spawn(command, { node: "node-1", nats: cluster.nats })).serving();
 
-  test("moving one node's folder and replacing the others' disks in turn loses nothing", async (context) => {
-    const { nodes, copy, path, spawn } = await deploy(context);
-    const values = await changeAll(nodes[0]!);
-    for (const [i, id] of ids.entries()) {
-      await nodes[i]!.terminate();
-      if (i === 0) copy(id, `${id}-new`);
-      rmSync(path(id), { recursive: true });
-      nodes[i] = await spawn(id, ["--data", path(`${id}-new`)]).serving();
-      await ready(nodes[i]);
-    }
-    expect(await valuesAt(nodes[0]!)).toEqual(values);
-  });
+test("adding users gives each the permissions that the manual describes", async () => {
+  const commands = commandsOf("security.md", "Users");
+  writeFileSync(join(dir, "password.txt"), "from-file\n");
+  for (const command of commands.slice(0, -1)) await shell.succeed(command, "as-typed\n");
+  shell.placeholders[":6379"] = "127.0.0.1:0";
+  const url = urlOf(await startAs(commands.at(-1)!));
+  const as = (user: string, command: string) =>
+    shell.run(`RINGCACHE_USER=${user} ringcache ${command} --url ${url}`);
+  expect((await as("shop:from-file", "set shop:1 Alice")).code).toBe(0);
+  expect((await as("ops:as-typed", "get shop:1")).stdout.trim()).toBe("Alice");
+  expect((await as("shop:from-file", "set other Bob")).code).toBe(1);
+  expect((await as("grafana:as-typed", "get shop:1")).code).toBe(1);
+  expect((await as("grafana:as-typed", "status")).stdout).toMatch(/^state +healthy$/m);
 });
 
-describe.concurrent("backups", () => {
-  test("a backup restores every value into another cluster", async (context) => {
-    const { nodes, shell, start } = await deploy(context, ["node-1"]);
-    const [other] = await start(["other-1"], ["--platform", "other"]);
-    for (const line of printedCommands("backups.md", "Backups")) {
-      const local = line
-        .replace("http://node-1:8080", urlOf(nodes[0]!))
-        .replace("http://other-1:8080", urlOf(other!));
-      expect(await shell(local, nodes[0]), line).toMatchObject({ code: 0 });
-    }
-    expect(await valuesAt(other!)).toEqual(keys);
-    await changeAll(other!);
-    expect(await shell("gunzip < cache.gz | ringcache restore - --replace", other)).toMatchObject({
-      code: 0,
-    });
-    expect(await valuesAt(other!)).toEqual(keys);
-  });
+test("a node serves TLS with a development certificate, and renews it without a restart", async () => {
+  const [make, start, status] = commandsOf("security.md", "TLS") as [string, string, string];
+  await shell.succeed(make);
+  const node = await startAs(start);
+  shell.placeholders["8080"] = String(node.httpPort);
+  await shell.succeed(status.replace("status", "set key value"));
+  await shell.succeed(make);
+  await node.logged("file-reloaded");
+  expect(await shell.succeed(status)).toMatch(/^state +healthy$/m);
+  expect((await shell.succeed(status.replace("status", "get key"))).trim()).toBe("value");
+});
 
-  test("another --partitions is refused with its cause, and the procedure changes it", async (context) => {
-    const members = ids.slice(0, 2);
-    const { nodes, path, shell, spawn, start } = await deploy(context, members);
-    const [backup, restore] = printedCommands("backups.md", "Changing the partition count");
-    expect(await shell(backup!.replace("URL", urlOf(nodes[0]!)))).toMatchObject({ code: 0 });
-    await stopAll(nodes);
-    const refused = spawn("node-1", ["--data", path("node-1"), "--partitions", "256"]);
-    expect((await refused.exited).code).toBe(1);
-    expect(refused.stderr).toMatch(/written with --partitions 64.*"Changing the partition count"/s);
-    const options = (id: string) => [
-      "--data",
-      path(`${id}-new`),
-      "--partitions",
-      "256",
-      "--platform",
-      "larger",
-    ];
-    const larger = await Promise.all(members.map((id) => spawn(id, options(id)).serving()));
-    expect(await shell(restore!.replace("URL", urlOf(larger[0]!)))).toMatchObject({ code: 0 });
-    expect((await larger[1]!.stats()).ring.num_partitions).toBe(256);
-    expect(await valuesAt(larger[1]!)).toEqual(keys);
-    expect(await valuesAt((await start())[0]!)).toEqual(keys);
-  });
+test("the peer secret moves from NATS to a file, and is then replaced", async () => {
+  const nats = await startNatsServer();
+  onTestFinished(() => nats.stop());
+  const start = (id: string, ...args: string[]) => cluster.spawn(id, { nats: nats.url, args }).serving();
+  const nodes = [await start("a"), await start("b")];
+  await settled(nodes);
+  await writeEntries(nodes[0]!, 1);
+
+  // What the two `nats kv` commands do.
+  const bucket = inlineCommand("security.md", "Between nodes", "nats kv ls").split(" ").at(-1);
+  const admin = await connect({ servers: nats.url });
+  onTestFinished(() => admin.close());
+  const { streams } = await jetstreamManager(admin);
+  const { state } = await streams.info(`KV_${bucket}`, { subjects_filter: ">" });
+  const key = Object.keys(state.subjects!).find((subject) => subject.endsWith("settings"))!;
+  const old = (await streams.getMessage(`KV_${bucket}`, { last_by_subj: key }))!.json<{ secret: string }>()
+    .secret;
+
+  const file = join(dir, "secret");
+  writeFileSync(file, `${old}\n`);
+  for (const [i, { id }] of nodes.entries()) {
+    await nodes[i]!.terminate();
+    nodes[i] = await start(id, "--secret-file", file);
+    await nodes[i].logged("ready");
+  }
+  const fresh = (await shell.succeed(inlineCommand("security.md", "Between nodes", "openssl"))).trim();
+  for (const [step, lines] of [[old, fresh], [fresh, old], [fresh]].entries()) {
+    writeFileSync(file, `${lines.join("\n")}\n`);
+    for (const node of nodes) {
+      node.signal("SIGHUP");
+      await expect.poll(() => node.events("file-reloaded")).toHaveLength(step + 1);
+    }
+  }
+  expect(readFileSync(file, "utf8")).not.toContain(old);
+  await expectEntries(await start("c", "--secret-file", file), 1);
+});
+
+test("nodes with disks are removed one after the other, and the last has every value", async () => {
+  const nodes = await Promise.all(
+    ["a", "b", "c"].map((id) => cluster.start(id, { args: ["--data", join(dir, id)] })),
+  );
+  await settled(nodes);
+  const [last, ...leaving] = nodes as [NodeProcess, ...NodeProcess[]];
+  shell.env.RINGCACHE_URL = urlOf(last);
+  const said: string[] = [];
+  for (const [round, node] of leaving.entries()) {
+    await writeEntries(node, round);
+    shell.placeholders.URL = urlOf(node);
+    await shell.succeed(inlineCommand("deployment.md", "Stopping a node", "ringcache drain"));
+    said.push(await shell.succeed(inlineCommand("deployment.md", "Stopping a node", "ringcache rebalance")));
+    expect((await node.exited).code).toBe(0);
+    await expectEntries(last, round);
+  }
+  expect(said).toEqual([
+    "Balanced and fully replicated: 8 partitions on 2 nodes.\n",
+    expect.stringContaining("8 partitions have fewer than 2 copies"),
+  ]);
+});
+
+test("systemd's ExecStartPost paces a rolling restart, and ends when the node has exited", async () => {
+  const [, wait] = /^ExecStartPost=(.*)$/m.exec(sectionOf("upgrades.md", "Rolling restarts"))!;
+  const startUnit = async (id: string, ...args: string[]) => {
+    const http = `127.0.0.1:${await freePort()}`;
+    const node = cluster.spawn(id, { http, args });
+    shell.env.MAINPID = String(node.pid);
+    return { node, code: (await shell.run(wait!.replace("localhost:8080", http))).code };
+  };
+  const nodes = [await cluster.start("a"), await cluster.start("b")];
+  await settled(nodes);
+  await writeEntries(nodes[0]!, 1);
+  for (const [i, { id }] of nodes.entries()) {
+    await nodes[i]!.kill();
+    const { node, code } = await startUnit(id);
+    expect(code).toBe(0);
+    nodes[i] = await node.serving();
+  }
+  await expectEntries(nodes[0]!, 1);
+  expect((await startUnit("c", "--backups", "many")).code).toBe(1);
 });

@@ -4,6 +4,7 @@ import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { programPath } from "../../scripts/programs.mjs";
+import { type NodeOptions, NodeProcess } from "./node-process.ts";
 
 const root = join(import.meta.dirname, "../..");
 
@@ -54,6 +55,12 @@ export class Shell {
   /** The command with its placeholders filled in. */
   filled(command: string): string {
     return Object.entries(this.placeholders).reduce((text, [from, to]) => text.replaceAll(from, to), command);
+  }
+
+  /** Runs a `ringcache start` line in the background, with more arguments. */
+  spawn(command: string, options: NodeOptions): NodeProcess {
+    const [, args] = /^ringcache start (.*)/.exec(this.filled(command))!;
+    return new NodeProcess({ ...options, launcher: ["sh", "-c", `cd "$0" && exec "$@" ${args}`, this.#dir] });
   }
 
   async run(command: string, input = ""): Promise<ShellResult> {

@@ -1,4 +1,4 @@
-/** Which state of a key wins. `tests/integration/runbooks.test.ts` restores the attics of real nodes. */
+/** Which state of a key wins. `tests/integration/recovery-runbooks.test.ts` restores the attics of real nodes. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
