@@ -139,11 +139,11 @@ test("Prometheus fires what is right when a node is killed without backups, and 
     "the rules have looked at several scrapes",
   );
   expect((await started.alerts()).filter(({ state }) => state === "firing")).toEqual([]);
-  // The dashboard's queries are answered, nearly all of them with something: others are about what is amiss, or about disks.
+  // The dashboard's queries are answered, nearly all of them with something: others are about what is amiss, disks or TLS.
   const queries = promqlOf(readFileSync(dashboardFile, "utf8"));
   const answers = await Promise.all(queries.map((query) => started.query(query)));
   const empty = queries.filter((_, i) => answers[i]!.length === 0);
-  expect(empty.filter((query) => !/ > \d+$|_disk|_namespace_/.test(query))).toEqual([]);
+  expect(empty.filter((query) => !/ > \d+$|_disk|_namespace_|_certificate_/.test(query))).toEqual([]);
 
   await nodes[2]!.kill();
   // That the node is down waits for as long as a restart takes. Prometheus looks at each node at a time of its own.

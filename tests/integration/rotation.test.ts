@@ -100,6 +100,9 @@ test("a NATS token may change at the server first; files that can't be used are 
   }
   await nats.reload(withJetstream("authorization { token: second }"));
   await node.logged("nats-disconnected");
+  expect((await node.http.request("GET", "/warnings")).body).toEqual({
+    warnings: expect.arrayContaining(["no connection to the coordination store"]),
+  });
   write("url", `${urlWith("second")}\r\n`);
   await node.logged("nats-reconnected");
   expect(node.stdout).not.toContain("hidden");

@@ -1,6 +1,9 @@
 /** The warnings of one node, as `ringcache status` shows them through another. */
 import { execFileSync } from "node:child_process";
+import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
@@ -29,7 +32,7 @@ afterEach(async () => {
   rmSync(dir, { recursive: true });
 });
 
-async function status(node: NodeProcess, ...args: string[]) {
+async function status(node: Pick<NodeProcess, "httpPort">, ...args: string[]) {
   const url = ["--url", `http://127.0.0.1:${node.httpPort}`, ...args];
   const [text, json] = [await ask(["status", ...url]), await ask(["status", "--json", ...url])];
   const { healthy, warnings } = JSON.parse(json.stdout) as { healthy: boolean; warnings: string[] };
@@ -93,6 +96,25 @@ test("a member that doesn't answer is a warning", async () => {
   await expect.poll(() => status(nodes[0])).toEqual(attention("b doesn't answer a"));
   nodes[1].signal("SIGCONT");
   await expect.poll(() => status(nodes[0])).toEqual(healthy);
+});
+
+test("through a node that has no GET /warnings, status takes them from the samples", async () => {
+  const node = await cluster.start("a");
+  const report = await node.status();
+  const members = ["a", "b", "c"].map((id) => ({ ...report.members[0], id }));
+  const bodies: Record<string, object> = {
+    "/status": { ...report, members, unowned_partitions: 0, unsettled_partitions: 0, warnings: ["own"] },
+    "/cluster": { samples: { a: { warnings: ["own"] }, b: { warnings: ["the disk of b is full"] } } },
+  };
+  const older = createServer(({ url = "" }, res) =>
+    res.writeHead(url in bodies ? 200 : 404).end(JSON.stringify(bodies[url] ?? {})),
+  );
+  await once(older.listen(0, "127.0.0.1"), "listening");
+  onTestFinished(() => void older.close());
+  const { port } = older.address() as AddressInfo;
+  expect(await status({ httpPort: port })).toEqual(
+    attention("no report from c", "a: own", "the disk of b is full"),
+  );
 });
 
 test("the client certificate and the CA for NATS are watched, until their files are replaced", async () => {

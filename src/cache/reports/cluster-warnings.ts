@@ -1,4 +1,5 @@
 /** The warnings of all members and clients, as `ringcache status` and the dashboard show them. */
+import { livingMembers } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { nodesOf, poll, type Question } from "./poll.ts";
 import type { NodeSample } from "./report.ts";
@@ -18,9 +19,17 @@ const namesMax = 5;
 
 /** Never rejects. A client that doesn't answer is left out, because it holds no data and may just have exited. */
 export async function collectWarnings(ring: Ring, question: Question): Promise<string[]> {
-  const { answers, missing } = await poll<StandingAnswer>(ring, question, nodesOf(ring));
+  const first = await poll<StandingAnswer>(ring, question, nodesOf(ring));
+  // One pause for garbage collection is no reason for a warning.
+  const late = livingMembers(ring.table).filter(({ id }) => first.missing.includes(id));
+  const { answers: lateAnswers, missing } = await poll<StandingAnswer>(
+    ring,
+    question,
+    late.map(({ id }) => id),
+  );
+  const answers = [...first.answers, ...lateAnswers];
   const silent = ring.table.members.filter(({ id, dead }) => dead !== "" || missing.includes(id));
-  const standings = [...answers].map(([node, { standing, sample }]) => [node, standing ?? sample] as const);
+  const standings = answers.map(([node, { standing, sample }]) => [node, standing ?? sample] as const);
   return [
     ...silent.map(({ id, dead }) => (dead === "" ? `${id} doesn't answer ${ring.nodeId}` : `${id} is down`)),
     ...mergeWarnings(new Map(standings)),

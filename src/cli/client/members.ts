@@ -73,8 +73,11 @@ export class Members {
   /** The status with the warnings of all nodes, and the samples; within a little more than `leftMs`. */
   async look(leftMs: number): Promise<{ report: StatusReport; samples: Samples }> {
     const report = await this.status(leftMs);
-    const timeoutMs = Math.min(leftMs, answerMsMax);
-    const [samples, collected] = await Promise.all([this.samples(timeoutMs), this.#warnings(timeoutMs)]);
+    const [samples, collected] = await Promise.all([
+      this.samples(Math.min(leftMs, answerMsMax)),
+      // The member asks a silent one twice.
+      this.#warnings(Math.min(leftMs, 2 * answerMsMax)),
+    ]);
     const warnings = collected ?? warningsOfSamples(report, samples);
     return { report: { ...report, warnings }, samples };
   }
