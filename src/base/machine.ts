@@ -4,12 +4,21 @@
  */
 import { readFileSync } from "node:fs";
 import { homedir, hostname, tmpdir, totalmem } from "node:os";
+import { cgroupMemoryBytes } from "./cgroups.ts";
 
-/** What the machine has, or its container if that has less. */
+/** The machine's memory, or the lowest limit of this process's container and control groups if that is less. */
 export function machineMemoryBytes(): number {
   // Without a limit the kernel names none, or one beyond all memory.
-  const limitBytes = process.constrainedMemory() ?? 0;
-  return limitBytes > 0 ? Math.min(limitBytes, totalmem()) : totalmem();
+  const ownLimitBytes = process.constrainedMemory() || Number.POSITIVE_INFINITY;
+  return Math.min(totalmem(), ownLimitBytes, cgroupMemoryBytes(textOf));
+}
+
+function textOf(path: string): string {
+  try {
+    return readFileSync(path, "utf8");
+  } catch {
+    return "";
+  }
 }
 
 /** What the machine or container is called; `node` if it can't say. */

@@ -1,0 +1,72 @@
+import { expect, test } from "vitest";
+import { cgroupMemoryBytes } from "./cgroups.ts";
+
+const gb = 1024 ** 3;
+const unlimited = "9223372036854771712\n";
+const v2 = "30 23 0:26 / /sys/fs/cgroup rw,nosuid shared:4 - cgroup2 cgroup2 rw,nsdelegate\n";
+const v1 = (root: string): string =>
+  "37 36 0:33 / /sys/fs/cgroup/cpu rw - cgroup cgroup rw,cpu\n" +
+  `40 36 0:36 ${root} /sys/fs/cgroup/memory rw master:9 - cgroup cgroup rw,memory\n` +
+  "46 36 0:42 / /sys/fs/cgroup/unified rw - cgroup2 cgroup2 rw\n";
+
+/** `files`: by their paths in /sys/fs/cgroup. */
+function limitOf(cgroup: string, mountinfo: string, files: Record<string, string | number>): number {
+  const all = new Map([
+    ["/proc/self/cgroup", cgroup],
+    ["/proc/self/mountinfo", mountinfo],
+    ...Object.entries(files).map(([path, text]) => [`/sys/fs/cgroup/${path}`, `${text}`] as const),
+  ]);
+  return cgroupMemoryBytes((path) => all.get(path) ?? "");
+}
+
+test.each([
+  ["a.slice/memory.max", gb],
+  ["a.slice/memory.high", gb],
+  ["a.slice/b.slice/memory.max", gb],
+  ["a.slice/b.slice/c.service/memory.high", gb],
+  ["memory.max", gb],
+  ["a.slice/sibling.slice/memory.max", 4 * gb],
+])("cgroup v2: with 1 GB in %s and 4 GB on the service, the limit is %i", (path, expected) => {
+  const files = {
+    "a.slice/memory.max": "max\n",
+    "a.slice/b.slice/c.service/memory.max": `${4 * gb}\n`,
+    [path]: `${gb}\n`,
+  };
+  expect(limitOf("0::/a.slice/b.slice/c.service\n", v2, files)).toBe(expected);
+});
+
+test("cgroup v1: a parent's limit applies, and other controllers' groups don't", () => {
+  const files = {
+    "memory/ecs/task/memory.limit_in_bytes": `${gb}\n`,
+    "memory/ecs/task/container/memory.limit_in_bytes": unlimited,
+    "memory/other/memory.limit_in_bytes": "4096\n",
+  };
+  expect(limitOf("4:memory:/ecs/task/container\n1:cpu:/other\n0::/\n", v1("/"), files)).toBe(gb);
+});
+
+test("cgroup v1: the limit of a parent that the container can't see applies", () => {
+  const files = {
+    "memory/memory.limit_in_bytes": unlimited,
+    "memory/memory.stat": `cache 0\nhierarchical_memory_limit ${gb}\nhierarchical_memsw_limit ${unlimited}`,
+  };
+  expect(limitOf("4:memory:/ecs/task/container\n", v1("/ecs/task/container"), files)).toBe(gb);
+  expect(limitOf("4:memory:/\n", v1("/"), files)).toBe(gb);
+});
+
+test("a group's name may contain colons and escaped characters", () => {
+  const files = { "memory/cri:id/memory.limit_in_bytes": gb };
+  expect(limitOf("4:memory:/a\\x2db.slice/cri:id\n", v1("/a\\134x2db.slice"), files)).toBe(gb);
+});
+
+test("a mount of another group is ignored", () => {
+  const infinite = Number.POSITIVE_INFINITY;
+  expect(limitOf("4:memory:/ab\n", v1("/a"), { "memory/memory.limit_in_bytes": gb })).toBe(infinite);
+  expect(limitOf("0::/../outside\n", v2, { "memory.max": gb })).toBe(infinite);
+});
+
+test("there is no limit without cgroups, or if none is set", () => {
+  const infinite = Number.POSITIVE_INFINITY;
+  expect(limitOf("", "", {})).toBe(infinite);
+  expect(limitOf("0::/a\n", v2, { "a/memory.max": "max\n" })).toBe(infinite);
+  expect(limitOf("4:memory:/\n", v1("/"), { "memory/memory.limit_in_bytes": unlimited })).toBe(infinite);
+});
