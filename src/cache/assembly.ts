@@ -87,7 +87,11 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
       ...options,
       startup,
       ...(disk !== undefined && { disk }),
-      ...(options.near && { about: { ...(options.about ?? thisRelease), near: options.near } }),
+      about: {
+        ...(options.about ?? thisRelease),
+        ...(options.near && { near: options.near }),
+        ...(config.role === "member" && { memory: stores.memory.limitBytes }),
+      },
       keeper: (joining) => {
         const router = new Router(joining, runtime, partitions, counters, traces, budget.sizeBytesMax / 2);
         if (persistence !== undefined) router.save = () => persistence?.flush() !== false;

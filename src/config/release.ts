@@ -40,6 +40,8 @@ export interface About {
   readonly kind?: NodeKind;
   /** How it wants its links protected; absent: it knows only plain ones. */
   readonly links?: LinkProtection;
+  /** A cache member's `--max-memory` in bytes. Absent before 0.4.0. Earlier releases ignore it. */
+  readonly memory?: number;
 }
 
 export const thisRelease: About = { release: "0.4.0", protocols: [2, 4], level: 4 };

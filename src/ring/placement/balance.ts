@@ -1,8 +1,9 @@
 /**
- * Which member is to own which partition: as many each as every other, give or take one, by the fewest moves, and of
- * those by the ones that copy the least.
+ * Which member is to own which partition: each its share (`shares.ts`), by the fewest moves, and of those by the ones
+ * that copy the least.
  */
 import type { Member } from "../partition-map/partition-map.ts";
+import { ownerShares } from "./shares.ts";
 
 /** What stands in for a member where there is none. */
 export const nobody = -1;
@@ -21,11 +22,11 @@ export interface Seats {
 }
 
 /**
- * Gives every partition that isn't apart a target, if any member stays. Counted by target, members that stay then differ
- * by one at most. Of the partitions that have a target or serve already, as few as possible change it.
+ * Gives every partition that isn't apart a target, if any member stays. Counted by target, members that stay then have
+ * their shares. Of the partitions that have a target or serve already, as few as possible change it.
  */
-export function balance(seats: Seats): void {
-  const surplus = surplusOf(seats);
+export function balance(seats: Seats, backups: number): void {
+  const surplus = surplusOf(seats, backups);
   if (surplus === undefined) return;
   takeBack(seats, surplus);
   for (const underWay of [true, false]) giveToBackups(seats, surplus, underWay);
@@ -34,13 +35,11 @@ export function balance(seats: Seats): void {
 }
 
 /**
- * Per member, the rows it is the target of minus the rows it is to have; undefined if no member stays. With P rows and
- * N members, P mod N members get one row more than the rest. It goes to those that have it already, because every other
- * choice moves one row more.
+ * Per member, the rows it is the target of minus the rows it is to have; undefined if no member stays. A row to which
+ * several members have the same claim goes to one that has it already, because every other choice moves one row more.
  */
-function surplusOf({ members, owner, target, apart }: Seats): Int32Array | undefined {
-  const staying = members.map((_, i) => i).filter((i) => !members[i]!.leaving);
-  if (staying.length === 0) return undefined;
+function surplusOf({ members, owner, target, apart }: Seats, backups: number): Int32Array | undefined {
+  if (members.every(({ leaving }) => leaving)) return undefined;
   const count = new Int32Array(members.length);
   const owned = new Int32Array(members.length);
   let size = 0;
@@ -51,20 +50,12 @@ function surplusOf({ members, owner, target, apart }: Seats): Int32Array | undef
     count[i]!++;
     if (owner[partition] === i) owned[i]!++;
   });
-  const floor = Math.floor(size / staying.length);
-  const rank = (i: number): number => {
-    if (count[i]! <= floor) return 0;
+  const shares = ownerShares(members, size, backups, (i, share) => {
+    if (count[i]! <= share) return 0;
     // One that can give up a row whose data it hasn't got yet gives it up more cheaply.
-    return owned[i]! > floor ? 2 : 1;
-  };
-  // `sort` is stable: among equals, the order of joining.
-  const byRank = [...staying].sort((a, b) => rank(b) - rank(a));
-  const larger = size % staying.length;
-  const surplus = new Int32Array(members.length);
-  byRank.forEach((i, position) => {
-    surplus[i] = count[i]! - floor - (position < larger ? 1 : 0);
+    return owned[i]! > share ? 2 : 1;
   });
-  return surplus;
+  return count.map((rows, i) => rows - shares[i]!);
 }
 
 function isUnderWay({ owner, target }: Seats, partition: number): boolean {

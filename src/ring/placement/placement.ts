@@ -14,11 +14,16 @@
  * one of them could be passed on; with one backup per partition, where chains of exchanges never get in each other's
  * way, that is as even as the zones allow (least sum of squares). What is already so isn't changed. The search is bounded:
  * if one plan doesn't get to the end of it, the next one goes on from there.
+ *
+ * If memory limits differ, the same search evens out the ratio of all copies, owned ones included, to memory. A copy is
+ * passed on if the receiver's ratio with it is lower than the giver's was.
  */
 
-import { aboutOf, type Member } from "../partition-map/partition-map.ts";
+import type { Member } from "../partition-map/partition-map.ts";
 import { nobody } from "./balance.ts";
+import { domainsOf, hasNamedZones } from "./failure-domains.ts";
 import { Hosted } from "./hosted.ts";
+import { weightsOf } from "./shares.ts";
 
 /** After somebody was found, how many more partitions are looked at for somebody with fewer copies yet. */
 const betterLooks = 8;
@@ -70,6 +75,7 @@ class Placement {
   /** Whether two backups of one partition could be in the same zone. */
   readonly #zonesMatter: boolean;
   readonly #load: Int32Array;
+  readonly #weight: Float64Array;
   /** How the present search reached each member: in the place of `#from` at `#at`; `nobody` if it didn't. */
   readonly #from: Int32Array;
   readonly #at: Int32Array;
@@ -81,8 +87,7 @@ class Placement {
     this.#input = input;
     this.#count = count;
     this.#staying = members.map((member) => !member.leaving);
-    const hasNamedZones = members.some((member) => member.zone !== "");
-    this.#zone = zonesOf(members.map((member) => (hasNamedZones ? member.zone : machineOf(member))));
+    this.#zone = domainsOf(members);
     this.#zonesMatter = backups > 1 && new Set(this.#zone).size < count;
     this.#mayHold = new Uint8Array(count * count);
     this.#size = new Int32Array(count);
@@ -90,15 +95,27 @@ class Placement {
     this.#load = new Int32Array(count);
     this.#from = new Int32Array(count);
     this.#at = new Int32Array(count);
-    this.#findHolders(backups, hasNamedZones);
+    this.#findHolders(backups, hasNamedZones(members));
     this.wanted = input.wanted.map((wanted, partition) =>
       this.#isFit(partition, wanted) ? wanted : this.#keepable(partition, wanted),
     );
     for (const wanted of this.wanted) for (const i of wanted) this.#load[i]!++;
+    const weights = weightsOf(members);
+    this.#weight = weights ?? new Float64Array(count).fill(1);
+    if (weights !== undefined) for (const i of input.target) if (i !== nobody) this.#load[i]!++;
+  }
+
+  #ratio(i: number): number {
+    return this.#load[i]! / this.#weight[i]!;
+  }
+
+  /** With one more copy. */
+  #nextRatio(i: number): number {
+    return (this.#load[i]! + 1) / this.#weight[i]!;
   }
 
   /** Looks at every pair of members: with a thousand of them a million times, so nothing is allocated. */
-  #findHolders(backups: number, hasNamedZones: boolean): void {
+  #findHolders(backups: number, isZoned: boolean): void {
     const { areSeparated } = this.#input;
     const count = this.#count;
     const zone = this.#zone;
@@ -112,7 +129,7 @@ class Placement {
       let zones = 0;
       for (let rank: number = Rank.elsewhere; rank <= Rank.unreachable && holders < backups; rank++) {
         for (let i = 0; i < count; i++) {
-          if (!staying[i] || i === target || (hasNamedZones && zone[i] === own)) continue;
+          if (!staying[i] || i === target || (isZoned && zone[i] === own)) continue;
           const ifReachable = zone[i] === own ? Rank.sameMachine : Rank.elsewhere;
           if (rank !== (areSeparated?.(target, i) === true ? Rank.unreachable : ifReachable)) continue;
           if (rank === Rank.unreachable && holders >= backups) break;
@@ -144,28 +161,27 @@ class Placement {
   }
 
   /**
-   * Passes copies on from those with the most to those with at least two fewer, one at a time, each along the shortest
+   * Passes copies on from those with the most to those with fewer, one at a time, each along the shortest
    * chain of exchanges (breadth-first, as in a flow of least cost). True if any was passed on.
    */
   even(): boolean {
-    const load = this.#load;
     let hosted: Hosted | undefined;
-    const stuck = load.map((_, i) => (this.#staying[i] ? 0 : 1));
+    const stuck = this.#load.map((_, i) => (this.#staying[i] ? 0 : 1));
     let passed = false;
     for (;;) {
       let start = nobody;
-      let least = nobody;
+      let least = Number.POSITIVE_INFINITY;
       for (let i = 0; i < this.#count; i++) {
         if (!this.#staying[i]) continue;
-        if (least === nobody || load[i]! < load[least]!) least = i;
-        if (stuck[i] === 0 && (start === nobody || load[i]! > load[start]!)) start = i;
+        least = Math.min(least, this.#nextRatio(i));
+        if (stuck[i] === 0 && (start === nobody || this.#ratio(i) > this.#ratio(start))) start = i;
       }
-      if (start === nobody || load[start]! - load[least]! <= 1) return passed;
+      if (start === nobody || least >= this.#ratio(start)) return passed;
       hosted ??= this.#hosted();
-      let search = this.#search(start, load[least]!, hosted, firstLooks);
-      if (search.to === nobody) search = this.#search(start, load[least]!, hosted, Number.POSITIVE_INFINITY);
+      let search = this.#search(start, least, hosted, firstLooks);
+      if (search.to === nobody) search = this.#search(start, least, hosted, Number.POSITIVE_INFINITY);
       if (this.#effort > effortMax) return false;
-      // Whoever was reached can pass on to nobody else either, and has one copy more at most than anyone there.
+      // Whoever was reached can pass on to nobody else either, and has no higher ratio than `start`.
       if (search.to === nobody) for (const i of search.reached) stuck[i] = 1;
       else if (this.#pass(start, search.to, hosted)) passed = true;
       else stuck[start] = 1;
@@ -204,12 +220,11 @@ class Placement {
   }
 
   #leastLoaded(target: number, wanted: readonly number[]): number {
-    const load = this.#load;
     const spreads = this.#zonesMatter && this.#zonesIn(wanted, nobody) < this.#spread[target]!;
     const base = target * this.#count;
     let best = nobody;
     for (let i = 0; i < this.#count; i++) {
-      if (best !== nobody && load[i]! >= load[best]!) continue;
+      if (best !== nobody && this.#nextRatio(i) >= this.#nextRatio(best)) continue;
       if (this.#mayHold[base + i] === 0 || wanted.includes(i)) continue;
       if (!spreads || this.#isNewZone(i, wanted, nobody)) best = i;
     }
@@ -255,10 +270,10 @@ class Placement {
     return this.#zonesMatter && this.#zonesIn(wanted, from) < this.#spread[target]!;
   }
 
-  /** Whom `start` can pass a copy on to, by way of others if need be: the nearest with at least two fewer. */
+  /** Whom `start` can pass a copy on to, by way of others if need be: the nearest whose ratio would stay below that of `start`. */
   #search(
     start: number,
-    leastLoad: number,
+    leastRatio: number,
     hosted: Hosted,
     looks: number,
   ): { to: number; reached: number[] } {
@@ -282,8 +297,8 @@ class Placement {
           this.#effort += this.#count;
           if (this.#effort > effortMax) return { to: nobody, reached };
           const { found, others } = this.#reach(partition, wanted, from, start, reached);
-          if (found !== nobody && (to === nobody || this.#load[found]! < this.#load[to]!)) to = found;
-          if (to !== nobody && this.#load[to] === leastLoad) return { to, reached };
+          if (found !== nobody && (to === nobody || this.#nextRatio(found) < this.#nextRatio(to))) to = found;
+          if (to !== nobody && this.#nextRatio(to) === leastRatio) return { to, reached };
           if (!others) break;
         }
       }
@@ -293,11 +308,10 @@ class Placement {
   }
 
   /**
-   * Adds those that may take the place of `from`. `found`: the one with the fewest copies, if two fewer than `start`;
+   * Adds those that may take the place of `from`. `found`: the one with the lowest ratio, if that would stay below that of `start`;
    * `others`: at another partition of the same target somebody else might be found.
    */
   #reach(partition: number, wanted: readonly number[], from: number, start: number, reached: number[]) {
-    const load = this.#load;
     const target = this.#input.target[partition]!;
     const needsNewZone = this.#needsNewZone(target, wanted, from);
     const base = target * this.#count;
@@ -312,7 +326,7 @@ class Placement {
       this.#from[i] = from;
       this.#at[i] = partition;
       reached.push(i);
-      if (load[i]! <= load[start]! - 2 && (found === nobody || load[i]! < load[found]!)) found = i;
+      if (this.#nextRatio(i) < (found === nobody ? this.#ratio(start) : this.#nextRatio(found))) found = i;
     }
     return { found, others };
   }
@@ -344,22 +358,4 @@ class Placement {
     if (!wanted.includes(from) || wanted.includes(to)) return false;
     return !this.#needsNewZone(target, wanted, from) || this.#isNewZone(to, wanted, from);
   }
-}
-
-function machineOf(member: Member): string {
-  return aboutOf(member).machine ?? member.host;
-}
-
-/** By number: members with the same one fail together. Who has no named zone is alone in its own. */
-function zonesOf(names: readonly string[]): Int32Array {
-  const numbers = new Map<string, number>();
-  const zones = new Int32Array(names.length);
-  names.forEach((zone, i) => {
-    if (zone === "") zones[i] = names.length + i;
-    else {
-      if (!numbers.has(zone)) numbers.set(zone, numbers.size);
-      zones[i] = numbers.get(zone)!;
-    }
-  });
-  return zones;
 }

@@ -14,6 +14,7 @@ import { balance, nobody, type Seats } from "./balance.ts";
 import { type MemberStates, memberStatesOf } from "./member-states.ts";
 import { place } from "./placement.ts";
 import { resumersOf } from "./resumption.ts";
+import { weightsOf } from "./shares.ts";
 
 export interface PlanOptions {
   /** Synchronous copies per partition beside the owner's. */
@@ -42,8 +43,8 @@ type Fate = "stays" | "promoted" | "restored" | "empty" | "orphan" | "awaited";
  * another incarnation has taken, is gone. Who is dead in the table stays dead, who is gone there stays gone. The dead
  * remain members for as long as a row names them as owner or backup.
  *
- * Balanced: counted by the final owner (`incoming`, else owner), living members that don't leave differ by one row at
- * most, orphans apart, and no plan that is balanced changes the final owner of fewer rows that have a living owner, or
+ * Balanced: counted by the final owner (`incoming`, else owner), living members that don't leave have their shares
+ * (`shares.ts`), orphans apart, and no plan that is balanced changes the final owner of fewer rows that have a living owner, or
  * got one by promotion. Backups: see `placement.ts`.
  */
 export function plan(table: Table, members: readonly Member[], options: PlanOptions): Table | undefined {
@@ -59,7 +60,7 @@ export function plan(table: Table, members: readonly Member[], options: PlanOpti
   const isOpen = (target: number, partition: number): boolean =>
     target === nobody && seats.apart[partition] === 0;
   const rests = away.length > 0 && !seats.target.some(isOpen);
-  if (!rests) balance(seats);
+  if (!rests) balance(seats, options.backups);
   const places = [...cast.living, ...(rests ? away : [])];
   const wantedBefore = table.rows.map((row, partition) =>
     wantedOf(row, seats.target[partition]!, places, cast, options.backups),
@@ -176,13 +177,15 @@ function promote(table: Table, fates: readonly Fate[], seats: Seats, { survivors
   const { members, owner, target, backups } = seats;
   const load = new Int32Array(members.length);
   for (const i of target) if (i !== nobody) load[i]!++;
+  const weights = weightsOf(members);
+  const nextRatio = (i: number): number => (load[i]! + 1) / (weights?.[i] ?? 1);
   fates.forEach((fate, partition) => {
     if (fate !== "promoted" && fate !== "restored") return;
     const copies = backups[partition]!;
     const incoming = survivors.get(table.rows[partition]!.incoming);
     const staying = copies.filter((i) => !members[i]!.leaving);
     const among = staying.length > 0 ? staying : copies;
-    const least = among.reduce((best, i) => (load[i]! < load[best]! ? i : best));
+    const least = among.reduce((best, i) => (nextRatio(i) < nextRatio(best) ? i : best));
     const heir = incoming !== undefined && staying.includes(incoming) ? incoming : least;
     owner[partition] = heir;
     target[partition] = members[heir]!.leaving ? nobody : heir;

@@ -1,0 +1,45 @@
+/** Runs the planner against owners that carry out its plans at once. */
+import { thisRelease } from "../../src/config/release.ts";
+import { holds, type Member, type Table } from "../../src/ring/partition-map/partition-map.ts";
+import { plan } from "../../src/ring/placement/plan.ts";
+
+const plansMax = 20;
+
+/** `megabytes`: its memory limit; undefined: it announces none. */
+export function memberWith(id: string, megabytes: number | undefined, more: Partial<Member> = {}): Member {
+  const about = { ...thisRelease, ...(megabytes !== undefined && { memory: megabytes * 2 ** 20 }) };
+  return {
+    id,
+    incarnation: "1",
+    host: "h",
+    port: 1,
+    http: "",
+    zone: "",
+    leaving: false,
+    dead: "",
+    about,
+    ...more,
+  };
+}
+
+/** The map once the planner has nothing left to change. Throws if it never gets there. */
+export function settle(from: Table, members: readonly Member[], backups: number): Table {
+  let table = from;
+  for (let plans = 0; plans < plansMax; plans++) {
+    const next = plan(table, members, { backups });
+    if (next === undefined) return table;
+    const rows = next.rows.map((row) => ({
+      ...row,
+      owner: row.incoming || row.owner,
+      incoming: "",
+      backups: row.wanted,
+    }));
+    table = { ...next, rows };
+  }
+  throw new Error("the planner does not settle");
+}
+
+/** Owned partitions and replicas together. */
+export function copiesByMember({ members, rows }: Table): Record<string, number> {
+  return Object.fromEntries(members.map(({ id }) => [id, rows.filter((row) => holds(row, id)).length]));
+}
