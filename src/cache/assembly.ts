@@ -6,6 +6,7 @@ import { Ring } from "../ring/ring.ts";
 import type { RingOptions } from "../ring/ring-options.ts";
 import { precheckStart } from "../ring/start-gate.ts";
 import { Startup } from "../ring/startup.ts";
+import type { StoreMemory } from "../storage/memory.ts";
 import { keyOf } from "../storage/span.ts";
 import { Namespaces } from "../telemetry/metrics/namespaces.ts";
 import { OperationCounters } from "../telemetry/metrics/operations.ts";
@@ -46,6 +47,8 @@ export interface CacheNodeOptions extends Omit<RingOptions, "keeper" | "closed">
   readonly namespaces?: Namespaces;
   /** What the node and its doors may hold beside entries; absent: one of its own. */
   readonly budget?: BufferBudget;
+  /** For the simulator, which raises the limit of a running node; absent: one with the configured limit. */
+  readonly memory?: StoreMemory;
 }
 
 export interface Parts extends CountedParts {
@@ -60,7 +63,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
   const counters = options.counts === false ? undefined : new OperationCounters(runtime);
   const { spans } = options;
   const traces = spans && new OperationTraces(spans, config.node, config.platform);
-  const stores = new Stores({ runtime, ...config });
+  const stores = new Stores({ runtime, ...config, memory: options.memory });
   const sizeBytesMax = buffersBytesOf(config.maxBuffersBytes, stores.memory.limitBytes);
   const { budget = new BufferBudget({ sizeBytesMax, runtime, log }) } = options;
   const parts: { current: Parts | undefined } = { current: undefined };

@@ -42,6 +42,8 @@ export interface About {
   readonly links?: LinkProtection;
   /** A cache member's `--max-memory` in bytes. Absent before 0.4.0. Earlier releases ignore it. */
   readonly memory?: number;
+  /** Partitions that it has recently refused for lack of memory; absent if none. Earlier releases ignore it. */
+  readonly refused?: readonly number[];
 }
 
 export const thisRelease: About = { release: "0.4.0", protocols: [2, 4], level: 4 };

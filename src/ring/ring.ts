@@ -17,6 +17,7 @@ import { Mesh } from "./mesh/mesh.ts";
 import { Ownership, type PartitionsHook } from "./ownership/ownership.ts";
 import { MapStore } from "./partition-map/map-store.ts";
 import {
+  aboutOf,
   featureLevelOf,
   isSettled,
   livingMembers,
@@ -284,6 +285,15 @@ export class Ring extends RingEmitter {
   /** What the keeper says of its backups has changed. */
   backupsChanged(): void {
     this.#ownership.check();
+  }
+
+  /** Tells the coordinator which partitions this node has no room for, so that it plans them elsewhere. */
+  announceRefused(partitions: readonly number[]): void {
+    const { membership } = this.#services;
+    const { refused: _, ...about } = aboutOf(membership.self);
+    void membership
+      .announce({ about: partitions.length === 0 ? about : { ...about, refused: partitions } })
+      .then(() => this.#coordinator.planNow());
   }
 
   /** Whether the partition is this node's, though it may be sealed, about to open or without a lease just now. */

@@ -7,7 +7,7 @@
 const reserveParts = 64;
 
 /** What V8 and the allocator need for a block beside its bytes, measured. */
-const blockObjectBytes = 224;
+export const blockObjectBytes = 224;
 /**
  * Of so many parts of the limit, one may be quarters that nothing is in, of blocks that are in use otherwise, and one the room in slabs, which
  * may be a block for each size of tables in any case. What there is more of them counts as in use: it takes memory, and large blocks can't be

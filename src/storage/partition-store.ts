@@ -151,6 +151,12 @@ export class PartitionStore {
     return index.allocatedBytes + segments.allocatedBytes + this.#evictor.allocatedBytes;
   }
 
+  /** About what a new replica of it would count against a memory limit; 0 if it is empty. */
+  get replicaBytes(): number {
+    const { index, segments } = this.#entries;
+    return this.size === 0 ? 0 : index.allocatedBytes + segments.compactedBytes;
+  }
+
   /** Bytes of its entries, each with its header; what is dead, empty or index is not in it. */
   get liveBytes(): number {
     const { segments } = this.#entries;

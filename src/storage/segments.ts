@@ -3,7 +3,7 @@
  * marked dead where it lies, and a segment whose records are all dead is given back at once. (Segcache: Yang, Yue and Vinayak,
  * NSDI'21; the two queues are those of S3-FIFO: Yang et al., SOSP'23.)
  */
-import { blockBytes, blockBytesMax, type StoreMemory } from "./memory.ts";
+import { blockBytes, blockBytesMax, blockObjectBytes, type StoreMemory } from "./memory.ts";
 import {
   expiresAtMsAt,
   headerBytesOf,
@@ -77,6 +77,13 @@ export class Segments {
   /** Bytes of memory that segments take. */
   get allocatedBytes(): number {
     return this.#allocatedBytes;
+  }
+
+  /** What the segments count against the memory limit, without their dead records. */
+  get compactedBytes(): number {
+    const deadBytes = this.#lists.reduce((sum, list) => sum + list.deadBytes, 0);
+    const blocks = this.#segments.length - 1 - this.#spare.length;
+    return this.#allocatedBytes - deadBytes + blocks * blockObjectBytes;
   }
 
   /** Bytes of records that aren't dead, and of what they have in segments of their own. */

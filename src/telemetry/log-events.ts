@@ -520,6 +520,12 @@ export const logEvents = {
     meaning:
       "`--redis-cluster auto` is set: a cluster client that scans every node sees each key once per node.",
   },
+  "replica-refused": {
+    level: "warn",
+    fields: { partition, bytes: "the memory that it needs", maxMemoryBytes: "the limit" },
+    meaning:
+      "This node has begun to refuse replicas, because entries that can't be evicted would exceed `--max-memory`. Partitions that fit on no other node stay under-replicated.",
+  },
   "fill-retry": {
     level: "warn",
     fields: { partition, to: "target node", error },

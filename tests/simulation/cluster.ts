@@ -11,12 +11,13 @@ import {
   type NodeConfig,
   type Role,
 } from "../../src/config/config.ts";
-import type { NearConsistency } from "../../src/config/release.ts";
+import type { About, NearConsistency } from "../../src/config/release.ts";
 import type { Fsync } from "../../src/disk/journal-sync.ts";
 import { Cache } from "../../src/library/cache.ts";
 import { Codec } from "../../src/library/encoding/codec.ts";
 import { Host } from "../../src/library/host.ts";
 import { type RedisServer, startRedis } from "../../src/redis/server/server.ts";
+import { StoreMemory } from "../../src/storage/memory.ts";
 import type { Log } from "../../src/telemetry/log.ts";
 import { Disks } from "./disks.ts";
 import type { Hooks } from "./hooks.ts";
@@ -70,6 +71,8 @@ export interface ClusterOptions {
   readonly zones: readonly string[];
   /** Of each node, for its entries. */
   readonly memoryBytes: number;
+  /** Multiply `memoryBytes`, and are given to the nodes in turn; absent: all have the same limit. */
+  readonly memoryFactors?: readonly number[];
   readonly eviction: EvictionPolicy;
   /** Of the applications in the nodes' processes; absent: they have none. */
   readonly hooks?: Hooks | undefined;
@@ -79,6 +82,8 @@ export interface ClusterOptions {
   readonly fsync?: Fsync | undefined;
   /** In place of the usual ones, which leave time for a hostile store. */
   readonly timing?: Timing | undefined;
+  /** The release that the nodes claim to run; absent: this one. */
+  readonly about?: About;
   /** See `RingOptions`. */
   readonly selfWatchingMax?: number;
   /** A start was refused because of its data folder, and is tried again. Absent: that is a violation. */
@@ -95,6 +100,7 @@ export class ClusterNode {
   process: SimNode;
   coordination: SimCoordination;
   cache: CacheNode | undefined;
+  memory: StoreMemory | undefined;
   library: Cache<string> | undefined;
   redis: RedisServer | undefined;
   readonly zone: string;
@@ -240,14 +246,17 @@ export class Cluster {
           isInsecure: true,
           createServer: simServer(this.clientNetwork.transportOf(process)),
         });
-        const { selfWatchingMax } = this.#options;
+        const { about, selfWatchingMax } = this.#options;
+        const config = this.#config(node);
+        node.memory = new StoreMemory(config.maxMemoryBytes);
         node.cache = await CacheNode.start({
-          ...{ config: this.#config(node), coordination, runtime, log },
+          ...{ config, memory: node.memory, coordination, runtime, log },
           transport: this.network.transportOf(process),
           ...this.#options.hooks?.of(node),
           data: node.role === "client" || !this.usesDisks ? undefined : this.disks?.mount(process),
           near: this.#options.near,
           sampleEveryMs,
+          ...(about !== undefined && { about }),
           ...(selfWatchingMax !== undefined && { selfWatchingMax }),
         });
         const host = { node: node.cache, runtime, nearBytesMax, release: async () => {} };
@@ -284,13 +293,14 @@ export class Cluster {
   }
 
   #config({ id, role, zone }: ClusterNode): NodeConfig {
+    const { memoryFactors = [1] } = this.#options;
     return {
       ...defaultNodeConfig,
       node: id,
       role,
       zone,
       backups: this.backups,
-      maxMemoryBytes: this.memoryBytes,
+      maxMemoryBytes: this.memoryBytes * (memoryFactors[Number(id.slice(1)) % memoryFactors.length] ?? 1),
       eviction: this.#options.eviction,
       drainTimeoutMs,
       readyTimeoutMs: 0,

@@ -33,6 +33,8 @@ export interface RunProfile extends Profile {
   readonly hashes?: boolean;
   /** The probability that nodes can't hold all that they are given: entries are evicted all the time, or writes refused. */
   readonly tight: number;
+  /** The probability that the nodes' memory limits differ. */
+  readonly unequalMemory?: number;
   /** The probability that applications have hooks. */
   readonly hooks: number;
   /** The probability that applications keep near copies. */
@@ -96,6 +98,7 @@ export const everything: RunProfile = {
   backups: [0, 1, 1, 1, 2],
   reckless: 0.12,
   tight: 0.1,
+  unequalMemory: 0.25,
   hooks: 0.5,
   near: 0.4,
   guests: 0.25,

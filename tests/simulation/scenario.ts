@@ -97,6 +97,8 @@ export interface Settings {
   readonly thinkMs: number;
   /** Of each node, for its entries. */
   readonly memoryBytes: number;
+  /** See `ClusterOptions`. */
+  readonly memoryFactors?: readonly number[];
   readonly eviction: EvictionPolicy;
   /** The applications in the nodes' processes have them. */
   readonly hooks: boolean;
@@ -136,6 +138,9 @@ function drawSettings(random: Random, profile: RunProfile): Settings {
     ...(random.chance(profile.near) && { near: "linearizable" }),
     ...(random.chance(profile.disks ?? 0) && { fsync: random.pick(fsyncPolicies) }),
     selfWatchingMax: random.pick([1, 1, 1, 8]),
+    ...(random.chance(profile.unequalMemory ?? 0) && {
+      memoryFactors: Array.from({ length: 5 }, () => random.pick([1, 1, 2, 3, 8])),
+    }),
   };
 }
 
@@ -285,10 +290,19 @@ class Scenario {
       // The last one may have been about to leave.
       if (this.#cluster.nodes.length === 0) this.#faults.startOne();
       if (this.#sim.nowMs > operatorAtMs) this.#startTheSilent();
+      if (this.#sim.nowMs > operatorAtMs) this.#addMemory();
       return this.#watchdog.restless() === undefined;
     };
     if (await this.#sim.runUntil(atRest, restWithinMs)) return;
     this.#violation("rest", `no rest ${when} within ${restWithinMs} ms: ${this.#watchdog.restless()}`);
+  }
+
+  /** Only to nodes that ask for it: replicas may be missing for lack of room, but never without a warning. */
+  #addMemory(): void {
+    for (const { cache, memory } of this.#cluster.nodes) {
+      if (cache?.status().warnings.some((warning) => warning.includes("has no room for")))
+        memory!.limitBytes = enoughBytes;
+    }
   }
 
   /** Who died unseen may be serving, cut off, for all that the others know; a node of the same id tells them that it isn't. */

@@ -2,6 +2,7 @@
 import type { CopyState } from "../../src/cache/host/cache-host.ts";
 import { hasDisk } from "../../src/ring/partition-map/disks.ts";
 import {
+  aboutOf,
   isAtRest,
   lostPartitions,
   type Member,
@@ -365,7 +366,14 @@ export class Watchdog {
 
   #unbalanced(table: Table, ids: readonly string[]): string | undefined {
     const owned = ids.map((id) => table.rows.filter((row) => row.owner === id).length);
-    if (Math.max(...owned) - Math.min(...owned) > 1) return `unbalanced owners: ${owned}`;
+    const limits = ids.map((id) => aboutOf(memberOf(table, id)!).memory!);
+    const areEqual = new Set(limits).size === 1;
+    // Members that have refused partitions get fewer than their shares.
+    const haveRoom = table.members.every((member) => aboutOf(member).refused === undefined);
+    const domains = new Set(table.members.map(({ id, zone }) => zone || id)).size;
+    // With fewer failure domains than copies, the domains own equal parts whatever their memory.
+    const isProportional = haveRoom && (areEqual || domains > this.#cluster.backups);
+    if (isProportional && !isInProportion(owned, limits)) return `unbalanced owners: ${owned} for ${limits}`;
     const zones = table.members.some((member) => member.zone !== "");
     for (const [partition, { owner, backups }] of table.rows.entries()) {
       const { zone } = memberOf(table, owner)!;
@@ -376,8 +384,12 @@ export class Watchdog {
       }
     }
     const copies = ids.map((id) => table.rows.filter((row) => row.backups.includes(id)).length);
-    if (!zones && Math.max(...copies) - Math.min(...copies) > 1) return `unbalanced copies: ${copies}`;
-    return undefined;
+    if (zones || !haveRoom) return undefined;
+    const all = copies.map((count, i) => count + owned[i]!);
+    const isBalanced = areEqual
+      ? isInProportion(copies, limits)
+      : isInProportion(all, limits, table.rows.length);
+    return isBalanced ? undefined : `unbalanced copies: ${copies} beside ${owned} for ${limits}`;
   }
 
   #wrongAbout(table: Table): string | undefined {
@@ -414,4 +426,10 @@ function lostCopies(was: Row, row: Row, before: Table, table: Table): string[] {
     const lives = then?.dead === "" && now?.dead === "" && then.incarnation === now.incarnation;
     return lives && row.owner !== id && !row.backups.includes(id);
   });
+}
+
+/** No member could take one from another and still have fewer for its memory. With equal limits, they differ by one at most. */
+function isInProportion(counts: number[], limits: number[], countMax = Number.POSITIVE_INFINITY): boolean {
+  const highest = Math.max(...counts.map((count, i) => count / limits[i]!));
+  return counts.every((count, i) => count === countMax || (count + 1) / limits[i]! >= highest);
 }

@@ -25,10 +25,12 @@ import { Pace } from "../sync/pace.ts";
 import { copyOfBefore, copyToKeep, dataToOwn, type Replica } from "../sync/replica.ts";
 import { Replicas } from "../sync/replicas.ts";
 import type { Saver } from "../sync/saver.ts";
-import { CopyTraffic, fill, resume, type TransferOptions } from "../sync/transfer.ts";
+import { CopyTraffic, fill, reserve, resume, type TransferOptions } from "../sync/transfer.ts";
 import type { Feeds } from "../watches/feeds.ts";
+import { memoryWarnings } from "./memory-warnings.ts";
 import { MemoryPressure } from "./pressure.ts";
 import { ReplicaRetention } from "./replica-retention.ts";
+import { ReplicaRoom } from "./replica-room.ts";
 
 /** Drops that wait for read leases are looked at again at least this often. */
 const dropReviewMs = 50;
@@ -68,6 +70,7 @@ export class CacheHost implements PartitionHost {
   /** By incarnation. */
   readonly #links = new Map<string, ReplicaLink>();
   readonly #retention: ReplicaRetention;
+  readonly #room: ReplicaRoom;
   readonly #pace: Pace;
   /** What the making of copies has sent and received, in bytes. */
   readonly traffic = new CopyTraffic();
@@ -85,7 +88,10 @@ export class CacheHost implements PartitionHost {
       () => ring.table.members.some(isLeaving),
       () => partitions.activity,
     );
+    const storeOf = (partition: number): PartitionStore | undefined => this.#copies.get(partition)?.store;
+    this.#room = new ReplicaRoom({ ring, runtime, log, stores, storeOf });
     this.#copies = new Replicas({
+      room: this.#room,
       log,
       stores,
       saver,
@@ -154,6 +160,11 @@ export class CacheHost implements PartitionHost {
   /** The replicas that this node holds. */
   get replicas(): Pick<Replicas, "get" | "entries"> {
     return this.#copies;
+  }
+
+  get warnings(): string[] {
+    const { ring, stores } = this.#options;
+    return memoryWarnings(ring.nodeId, ring.table, stores.memory, this.#room);
   }
 
   serveScripts(runner: ScriptRunner): void {
@@ -283,17 +294,19 @@ export class CacheHost implements PartitionHost {
   }
 
   async fill(partition: number, to: Member): Promise<void> {
-    const { partitions, readers } = this.#options;
+    const { partitions, readers, stores } = this.#options;
     if (mutants.missCallOff) await readers.introductions.introduceAllTo(to);
     const owned = partitions.present(partition);
     const known = owned.streams.find((stream) => stream.leadsTo(to));
     if (known !== undefined) owned.unfollow(known);
     // Before anything is waited for: {@link forget} has to find it, or a copy that nobody wants would go on.
     const stream = this.#stream(owned, to);
+    const transfer = this.#transfer(owned, stream);
     try {
+      if (stores.eviction === "none" || owned.data.store.exemptBytes > 0) await reserve(transfer);
       await readers.introductions.introduceAllTo(to);
       if (stream.closed) throw callOff(partition);
-      await fill(this.#transfer(owned, stream));
+      await fill(transfer);
     } catch (error) {
       owned.unfollow(stream);
       throw error;
@@ -396,6 +409,7 @@ export class CacheHost implements PartitionHost {
   close(): void {
     this.#dropReview?.cancel();
     this.#pressure.close();
+    this.#room.close();
     this.#copies.close();
     for (const link of this.#links.values()) link.close();
     this.#links.clear();

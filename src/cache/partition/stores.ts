@@ -20,6 +20,8 @@ export interface StoresOptions {
   readonly eviction: EvictionPolicy;
   readonly noEvict?: readonly string[];
   readonly partitions?: number;
+  /** Replaces `maxMemoryBytes`. */
+  readonly memory?: StoreMemory | undefined;
 }
 
 /** Of the memory, for the keys that were removed lately; each partition has at least {@link removalsBytesMin}. */
@@ -38,10 +40,10 @@ export class Stores {
   readonly #partitions: number;
   readonly #exemptKeys: ExemptKeys | undefined;
 
-  constructor({ runtime, maxMemoryBytes, eviction, noEvict = [], partitions = 1 }: StoresOptions) {
+  constructor({ runtime, maxMemoryBytes, eviction, noEvict = [], partitions = 1, memory }: StoresOptions) {
     this.#partitions = partitions;
     this.#runtime = runtime;
-    this.memory = new StoreMemory(maxMemoryBytes || Math.floor(machineMemoryBytes() / 2));
+    this.memory = memory ?? new StoreMemory(maxMemoryBytes || Math.floor(machineMemoryBytes() / 2));
     this.eviction = eviction;
     this.exemptBytesMax =
       eviction === "none" ? Number.POSITIVE_INFINITY : Math.floor(this.memory.limitBytes * exemptShare);

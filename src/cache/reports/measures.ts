@@ -36,12 +36,17 @@ export function measuresOf(ring: Ring, parts: CountedParts, runtime: Runtime): M
 /** Whether the node reaches what all agree through, and what is wrong for longer than a moment. */
 export function standingOf(
   ring: Ring,
-  { persistence, certificates }: CountedParts,
+  { keeper, persistence, certificates }: CountedParts,
 ): { coordination: string; warnings: readonly string[] } {
   const { isStoring, warnings } = ring.inside();
   return {
     coordination: isStoring ? ring.coordination.status : "refusing",
-    warnings: [...warnings, ...diskWarnings(ring.nodeId, persistence?.read()), ...certificates.warnings()],
+    warnings: [
+      ...warnings,
+      ...keeper.warnings,
+      ...diskWarnings(ring.nodeId, persistence?.read()),
+      ...certificates.warnings(),
+    ],
   };
 }
 

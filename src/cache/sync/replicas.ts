@@ -34,11 +34,14 @@ import {
   decodeFinal,
   decodeFixed,
   decodeMessage,
+  decodeSize,
   encodeAncestry,
   encodePosition,
   type Fixed,
   no,
+  noRoom,
   Position,
+  type ReplicaSize,
   type TransferMessage,
   TransferStage,
   yes,
@@ -48,7 +51,18 @@ import {
 const changedBytesMax = 8 * 1024 * 1024;
 const changedAtOnce = 4_096;
 
+/** Decides whether there is memory for a replica: see `cache/host/replica-room.ts`. */
+export interface SyncAdmission {
+  /** Before a sync. `size` is undefined if the owner has sent none. */
+  admits(partition: number, size?: ReplicaSize): boolean;
+  /** After each part of a snapshot. */
+  mayContinue(partition: number): boolean;
+  completed(partition: number): void;
+}
+
 export interface ReplicasOptions {
+  /** Absent: there always is room. */
+  readonly room?: SyncAdmission;
   readonly log: Log;
   readonly stores: Stores;
   /** This node owns the partition, as far as it knows, or has left the ring. */
@@ -303,10 +317,18 @@ export class Replicas {
     if (step === TransferStage.resume)
       return this.#resume(message, from, isOlder && !mutants.acceptOlderTerm);
     if (isOlder || this.#options.refuses(partition)) return no;
+    if (step === TransferStage.reserve)
+      return this.#options.room?.admits(partition, decodeSize(body)) === false ? noRoom : yes;
     if (step === TransferStage.begin) return this.#beginAnew(message, from, copy);
     if (step === TransferStage.offer) return this.#offer(partition, decodeAncestry(body));
     if (step === TransferStage.beginAgain) return this.#beginAgain(message, from, copy);
     if (copy === undefined || copy.from !== from || copy.session !== session) return no;
+    return this.#continue(message, copy);
+  }
+
+  /** The steps within the copy's session. */
+  #continue({ step, partition, body }: TransferMessage, copy: Replica): Buffer {
+    const { room } = this.#options;
     switch (step) {
       case TransferStage.records:
         if (copy.whole) return no;
@@ -317,13 +339,16 @@ export class Replicas {
         if (copy.whole) return no;
         copy.checksum = crc32(body, copy.checksum);
         copy.store.apply(body);
-        return yes;
+        if (room?.mayContinue(partition) !== false) return yes;
+        this.delete(partition);
+        return noRoom;
       case TransferStage.final: {
         const { lsn, entries, checksum, settled, born } = decodeFinal(body);
         copy.settle(settled);
         copy.born = born;
         this.#setClock(copy);
         copy.whole = copy.lsn === lsn && copy.store.size === entries && copy.checksum === checksum;
+        room?.completed(partition);
         if (copy.whole) this.#save(partition, copy);
         return copy.whole ? yes : no;
       }
@@ -346,8 +371,9 @@ export class Replicas {
     const { partition, session, body } = message;
     // Sessions of one owner count up: this one comes late, over a link that was lost, and is over.
     if (copy?.from === from && copy.session > session) return no;
-    const { stores } = this.#options;
+    const { room, stores } = this.#options;
     const begin = decodeBegin(body);
+    if (begin.entries > 0 && room?.admits(partition) === false) return noRoom;
     const { lineage = ancestryOfSeed(begin.seed).lineage } = begin;
     const offered = this.#offered.get(partition);
     const ancestry = offered?.lineage === lineage ? offered : { lineage, ancestors: [] };

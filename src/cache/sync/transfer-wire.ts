@@ -43,10 +43,15 @@ export const TransferStage = {
   ancestry: 12,
   /** Level 3. After `resume`: the copy equals the new owner's, and takes on its epoch. */
   matched: 13,
+  /** Only to members that know level 4. Before `begin`: reserves memory, see {@link encodeSize}. Answers {@link noRoom} if there is none. */
+  reserve: 14,
 } as const;
+
+export const reserveLevel = 4;
 
 export const yes: Buffer = Buffer.from([1]);
 export const no: Buffer = Buffer.from([0]);
+export const noRoom: Buffer = Buffer.from([2]);
 
 /** u8 step, u16 partition, u48 since, u32 session; what belongs to the step follows. */
 export const headerBytes = 13;
@@ -89,6 +94,27 @@ export function decodeMessage(frame: Buffer): TransferMessage {
 const numberBytes = 6;
 
 const timeBytes = 8;
+
+/** The memory that a replica needs: in all, and for its entries that are exempt from eviction. */
+export interface ReplicaSize {
+  readonly sizeBytes: number;
+  readonly exemptBytes: number;
+}
+
+/** u48 each. */
+export function encodeSize({ sizeBytes, exemptBytes }: ReplicaSize): Buffer {
+  const body = Buffer.allocUnsafe(2 * numberBytes);
+  body.writeUIntBE(exemptBytes, body.writeUIntBE(sizeBytes, 0, numberBytes), numberBytes);
+  return body;
+}
+
+/** Throws a RangeError if it is too short. */
+export function decodeSize(body: Buffer): ReplicaSize {
+  return {
+    sizeBytes: body.readUIntBE(0, numberBytes),
+    exemptBytes: body.readUIntBE(numberBytes, numberBytes),
+  };
+}
 
 export interface Begin {
   /** See `History`; absent: the partition has none. */

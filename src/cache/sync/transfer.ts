@@ -27,9 +27,12 @@ import {
   encodeFixed,
   encodeLegacyBegin,
   encodeMessage,
+  encodeSize,
   headerBytes,
+  noRoom,
   Position,
   RecordBatch,
+  reserveLevel,
   type TransferMessage,
   TransferStage,
   writeHeader,
@@ -74,6 +77,23 @@ export async function fill(options: TransferOptions): Promise<void> {
   } finally {
     options.stream.link.fillWindow.wake();
   }
+}
+
+/** Reserves memory on the member before a {@link fill}. Rejects with MEMORY_FULL if it has no room. */
+export async function reserve(options: TransferOptions): Promise<void> {
+  const { peers, owned, stream } = options;
+  const { to, session } = stream;
+  if (aboutOf(to).level < reserveLevel) return;
+  const { partition, since } = owned;
+  const { replicaBytes, exemptBytes } = owned.data.store;
+  const body = encodeSize({ sizeBytes: replicaBytes, exemptBytes });
+  const question = encodeMessage({ step: TransferStage.reserve, partition, since, session, body });
+  if ((await peers.requestPromise(to, PeerKind.handoff, question, messageTimeoutMs)).equals(noRoom))
+    throw noRoomError(options);
+}
+
+function noRoomError({ owned, stream }: TransferOptions): RingcacheError {
+  return new RingcacheError("MEMORY_FULL", `${stream.to.id} has no room for partition ${owned.partition}`);
 }
 
 async function copyAll(options: TransferOptions): Promise<void> {
@@ -299,7 +319,8 @@ class Snapshot {
       owned.progressed();
     };
     const reply = (answer: Buffer): void => {
-      if (!answer.equals(yes)) {
+      if (answer.equals(noRoom)) this.#failure ??= noRoomError(this.#options);
+      else if (!answer.equals(yes)) {
         const why = `${stream.to.id} rejected step ${message[0]} of the replica sync`;
         this.#failure ??= new RingcacheError("LINK_LOST", why);
       }

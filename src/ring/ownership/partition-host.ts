@@ -28,7 +28,8 @@ export interface PartitionHost {
   activate(partition: number): void;
   /**
    * Copies an active partition to `to` while it is served. When it resolves, `to` has everything, goes on getting every
-   * write, and none is acknowledged without it. Rejects if `to` can't be reached, refuses, or {@link forget} is called.
+   * write, and none is acknowledged without it. Rejects if `to` can't be reached, refuses, or {@link forget} is called;
+   * with MEMORY_FULL if it has no room.
    */
   fill(partition: number, to: Member): Promise<void>;
   /** `to` is not to become a backup after all; does nothing if it isn't being filled and wasn't. */

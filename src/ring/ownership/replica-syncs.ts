@@ -1,6 +1,6 @@
 /** The copies that this node makes of partitions that it owns: for their next owners, and for backups that are missing. */
 
-import { messageOf } from "../../base/errors.ts";
+import { messageOf, RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { MoveCounters } from "../../telemetry/metrics/moves.ts";
@@ -10,6 +10,8 @@ import type { OwnershipEpoch, ReplicaSync, SyncRank, View } from "./ownership-ep
 import type { PartitionHost } from "./partition-host.ts";
 
 const fillsMax = 8;
+/** Caps the back-off after a refusal for lack of room at about a second: asking is cheap, and room may appear at any time. */
+const noRoomRetriesMax = 3;
 
 export interface ReplicaSyncsOptions {
   readonly runtime: Runtime;
@@ -105,7 +107,7 @@ export class ReplicaSyncs {
     try {
       await keeper?.fill(reign.partition, to);
     } catch (error) {
-      counters.copiesFailed++;
+      if (!isNoRoom(error)) counters.copiesFailed++;
       if (fill.state === "running") this.#retry(fill, error);
       return;
     }
@@ -125,10 +127,14 @@ export class ReplicaSyncs {
   #retry(fill: ReplicaSync, error: unknown): void {
     const { log, runtime } = this.#options;
     const { partition } = fill.reign;
-    log.warn(
-      { event: "fill-retry", partition, to: fill.to.id, error: messageOf(error) },
-      `syncing partition ${partition} to ${fill.to.id} failed, retrying`,
-    );
+    // The receiver reports a lack of room, once for all partitions.
+    if (isNoRoom(error)) fill.failures = Math.min(fill.failures, noRoomRetriesMax);
+    else {
+      log.warn(
+        { event: "fill-retry", partition, to: fill.to.id, error: messageOf(error) },
+        `syncing partition ${partition} to ${fill.to.id} failed, retrying`,
+      );
+    }
     this.#running.delete(fill);
     fill.state = "pausing";
     fill.pause = runtime.after(backOffMs(runtime, fill.failures++), () => {
@@ -153,6 +159,10 @@ export class ReplicaSyncs {
     for (const queue of this.#waiting) queue.delete(fill);
     this.#running.delete(fill);
   }
+}
+
+function isNoRoom(error: unknown): boolean {
+  return error instanceof RingcacheError && error.code === "MEMORY_FULL";
 }
 
 function holdsCopy(table: Table, partition: number, { id, incarnation }: Member): boolean {

@@ -23,6 +23,7 @@ import type { Member } from "../partition-map/partition-map.ts";
 import { nobody } from "./balance.ts";
 import { domainsOf, hasNamedZones } from "./failure-domains.ts";
 import { Hosted } from "./hosted.ts";
+import type { Room } from "./room.ts";
 import { weightsOf } from "./shares.ts";
 
 /** After somebody was found, how many more partitions are looked at for somebody with fewer copies yet. */
@@ -47,6 +48,8 @@ export interface PlacementInput {
   readonly wanted: readonly (readonly number[])[];
   /** Whether these two can't make copies for one another, see `separations` in `ring/health/components.ts`. Absent: all can. */
   readonly areSeparated?: ((i: number, other: number) => boolean) | undefined;
+  /** Absent: every member has room. */
+  readonly room?: Room | undefined;
 }
 
 /**
@@ -56,6 +59,7 @@ export interface PlacementInput {
 export function place(input: PlacementInput, backups: number, evens = true): readonly (readonly number[])[] {
   const placement = new Placement(input, backups);
   placement.fill();
+  if (input.room !== undefined) placement.replaceRefusers(input.room);
   // Anew until a search from scratch finds nothing: then the next plan, which starts from here, finds nothing either.
   while (evens && placement.even());
   return placement.wanted;
@@ -158,6 +162,28 @@ class Placement {
       }
       this.wanted[partition] = wanted;
     }
+  }
+
+  /** Replaces members that have refused a partition: by one that has its data, or else by the emptiest that may have room. */
+  replaceRefusers(room: Room): void {
+    const members = [...this.#staying.keys()];
+    this.#input.target.forEach((target, partition) => {
+      for (const from of this.wanted[partition]!.filter((i) => room.refuses(i, partition))) {
+        const [to] = members
+          .filter(
+            (i) => this.#mayHold[target * this.#count + i] === 1 && this.#mayReplace(partition, from, i),
+          )
+          .sort(
+            (a, b) =>
+              Number(room.holds(b, partition)) - Number(room.holds(a, partition)) ||
+              this.#nextRatio(a) - this.#nextRatio(b),
+          );
+        if (to === undefined) continue;
+        this.wanted[partition] = this.wanted[partition]!.map((i) => (i === from ? to : i));
+        this.#load[from]!--;
+        this.#load[to]!++;
+      }
+    });
   }
 
   /**
@@ -319,7 +345,11 @@ class Placement {
     let others = false;
     for (let i = 0; i < this.#count; i++) {
       if (this.#from[i] !== nobody || this.#mayHold[base + i] === 0) continue;
-      if (wanted.includes(i) || (needsNewZone && !this.#isNewZone(i, wanted, from))) {
+      if (
+        wanted.includes(i) ||
+        !this.#accepts(i, partition) ||
+        (needsNewZone && !this.#isNewZone(i, wanted, from))
+      ) {
         others = true;
         continue;
       }
@@ -355,7 +385,11 @@ class Placement {
   #mayReplace(partition: number, from: number, to: number): boolean {
     const target = this.#input.target[partition]!;
     const wanted = this.wanted[partition]!;
-    if (!wanted.includes(from) || wanted.includes(to)) return false;
+    if (!wanted.includes(from) || wanted.includes(to) || !this.#accepts(to, partition)) return false;
     return !this.#needsNewZone(target, wanted, from) || this.#isNewZone(to, wanted, from);
+  }
+
+  #accepts(i: number, partition: number): boolean {
+    return this.#input.room?.accepts(i, partition) !== false;
   }
 }

@@ -14,6 +14,7 @@ import { balance, nobody, type Seats } from "./balance.ts";
 import { type MemberStates, memberStatesOf } from "./member-states.ts";
 import { place } from "./placement.ts";
 import { resumersOf } from "./resumption.ts";
+import { Room, redirectOwners } from "./room.ts";
 import { weightsOf } from "./shares.ts";
 
 export interface PlanOptions {
@@ -45,7 +46,7 @@ type Fate = "stays" | "promoted" | "restored" | "empty" | "orphan" | "awaited";
  *
  * Balanced: counted by the final owner (`incoming`, else owner), living members that don't leave have their shares
  * (`shares.ts`), orphans apart, and no plan that is balanced changes the final owner of fewer rows that have a living owner, or
- * got one by promotion. Backups: see `placement.ts`.
+ * got one by promotion. Backups: see `placement.ts`. Members without room are an exception: see `room.ts`.
  */
 export function plan(table: Table, members: readonly Member[], options: PlanOptions): Table | undefined {
   const epoch = table.epoch + 1;
@@ -60,8 +61,11 @@ export function plan(table: Table, members: readonly Member[], options: PlanOpti
   const isOpen = (target: number, partition: number): boolean =>
     target === nobody && seats.apart[partition] === 0;
   const rests = away.length > 0 && !seats.target.some(isOpen);
-  if (!rests) balance(seats, options.backups);
   const places = [...cast.living, ...(rests ? away : [])];
+  const room = Room.of(places, seats);
+  const unbalanced = seats.target.slice();
+  if (!rests) balance(seats, options.backups);
+  if (room !== undefined) redirectOwners(seats, unbalanced, room);
   const wantedBefore = table.rows.map((row, partition) =>
     wantedOf(row, seats.target[partition]!, places, cast, options.backups),
   );
@@ -72,7 +76,7 @@ export function plan(table: Table, members: readonly Member[], options: PlanOpti
       ? undefined
       : (i: number, other: number): boolean => separated.get(idOf(i))?.has(idOf(other)) === true;
   const wanted = place(
-    { ...seats, members: places, wanted: wantedBefore, areSeparated },
+    { ...seats, members: places, wanted: wantedBefore, areSeparated, room },
     options.backups,
     !rests,
   );

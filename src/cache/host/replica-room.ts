@@ -1,0 +1,227 @@
+/**
+ * Admits a replica sync only if the entries that this node can't evict still fit afterwards: all entries with
+ * `--eviction none`, otherwise the exempt ones. Without this check, the survivors of a failure rebuild every replica and
+ * run out of memory. The one exception is the last copy of a partition whose holders are leaving, which would be lost.
+ */
+import type { Runtime, Timer } from "../../base/runtime.ts";
+import { holdersOf, holds, memberOf, namedIn, type Table } from "../../ring/partition-map/partition-map.ts";
+import type { Ring } from "../../ring/ring.ts";
+import type { PartitionStore } from "../../storage/partition-store.ts";
+import type { Log } from "../../telemetry/log.ts";
+import type { Stores } from "../partition/stores.ts";
+import type { SyncAdmission } from "../sync/replicas.ts";
+import type { ReplicaSize } from "../sync/transfer-wire.ts";
+
+/**
+ * A node below its limit may pass it by this share for a missing replica, though not for a mere move. Partitions differ in
+ * size, so a full cluster would otherwise not regain all its replicas after a restart.
+ */
+const overshootShare = 1 / 16;
+/** Exempt entries are counted without the overhead of their blocks, and the rest of the cache needs a little memory too. */
+const exemptShareMax = 7 / 8;
+/** A replica that is already in memory, as after a restart, may grow by this share even on a full node. */
+const rejoinGrowthShare = 1 / 16;
+/** A reservation ends when its sync has been silent for this long. */
+const reservationMs = 10_000;
+/** A refusal that isn't repeated is forgotten, because the partition may have shrunk. */
+const refusalMs = 60_000;
+/** A last copy is refused for this long, so that the coordinator can choose a member with room. */
+const redirectMs = 500;
+const reviewEveryMs = 100;
+const announcedMax = 64;
+
+export interface ReplicaRoomOptions {
+  readonly ring: Pick<Ring, "table" | "nodeId" | "announceRefused">;
+  readonly runtime: Runtime;
+  readonly log: Log;
+  readonly stores: Stores;
+  /** The replica of the partition that this node has, complete or not. */
+  storeOf(partition: number): PartitionStore | undefined;
+}
+
+/** Here and below, sizes count only what can't be evicted. */
+interface Reservation {
+  readonly sizeBytes: number;
+  readonly isLastCopy: boolean;
+  untilMs: number;
+}
+
+interface Refusal {
+  readonly sizeBytes: number;
+  readonly sinceMs: number;
+  readonly untilMs: number;
+  /** A sync was aborted at this size, which counts until then if the owner reports less or nothing. */
+  readonly aborted: { readonly sizeBytes: number; readonly untilMs: number } | undefined;
+}
+
+export class ReplicaRoom implements SyncAdmission {
+  readonly #options: ReplicaRoomOptions;
+  readonly #reservations = new Map<number, Reservation>();
+  readonly #refusals = new Map<number, Refusal>();
+  #announced = "";
+  #timer: Timer | undefined;
+  #isClosed = false;
+
+  constructor(options: ReplicaRoomOptions) {
+    this.#options = options;
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#timer?.cancel();
+  }
+
+  /** What can't be evicted. */
+  get usedBytes(): number {
+    const { memory } = this.#options.stores;
+    return this.#evicts ? memory.exemptBytes : memory.costBytes;
+  }
+
+  /** The refused partitions that are still assigned to this node, and the memory that they need. */
+  get missing(): { partitions: number; sizeBytes: number } {
+    const assigned = [...this.#refusals].filter(([partition]) => this.#isAwaited(partition));
+    const sizeBytes = assigned.reduce((sum, [, refusal]) => sum + refusal.sizeBytes, 0);
+    return { partitions: assigned.length, sizeBytes };
+  }
+
+  admits(partition: number, size?: ReplicaSize): boolean {
+    const nowMs = this.#options.runtime.monotonicMs();
+    if (size === undefined && (this.#reservations.get(partition)?.untilMs ?? 0) > nowMs) return true;
+    this.#reservations.delete(partition);
+    const refusal = this.#refusals.get(partition);
+    const aborted = (refusal?.aborted?.untilMs ?? 0) > nowMs ? refusal?.aborted : undefined;
+    const sizeBytes = Math.max(this.#reportedBytes(partition, size), aborted?.sizeBytes ?? 0);
+    const isLastCopy = this.#isLastCopy(partition) && nowMs >= (refusal?.sinceMs ?? nowMs) + redirectMs;
+    if (!isLastCopy && !this.#fits(partition, sizeBytes, this.#committedBytes())) {
+      this.#refuse(partition, sizeBytes, aborted);
+      return false;
+    }
+    this.#refusals.delete(partition);
+    this.#reservations.set(partition, { sizeBytes, isLastCopy, untilMs: nowMs + reservationMs });
+    return true;
+  }
+
+  /** The owner's figure may be missing or outdated, and writes may have taken the reserved memory. */
+  mayContinue(partition: number): boolean {
+    const nowMs = this.#options.runtime.monotonicMs();
+    const reservation = this.#reservations.get(partition);
+    if (reservation !== undefined) reservation.untilMs = nowMs + reservationMs;
+    if (this.usedBytes <= this.#ceilingBytes || reservation?.isLastCopy === true) return true;
+    const sizeBytes = this.#heldBytes(partition);
+    if (sizeBytes === 0 || this.#isLastCopy(partition)) return true;
+    this.#reservations.delete(partition);
+    this.#refuse(partition, sizeBytes, { sizeBytes, untilMs: nowMs + refusalMs });
+    return false;
+  }
+
+  completed(partition: number): void {
+    this.#reservations.delete(partition);
+  }
+
+  get #evicts(): boolean {
+    return this.#options.stores.eviction !== "none";
+  }
+
+  get #limitBytes(): number {
+    return this.#options.stores.memory.limitBytes * (this.#evicts ? exemptShareMax : 1);
+  }
+
+  get #ceilingBytes(): number {
+    return this.#limitBytes * (1 + overshootShare);
+  }
+
+  /** Without a figure from the owner, a sync may begin wherever there is any room. */
+  #reportedBytes(partition: number, size: ReplicaSize | undefined): number {
+    if (this.#evicts) return size?.exemptBytes ?? 0;
+    return size?.sizeBytes ?? Math.max(this.#heldBytes(partition), 1);
+  }
+
+  #heldBytes(partition: number): number {
+    const store = this.#options.storeOf(partition);
+    return (this.#evicts ? store?.exemptBytes : store?.replicaBytes) ?? 0;
+  }
+
+  /** What is used, and what the admitted syncs have yet to bring. */
+  #committedBytes(): number {
+    const nowMs = this.#options.runtime.monotonicMs();
+    let sumBytes = this.usedBytes;
+    for (const [partition, { sizeBytes, untilMs }] of this.#reservations) {
+      if (untilMs <= nowMs) this.#reservations.delete(partition);
+      else sumBytes += Math.max(sizeBytes - this.#heldBytes(partition), 0);
+    }
+    return sumBytes;
+  }
+
+  #fits(partition: number, sizeBytes: number, committedBytes: number): boolean {
+    const heldBytes = this.#heldBytes(partition);
+    const growthBytes = sizeBytes - heldBytes;
+    if (growthBytes <= heldBytes * rejoinGrowthShare) return true;
+    if (committedBytes >= this.#limitBytes) return false;
+    return (
+      committedBytes + growthBytes <= (this.#lacksCopies(partition) ? this.#ceilingBytes : this.#limitBytes)
+    );
+  }
+
+  #lacksCopies(partition: number): boolean {
+    const { table } = this.#options.ring;
+    return stayingCopies(table, partition) <= (table.rows[partition]?.wanted.length ?? 0);
+  }
+
+  #isLastCopy(partition: number): boolean {
+    const { table, nodeId } = this.#options.ring;
+    return table.rows[partition]?.incoming === nodeId && stayingCopies(table, partition) === 0;
+  }
+
+  #isAwaited(partition: number): boolean {
+    const { table, nodeId } = this.#options.ring;
+    const row = table.rows[partition];
+    return row !== undefined && namedIn(row, nodeId) && !holds(row, nodeId);
+  }
+
+  #refuse(partition: number, sizeBytes: number, aborted: Refusal["aborted"]): void {
+    const { log, runtime, stores } = this.#options;
+    if (this.#refusals.size === 0 && this.#announced === "") {
+      log.warn(
+        { event: "replica-refused", partition, bytes: sizeBytes, maxMemoryBytes: stores.memory.limitBytes },
+        `no room for a replica of partition ${partition}: replicas that exceed --max-memory are refused`,
+      );
+    }
+    const nowMs = runtime.monotonicMs();
+    const sinceMs = this.#refusals.get(partition)?.sinceMs ?? nowMs;
+    this.#refusals.set(partition, { sizeBytes, sinceMs, untilMs: nowMs + refusalMs, aborted });
+    this.#scheduleReview();
+  }
+
+  #scheduleReview(): void {
+    if (this.#isClosed) return;
+    this.#timer ??= this.#options.runtime.after(reviewEveryMs, () => {
+      this.#timer = undefined;
+      this.#review();
+      if (this.#refusals.size > 0) this.#scheduleReview();
+    });
+  }
+
+  /** Withdraws the refusals that would not be repeated, and announces the others. */
+  #review(): void {
+    const { ring, runtime } = this.#options;
+    const nowMs = runtime.monotonicMs();
+    const committedBytes = this.#committedBytes();
+    for (const [partition, { sizeBytes, untilMs }] of this.#refusals) {
+      if (untilMs <= nowMs || this.#fits(partition, sizeBytes, committedBytes))
+        this.#refusals.delete(partition);
+    }
+    const announced = [...this.#refusals.keys()]
+      .sort((a, b) => Number(this.#isAwaited(b)) - Number(this.#isAwaited(a)))
+      .slice(0, announcedMax)
+      .sort((a, b) => a - b);
+    if (announced.join() === this.#announced) return;
+    this.#announced = announced.join();
+    ring.announceRefused(announced);
+  }
+}
+
+function stayingCopies(table: Table, partition: number): number {
+  const row = table.rows[partition];
+  const holders = row === undefined ? [] : holdersOf(row).map((id) => memberOf(table, id));
+  return holders.filter((member) => member?.dead === "" && !member.leaving).length;
+}

@@ -1,0 +1,62 @@
+/**
+ * Steers the plan around members that have refused partitions for lack of memory (`About.refused`). This is only a
+ * hint: the receiver decides. If no member has room, an assignment stays, so that the missing replica remains visible.
+ */
+import { aboutOf, type Member } from "../partition-map/partition-map.ts";
+import { nobody, type Seats } from "./balance.ts";
+
+/** A member that has refused this many partitions is full. Fewer may only be unusually large. */
+const fullFromRefusals = 8;
+
+export class Room {
+  readonly #refused: readonly ReadonlySet<number>[];
+  readonly #holders: Pick<Seats, "owner" | "backups">;
+
+  /** Undefined if no member has refused anything. */
+  static of(members: readonly Member[], holders: Pick<Seats, "owner" | "backups">): Room | undefined {
+    const refused = members.map((member) => {
+      const partitions = aboutOf(member).refused;
+      return new Set<number>(Array.isArray(partitions) ? partitions : []);
+    });
+    return refused.some(({ size }) => size > 0) ? new Room(refused, holders) : undefined;
+  }
+
+  private constructor(refused: readonly ReadonlySet<number>[], holders: Pick<Seats, "owner" | "backups">) {
+    this.#refused = refused;
+    this.#holders = holders;
+  }
+
+  /** Whether an assignment should be taken away. One that wasn't refused stays even on a full member: its sync may be running. */
+  refuses(member: number, partition: number): boolean {
+    return this.#refused[member]!.has(partition) && !this.holds(member, partition);
+  }
+
+  /** Whether a new assignment may succeed. */
+  accepts(member: number, partition: number): boolean {
+    const refused = this.#refused[member]!;
+    return (refused.size < fullFromRefusals && !refused.has(partition)) || this.holds(member, partition);
+  }
+
+  /** A member that has the data needs no room for it. */
+  holds(member: number, partition: number): boolean {
+    const { owner, backups } = this.#holders;
+    return owner[partition] === member || backups[partition]!.includes(member);
+  }
+}
+
+/** Changes the targets that lack room. `before`: the targets before they were balanced. */
+export function redirectOwners(seats: Seats, before: Int32Array, room: Room): void {
+  const { members, owner, target, backups } = seats;
+  const staying = members.flatMap(({ leaving }, i) => (leaving ? [] : [i]));
+  target.forEach((to, partition) => {
+    if (to === nobody || owner[partition] === nobody) return;
+    const was = before[partition]!;
+    if (to !== was && room.accepts(to, partition)) return;
+    if (was !== nobody && !room.refuses(was, partition)) {
+      target[partition] = was;
+      return;
+    }
+    const candidates = [owner[partition]!, ...backups[partition]!, ...staying];
+    target[partition] = candidates.find((i) => !members[i]!.leaving && room.accepts(i, partition)) ?? to;
+  });
+}
