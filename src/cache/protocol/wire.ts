@@ -316,9 +316,9 @@ function resultsOf(request: Request, result: Result): Result {
   return request.code === runCode ? result : [result];
 }
 
-/** Whether the bytes of what {@link encodeAnswer} has returned become those of the next answer. */
-export function isUsedAgain(answer: Buffer): boolean {
-  return answer.buffer === scratch.buffer;
+/** Whether the bytes of an encoded request or answer become those of the next one. */
+export function isUsedAgain(message: Buffer): boolean {
+  return message.buffer === scratch.buffer;
 }
 
 export function encodeAnswer(request: Request, result: Result): Buffer {

@@ -204,7 +204,9 @@ export class ReplicaLink {
       batch.attempt = this.#attempt;
       this.#inFlightBytes += batch.sizeBytes;
       const bytes = batch.bytes.subarray(0, batch.sizeBytes);
-      this.#peers.call(this.to, PeerKind.replica, bytes, sendTimeoutMs, new BatchCall(this, batch));
+      // A larger buffer is never reused, so the link needn't copy it.
+      const stays = batch.bytes.length > batchBytes;
+      this.#peers.call(this.to, PeerKind.replica, bytes, sendTimeoutMs, new BatchCall(this, batch), stays);
     }
   }
 

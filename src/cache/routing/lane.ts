@@ -26,7 +26,7 @@ import {
   readResults,
   recordBytesMax,
 } from "../protocol/frame-wire.ts";
-import { AnswerCode, decodeAnswer, encodeRequest, epochOfRefusal } from "../protocol/wire.ts";
+import { AnswerCode, decodeAnswer, encodeRequest, epochOfRefusal, isUsedAgain } from "../protocol/wire.ts";
 import type { UnansweredWrites } from "./unanswered-writes.ts";
 
 /** How much longer than its operations a call may take: the owner answers `late` by itself. */
@@ -192,7 +192,7 @@ export class Lane {
       trace,
       origin,
     });
-    ring.relay.call(this.owner, PeerKind.command, message, leftMs + callGraceMs, {
+    const handler: CallHandler = {
       reply(answer) {
         const code = answer[0]!;
         const hasResult =
@@ -202,7 +202,15 @@ export class Lane {
         operation.found(isRun ? (result as readonly Result[])[0]! : result);
       },
       failed: (error) => operation.failed(error),
-    });
+    };
+    ring.relay.call(
+      this.owner,
+      PeerKind.command,
+      message,
+      leftMs + callGraceMs,
+      handler,
+      !isUsedAgain(message),
+    );
   }
 }
 

@@ -16,7 +16,7 @@ import type { Values } from "../args/options.ts";
 import { openTls, schemeOf } from "../client/tls.ts";
 import { nodeControl } from "../node/control.ts";
 import { dataOf } from "../node/data.ts";
-import { fixHeapGrowth } from "../node/heap.ts";
+import { fixHeapGrowth, limitGarbage } from "../node/heap.ts";
 import { exitOnDefect, listenForStop, stopWithin } from "../node/lifecycle.ts";
 import { explainLoading, showLoading } from "../node/loading.ts";
 import { createLog } from "../node/log.ts";
@@ -93,6 +93,7 @@ export async function start(
   if (variation.serving !== undefined) outlet.write(variation.serving(`${schemeOf("http", values)}${http}/`));
   void running.ready.then(tellSupervisor);
   fixHeapGrowth();
+  limitGarbage(runtime, config);
   const by = await stop.asked;
   const isDiskFailure = by === diskFailed;
   log.info({ event: "stopping", by }, "leaving the ring; a second signal stops at once");

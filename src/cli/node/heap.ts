@@ -1,16 +1,64 @@
+/** How a server tunes V8's garbage collector. The library leaves its host's settings alone. */
+import { PerformanceObserver } from "node:perf_hooks";
+import { getHeapSpaceStatistics, setFlagsFromString } from "node:v8";
+import type { Runtime } from "../../base/runtime.ts";
+import type { NodeConfig } from "../../config/config.ts";
+import { buffersBytesOf } from "../../net/buffer-budget.ts";
+import { BufferGarbage, v8Collector } from "./buffer-garbage.ts";
+
+const megabyte = 1024 * 1024;
+const v8Version = Number.parseInt(process.versions.v8, 10);
+/** A later V8 may not have the options, and would print an error. */
+const testedV8Max = 14;
+/** That of Node.js 24. Before, a semi-space stopped growing at 16 MB. */
+const largeSemiSpaceV8Min = 13;
+/** Somewhat less than 16 MB, because of page headers. */
+const semiSpaceBytesMax = 14 * megabyte;
+
 /**
  * V8 counts socket buffers against the old generation's headroom, which shrinks to 8 MB when little is promoted. A busy
  * node then collects its whole heap more than ten times a second. A fixed growth factor, within the range that V8
- * chooses from, leaves those buffers to the much cheaper young collections. The library leaves its host's settings alone.
+ * chooses from, leaves those buffers to the much cheaper young collections.
+ *
+ * Call it once the node has started: a changed option invalidates the compile cache.
  */
-import { setFlagsFromString } from "node:v8";
-
-/** A later V8 may not have the option, and would print an error. */
-const testedV8Max = 14;
-
-/** Call it once the node has started: a changed option invalidates the compile cache. */
 export function fixHeapGrowth(): void {
-  const isSet = process.execArgv.some((arg) => /^--heap.growing.percent/.test(arg));
-  if (!isSet && Number.parseInt(process.versions.v8, 10) <= testedV8Max)
-    setFlagsFromString("--heap-growing-percent=200");
+  if (maySet(/--heap.growing.percent/)) setFlagsFromString("--heap-growing-percent=200");
+}
+
+/** Keeps garbage within the container size that `docs/memory.md` gives, for the rest of the process's life. */
+export function limitGarbage(runtime: Runtime, { maxMemoryBytes, maxBuffersBytes }: NodeConfig): void {
+  const buffersBytes = buffersBytesOf(maxBuffersBytes, maxMemoryBytes);
+  const buffers = new BufferGarbage(
+    runtime,
+    v8Collector,
+    1.1 * maxMemoryBytes + buffersBytes + 200 * megabyte,
+  );
+  const limitYoung =
+    v8Version >= largeSemiSpaceV8Min && maySet(/--[\w-]*semi.space/) ? youngLimiter() : undefined;
+  new PerformanceObserver(() => {
+    buffers.collected();
+    limitYoung?.();
+  }).observe({ entryTypes: ["gc"] });
+}
+
+/**
+ * Requests with many arguments grow the young generation to about 150 MB. Its maximum is fixed when the process starts,
+ * but its growth factor is not. The returned function is to be called after each collection.
+ */
+function youngLimiter(): () => void {
+  let mayGrow = true;
+  return () => {
+    const young = getHeapSpaceStatistics().find(({ space_name }) => space_name === "new_space");
+    const isSmall =
+      young === undefined || young.space_used_size + young.space_available_size < semiSpaceBytesMax;
+    if (isSmall !== mayGrow) setFlagsFromString(`--semi-space-growth-factor=${isSmall ? 2 : 1}`);
+    mayGrow = isSmall;
+  };
+}
+
+/** The user's own options win. */
+function maySet(option: RegExp): boolean {
+  const given = [...process.execArgv, process.env.NODE_OPTIONS ?? ""];
+  return v8Version <= testedV8Max && !given.some((text) => option.test(text));
 }

@@ -60,11 +60,18 @@ export class Relay {
   }
 
   /** As `Peers.call`; `to` has to serve the kind by {@link handle}. */
-  call(to: Member, kind: number, payload: Uint8Array, timeoutMs: number, handler: CallHandler): void {
+  call(
+    to: Member,
+    kind: number,
+    payload: Uint8Array,
+    timeoutMs: number,
+    handler: CallHandler,
+    stays?: boolean,
+  ): void {
     const { peers } = this.#options;
     const between = this.reaches(to) ? undefined : this.#between(to);
     if (between === undefined) {
-      peers.call(to, kind, payload, timeoutMs, handler);
+      peers.call(to, kind, payload, timeoutMs, handler, stays);
       return;
     }
     this.callThrough(between, to, kind, payload, timeoutMs, handler);

@@ -1,0 +1,42 @@
+import { expect, test } from "vitest";
+import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
+import { BufferGarbage } from "./buffer-garbage.ts";
+
+const megabyte = 1024 * 1024;
+
+function watched(residentMb: number) {
+  const runtime = new ManualRuntime();
+  const state = { bufferMb: 20, started: 0 };
+  const collector = {
+    residentBytes: () => residentMb * megabyte,
+    bufferBytes: () => state.bufferMb * megabyte,
+    start: () => void state.started++,
+  };
+  new BufferGarbage(runtime, collector, 405 * megabyte).collected();
+  const startedAt = async (bufferMb: number): Promise<number> => {
+    state.bufferMb = bufferMb;
+    await runtime.advance(10);
+    return state.started;
+  };
+  return { runtime, startedAt };
+}
+
+test("close to the container size, a collection starts whenever buffers have grown by 16 MB", async () => {
+  const { startedAt } = watched(330);
+  expect(await startedAt(35)).toBe(0);
+  expect(await startedAt(40)).toBe(1);
+  expect(await startedAt(50)).toBe(1);
+  expect(await startedAt(5)).toBe(1);
+  expect(await startedAt(30)).toBe(1);
+  expect(await startedAt(35)).toBe(2);
+});
+
+test("far from the container size, collections are left to V8", async () => {
+  expect(await watched(200).startedAt(100)).toBe(0);
+});
+
+test("an idle node has no timer for it", async () => {
+  const { runtime } = watched(330);
+  await runtime.advance(2_100);
+  expect(runtime.timers).toBe(0);
+});

@@ -1,0 +1,71 @@
+/**
+ * Keeps discarded buffers from taking a server beyond the container size in `docs/memory.md`. A large value passes through
+ * several buffers outside the heap. V8 starts a collection only after 64 MB of them, and about as much again accumulates
+ * before it ends. Close to that size, the collection is therefore started earlier.
+ */
+import { getHeapStatistics } from "node:v8";
+import { residentBytes } from "../../base/machine.ts";
+import type { Runtime } from "../../base/runtime.ts";
+
+const megabyte = 1024 * 1024;
+/** Further from the container size, V8's own schedule is safe, and cheaper. */
+const marginBytes = 120 * megabyte;
+/** A collection starts when buffers have grown by this much since the last one, but not below the minimum. */
+const growthBytes = 16 * megabyte;
+const buffersBytesMin = 32 * megabyte;
+/** V8's `kExternalAllocationSoftLimit`. */
+const pressureBytes = 64 * megabyte;
+const pollMs = 4;
+/** Polling ends this long after the last collection, so that an idle node doesn't wake for it. */
+const pollForMs = 2_000;
+
+export interface Collector {
+  residentBytes(): number;
+  /** Of all buffers, live or discarded. The entries' memory is not included. */
+  bufferBytes(): number;
+  start(): void;
+}
+
+export const v8Collector: Collector = {
+  residentBytes,
+  bufferBytes: () => getHeapStatistics().external_memory,
+  // Pages that are never written take no memory, but V8 counts them and starts marking incrementally. A forced
+  // collection would stop the node for several times as long.
+  start: () => void Buffer.allocUnsafeSlow(pressureBytes),
+};
+
+export class BufferGarbage {
+  readonly #runtime: Runtime;
+  readonly #collector: Collector;
+  readonly #tightFromBytes: number;
+  /** The least that buffers have taken since a collection was last started here. */
+  #lowBytes = Number.POSITIVE_INFINITY;
+  #pollUntilMs = 0;
+  #isPolling = false;
+
+  /** `sizeBytesMax`: what the resident memory is to stay below. */
+  constructor(runtime: Runtime, collector: Collector, sizeBytesMax: number) {
+    this.#runtime = runtime;
+    this.#collector = collector;
+    this.#tightFromBytes = sizeBytesMax - marginBytes;
+  }
+
+  /** Call it after every collection of any kind: that is the sign that the node is busy. */
+  collected(): void {
+    this.#pollUntilMs = this.#runtime.monotonicMs() + pollForMs;
+    if (!this.#isPolling) this.#poll();
+  }
+
+  #poll(): void {
+    const collector = this.#collector;
+    const bytes = collector.bufferBytes();
+    this.#lowBytes = Math.min(this.#lowBytes, bytes);
+    const hasGrown = bytes > Math.max(this.#lowBytes + growthBytes, buffersBytesMin);
+    if (hasGrown && collector.residentBytes() > this.#tightFromBytes) {
+      collector.start();
+      this.#lowBytes = collector.bufferBytes();
+    }
+    this.#isPolling = this.#runtime.monotonicMs() < this.#pollUntilMs;
+    if (this.#isPolling) this.#runtime.after(pollMs, () => this.#poll());
+  }
+}
