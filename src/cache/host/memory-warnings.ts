@@ -25,7 +25,7 @@ export function memoryWarnings(node: string, table: Table, memory: StoreMemory, 
       `${node} exceeds ${limit} with ${megabytes(room.usedBytes)} that cannot be evicted: add a node or memory, or delete entries`,
     );
   }
-  if (memory.costBytes > fullFrom * memory.limitBytes && isOvershared(node, table, memory.limitBytes)) {
+  if (memory.costBytes > fullFrom * memory.limitBytes && isOvershared(node, table)) {
     warnings.push(
       `${node} limits the size of the cache: it is full, and the replica count, zones or machines force it to hold more partitions than suits its ${limit}`,
     );
@@ -34,9 +34,10 @@ export function memoryWarnings(node: string, table: Table, memory: StoreMemory, 
 }
 
 /** Whether the node is smaller than others, and holds far more partitions than its part of the cluster's memory. */
-function isOvershared(node: string, table: Table, limitBytes: number): boolean {
+function isOvershared(node: string, table: Table): boolean {
   const members = livingMembers(table);
   const limits = members.map((member) => aboutOf(member).memory ?? 0);
+  const limitBytes = limits[members.findIndex(({ id }) => id === node)] ?? Number.POSITIVE_INFINITY;
   const isMoving = table.rows.some(({ incoming }) => incoming !== "");
   if (isMoving || limits.includes(0) || Math.max(...limits) <= limitBytes) return false;
   const copies = table.rows.reduce((sum, { backups }) => sum + 1 + backups.length, 0);

@@ -13,10 +13,12 @@ import type { SyncAdmission } from "../sync/replicas.ts";
 import type { ReplicaSize } from "../sync/transfer-wire.ts";
 
 /**
- * A node below its limit may pass it by this share for a missing replica, though not for a mere move. Partitions differ in
+ * A node may pass its limit by this share for a missing replica, though not for a mere move. Partitions differ in
  * size, so a full cluster would otherwise not regain all its replicas after a restart.
  */
 const overshootShare = 1 / 16;
+/** Only a node that is less than this share over its limit, as writes in flight leave it, uses that allowance. */
+const overshootFromShare = 1 / 50;
 /** Exempt entries are counted without the overhead of their blocks, and the rest of the cache needs a little memory too. */
 const exemptShareMax = 7 / 8;
 /** A replica that is already in memory, as after a restart, may grow by this share even on a full node. */
@@ -156,10 +158,9 @@ export class ReplicaRoom implements SyncAdmission {
     const heldBytes = this.#heldBytes(partition);
     const growthBytes = sizeBytes - heldBytes;
     if (growthBytes <= heldBytes * rejoinGrowthShare) return true;
-    if (committedBytes >= this.#limitBytes) return false;
-    return (
-      committedBytes + growthBytes <= (this.#lacksCopies(partition) ? this.#ceilingBytes : this.#limitBytes)
-    );
+    const mayOvershoot =
+      committedBytes < this.#limitBytes * (1 + overshootFromShare) && this.#lacksCopies(partition);
+    return committedBytes + growthBytes <= (mayOvershoot ? this.#ceilingBytes : this.#limitBytes);
   }
 
   #lacksCopies(partition: number): boolean {
