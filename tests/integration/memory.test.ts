@@ -2,11 +2,18 @@
  * The promise of `--max-memory` on real nodes: far more is stored than there is room for, while nodes come and go, and nobody sees an
  * error; what nodes take is measured from outside, as their RSS.
  */
+import { execFile } from "node:child_process";
+import { readFileSync } from "node:fs";
+import { promisify } from "node:util";
+import { Redis } from "ioredis";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import type { StatsReport } from "../../src/cache/reports/report.ts";
+import { Cluster as SimulatedCluster } from "../simulation/cluster.ts";
+import { Simulation } from "../simulation/sim-runtime.ts";
 import { CacheLoad, rssOf } from "../support/cache-load.ts";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, eventually, type NodeProcess, settled } from "../support/node-process.ts";
+import { nodeBinary } from "../support/node-versions.ts";
 
 const mebibyte = 1024 * 1024;
 /** Of the limit: how far the store may be beyond it, by its own account. */
@@ -224,16 +231,16 @@ test("a node with less memory than the others keeps to it", { timeout: 120_000 }
   const nodes = [small, await start("node-2", 48), await start("node-3", 48)];
   await whole(nodes);
   const watch = new Watch(nodes);
-  await fill(nodes, "many", 1_130);
+  await fill(nodes, "many", 1_600);
   const entries = await copiesMatch(nodes);
   watch.end();
   const stats = await Promise.all(nodes.map((node) => node.stats()));
   console.log(`memory: one of 16 MiB: ${JSON.stringify({ store: megabytes(watch.store), entries })}`);
   expect(watch.store.get(small)).toBeLessThan(tolerance * 16 * mebibyte);
   await keepsTo(small, 16);
-  // It is made use of; and what has no copy there isn't evicted for its sake.
+  // It is made use of, and so are the others.
   expect(stats[0]!.memory_bytes).toBeGreaterThan(0.8 * 16 * mebibyte);
-  for (const { memory_bytes } of stats.slice(1)) expect(memory_bytes).toBeGreaterThan(18 * mebibyte);
+  for (const { memory_bytes } of stats.slice(1)) expect(memory_bytes).toBeGreaterThan(0.8 * 48 * mebibyte);
 });
 
 test("with --eviction none a full node refuses writes by 507, and takes them again after deletes", {
@@ -288,9 +295,34 @@ test("with --eviction none a full node refuses writes by 507, and takes them aga
   expect(await copiesMatch(nodes)).toBe(stored.length - half + 20);
 });
 
-test("what has expired goes at once on all its copies, and its memory is used again", {
-  timeout: 120_000,
-}, async () => {
+test("what has expired goes at once on all its copies, on a simulated clock", async () => {
+  const ttlMs = 4_000;
+  /** The sweeper's slack of 250 ms, its interval of 50 ms, and the way to the replica. */
+  const lagMsMax = 350;
+  const sim = new Simulation(1);
+  const simulated = new SimulatedCluster(sim, {
+    ...{ partitions: 16, backups: 1, zones: [], memoryBytes: 64 * mebibyte, eviction: "s3-fifo" },
+    violation: (_kind, what) => expect.soft(what).toBeUndefined(),
+  });
+  const nodes = ["n1", "n2"].map((id) => simulated.start(id));
+  await sim.run(5_000);
+  const copies = (): number =>
+    nodes.map(({ cache }) => cache!.stats()).reduce((sum, one) => sum + one.entries + one.backup_entries, 0);
+  // Each round ends at another phase of the sweeps.
+  for (const round of [1, 2, 3, 4, 5]) {
+    const fromMs = sim.nowMs;
+    for (let i = 0; i < 100; i++)
+      await sim.settle(nodes[i % 2]!.library!.set(`${round}:${i}`, "value", { ttl: ttlMs / 1_000 }), 1_000);
+    const lastExpiryMs = sim.nowMs + ttlMs;
+    await sim.run(fromMs + ttlMs - 50);
+    expect(copies()).toBe(200);
+    expect(await sim.runUntil(() => copies() === 0, 60_000)).toBe(true);
+    expect(sim.nowMs - lastExpiryMs).toBeLessThan(lagMsMax);
+    await sim.run(sim.nowMs + 170 * round);
+  }
+});
+
+test("the memory of what has expired is used again", { timeout: 120_000 }, async () => {
   const ttl = 4;
   const count = 500;
   const nodes = [await start("node-1", 64), await start("node-2", 64)];
@@ -299,26 +331,24 @@ test("what has expired goes at once on all its copies, and its memory is used ag
   await warmUp(nodes);
   // What warmed them up stays.
   const before = await ofAll();
-  const rounds: { rss: number; lagMs: number }[] = [];
+  const rounds: { rss: number }[] = [];
   for (const round of [1, 2, 3]) {
     await fill(nodes, `round-${round}`, count, ttl);
-    const writtenAtMs = performance.now();
     const rss = Math.max(...(await collected(nodes)).values());
     const left = await eventually(
       ofAll,
       (stats) => stats.every(({ entries_with_ttl }) => entries_with_ttl === 0),
       "all have expired and gone",
     );
-    rounds.push({ rss, lagMs: performance.now() - writtenAtMs - ttl * 1_000 });
+    rounds.push({ rss });
     await copiesMatch(nodes);
     for (const { total_evicted } of left) expect(total_evicted).toBe(0);
     // Each of the two had all entries.
     for (const [i, { memory_bytes }] of (await ofAll()).entries())
       expect(memory_bytes - before[i]!.memory_bytes).toBeLessThan(0.1 * count * valueBytes);
   }
-  const lagMs = rounds.map((round) => Math.round(round.lagMs));
   const rss = rounds.map((round) => Math.round(round.rss / 1e5) / 10);
-  console.log(`memory: ttl: ${JSON.stringify({ rss, lagMs })}`);
+  console.log(`memory: ttl: ${JSON.stringify({ rss })}`);
   // Were none of it used again, it would be twice as much as this.
   expect(rounds[2]!.rss - rounds[0]!.rss).toBeLessThan(count * valueBytes);
 });
@@ -339,4 +369,85 @@ test("partitions that go elsewhere leave no memory behind", { timeout: 120_000 }
     expect(after[i]!.memory_bytes).toBeGreaterThan(0.58 * memory_bytes);
   }
   expect(after.map(({ total_evicted }) => total_evicted)).toEqual([0, 0, 0]);
+});
+
+test("with --eviction none the survivors of a crash keep to their memory, and status says why", async () => {
+  const startOne = (id: string) => start(id, 8, "--eviction", "none");
+  const nodes = await Promise.all(["node-1", "node-2", "node-3"].map(startOne));
+  await whole(nodes);
+  const [first, second, dying] = nodes as [NodeProcess, NodeProcess, NodeProcess];
+  const valueOfKey = (key: string): string => key.padEnd(8_000, ".");
+  const stored: string[] = [];
+  for (let key = "0"; (await first.http.set(key, valueOfKey(key))).status === 200; key = `${stored.length}`)
+    stored.push(key);
+  const watch = new Watch([first, second]);
+  await dying.kill();
+  for (const node of [first, second]) {
+    await expect
+      .poll(async () => (await node.status()).warnings)
+      .toContainEqual(expect.stringContaining(`${node.id} has no room for`));
+    expect((await node.status()).under_replicated_partitions).toBeGreaterThan(0);
+  }
+  await whole([first, second, await startOne("node-4")]);
+  watch.end();
+  for (const key of stored)
+    expect((await second.http.get(key)).body).toMatchObject({ value: valueOfKey(key) });
+  for (const bytes of watch.store.values()) expect(bytes).toBeLessThan(tolerance * 8 * mebibyte);
+  expect((await first.status()).warnings).toEqual([]);
+});
+
+test("a node of 16 MB that joins three of 100 MB causes no eviction", async () => {
+  const nodes = await Promise.all(["node-1", "node-2", "node-3"].map((id) => start(id, 100)));
+  await whole(nodes);
+  await fill(nodes, "key", 1_800);
+  const all = [...nodes, await start("node-4", 16)];
+  await expect.poll(async () => (await all[3]!.stats()).partition_count).toBe(3);
+  await expect.poll(async () => (await all[0]!.status()).unsettled_partitions).toBe(0);
+  expect(await copiesMatch(all)).toBe(1_800);
+  for (const node of all) expect((await node.stats()).total_evicted).toBe(0);
+});
+
+test("the defaults of the server and the library follow the limit of a parent cgroup", async () => {
+  const preload = `--import=${new URL("../support/parent-cgroup.mjs", import.meta.url).href}`;
+  const node = await cluster.spawn("node-1", { launcher: ["env", `NODE_OPTIONS=${preload}`] }).serving();
+  expect((await node.stats()).memory_max_bytes).toBe(512 * mebibyte);
+
+  const application = `
+    import { createCache } from "${new URL("../../dist/index.js", import.meta.url).href}";
+    const cache = await createCache({ nats: "${nats.url}", node: "application" });
+    console.log(/^ringcache_memory_limit_bytes\\S* (\\d+)/m.exec(await cache.node.metrics())[1]);
+    await cache.close();`;
+  const args = [preload, "--input-type=module", "--eval", application];
+  const { stdout } = await promisify(execFile)(process.execPath, args);
+  expect(Number(stdout)).toBe(Math.floor(102.4 * mebibyte));
+});
+
+test("full nodes with values of up to 6 MB stay within the container size that the manual gives", async () => {
+  const limit = 128;
+  const options = {
+    binary: await nodeBinary(24),
+    args: ["--max-memory", `${limit}mb`, "--redis", "127.0.0.1:0"],
+  };
+  const nodes = await Promise.all(
+    ["node-1", "node-2", "node-3"].map((id) => cluster.spawn(id, options).serving()),
+  );
+  await whole(nodes);
+  const bytes = Buffer.alloc(6 * mebibyte, "v");
+  const sizesMax = [1_000, 1_000, 1_000, 30_000, 30_000, 400_000, 400_000, bytes.length];
+  const below = (bound: number): number => Math.floor(Math.random() * bound);
+  const client = async (_: unknown, i: number): Promise<void> => {
+    const redis = new Redis(`redis://${nodes[i % 3]!.events("serving")[0]!.redis}`);
+    for (let count = 0; count < 90; count++) {
+      await redis.set(`key:${below(3_000)}`, bytes.subarray(0, below(sizesMax[below(sizesMax.length)]!)));
+      await redis.getBuffer(`key:${below(3_000)}`);
+    }
+    redis.disconnect();
+  };
+  await Promise.all(Array.from({ length: 15 }, client));
+  const peaks = nodes.map(
+    ({ pid }) => /^VmHWM:\s*(\d+)/m.exec(readFileSync(`/proc/${pid}/status`, "utf8"))![1],
+  );
+  console.log(`memory: large values: ${JSON.stringify({ peakKb: peaks })}`);
+  for (const peak of peaks) expect(Number(peak) / 1024).toBeLessThan(1.1 * limit + 64 + 200);
+  for (const node of nodes) expect((await node.stats()).total_evicted).toBeGreaterThan(0);
 });

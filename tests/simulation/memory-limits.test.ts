@@ -7,7 +7,7 @@ import { Cluster, type ClusterNode, type ClusterOptions } from "./cluster.ts";
 import { Simulation } from "./sim-runtime.ts";
 
 const limitBytes = 2 * 1024 ** 2;
-/** The limit, the overshoot of a new replica, and one write. */
+/** A missing replica may take a node slightly over its limit. */
 const peakBytesMax = 1.05 * limitBytes;
 const valueFor = (key: string): string => key.padEnd(10_000, ".");
 
