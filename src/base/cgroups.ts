@@ -30,7 +30,7 @@ export function cgroupMemoryBytes(read: ReadText): number {
         .flatMap((folder) => limitsIn(folder, version, read));
     },
   );
-  return Math.min(...limits);
+  return limits.reduce((lowest, bytes) => Math.min(lowest, bytes), Number.POSITIVE_INFINITY);
 }
 
 function mountsOf(mountInfo: string, version: Version): Mount[] {
@@ -54,7 +54,7 @@ function foldersOf(group: string, { root, point }: Mount): string[] {
   const [names, above] = [namesIn(group), namesIn(root)];
   const below = names.slice(above.length);
   if (above.some((name, i) => name !== names[i]) || below.includes("..")) return [];
-  return [point, ...below.map((_, i) => posix.join(point, ...below.slice(0, i + 1)))];
+  return [point, ...below.map((_, i) => posix.join(point, below.slice(0, i + 1).join("/")))];
 }
 
 function namesIn(path: string): string[] {

@@ -4,7 +4,7 @@
  */
 import { randomBytes } from "node:crypto";
 // The global of that name is looked up anew with each call.
-import { performance } from "node:perf_hooks";
+import { PerformanceObserver, performance } from "node:perf_hooks";
 import * as timers from "node:timers";
 
 // Not the globals: fake timers in an application's tests replace those, which would stall the node.
@@ -140,6 +140,11 @@ export function keptAlive<T>(runtime: Runtime, work: Promise<T>): Promise<T> {
 export function untilNext(runtime: Runtime, everyMs: number): number {
   const leftMs = everyMs - (runtime.monotonicMs() % everyMs);
   return leftMs < everyMs / 8 ? leftMs + everyMs : leftMs;
+}
+
+/** Calls `fn` soon after garbage collections of any kind, for the rest of the process's life. */
+export function afterCollections(fn: () => void): void {
+  new PerformanceObserver(fn).observe({ entryTypes: ["gc"] });
 }
 
 /** Resolves after `delayMs` on the runtime's clock. */

@@ -39,7 +39,7 @@ function isOvershared(node: string, table: Table): boolean {
   const limits = members.map((member) => aboutOf(member).memory ?? 0);
   const limitBytes = limits[members.findIndex(({ id }) => id === node)] ?? Number.POSITIVE_INFINITY;
   const isMoving = table.rows.some(({ incoming }) => incoming !== "");
-  if (isMoving || limits.includes(0) || Math.max(...limits) <= limitBytes) return false;
+  if (isMoving || limits.includes(0) || limits.every((bytes) => bytes <= limitBytes)) return false;
   const copies = table.rows.reduce((sum, { backups }) => sum + 1 + backups.length, 0);
   const share = (copies * limitBytes) / limits.reduce((sum, bytes) => sum + bytes);
   return table.rows.filter((row) => holds(row, node)).length > oversharedFrom * Math.max(share, 1);

@@ -3,8 +3,6 @@
  * several buffers outside the heap. V8 starts a collection only after 64 MB of them, and about as much again accumulates
  * before it ends. Close to that size, the collection is therefore started earlier.
  */
-import { getHeapStatistics } from "node:v8";
-import { residentBytes } from "../../base/machine.ts";
 import type { Runtime } from "../../base/runtime.ts";
 
 const megabyte = 1024 * 1024;
@@ -13,8 +11,6 @@ const marginBytes = 120 * megabyte;
 /** A collection starts when buffers have grown by this much since the last one, but not below the minimum. */
 const growthBytes = 16 * megabyte;
 const buffersBytesMin = 32 * megabyte;
-/** V8's `kExternalAllocationSoftLimit`. */
-const pressureBytes = 64 * megabyte;
 const pollMs = 4;
 /** Polling ends this long after the last collection, so that an idle node doesn't wake for it. */
 const pollForMs = 2_000;
@@ -25,14 +21,6 @@ export interface Collector {
   bufferBytes(): number;
   start(): void;
 }
-
-export const v8Collector: Collector = {
-  residentBytes,
-  bufferBytes: () => getHeapStatistics().external_memory,
-  // Pages that are never written take no memory, but V8 counts them and starts marking incrementally. A forced
-  // collection would stop the node for several times as long.
-  start: () => void Buffer.allocUnsafeSlow(pressureBytes),
-};
 
 export class BufferGarbage {
   readonly #runtime: Runtime;

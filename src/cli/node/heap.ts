@@ -1,10 +1,10 @@
 /** How a server tunes V8's garbage collector. The library leaves its host's settings alone. */
-import { PerformanceObserver } from "node:perf_hooks";
-import { getHeapSpaceStatistics, setFlagsFromString } from "node:v8";
-import type { Runtime } from "../../base/runtime.ts";
+import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from "node:v8";
+import { residentBytes } from "../../base/machine.ts";
+import { afterCollections, type Runtime } from "../../base/runtime.ts";
 import type { NodeConfig } from "../../config/config.ts";
 import { buffersBytesOf } from "../../net/buffer-budget.ts";
-import { BufferGarbage, v8Collector } from "./buffer-garbage.ts";
+import { BufferGarbage, type Collector } from "./buffer-garbage.ts";
 
 const megabyte = 1024 * 1024;
 const v8Version = Number.parseInt(process.versions.v8, 10);
@@ -14,6 +14,16 @@ const testedV8Max = 14;
 const largeSemiSpaceV8Min = 13;
 /** Somewhat less than 16 MB, because of page headers. */
 const semiSpaceBytesMax = 14 * megabyte;
+/** New buffers of this size make V8 start a collection (`kExternalAllocationSoftLimit`). */
+const pressureBytes = 64 * megabyte;
+
+const v8Collector: Collector = {
+  residentBytes,
+  bufferBytes: () => getHeapStatistics().external_memory,
+  // Pages that are never written take no memory, but V8 counts them and starts marking incrementally. A forced
+  // collection would stop the node for several times as long.
+  start: () => void Buffer.allocUnsafeSlow(pressureBytes),
+};
 
 /**
  * V8 counts socket buffers against the old generation's headroom, which shrinks to 8 MB when little is promoted. A busy
@@ -36,10 +46,10 @@ export function limitGarbage(runtime: Runtime, { maxMemoryBytes, maxBuffersBytes
   );
   const limitYoung =
     v8Version >= largeSemiSpaceV8Min && maySet(/--[\w-]*semi.space/) ? youngLimiter() : undefined;
-  new PerformanceObserver(() => {
+  afterCollections(() => {
     buffers.collected();
     limitYoung?.();
-  }).observe({ entryTypes: ["gc"] });
+  });
 }
 
 /**
