@@ -185,8 +185,8 @@ test("goes on through another node when the one that served it is killed, and sa
 
 test("shows how much the applications' caches find, by namespace, and which keys are the hottest", async () => {
   const platform = "shop";
-  const door = await cluster.start("door", { args: ["--platform", platform] });
-  const cache = await createCache({ nats: nats.url, platform, node: "web-1" });
+  const door = await cluster.start("door", { args: ["--platform", platform, "--max-memory", "64mb"] });
+  const cache = await createCache({ nats: nats.url, platform, node: "web-1", maxMemory: "64mb" });
   const users = cache.namespace<string>("users");
   await users.set("1", "Alice");
   // Enough reads that neither rounded rates nor a sample taken between them change the ratio.

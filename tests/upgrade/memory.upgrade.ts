@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test } from "vitest";
 import { startNatsServer } from "../support/nats-server.ts";
-import { Cluster, settled } from "../support/node-process.ts";
+import { Cluster, settled, spread } from "../support/node-process.ts";
 import { programOf } from "./releases.ts";
 
 test("beside 0.3.0, shares are equal and replicas need room; without it, shares follow the limits", async () => {
@@ -26,7 +26,7 @@ test("beside 0.3.0, shares are equal and replicas need room; without it, shares 
 
   for (const i of keys.splice(100)) await old.http.delete(`key:${i}`);
   const large = await start("large", "56mb");
-  await settled([old, small, large]);
+  expect(spread(await settled([old, small, large]))).toBe(1);
   await old.terminate();
   await expect.poll(async () => (await small.stats()).partition_count).toBe(4);
   for (const i of keys) expect((await small.http.get(`key:${i}`)).body).toMatchObject({ value: value(i) });

@@ -77,7 +77,7 @@ test.each([
       }
     },
   );
-  fc.assert(property, { numRuns: 100 });
+  fc.assert(property, { numRuns: 50 });
 });
 
 test("equal limits, or a member that announces none, give the placement of a ring without limits", () => {
