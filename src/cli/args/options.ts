@@ -567,7 +567,7 @@ export const options = {
     commands: nodes,
     description:
       "Memory limit for this node's entries, including replicas. A percentage refers to the memory of the machine " +
-      "or container. May differ between nodes. `dev` divides it among its nodes.",
+      "or cgroup. Nodes get partitions in proportion to it. `dev` divides it among its nodes.",
   }),
   "max-buffers": option({
     kind: buffers,
