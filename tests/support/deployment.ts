@@ -1,14 +1,11 @@
 /** Real nodes with data folders and their NATS, for tests that act as an operator. */
-import { execFile } from "node:child_process";
-import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { expect, type TestContext } from "vitest";
 import { startNatsServer } from "./nats-server.ts";
 import { Cluster, type NodeProcess, Program, settled } from "./node-process.ts";
-
-const repository = fileURLToPath(new URL("../..", import.meta.url));
+import { Shell, sectionOf } from "./runbook.ts";
 
 export const ids = ["node-1", "node-2", "node-3"];
 export const keys = Array.from({ length: 200 }, (_, i) => `key:${i}`);
@@ -40,10 +37,7 @@ export const urlOf = (node: NodeProcess) => `http://127.0.0.1:${node.httpPort}`;
 
 /** The commands under a heading of the manual, in order: the lines of `sh` blocks, and `ringcache` commands in lists. */
 export function printedCommands(page: string, heading: string): string[] {
-  const sections = readFileSync(join(repository, "docs", page), "utf8").split(/^#+ /m);
-  const section = sections.find((text) => text.startsWith(`${heading}\n`));
-  if (section === undefined) throw new Error(`${page} has no section "${heading}"`);
-  const found = section.matchAll(/^```sh\n([^`]+)\n```|^\d\. Run `(ringcache [^`]+)`/gm);
+  const found = sectionOf(page, heading).matchAll(/^```sh\n([^`]+)\n```|^\d\. Run `(ringcache [^`]+)`/gm);
   return [...found].flatMap(([, block, step]) => (block ?? step!).split("\n"));
 }
 
@@ -61,9 +55,7 @@ export async function deploy({ onTestFinished }: TestContext, members = ids, com
     await nats.stop();
     rmSync(root, { recursive: true });
   });
-  mkdirSync(path("bin"));
-  const command = `#!/bin/sh\nexec "${process.execPath}" "${join(repository, "dist/cli/main.js")}" "$@"\n`;
-  writeFileSync(path("bin/ringcache"), command, { mode: 0o755 });
+  const terminal = new Shell(root);
   const spawn = (id: string, args = ["--data", path(id)], store = nats.url) =>
     cluster.spawn(id, { args, nats: store });
   const start = async (which = members, args?: string[], store?: string) => {
@@ -85,14 +77,12 @@ export async function deploy({ onTestFinished }: TestContext, members = ids, com
     ...{ nats, nodes, path, spawn, start, copy },
     killAll: () => cluster.end(),
     /** Runs a command line in the deployment's folder. `node` and the deployment's NATS are the defaults. */
-    shell(line: string, node?: NodeProcess): Promise<{ code: number; text: string }> {
-      const PATH = `${path("bin")}:${process.env.PATH}`;
-      const env = { PATH, RINGCACHE_NATS: nats.url, ...(node && { RINGCACHE_URL: urlOf(node) }) };
-      return new Promise((resolve) =>
-        execFile("sh", ["-c", line], { cwd: root, env }, (error, stdout, stderr) =>
-          resolve({ code: Number(error?.code ?? 0), text: stdout + stderr }),
-        ),
+    async shell(line: string, node?: NodeProcess) {
+      const url = node === undefined ? "" : `RINGCACHE_URL=${urlOf(node)}`;
+      const { code, stdout, stderr } = await terminal.run(
+        `export RINGCACHE_NATS=${nats.url} ${url}; ${line}`,
       );
+      return { code, text: stdout + stderr };
     },
     save(name: string) {
       // A volume snapshot is atomic; a copy is only while nothing writes.

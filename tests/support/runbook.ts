@@ -10,7 +10,7 @@ const root = join(import.meta.dirname, "../..");
 
 /** The text under a heading, up to the next heading of the first three levels. */
 export function sectionOf(page: string, heading: string): string {
-  const sections = readFileSync(join(root, "docs", page), "utf8").split(/^#{2,3} /m);
+  const sections = readFileSync(join(root, "docs", page), "utf8").split(/^#{1,3} /m);
   const section = sections.find((text) => text.startsWith(`${heading}\n`));
   if (section === undefined) throw new Error(`${page} has no section "${heading}"`);
   return section;

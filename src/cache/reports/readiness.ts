@@ -78,10 +78,7 @@ export class Readiness {
       return;
     }
     const tookMs = Math.round(runtime.monotonicMs() - this.#sinceMs);
-    log.info(
-      { event: "ready", tookMs },
-      "this node has its partitions, and all partitions are fully replicated",
-    );
+    log.info({ event: "ready", tookMs }, "this node has its partitions, and no replica sync is pending");
     this.#complete();
   }
 
