@@ -1,6 +1,6 @@
 /** Memory limits of whole clusters, on the simulator's clock: replicas need room, and shares follow the limits. */
 import { describe, expect, test } from "vitest";
-import { isHealthy } from "../../src/cli/terminal/status-view.ts";
+import { isComplete } from "../../src/cli/terminal/status-view.ts";
 import { thisRelease } from "../../src/config/release.ts";
 import { holds, isAtRest, livingMembers } from "../../src/ring/partition-map/partition-map.ts";
 import { Cluster, type ClusterNode, type ClusterOptions } from "./cluster.ts";
@@ -87,7 +87,7 @@ describe("with --eviction none", () => {
     const { sim, status, warnings, peakBytes, lostKeys, wait } = await fullAfterCrash();
     expect(peakBytes()).toBeLessThan(peakBytesMax);
     expect(await lostKeys()).toEqual([]);
-    expect(isHealthy(status())).toBe(false);
+    expect(isComplete(status())).toBe(false);
     expect(status().unowned_partitions).toBe(0);
     expect(warnings()).toEqual([
       expect.stringMatching(/^n1 has no room for \d+ more replicas .* within --max-memory \(2 MB\)/),
@@ -221,7 +221,7 @@ describe("with --eviction none", () => {
     cluster.kill(node("n3"));
     await wait(15_000);
     expect(peakBytes()).toBeLessThan(1.1 * limitBytes);
-    expect(isHealthy(status())).toBe(false);
+    expect(isComplete(status())).toBe(false);
     expect(warnings()).toContainEqual(expect.stringContaining("has no room for"));
     await remove(0.5);
     await settled();
@@ -238,10 +238,10 @@ test("replicas of exempt entries are built only where there is room", async () =
   for (const id of ["n6", "n5", "n4"]) {
     cluster.kill(node(id));
     await wait(15_000);
-    if (id !== "n4") expect(isHealthy(status())).toBe(true);
+    if (id !== "n4") expect(isComplete(status())).toBe(true);
   }
   expect(peakBytes()).toBeLessThan(peakBytesMax);
-  expect(isHealthy(status())).toBe(false);
+  expect(isComplete(status())).toBe(false);
   expect(warnings()).toContainEqual(expect.stringContaining("has no room for"));
   expect(await lostKeys()).toEqual([]);
 });
