@@ -155,7 +155,7 @@ test("nodes on different versions of Node.js find each other present", async () 
   const binary = await nodeBinary(24);
   const nodes = await Promise.all([cluster.start("a"), cluster.spawn("b", { binary }).serving()]);
   await settled(nodes);
-  const args = ["recover", "--cluster", "0123456789abcdef", "--coordination", cluster.nats];
+  const args = ["recover", "--cluster", "0123456789abcdef", "--force", "--coordination", cluster.nats];
   for (const node of [process.execPath, binary]) {
     const command = cluster.add(new Program(args, undefined, [], node));
     expect((await command.exited).code).toBe(1);

@@ -177,7 +177,14 @@ test("through a pooler, `recover --cluster` refuses while a node runs, and accep
   onTestFinished(() => cluster.end().then(pooler.stop).then(server.stop.bind(server)));
   const node = await cluster.start("node-1");
   const recover = async (url: string): Promise<string> => {
-    const command = new Program(["recover", "--cluster", "0123456789abcdef", "--coordination", url]);
+    const command = new Program([
+      "recover",
+      "--cluster",
+      "0123456789abcdef",
+      "--force",
+      "--coordination",
+      url,
+    ]);
     await command.exited;
     return command.stdout + command.stderr;
   };

@@ -37,6 +37,7 @@ async function expectConnects(options: MemberOptions, flags: readonly string[]):
   }
   const recover = new Program([
     "recover",
+    "--force",
     "--cluster",
     "0".repeat(16),
     "--nats",

@@ -56,7 +56,12 @@ describe.concurrent("another NATS", () => {
     const url = await newNats(context);
     await Promise.all(nodes.slice(0, 2).map((node) => node.terminate()));
     const moved = pair.map((id) => spawn(id, undefined, url));
-    for (const node of moved) expect(await node.logged("restore-waits")).toMatchObject({ missing: "node-3" });
+    // If one has the newer map, the other refers to it.
+    const isExplained = ({ msg }: { msg: string }) => /node-3 still answers|has a newer map/.test(msg);
+    for (const node of moved) await node.logged("start-waits", 30_000, isExplained);
+    expect(await Promise.any(moved.map((node) => node.logged("restore-waits")))).toMatchObject({
+      missing: "node-3",
+    });
     const values = await changeAll(nodes[2]!);
     await nodes[2]!.terminate();
     moved.push(spawn("node-3", undefined, url));

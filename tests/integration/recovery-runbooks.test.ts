@@ -92,7 +92,16 @@ describe.concurrent("the attic", () => {
   });
 
   test("a late disk's newer values replace those of the stale disk that the cluster resumed from", async (context) => {
-    const deployment = await deploy(context, ids.slice(0, 2), ["--lease", "1s", "--heartbeat", "250ms"]);
+    const deployment = await deploy(context, ids.slice(0, 2), [
+      "--lease",
+      "2s",
+      "--heartbeat",
+      "500ms",
+      "--recovery-wait",
+      "2s",
+      "--partitions",
+      "16",
+    ]);
     const { nats, nodes, spawn, start } = deployment;
     await nodes[0]!.terminate();
     const values = await changeAll(nodes[1]!);
@@ -110,6 +119,7 @@ describe.concurrent("the attic", () => {
       expect(await deployment.shell(adviceIn(waits.msg))).toMatchObject({ code: 0 });
     }
     const first = waits === undefined ? stale : (await start(["node-1"]))[0]!;
+    await settled([first], 90_000);
     expect(await valuesAt(first)).toEqual(keys);
     const late = await spawn("node-2").serving();
     await ready(late);

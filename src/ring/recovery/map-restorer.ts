@@ -244,11 +244,15 @@ export class MapRestorer {
     const nowMs = runtime.monotonicMs();
     const waitMs = leaseMs * (1 + clockDriftMax);
     // Who knows a newer one writes it, if it doesn't die over it. Nodes that began a cluster of their own count their own tables.
-    const isBehind = membership.reports().some(({ lastTable, seenAtMs }) => {
+    const ahead = membership.reports().find(({ lastTable, seenAtMs }) => {
       const isOfNow = lastTable?.generation === this.#generation && nowMs - seenAtMs < waitMs;
       return isOfNow && !this.#isForeign(lastTable) && lastTable.epoch > tables.table.epoch;
     });
-    if (isBehind) return false;
+    if (ahead !== undefined) {
+      if (nowMs - this.#sinceMs >= waitMs)
+        this.#waitsFor = `${ahead.id} has a newer map and has yet to restore it: see its log`;
+      return false;
+    }
     const missing = this.#missing();
     if (missing.length === 0) return true;
     if (nowMs - this.#sinceMs < waitMs || !this.#strays.isKnown) return false;
