@@ -1,16 +1,7 @@
 /** The manual's procedures for data folders and backups, with the commands as printed. */
 import { readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { describe, expect, type TestContext, test } from "vitest";
-import {
-  adviceIn,
-  changeAll,
-  deploy,
-  ids,
-  keys,
-  printedCommands,
-  urlOf,
-  valuesAt,
-} from "../support/deployment.ts";
+import { changeAll, deploy, ids, keys, printedCommands, urlOf, valuesAt } from "../support/deployment.ts";
 import { eventually, type NodeProcess, settled } from "../support/node-process.ts";
 
 type Deployment = Awaited<ReturnType<typeof deploy>>;
@@ -92,33 +83,18 @@ describe.concurrent("the attic", () => {
   });
 
   test("a late disk's newer values replace those of the stale disk that the cluster resumed from", async (context) => {
-    const deployment = await deploy(context, ids.slice(0, 2), [
-      "--lease",
-      "2s",
-      "--heartbeat",
-      "500ms",
-      "--recovery-wait",
-      "2s",
-      "--partitions",
-      "16",
-    ]);
-    const { nats, nodes, spawn, start } = deployment;
+    // As the older member, node-1 may restore the partition map alone.
+    const deployment = await deploy(context, ["node-1"], ["--recovery-wait", "2s", "--partitions", "16"]);
+    const { nats, nodes, spawn } = deployment;
+    const second = await spawn("node-2").serving();
+    await settled([nodes[0]!, second], 60_000);
     await nodes[0]!.terminate();
-    const values = await changeAll(nodes[1]!);
-    await nodes[1]!.terminate();
+    const values = await changeAll(second);
+    await second.terminate();
     await nats.kill();
     nats.wipe();
     await nats.restart();
-    const stale = spawn("node-1");
-    const waits = await Promise.race([
-      stale.logged("restore-waits").catch(() => {}),
-      stale.serving().then(() => {}),
-    ]);
-    if (waits !== undefined) {
-      await stale.kill();
-      expect(await deployment.shell(adviceIn(waits.msg))).toMatchObject({ code: 0 });
-    }
-    const first = waits === undefined ? stale : (await start(["node-1"]))[0]!;
+    const first = await spawn("node-1").serving(60_000);
     await settled([first], 90_000);
     expect(await valuesAt(first)).toEqual(keys);
     const late = await spawn("node-2").serving();
