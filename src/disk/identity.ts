@@ -133,13 +133,13 @@ function check({ location }: Disk, found: Content, owner: DiskOwner): void {
   }
   const isOwn = found.node === owner.node || isProvisional(found);
   if (!isOwn || found.platform !== owner.platform) {
-    const theirs = `node ${found.node} of cluster ${found.platform}`;
+    const theirs = `node ${found.node} of cluster ${found.platform} with ${found.partitions} partitions`;
     const remedy = isOwn
       ? `Start it with --platform ${found.platform}, or use another folder.`
       : "Give each node a folder of its own.";
     throw new RingcacheError(
       "DATA_DIR_FOREIGN",
-      `${location} belongs to ${theirs}; this is node ${owner.node} of cluster ${owner.platform}. ${remedy}`,
+      `${location} belongs to ${theirs}; this is node ${owner.node} of cluster ${owner.platform} with ${owner.partitions}. ${remedy}`,
     );
   }
   if (found.partitions === owner.partitions) return;

@@ -272,7 +272,10 @@ test("a disk that stalls: the status of other nodes names it, its node steps asi
   for (let i = 0; sick.events("stopped").length === 0; i++) {
     const key = `key:${i}`;
     writes.push(sound[0]!.http.set(key, key).then(({ status }) => status === 200 && acknowledged.push(key)));
-    if (i % 20 === 0) isNamed ||= (await sound[1]!.status()).warnings.join().includes("the disk of node-3");
+    if (i % 20 === 0)
+      isNamed ||= JSON.stringify((await sound[1]!.http.request("GET", "/warnings")).body).includes(
+        "the disk of node-3",
+      );
     await sleep(thinkMs);
   }
   await Promise.all(writes);
