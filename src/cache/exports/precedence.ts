@@ -3,7 +3,7 @@
  * written later may hold an older backup's value, or a counter that restarted from zero. Only ancestry can.
  */
 import { knownUpTo, type Origin } from "./origin.ts";
-import { type AtticCopy, isSameCopy, type RestoreLog } from "./restore-log.ts";
+import { type AtticCopy, isSameCopy, Progress, type RestoreLog } from "./restore-log.ts";
 
 export type Winner = "attic" | "live" | "unknown";
 
@@ -23,21 +23,27 @@ export class Precedence {
   readonly #supersededLsn: number;
   /** The same for keys that are live. A repeated restore brings back only keys that have gone missing. */
   readonly #resolvedLsn: number;
+  /** The same for keys that are not live: a newer copy with undecided conflicts still shows which keys were deleted. */
+  readonly #deletedLsn: number;
   /** The live partition's writes up to this LSN are in the copy's past. */
   readonly #sharedLsn: number;
 
   constructor({ copy, live, log, reopens }: PrecedenceOptions) {
     this.#copy = copy;
     this.#log = log;
-    this.#supersededLsn = this.#resolvedLsn = this.#sharedLsn = -1;
+    this.#supersededLsn = this.#resolvedLsn = this.#deletedLsn = this.#sharedLsn = -1;
     if (copy === undefined) return;
     this.#sharedLsn = knownUpTo(live, copy.origin) ?? -1;
     this.#supersededLsn = knownUpTo(copy.origin, live) ?? -1;
-    const isRepeated = log.completed.some((restored) => isSameCopy(restored, copy));
+    const completed = log.copiesAt(Progress.complete);
+    const isRepeated = completed.some((restored) => isSameCopy(restored, copy));
     if (isRepeated && !reopens) this.#resolvedLsn = copy.origin.lsn;
-    for (const restored of log.completed) {
+    for (const restored of completed) {
       if ((reopens || isRepeated) && contains(copy, restored)) continue;
       this.#supersededLsn = Math.max(this.#supersededLsn, knownTo(restored, copy));
+    }
+    for (const restored of log.copiesAt(Progress.conflicting)) {
+      if (!contains(copy, restored)) this.#deletedLsn = Math.max(this.#deletedLsn, knownTo(restored, copy));
     }
   }
 
@@ -49,7 +55,7 @@ export class Precedence {
   /** Of a key that the copy has. `liveVersion`: 0 if it isn't live. */
   winner(version: number, liveVersion: number): Winner {
     if (version <= this.#supersededLsn) return "live";
-    if (liveVersion === 0) return "attic";
+    if (liveVersion === 0) return version <= this.#deletedLsn ? "live" : "attic";
     const source = this.#log.sourceOf(liveVersion);
     if (source !== undefined && this.#copy !== undefined) return winnerOver(source, this.#copy, version);
     if (liveVersion <= this.#sharedLsn) return "attic";

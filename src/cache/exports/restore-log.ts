@@ -15,11 +15,21 @@ export interface AtticCopy extends AtticAbout {
   readonly atMs: number;
 }
 
+/** How far a copy was restored. It never decreases. */
+export const Progress = {
+  /** Some keys may not have been written yet. */
+  started: 0,
+  /** Every key was dealt with, except conflicts that the operator has yet to decide. */
+  conflicting: 1,
+  /** Every key was dealt with. */
+  complete: 2,
+} as const;
+export type Progress = (typeof Progress)[keyof typeof Progress];
+
 export interface RestoredCopy extends AtticCopy {
   /** Of the writes that stored its keys. */
   readonly versions: number[];
-  /** Every key was dealt with, and no conflict was left. */
-  isComplete: boolean;
+  progress: Progress;
 }
 
 export class RestoreLog {
@@ -38,8 +48,8 @@ export class RestoreLog {
     for (const copy of this.#copies) for (const version of copy.versions) this.#byVersion.set(version, copy);
   }
 
-  get completed(): RestoredCopy[] {
-    return this.#copies.filter(({ isComplete }) => isComplete);
+  copiesAt(progress: Progress): RestoredCopy[] {
+    return this.#copies.filter((copy) => copy.progress === progress);
   }
 
   /** The copy that a live entry of that version came from. */
@@ -48,9 +58,9 @@ export class RestoreLog {
   }
 
   /** The log to store in the same write as keys of `copy`. */
-  encode(copy: AtticCopy, isComplete: boolean): string {
-    const own = this.#copies.find((one) => isSameCopy(one, copy)) ?? { ...copy, versions: [], isComplete };
-    own.isComplete ||= isComplete;
+  encode(copy: AtticCopy, progress: Progress): string {
+    const own = this.#copies.find((one) => isSameCopy(one, copy)) ?? { ...copy, versions: [], progress };
+    if (progress > own.progress) own.progress = progress;
     this.#copies = [...this.#copies.filter((one) => one !== own), own].slice(-copiesMax);
     return JSON.stringify({ format, copies: this.#copies });
   }

@@ -95,9 +95,11 @@ class History {
     return this;
   }
 
-  value(key: string) {
+  async values(keys: readonly string[]) {
     this.#space.begin(Date.now(), this.lsn, false);
-    return read((one) => execute(this.#space, one), key);
+    const values = [];
+    for (const key of keys) values.push(await read((one) => execute(this.#space, one), key));
+    return values;
   }
 
   /** Returns the path of an attic file with the present state. */
@@ -126,10 +128,8 @@ function randomWrites(random: Random, key: string): Operation[] {
   ])();
 }
 
-test.each([1, 2, 3, 4, 5, 6, 7, 8, 9])("the newest copy wins in any order (seed %i)", async (seed) => {
-  const random = new Random(seed);
-  const keys = numbered(12, 3);
-  const history = new History();
+/** Saves four states of a partition, each from two nodes. Returns the files in a random order. */
+async function randomAttics(random: Random, history: History, keys: readonly string[]): Promise<string[]> {
   const files: string[] = [];
   for (const node of ["a", "b", "c", "d"]) {
     for (const key of keys) if (random.chance(0.5)) history.write(...randomWrites(random, key));
@@ -137,16 +137,56 @@ test.each([1, 2, 3, 4, 5, 6, 7, 8, 9])("the newest copy wins in any order (seed 
     if (random.chance(0.5)) history.resume(node);
     else history.epoch++;
   }
-  const order = files.map((file) => [random.integer(0, 1e6), file] as const).sort(([a], [b]) => a - b);
+  const ranked = files.map((file) => [random.integer(0, 1e6), file] as const);
+  return ranked.sort(([a], [b]) => a - b).map(([, file]) => file);
+}
+
+/** Returns the exit codes. The seed chooses between concurrent commands, one for the folder, and one after another. */
+async function restoreAll(seed: number, files: readonly string[], ...flags: string[]) {
   const results = [];
-  if (seed % 3 === 0) results.push(...(await Promise.all(order.map(([, file]) => restore(file)))));
-  else if (seed === 1) results.push(await restore(folder));
-  else for (const [, file] of order) results.push(await restore(file));
-  for (const result of results) expect(result).toMatchObject({ code: 0 });
-  const expected = [];
-  for (const key of keys) expected.push(await history.value(key));
-  expect(await liveValues(...keys)).toEqual(expected);
+  if (seed % 3 === 0) results.push(...(await Promise.all(files.map((file) => restore(file, ...flags)))));
+  else if (seed === 1) results.push(await restore(folder, ...flags));
+  else for (const file of files) results.push(await restore(file, ...flags));
+  return [...new Set(results.map(({ code }) => code))];
+}
+
+const seeds = [1, 2, 3, 4, 5, 6, 7, 8, 9];
+
+test.each(seeds)("the newest copy wins in any order (seed %i)", async (seed) => {
+  const keys = numbered(12, 3);
+  const history = new History();
+  const files = await randomAttics(new Random(seed), history, keys);
+  expect(await restoreAll(seed, files)).toEqual([0]);
+  expect(await liveValues(...keys)).toEqual(await history.values(keys));
   expect(door.stats().entries_with_ttl).toBe(0);
+});
+
+test.each(seeds)(
+  "a conflict on one key doesn't change which copy wins the others (seed %i)",
+  async (seed) => {
+    const keys = numbered(12, 3);
+    const history = new History().write(set("disputed", "attic"));
+    const files = await randomAttics(new Random(seed), history, keys);
+    const expected = await history.values(keys);
+    await live(set("disputed", "live"));
+    for (let round = 0; round < 2; round++) {
+      expect(await restoreAll(seed, files)).toEqual([1]);
+      expect(await liveValues("disputed", ...keys)).toEqual(["live", ...expected]);
+    }
+    const [flag, decided] = seed % 2 === 0 ? ["--replace", "attic"] : ["--keep-existing", "live"];
+    expect(await restoreAll(seed, files, flag)).toEqual([0]);
+    expect(await liveValues("disputed", ...keys)).toEqual([decided, ...expected]);
+  },
+);
+
+test("two replicas' copies with a conflict still bring back keys that went missing", async () => {
+  const history = new History().write(set("disputed", "attic"), set("key", "attic"));
+  const files = [await history.save("a"), await history.save("b")];
+  await live(set("disputed", "live"));
+  for (const file of files) expect(await restore(file)).toMatchObject({ code: 1 });
+  for (const key of ["disputed", "key"]) await live(del(key));
+  for (const file of files) expect(await restore(file)).toMatchObject({ code: 0 });
+  expect(await liveValues("disputed", "key")).toEqual(["attic", "attic"]);
 });
 
 test("a collection that needs staging replaces its older self, and is not replaced by it", async () => {
@@ -154,7 +194,7 @@ test("a collection that needs staging replaces its older self, and is not replac
   const older = await history.save("a");
   const newer = await history.write(add("key", ["new"])).save("b");
   for (const file of [older, newer, older]) expect(await restore(file)).toMatchObject({ code: 0 });
-  expect(await liveValues("key")).toEqual([await history.value("key")]);
+  expect(await liveValues("key")).toEqual(await history.values(["key"]));
 });
 
 test("a cluster that resumed from an older copy takes the attic's later changes, and keeps its own", async () => {

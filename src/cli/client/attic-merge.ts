@@ -8,7 +8,7 @@ import {
 } from "../../cache/exports/merge-plan.ts";
 import type { MergeRequest } from "../../cache/exports/merge-wire.ts";
 import { Precedence } from "../../cache/exports/precedence.ts";
-import { RestoreLog } from "../../cache/exports/restore-log.ts";
+import { Progress, RestoreLog } from "../../cache/exports/restore-log.ts";
 import { isExpired, SplitCollection } from "../../cache/exports/split-collection.ts";
 import { noBytes } from "../../cache/keyspace/limits.ts";
 import { restoreLogLevel } from "../../cache/operations/types/restore-log.ts";
@@ -92,8 +92,8 @@ export class AtticMerge {
     const nowMs = clockOf(runtime, clockOffsetMs);
     const plan = planMerge({ entries, nowMs: nowMs(), live, precedence, policy });
     const isLogged = copy !== undefined && (begin.featureLevel ?? 0) >= restoreLogLevel;
-    const send = async (batch: readonly PlannedWrite[], isComplete: boolean): Promise<boolean> => {
-      const logging = isLogged && { log: { text: log.encode(copy, isComplete), version: log.version } };
+    const send = async (batch: readonly PlannedWrite[], progress: Progress): Promise<boolean> => {
+      const logging = isLogged && { log: { text: log.encode(copy, progress), version: log.version } };
       const content = await this.#contentOf(batch, nowMs);
       const reply = await importer.merge({ partition, born, ...logging, ...content }, nowMs);
       if (!reply.applied) return false;
@@ -105,9 +105,10 @@ export class AtticMerge {
       }
       return true;
     };
-    for (const batch of batchesOf(plan.writes)) if (!(await send(batch, false))) return false;
-    const isNews = isLogged && !precedence.isSuperseded && plan.conflicts.length === 0;
-    if (isNews && !(await send([], true))) return false;
+    for (const batch of batchesOf(plan.writes)) if (!(await send(batch, Progress.started))) return false;
+    // This write also fails if another restore has written since the last batch.
+    const progress = plan.conflicts.length === 0 ? Progress.complete : Progress.conflicting;
+    if (isLogged && !precedence.isSuperseded && !(await send([], progress))) return false;
     tally.add(plan);
     for (const key of plan.conflicts) tally.conflict(key);
     return true;
