@@ -105,7 +105,7 @@ describe("keys and values", () => {
     await expectAlive();
   });
 
-  it("takes a value of 16 MiB that JSON makes six times as long", { timeout: 120_000 }, async () => {
+  it("takes a value of 16 MiB that JSON makes six times as long", async () => {
     const [key, value] = [65536, 16 * mebi].map((length) => "\\u0000".repeat(length));
     expect((await post(`{"key":"${key}","value":"${value}"}`)).status).toBe(200);
     const got = await request("GET", `/get?key=${"%00".repeat(65536)}`);

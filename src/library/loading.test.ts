@@ -60,7 +60,7 @@ test("three hundred callers at three nodes have a missing value made once", asyn
     expect(made.count).toBe(1);
     expect(await b().getOrSet(`once ${key}`, () => "another")).toBe("value");
   }
-}, 120_000);
+});
 
 test("a slow factory doesn't bring back what was deleted, and later callers get a new value", async () => {
   const old = held("old");

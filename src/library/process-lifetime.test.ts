@@ -25,7 +25,7 @@ function outputOf(script: string, ...args: string[]): string[] {
   return stdout.trim().split("\n");
 }
 
-test("a script opens, closes and reopens an embedded cache with a data folder", { timeout: 60_000 }, () => {
+test("a script opens, closes and reopens an embedded cache with a data folder", () => {
   const dir = mkdtempSync(join(tmpdir(), "ringcache-lifetime-"));
   onTestFinished(() => rmSync(dir, { recursive: true }));
   const script = `

@@ -181,4 +181,4 @@ test("a mirror that reads all at each gap is never behind for good, while nodes 
   await until(() => JSON.stringify(sorted(mirror)) === JSON.stringify(sorted(wanted)), "the mirror is right");
   await changes.return!();
   await mirroring;
-}, 90_000);
+});

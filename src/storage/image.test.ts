@@ -116,7 +116,7 @@ test("images carry everything over, to stores of other segment sizes too, over w
     ),
     { numRuns: 15 },
   );
-}, 120_000);
+});
 
 test("a full image becomes a segment as it is", () => {
   const [from, to] = [new Subject(65_536), new Subject(65_536)];
@@ -157,7 +157,7 @@ test("keys of one hash come together, however small the image or the step of a s
     cursor = next;
   }
   expect(seen.sort()).toEqual(same.flat().map(String).sort());
-}, 120_000);
+});
 
 test("the image changes with nothing that happens to the store later", () => {
   const subject = new Subject(1_024);
@@ -215,7 +215,7 @@ test("an image that was cut off anywhere but between two records is refused as a
     }
     refusing.checkSizes();
   }
-}, 120_000);
+});
 
 /** A record of these lengths, with no more bytes behind its header than stated. */
 function recordClaiming(keyLength: number, valueLength: number, contentBytes: number): Buffer {
@@ -295,4 +295,4 @@ test("no garbage breaks a store: it is refused whole, or is entries", () => {
     }),
     { numRuns: 200 },
   );
-}, 120_000);
+});

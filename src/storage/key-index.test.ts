@@ -129,7 +129,7 @@ test("is a map from keys to references, whatever their hashes", () => {
     }),
     { numRuns: 12 },
   );
-}, 120_000);
+});
 
 test("going through it, what is there throughout comes exactly once, in one order, and nothing comes twice", () => {
   const steps = fc.array(fc.record({ limit: fc.integer({ min: 1, max: 700 }), change }), {
@@ -170,7 +170,7 @@ test("going through it, what is there throughout comes exactly once, in one orde
     }),
     { numRuns: 12 },
   );
-}, 120_000);
+});
 
 test("pages are split when they are full, and no page is much larger than it must be", () => {
   const pair = new Pair("everywhere");
@@ -184,7 +184,7 @@ test("pages are split when they are full, and no page is much larger than it mus
   pair.checkAll();
   // Pages aren't joined again, but they have the least size that there is.
   expect(pair.index.allocatedBytes).toBeLessThan(32 * 256);
-}, 120_000);
+});
 
 test("a page with many places in the directory is split into halves of them", () => {
   const pair = new Pair("mostly one page");
@@ -192,7 +192,7 @@ test("a page with many places in the directory is split into halves of them", ()
   pair.checkAll();
   for (let key = 0; key < 20_000; key++) pair.remove(key, key % 2 === 0);
   expect(pair.memory.usedBytes).toBe(0);
-}, 120_000);
+});
 
 test("more entries of one hash than a page should have are found, gone through together and removed", () => {
   const pair = new Pair("few hashes");
@@ -203,7 +203,7 @@ test("more entries of one hash than a page should have are found, gone through t
   expect(found.ref.length).toBe(1_100);
   for (let i = 0; i < 1_100; i++) pair.remove(i * 5, i % 2 === 0);
   expect(pair.memory.usedBytes).toBe(0);
-}, 120_000);
+});
 
 test("an index without entries takes no memory, and gives all back when it is cleared", () => {
   const pair = new Pair("everywhere");

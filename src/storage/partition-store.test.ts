@@ -311,7 +311,7 @@ test("the memory of what is gone comes back with the writes and sweeps that remo
       }
     }
   }
-}, 120_000);
+});
 
 test("what was stored doesn't change with the buffer that it came in, nor the value with what is its own", () => {
   const store = newStore();

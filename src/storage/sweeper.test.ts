@@ -64,7 +64,7 @@ test("what has expired is gone a quarter of a second and a period later, never b
     }),
     { numRuns: 50 },
   );
-}, 120_000);
+});
 
 test("nothing is looked at before something is due, and then only the segments in which it is", () => {
   const store = newStore();

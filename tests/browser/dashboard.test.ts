@@ -220,7 +220,7 @@ test("says of a node that it evicts, for as long as it does", async () => {
   );
   expect(other.complaints).toEqual([]);
   await other.page.close();
-}, 90_000);
+});
 
 test("shows load at the key's owner, the end of pod names, and failed operations", async () => {
   const args = ["--platform", "pods", "--max-memory", "4mb", "--eviction", "none"];

@@ -3,7 +3,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { Browser } from "playwright-core";
-import { afterAll, beforeAll, expect, test } from "vitest";
+import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { launchBrowser, openPage, whenHolds } from "../support/browser.ts";
 import { Program } from "../support/node-process.ts";
 
@@ -19,6 +19,9 @@ beforeAll(async () => {
     launchBrowser(),
   ]);
 });
+
+// An open page keeps drawing, which slows every later test.
+afterEach(() => Promise.all(browser.contexts().map((context) => context.close())));
 
 afterAll(async () => {
   await browser.close();
@@ -175,8 +178,7 @@ test("tabs in the background hold no connection, so that any number may be open;
     await page.locator("#connection", { hasText: "Live" }).waitFor();
     await page.evaluate(show(true));
   }
-  await context.close();
-}, 120_000);
+});
 
 test("a phone shows everything without scrolling sideways", async () => {
   const watched = await openPage(browser, url, {

@@ -27,7 +27,7 @@ const fields = ["bench", "case", "unit", "value", "baseline", "ratio", "target",
 test.each([
   ["routed-rpc", [8]],
   ["http", [0.8, 0.6]],
-])("%s prints one line of JSON per comparison", { timeout: 120_000 }, async (name, targets) => {
+])("%s prints one line of JSON per comparison", async (name, targets) => {
   const { code, stdout, stderr } = await bench(name, "--json", "--rounds", "1", "--seconds", "0.1");
   expect(code, stderr).toBe(0);
   // How far it is goes where the figures don't, without control characters where there is no terminal.

@@ -87,12 +87,12 @@ async function killAndExpectTakeover(victim: NodeProcess): Promise<void> {
   await expectServing(survivors);
 }
 
-test("kill -9 of a node", { timeout: 60_000 }, async () => {
+test("kill -9 of a node", async () => {
   const coordinating = await coordinator();
   await killAndExpectTakeover(nodes.find((node) => node !== coordinating)!);
 });
 
-test("kill -9 of the coordinator", { timeout: 60_000 }, async () => {
+test("kill -9 of the coordinator", async () => {
   const coordinating = await coordinator();
   // What it knows is asked of a survivor.
   nodes.sort((a, b) => Number(a === coordinating) - Number(b === coordinating));
@@ -105,7 +105,7 @@ test("kill -9 of the coordinator", { timeout: 60_000 }, async () => {
   expect(nodes.map((node) => node.id)).toContain(now.coordinator);
 });
 
-test("a killed node comes back under its id", { timeout: 60_000 }, async () => {
+test("a killed node comes back under its id", async () => {
   const victim = nodes[2]!;
   await victim.kill();
   const back = await cluster.start(victim.id);
@@ -114,7 +114,7 @@ test("a killed node comes back under its id", { timeout: 60_000 }, async () => {
   await expectOnlyLost([nodes[0]!, nodes[1]!, back], victim.id);
 });
 
-test("NATS is away for five seconds", { timeout: 60_000 }, async () => {
+test("NATS is away for five seconds", async () => {
   const { epoch } = await nodes[0]!.status();
   await nats.kill();
   // The leases still hold for a while: the data path goes on.
@@ -147,7 +147,7 @@ test("NATS is away for five seconds", { timeout: 60_000 }, async () => {
   await expectOnlyLost([fourth], undefined);
 });
 
-test("a node stands still for longer than its lease, then goes on", { timeout: 60_000 }, async () => {
+test("a node stands still for longer than its lease, then goes on", async () => {
   const coordinating = await coordinator();
   const stopped = nodes.find((node) => node !== coordinating)!;
   const others = nodes.filter((node) => node !== stopped);

@@ -38,7 +38,7 @@ function child(kind: "cache" | "ring", node: string, hooks: { hooksFile?: string
   return cluster.add(new LibraryProcess({ kind, options, ...hooks })).ready();
 }
 
-test("a cache in two processes: what one sets the other gets", { timeout: 60_000 }, async () => {
+test("a cache in two processes: what one sets the other gets", async () => {
   const [one, two] = await Promise.all([child("cache", "app-1"), child("cache", "app-2")]);
   const users = Array.from({ length: 50 }, (_, i) => ({
     name: `user ${i}`,
@@ -301,7 +301,7 @@ describe("a ring in three processes", () => {
     );
   });
 
-  test("release before own, across joins and leaves", { timeout: 60_000 }, async () => {
+  test("release before own, across joins and leaves", async () => {
     let running = [...processes];
     expect(spread(await isSettled(running))).toBeLessThanOrEqual(1);
     running.push(await child("ring", "ring-4", { hooksFile, hookMs: 60 }));

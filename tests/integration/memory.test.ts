@@ -226,7 +226,7 @@ test("full nodes keep to their memory, and nobody sees an error, while nodes joi
   for (const node of staying) expect(node.events("partitions-lost")).toEqual([]);
 });
 
-test("a node with less memory than the others keeps to it", { timeout: 120_000 }, async () => {
+test("a node with less memory than the others keeps to it", async () => {
   const small = await start("node-1", 16);
   const nodes = [small, await start("node-2", 48), await start("node-3", 48)];
   await whole(nodes);
@@ -322,7 +322,7 @@ test("what has expired goes at once on all its copies, on a simulated clock", as
   }
 });
 
-test("the memory of what has expired is used again", { timeout: 120_000 }, async () => {
+test("the memory of what has expired is used again", async () => {
   const ttl = 4;
   const count = 500;
   const nodes = [await start("node-1", 64), await start("node-2", 64)];
@@ -353,7 +353,7 @@ test("the memory of what has expired is used again", { timeout: 120_000 }, async
   expect(rounds[2]!.rss - rounds[0]!.rss).toBeLessThan(count * valueBytes);
 });
 
-test("partitions that go elsewhere leave no memory behind", { timeout: 120_000 }, async () => {
+test("partitions that go elsewhere leave no memory behind", async () => {
   const nodes = [await start("node-1", 48), await start("node-2", 48)];
   await whole(nodes);
   await fill(nodes, "key", 500);

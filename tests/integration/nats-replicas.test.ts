@@ -120,4 +120,4 @@ test("buckets with one replica are reported, and raised to three if NATS permits
   expect(after.created).toBe(before.created);
   expect(after.state.messages).toBeGreaterThanOrEqual(before.state.messages);
   expect((await full.http.get("key")).body).toMatchObject({ value: "value" });
-}, 180_000);
+});

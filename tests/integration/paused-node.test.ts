@@ -3,7 +3,7 @@ import { startNatsServer } from "../support/nats-server.ts";
 import { Cluster, settled } from "../support/node-process.ts";
 import { encode, RespConnection } from "../support/redis-resp.ts";
 
-test("writes to a node that wakes up fenced succeed exactly once", { timeout: 60_000 }, async () => {
+test("writes to a node that wakes up fenced succeed exactly once", async () => {
   const nats = await startNatsServer();
   const cluster = new Cluster(nats.url, ["--redis", "127.0.0.1:0"]);
   onTestFinished(async () => {

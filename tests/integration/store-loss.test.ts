@@ -95,7 +95,7 @@ test("killed and started with an empty store: same members, same owners, and joi
   await server.restart();
   await isRestored(before);
   await stillWorks();
-}, 120_000);
+});
 
 test("away for longer than every lease, and then without its data", async () => {
   const before = await cluster();
@@ -105,7 +105,7 @@ test("away for longer than every lease, and then without its data", async () => 
   await server.restart();
   await isRestored(before);
   await stillWorks();
-}, 120_000);
+});
 
 test.each(["ring", "members"])(
   "the bucket %s alone is deleted",
@@ -142,7 +142,7 @@ test("a node that starts on the empty store before the cluster is back is taken 
       expect(answer).toMatchObject({ ok: false, error: { code: "METHOD_UNKNOWN" } });
   }
   expect(incarnations(rings[0]!.table).slice(0, 3)).toEqual(incarnations(before));
-}, 120_000);
+});
 
 test("somebody writes over everything that the cluster has in NATS: all of it is put back", async () => {
   const before = await cluster();
@@ -163,7 +163,7 @@ test("somebody writes over everything that the cluster has in NATS: all of it is
   await coordination.close();
   await isRestored(before);
   await stillWorks();
-}, 120_000);
+});
 
 async function deleteStream(stream: string): Promise<void> {
   await withStreams((streams) => streams.delete(stream));

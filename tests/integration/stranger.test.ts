@@ -101,7 +101,7 @@ test("whoever says nothing gets nothing and is turned away", { timeout: 30_000 }
   await expectUndisturbed(epoch);
 });
 
-test("what isn't a handshake closes that connection and nothing else", { timeout: 60_000 }, async () => {
+test("what isn't a handshake closes that connection and nothing else", async () => {
   const { epoch } = await nodes[0]!.status();
   const cases: Record<string, Uint8Array> = {
     "an HTTP request": Buffer.from("GET / HTTP/1.1\r\nHost: x\r\n\r\n"),
@@ -124,7 +124,7 @@ test("what isn't a handshake closes that connection and nothing else", { timeout
   await expectUndisturbed(epoch);
 });
 
-test("a truncated frame, whether its sender stays or goes", { timeout: 60_000 }, async () => {
+test("a truncated frame, whether its sender stays or goes", async () => {
   const { epoch } = await nodes[0]!.status();
   const frame = encodeFrame(FrameType.hello, 0, 0, hello);
   const cuts = [1, 3, 4, 5, 9, 10, frame.length - 1];
@@ -136,7 +136,7 @@ test("a truncated frame, whether its sender stays or goes", { timeout: 60_000 },
   await expectUndisturbed(epoch);
 });
 
-test("a crowd of strangers doesn't keep the nodes from each other", { timeout: 60_000 }, async () => {
+test("a crowd of strangers doesn't keep the nodes from each other", async () => {
   const { epoch } = await nodes[0]!.status();
   const crowd = Array.from({ length: 300 }, (_, i) => visit(i % 2 === 0 ? undefined : Buffer.alloc(3)));
   await expectUndisturbed(epoch);

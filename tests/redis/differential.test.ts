@@ -30,25 +30,21 @@ describe.each([0, 1])("%i backups", (backups) => {
     await Promise.all([redis?.stop(), subject?.end()]);
   });
 
-  test.each<Manner>(["steps", "whole"])(
-    "replies are the same in several databases: %s",
-    { timeout: 120_000 },
-    async (manner) => {
-      const sides = { expected: redis.port, actual: subject.ports[2] };
-      const sequence = manner === "steps" ? databasesOfTwo : databasesOfOne;
-      await fc.assert(
-        fc.asyncProperty(sequence, (steps) => play(steps, sides, 2, manner, databases)),
-        { numRuns: runs(30) },
-      );
-    },
-  );
+  test.each<Manner>(["steps", "whole"])("replies are the same in several databases: %s", async (manner) => {
+    const sides = { expected: redis.port, actual: subject.ports[2] };
+    const sequence = manner === "steps" ? databasesOfTwo : databasesOfOne;
+    await fc.assert(
+      fc.asyncProperty(sequence, (steps) => play(steps, sides, 2, manner, databases)),
+      { numRuns: runs(30) },
+    );
+  });
 
   describe.each([2, 3] as const)("RESP%i", (protocol) => {
     test.each<[Manner, number]>([
       ["steps", 30],
       ["whole", 75],
       ["bytes", 15],
-    ])("replies are the same: %s", { timeout: 120_000 }, async (manner, usual) => {
+    ])("replies are the same: %s", async (manner, usual) => {
       const sides = { expected: redis.port, actual: subject.ports[protocol === 2 ? 0 : 1] };
       const sequence = manner === "steps" ? sequenceOfTwo : sequenceOfOne;
       await fc.assert(

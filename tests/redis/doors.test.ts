@@ -247,7 +247,7 @@ test("a script loaded at one node runs at another", async () => {
   expect(await connect(1).evalsha(sha, 1, "scripted")).toBe(7);
 });
 
-test("a deep pipeline is answered in its order, however much of it waits", { timeout: 120_000 }, async () => {
+test("a deep pipeline is answered in its order, however much of it waits", async () => {
   const connection = await RespConnection.connect(subject.ports[0]);
   const count = 4_000;
   const requests = Array.from({ length: count }, (_, i) =>
@@ -263,7 +263,7 @@ test("a deep pipeline is answered in its order, however much of it waits", { tim
   connection.close();
 });
 
-test("a cluster client goes on while nodes join and leave", { timeout: 120_000 }, async () => {
+test("a cluster client goes on while nodes join and leave", async () => {
   const client = new Redis.Cluster([{ host: "127.0.0.1", port: subject.ports[0] }]);
   open.push(client);
   const written = new Map<string, string>();

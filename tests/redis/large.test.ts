@@ -96,7 +96,7 @@ test("MGET within one slot gives more than a frame holds at once, at every node"
   expectUnharmed();
 });
 
-test("MGET over many slots gives far more than a node may hold", { timeout: 60_000 }, async () => {
+test("MGET over many slots gives far more than a node may hold", async () => {
   const [port] = subject.ports;
   const client = await RespConnection.connect(port);
   const keys = Array.from({ length: 40 }, (_, i) => `part:${i}`);

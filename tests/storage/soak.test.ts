@@ -14,4 +14,4 @@ test("stores that share a memory are equal to their models, to the byte, after s
   const { evicted, expired, moves } = world.counts;
   expect(Math.min(evicted, expired, moves)).toBeGreaterThan(0);
   world.end();
-}, 120_000);
+});

@@ -60,7 +60,7 @@ test("whoever reads a partition while it is written has it as it was after the l
     expect(exported.about).toMatchObject({ lsn: owned.data.lsn, entries: owned.data.store.size });
     expect(contentsOfImages(exported)).toEqual(contentsOf(owned.data.store));
   }
-}, 120_000);
+});
 
 test("a reader that is too slow for what is written is told so, and costs no memory then", () => {
   const owned = partitionOf();

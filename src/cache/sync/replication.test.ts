@@ -563,7 +563,7 @@ test("a node that was stopped for a while is sent what has changed, and has the 
     ),
     { numRuns: 60 },
   );
-}, 60_000);
+});
 
 test("whatever is written while a copy is made, and however often the link breaks, the copy ends up the same", async () => {
   await fc.assert(
@@ -598,7 +598,7 @@ test("whatever is written while a copy is made, and however often the link break
     ),
     { numRuns: 60 },
   );
-}, 60_000);
+});
 
 test("after the owner's death a backup takes over: nothing acknowledged is missing, and the other backup is the same", async () => {
   await fc.assert(
@@ -666,7 +666,7 @@ test("after the owner's death a backup takes over: nothing acknowledged is missi
     ),
     { numRuns: 150 },
   );
-}, 60_000);
+});
 
 test("an owner that handed its partition over is resumed as a backup of the next", async () => {
   const network = new Network();
