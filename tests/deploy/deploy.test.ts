@@ -336,7 +336,7 @@ describe("the Helm chart", () => {
     readonly spec: { readonly template: { readonly spec: Parameters<typeof forbidden>[0] } };
   }
   const byName = ({ kind, metadata }: Rendered): string => `${kind} ${metadata.name}`;
-  /** Their order has no meaning, because none refers to another. */
+  /** Their order has no meaning unless an option refers to one. */
   const sortVariables = (key: unknown, value: unknown): unknown =>
     key === "env" ? (value as Container["env"]).sort((a, b) => (a.name < b.name ? -1 : 1)) : value;
   const documentsOf = (text: string): Rendered[] =>
@@ -426,7 +426,22 @@ describe("the Helm chart", () => {
     expect(names.filter((name) => name.includes("NATS"))).toEqual(["RINGCACHE_NATS_FILE"]);
   });
 
+  test("options follow the variables that they may refer to", (context) => {
+    needsPrograms(context, "helm");
+    const options = ["advertise=$(RINGCACHE_NODE).nodes", "data=/data/$(RINGCACHE_NODE)", "coordination="];
+    const args = ["template", chart, ...options.flatMap((option) => ["--set", `options.${option}`])];
+    const { stdout } = spawnSync(programPath("helm"), args, { encoding: "utf8" });
+    const names = [...stdout.matchAll(/name: RINGCACHE_(\w+)/g)].map(([, name]) => name);
+    expect([names.slice(0, 3), names.slice(-3)]).toEqual([
+      ["MACHINE", "NODE", "ZONE"],
+      ["ADVERTISE", "COORDINATION", "DATA"],
+    ]);
+    expect(names).toEqual([...new Set(names)]);
+    expect(names).toContain("NATS");
+  });
+
   test.for([
+    ["options.zone=eu-$(RINGCACHE_ZONE)", "can't refer to the variable that it replaces"],
     ["options.drainTimeout=300", "must be a duration with a unit"],
     ["options.http=:9090", "options.http can't be set"],
     ["options.node=a", "options.node can't be set"],

@@ -30,8 +30,8 @@ users: ringcache-users
 # A Secret with tls.crt, tls.key and ca.crt, as created by cert-manager. The certificate must cover the Service and,
 # with peerTls: certificate, each pod. Empty disables TLS for HTTP and Redis.
 tls: ""
-# More options of `ringcache start`, such as peerTls: certificate. They override the values above. Ports, the node ID and
-# the advertised address are fixed. The pod's grace period is drainTimeout (1m) plus 60 s.
+# More options of `ringcache start`, such as peerTls: certificate. They override the values above. Ports and the node ID
+# are fixed. A value may refer to $(RINGCACHE_NODE). The pod's grace period is drainTimeout (1m) plus 60 s.
 options: {}
 
 # A Secret with the username and password of a user with the read role. Empty disables the ServiceMonitor.

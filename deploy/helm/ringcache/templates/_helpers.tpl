@@ -6,7 +6,10 @@
 {{- end }}
 {{- end }}
 
-{{/* The node's variables without their prefix, as JSON: a string is a value, and an object is a valueFrom. */}}
+{{/*
+The node's variables without their prefix, as JSON: a string is a value, and an object is a valueFrom. The pod's fields
+come first, then the chart's values, then the options, because Kubernetes expands $(NAME) only from earlier variables.
+*/}}
 {{- define "ringcache.env" -}}
 {{- $fixed := dict "HTTP" ":8080" "REDIS" ":6379" "REDIS_CLUSTER" ":16379" "PEER_PORT" ":7400" }}
 {{- $fields := dict "NODE" "metadata.name" "ADVERTISE" "status.podIP" "MACHINE" "spec.nodeName" }}
@@ -16,7 +19,7 @@
 {{- end }}
 {{- $env := merge (dict "DRAIN_TIMEOUT" "1m" "LOG_FORMAT" "json" "USERS" "/etc/ringcache/users") $fixed }}
 {{- range $name, $path := $fields }}
-{{- $_ := set $env $name (dict "fieldRef" (dict "fieldPath" $path)) }}
+{{- $_ := set $fields $name (dict "fieldRef" (dict "fieldPath" $path)) }}
 {{- end }}
 {{- range $name, $value := dict "NATS" .Values.nats "BACKUPS" .Values.backups "MAX_MEMORY" .Values.maxMemory }}
 {{- $_ := set $env $name (include "ringcache.text" $value) }}
@@ -32,20 +35,24 @@
 {{- $given := dict }}
 {{- range $option, $value := .Values.options }}
 {{- $name := $option | snakecase | upper }}
-{{- if or (hasKey $fixed $name) (has $name (list "NODE" "ADVERTISE")) }}
+{{- if or (hasKey $fixed $name) (eq $name "NODE") }}
 {{- fail (printf "options.%s can't be set: the chart's Services and probes depend on it" $option) }}
 {{- end }}
 {{- if hasKey $given $name }}
 {{- fail (printf "options.%s is set twice, in different spellings" $option) }}
 {{- end }}
 {{- $_ := set $given $name (include "ringcache.text" $value) }}
+{{- if contains (printf "$(RINGCACHE_%s)" $name) (get $given $name) }}
+{{- fail (printf "options.%s can't refer to the variable that it replaces" $option) }}
+{{- end }}
+{{- $_ := unset $fields $name }}
 {{- /* A node refuses a variable beside its _FILE form, and two stores. */}}
 {{- $_ := unset $env (trimSuffix "_FILE" $name) }}
-{{- if hasPrefix "COORDINATION" $name }}
+{{- if and (hasPrefix "COORDINATION" $name) (get $given $name) }}
 {{- $_ := unset $env "NATS" }}
 {{- end }}
 {{- end }}
-{{- toJson (merge $given $env) }}
+{{- toJson (list $fields $env $given) }}
 {{- end }}
 
 {{/* A duration such as 90s, 5 min or 1m30s in whole seconds, rounded up. */}}

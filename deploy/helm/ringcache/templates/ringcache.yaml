@@ -1,4 +1,5 @@
-{{- $env := include "ringcache.env" . | fromJson -}}
+{{- $variables := include "ringcache.env" . | fromJsonArray -}}
+{{- $env := merge (dict) (index $variables 1) (index $variables 2) -}}
 apiVersion: v1
 kind: Service
 metadata:
@@ -122,8 +123,10 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
           env:
-            {{- range $name, $source := $env }}
+            {{- range $variables }}
+            {{- range $name, $source := . }}
             - { name: RINGCACHE_{{ $name }}, {{ if kindIs "map" $source }}valueFrom{{ else }}value{{ end }}: {{ toJson $source }} }
+            {{- end }}
             {{- end }}
           ports:
             - { name: http, containerPort: 8080 }
