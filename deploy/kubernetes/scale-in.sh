@@ -51,9 +51,14 @@ obstacle() {
       ordinal = substr(id, length(name) + 2)
       return !(index(id, name "-") == 1 && ordinal ~ /^[0-9]+$/ && ordinal + 0 >= target + 0)
     }
+    function require(what, needed, available) {
+      if (needed <= available) return
+      printf "%s %.0f MB, but %.0f MB would remain, and --eviction is none\n", what, needed / 1048576, available / 1048576
+      exit
+    }
     /"members":\[/ { backups = field("backups") + 0; eviction = field("eviction") }
-    /"peer":/ && /"dead":""/ && /"leaving":false/ && remains(field("id")) { pods++; in_zone[field("zone")]++ }
-    /"memory_max_bytes":/ { used += field("memory_bytes"); if (remains(sampled)) room += field("memory_max_bytes") }
+    /"peer":/ && /"dead":""/ && /"leaving":false/ && remains(field("id")) { pods++; in_zone[field("zone")]++; zone_of[field("id")] = field("zone") }
+    /"memory_max_bytes":/ { used += field("memory_bytes"); if (remains(sampled)) limit[sampled] = field("memory_max_bytes") }
     match($0, /"[^"]*":$/) { sampled = substr($0, RSTART + 1, RLENGTH - 3) }
     END {
       if (pods <= backups) { print "--backups " backups " needs at least " backups + 1 " pods"; exit }
@@ -62,8 +67,14 @@ obstacle() {
         print "--backups " backups " needs as many pods outside zone " zone ", but " pods - in_zone[zone] " would remain"
         exit
       }
-      if (eviction == "none" && used > room)
-        printf "entries and replicas take %.0f MB, but %.0f MB would remain, and --eviction is none\n", used / 1048576, room / 1048576
+      if (eviction != "none") exit
+      for (id in limit) { room += limit[id]; zone_room[zone_of[id]] += limit[id] }
+      require("entries and replicas take", used, room)
+      if (backups == 0) exit
+      # Every partition has a copy outside each zone, and all copies but one outside each pod.
+      copy = used / (backups + 1)
+      for (zone in zone_room) if (zone != "") require("the copies outside zone " zone " take", copy, room - zone_room[zone])
+      for (id in limit) require("the copies outside " id " take", copy * backups, room - limit[id])
     }'
 }
 

@@ -78,9 +78,7 @@ async function entry(key: string, init?: RequestInit): Promise<string> {
   return (await fetch(`${url}/entries/${key}`, { ...init, headers })).text();
 }
 
-test("status names the disks of pods that stopped together, and scale-in.sh keeps all keys", {
-  timeout: 120_000,
-}, async () => {
+test("status names the disks of pods that stopped together, and scale-in.sh keeps all keys", async () => {
   const [, ...surplus] = await scaleOut(0, 3);
   for (const key of keys) await entry(key, { method: "PUT", body: key });
 
@@ -110,9 +108,7 @@ test("status names the disks of pods that stopped together, and scale-in.sh keep
   expect((await run("ringcache", "status")).stdout).not.toContain("awaited");
 });
 
-test("scale-in.sh stops no pod on bad arguments, or if that has the only copy", {
-  timeout: 60_000,
-}, async () => {
+test("scale-in.sh stops no pod on bad arguments, or if that has the only copy", async () => {
   const pods = await scaleOut(0, 2, "--backups", "0");
   const refusals = [
     [["1"], 1, "only one copy"],
@@ -158,8 +154,19 @@ test("scale-in.sh refuses to remove the only pod of the second zone; drain and r
   for (const key of keys) expect(await entry(key)).toBe(key);
 });
 
-test("scale-in.sh refuses if entries that can't be evicted wouldn't fit", async () => {
-  const pods = await scaleOut(0, 3, "--eviction", "none", "--max-memory", "8mb");
+test.each([
+  { where: "in all", zones: ["", "", ""], refused: "replicas take \\d+ MB, but 16 MB would remain" },
+  {
+    where: "in one zone",
+    zones: ["a", "b", "a", "b"],
+    refused: "zone a take \\d+ MB, but 8 MB would remain",
+  },
+])("scale-in.sh refuses if entries that can't be evicted wouldn't fit $where", async ({ zones, refused }) => {
+  const pods = [];
+  for (const [i, zone] of zones.entries()) {
+    const options = ["--eviction", "none", "--max-memory", "8mb", ...(zone === "" ? [] : ["--zone", zone])];
+    pods.push(...(await scaleOut(i, i + 1, ...options)));
+  }
   // With its replica, this fills about 70% of three pods.
   for (const key of keys) await entry(key, { method: "PUT", body: "v".repeat(43_000) });
   const usedBytes = async (): Promise<number> => {
@@ -169,6 +176,10 @@ test("scale-in.sh refuses if entries that can't be evicted wouldn't fit", async 
     return Object.values(samples).reduce((sum, sample) => sum + sample.memory_bytes, 0);
   };
   await expect.poll(usedBytes).toBeGreaterThan(16 * 2 ** 20);
-  expect(await run(script, "cache", "2")).toEqual(refusal("but 16 MB would remain, and --eviction is none"));
-  expect(pods.map((pod) => pod.isRunning)).toEqual([true, true, true]);
+  expect(await run(script, "cache", String(zones.length - 1))).toEqual({
+    code: 1,
+    stdout: "",
+    stderr: expect.stringMatching(`${refused}, and --eviction is none`),
+  });
+  expect(pods.map((pod) => pod.isRunning)).toEqual(zones.map(() => true));
 });
