@@ -420,7 +420,7 @@ test("docs/options.md is the table of options", async () => {
     "trailing line break is removed. An unknown `RINGCACHE_` variable causes a warning on stderr.",
     "",
     "**Files of `node --env-file`** are read a second time, to restore settings that Node's parser drops. A line that is not",
-    "`NAME=VALUE`, or a value that an unquoted `#` cuts short, causes a warning.",
+    "`NAME=VALUE`, or a value that a quote or an unquoted `#` cuts short, causes a warning.",
     "",
     "**Text files** may be UTF-8 or, with a byte order mark, UTF-16, and may have CRLF line endings. An empty password file",
     "is rejected.",

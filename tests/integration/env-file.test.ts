@@ -38,6 +38,10 @@ describe.each(["this version", "24"])("on Node.js %s", (version) => {
     ["an indented comment", `${lease}\n  # it's a=b\n${heartbeat}\n`],
     ["indentation and export", `\t${lease}  # why\n  export ${heartbeat}\n`],
     ["an empty value", `RINGCACHE_ZONE= \n${lease}\nOTHER=\n${heartbeat}`],
+    [
+      "comments after values",
+      `RINGCACHE_ZONE= # none\nRINGCACHE_LEASE="7s" # RINGCACHE_LEASE=8s\n${heartbeat}\n`,
+    ],
     ["a section header", `[cache]\n${lease}\n${heartbeat}\n`],
     ["UTF-16", Buffer.from(`\uFEFF${lease}\r\n${heartbeat}\r\n`, "utf16le")],
   ])("no setting is lost to %s", (_name, content) => {
@@ -60,10 +64,24 @@ describe.each(["this version", "24"])("on Node.js %s", (version) => {
       'OTHER="open\nRINGCACHE_ZONE="a"',
       "RINGCACHE_ZONE is ignored, because it is part of the value of OTHER",
     ],
+    [
+      "RINGCACHE_REDIS_PASSWORD=word#",
+      "the value of RINGCACHE_REDIS_PASSWORD ends at the #; put it in quotes",
+    ],
+    ["OTHER=1RINGCACHE_BACKUPS=2", "RINGCACHE_BACKUPS is ignored, because it is part of the value of OTHER"],
+    ['OTHER="a" RINGCACHE_ZONE="b"', "RINGCACHE_ZONE is ignored, because it is on the line of OTHER"],
+    [
+      'RINGCACHE_NO_EVICT="a:*","b:*"',
+      "the value of RINGCACHE_NO_EVICT ends at its second quote; put all of it in one pair",
+    ],
   ])("%j is reported", (line, warning) => {
     expect(start([`${lease}\n${heartbeat}\n${line}\n`])).toBe(
       `ringcache: warning: 0.env, line 3: ${warning}.\n${refusal()}`,
     );
+  });
+
+  test("UTF-16 without a byte order mark is reported", () => {
+    expect(start([Buffer.from(`${lease}\n`, "utf16le")])).toContain("0.env contains NUL characters");
   });
 
   test("an empty file is reported", () => {

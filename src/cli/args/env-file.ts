@@ -11,7 +11,7 @@ import type { Environment } from "./parse.ts";
 const ownName = /^(RINGCACHE_\w+|PG[A-Z_]+)$/i;
 /** An assignment, whose value may span lines if it is quoted, or any other line. */
 const statement =
-  /^[^\S\n]*(?:export[^\S\n]+)?([\w.-]+)[^\S\n]*=[^\S\n]*("[^"]*"|'[^']*'|`[^`]*`|.*).*$|^.+$/gm;
+  /^[^\S\n]*(?:export[^\S\n]+)?([\w.-]+)[^\S\n]*=[^\S\n]*("[^"]*"|'[^']*'|`[^`]*`|.*)(.*)$|^.+$/gm;
 
 export interface EnvFileReading {
   /** The variables that Node has missed or misread. */
@@ -30,8 +30,9 @@ export function readEnvFiles(execArgv: readonly string[], env: Environment): Env
     Object.assign(byNode, parseEnv(content.toString()));
     const text = toUtf8(content).toString().replace(/\r\n?/g, "\n");
     if (text.trim() === "") warnings.push(`${path} is empty.`);
-    for (const { 0: whole, 1: name, 2: value = "", index } of text.matchAll(statement)) {
-      const problem = problemOf(whole, name, value);
+    if (text.includes("\0")) warnings.push(`${path} contains NUL characters. Save it as UTF-8.`);
+    for (const { 0: whole, 1: name, 2: value = "", 3: rest = "", index } of text.matchAll(statement)) {
+      const problem = problemOf(whole, name, value, rest);
       if (problem !== "")
         warnings.push(`${path}, line ${text.slice(0, index).split("\n").length}: ${problem}.`);
       if (name !== undefined && ownName.test(name)) intended[name] = parseValue(value);
@@ -56,14 +57,19 @@ function parseValue(value: string): string {
   return (parseEnv(`A=${value.trim()}\n`) as Environment).A ?? "";
 }
 
-/** Empty if the statement has none. `name` is undefined for a line that is no assignment. */
-function problemOf(whole: string, name: string | undefined, value: string): string {
+/** Empty if the statement has none. `name` is undefined for a line that is no assignment. `rest` follows a quoted value. */
+function problemOf(whole: string, name: string | undefined, value: string, rest: string): string {
   if (name === undefined) {
     const mentioned = /^[^#;]*?(RINGCACHE_[A-Z_]+)/.exec(whole)?.[1];
     return mentioned === undefined ? "" : `${mentioned} is ignored, because the line is not NAME=VALUE`;
   }
-  const swallowed = /\s(RINGCACHE_[A-Z_]+)=/.exec(parseValue(value))?.[1];
+  const swallowed = /(RINGCACHE_[A-Z_]+)=/.exec(parseValue(value))?.[1];
   if (swallowed !== undefined) return `${swallowed} is ignored, because it is part of the value of ${name}`;
-  const isCut = ownName.test(name) && /^([^"'`#][^#]*)?(?<!\s)#\S/.test(value);
+  const following = /^[^#]*?(RINGCACHE_[A-Z_]+)=/.exec(rest)?.[1];
+  if (following !== undefined) return `${following} is ignored, because it is on the line of ${name}`;
+  if (!ownName.test(name)) return "";
+  if (!/^\s*(#|$)/.test(rest))
+    return `the value of ${name} ends at its second quote; put all of it in one pair`;
+  const isCut = /^(#\S|[^"'`#][^#]*(?<!\s)#)/.test(value);
   return isCut ? `the value of ${name} ends at the #; put it in quotes` : "";
 }
