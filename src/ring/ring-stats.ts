@@ -73,7 +73,7 @@ export function ringInside(services: RingServices, ownership: Ownership): RingIn
       ...[...refused, ...deaf, ...store.warnings, ...addresses],
       ...differences.map(describeDifference),
       ...(services.restoreWaitsFor === "" ? [] : [`${id}: ${services.restoreWaitsFor}`]),
-      ...services.singleZone.warnings,
+      ...services.replicaPlaces.warnings,
       ...clocks.warnings(id),
     ],
     about(member) {

@@ -17,9 +17,9 @@ import { TakeoverDelay } from "./health/takeover-delay.ts";
 import type { Clocks } from "./membership/clocks.ts";
 import { memberOfRecord } from "./membership/member-record.ts";
 import { Membership } from "./membership/membership.ts";
+import { ReplicaPlacesCheck } from "./membership/replica-places.ts";
 import { SettingsComparison, sharedSettings } from "./membership/shared-settings.ts";
 import { tellersOf } from "./membership/shared-watch.ts";
-import { SingleZoneCheck } from "./membership/single-zone.ts";
 import type { DiskReport, RingDisk } from "./partition-map/disks.ts";
 import { isPredecessor } from "./partition-map/disks.ts";
 import type { MapStore } from "./partition-map/map-store.ts";
@@ -78,7 +78,7 @@ export class RingServices {
   readonly membership: Membership;
   readonly admission: Admission;
   readonly store: StoreHealth;
-  readonly singleZone: SingleZoneCheck;
+  readonly replicaPlaces: ReplicaPlacesCheck;
   readonly settings: SettingsComparison;
   readonly #options: RingServicesOptions;
   readonly relay: Relay;
@@ -100,7 +100,7 @@ export class RingServices {
     const isClient = config.role === "client";
     this.#renewals = new Pacer(runtime, heartbeatMs / 2, () => void this.membership.renew());
     this.store = new StoreHealth(options.coordination, log);
-    this.singleZone = new SingleZoneCheck(config.role === "client" ? 0 : config.backups, log);
+    this.replicaPlaces = new ReplicaPlacesCheck(config.role === "client" ? 0 : config.backups, log);
     this.settings = new SettingsComparison(log);
     this.membership = new Membership({
       bucket: members,
@@ -136,7 +136,7 @@ export class RingServices {
       ...(!isClient && { settings: sharedSettings(config) }),
       changed: () => {
         this.settings.compare(this.membership.reports());
-        this.singleZone.update(this.membership.living());
+        this.replicaPlaces.update(this.membership.living());
         this.refusals.review();
         options.membersChanged();
       },

@@ -9,10 +9,3 @@ export function missingCopies({ copies, backups }: StatusReport): string {
   const subject = partitions === 1 ? "1 partition has" : `${partitions} partitions have`;
   return `${subject} fewer than ${backups + 1} copies`;
 }
-
-/** Whether these members offer every owner among them `backups` replicas, none of which may be in its zone. */
-export function canHoldReplicas(members: readonly { readonly zone: string }[], backups: number): boolean {
-  const placesFor = (zone: string): number =>
-    zone === "" ? members.length - 1 : members.filter((other) => other.zone !== zone).length;
-  return members.every(({ zone }) => placesFor(zone) >= backups);
-}

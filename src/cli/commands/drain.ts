@@ -1,9 +1,9 @@
 import { keepAlive, sleep } from "../../base/runtime.ts";
 import type { StatusReport } from "../../cache/reports/report.ts";
+import { canHoldReplicas } from "../../ring/membership/replica-places.ts";
 import { CommandError } from "../args/command-error.ts";
 import { answer, ask, type ClientContext, UnreachableError } from "../client/client.ts";
 import { Members } from "../client/members.ts";
-import { canHoldReplicas } from "../client/missing-copies.ts";
 import { formatDuration, Progress } from "../terminal/progress.ts";
 
 const pollMs = 200;
