@@ -49,6 +49,10 @@ export interface CacheNodeOptions extends Omit<RingOptions, "keeper" | "closed">
   readonly budget?: BufferBudget;
   /** For the simulator, which raises the limit of a running node; absent: one with the configured limit. */
   readonly memory?: StoreMemory;
+  /** For the simulator: how much the process can still grow. Default: what its container or machine allows. */
+  readonly spareBytes?: () => number;
+  /** About the secrets and certificates that the caller has opened and can't reload. */
+  readonly fileWarnings?: () => readonly string[];
 }
 
 export interface Parts extends CountedParts {
@@ -121,6 +125,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
           log,
           partitions,
           stores,
+          spareBytes: options.spareBytes,
           saver: persistence,
           saved: persistence?.copies,
           wake,
@@ -183,6 +188,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
           near,
           watches,
           certificates: certificateWatchOf(options),
+          fileWarnings: () => options.fileWarnings?.() ?? [],
         };
         // It may have failed before there was anybody to tell.
         if (persistence?.isOn === false) runtime.soon(forsakeDisk);

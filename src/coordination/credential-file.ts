@@ -1,42 +1,56 @@
-/** A file with credentials or certificates for the coordination store. It is read again whenever it is used and has changed. */
+/** Files with credentials or certificates for the coordination store. They are read again whenever they are used and have changed. */
 import { readFileSync, statSync } from "node:fs";
 import { messageOf } from "../base/errors.ts";
+import { refusalWarning } from "../net/tls/live-files.ts";
 import type { Log } from "../telemetry/log.ts";
 
 export interface CredentialFileOptions<T> {
-  readonly path: string;
-  /** Throws if the content is unusable. */
-  parse(content: Buffer): T;
+  /** Several if they are valid only together, as a certificate and its key are. */
+  readonly paths: readonly string[];
+  /** Gets the contents in the order of the paths. Throws if they are unusable. */
+  parse(contents: readonly Buffer[]): T;
   readonly log: Log;
 }
 
-/**
- * Returns a function that gives the file's current value, or the last usable one while the file is missing or invalid. It
- * is synchronous, because the store's client calls it during a handshake. Throws if the file is unusable now.
- */
-export function credentialFile<T>({ path, parse, log }: CredentialFileOptions<T>): () => T {
-  let version = versionOf(path);
-  let content = readFileSync(path);
-  let value = parse(content);
+export interface CredentialFile<T> {
+  /** The last usable value. Synchronous, because the store's client calls it during a handshake. */
+  current(): T;
+  /** Checks the files. Empty unless they are missing or invalid. */
+  warnings(): readonly string[];
+}
+
+/** Throws if the files are unusable now. */
+export function credentialFile<T>({ paths, parse, log }: CredentialFileOptions<T>): CredentialFile<T> {
+  const what = paths.join(" and ");
+  let version = paths.map(versionOf).join();
+  let contents: Buffer[] = paths.map((path) => readFileSync(path));
+  let value = parse(contents);
   let problem = "";
-  return () => {
+  const current = (): T => {
     try {
-      const current = versionOf(path);
-      if (current === version) return value;
-      const next = readFileSync(path);
-      version = current;
-      if (problem === "" && next.equals(content)) return value;
+      const found = paths.map(versionOf).join();
+      if (found === version && problem === "") return value;
+      const next = paths.map((path, i) => (versionOf(path) === "" ? contents[i]! : readFileSync(path)));
+      version = found;
+      if (problem === "" && next.every((content, i) => content.equals(contents[i]!))) return value;
       value = parse(next);
-      content = next;
+      contents = next;
       problem = "";
-      log.info({ event: "file-reloaded", what: path }, `reloaded ${path}`);
+      log.info({ event: "file-reloaded", what }, `reloaded ${what}`);
     } catch (error) {
       if (messageOf(error) === problem) return value;
       problem = messageOf(error);
-      const message = `cannot reload ${path}: keeping the previous version`;
-      log.error({ event: "file-refused", what: path, error: problem }, message);
+      const message = `cannot reload ${what}: keeping the previous version`;
+      log.error({ event: "file-refused", what, error: problem }, message);
     }
     return value;
+  };
+  return {
+    current,
+    warnings() {
+      current();
+      return problem === "" ? [] : [refusalWarning(what)];
+    },
   };
 }
 

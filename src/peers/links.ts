@@ -34,6 +34,8 @@ export interface Links {
   readonly transport: Transport;
   /** Reads the secret and the certificates again. */
   reload(): Promise<void>;
+  /** About files that can't be reloaded. */
+  warnings(): readonly string[];
   close(): void;
 }
 
@@ -60,7 +62,8 @@ export async function openLinks({
     const transport = new TlsTransport({ protection: protections[peerTls], certificates, secrets });
     const reload = async (): Promise<void> =>
       void (await Promise.all([own?.reload(), certificates?.reload()]));
-    return { transport, reload, close };
+    const warnings = (): string[] => [own, certificates].flatMap((file) => file?.warnings() ?? []);
+    return { transport, reload, warnings, close };
   } catch (error) {
     close();
     throw error;

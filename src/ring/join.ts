@@ -29,6 +29,8 @@ export interface OpenMembership {
   readonly coordination: Coordination;
   readonly runtime: Runtime;
   readonly transport: Transport;
+  /** About secrets and certificates that can't be reloaded. */
+  fileWarnings(): readonly string[];
   readonly log: Log;
   readonly startup: Startup;
   /** Closes the coordination. */
@@ -78,6 +80,7 @@ export async function openMembership(
       coordination,
       runtime,
       transport,
+      fileWarnings: () => links?.warnings() ?? [],
       log,
       startup,
       release,

@@ -42,6 +42,9 @@ async function status(node: Pick<NodeProcess, "httpPort">, ...args: string[]) {
 
 const healthy = { code: 0, state: "healthy", healthy: true, warnings: [], lines: [] };
 
+const refusal = (what: string) =>
+  `cannot reload ${what}, so the previous version is in use: see file-refused in the log`;
+
 function attention(...warnings: unknown[]) {
   const state = expect.stringMatching(`^ATTENTION: ${warnings.length} warnings?$`);
   return { code: 0, state, healthy: false, warnings, lines: warnings };
@@ -120,13 +123,14 @@ test("through a node that has no GET /warnings, status takes them from the sampl
 test("the client certificate and the CA for NATS are watched, until their files are replaced", async () => {
   const server = selfSigned(dir, "server", 5);
   const own = selfSigned(dir, "own", 6);
+  writeFileSync(join(dir, "trusted.pem"), readFileSync(own.cert));
   const ca = join(dir, "ca.pem");
   writeFileSync(
     ca,
     Buffer.concat([readFileSync(selfSigned(dir, "other", 900).cert), readFileSync(server.cert)]),
   );
   const nats = await startNatsServer({
-    config: `tls { cert_file: "${server.cert}", key_file: "${server.key}", ca_file: "${own.cert}", verify: true }`,
+    config: `tls { cert_file: "${server.cert}", key_file: "${server.key}", ca_file: "${join(dir, "trusted.pem")}", verify: true }`,
   });
   onTestFinished(() => nats.stop());
   const args = ["--nats-ca", ca, "--nats-cert", own.cert, "--nats-key", own.key];
@@ -137,6 +141,49 @@ test("the client certificate and the CA for NATS are watched, until their files 
     .toEqual(attention(expect.stringContaining('6 days: renew "CN=own"'), ofCa));
   selfSigned(dir, "own", 90);
   await expect.poll(() => status(node)).toEqual(attention(ofCa));
+
+  // A renewed certificate beside the old key is refused, so the node can still reconnect.
+  const [trusted, renewed] = [readFileSync(own.cert), readFileSync(selfSigned(dir, "renewed", 90).cert)];
+  writeFileSync(own.cert, renewed);
+  await expect.poll(() => status(node)).toEqual(attention(refusal(`${own.cert} and ${own.key}`), ofCa));
+  writeFileSync(join(dir, "trusted.pem"), trusted);
+  await nats.kill();
+  await expect.poll(async () => (await node.status()).coordination).toBe("disconnected");
+  await nats.restart();
+  await expect.poll(async () => (await node.status()).coordination).toBe("connected");
+  writeFileSync(own.cert, trusted);
+  await expect.poll(() => status(node)).toEqual(attention(ofCa));
+});
+
+test("a secret file that can't be reloaded is a warning until it can", async () => {
+  const [password, secret] = [join(dir, "password"), join(dir, "secret")];
+  const writeFiles = () => {
+    writeFileSync(password, "a long password");
+    for (const path of [secret, `${secret}.app`]) writeFileSync(path, "0f".repeat(32));
+  };
+  writeFiles();
+  const node = await cluster
+    .spawn("a", {
+      args: ["--secret-file", secret, "--redis", "127.0.0.1:0"],
+      launcher: ["env", `RINGCACHE_REDIS_PASSWORD_FILE=${password}`],
+    })
+    .serving();
+  const client = await createCache({
+    coordination: cluster.nats,
+    role: "client",
+    node: "app",
+    secretFile: `${secret}.app`,
+  });
+  onTestFinished(() => client.close());
+  writeFileSync(password, "");
+  rmSync(`${secret}.app`);
+  await expect
+    .poll(() => status(node))
+    .toEqual(
+      attention(`a: ${refusal("RINGCACHE_REDIS_PASSWORD_FILE")}`, `app: ${refusal("the peer link secret")}`),
+    );
+  writeFiles();
+  await expect.poll(() => status(node)).toEqual(healthy);
 });
 
 test("the certificates of a PostgreSQL URL are watched, also in PKCS #12", () => {

@@ -36,7 +36,7 @@ export function measuresOf(ring: Ring, parts: CountedParts, runtime: Runtime): M
 /** Whether the node reaches what all agree through, and what is wrong for longer than a moment. */
 export function standingOf(
   ring: Ring,
-  { keeper, persistence, certificates }: CountedParts,
+  { keeper, persistence, certificates, fileWarnings }: CountedParts,
 ): { coordination: string; warnings: readonly string[] } {
   const { isStoring, warnings } = ring.inside();
   return {
@@ -46,6 +46,7 @@ export function standingOf(
       ...keeper.warnings,
       ...diskWarnings(ring.nodeId, persistence?.read()),
       ...certificates.warnings(),
+      ...fileWarnings(),
     ],
   };
 }

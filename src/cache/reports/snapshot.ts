@@ -34,6 +34,7 @@ export interface CountedParts {
   /** Undefined: it keeps no near copies. */
   readonly near: NearReader | undefined;
   readonly certificates: CertificateWatch;
+  fileWarnings(): readonly string[];
 }
 
 interface Node {

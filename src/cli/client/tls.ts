@@ -6,19 +6,15 @@ import type { Runtime } from "../../base/runtime.ts";
 import { normalizeLines } from "../../input/text-file.ts";
 import { openCertificates } from "../../net/tls/certificates.ts";
 import type { ServerTls } from "../../net/tls/secure-port.ts";
-import { openLinks, type PeerTls } from "../../peers/links.ts";
-import type { Transport } from "../../peers/transport.ts";
+import { type Links, openLinks, type PeerTls } from "../../peers/links.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { CommandError } from "../args/command-error.ts";
 import type { Values } from "../args/options.ts";
 
 /** What the connections of a node are protected with. */
-export interface NodeTls {
+export interface NodeTls extends Links {
   /** Undefined: the doors speak plain HTTP and Redis. */
   readonly door: ServerTls | undefined;
-  readonly transport: Transport;
-  reload(): Promise<void>;
-  close(): void;
 }
 
 /** Throws OPTION_INVALID for files that are no good. */

@@ -179,6 +179,7 @@ async function startNodes(
       await coordination.close();
     });
     const node = await CacheNode.start({
+      fileWarnings: () => reloads.flatMap((file) => file.warnings()),
       config: {
         ...defaultNodeConfig,
         node: slots.http.nodeId,

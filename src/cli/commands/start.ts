@@ -203,6 +203,7 @@ async function startNode(
       coordination,
       runtime,
       transport: tls.transport,
+      fileWarnings: () => reloads.flatMap((file) => file.warnings()),
       log,
       spans,
       startup,

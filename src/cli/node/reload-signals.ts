@@ -7,6 +7,8 @@ const signals = ["SIGHUP", "SIGUSR2"] as const;
 
 export interface Reloadable {
   reload(): Promise<void>;
+  /** Empty unless a reload was refused. */
+  warnings(): readonly string[];
 }
 
 /** Ignores the signals while the command is unknown. The returned function restores their default, and raises one that arrived. */

@@ -24,7 +24,7 @@ import { answerOverNats, hostTowardsNats, seekOverNats } from "./presence.ts";
 import { refusalOf, requirePayload } from "./refusal.ts";
 import { type BucketReplicas, clusterOf, isUpdateDenied } from "./replicas.ts";
 import { closedError, NatsSession } from "./session.ts";
-import { fileAuthenticator, type NatsCertificates, openTlsFiles, urlAuthenticator } from "./sign-in.ts";
+import { type NatsCertificates, type NatsCredentials, openCredentials, urlAuthenticator } from "./sign-in.ts";
 import { NatsStream } from "./stream.ts";
 import { type NatsServers, parseNatsUrls } from "./url.ts";
 import type { NatsWatch } from "./watch.ts";
@@ -73,8 +73,8 @@ export async function connectNats(options: NatsOptions): Promise<NatsCoordinatio
   const servers = parseNatsUrls(options.url);
   const { location } = servers;
   const deadlineMs = runtime.monotonicMs() + connectTimeoutMs;
-  const { certificates, expiries } = openTlsFiles(options.files ?? {}, runtime, log);
-  const connection = await dial(servers, options, certificates, connectTimeoutMs);
+  const credentials = openCredentials(options.files ?? {}, runtime, log);
+  const connection = await dial(servers, options, credentials, connectTimeoutMs);
   const domain = options.domain || undefined;
   const session = new NatsSession({
     domain,
@@ -95,7 +95,7 @@ export async function connectNats(options: NatsOptions): Promise<NatsCoordinatio
     await connection.close();
     throw error;
   }
-  return new NatsCoordination(session, expiries);
+  return new NatsCoordination(session, credentials);
 }
 
 async function requireJetstream(
@@ -119,12 +119,14 @@ export class NatsCoordination implements Coordination {
   /** Of the server that was connected to first. */
   readonly serverVersion: string;
   readonly certificates: () => readonly CertificateExpiry[];
+  readonly #credentials: NatsCredentials;
   readonly #session: NatsSession;
   readonly #watches = new Set<NatsWatch>();
   readonly #replicas = new Map<string, BucketReplicas>();
 
-  constructor(session: NatsSession, certificates: () => readonly CertificateExpiry[]) {
-    this.certificates = certificates;
+  constructor(session: NatsSession, credentials: NatsCredentials) {
+    this.certificates = credentials.expiries;
+    this.#credentials = credentials;
     this.#session = session;
     this.location = session.location;
     this.serverVersion = session.connection.info?.version ?? "unknown";
@@ -138,7 +140,8 @@ export class NatsCoordination implements Coordination {
   }
 
   get warnings(): readonly string[] {
-    return [...this.#replicas.values()].flatMap(({ warning }) => warning ?? []);
+    const ofBuckets = [...this.#replicas.values()].flatMap(({ warning }) => warning ?? []);
+    return [...ofBuckets, ...this.#credentials.warnings()];
   }
 
   get status(): CoordinationStatus {
@@ -231,11 +234,11 @@ export class NatsCoordination implements Coordination {
 async function dial(
   servers: NatsServers,
   options: NatsOptions,
-  certificates: NatsCertificates | undefined,
+  { authenticator: ofFile, certificates }: NatsCredentials,
   timeoutMs: number,
 ): Promise<NatsConnection> {
-  const { files = {}, runtime, log, inboxPrefix, currentUrl = () => options.url } = options;
-  const authenticator = [fileAuthenticator(files, log), urlAuthenticator(currentUrl)];
+  const { files = {}, runtime, inboxPrefix, currentUrl = () => options.url } = options;
+  const authenticator = [ofFile, urlAuthenticator(currentUrl)];
   const tlsFirst = options.tlsFirst ? (certificates ?? {}) : undefined;
   const deadlineMs = runtime.monotonicMs() + timeoutMs;
   const { server: first, requiresTls } = await greeted(

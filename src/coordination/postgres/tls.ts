@@ -49,7 +49,10 @@ export function certificatesOf(
       const key = `${kind} ${path}`;
       try {
         if (!opened.has(key))
-          opened.set(key, credentialFile({ path, parse: (content) => parsers[kind](path, content), log }));
+          opened.set(
+            key,
+            credentialFile({ paths: [path], parse: ([pem]) => parsers[kind](path, pem!), log }).current,
+          );
         return opened.get(key)!();
       } catch {
         // A connection that needs the file reports the error.

@@ -39,10 +39,7 @@ export function openCertificates(
 
 function checked(files: CertificateFiles, contents: readonly Buffer[], nowMs: number): Certificates {
   const [cert, key, ca] = contents as readonly [Buffer, Buffer, Buffer?];
-  const own = certificateIn(files.cert, cert);
-  if (!own.checkPrivateKey(privateKeyIn(files.key, key))) {
-    throw new Error(`the private key in ${files.key} doesn't match the certificate in ${files.cert}`);
-  }
+  const own = checkKeyPair(files, cert, key);
   if (nowMs > wallMsOf(own.validTo)) throw new Error(`${files.cert} expired on ${own.validTo}`);
   if (nowMs < wallMsOf(own.validFrom)) throw new Error(`${files.cert} isn't valid before ${own.validFrom}`);
   if (ca !== undefined) certificateIn(files.ca!, ca);
@@ -51,6 +48,13 @@ function checked(files: CertificateFiles, contents: readonly Buffer[], nowMs: nu
   createSecureContext(certificates);
   const authorities = ca === undefined ? [] : bundleExpiry(files.ca!, ca, nowMs);
   return { ...certificates, expiries: [...chainExpiry(files.cert, cert), ...authorities] };
+}
+
+/** Returns the certificate. Throws if either is unreadable, or if they don't belong together. */
+export function checkKeyPair(files: CertificateFiles, cert: Buffer, key: Buffer): X509Certificate {
+  const own = certificateIn(files.cert, cert);
+  if (own.checkPrivateKey(privateKeyIn(files.key, key))) return own;
+  throw new Error(`the private key in ${files.key} doesn't match the certificate in ${files.cert}`);
 }
 
 function certificateIn(path: string, pem: Buffer): X509Certificate {

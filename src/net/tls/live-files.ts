@@ -35,6 +35,11 @@ interface Finding {
   readonly isOnce: boolean;
 }
 
+/** The error itself is only logged, because it may quote the file, and any user with the role read sees warnings. */
+export function refusalWarning(what: string): string {
+  return `cannot reload ${what}, so the previous version is in use: see file-refused in the log`;
+}
+
 export class LiveFiles<T> {
   readonly #options: LiveFilesOptions<T>;
   readonly #listeners = new Set<(value: T) => void>();
@@ -45,6 +50,7 @@ export class LiveFiles<T> {
   #judged: string;
   #timer: Timer | undefined;
   #isClosed = false;
+  #isRefused = false;
   /** What a pipe has given is there once. */
   readonly #isOnce: boolean;
 
@@ -65,6 +71,11 @@ export class LiveFiles<T> {
 
   get value(): T {
     return this.#value;
+  }
+
+  /** Empty unless the present contents were refused. */
+  warnings(): readonly string[] {
+    return this.#isRefused ? [refusalWarning(this.#options.what)] : [];
   }
 
   /** Calls `listener` with each value that comes into force from now on. */
@@ -103,8 +114,10 @@ export class LiveFiles<T> {
       const value = parsed(this.#options, found);
       for (const listener of this.#listeners) listener(value);
       this.#value = value;
+      this.#isRefused = false;
       log.info({ event: "file-reloaded", what }, `reloaded ${what}`);
     } catch (error) {
+      this.#isRefused = true;
       const message = `cannot reload ${what}: keeping the previous version`;
       log.error({ event: "file-refused", what, error: messageOf(error) }, message);
     }
