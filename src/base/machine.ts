@@ -58,6 +58,11 @@ export function residentBytes(): number {
   }
 }
 
+/** How much this process can still grow before it reaches {@link machineMemoryBytes}. Other processes are not counted. */
+export function spareMemoryBytes(): number {
+  return machineMemoryBytes() - residentBytes();
+}
+
 /** CPU time that this process has used. */
 export function cpuSeconds(): { readonly user: number; readonly system: number } {
   const { user, system } = process.cpuUsage();

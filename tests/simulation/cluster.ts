@@ -71,6 +71,8 @@ export interface ClusterOptions {
   readonly zones: readonly string[];
   /** Of each node, for its entries. */
   readonly memoryBytes: number;
+  /** The memory limit of each node's process, which consists of its entries. Absent: unlimited. */
+  readonly containerBytes?: number;
   /** Multiply `memoryBytes`, and are given to the nodes in turn; absent: all have the same limit. */
   readonly memoryFactors?: readonly number[];
   readonly eviction: EvictionPolicy;
@@ -250,6 +252,8 @@ export class Cluster {
         const config = this.#config(node);
         node.memory = new StoreMemory(config.maxMemoryBytes);
         node.cache = await CacheNode.start({
+          spareBytes: () =>
+            (this.#options.containerBytes ?? Number.POSITIVE_INFINITY) - node.memory!.costBytes,
           ...{ config, memory: node.memory, coordination, runtime, log },
           transport: this.network.transportOf(process),
           ...this.#options.hooks?.of(node),

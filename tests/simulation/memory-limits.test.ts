@@ -200,6 +200,22 @@ describe("with --eviction none", () => {
     expect(warnings()).toContainEqual(expect.stringMatching(/^n1 exceeds --max-memory/));
   });
 
+  test("a last copy that would outgrow the container waits on the leaving node until there is room", async () => {
+    const containerBytes = 64 * 1024 ** 2 + 1.2 * limitBytes;
+    const all = world({ backups: 0, containerBytes });
+    await all.start("n1", "n2", "n3");
+    await all.fill();
+    const leaver = all.node("n3");
+    const left = all.cluster.leave(leaver);
+    await all.wait(10_000);
+    expect(leaver.state).toBe("leaving");
+    expect(all.peakBytes()).toBeLessThan(1.25 * limitBytes);
+    expect(all.warnings()).toContainEqual(expect.stringContaining("has no room for"));
+    all.cluster.start("n4");
+    await all.sim.settle(left, 30_000);
+    expect(await all.lostKeys()).toEqual([]);
+  });
+
   test("a last copy goes to a node with room, if there is one", async () => {
     const { sim, cluster, node, start, fill, lostKeys } = world({ backups: 0 });
     await start("n1", "n2", "n3");
@@ -265,5 +281,29 @@ describe("with unequal limits", () => {
     expect(warnings()).toEqual([]);
     await fill(150);
     expect(warnings()).toEqual([expect.stringMatching(/^n2 limits the size of the cache/)]);
+  });
+
+  test.each([
+    { backups: 1, shares: [1, 0.7] },
+    { backups: 2, shares: [1, 1, 0.4] },
+  ])("a node that is only somewhat smaller says so too: $shares", async ({ backups, shares }) => {
+    const { cluster, start, fill, warnings } = world({ eviction: "s3-fifo", backups, partitions: 64 });
+    for (const [i, share] of shares.entries()) {
+      cluster.memoryBytes = Math.round(share * limitBytes);
+      await start(`n${i + 1}`);
+    }
+    await fill(200);
+    expect(warnings()).toEqual([expect.stringMatching(`^n${shares.length} limits the size of the cache`)]);
+  });
+
+  test("full nodes whose shares are in proportion don't warn", async () => {
+    const { start, fill, warnings } = world({
+      eviction: "s3-fifo",
+      memoryFactors: [1, 0.75, 0.5, 0.25],
+      partitions: 64,
+    });
+    await start("n1", "n2", "n3", "n4");
+    await fill(400);
+    expect(warnings()).toEqual([]);
   });
 });

@@ -1,5 +1,6 @@
 /** The cache's part in the comings and goings of partitions: it holds, replicates and moves their data. The ring says when. */
 import { RingcacheError } from "../../base/errors.ts";
+import { spareMemoryBytes } from "../../base/machine.ts";
 import { mutants } from "../../base/mutants.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
@@ -41,6 +42,8 @@ export interface CacheHostOptions {
   readonly log: Log;
   readonly partitions: Partitions;
   readonly stores: Stores;
+  /** Default: {@link spareMemoryBytes}. */
+  readonly spareBytes?: (() => number) | undefined;
   /** Copies that the {@link saver} has kept from the time before. */
   readonly saved?: ReadonlyMap<number, Replica> | undefined;
   /** Undefined: partitions are in memory only. */
@@ -81,7 +84,16 @@ export class CacheHost implements PartitionHost {
 
   constructor(options: CacheHostOptions) {
     this.#options = options;
-    const { ring, log, partitions, stores, saver, runtime, completed } = options;
+    const {
+      ring,
+      log,
+      partitions,
+      stores,
+      saver,
+      runtime,
+      completed,
+      spareBytes = spareMemoryBytes,
+    } = options;
     const isLeaving = ({ leaving, dead }: Member): boolean => leaving && dead === "";
     this.#pace = new Pace(
       runtime,
@@ -89,7 +101,7 @@ export class CacheHost implements PartitionHost {
       () => partitions.activity,
     );
     const storeOf = (partition: number): PartitionStore | undefined => this.#copies.get(partition)?.store;
-    this.#room = new ReplicaRoom({ ring, runtime, log, stores, storeOf });
+    this.#room = new ReplicaRoom({ ring, runtime, log, stores, storeOf, spareBytes });
     this.#copies = new Replicas({
       room: this.#room,
       log,

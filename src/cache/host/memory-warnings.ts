@@ -5,10 +5,12 @@ import type { ReplicaRoom } from "./replica-room.ts";
 
 /** Writes in flight and new replicas pass the limit by less. */
 const exceededFrom = 1.1;
-/** A node that evicts stays above this share of its limit. */
-const fullFrom = 0.9;
-/** Of a share in proportion to memory. Rounding to whole partitions adds less. */
-const oversharedFrom = 2;
+/** A node that evicts stays above this share of its limit, also right after a burst of evictions. */
+const fullFrom = 0.75;
+/** Of a share in proportion to memory. */
+const oversharedFrom = 1.1;
+/** Rounding to whole partitions may add one that is owned and one replica. */
+const roundingPartitions = 2;
 
 export function memoryWarnings(node: string, table: Table, memory: StoreMemory, room: ReplicaRoom): string[] {
   const limit = `--max-memory (${megabytes(memory.limitBytes)})`;
@@ -27,13 +29,13 @@ export function memoryWarnings(node: string, table: Table, memory: StoreMemory, 
   }
   if (memory.costBytes > fullFrom * memory.limitBytes && isOvershared(node, table)) {
     warnings.push(
-      `${node} limits the size of the cache: it is full, and the replica count, zones or machines force it to hold more partitions than suits its ${limit}`,
+      `${node} limits the size of the cache: it fills first, because the replica count, zones or machines force it to hold more partitions than suits its ${limit}`,
     );
   }
   return warnings;
 }
 
-/** Whether the node is smaller than others, and holds far more partitions than its part of the cluster's memory. */
+/** Whether the node is smaller than others, and holds clearly more partitions than its part of the cluster's memory. */
 function isOvershared(node: string, table: Table): boolean {
   const members = livingMembers(table);
   const limits = members.map((member) => aboutOf(member).memory ?? 0);
@@ -42,7 +44,7 @@ function isOvershared(node: string, table: Table): boolean {
   if (isMoving || limits.includes(0) || limits.every((bytes) => bytes <= limitBytes)) return false;
   const copies = table.rows.reduce((sum, { backups }) => sum + 1 + backups.length, 0);
   const share = (copies * limitBytes) / limits.reduce((sum, bytes) => sum + bytes);
-  return table.rows.filter((row) => holds(row, node)).length > oversharedFrom * Math.max(share, 1);
+  return table.rows.filter((row) => holds(row, node)).length > oversharedFrom * share + roundingPartitions;
 }
 
 function megabytes(bytes: number): string {

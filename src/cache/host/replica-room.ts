@@ -2,6 +2,7 @@
  * Admits a replica sync only if the entries that this node can't evict still fit afterwards: all entries with
  * `--eviction none`, otherwise the exempt ones. Without this check, the survivors of a failure rebuild every replica and
  * run out of memory. The one exception is the last copy of a partition whose holders are leaving, which would be lost.
+ * That only has to fit in the process's container: a node that is killed for its memory loses its own partitions too.
  */
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import { holdersOf, holds, memberOf, namedIn, type Table } from "../../ring/partition-map/partition-map.ts";
@@ -29,6 +30,8 @@ const reservationMs = 10_000;
 const refusalMs = 60_000;
 /** A last copy is refused for this long, so that the coordinator can choose a member with room. */
 const redirectMs = 500;
+/** Of the container's memory, left for buffers and garbage when a last copy is taken. */
+const spareBytesMin = 64 * 1024 * 1024;
 const reviewEveryMs = 100;
 const announcedMax = 64;
 
@@ -37,6 +40,8 @@ export interface ReplicaRoomOptions {
   readonly runtime: Runtime;
   readonly log: Log;
   readonly stores: Stores;
+  /** How much the process can grow before it reaches the limit of its container or machine. */
+  spareBytes(): number;
   /** The replica of the partition that this node has, complete or not. */
   storeOf(partition: number): PartitionStore | undefined;
 }
@@ -93,8 +98,12 @@ export class ReplicaRoom implements SyncAdmission {
     const refusal = this.#refusals.get(partition);
     const aborted = (refusal?.aborted?.untilMs ?? 0) > nowMs ? refusal?.aborted : undefined;
     const sizeBytes = Math.max(this.#reportedBytes(partition, size), aborted?.sizeBytes ?? 0);
-    const isLastCopy = this.#isLastCopy(partition) && nowMs >= (refusal?.sinceMs ?? nowMs) + redirectMs;
-    if (!isLastCopy && !this.#fits(partition, sizeBytes, this.#committedBytes())) {
+    const committedBytes = this.#committedBytes();
+    const isLastCopy =
+      this.#isLastCopy(partition) &&
+      nowMs >= (refusal?.sinceMs ?? nowMs) + redirectMs &&
+      this.#canGrow(committedBytes - this.usedBytes + sizeBytes);
+    if (!isLastCopy && !this.#fits(partition, sizeBytes, committedBytes)) {
       this.#refuse(partition, sizeBytes, aborted);
       return false;
     }
@@ -108,9 +117,10 @@ export class ReplicaRoom implements SyncAdmission {
     const nowMs = this.#options.runtime.monotonicMs();
     const reservation = this.#reservations.get(partition);
     if (reservation !== undefined) reservation.untilMs = nowMs + reservationMs;
-    if (this.usedBytes <= this.#ceilingBytes || reservation?.isLastCopy === true) return true;
+    if (this.usedBytes <= this.#ceilingBytes) return true;
     const sizeBytes = this.#heldBytes(partition);
-    if (sizeBytes === 0 || this.#isLastCopy(partition)) return true;
+    const isLastCopy = reservation?.isLastCopy === true || this.#isLastCopy(partition);
+    if (sizeBytes === 0 || (isLastCopy && this.#canGrow(0))) return true;
     this.#reservations.delete(partition);
     this.#refuse(partition, sizeBytes, { sizeBytes, untilMs: nowMs + refusalMs });
     return false;
@@ -161,6 +171,10 @@ export class ReplicaRoom implements SyncAdmission {
     const mayOvershoot =
       committedBytes < this.#limitBytes * (1 + overshootFromShare) && this.#lacksCopies(partition);
     return committedBytes + growthBytes <= (mayOvershoot ? this.#ceilingBytes : this.#limitBytes);
+  }
+
+  #canGrow(bytes: number): boolean {
+    return bytes + spareBytesMin <= this.#options.spareBytes();
   }
 
   #lacksCopies(partition: number): boolean {
