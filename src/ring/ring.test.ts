@@ -6,9 +6,7 @@ import type { Log } from "../telemetry/log.ts";
 import { joinRing } from "./index.ts";
 import { Embedded } from "./member-options.ts";
 
-test("a node that leaves with what it couldn't hand over serves none of it any more", {
-  timeout: 30_000,
-}, async () => {
+test("a node that leaves with what it couldn't hand over serves none of it any more", async () => {
   const common = { nats: new Embedded(), partitions: 64, backups: 1 };
   let start: () => void = () => {};
   let end: () => void = () => {};
@@ -43,9 +41,7 @@ test("a node that leaves with what it couldn't hand over serves none of it any m
   await two.close();
 });
 
-test("a node that was fenced and isn't a member again leaves at once: it has nothing to hand over", {
-  timeout: 20_000,
-}, async () => {
+test("a node that was fenced and isn't a member again leaves at once: it has nothing to hand over", async () => {
   // The other node's link, and the probe of this one that has begun to come back.
   let connections = 0;
   let probed = (): void => {};
@@ -81,9 +77,7 @@ test("a node that was fenced and isn't a member again leaves at once: it has not
   silent.close();
 });
 
-test("a node that is declared dead again and again waits before it joins anew, and says why", {
-  timeout: 30_000,
-}, async () => {
+test("a node that is declared dead again and again waits before it joins anew, and says why", async () => {
   const nats = new Embedded();
   const lines: string[] = [];
   const note = ({ event }: { event: string }, message: string): void =>

@@ -165,9 +165,7 @@ async function fill(
   await Promise.all(Array.from({ length: lanes }, lane));
 }
 
-test("full nodes keep to their memory, and nobody sees an error, while nodes join, leave and die", {
-  timeout: 180_000,
-}, async () => {
+test("full nodes keep to their memory, and nobody sees an error, while nodes join, leave and die", async () => {
   const limit = 48;
   const nodes = await Promise.all(["node-1", "node-2", "node-3"].map((id) => start(id, limit)));
   const [first, leaving, dying] = nodes as [NodeProcess, NodeProcess, NodeProcess];
@@ -243,9 +241,7 @@ test("a node with less memory than the others keeps to it", async () => {
   for (const { memory_bytes } of stats.slice(1)) expect(memory_bytes).toBeGreaterThan(0.8 * 48 * mebibyte);
 });
 
-test("with --eviction none a full node refuses writes by 507, and takes them again after deletes", {
-  timeout: 120_000,
-}, async () => {
+test("with --eviction none a full node refuses writes by 507, and takes them again after deletes", async () => {
   const args = ["--eviction", "none"];
   const nodes = [await start("node-1", 8, ...args), await start("node-2", 8, ...args)];
   await whole(nodes);

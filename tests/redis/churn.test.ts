@@ -34,9 +34,7 @@ async function repeated<T>(run: () => Promise<T>): Promise<T> {
   }
 }
 
-test("clients of Redis Cluster see every key once while nodes join and leave", {
-  timeout: 120_000,
-}, async () => {
+test("clients of Redis Cluster see every key once while nodes join and leave", async () => {
   const rootNodes = subject.clusterPorts.map((port) => ({ host: "127.0.0.1", port }));
   const ioredis = new Redis.Cluster(rootNodes);
   const nodeRedis = createCluster({
