@@ -12,7 +12,17 @@ let browser: Browser;
 let url: string;
 
 beforeAll(async () => {
-  dev = new Program(["dev", "--nodes", "3", "--http", "127.0.0.1:0", "--log-level", "error"]);
+  dev = new Program([
+    "dev",
+    "--nodes",
+    "3",
+    "--http",
+    "127.0.0.1:0",
+    "--redis",
+    "off",
+    "--log-level",
+    "error",
+  ]);
   const find = (): string | undefined => /The dashboard: (http:\S+)/.exec(dev.stdout)?.[1];
   [url, browser] = await Promise.all([
     dev.until(find, "it says where the dashboard is", 30_000),

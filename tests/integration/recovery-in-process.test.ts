@@ -46,7 +46,17 @@ test("an application that throws right after createCache loses nothing", async (
 test("ringcache dev keeps its entries when --nodes changes, and refuses too few nodes", async () => {
   const dev = (nodes: number) =>
     shared.cluster.add(
-      new Program(["dev", "--http", "127.0.0.1:0", "--data", join(folder, "dev"), "--nodes", `${nodes}`]),
+      new Program([
+        "dev",
+        "--http",
+        "127.0.0.1:0",
+        "--redis",
+        "off",
+        "--data",
+        join(folder, "dev"),
+        "--nodes",
+        `${nodes}`,
+      ]),
     );
   const keys = keysOf(200);
   for (const [run, nodes] of [3, 4, 4].entries()) {

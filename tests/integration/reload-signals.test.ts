@@ -25,6 +25,8 @@ const devArgs = (): string[] => [
   "1",
   "--http",
   "127.0.0.1:0",
+  "--redis",
+  "off",
   "--coordination",
   join(dir, "dev"),
 ];
