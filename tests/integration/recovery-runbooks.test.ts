@@ -83,9 +83,10 @@ describe.concurrent("the attic", () => {
   });
 
   test("a late disk's newer values replace those of the stale disk that the cluster resumed from", async (context) => {
-    // As the older member, node-1 may restore the partition map alone.
     const deployment = await deploy(context, ["node-1"], ["--recovery-wait", "2s", "--partitions", "16"]);
-    const { nats, nodes, spawn } = deployment;
+    const { nats, nodes, putBack, save, spawn } = deployment;
+    // From a later disk, node-1 would know of node-2, and might wait for it.
+    save("node-1");
     const second = await spawn("node-2").serving();
     await settled([nodes[0]!, second], 60_000);
     await nodes[0]!.terminate();
@@ -94,6 +95,7 @@ describe.concurrent("the attic", () => {
     await nats.kill();
     nats.wipe();
     await nats.restart();
+    putBack("node-1");
     const first = await spawn("node-1").serving(60_000);
     await settled([first], 90_000);
     expect(await valuesAt(first)).toEqual(keys);
