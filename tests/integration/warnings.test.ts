@@ -6,6 +6,7 @@ import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { setTimeout } from "node:timers/promises";
 import { afterEach, beforeEach, expect, onTestFinished, test } from "vitest";
 import { systemRuntime } from "../../src/base/runtime.ts";
 import { certificatesOf } from "../../src/coordination/postgres/tls.ts";
@@ -118,6 +119,20 @@ test("through a node that has no GET /warnings, status takes them from the sampl
   expect(await status({ httpPort: port })).toEqual(
     attention("no report from c", "a: own", "the disk of b is full"),
   );
+});
+
+test("status waits for a slow node for as long as --timeout allows", async () => {
+  const node = await cluster.start("a");
+  await expect.poll(() => status(node)).toEqual(healthy);
+  const slow = createServer(async ({ url }, res) => {
+    const [answer] = await Promise.all([fetch(`http://127.0.0.1:${node.httpPort}${url}`), setTimeout(2_200)]);
+    res.end(await answer.text());
+  });
+  await once(slow.listen(0, "127.0.0.1"), "listening");
+  onTestFinished(() => void slow.close());
+  const url = `http://127.0.0.1:${(slow.address() as AddressInfo).port}`;
+  const { stdout } = await ask(["status", "--json", "--timeout", "1m", "--url", url]);
+  expect(JSON.parse(stdout)).toMatchObject({ healthy: true, samples: { a: expect.anything() } });
 });
 
 test("the client certificate and the CA for NATS are watched, until their files are replaced", async () => {

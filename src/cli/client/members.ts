@@ -5,7 +5,7 @@ import { CommandError } from "../args/command-error.ts";
 import { shownUrl } from "../args/values.ts";
 import { ask, type ClientContext, UnreachableError } from "./client.ts";
 
-/** How long one member may take, so that the next one is asked in time. */
+/** How long one of several members may take, so that the next one is asked in time. */
 const answerMsMax = 2_000;
 /** How many silent members are asked in one go. */
 const triesMax = 8;
@@ -34,9 +34,10 @@ export class Members {
   async status(leftMs: number): Promise<StatusReport> {
     const { runtime } = this.#context;
     const untilMs = runtime.monotonicMs() + leftMs;
+    const eachMsMax = this.#candidates.length === 1 ? leftMs : answerMsMax;
     let first: unknown;
     for (const url of this.#candidates.slice(0, triesMax)) {
-      const timeoutMs = Math.min(untilMs - runtime.monotonicMs(), answerMsMax);
+      const timeoutMs = Math.min(untilMs - runtime.monotonicMs(), eachMsMax);
       if (timeoutMs <= 0) break;
       try {
         const report = await this.#statusAt(url, timeoutMs);
@@ -70,14 +71,10 @@ export class Members {
     return report;
   }
 
-  /** The status with the warnings of all nodes, and the samples; within a little more than `leftMs`. */
+  /** The status with the warnings of all nodes, and the samples; within twice `leftMs`. */
   async look(leftMs: number): Promise<{ report: StatusReport; samples: Samples }> {
     const report = await this.status(leftMs);
-    const [samples, collected] = await Promise.all([
-      this.samples(Math.min(leftMs, answerMsMax)),
-      // The member asks a silent one twice.
-      this.#warnings(Math.min(leftMs, 2 * answerMsMax)),
-    ]);
+    const [samples, collected] = await Promise.all([this.samples(leftMs), this.#warnings(leftMs)]);
     const warnings = collected ?? warningsOfSamples(report, samples);
     return { report: { ...report, warnings }, samples };
   }
