@@ -138,9 +138,12 @@ test("a new client certificate and CA for NATS are used from the next connection
   const current = readFileSync(key);
   write("both-key.pem", readFileSync(selfSigned(dir, "other", 90).key));
   await nats.restart(`tls { cert_file: "${cert}", key_file: "${write("server-key.pem", current)}" }`);
-  await node.logged("file-reloaded");
-  await nats.restart(renew());
+  await node.logged("file-refused");
   await node.logged("nats-reconnected");
+  const before = node.events("nats-reconnected").length;
+  await nats.restart(renew());
+  await node.logged("file-reloaded", 30_000, ({ what }) => what === `${cert} and ${key}`);
+  await expect.poll(() => node.events("nats-reconnected").length).toBeGreaterThan(before);
 });
 
 test("the manual's steps rotate the PostgreSQL password", async () => {

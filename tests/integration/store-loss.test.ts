@@ -154,10 +154,10 @@ test("somebody writes over everything that the cluster has in NATS: all of it is
   for (const [name, keys] of Object.entries(kept)) {
     const bucket = await coordination.openBucket(name);
     for (const key of keys) {
-      const entry = (await bucket.get(key))!;
-      expect(await bucket.update(key, Buffer.from("colour=red"), entry.revision)).toMatchObject({
-        written: true,
-      });
+      // A heartbeat between the read and the write makes the write fail.
+      const overwrite = async () =>
+        bucket.update(key, Buffer.from("colour=red"), (await bucket.get(key))!.revision);
+      await expect.poll(overwrite).toMatchObject({ written: true });
     }
   }
   await coordination.close();
