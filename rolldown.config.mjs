@@ -11,6 +11,7 @@ import { declarations } from "./scripts/bundle/declarations.mjs";
 import { functionScope } from "./scripts/bundle/function-scope.mjs";
 import { luaBinary } from "./scripts/bundle/lua-binary.mjs";
 import { pgClientOnly } from "./scripts/bundle/pg-client-only.mjs";
+import { threadProgram } from "./scripts/bundle/script-thread.mjs";
 import { thirdParty } from "./scripts/bundle/third-party.mjs";
 
 const manifest = JSON.parse(readFileSync(new URL("package.json", import.meta.url), "utf8"));
@@ -83,6 +84,14 @@ const embeddedLua = {
   },
 };
 
+const embeddedThread = {
+  name: "embedded-thread",
+  load: {
+    filter: { id: /script-thread\.mjs$/ },
+    handler: async () => `export const threadProgram = async () => ${JSON.stringify(await threadProgram())};`,
+  },
+};
+
 const moduleAt = (name) => fileURLToPath(new URL(`build/${name}.js`, import.meta.url));
 
 /** All that a module imports, itself included, as far as that isn't left to when it is needed. */
@@ -128,6 +137,7 @@ const esm = defineConfig({
   input: inputOf(entries),
   plugins: [
     embeddedLua,
+    embeddedThread,
     onlyWhatIsUsed,
     constantClasses,
     withoutExemplars,

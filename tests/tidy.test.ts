@@ -75,6 +75,7 @@ const layers: Readonly<Record<string, string>> = {
   "src/redis": "server commands scripting lua|execution cluster registry resp",
   "src/redis/commands": ". connection admin transactions data pubsub",
   "src/redis/commands/data": ". chunked",
+  "src/redis/scripting": ". runners",
   "src/ring": ". coordinator ownership recovery mesh health membership placement rpc partition-map",
   "src/telemetry": ".|metrics",
 };

@@ -1,2 +1,2 @@
-/** Lua 5.1 as a WebAssembly module, which traps when its exported global `steps` falls below zero. */
+/** Lua 5.1 as a WebAssembly module, which traps when its exported global `steps` falls below `stepsFloor`. */
 export function luaBinary(): Uint8Array;

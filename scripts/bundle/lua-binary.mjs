@@ -1,6 +1,8 @@
 /**
- * Adds a step counter to the published Lua binary. Lua's own hooks stop neither a loop around `pcall` nor a slow
- * pattern, so every WebAssembly function call and loop iteration is counted instead.
+ * Changes the published Lua binary in two ways:
+ * - It adds a step counter. Lua's own hooks stop neither a loop around `pcall` nor a slow pattern, so every WebAssembly
+ *   function call and loop iteration is counted instead.
+ * - It makes the string hash read all bytes.
  *
  * The sources import this module as `#lua-binary`. The bundle contains only its result.
  */
@@ -14,22 +16,40 @@ const headerBytes = 8;
 /** @returns {Uint8Array} */
 export function luaBinary() {
   const binary = new Uint8Array(readFileSync(require.resolve("wasmoon-lua5.1/dist/liblua5.1.wasm")));
+  hashWholeStrings(binary);
   const { sections, functions, globalCount, exportCount } = parse(binary);
-  const counter = leb128(globalCount);
+  const [counter, floor] = [leb128(globalCount), leb128(globalCount + 1)];
   const step = Buffer.from([
     ...[0x23, ...counter, 0x41, 1, 0x6b, 0x24, ...counter], // steps -= 1
-    ...[0x23, ...counter, 0x41, 0, 0x48, 0x04, 0x40, 0x00, 0x0b], // if (steps < 0) unreachable
+    ...[0x23, ...counter, 0x23, ...floor, 0x48, 0x04, 0x40, 0x00, 0x0b], // if (steps < stepsFloor) unreachable
   ]);
   const bodies = functions.map((cuts) =>
     sized(cuts.slice(1).flatMap((end, i) => [...(i > 0 ? [step] : []), binary.subarray(cuts[i], end)])),
   );
   const mutableInteger = [0x7f, 1, 0x41, 0, 0x0b];
-  const exportedGlobal = [...sized([Buffer.from("steps")]), 3, ...counter];
-  sections.set(Section.global, appended(sections.get(Section.global), globalCount, mutableInteger));
-  sections.set(Section.export, appended(sections.get(Section.export), exportCount, exportedGlobal));
+  for (const [i, name] of ["steps", "stepsFloor"].entries()) {
+    const exported = [...sized([Buffer.from(name)]), 3, ...leb128(globalCount + i)];
+    sections.set(Section.global, appended(sections.get(Section.global), globalCount + i, mutableInteger));
+    sections.set(Section.export, appended(sections.get(Section.export), exportCount + i, exported));
+  }
   sections.set(Section.code, Buffer.concat([leb128(bodies.length), ...bodies]));
   const encoded = [...sections].flatMap(([id, content]) => [Buffer.of(id), sized([content])]);
   return Buffer.concat([binary.subarray(0, headerBytes), ...encoded]);
+}
+
+/**
+ * Lua 5.1 hashes every `(length >> 5) + 1`th byte, so long strings that differ in a few bytes collide, and creating them
+ * takes quadratic time. With a shift of 20, strings below 1 MiB get the same hash as in Redis, and so the same order in tables.
+ *
+ * @param {Uint8Array} binary
+ */
+function hashWholeStrings(binary) {
+  // i32.const 5, i32.shr_u, local.tee 5, i32.gt_u
+  const stride = Buffer.of(0x41, 5, 0x76, 0x22, 5, 0x4b);
+  const bytes = Buffer.from(binary.buffer);
+  const at = bytes.indexOf(stride);
+  if (at === -1 || at !== bytes.lastIndexOf(stride)) throw new Error("Lua's string hash was not found");
+  bytes[at + 1] = 20;
 }
 
 /**

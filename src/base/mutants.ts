@@ -129,6 +129,8 @@ export const mutants = {
   ignoreLostLock: false,
   /** A transaction restarts without undoing its writes. */
   restartWithoutRollback: false,
+  /** A long script replies before its writes have been replicated. */
+  commitWithoutWaiting: false,
   /** A partition is handed over while slots are locked. */
   sealWhileLocked: false,
 };

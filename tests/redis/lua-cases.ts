@@ -87,6 +87,11 @@ cjson.decode('{"a":1,}')
 cjson.decode('"abc')
 cjson.decode([["\ud800"]])
 cjson.decode("1 x")
+cjson.encode(cjson.decode("[0,007,12 ,1234567890123456789,1.50,1E2,-0,3]")), cjson.decode("12")
+cjson.decode('["a\\x"]')
+cjson.decode('{"a":1 "b":2}')
+cjson.encode({0.5, 1/3, -2/3, 0.1 + 0.2, 1e-4, 0.00001234, 99999999999999.5, 1234567890123.25, 0.99999999999999995, 1e14, 100.001})
+cjson.encode({[("a"):rep(36)] = 1, [("b"):rep(40)] = 2, [("c"):rep(100)] = 3, [("d"):rep(5000)] = 4, [("e"):rep(33)] = 5})
 cjson.decode(("["):rep(1001))
 cmsgpack.pack(0, 127, 128, 65536, 2^32, -1, -33, -129, -2^31 - 1, 1.5, 0.1, 2^63, 1/0, nil, true, ("x"):rep(32), ("x"):rep(256))
 cmsgpack.pack({}, {1, {a = 2}}, {[2] = 1}, {("x"):rep(20):byte(1, -1)})
@@ -133,4 +138,8 @@ export const luaCases: readonly string[] = [
   "#!lua name=a\nreturn 1",
   "#!js\nreturn 1",
   "#!lua",
+  `#!lua flags="no-writes,allow-oom"\nreturn redis.call('del', KEYS[1])`,
+  `#!"lua" 'flags=no-writes'\nreturn 1`,
+  `#!lua flags="no-writes\nreturn 1`,
+  "for i = 1, 200 do redis.call('rpush', KEYS[2], i) end redis.call('incr', KEYS[2]) redis.call('set', KEYS[1], 1)",
 ];

@@ -1,5 +1,6 @@
-/** Lua scripts give the same bytes as on a real redis-server, both at the owner and under locks. */
-import { afterAll, expect, test } from "vitest";
+/** Lua scripts give the same bytes as on a real redis-server, at the owner, under locks and in a thread. */
+import { afterAll, expect, onTestFinished, test, vi } from "vitest";
+import { CoroutineRunner } from "../../src/redis/scripting/runners/coroutine-runner.ts";
 import { MemoryCluster } from "../support/memory-cluster.ts";
 import { type Argument, RespConnection } from "../support/redis-resp.ts";
 import { type RedisServer, startRedisServer } from "../support/redis-server.ts";
@@ -24,10 +25,20 @@ test.each([
   { command: "EVAL", keys: ["{b}1", "{b}2"], protocol: "3", database: "1" },
   { command: "EVAL", keys: ["a", "b"], protocol: "3", database: "0" },
   { command: "EVAL", keys: ["a", "b"], protocol: "2", database: "2" },
+  { command: "EVAL", keys: ["a", "b"], protocol: "3", database: "3", isThreaded: true },
   { command: "EVAL_RO", keys: ["{c}1", "{c}2"], protocol: "2", database: "0" },
 ])(
   "$command on $keys matches Redis in RESP $protocol and database $database",
-  async ({ command, keys, protocol, database }) => {
+  async ({ command, keys, protocol, database, isThreaded }) => {
+    if (isThreaded) {
+      const start = vi.spyOn(CoroutineRunner.prototype, "start").mockImplementation(function (
+        this: CoroutineRunner,
+      ) {
+        // A runner that can't be resumed asks for a thread.
+        this.resume(Buffer.alloc(0));
+      });
+      onTestFinished(() => start.mockRestore());
+    }
     const connections = await Promise.all([cluster.servers[0]!.port, redis.port].map(RespConnection.connect));
     const send = (...args: Argument[]) =>
       Promise.all(

@@ -106,6 +106,7 @@ const bugs: Record<Bug, Found> = {
   execWithoutLocks: { profile: "transactions", seeds: 10 },
   ignoreLostLock: { profile: "transactions", seeds: 300, first: 6 },
   restartWithoutRollback: { profile: "transactions", seeds: 10 },
+  commitWithoutWaiting: { profile: "transactions", seeds: 300 },
   sealWhileLocked: { profile: "transactions", seeds: 100, first: 10 },
 };
 

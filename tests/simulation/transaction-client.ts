@@ -17,7 +17,9 @@ export const lists = ["list0", "list1", "list2"];
 export const sets = ["set0", "set1", "set2"];
 
 /** Executes the commands in its argument, and returns their replies. */
+/** Its second argument is a number of commands that do nothing, and make it a long script. */
 const script = `
+for i = 1, ARGV[2] do redis.call("ping") end
 local replies = {}
 for i, command in ipairs(cjson.decode(ARGV[1])) do replies[i] = redis.call(unpack(command)) end
 return replies`;
@@ -200,10 +202,11 @@ export class TransactionClient {
   /** Declares all of its keys, or only the first few. */
   async #script(commands: readonly Command[]): Promise<void> {
     const keys = commands.flat().filter((arg) => [logs, lists, sets].some((some) => some.includes(arg)));
+    const padding = this.#random.pick(["0", "70"]);
     const declared = this.#random.chance(0.5) ? keys : keys.slice(0, this.#random.integer(0, 2));
     const invokedAt = this.#round.tick();
     const [reply] = await this.#send([
-      ["EVAL", script, String(declared.length), ...declared, JSON.stringify(commands)],
+      ["EVAL", script, String(declared.length), ...declared, JSON.stringify(commands), padding],
     ]);
     this.#record("strict", commands, invokedAt, reply);
   }

@@ -16,6 +16,13 @@ import { silentLog as log } from "../../src/telemetry/log.ts";
 import { Via } from "../../src/telemetry/metrics/operations.ts";
 import type { Spans } from "../../src/telemetry/tracing.ts";
 
+interface ClusterOptions {
+  readonly about?: About;
+  readonly spans?: Spans | undefined;
+  /** The default is far above what a busy machine needs. */
+  readonly scriptTimeoutMs?: number;
+}
+
 export class MemoryCluster {
   readonly nodes: CacheNode[] = [];
   readonly servers: RedisServer[] = [];
@@ -24,14 +31,16 @@ export class MemoryCluster {
   readonly #transport = new MemoryTransport(runtime);
   readonly #clients: Redis[] = [];
   #spans: Spans | undefined;
+  #scriptTimeoutMs = 0;
 
   static async start(
     config: Partial<NodeConfig> = {},
     size = 3,
-    { about, spans }: { about?: About; spans?: Spans | undefined } = {},
+    { about, spans, scriptTimeoutMs = 120_000 }: ClusterOptions = {},
   ): Promise<MemoryCluster> {
     const cluster = new MemoryCluster(config);
     cluster.#spans = spans;
+    cluster.#scriptTimeoutMs = scriptTimeoutMs;
     for (let i = 0; i < size; i++) await cluster.join(about);
     return cluster;
   }
@@ -56,7 +65,15 @@ export class MemoryCluster {
     const door = new ServiceSlot(id, Via.redis);
     door.fill(node);
     this.servers.push(
-      await startRedis({ host: "127.0.0.1", port: 0, door, ring: () => node.ring, log, runtime }),
+      await startRedis({
+        host: "127.0.0.1",
+        port: 0,
+        door,
+        ring: () => node.ring,
+        log,
+        runtime,
+        scriptTimeoutMs: this.#scriptTimeoutMs,
+      }),
     );
     await node.whenReady();
     return node;

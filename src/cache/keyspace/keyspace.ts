@@ -21,6 +21,7 @@ import { dropFragments, isReserved } from "./fragments.ts";
 import { nameOf } from "./key-name.ts";
 import type { Operation } from "./operation.ts";
 import type { Result } from "./result.ts";
+import { ScriptClock } from "./script-clock.ts";
 import { type Flight, SingleFlight, type Waiter } from "./single-flight.ts";
 import { withKeyExpiry } from "./timed-hash.ts";
 import type { UndoLog } from "./undo-log.ts";
@@ -56,6 +57,7 @@ export class Keyspace {
   readonly readers: { register(session: number, key: Key): number } | undefined;
   readonly flights = new SingleFlight();
   readonly absent = new AbsentKeys();
+  readonly scriptClock = new ScriptClock();
   /** The owning node. */
   host: { readonly scripts?: ScriptRunner } | undefined;
   /** What the scripts of the current request have used. */

@@ -52,7 +52,7 @@ export function isOverLimit(result: Result): boolean {
 
 export const scriptLimitPrefix = `${limitPrefix}the script exceeded its `;
 
-/** Unlike other limit failures, this one would recur under locks. */
+/** The script itself needs too much time or memory, as opposed to one of its commands. */
 export function isOverScriptLimit(result: Result): result is Failure {
   return isFailure(result) && result.failure.startsWith(scriptLimitPrefix);
 }

@@ -9,6 +9,8 @@ import { nameOf } from "./key-name.ts";
 const undoBytesMax = 48 * 1024 * 1024;
 /** Heap overhead per image. */
 const imageBytes = 256;
+/** What the images may take apart from their values, before scripts are stopped while they can still be rolled back. */
+const overheadBytesMax = 32 * 1024 * 1024;
 
 export interface Image {
   readonly key: Key;
@@ -23,6 +25,7 @@ export interface Image {
 /** The memory of all logs that share it. */
 export class UndoMemory {
   sizeBytes = 0;
+  overheadBytes = 0;
 }
 
 export class UndoLog {
@@ -34,6 +37,7 @@ export class UndoLog {
   readonly #memory: UndoMemory;
   readonly #images = new Map<string, Image>();
   #sizeBytes = 0;
+  #overheadBytes = 0;
 
   constructor(store: PartitionStore, memory: UndoMemory, outer?: UndoLog) {
     this.#store = store;
@@ -45,6 +49,10 @@ export class UndoLog {
     return this.#images.values();
   }
 
+  get isNearlyFull(): boolean {
+    return this.isComplete && this.#memory.overheadBytes > overheadBytesMax;
+  }
+
   /** Call it before changing the entry. `head`: the key of a fragment's collection. */
   save(key: Key, head: Key = key): void {
     this.outer?.save(key, head);
@@ -53,13 +61,16 @@ export class UndoLog {
     const { access } = this.#store;
     const ref = access.refOf(this.#store.hash(key), key);
     const entry = ref === 0 ? undefined : access.entry(ref);
-    const sizeBytes = imageBytes + 2 * key.length + (entry?.valueBytes ?? 0);
+    const overheadBytes = imageBytes + 2 * key.length;
+    const sizeBytes = overheadBytes + (entry?.valueBytes ?? 0);
     if (this.#memory.sizeBytes + sizeBytes > undoBytesMax) {
       this.discard();
       return;
     }
     this.#sizeBytes += sizeBytes;
     this.#memory.sizeBytes += sizeBytes;
+    this.#overheadBytes += overheadBytes;
+    this.#memory.overheadBytes += overheadBytes;
     let flagged: Buffer | undefined;
     if (entry !== undefined) {
       flagged = Buffer.allocUnsafe(flagsBytes + entry.valueBytes);
@@ -80,6 +91,8 @@ export class UndoLog {
     this.#images.clear();
     this.#memory.sizeBytes -= this.#sizeBytes;
     this.#sizeBytes = 0;
+    this.#memory.overheadBytes -= this.#overheadBytes;
+    this.#overheadBytes = 0;
   }
 
   #isInvalidated(key: Key): boolean {

@@ -19,7 +19,7 @@ import { UndoLog, type UndoMemory } from "../keyspace/undo-log.ts";
 import type { PartitionReaders } from "../near/partition-readers.ts";
 import { execute, fits, mayAdd, mayChange, partsOf } from "../operations/execute.ts";
 import type { Answer } from "../protocol/answers.ts";
-import { lockOperationOf, refused } from "../protocol/lock-wire.ts";
+import { lockOperationOf, optionsIn, TokenFlag } from "../protocol/lock-wire.ts";
 import { errorCodeOf, type RefusalCode, refusalOf } from "../protocol/refusals.ts";
 import { resultOf, type WriteAnswer, writeAnswerOf } from "../protocol/wire.ts";
 import type { Cause, DedupRecord, OneWrite } from "../protocol/write-wire.ts";
@@ -113,6 +113,7 @@ export class OwnedPartition implements StreamOwner {
     );
     this.locks = new SlotLocks({
       since,
+      clock: this.#space.scriptClock,
       newUndoLog: () => new UndoLog(data.store, host.undoMemory),
       released: () => {
         host.unlocked(partition);
@@ -229,10 +230,8 @@ export class OwnedPartition implements StreamOwner {
     if (this.sweeps?.isResting === true) this.sweeps.wake();
     if (this.locks.blocks(request)) return this.#refuse(answer, "OVERLOADED");
     const locking = lockOperationOf(request);
-    if (locking !== undefined && partsOf(request).length === 1) {
-      answer.done([this.#changeLock(locking, request, wallMs)]);
-      return true;
-    }
+    if (locking !== undefined && partsOf(request).length === 1)
+      return this.#changeLock(locking, request, answer, wallMs);
     if (this.#followers.length > 0 && this.isCongested) return this.#refuse(answer, "OVERLOADED");
     const isPlainRead = request.code === Code.get && receipt === undefined;
     if (isPlainRead && this.#readPlain(request.keys[0]!, answer, wallMs)) return true;
@@ -249,10 +248,11 @@ export class OwnedPartition implements StreamOwner {
     if (locking === undefined)
       return this.#execute(request, answer, wallMs + data.clockOffsetMs, receipt, isAdmitted, undefined);
     // After deduplication: a write that survived a failover has happened, although its lock is gone.
-    const lock = this.locks.use(locking, request);
-    if (lock !== undefined) return this.#execute(request, answer, lock.nowMs, receipt, isAdmitted, lock.undo);
-    answer.done([refused]);
-    return true;
+    const options = optionsIn(locking);
+    const lock = this.locks.use(locking, request, options);
+    if (typeof lock === "number") return answerNow(answer, [lock]);
+    const commitsLater = (options.flags & TokenFlag.commitLater) !== 0;
+    return this.#execute(request, answer, lock.nowMs, receipt, isAdmitted, lock.undo, commitsLater);
   }
 
   /** Answers the most common request, which changes nothing and waits for nothing. False: it is no such read. */
@@ -270,13 +270,21 @@ export class OwnedPartition implements StreamOwner {
   }
 
   /** Acquires, renews or releases a slot lock. */
-  #changeLock(operation: Operation, request: Request, wallMs: number): number {
-    const { locks } = this;
+  #changeLock(operation: Operation, request: Request, answer: Answer, wallMs: number): boolean {
+    const { locks, data } = this;
     if (operation.code === Code.lock)
-      return locks.lock(operation, wallMs + this.data.clockOffsetMs, this.data.lsn);
-    if (operation.code === Code.token) return locks.renew(operation, request);
-    locks.unlock(operation);
-    return 1;
+      return answerNow(answer, [locks.lock(operation, wallMs + data.clockOffsetMs, data.lsn)]);
+    if (operation.code === Code.unlock) {
+      locks.unlock(operation);
+      return answerNow(answer, [1]);
+    }
+    const options = optionsIn(operation);
+    const lock = locks.use(operation, request, options);
+    if (typeof lock === "number") return answerNow(answer, [lock]);
+    if ((options.flags & TokenFlag.commit) !== 0 && !mutants.commitWithoutWaiting)
+      return this.#answer(answer, [1], this.#settled < data.lsn, undefined);
+    const readsClock = (options.flags & TokenFlag.readClock) !== 0;
+    return answerNow(answer, [readsClock ? this.#space.scriptClock.earliestFor(lock.slots) : 1]);
   }
 
   /** Grants no new slot locks, and resolves when none is held. */
@@ -285,6 +293,7 @@ export class OwnedPartition implements StreamOwner {
     await this.until(() => this.locks.isEmpty);
   }
 
+  /** `commitsLater`: the result goes to a transaction that shows it to nobody before a renewal with `TokenFlag.commit`. */
   #execute(
     request: Request,
     answer: Answer,
@@ -292,6 +301,7 @@ export class OwnedPartition implements StreamOwner {
     sent: DedupRecord | undefined,
     isAdmitted: boolean,
     undo: UndoLog | undefined,
+    commitsLater = false,
   ): boolean {
     const { data } = this;
     const adds = mayAdd(request);
@@ -327,18 +337,15 @@ export class OwnedPartition implements StreamOwner {
       written = writeAnswerOf(request, result, !hasChanged && receipt.keepsResult);
       data.receipts.record(receipt.origin, receipt.sequence, receipt.oldest, written);
     }
-    if (hasChanged) this.#changed(space.effects, receipt, written);
+    if (hasChanged) this.#changed(space.effects, receipt, written, undefined, commitsLater);
     else if (receipt?.keepsResult === true) this.#replicateResult(receipt, written!);
     const waits = this.#settled < data.lsn && (hasChanged || this.#isDirty(request));
     // Whoever is told may ask for something else at once.
     const addedBytes = adds && hasChanged ? space.addedBytes : 0;
     const { used, landed } = space;
-    const isAnswered = this.#answer(
-      answer,
-      result,
-      waits && !(hasChanged && mutants.ackBeforeBackups),
-      request,
-    );
+    const isAnswered = commitsLater
+      ? answerNow(answer, result)
+      : this.#answer(answer, result, waits && !(hasChanged && mutants.ackBeforeBackups), request);
     // Last: to make room moves entries, and the result may name one.
     if (addedBytes > 0) this.#host.written(addedBytes);
     if (used.length > 0 && !this.#closed) this.#prolong(used, nowMs);
@@ -532,6 +539,7 @@ export class OwnedPartition implements StreamOwner {
     receipt: DedupRecord | undefined,
     written: WriteAnswer | undefined,
     cause?: Cause,
+    commitsLater = false,
   ): void {
     const lsn = ++this.data.lsn;
     if (effects.length === 0) {
@@ -556,7 +564,7 @@ export class OwnedPartition implements StreamOwner {
     const only = isRead ? undefined : onlyReplica(this.#followers);
     const completes = receipt !== undefined && only?.to.incarnation === receipt.origin;
     const visibleAt = this.locks.isEmpty || mutants.visibleUnderLock ? only : undefined;
-    this.#replicate(lsn, oneWrite(effects, receipt, written, completes, cause, visibleAt));
+    this.#replicate(lsn, oneWrite(effects, receipt, written, completes, cause, visibleAt, commitsLater));
   }
 
   #replicate(lsn: number, write: OneWrite): void {
@@ -572,6 +580,11 @@ export class OwnedPartition implements StreamOwner {
       }
     }
   }
+}
+
+function answerNow(answer: Answer, result: Result): true {
+  answer.done(result);
+  return true;
 }
 
 const noEffects: readonly Effect[] = [];

@@ -4,17 +4,22 @@
  */
 import { mutants } from "../../base/mutants.ts";
 import { Code, type Operation, type Request } from "../keyspace/operation.ts";
+import type { ScriptClock } from "../keyspace/script-clock.ts";
 import type { UndoLog } from "../keyspace/undo-log.ts";
+import { mayChange } from "../operations/execute.ts";
 import {
   allSlots,
-  contended,
+  Declined,
   departedLeaseMs,
   holderOf,
   LockMode,
   lockOperationOf,
+  optionsIn,
   refused,
   slotsOf,
   slotsToLock,
+  TokenFlag,
+  type TokenOptions,
 } from "../protocol/lock-wire.ts";
 
 const cancelledMax = 256;
@@ -32,11 +37,14 @@ export interface SlotLock {
   readonly leaseMs: number;
   /** On the monotonic clock; undefined: it was used since the last check. */
   idleSinceMs: number | undefined;
+  /** A request to extend it has had to wait. */
+  hasQueued: boolean;
 }
 
 export interface SlotLocksOptions {
   /** The ownership epoch. */
   readonly since: number;
+  readonly clock: ScriptClock;
   newUndoLog(): UndoLog;
   /** Blocked requests should try again. */
   released(): void;
@@ -94,7 +102,9 @@ export class SlotLocks {
     const held = this.#byName.get(nameIn(first));
     if (this.isDraining && held === undefined) return first.flags === LockMode.wait;
     const slots = slotsToLock(first);
-    return this.#conflicts(slots, held) && this.#want(slots);
+    if (!this.#conflicts(slots, held)) return false;
+    if (held !== undefined) held.hasQueued = true;
+    return this.#want(slots);
   }
 
   /** Returns the token, or `refused`. `nowMs`: on the partition's clock. `lsn`: its last write. */
@@ -106,36 +116,36 @@ export class SlotLocks {
     if (operation.flags !== LockMode.try && holderOf(name) === this.#deadHolder) return refused;
     if (this.#conflicts(slots, held)) return refused;
     const lock = held ?? this.#grant(name, nowMs, lsn, operation.numbers[0]!);
-    for (const slot of slots) {
-      lock.slots.add(slot);
-      this.#bySlot.set(slot, lock);
-    }
+    this.#extend(lock, slots);
     return lock.token;
   }
 
   unlock(operation: Operation): void {
     const name = nameIn(operation);
     const lock = this.#byName.get(name);
-    if (lock !== undefined) this.#release(lock);
-    else if (this.#cancelled.add(name).size > cancelledMax) {
+    // First, because a release retries the queued requests.
+    if (lock?.hasQueued !== false && this.#cancelled.add(name).size > cancelledMax)
       this.#cancelled.delete(this.#cancelled.values().next().value!);
-    }
+    if (lock === undefined) return;
+    const { timeMicros } = optionsIn(operation);
+    if (timeMicros > 0) this.#options.clock.record(lock.slots, timeMicros);
+    this.#release(lock);
   }
 
-  /** Renews and returns the token's lock, if it is still held and covers the request. */
-  use(token: Operation, request: Request): SlotLock | undefined {
+  /** Renews and returns the token's lock, if the request may be executed under it. A number is the request's only result. */
+  use(token: Operation, request: Request, { flags, timeMicros }: TokenOptions): SlotLock | number {
     const lock = this.#byName.get(nameIn(token));
-    if (lock === undefined || lock.token !== token.numbers[0]) return undefined;
+    if (lock === undefined || lock.token !== token.numbers[0]) return refused;
     lock.idleSinceMs = undefined;
-    return lock.slots.has(allSlots) || slotsOf(request).every((slot) => lock.slots.has(slot))
-      ? lock
-      : undefined;
-  }
-
-  renew(token: Operation, request: Request): number {
-    const lock = this.use(token, request);
-    if (lock === undefined) return refused;
-    return [...lock.slots].some((slot) => overlaps(this.#wanted, slot)) ? contended : 1;
+    const slots = slotsOf(request);
+    const isLong = (flags & TokenFlag.long) !== 0;
+    if (!lock.slots.has(allSlots) && !slots.every((slot) => lock.slots.has(slot))) {
+      if (!isLong) return refused;
+      if (this.#conflicts(slots, lock)) return Declined.conflict;
+      this.#extend(lock, slots);
+    }
+    if (timeMicros > 0 && timeMicros < this.#options.clock.earliestFor(slots)) return Declined.staleTime;
+    return isLong && lock.undo.isNearlyFull && mayChange(request) ? Declined.undoFull : lock;
   }
 
   /** Releases the locks of stalled holders. `nowMs`: on the monotonic clock. */
@@ -170,10 +180,18 @@ export class SlotLocks {
       undo: newUndoLog(),
       leaseMs,
       idleSinceMs: undefined,
+      hasQueued: false,
     };
     this.#byName.set(name, lock);
     this.isEmpty = false;
     return lock;
+  }
+
+  #extend(lock: SlotLock, slots: readonly number[]): void {
+    for (const slot of slots) {
+      lock.slots.add(slot);
+      this.#bySlot.set(slot, lock);
+    }
   }
 
   /** A holder doesn't queue behind waiters, because they may be waiting for it. */

@@ -27,8 +27,51 @@ export type LockMode = (typeof LockMode)[keyof typeof LockMode];
 
 /** The first result of a request whose lock was not granted, or has ended. Nothing was executed. */
 export const refused = 0;
-/** The result of a renewal, instead of 1, if other requests wait for the lock. */
-export const contended = 2;
+
+/** Other first results of a request with {@link TokenOptions}. Nothing was executed. */
+export const Declined = {
+  /** Another transaction holds a slot that the lock doesn't cover yet. */
+  conflict: 2,
+  /** A script has seen the transaction's time, or a later one, on one of the slots. */
+  staleTime: 3,
+  /** The owner has no memory to undo more changes. */
+  undoFull: 4,
+} as const;
+
+/** The feature level that brought {@link TokenOptions}. */
+export const tokenOptionsLevel = 4;
+
+export const TokenFlag = {
+  /** The lock is extended to the request's slots if they are free. A write is declined if it might not be undone. */
+  long: 1,
+  /** The result doesn't wait for replicas and near caches. */
+  commitLater: 8,
+  /** Of a renewal: its result waits for replicas and near caches. */
+  commit: 2,
+  /** Of a renewal: its result is the earliest time that a script may see on the lock's slots. */
+  readClock: 4,
+} as const;
+
+/** An optional second value of `token` and `unlock`: u8 flags, then the time as f64. */
+export interface TokenOptions {
+  readonly flags: number;
+  /** What TIME has replied to the transaction's scripts, in microseconds since 1970; 0: it wasn't called. */
+  readonly timeMicros: number;
+}
+
+export const noOptions: TokenOptions = { flags: 0, timeMicros: 0 };
+
+export function optionsIn({ values }: Operation): TokenOptions {
+  const encoded = values[1]?.buffer;
+  return encoded === undefined ? noOptions : { flags: encoded[0]!, timeMicros: encoded.readDoubleBE(1) };
+}
+
+function valuesOf(name: Buffer, { flags, timeMicros }: TokenOptions): Buffer[] {
+  if (flags === 0 && timeMicros === 0) return [name];
+  const encoded = Buffer.allocUnsafe(9);
+  encoded.writeDoubleBE(timeMicros, encoded.writeUInt8(flags));
+  return [name, encoded];
+}
 
 /** The lease of a holder that is no longer a member. After a graceful leave it may still be finishing commands. */
 export const departedLeaseMs = 200;
@@ -66,13 +109,18 @@ export function slotsToLock({ values }: Operation): number[] {
   return Array.from({ length: encoded.length / 2 }, (_, i) => encoded.readUInt16BE(2 * i));
 }
 
-export function unlockOf({ partition, name }: LockId): Run {
-  return runOf([operation(Code.unlock, [], { values: [name] })], partition);
+export function unlockOf({ partition, name }: LockId, timeMicros = 0): Run {
+  return runOf([operation(Code.unlock, [], { values: valuesOf(name, { flags: 0, timeMicros }) })], partition);
 }
 
 /** Executes the operations under the lock, and renews it. Their results follow the token's. */
-export function underLock({ partition, name, token }: LockId, parts: readonly Operation[]): Run {
-  return runOf([operation(Code.token, [], { numbers: [token], values: [name] }), ...parts], partition);
+export function underLock(
+  { partition, name, token }: LockId,
+  parts: readonly Operation[],
+  options: TokenOptions = noOptions,
+): Run {
+  const values = valuesOf(name, options);
+  return runOf([operation(Code.token, [], { numbers: [token], values }), ...parts], partition);
 }
 
 /** The leading `lock`, `unlock` or `token` operation, if there is one. */

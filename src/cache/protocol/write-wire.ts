@@ -70,6 +70,8 @@ export type OneWrite = Readonly<
   readonly effects?: readonly Effect[];
   /** The follower, if any, for which it {@link Write.isVisible}. */
   readonly visibleAt?: object | undefined;
+  /** No result waits for it yet, so it may wait for further writes to share its message. */
+  readonly commitsLater?: boolean;
 };
 
 /** At most: less if the origin is the same as that of the write before. */

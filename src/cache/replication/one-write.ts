@@ -7,7 +7,7 @@ import { type Cause, type DedupRecord, type OneWrite, runKind } from "../protoco
 import type { Follower } from "./follower.ts";
 import { ReplicaStream } from "./replica-stream.ts";
 
-/** `written`: what the request that `receipt` is of was answered; `completes`, `visibleAt`: see `OneWrite`. */
+/** `written`: what the request that `receipt` is of was answered; for the others, see `OneWrite`. */
 export function oneWrite(
   effects: readonly Effect[],
   receipt: DedupRecord | undefined,
@@ -15,6 +15,7 @@ export function oneWrite(
   completes: boolean,
   cause: Cause | undefined,
   visibleAt: ReplicaStream | undefined,
+  commitsLater: boolean,
 ): OneWrite {
   const first = effects[0]!;
   const hasBytes = typeof written === "object";
@@ -31,6 +32,7 @@ export function oneWrite(
     cause,
     effects,
     visibleAt,
+    commitsLater,
   };
 }
 

@@ -23,6 +23,8 @@ const windowBytes = 4 * 1024 * 1024;
  * messages, which cost most. Under light load a write doesn't wait for the one before it.
  */
 const eagerBytes = 512;
+/** How long writes that commit later wait for others. */
+const lingerMs = 4;
 /** Far longer than a window takes: what has broken is known sooner. */
 const sendTimeoutMs = 10_000;
 const resendMsMin = 5;
@@ -93,6 +95,9 @@ export class ReplicaLink {
   #inFlightBytes = 0;
   #open: Batch | undefined;
   #flushing = false;
+  /** The open batch has a write that must not linger. */
+  #isDue = false;
+  #linger: Timer | undefined;
   #unconfirmedBytes = 0;
   #attempt = 0;
   #failures = 0;
@@ -138,8 +143,17 @@ export class ReplicaLink {
     batch.origin = write.receipt?.origin ?? batch.origin;
     batch.last.set(stream, lsn);
     this.#unconfirmedBytes += batch.sizeBytes - from;
-    this.#flushSoon();
+    if (write.commitsLater === true) this.#linger ??= this.#runtime.after(lingerMs, this.#lingered);
+    else {
+      this.#isDue = true;
+      this.#flushSoon();
+    }
   }
+
+  readonly #lingered = (): void => {
+    this.#linger = undefined;
+    this.flush();
+  };
 
   #flushSoon(): void {
     if (this.#flushing) return;
@@ -157,6 +171,7 @@ export class ReplicaLink {
     const batch = this.#open;
     if (batch === undefined || this.#closed) return;
     this.#open = undefined;
+    this.#isDue = false;
     this.#batches.push(batch);
     this.#pump();
   }
@@ -165,6 +180,7 @@ export class ReplicaLink {
   close(): void {
     this.#closed = true;
     this.#resend?.cancel();
+    this.#linger?.cancel();
     this.#batches = [];
     this.#open = undefined;
   }
@@ -179,7 +195,7 @@ export class ReplicaLink {
     }
     this.#failures = 0;
     this.#done(batch);
-    if (this.#open !== undefined) this.#flushSoon();
+    if (this.#isDue) this.#flushSoon();
     for (const [stream, lsn] of batch.last) {
       if (refusals.size > 0 && refusals.has(stream.session)) stream.refused();
       else stream.confirmed(lsn);

@@ -45,6 +45,10 @@ export class ClientAnswer implements Answer {
     this.isOptional = isOptional;
   }
 
+  get isRedis(): boolean {
+    return this.#via === Via.redis;
+  }
+
   /** Once its listener has been told, it may begin again for another request. */
   begin(request: Request, partition: number, listener: Listener, number: number): this {
     const { counters, runtime, traces } = this.#context;

@@ -42,7 +42,8 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
   readonly partition: number;
   readonly isWrite: boolean;
   readonly hash: number | undefined;
-  readonly deadlineAtMs: number;
+  /** See {@link #extendDeadline}. */
+  deadlineAtMs: number;
   readonly trace: Buffer | undefined;
   recordBytes: number;
   // Of the present attempt: see `SentRequest`.
@@ -58,6 +59,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
   previous: this | undefined;
   next: this | undefined;
   place = 0;
+  readonly #firstDeadlineAtMs: number;
   readonly #router: RoutingContext;
   readonly #client: ClientAnswer;
   /** Undefined: it keeps no order. */
@@ -93,6 +95,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
     this.isWrite = mayChange(request);
     this.hash = hash;
     this.deadlineAtMs = client.takes(Path.routed);
+    this.#firstDeadlineAtMs = this.deadlineAtMs;
     this.trace = client.span?.context;
     this.recordBytes = recordSizeBytes(this.request, this.trace);
     this.#router = router;
@@ -292,13 +295,27 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
     if (this.sequence > 0) this.#unansweredAs = this.#sentAs;
   }
 
+  /** False: the deadline stands. */
+  #extendDeadline(): boolean {
+    const { extension, runtime } = this.#router;
+    if (!this.#client.isRedis) return false;
+    this.deadlineAtMs = extension.of(this.#firstDeadlineAtMs);
+    return this.deadlineAtMs > Math.max(this.#firstDeadlineAtMs, runtime.monotonicMs());
+  }
+
   overdue(): void {
+    // The waiting room or the owner still has the old deadline, and calls `expire`.
+    if (this.#extendDeadline()) return;
     if (this.#state !== "sent" || !this.isWrite) this.expire();
     else this.#fail("DEADLINE_EXCEEDED", `${this.#sentTo} didn't answer in time`, "unknown");
   }
 
   expire(): void {
     if (this.#state === "over") return;
+    if (this.#extendDeadline()) {
+      this.retry();
+      return;
+    }
     const owner = this.#router.ring.nodeForPartition(this.partition);
     const what = `partition ${this.partition} (owner "${owner}") could not serve the operation in time`;
     if (!this.#isInDoubt) this.#fail("DEADLINE_EXCEEDED", `${what}; it was not executed`);

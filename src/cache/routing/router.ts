@@ -23,6 +23,7 @@ import { type Done, DoneListener } from "../protocol/answers.ts";
 import { levelOf } from "../protocol/wire.ts";
 import { isReplicaRead, type ReplicaReader } from "../replica-reads/replica-reader.ts";
 import { ClientAnswer } from "./client-answer.ts";
+import { DeadlineExtension } from "./deadline-extension.ts";
 import { Deadlines } from "./deadlines.ts";
 import { type Caller, hashOf, libraryCaller, PartitionOrder, unordered } from "./key-order.ts";
 import { Lane } from "./lane.ts";
@@ -41,6 +42,7 @@ export class Router implements RoutingContext {
   readonly partitions: Partitions;
   readonly room: WaitingRoom;
   readonly deadlines: Deadlines;
+  readonly extension: DeadlineExtension;
   readonly unanswered = new UnansweredWrites();
   readonly counters: OperationCounters | undefined;
   readonly traces: OperationTraces | undefined;
@@ -72,6 +74,7 @@ export class Router implements RoutingContext {
     this.partitions = partitions;
     this.room = new WaitingRoom(runtime, waitingBytesMax);
     this.deadlines = new Deadlines(runtime);
+    this.extension = new DeadlineExtension(runtime, ring.config.requestDeadlineMs);
     ring.on("table", () => {
       this.#isBehind = ring.featureLevel < operationsLevelMax;
       this.room.wakeAll();

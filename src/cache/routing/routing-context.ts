@@ -2,6 +2,7 @@
 import type { Partitions } from "../partition/partitions.ts";
 import type { ReplicaReader } from "../replica-reads/replica-reader.ts";
 import type { AnswerContext } from "./client-answer.ts";
+import type { DeadlineExtension } from "./deadline-extension.ts";
 import type { Deadlines } from "./deadlines.ts";
 import type { Lane, LaneContext } from "./lane.ts";
 import type { WaitingRoom } from "./waiting-room.ts";
@@ -12,6 +13,7 @@ export interface RoutingContext extends AnswerContext, LaneContext {
   readonly replicas: ReplicaReader | undefined;
   readonly room: WaitingRoom;
   readonly deadlines: Deadlines;
+  readonly extension: DeadlineExtension;
   /** To the partition's owner; undefined if it has none, or that is this node. */
   laneFor(partition: number): Lane | undefined;
 }

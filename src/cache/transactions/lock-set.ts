@@ -4,15 +4,16 @@ import type { Runtime, Timer } from "../../base/runtime.ts";
 import { Code, operation, type Run } from "../keyspace/operation.ts";
 import {
   allSlots,
-  contended,
   departedLeaseMs,
   type LockId,
   LockMode,
   lockOf,
   refused,
+  TokenFlag,
   underLock,
   unlockOf,
 } from "../protocol/lock-wire.ts";
+import type { DeadlineExtension } from "../routing/deadline-extension.ts";
 import type { LockScope } from "./lock-scope.ts";
 
 /** How long a transaction waits for a lock while it holds others. It doubles after each timeout, for slow networks. */
@@ -24,6 +25,9 @@ export interface LockContext {
   readonly leaseMs: number;
   /** This node has left the cluster, so its locks have the short lease. */
   readonly hasLeft: boolean;
+  /** All members know `TokenOptions`. */
+  readonly hasTokenOptions: boolean;
+  readonly extension: DeadlineExtension;
   newName(): Buffer;
   /** Resolves with the last result, or with the error. */
   send(request: Run, timeoutMs?: number): Promise<number | RingcacheError>;
@@ -37,8 +41,8 @@ interface HeldLock extends LockId {
 export class LockSet {
   /** Set by the transaction. Locks are renewed only while it makes progress. */
   hasProgressed = false;
-  /** At the last renewal, other requests were waiting for these locks. */
-  isContended = false;
+  /** The transaction waits for a script that runs in a thread, which counts as progress. */
+  isComputing = false;
   readonly #context: LockContext;
   /** By partition, including those that are only requested. */
   readonly #locks = new Map<number, HeldLock>();
@@ -56,9 +60,22 @@ export class LockSet {
     return lock.slots.has(allSlots) || slots.every((slot) => lock.slots.has(slot)) ? lock : undefined;
   }
 
+  /** The partition's lock, if it has been granted. */
+  granted(partition: number): LockId | undefined {
+    const lock = this.#locks.get(partition);
+    return lock?.token === 0 ? undefined : lock;
+  }
+
+  /** The owner has extended the partition's lock along with a request. */
+  extended(partition: number, slots: readonly number[]): void {
+    for (const slot of slots) this.#locks.get(partition)!.slots.add(slot);
+  }
+
   /** Throws if the locks aren't granted by `deadlineAtMs`, on the monotonic clock. */
   async acquire({ byPartition }: LockScope, deadlineAtMs: number): Promise<void> {
     this.#scheduleRenewal();
+    const context = this.#context;
+    const leftMs = (): number => context.extension.of(deadlineAtMs) - context.runtime.monotonicMs();
     const wanted = [...byPartition].sort(([a], [b]) => a - b);
     for (
       let missing = await this.#lockAll(wanted);
@@ -67,27 +84,53 @@ export class LockSet {
     ) {
       // An unavailable partition must not block healthy ones.
       this.#unlockFrom(0);
-      const leftMs = deadlineAtMs - this.#context.runtime.monotonicMs();
-      if (leftMs <= 0) throw new RingcacheError("DEADLINE_EXCEEDED", "the keys could not be locked in time");
-      const outcome = await this.#lock(missing, byPartition.get(missing)!, LockMode.wait, leftMs);
-      if (outcome instanceof RingcacheError) throw new RingcacheError(outcome.code, outcome.message);
+      if (leftMs() <= 0)
+        throw new RingcacheError("DEADLINE_EXCEEDED", "the keys could not be locked in time");
+      const outcome = await this.#lock(missing, byPartition.get(missing)!, LockMode.wait, leftMs());
+      const isExtended = context.extension.of(deadlineAtMs) > deadlineAtMs;
+      if (outcome instanceof RingcacheError && !(isExtended && outcome.code === "DEADLINE_EXCEEDED"))
+        throw new RingcacheError(outcome.code, outcome.message);
       this.#waitMs = Math.min(2 * this.#waitMs, holdingWaitMs.max);
     }
   }
 
-  /** Locks more slots, without waiting for other holders: out of order, that could deadlock. */
-  async extend(partition: number, slots: readonly number[]): Promise<boolean> {
-    return (await this.#lock(partition, new Set(slots), LockMode.try)) === true;
+  /** Locks more slots. Out of order, waiting for other holders can deadlock, so it does that for at most `waitMs`. */
+  async extend(partition: number, slots: readonly number[], waitMs: number): Promise<boolean> {
+    const wanted = new Set(slots);
+    const outcome =
+      waitMs > 0
+        ? this.#lock(partition, wanted, LockMode.wait, waitMs)
+        : this.#lock(partition, wanted, LockMode.try);
+    return (await outcome) === true;
   }
 
-  /** Resolves with the partitions whose locks have ended. */
-  async renew(): Promise<number[]> {
-    const held = [...this.#locks.values()].filter(({ token }) => token !== 0);
-    const results = await Promise.all(held.map((lock) => this.#context.send(underLock(lock, []))));
-    this.isContended = results.includes(contended);
-    return held
-      .filter((_, i) => results[i] !== 1 && results[i] !== contended)
+  /** Resolves with the partitions whose locks have ended. `flags`: of `TokenFlag`. */
+  async renew(flags = 0): Promise<number[]> {
+    return (await this.#renewAll(flags))
+      .filter(({ result }) => result === refused)
       .map(({ partition }) => partition);
+  }
+
+  /** The earliest time that a script may see on the locked slots; undefined if a lock has ended. */
+  async readClock(): Promise<number | undefined> {
+    const renewals = await this.#renewAll(TokenFlag.readClock);
+    if (renewals.some(({ result }) => result === refused)) return undefined;
+    return renewals.reduce((latest, { result }) => Math.max(latest, result), 0);
+  }
+
+  /** An error counts as `refused`. */
+  #renewAll(flags: number): Promise<{ partition: number; result: number }[]> {
+    const held = [...this.#locks.values()].filter(({ token }) => token !== 0);
+    return Promise.all(
+      held.map(async (lock) => {
+        const result = await this.#context.send(underLock(lock, [], { flags, timeMicros: 0 }));
+        return { partition: lock.partition, result: typeof result === "number" ? result : refused };
+      }),
+    );
+  }
+
+  get hasTokenOptions(): boolean {
+    return this.#context.hasTokenOptions;
   }
 
   /** Whether the writes under the partition's lock were undone. */
@@ -96,9 +139,10 @@ export class LockSet {
     return (await this.#context.send(underLock(this.#locks.get(partition)!, [rollback]))) === 1;
   }
 
-  release(): void {
+  /** `timeMicros`: the latest time that its scripts have seen, or 0. */
+  release(timeMicros: number): void {
     this.#renewal?.cancel();
-    this.#unlockFrom(0);
+    this.#unlockFrom(0, timeMicros);
   }
 
   /** Tries all locks in parallel, then queues in partition order from the first conflict. Resolves with a partition that it didn't get. */
@@ -142,11 +186,11 @@ export class LockSet {
     return true;
   }
 
-  #unlockFrom(first: number): void {
+  #unlockFrom(first: number, timeMicros = 0): void {
     for (const [partition, lock] of this.#locks) {
       if (partition < first) continue;
       this.#locks.delete(partition);
-      void this.#context.send(unlockOf(lock));
+      void this.#context.send(unlockOf(lock, timeMicros));
     }
   }
 
@@ -154,6 +198,7 @@ export class LockSet {
     const context = this.#context;
     this.#renewal = context.runtime.after(departedLeaseMs / 3, () => {
       const nowMs = context.runtime.monotonicMs();
+      this.hasProgressed ||= this.isComputing;
       const isDue = context.hasLeft || (this.hasProgressed && nowMs - renewedAtMs >= context.leaseMs / 3);
       if (isDue) {
         this.hasProgressed = false;

@@ -5,11 +5,13 @@ import { type Request, runCode } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { kindOf, mayChange, partsOf } from "../operations/execute.ts";
 import type { Done } from "../protocol/answers.ts";
-import { type LockId, refused, slotsOf, underLock } from "../protocol/lock-wire.ts";
+import { Declined, type LockId, refused, slotsOf, TokenFlag, underLock } from "../protocol/lock-wire.ts";
 import type { LockScope } from "./lock-scope.ts";
 import type { LockSet } from "./lock-set.ts";
 
 const keyCharsShown = 128;
+/** After so many restarts because of its time, a transaction locks everything: others keep overtaking it on new slots. */
+const staleTimesMax = 3;
 
 export interface TransactionOptions {
   /** It grows when the transaction touches other slots. */
@@ -17,11 +19,24 @@ export interface TransactionOptions {
   execute(request: Request, done: Done): void;
 }
 
+/** What all attempts of a transaction share. */
+export class Attempts {
+  /** How many were restarted because of their time. */
+  staleTimes = 0;
+}
+
 export class Transaction {
+  readonly attempts: Attempts;
   /** Why the attempt failed. From then on every request fails with it. */
   error: RingcacheError | undefined;
   /** Another attempt may succeed. */
   isRetryable = false;
+  /** It was ended by {@link rerun}. */
+  isRerun = false;
+  /** The latest time that its scripts have seen, in microseconds since 1970, or 0. */
+  lastMicros = 0;
+  /** A move must have its destination replicated before it changes its source, even in a long transaction. */
+  movesInFlight = 0;
   readonly #options: TransactionOptions;
   readonly #locks: LockSet;
   readonly #partitionOf: (request: Request) => number;
@@ -31,11 +46,22 @@ export class Transaction {
   readonly #lost = new Set<number>();
   #isResumable = true;
   #isExtended = false;
+  #firstMicros = 0;
+  /** See {@link continueAsLong}. */
+  #extensionWaitMs: (() => number) | undefined;
+  /** Some results haven't waited for replicas. */
+  #mustCommit = false;
   #pending = 0;
   #pendingWrites = 0;
   #onIdle: (() => void) | undefined;
 
-  constructor(options: TransactionOptions, locks: LockSet, partitionOf: (request: Request) => number) {
+  constructor(
+    options: TransactionOptions,
+    attempts: Attempts,
+    locks: LockSet,
+    partitionOf: (request: Request) => number,
+  ) {
+    this.attempts = attempts;
     this.#options = options;
     this.#locks = locks;
     this.#partitionOf = partitionOf;
@@ -58,10 +84,36 @@ export class Transaction {
     });
   }
 
-  /** Whether other requests were waiting for its locks at the previous call. Each call asks the owners again. */
-  pollContention(): boolean {
-    void this.#locks.renew();
-    return this.#locks.isContended;
+  /**
+   * For a script with many commands, which can afford neither a restart nor three round trips per key. From now on, the
+   * transaction waits up to `waitMs()` for slots that others hold, and waits for replicas only once, at its end.
+   */
+  continueAsLong(waitMs: () => number): void {
+    this.#extensionWaitMs = waitMs;
+  }
+
+  /** While true, its locks are renewed although it sends no requests. */
+  set isComputing(isComputing: boolean) {
+    this.#locks.isComputing = isComputing;
+  }
+
+  /**
+   * The time for a script: `choose` is given the earliest one that follows all scripts on the locked slots. If a slot that
+   * is locked later turns out to have seen a later time, the transaction restarts.
+   */
+  async chooseTime(choose: (earliestMicros: number) => number): Promise<number> {
+    if (!this.#locks.hasTokenOptions) return choose(0);
+    const earliestMicros = await this.#locks.readClock();
+    if (earliestMicros === undefined) this.#restart(lockLost());
+    this.lastMicros = choose(Math.max(earliestMicros ?? 0, this.lastMicros + 1));
+    this.#firstMicros ||= this.lastMicros;
+    return this.lastMicros;
+  }
+
+  /** Rolls back and starts again, however long this attempt took. The caller must make sure that this doesn't recur. */
+  rerun(reason: string): void {
+    this.isRerun ||= this.error === undefined;
+    this.#restart(new RingcacheError("OPERATION_TOO_LARGE", reason));
   }
 
   abort(error: RingcacheError): void {
@@ -78,8 +130,9 @@ export class Transaction {
       });
     }
     // Two-phase locking needs a moment at which all locks were held.
-    if (this.#isExtended && this.error === undefined) {
-      for (const partition of await this.#locks.renew()) this.#lost.add(partition);
+    if ((this.#isExtended || this.#mustCommit) && this.error === undefined) {
+      for (const partition of await this.#locks.renew(this.#mustCommit ? TokenFlag.commit : 0))
+        this.#lost.add(partition);
       if (this.#lost.size > 0) this.#restart(lockLost());
     }
     if (this.error === undefined) return;
@@ -88,7 +141,7 @@ export class Transaction {
     throw new RingcacheError(code, `${message}; the command may be partly applied`, { outcome: "unknown" });
   }
 
-  #dispatch(request: Request, partition: number, done: Done): void {
+  #dispatch(request: Request, partition: number, done: Done, isContended = false): void {
     if (this.error !== undefined) done(this.error, null, "");
     else if (this.#lost.has(partition)) {
       if (mayChange(request)) this.#written.add(partition);
@@ -96,15 +149,16 @@ export class Transaction {
     } else {
       const slots = slotsOf(request);
       const lock = this.#locks.covering(partition, slots);
+      const extensible = this.#isLong && !isContended ? this.#locks.granted(partition) : undefined;
       if (lock !== undefined) this.#send(request, lock, done);
+      else if (extensible !== undefined) this.#send(request, extensible, done, slots);
       else void this.#extend(request, partition, slots).then(() => this.#dispatch(request, partition, done));
     }
   }
 
   async #extend(request: Request, partition: number, slots: readonly number[]): Promise<void> {
-    this.#isExtended = true;
-    for (const slot of slots) this.#options.scope.add(partition, slot);
-    if (await this.#locks.extend(partition, slots)) return;
+    this.#widenScope(partition, slots);
+    if (await this.#locks.extend(partition, slots, this.#extensionWaitMs?.() ?? 0)) return;
     const [key] = request.keys;
     const what =
       key === undefined
@@ -113,20 +167,36 @@ export class Transaction {
     this.#restart(new RingcacheError("OVERLOADED", `${what} could not be locked`));
   }
 
-  #send(request: Request, lock: LockId, done: Done): void {
+  #widenScope(partition: number, slots: readonly number[]): void {
+    this.#isExtended = true;
+    for (const slot of slots) this.#options.scope.add(partition, slot);
+  }
+
+  get #isLong(): boolean {
+    return this.#extensionWaitMs !== undefined && this.#locks.hasTokenOptions;
+  }
+
+  /** `newSlots`: the owner is to extend the lock to them. */
+  #send(request: Request, lock: LockId, done: Done, newSlots?: readonly number[]): void {
     const { partition } = lock;
     const writes = Number(mayChange(request));
+    const commitsLater = this.#isLong && this.movesInFlight === 0;
+    const flags = (this.#isLong ? TokenFlag.long : 0) | (commitsLater ? TokenFlag.commitLater : 0);
+    const options = { flags, timeMicros: this.#firstMicros };
+    if (newSlots !== undefined) this.#widenScope(partition, newSlots);
+    this.#mustCommit ||= commitsLater;
     this.#pendingWrites += writes;
     this.#options.execute(
-      { ...underLock(lock, partsOf(request)), kind: kindOf(request) },
+      { ...underLock(lock, partsOf(request), options), kind: kindOf(request) },
       (error, result, node) => {
         this.#pendingWrites -= writes;
         const results = result as readonly Result[];
         if (error !== undefined) done(error, null, node);
-        else if (results[0] === refused) {
-          this.#lose(partition);
-          this.#dispatch(request, partition, done);
+        else if (results[0] !== 1) {
+          this.#declined(partition, results[0] as number);
+          this.#dispatch(request, partition, done, true);
         } else {
+          if (newSlots !== undefined) this.#locks.extended(partition, newSlots);
           if (writes > 0) {
             this.#written.delete(partition);
             this.#written.add(partition);
@@ -135,6 +205,17 @@ export class Transaction {
         }
       },
     );
+  }
+
+  /** The owner hasn't executed a request. After a conflict, it is sent again once its slots are locked. */
+  #declined(partition: number, reason: number): void {
+    if (reason === refused) this.#lose(partition);
+    else if (reason === Declined.undoFull)
+      this.abort(new RingcacheError("OPERATION_TOO_LARGE", "the script changed too many keys"));
+    else if (reason === Declined.staleTime && this.error === undefined) {
+      if (++this.attempts.staleTimes >= staleTimesMax) this.#options.scope.addEverything();
+      this.#restart(new RingcacheError("OVERLOADED", "other scripts kept using the keys with a later TIME"));
+    }
   }
 
   #lose(partition: number): void {

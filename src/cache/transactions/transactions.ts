@@ -3,15 +3,19 @@ import type { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import type { Run } from "../keyspace/operation.ts";
+import { tokenOptionsLevel } from "../protocol/lock-wire.ts";
+import type { DeadlineExtension } from "../routing/deadline-extension.ts";
 import type { Router } from "../routing/router.ts";
 import { type LockContext, LockSet } from "./lock-set.ts";
-import { Transaction, type TransactionOptions } from "./transaction.ts";
+import { Attempts, Transaction, type TransactionOptions } from "./transaction.ts";
 
 const attemptsMax = 16;
 
 export class Transactions implements LockContext {
   readonly runtime: Runtime;
   readonly leaseMs: number;
+  readonly requestDeadlineMs: number;
+  readonly extension: DeadlineExtension;
   readonly #router: Router;
   readonly #running = new Set<Promise<void>>();
   #names = 0;
@@ -20,6 +24,8 @@ export class Transactions implements LockContext {
     this.#router = router;
     this.runtime = router.runtime;
     this.leaseMs = router.ring.config.leaseMs;
+    this.requestDeadlineMs = router.ring.config.requestDeadlineMs;
+    this.extension = router.extension;
   }
 
   /** Calls `attempt` under the locks, and again after each restart. A rejection with outcome `none` has changed nothing. */
@@ -31,6 +37,10 @@ export class Transactions implements LockContext {
 
   get hasLeft(): boolean {
     return this.#router.ring.state === "left";
+  }
+
+  get hasTokenOptions(): boolean {
+    return this.#router.ring.featureLevel >= tokenOptionsLevel;
   }
 
   get isIdle(): boolean {
@@ -53,10 +63,7 @@ export class Transactions implements LockContext {
     return Buffer.from(`${this.#router.ring.incarnation}/${++this.#names}`, "latin1");
   }
 
-  send(
-    request: Run,
-    timeoutMs: number = this.#router.ring.config.requestDeadlineMs,
-  ): Promise<number | RingcacheError> {
+  send(request: Run, timeoutMs: number = this.requestDeadlineMs): Promise<number | RingcacheError> {
     return new Promise((resolve) =>
       this.#router.executeInternal(request, timeoutMs, (error, results) =>
         resolve(error ?? (results as number[]).at(-1)!),
@@ -68,19 +75,24 @@ export class Transactions implements LockContext {
     options: TransactionOptions,
     attempt: (transaction: Transaction) => Promise<void>,
   ): Promise<void> {
-    const deadlineAtMs = this.runtime.monotonicMs() + this.#router.ring.config.requestDeadlineMs;
-    for (let attempts = 1; ; attempts++) {
+    const { requestDeadlineMs } = this;
+    const attempts = new Attempts();
+    let deadlineAtMs = this.runtime.monotonicMs() + requestDeadlineMs;
+    for (let count = 1; ; count++) {
       const locks = new LockSet(this);
-      const transaction = new Transaction(options, locks, (request) => this.#router.partitionOf(request));
+      const transaction = new Transaction(options, attempts, locks, (request) =>
+        this.#router.partitionOf(request),
+      );
       try {
         await locks.acquire(options.scope, deadlineAtMs);
         await attempt(transaction);
         await transaction.finish();
       } finally {
-        locks.release();
+        locks.release(transaction.lastMicros);
       }
       if (transaction.error === undefined) return;
-      const isOver = attempts === attemptsMax || this.runtime.monotonicMs() >= deadlineAtMs;
+      if (transaction.isRerun) deadlineAtMs = this.runtime.monotonicMs() + requestDeadlineMs;
+      const isOver = count === attemptsMax || this.runtime.monotonicMs() >= this.extension.of(deadlineAtMs);
       if (!transaction.isRetryable || isOver) throw transaction.error;
     }
   }

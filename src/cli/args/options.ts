@@ -27,6 +27,7 @@ import {
   name,
   natsServers,
   oneOf,
+  optional,
   optionalAddress,
   optionalHost,
   optionalMachine,
@@ -471,6 +472,15 @@ export const options = {
     env: "RINGCACHE_DISABLE_LUA",
     commands: nodes,
     description: "Refuses Lua scripts, except those with a built-in implementation. Must match on all nodes.",
+  }),
+  "script-timeout": option({
+    kind: optional(duration("10ms", "10m")),
+    default: "",
+    env: "RINGCACHE_SCRIPT_TIMEOUT",
+    commands: nodes,
+    description:
+      "Stops a Lua script that runs longer, and rolls it back. Each command adds 1ms for its round trip, up to ten times this value. " +
+      "The value on the node that receives the request applies. Default: 80% of --request-deadline.",
   }),
   notify: option({
     kind: eventLetters,

@@ -326,16 +326,16 @@ export function shownUrl(url: string): string {
   return `${protocol}//${host}${pathname}`.replace(/\/+$/, "");
 }
 
-export const optionalAddress: Kind<Address | undefined> = {
-  ...address,
-  schema: v.union([
-    v.pipe(
-      v.literal(""),
-      v.transform(() => undefined),
-    ),
-    address.schema,
-  ]),
-};
+/** An empty text is undefined. */
+export function optional<T>(kind: Kind<T>): Kind<T | undefined> {
+  const empty = v.pipe(
+    v.literal(""),
+    v.transform(() => undefined),
+  );
+  return { ...kind, schema: v.union([empty, kind.schema]) };
+}
+
+export const optionalAddress: Kind<Address | undefined> = optional(address);
 
 export const keyPattern: Kind<string> = {
   placeholder: "PATTERN",

@@ -5,7 +5,7 @@ import type { Address } from "../../net/addresses.ts";
 import type { BufferBudget } from "../../net/buffer-budget.ts";
 import type { ServerTls } from "../../net/tls/secure-port.ts";
 import type { RingView } from "../../redis/cluster/ring-view.ts";
-import { defaultRedisLimits } from "../../redis/resp/limits.ts";
+import { defaultRedisLimits, defaultScriptTimeoutMs } from "../../redis/resp/limits.ts";
 import type { RedisServer } from "../../redis/server/server.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { Users } from "../../users/users.ts";
@@ -44,6 +44,7 @@ export async function openRedis(
       "with --redis-cluster auto, a cluster client that scans every node sees each key once per node: omit the option to give cluster clients their own port",
     );
   }
+  const scriptTimeoutMs = values["script-timeout"] ?? defaultScriptTimeoutMs(values["request-deadline"]);
   return startRedis({
     ...above(redis),
     door,
@@ -55,6 +56,7 @@ export async function openRedis(
     users,
     isInsecure: isOpen(values),
     disableLua: values["disable-lua"],
+    scriptTimeoutMs,
     notify: values.notify,
     ...(cluster === "" && { cluster: { host: redis.host } }),
     ...(typeof cluster === "object" && { cluster: above(cluster) }),
@@ -62,7 +64,8 @@ export async function openRedis(
     limits: {
       clientsMax: Math.min(defaultRedisLimits.clientsMax, clientsMax),
       // Whatever was accepted before the door closes is answered.
-      closeTimeoutMs: values["request-deadline"] + defaultRedisLimits.closeTimeoutMs,
+      closeTimeoutMs:
+        Math.max(values["request-deadline"], scriptTimeoutMs) + defaultRedisLimits.closeTimeoutMs,
     },
   });
 }

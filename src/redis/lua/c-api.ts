@@ -18,11 +18,18 @@ export const Status = { ok: 0, yielded: 1 } as const;
 /** The size of `lua_Debug` and the offsets of its fields, with 32-bit pointers. */
 export const DebugRecord = { sizeBytes: 100, source: 16, currentLine: 20 } as const;
 
+/** The offsets of `lua_State.ci` and `CallInfo.nresults`, which the API doesn't expose. */
+export const Offset = { callInfo: 20, wantedResults: 16 } as const;
+
 /** Pointers, integers and doubles are all numbers. */
 export type CFunction = (...args: number[]) => number;
 
 type Stack = "gettop" | "settop" | "checkstack" | "pushvalue" | "insert" | "replace" | "type" | "typename";
-type Read = "isnumber" | "isstring" | `to${"boolean" | "number" | "lstring" | "pointer" | "cfunction"}`;
+type Read =
+  | "isnumber"
+  | "isstring"
+  | "objlen"
+  | `to${"boolean" | "number" | "lstring" | "pointer" | "cfunction"}`;
 type Push = `push${"nil" | "boolean" | "number" | "lstring" | "cclosure" | "lightuserdata"}`;
 type Tables = "createtable" | "next" | `raw${"get" | "set"}${"" | "i"}` | `${"get" | "set"}metatable`;
 type Control = "call" | "error" | "concat" | "newthread" | "resume" | "yield";
@@ -47,5 +54,6 @@ export interface FunctionTable {
 export interface CApi extends Readonly<Record<Name, CFunction>> {
   readonly memory: { readonly buffer: ArrayBuffer; grow(pages: number): number };
   readonly steps: { value: number };
+  readonly stepsFloor: { value: number };
   readonly __indirect_function_table: FunctionTable;
 }

@@ -4,13 +4,42 @@ import { JsonDecoder } from "./json-decoder.ts";
 import { JsonEncoder } from "./json-encoder.ts";
 import type { JsonSettings } from "./json-settings.ts";
 import type { Library, Lua } from "./lua.ts";
+import type { ReadOnlyTables } from "./sandbox.ts";
 
 type NamesOf<Value> = {
   [Name in keyof JsonSettings]: Value extends JsonSettings[Name] ? Name : never;
 }[keyof JsonSettings];
 
+const arrayMark = "__is_cjson_array";
+
+/** The metatable that makes a table an array even when it is empty. Both functions act on the table on top. */
+function arrayMetatable(lua: Lua, readOnly: ReadOnlyTables): { mark(): void; isMarked(): boolean } {
+  const { api } = lua;
+  lua.pushTable();
+  lua.push(true);
+  lua.setField(arrayMark);
+  readOnly.protect();
+  const address = api.lua_topointer(lua.state, -1);
+  const reference = lua.reference();
+  return {
+    mark() {
+      lua.pushReference(reference);
+      api.lua_setmetatable(lua.state, -2);
+    },
+    isMarked() {
+      if (api.lua_getmetatable(lua.state, -1) === 0) return false;
+      const isShared = api.lua_topointer(lua.state, -1) === address;
+      lua.getField(arrayMark);
+      const isMarked = isShared || lua.boolean(-1);
+      lua.pop(2);
+      return isMarked;
+    },
+  };
+}
+
 /** `settings` returns those of the running script. */
-export function cjsonLibrary(lua: Lua, settings: () => JsonSettings): Library {
+export function cjsonLibrary(lua: Lua, readOnly: ReadOnlyTables, settings: () => JsonSettings): Library {
+  const arrays = arrayMetatable(lua, readOnly);
   const integer =
     (name: NamesOf<number>, min: number, max = 2 ** 31 - 1) =>
     (index: number) => {
@@ -40,11 +69,11 @@ export function cjsonLibrary(lua: Lua, settings: () => JsonSettings): Library {
   return {
     encode() {
       if (lua.top !== 1) lua.failArgument(1, "expected 1 argument");
-      return lua.push(new JsonEncoder(lua, settings()).encode(1));
+      return lua.pushBytes(new JsonEncoder(lua, settings(), arrays.isMarked).encode());
     },
     decode() {
       if (lua.top !== 1) lua.failArgument(1, "expected 1 argument");
-      new JsonDecoder(lua, lua.checkString(1), settings()).pushDocument();
+      new JsonDecoder(lua, lua.checkBytes(1), settings(), arrays.mark).pushDocument();
       return 1;
     },
     encode_sparse_array: configure(
@@ -58,6 +87,7 @@ export function cjsonLibrary(lua: Lua, settings: () => JsonSettings): Library {
     encode_keep_buffer: configure(toggle("keepsBuffer")),
     encode_invalid_numbers: configure(toggle("encodesInvalid")),
     decode_invalid_numbers: configure(toggle("decodesInvalid")),
+    decode_array_with_array_mt: configure(toggle("marksArrays")),
     null: null,
     _NAME: "cjson",
     _VERSION: "2.1.0",

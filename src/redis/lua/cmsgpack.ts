@@ -2,6 +2,7 @@
 import { LuaType } from "./c-api.ts";
 import { Cost } from "./instance.ts";
 import type { Library, Lua } from "./lua.ts";
+import { StringBuilder } from "./string-builder.ts";
 
 /** Deeper tables are encoded as nil, which also ends cycles. */
 const depthMax = 16;
@@ -31,9 +32,9 @@ export function cmsgpackLibrary(lua: Lua): Library {
     pack() {
       const count = lua.top;
       if (count === 0) lua.failArgument(0, "MessagePack pack needs input.");
-      let packed = "";
-      for (let i = 1; i <= count; i++) packed += encode(lua, i, 0);
-      return lua.push(packed);
+      const out = new StringBuilder();
+      for (let i = 1; i <= count; i++) encode(lua, out, i, 0);
+      return lua.pushBytes(out.bytes);
     },
     unpack: () => unpack(lua, 0, 0),
     unpack_one: () => unpack(lua, 1, lua.checkNumber(2, 0) | 0),
@@ -41,35 +42,39 @@ export function cmsgpackLibrary(lua: Lua): Library {
   };
 }
 
-function encode(lua: Lua, index: number, depth: number): string {
+function encode(lua: Lua, out: StringBuilder, index: number, depth: number): void {
   lua.reserve();
   const type = lua.type(index);
-  if (type === LuaType.boolean) return byte(lua.boolean(index) ? Tag.true : Tag.false);
-  if (type === LuaType.number) return encodeNumber(lua.number(index));
-  if (type === LuaType.string) {
+  if (type === LuaType.boolean) out.add(byte(lua.boolean(index) ? Tag.true : Tag.false));
+  else if (type === LuaType.number) out.add(encodeNumber(lua.number(index)));
+  else if (type === LuaType.string) {
     const text = lua.string(index);
-    return (
-      (text.length < 32 ? byte(Tag.fixString + text.length) : tagged(Tag.string8, 1, text.length)) + text
-    );
-  }
-  if (type !== LuaType.table || depth === depthMax) return byte(Tag.nil);
-  lua.pushCopy(index);
+    out.add(text.length < 32 ? byte(Tag.fixString + text.length) : tagged(Tag.string8, 1, text.length));
+    out.add(text);
+  } else if (type === LuaType.table && depth < depthMax) {
+    lua.pushCopy(index);
+    encodeTable(lua, out, depth + 1);
+    lua.pop();
+  } else out.add(byte(Tag.nil));
+}
+
+/** Encodes the table on top. `depth`: of its items. */
+function encodeTable(lua: Lua, out: StringBuilder, depth: number): void {
   const { count, last } = lua.shape();
   const [short, long] = count === last ? [Tag.fixArray, Tag.array16] : [Tag.fixMap, Tag.map16];
-  let packed = count < 16 ? byte(short + count) : tagged(long, 2, count);
+  out.add(count < 16 ? byte(short + count) : tagged(long, 2, count));
   if (count === last) {
     for (let i = 1; i <= count; i++) {
       lua.getItem(i);
-      packed += encode(lua, -1, depth + 1);
+      encode(lua, out, -1, depth);
       lua.pop();
     }
   } else {
     lua.forEach(() => {
-      packed += encode(lua, -2, depth + 1) + encode(lua, -1, depth + 1);
+      encode(lua, out, -2, depth);
+      encode(lua, out, -1, depth);
     });
   }
-  lua.pop();
-  return packed;
 }
 
 function encodeNumber(value: number): string {

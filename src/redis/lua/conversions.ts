@@ -9,6 +9,7 @@ import type { Lua } from "./lua.ts";
 
 const depthMax = 1_000;
 const replyBytesMax = 24 * 1024 * 1024;
+const commandBytesMax = 64 * 1024 * 1024;
 const cr = 0x0d;
 
 export function isErrorReply(reply: Uint8Array, at = 0): boolean {
@@ -25,11 +26,14 @@ export function commandArguments(lua: Lua, first: number): Buffer[] | string {
   if (last < first) return "ERR Please specify at least one argument for this redis lib call";
   lua.charge((last - first + 1) * Cost.value);
   const args: Buffer[] = [];
-  for (let i = first; i <= last; i++) {
+  for (let i = first, sizeBytes = 0; i <= last; i++) {
     const type = lua.type(i);
     if (type === LuaType.string) args.push(lua.bytes(i));
     else if (type === LuaType.number) args.push(Buffer.from(numberText(lua.number(i)), "latin1"));
     else return "ERR Lua redis lib command arguments must be strings or integers";
+    // One string can be passed thousands of times.
+    sizeBytes += args.at(-1)!.length;
+    if (sizeBytes > commandBytesMax) throw new LimitExceeded("memory");
   }
   return args;
 }

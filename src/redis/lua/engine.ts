@@ -2,43 +2,49 @@
 import { scriptLimitPrefix } from "../../cache/keyspace/result.ts";
 import type { Span } from "../../storage/span.ts";
 import type { ReplyWriter } from "../resp/writer.ts";
-import { stepsMax } from "./instance.ts";
+import { type InstanceOptions, stepsMax } from "./instance.ts";
 import { Interpreter } from "./interpreter.ts";
-import { isRaised } from "./redis-library.ts";
 import type { Run } from "./run.ts";
 
 /** WebAssembly memory never shrinks, and one script's garbage must not count against the next. */
 const keptBytesMax = 32 * 1024 * 1024;
+
+const compileStepsMax = 3 * stepsMax;
 
 export function limitError(limit: string): string {
   return `${scriptLimitPrefix}${limit} limit`;
 }
 
 export class Engine {
+  readonly #options: InstanceOptions;
   #interpreter: Interpreter | undefined;
+
+  constructor(options: InstanceOptions) {
+    this.#options = options;
+  }
 
   /** Returns an error's text if the script doesn't compile. */
   check(sha: string, source: Span): string | undefined {
     let compiled: number | string = 0;
-    const failure = this.#limited(stepsMax, undefined, (interpreter) => {
+    const failure = this.#limited(compileStepsMax, undefined, (interpreter) => {
       compiled = interpreter.compile(sha, source);
     });
     return typeof compiled === "string" ? compiled : failure;
   }
 
   /** Writes the script's reply unless it is suspended. After a limit error, which is returned, `out` must be discarded. */
-  start(run: Run, out: ReplyWriter, steps: number = stepsMax): string | undefined {
+  start(run: Run, out: ReplyWriter, steps: number): string | undefined {
     return this.#limited(steps, run, (interpreter) => interpreter.start(run, out));
   }
 
-  /** Lua 5.1 can neither yield everywhere nor resume with an error. */
-  canResume(run: Run, reply: Buffer): boolean {
-    return this.#interpreter?.holds(run) === true && !isRaised(run.style!, reply);
+  /** False if the script was suspended where Lua 5.1 can't yield, or if its interpreter has been replaced. */
+  canResume(run: Run): boolean {
+    return this.#interpreter?.holds(run) === true;
   }
 
   /** As {@link start}, with the reply to the pending call. */
-  resume(run: Run, reply: Buffer, out: ReplyWriter): string | undefined {
-    return this.#limited(stepsMax, run, (interpreter) => interpreter.resume(run, reply, out));
+  resume(run: Run, reply: Buffer, out: ReplyWriter, steps: number): string | undefined {
+    return this.#limited(steps, run, (interpreter) => interpreter.resume(run, reply, out));
   }
 
   /** Frees a run that won't be resumed. */
@@ -52,7 +58,7 @@ export class Engine {
     run: Run | undefined,
     work: (interpreter: Interpreter) => void,
   ): string | undefined {
-    this.#interpreter ??= new Interpreter();
+    this.#interpreter ??= new Interpreter(this.#options);
     const { lua } = this.#interpreter;
     lua.steps = steps;
     try {

@@ -1,5 +1,4 @@
 /** One WebAssembly instance of Lua, with limited steps and memory. It has no access to files, clocks or the environment. */
-import { luaBinary } from "#lua-binary";
 import type { CApi, CFunction, FunctionTable } from "./c-api.ts";
 
 /** TypeScript declares it only for browsers. */
@@ -9,9 +8,12 @@ declare const WebAssembly: {
   RuntimeError: new () => Error;
 };
 
-/** The limit for running without a pause. A step is one function call or loop iteration of the interpreter. */
-export const stepsMax = 10_000_000;
-const memoryBytesMax = 96 * 1024 * 1024;
+/**
+ * How long a script may run on the main thread without a pause: 15 to 60 ms. A step is one function call or loop
+ * iteration of the interpreter.
+ */
+export const stepsMax = 4_000_000;
+export const memoryBytesMax: number = 128 * 1024 * 1024;
 const pageBytes = 64 * 1024;
 
 /** Work outside the interpreter, in steps of about the same duration. */
@@ -27,7 +29,24 @@ const unchargedMax = 20_000;
 
 /** `(module (import "a" "f" (func (param i32) (result i32))) (export "f" (func 0)))`: tables hold only WebAssembly functions. */
 const adapterBinary = "0061736d0100000001060160017f017f02070101610166000007050101660000";
-let modules: { readonly lua: object; readonly adapter: object } | undefined;
+
+export interface LuaModule {
+  readonly lua: object;
+  readonly adapter: object;
+}
+
+export function compileModule(binary: Uint8Array): LuaModule {
+  return {
+    lua: new WebAssembly.Module(binary),
+    adapter: new WebAssembly.Module(Buffer.from(adapterBinary, "hex")),
+  };
+}
+
+export interface InstanceOptions {
+  module(): LuaModule;
+  /** Called before the memory grows. It may block. */
+  beforeGrowth?(): void;
+}
 
 /** Emscripten implements `longjmp`, and so Lua's errors, by throwing through JavaScript. */
 const longjmp = Symbol("longjmp");
@@ -41,15 +60,17 @@ export class Instance {
   heap: Buffer;
   readonly #table: FunctionTable;
   readonly #functions = new Map<number, CFunction>();
+  readonly #options: InstanceOptions;
   #uncharged = 0;
+  #isLimited = true;
 
-  constructor() {
-    modules ??= {
-      lua: new WebAssembly.Module(luaBinary()),
-      adapter: new WebAssembly.Module(Buffer.from(adapterBinary, "hex")),
-    };
+  constructor(options: InstanceOptions) {
+    this.#options = options;
     const env = this.#imports();
-    const { exports } = new WebAssembly.Instance<CApi>(modules.lua, { env, wasi_snapshot_preview1: env });
+    const { exports } = new WebAssembly.Instance<CApi>(options.module().lua, {
+      env,
+      wasi_snapshot_preview1: env,
+    });
     const { __indirect_function_table: table, __wasm_call_ctors: initialize } = exports;
     // V8 keeps the exports in a hash table, but treats the properties of a prototype as constants.
     this.api = Object.create({ ...exports });
@@ -59,12 +80,17 @@ export class Instance {
     initialize();
   }
 
-  /** The remaining budget. */
+  /** The remaining budget, which may be infinite. */
   get steps(): number {
+    if (!this.#isLimited) return Number.POSITIVE_INFINITY;
     return this.api.steps.value - this.#uncharged;
   }
 
   set steps(steps: number) {
+    const isLimited = steps !== Number.POSITIVE_INFINITY;
+    // The counter has 32 bits and wraps around, so it never falls below this floor.
+    if (isLimited !== this.#isLimited) this.api.stepsFloor.value = isLimited ? 0 : -(2 ** 31);
+    this.#isLimited = isLimited;
     this.api.steps.value = steps;
     this.#uncharged = 0;
   }
@@ -93,7 +119,7 @@ export class Instance {
   protected pointerTo(f: (state: number) => number): number {
     return this.#table.grow(
       1,
-      new WebAssembly.Instance<{ f: CFunction }>(modules!.adapter, { a: { f } }).exports.f,
+      new WebAssembly.Instance<{ f: CFunction }>(this.#options.module().adapter, { a: { f } }).exports.f,
     );
   }
 
@@ -131,6 +157,7 @@ export class Instance {
   #grow(neededBytes: number): number {
     if (neededBytes > memoryBytesMax) throw new LimitExceeded("memory");
     const sizeBytes = Math.min(Math.max(neededBytes, 2 * this.heap.length), memoryBytesMax);
+    this.#options.beforeGrowth?.();
     this.api.memory.grow(Math.ceil((sizeBytes - this.heap.length) / pageBytes));
     this.heap = Buffer.from(this.api.memory.buffer);
     return 1;

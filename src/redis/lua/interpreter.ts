@@ -6,20 +6,21 @@ import { LuaType, Status } from "./c-api.ts";
 import { cjsonLibrary } from "./cjson.ts";
 import { cmsgpackLibrary } from "./cmsgpack.ts";
 import { errorReply, stringField, writeValue } from "./conversions.ts";
+import type { InstanceOptions } from "./instance.ts";
 import { widenIntegers } from "./integers.ts";
 import { JsonSettings } from "./json-settings.ts";
 import { Lua } from "./lua.ts";
 import { randomLibrary } from "./random.ts";
-import { type Current, hideSuspension, pushResults, redisLibrary } from "./redis-library.ts";
+import { type Current, hideSuspension, isRaised, pushResults, redisLibrary } from "./redis-library.ts";
 import type { Run, Thread } from "./run.ts";
-import { freezeGlobals, openStandardLibraries } from "./sandbox.ts";
+import { freezeGlobals, openStandardLibraries, ReadOnlyTables } from "./sandbox.ts";
 import { structLibrary } from "./struct.ts";
 
 const compiledMax = 1_000;
 const argumentTables = ["KEYS", "ARGV"];
 
 export class Interpreter {
-  readonly lua = new Lua();
+  readonly lua: Lua;
   /** Suspended runs refer to this, so that they keep no discarded instance in memory. */
   readonly #id = Symbol();
   readonly #globals: number;
@@ -28,11 +29,13 @@ export class Interpreter {
   #idle: Thread | undefined;
   #current: Current | undefined;
 
-  constructor() {
+  constructor(options: InstanceOptions) {
+    this.lua = new Lua(options);
     const { lua } = this;
     const current = (): Current => this.#current!;
     openStandardLibraries(lua);
     widenIntegers(lua);
+    const readOnly = new ReadOnlyTables(lua);
     lua.define("redis", redisLibrary(lua, current));
     hideSuspension(lua, current);
     lua.define(
@@ -41,12 +44,13 @@ export class Interpreter {
     );
     lua.define(
       "cjson",
-      cjsonLibrary(lua, () => (current().run.json ??= new JsonSettings())),
+      cjsonLibrary(lua, readOnly, () => (current().run.json ??= new JsonSettings())),
     );
     lua.define("cmsgpack", cmsgpackLibrary(lua));
     lua.define("struct", structLibrary(lua));
     lua.define("bit", bitLibrary(lua));
-    this.#globals = freezeGlobals(lua);
+    lua.define("os", { clock: () => lua.push(current().run.host.monotonicMs() / 1_000) });
+    this.#globals = freezeGlobals(lua, readOnly);
   }
 
   /** A reference to the function, or an error's text. */
@@ -106,7 +110,10 @@ export class Interpreter {
       lua.release(reference);
     }
     lua.pop();
-    this.#continue(run, thread, pushResults(lua, run.style!, reply), out);
+    const values = pushResults(lua, run.style!, reply);
+    // Lua 5.1 can't resume with an error. But a thread that could yield is in no `pcall`, so the error ends it.
+    if (isRaised(run.style!, reply)) this.#endWithError(run, thread, out);
+    else this.#continue(run, thread, values, out);
   }
 
   abandon(run: Run): void {
@@ -147,10 +154,12 @@ export class Interpreter {
       });
       lua.pop();
       run.yielded = { interpreter: this.#id, thread, tables };
-    } else {
-      if (!run.isSuspended) out.raw(errorReply(this.#errorText(run.invocation.sha)));
-      lua.release(thread.reference);
-    }
+    } else this.#endWithError(run, thread, out);
+  }
+
+  #endWithError(run: Run, thread: Thread, out: ReplyWriter): void {
+    if (!run.isSuspended) out.raw(errorReply(this.#errorText(run.invocation.sha)));
+    this.lua.release(thread.reference);
   }
 
   #errorText(sha: string): string {

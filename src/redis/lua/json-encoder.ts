@@ -3,71 +3,120 @@ import { LuaType } from "./c-api.ts";
 import { Cost } from "./instance.ts";
 import type { JsonSettings } from "./json-settings.ts";
 import type { Lua } from "./lua.ts";
+import { StringBuilder } from "./string-builder.ts";
+
+/** By byte; undefined: it stands for itself. */
+const escapes: readonly (string | undefined)[] = Array.from({ length: 256 }, (_, byte) => {
+  const character = String.fromCharCode(byte);
+  const escaped = { "/": "\\/", "\x7f": "\\u007f" }[character] ?? JSON.stringify(character).slice(1, -1);
+  return escaped === character ? undefined : escaped;
+});
+
+/** What C's `%g` gives, if it has no exponent and JavaScript rounds it the same way. */
+function plainDecimal(value: number, precision: number): string | undefined {
+  const magnitude = Math.abs(value);
+  if (Object.is(value, 0)) return "0";
+  if (!(magnitude >= 1e-4 && magnitude < 10 ** precision)) return undefined;
+  // They differ on exact ties, which only numbers with few binary places can be.
+  if (Number.isInteger(value * 2 ** 20)) {
+    const exact = String(value);
+    return Number.isInteger(value) || exact.length <= precision ? exact : undefined;
+  }
+  const rounded = value.toPrecision(precision);
+  if (rounded.includes("e")) return undefined;
+  return rounded.includes(".") ? rounded.replace(/\.?0+$/, "") : rounded;
+}
 
 export class JsonEncoder {
   readonly #lua: Lua;
   readonly #settings: JsonSettings;
+  readonly #isMarkedArray: () => boolean;
+  readonly #out = new StringBuilder();
 
-  constructor(lua: Lua, settings: JsonSettings) {
+  /** `isMarkedArray`: whether the metatable of the table on top makes it an array. */
+  constructor(lua: Lua, settings: JsonSettings, isMarkedArray: () => boolean) {
     this.#lua = lua;
     this.#settings = settings;
+    this.#isMarkedArray = isMarkedArray;
   }
 
   /** Encodes the value on top of the stack. */
-  encode(depth: number): string {
-    const lua = this.#lua;
-    lua.reserve();
-    switch (lua.type(-1)) {
-      case LuaType.nil:
-      case LuaType.lightUserdata:
-        return "null";
-      case LuaType.boolean:
-        return String(lua.boolean(-1));
-      case LuaType.number:
-        return this.#number(-1);
-      case LuaType.string:
-        return this.#string(-1);
-      case LuaType.table:
-        return this.#table(depth);
-      default:
-        return this.#fail(-1, "type not supported");
-    }
+  encode(): Buffer {
+    this.#value(1);
+    return this.#out.bytes;
   }
 
-  #table(depth: number): string {
+  #value(depth: number): void {
     const lua = this.#lua;
-    const { encodeDepthMax, sparseRatio, sparseSafe, convertsSparse } = this.#settings;
-    if (depth > encodeDepthMax) lua.fail(`Cannot serialise, excessive nesting (${depth})`);
-    const { count, last } = lua.shape();
-    const isSparse = sparseRatio > 0 && last > count * sparseRatio && last > sparseSafe;
-    if (isSparse && !convertsSparse) this.#fail(-1, "excessively sparse array");
-    let items = "";
-    if (last > 0 && !isSparse) {
-      for (let i = 1; i <= last; i++) {
+    lua.charge(Cost.value);
+    const type = lua.type(-1);
+    if (type === LuaType.nil || type === LuaType.lightUserdata) this.#out.add("null");
+    else if (type === LuaType.boolean) this.#out.add(String(lua.boolean(-1)));
+    else if (type === LuaType.number) this.#out.add(this.#number(-1));
+    else if (type === LuaType.string) this.#string(-1);
+    else if (type === LuaType.table) this.#table(depth);
+    else this.#fail(-1, "type not supported");
+  }
+
+  #table(depth: number): void {
+    const lua = this.#lua;
+    const out = this.#out;
+    if (depth > this.#settings.encodeDepthMax) lua.fail(`Cannot serialise, excessive nesting (${depth})`);
+    lua.reserve();
+    const length = this.#arrayLength();
+    out.add(length === undefined ? "{" : "[");
+    const start = out.length;
+    if (length === undefined) {
+      lua.forEach(() => {
+        if (out.length > start) out.add(",");
+        this.#key();
+        this.#value(depth + 1);
+      });
+    } else {
+      for (let i = 1; i <= length; i++) {
+        if (i > 1) out.add(",");
         lua.getItem(i);
-        items += `${items && ","}${this.encode(depth + 1)}`;
+        this.#value(depth + 1);
         lua.pop();
       }
-      return `[${items}]`;
     }
-    lua.forEach(() => {
-      items += `${items && ","}${this.#key()}:${this.encode(depth + 1)}`;
-    });
-    return `{${items}}`;
+    out.add(length === undefined ? "}" : "]");
   }
 
-  #key(): string {
+  /** Undefined if the table on top is encoded as an object. */
+  #arrayLength(): number | undefined {
+    const lua = this.#lua;
+    if (this.#isMarkedArray()) return lua.api.lua_objlen(lua.state, -1);
+    const { sparseRatio, sparseSafe, convertsSparse } = this.#settings;
+    const { count, last } = lua.shape(true);
+    const isSparse = sparseRatio > 0 && last > count * sparseRatio && last > sparseSafe;
+    if (isSparse && !convertsSparse) this.#fail(-1, "excessively sparse array");
+    return last > 0 && !isSparse ? last : undefined;
+  }
+
+  #key(): void {
     const type = this.#lua.type(-2);
-    if (type === LuaType.string) return this.#string(-2);
-    return type === LuaType.number
-      ? `"${this.#number(-2)}"`
-      : this.#fail(-2, "table key must be a number or string");
+    if (type === LuaType.string) this.#string(-2);
+    else if (type === LuaType.number) this.#out.add(`"${this.#number(-2)}"`);
+    else this.#fail(-2, "table key must be a number or string");
+    this.#out.add(":");
   }
 
-  #string(index: number): string {
-    const text = this.#lua.string(index);
-    this.#lua.charge((text.includes("/") || text.includes("\x7f") ? 6 : 3) * text.length * Cost.scannedByte);
-    return JSON.stringify(text).replaceAll("/", "\\/").replaceAll("\x7f", "\\u007f");
+  #string(index: number): void {
+    const out = this.#out;
+    const { bytes, from: start, to } = this.#lua.view(index);
+    this.#lua.charge(Cost.hostCall + (to - start) * Cost.scannedByte);
+    out.add('"');
+    let from = start;
+    for (let i = start; i < to; i++) {
+      const escaped = escapes[bytes[i]!];
+      if (escaped === undefined) continue;
+      out.addBytes(bytes, from, i);
+      out.add(escaped);
+      from = i + 1;
+    }
+    out.addBytes(bytes, from, to);
+    out.add('"');
   }
 
   #number(index: number): string {
@@ -77,8 +126,9 @@ export class JsonEncoder {
     if (!Number.isFinite(value) && encodesInvalid !== true)
       return encodesInvalid || this.#fail(index, "must not be NaN or Inf");
     if (Number.isNaN(value)) return "nan";
-    if (Number.isInteger(value) && value > 0 && value < 10 ** precision) return String(value);
-    // C and JavaScript round differently, so this calls ("%.14g"):format(value).
+    const plain = plainDecimal(value, precision);
+    if (plain !== undefined) return plain;
+    // Calls ("%.14g"):format(value).
     lua.pushName(`%.${precision}g`);
     lua.api.lua_getmetatable(lua.state, -1);
     lua.getField("__index");

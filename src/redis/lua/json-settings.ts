@@ -9,4 +9,5 @@ export class JsonSettings {
   keepsBuffer = true;
   encodesInvalid: boolean | "null" = false;
   decodesInvalid = true;
+  marksArrays = false;
 }

@@ -1,6 +1,6 @@
 /** The stack of the running Lua thread. Strings have one character per byte, and table access ignores metatables. */
-import { copyBytes } from "../../storage/span.ts";
-import { DebugRecord, globalsIndex, LuaType, registryIndex } from "./c-api.ts";
+import { copyBytes, Span } from "../../storage/span.ts";
+import { DebugRecord, globalsIndex, LuaType, Offset, registryIndex } from "./c-api.ts";
 import { Cost, Instance, LimitExceeded } from "./instance.ts";
 
 /** Takes its arguments from the stack, pushes its results and returns their number. */
@@ -27,6 +27,12 @@ export class Lua extends Instance {
 
   pop(count = 1): void {
     this.top = -count - 1;
+  }
+
+  /** Whether the running host function was called as a statement, so that Lua drops its results. */
+  get discardsResults(): boolean {
+    const callInfo = this.heap.readUInt32LE(this.state + Offset.callInfo);
+    return this.heap.readInt32LE(callInfo + Offset.wantedResults) === 0;
   }
 
   /** Makes room for the few values that one level of a conversion needs. */
@@ -66,6 +72,12 @@ export class Lua extends Instance {
     return bytes;
   }
 
+  /** As {@link string}, without a copy. The result is valid until Lua allocates memory. */
+  view(index: number): Span {
+    const from = this.api.lua_tolstring(this.state, index, this.#scratch);
+    return new Span().of(this.heap, from, from + this.#length(0));
+  }
+
   checkNumber(index: number, fallback?: number): number {
     const { api, state } = this;
     return fallback === undefined
@@ -87,7 +99,7 @@ export class Lua extends Instance {
   push(value: string | number | boolean | null | undefined): number {
     const { api, state } = this;
     if (typeof value === "number") api.lua_pushnumber(state, value);
-    else if (typeof value === "string") this.pushBytes(Buffer.from(value, "latin1"));
+    else if (typeof value === "string") this.#pushString(value);
     else if (typeof value === "boolean") api.lua_pushboolean(state, Number(value));
     else if (value === null) api.lua_pushlightuserdata(state, 0);
     else api.lua_pushnil(state);
@@ -102,6 +114,14 @@ export class Lua extends Instance {
     this.api.lua_pushlstring(this.state, at, size);
     if (at !== this.#scratch) this.api.free(at);
     return 1;
+  }
+
+  #pushString(text: string): void {
+    if (text.length > scratchBytes) this.pushBytes(Buffer.from(text, "latin1"));
+    else {
+      this.charge(text.length * Cost.copiedByte);
+      this.api.lua_pushlstring(this.state, this.#scratch, this.heap.write(text, this.#scratch, "latin1"));
+    }
   }
 
   /** For constants only: the string is never collected. */
@@ -177,13 +197,21 @@ export class Lua extends Instance {
     return count;
   }
 
-  /** Of the table on top. `last` is the highest key, or NaN unless all keys are positive integers. */
-  shape(): { count: number; last: number } {
-    let last = 0;
-    const count = this.forEach(() => {
+  /**
+   * Of the table on top. `last` is the highest key, or NaN unless all keys are positive integers. With `stopsEarly`, it then
+   * doesn't finish counting.
+   */
+  shape(stopsEarly = false): { count: number; last: number } {
+    let [count, last] = [0, 0];
+    for (this.push(undefined); this.api.lua_next(this.state, -2) !== 0; this.pop()) {
+      this.charge(Cost.hostCall);
       const key = this.type(-2) === LuaType.number ? this.number(-2) : 0;
       last = Number.isInteger(key) && key > 0 ? Math.max(last, key) : Number.NaN;
-    });
+      count++;
+      if (!stopsEarly || !Number.isNaN(last)) continue;
+      this.pop(2);
+      break;
+    }
     return { count, last };
   }
 

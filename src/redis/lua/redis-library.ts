@@ -12,11 +12,14 @@ import {
 } from "./conversions.ts";
 import { Cost } from "./instance.ts";
 import type { HostFunction, Library, Lua } from "./lua.ts";
-import type { CallStyle, Run } from "./run.ts";
+import { type CallStyle, Need, type Run } from "./run.ts";
 
 const commandSteps = 600;
 const hashSteps = 500;
 const logSteps = 2_000;
+/** Of one run. Further lines and characters are dropped. */
+const logLinesMax = 1_000;
+const logCharsMax = 1_024;
 const wrongArguments = "ERR wrong number or type of arguments";
 const constants = {
   LOG_DEBUG: 0,
@@ -48,9 +51,9 @@ export function redisLibrary(lua: Lua, current: () => Current): Library {
   const hasOneString = (): boolean => lua.top === 1 && lua.type(1) === LuaType.string;
   return {
     ...constants,
-    call: () => request(lua, current(), execute, styles.call),
-    pcall: () => request(lua, current(), execute, styles.pcall),
-    acl_check_cmd: () => request(lua, current(), ({ host }, args) => host.isPermitted(args), styles.call),
+    call: () => request(lua, current(), styles.call),
+    pcall: () => request(lua, current(), styles.pcall),
+    acl_check_cmd: () => request(lua, current(), styles.call, Need.permission),
     status_reply: () =>
       hasOneString() ? pushTagged(lua, "ok", lua.string(1)) : pushTagged(lua, "err", wrongArguments),
     error_reply() {
@@ -88,20 +91,22 @@ export function redisLibrary(lua: Lua, current: () => Current): Library {
   };
 }
 
-function execute({ host, protocol }: Run, args: Buffer[]): Buffer | undefined {
-  return host.call(args, protocol);
+function needOf(lua: Lua, { raises, isProtected }: CallStyle): Need {
+  if (!lua.discardsResults) return Need.reply;
+  return raises && !isProtected ? Need.success : Need.effect;
 }
 
 function request(
   lua: Lua,
   { run, state }: Current,
-  send: (run: Run, args: Buffer[]) => Buffer | undefined,
   style: CallStyle,
+  need: Need = needOf(lua, style),
 ): number {
   if (run.isSuspended) raise(lua, "suspended");
   lua.charge(commandSteps);
   const args = commandArguments(lua, style.isProtected ? 2 : 1);
-  const reply = typeof args === "string" ? errorReply(args) : send(run, args);
+  const reply =
+    typeof args === "string" ? errorReply(args) : run.host.call({ args, protocol: run.protocol, need });
   if (reply === undefined) {
     run.isSuspended = true;
     run.style = style;
@@ -149,13 +154,17 @@ function protectedStyles(lua: Lua): ReadonlyMap<number, CallStyle> {
   return byAddress;
 }
 
-function log(lua: Lua, { host }: Run): number {
+function log(lua: Lua, run: Run): number {
   if (lua.top < 2) raise(lua, "redis.log() requires two arguments or more.");
   if (lua.api.lua_isnumber(lua.state, 1) === 0) raise(lua, "First argument must be a number (log level).");
   const level = Math.trunc(lua.number(1));
   if (!(level >= constants.LOG_DEBUG && level <= constants.LOG_WARNING)) raise(lua, "Invalid debug level.");
-  lua.charge(logSteps + lua.top * Cost.value);
-  host.log(level, Array.from({ length: lua.top - 1 }, (_, i) => lua.string(i + 2)).join(" "));
+  // Like Redis by default, it drops the debug and verbose levels.
+  if (level < constants.LOG_NOTICE || ++run.loggedLines > logLinesMax) return 0;
+  lua.charge(logSteps);
+  let message = lua.string(2);
+  for (let i = 3; i <= lua.top && message.length < logCharsMax; i++) message += ` ${lua.string(i)}`;
+  run.host.log(level, message.slice(0, logCharsMax));
   return 0;
 }
 
@@ -174,9 +183,9 @@ export function hideSuspension(lua: Lua, current: () => Current): void {
   lua.wrap("coroutine", "resume", propagate);
   const commandStyles = protectedStyles(lua);
   lua.wrap("_G", "pcall", (original) => {
-    // `pcall(redis.call, …)` skips the real `pcall`, across which the script could only be replayed, not resumed.
+    // `pcall(redis.call, …)` skips the real `pcall`, across which the script couldn't yield.
     const style = commandStyles.get(lua.api.lua_topointer(lua.state, 1));
-    if (style !== undefined) return request(lua, current(), execute, style);
+    if (style !== undefined) return request(lua, current(), style);
     const results = propagate(original);
     if (!lua.boolean(1)) unwrapError(lua);
     return results;

@@ -3,12 +3,30 @@ import type { Span } from "../../storage/span.ts";
 import type { Protocol } from "../resp/writer.ts";
 import type { JsonSettings } from "./json-settings.ts";
 
+/** What a script needs of a command. */
+export const Need = {
+  reply: 0,
+  /** It discards the reply, but an error would stop it. */
+  success: 1,
+  /** It discards errors too. */
+  effect: 2,
+  /** `redis.acl_check_cmd`: the command is not executed. */
+  permission: 3,
+} as const;
+export type Need = (typeof Need)[keyof typeof Need];
+
+export interface ScriptCommand {
+  readonly args: readonly Buffer[];
+  readonly protocol: Protocol;
+  readonly need: Need;
+}
+
 export interface ScriptHost {
   /** Returns bytes that start with the command's reply in RESP. Undefined suspends the script. */
-  call(args: readonly Buffer[], protocol: Protocol): Buffer | undefined;
-  /** As {@link call}, for `redis.acl_check_cmd`. */
-  isPermitted(args: readonly Buffer[]): Buffer | undefined;
+  call(command: ScriptCommand): Buffer | undefined;
   log(level: number, message: string): void;
+  /** For `os.clock`. */
+  monotonicMs(): number;
 }
 
 export interface Invocation {
@@ -40,6 +58,7 @@ export class Run {
   protocol: Protocol = 2;
   randomState: number;
   json: JsonSettings | undefined;
+  loggedLines = 0;
   /** The host had no reply. If the thread couldn't yield, an error unwinds it, which the script must not catch. */
   isSuspended = false;
   /** Of the pending call. */

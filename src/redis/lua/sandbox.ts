@@ -1,6 +1,7 @@
 /** The globals that scripts share. They are read-only, so that no script can affect another. */
 import { globalsIndex, LuaType } from "./c-api.ts";
 import type { Lua } from "./lua.ts";
+import { StringBuilder } from "./string-builder.ts";
 
 /** The last three would let a script change cached functions, or run code in another script's garbage collection. */
 const removed = ["dofile", "loadfile", "print", "getfenv", "setfenv", "newproxy"];
@@ -45,22 +46,22 @@ function load(lua: Lua, source: Buffer, name: string): number {
 function readChunks(lua: Lua): Buffer {
   const { api, state } = lua;
   api.luaL_checktype(state, 1, LuaType.function);
-  const chunks: Buffer[] = [];
-  do {
+  const source = new StringBuilder();
+  for (let before = -1; source.length > before; ) {
+    before = source.length;
     lua.reserve();
     lua.pushCopy(1);
     api.lua_call(state, 0, 1);
     lua.state = state;
-    chunks.push(lua.bytes(-1));
+    source.addBytes(lua.bytes(-1));
     lua.pop();
-  } while (chunks.at(-1)!.length > 0);
-  return Buffer.concat(chunks);
+  }
+  return source.bytes;
 }
 
 /** Puts the globals and libraries behind empty proxy tables. Returns a reference to the real globals. */
-export function freezeGlobals(lua: Lua): number {
+export function freezeGlobals(lua: Lua, proxies: ReadOnlyTables): number {
   const { api, state } = lua;
-  const proxies = new Proxies(lua);
   lua.pushCopy(globalsIndex);
   lua.forEach(() => {
     if (lua.type(-1) !== LuaType.table) return;
@@ -69,6 +70,9 @@ export function freezeGlobals(lua: Lua): number {
     proxies.protect();
     api.lua_rawset(state, globalsIndex);
   });
+  // Valkey's name for the same table.
+  lua.getField("redis");
+  lua.setField("server");
   lua.pushTable();
   lua.pushFunction(() =>
     lua.fail(`Script attempted to access nonexistent global variable '${lua.string(2)}'`),
@@ -93,7 +97,7 @@ export function freezeGlobals(lua: Lua): number {
   return globals;
 }
 
-class Proxies {
+export class ReadOnlyTables {
   readonly #lua: Lua;
   /** References to the real tables, by the address of their proxy. */
   readonly #targets = new Map<number, number>();

@@ -2,6 +2,7 @@
 import { Cost } from "./instance.ts";
 import { toUint64 } from "./integers.ts";
 import type { Library, Lua } from "./lua.ts";
+import { StringBuilder } from "./string-builder.ts";
 
 const sizes: Readonly<Record<string, number>> = {
   b: 1,
@@ -60,21 +61,21 @@ function paddingAt(offset: number, { alignment }: Field): number {
 }
 
 function pack(lua: Lua): number {
-  let packed = "";
+  const out = new StringBuilder();
   let index = 2;
   // Redis reports a missing argument as nil.
   lua.push(undefined);
   for (const field of fieldsOf(lua)) {
-    packed += "\0".repeat(paddingAt(packed.length, field));
-    if (field.type === "x") packed += "\0";
-    else if (field.type === "s") packed += `${lua.checkString(index++)}\0`;
+    out.add("\0".repeat(paddingAt(out.length, field)));
+    if (field.type === "x") out.add("\0");
+    else if (field.type === "s") out.add(`${lua.checkString(index++)}\0`);
     else if (field.type === "c") {
       const text = lua.checkString(index++);
       if (text.length < field.size) lua.failArgument(index, "string too short");
-      packed += text.slice(0, field.size || text.length);
-    } else packed += encodeNumber(lua.checkNumber(index++), field);
+      out.add(text.slice(0, field.size || text.length));
+    } else out.add(encodeNumber(lua.checkNumber(index++), field));
   }
-  return lua.push(packed);
+  return lua.pushBytes(out.bytes);
 }
 
 function encodeNumber(value: number, { type, size, isBigEndian }: Field): string {

@@ -57,9 +57,9 @@ test("every refusal is counted, and each kind is logged once without the client'
 test("the log names the limit that a script exceeded, but no text of the script's own", () => {
   const logged: object[] = [];
   const refusals = new Refusals({ ...silentLog, warn: (fields) => void logged.push(fields) });
-  const limits = ["step", "time", "command", "memory", "stack", "size", "reply size"];
+  const limits = ["step", "time", "memory", "stack", "size", "reply size"];
   for (const limit of [...limits, "step", "swordfish"]) refusals.note(limitError(limit), "eval");
   const reasons = [...limits.map((limit) => `the script exceeded its ${limit} limit`), "the script"];
   expect(logged).toMatchObject(reasons.map((reason) => ({ kind: "script", reason })));
-  expect(refusals.counts.script).toBe(9);
+  expect(refusals.counts.script).toBe(8);
 });

@@ -68,3 +68,8 @@ export const defaultRedisLimits: RedisLimits = {
   closeGraceMs: 250,
   lingerMs: 2_000,
 };
+
+/** Leaves time to roll a script back before the requests that wait for it reach their deadline. */
+export function defaultScriptTimeoutMs(requestDeadlineMs: number): number {
+  return Math.round(0.8 * requestDeadlineMs);
+}

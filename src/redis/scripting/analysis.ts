@@ -15,8 +15,9 @@ const unknown: Analysis = { usesDeclaredKeys: false, isShort: false, mayAdd: tru
 const sourceBytesMax = 8 * 1024;
 const token =
   /(?:--)?\[(=*)\[.*?\]\1\]|--[^\r\n]*|"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|\w+|\.{2,3}|[=~<>]=|\S/gs;
+const libraries = new Set(["redis", "server"]);
 const indirect = new Set(["_G", "load", "loadstring", "acl_check_cmd"]);
-/** Their work depends on the data, and the scripts of one batch share a budget. */
+/** Their work depends on the data, and a script in a request batch cannot escalate. */
 const repeating = new Set([
   "for",
   "while",
@@ -25,7 +26,11 @@ const repeating = new Set([
   "unpack",
   "cjson",
   "cmsgpack",
+  "find",
+  "match",
   "gsub",
+  "sort",
+  "concat",
   "rep",
 ]);
 
@@ -37,8 +42,8 @@ export function analyze(source: Buffer, definitions: CommandDefinitions): Analys
   let isShort = !tokens.some((text) => repeating.has(text));
   let mayAdd = false;
   for (const [i, text] of tokens.entries()) {
-    if (indirect.has(text) || (text === "redis" && tokens[i + 1] !== ".")) return unknown;
-    if (text !== "redis" || !/^p?call$/.test(tokens[i + 2]!)) continue;
+    if (indirect.has(text) || (libraries.has(text) && tokens[i + 1] !== ".")) return unknown;
+    if (!libraries.has(text) || !/^p?call$/.test(tokens[i + 2]!)) continue;
     const name = /^\(["'](\w+)["'][,)]$/.exec(tokens.slice(i + 3, i + 6).join(""))?.[1]?.toLowerCase() ?? "";
     if (name === "time") continue;
     const { plan, across, isolation, flags = "", keys: specs = [] } = definitions[name] ?? {};

@@ -15,6 +15,7 @@ import {
 import { Savepoint } from "../../cache/keyspace/rollback.ts";
 import { headerBytes } from "../../cache/operations/cost.ts";
 import { execute, fits } from "../../cache/operations/execute.ts";
+import { slotOf } from "../../ring/partition-map/slots.ts";
 import { databaseOf, hasPrefix, prefixBytes } from "../../storage/databases.ts";
 import { equalBytes, type Key, keyOf, Span, spanOf } from "../../storage/span.ts";
 import type { Plan } from "../execution/reply-plan.ts";
@@ -22,28 +23,36 @@ import { writeValue } from "../execution/write-result.ts";
 import { errorReply } from "../lua/conversions.ts";
 import { Engine } from "../lua/engine.ts";
 import { stepsMax } from "../lua/instance.ts";
-import { Run, type ScriptHost } from "../lua/run.ts";
+import { luaModule } from "../lua/module.ts";
+import { Need, Run, type ScriptCommand, type ScriptHost } from "../lua/run.ts";
 import { keysRefusal, storedArgs } from "../registry/stored-keys.ts";
 import { type Protocol, ReplyWriter } from "../resp/writer.ts";
-import type { Environment } from "./environment.ts";
+import { type Environment, timeReply } from "./environment.ts";
 import type { Evaluation } from "./evaluation.ts";
 
-const Flag = { readOnly: 1, resp3: 2, mayEscalate: 4 } as const;
+const Flag = { readOnly: 1, resp3: 2, mayEscalate: 4, underLock: 8 } as const;
+/** A script that can't escalate has no loop, but may pass large values around. */
+const shortScriptSteps = 8 * stepsMax;
+/** A script that reaches a limit after so many commands is probably a loop of commands, which needs no thread. */
+const manyCommands = 500;
 /** The scripts of one request share a budget, but each gets enough for a few commands. */
 const stepsMin = 100_000;
 /** Steps don't reflect how long a command takes. A slower script continues under locks, where it pauses. */
-const durationMsMax = 60;
+const durationMsMax = 30;
 /** Added per command, so that an endless loop of fast commands reaches the step limit first. */
 const commandMs = 0.01;
 /** The changes and replies of one request must fit in a message. */
 const outputBytesMax = 24 * 1024 * 1024;
 const needsLocks = `${limitPrefix}the script does not fit in one operation`;
 
-/** Its result is the script's reply in RESP, or a limit failure. */
+/**
+ * Its result is the script's reply in RESP, or a limit failure. `context`: a request batch, from which it can't escalate;
+ * a request of its own; or a transaction that holds locks.
+ */
 export function scriptOperation(
   { script, keys, args, isReadOnly }: Evaluation,
   protocol: Protocol,
-  mayEscalate: boolean,
+  context: "batch" | "alone" | "underLock",
 ): Operation {
   const values = [script.shaBytes, script.source];
   for (const arg of args) values.push(spanOf(arg));
@@ -55,13 +64,14 @@ export function scriptOperation(
     flags:
       (isReadOnly ? Flag.readOnly : 0) |
       (protocol === 3 ? Flag.resp3 : 0) |
-      (mayEscalate ? Flag.mayEscalate : 0),
+      (context === "batch" ? 0 : Flag.mayEscalate) |
+      (context === "underLock" ? Flag.underLock : 0),
   };
 }
 
 export class OwnerRunner implements ScriptRunner {
   readonly #environment: Environment;
-  readonly #engine = new Engine();
+  readonly #engine = new Engine({ module: luaModule });
   readonly #out: ReplyWriter;
   readonly #commandOut: ReplyWriter;
 
@@ -85,7 +95,9 @@ export class OwnerRunner implements ScriptRunner {
       },
       host,
     );
-    const steps = Math.max(stepsMax - space.scriptSteps, stepsMin);
+    const isAlone = space.scriptSteps === 0;
+    const budget = isAlone && (flags & Flag.mayEscalate) === 0 ? shortScriptSteps : stepsMax;
+    const steps = Math.max(budget - space.scriptSteps, stepsMin);
     const out = this.#out;
     out.protocol = (flags & Flag.resp3) === 0 ? 2 : 3;
     const savepoint = new Savepoint(space);
@@ -100,8 +112,9 @@ export class OwnerRunner implements ScriptRunner {
     }
     space.scriptSteps += run.steps;
     if (run.isSuspended) failure = host.failure;
-    else if (failure === undefined ? outputBytes(space) + out.size > outputBytesMax : steps < stepsMax / 2)
-      failure = needsLocks;
+    else if (failure === undefined) {
+      if (outputBytes(space) + out.size > outputBytesMax) failure = needsLocks;
+    } else if (!isAlone || host.commands > manyCommands) failure = needsLocks;
     if (failure === undefined) {
       savepoint.release();
       space.scriptReplyBytes += out.size;
@@ -118,6 +131,7 @@ export class OwnerRunner implements ScriptRunner {
 class OwnerHost implements ScriptHost {
   /** Why the script was suspended. */
   failure = needsLocks;
+  commands = 0;
   readonly #environment: Environment;
   readonly #space: Keyspace;
   readonly #operation: Operation;
@@ -133,7 +147,10 @@ class OwnerHost implements ScriptHost {
     this.#out = out;
   }
 
-  call(args: readonly Buffer[], protocol: Protocol): Buffer | undefined {
+  call({ args, protocol, need }: ScriptCommand): Buffer | undefined {
+    // Only the client's node knows the user.
+    if (need === Need.permission) return undefined;
+    this.commands++;
     const environment = this.#environment;
     const { ring, runtime, counts } = environment.context;
     const { keys, flags } = this.#operation;
@@ -141,10 +158,8 @@ class OwnerHost implements ScriptHost {
     if ((flags & Flag.mayEscalate) !== 0 && this.#isLate(runtime.monotonicMs())) return undefined;
     const spec = environment.commandOf(args, (flags & Flag.readOnly) !== 0);
     if (typeof spec === "string") return errorReply(spec);
-    if (spec.name === "time") {
-      this.#time ??= environment.time(nowMs);
-      return this.#time;
-    }
+    // Under a lock, only the transaction knows the times that its other scripts have seen.
+    if (spec.name === "time") return (flags & Flag.underLock) === 0 ? this.#readClock() : undefined;
     const planner = environment.definitions[spec.name]!.plan;
     if (planner === undefined || ring === undefined || spec.role === "admin" || spec.needsAllKeys)
       return undefined;
@@ -157,9 +172,8 @@ class OwnerHost implements ScriptHost {
     return plan === undefined || plan.after !== undefined ? undefined : this.#execute(plan, protocol);
   }
 
-  /** Only the client's node knows the user. */
-  isPermitted(): undefined {
-    return undefined;
+  monotonicMs(): number {
+    return this.#environment.context.runtime.monotonicMs();
   }
 
   log(level: number, message: string): void {
@@ -186,6 +200,17 @@ class OwnerHost implements ScriptHost {
       for (const result of results) writeValue(out, result);
     } else reply(out, results);
     return out.rewind();
+  }
+
+  /** As in Redis, time stands still during a script. */
+  #readClock(): Buffer {
+    if (this.#time !== undefined) return this.#time;
+    const { scriptClock, nowMs } = this.#space;
+    const slots = this.#operation.keys.map(({ bytes, from, to }) => slotOf(bytes, from, to));
+    const micros = this.#environment.time(nowMs, scriptClock.earliestFor(slots));
+    scriptClock.record(slots, micros);
+    this.#time = timeReply(micros);
+    return this.#time;
   }
 
   #isLate(nowMs: number): boolean {

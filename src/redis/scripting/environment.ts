@@ -5,14 +5,15 @@ import { commandOf } from "../execution/dispatch.ts";
 import type { CommandSpec } from "../registry/command-table.ts";
 
 const warningLevel = 3;
-const logCharsMax = 1_024;
 
 export class Environment {
   readonly context: RedisContext;
   readonly definitions: CommandDefinitions;
+  readonly timeoutMs: number;
   #lastMicros = 0;
 
-  constructor(context: RedisContext, definitions: CommandDefinitions) {
+  constructor(context: RedisContext, definitions: CommandDefinitions, timeoutMs: number) {
+    this.timeoutMs = timeoutMs;
     this.context = context;
     this.definitions = definitions;
   }
@@ -32,25 +33,27 @@ export class Environment {
     return spec;
   }
 
-  /** The reply to TIME. Rate limiters use it as a unique member, so calls within one millisecond get different times. */
-  time(nowMs: number): Buffer {
+  /** A script's time in microseconds. Calls within one millisecond get different times. See `ScriptClock` for `earliestMicros`. */
+  time(nowMs: number, earliestMicros: number): number {
     const micros = Math.floor(nowMs) * 1_000;
     const isSameMs = this.#lastMicros >= micros && this.#lastMicros < micros + 1_000;
     this.#lastMicros = isSameMs ? this.#lastMicros + 1 : micros;
-    const parts = [Math.floor(this.#lastMicros / 1e6), this.#lastMicros % 1e6].map(String);
-    return Buffer.from(`*2\r\n${parts.map((part) => `$${part.length}\r\n${part}\r\n`).join("")}`);
+    return Math.max(this.#lastMicros, earliestMicros);
   }
 
-  /** Like Redis by default, it drops the debug and verbose levels. */
   log(sha: string, level: number, message: string): void {
-    const text = Buffer.from(message.slice(0, logCharsMax), "latin1").toString();
+    const text = Buffer.from(message, "latin1").toString();
     const { log } = this.context;
     if (level === warningLevel) log.warn({ event: "script-warning", sha, text }, "a script logged a warning");
-    else if (level === warningLevel - 1)
-      log.info({ event: "script-notice", sha, text }, "a script logged a notice");
+    else log.info({ event: "script-notice", sha, text }, "a script logged a notice");
   }
 }
 
-function isPublish({ name }: CommandSpec): boolean {
+export function timeReply(micros: number): Buffer {
+  const parts = [Math.floor(micros / 1e6), micros % 1e6].map(String);
+  return Buffer.from(`*2\r\n${parts.map((part) => `$${part.length}\r\n${part}\r\n`).join("")}`);
+}
+
+export function isPublish({ name }: CommandSpec): boolean {
   return name === "publish" || name === "spublish";
 }

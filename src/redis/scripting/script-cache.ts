@@ -5,6 +5,7 @@ import { type Span, spanOf } from "../../storage/span.ts";
 import type { CommandDefinitions } from "../execution/command-definition.ts";
 import { type Engine, limitError } from "../lua/engine.ts";
 import { type Analysis, analyze } from "./analysis.ts";
+import type { ThreadReason } from "./runners/coroutine-runner.ts";
 import { parseShebang } from "./shebang.ts";
 
 const scriptBytesMax = 512 * 1024;
@@ -12,6 +13,8 @@ const poolBytesMax = 8 * 1024 * 1024;
 const entryOverheadBytes = 1024;
 
 export interface Script extends Analysis {
+  /** Saves later calls from starting where they would have to be rolled back. */
+  threadReason?: ThreadReason | undefined;
   readonly sha: string;
   readonly shaBytes: Span;
   readonly source: Span;

@@ -5,11 +5,9 @@ import { afterAll, beforeAll, beforeEach, describe, expect, onTestFinished, test
 import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
 import { systemRuntime as runtime } from "../../base/runtime.ts";
 import { CacheNode } from "../../cache/node.ts";
-import { Transaction } from "../../cache/transactions/transaction.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { User } from "../../users/user.ts";
 import { Users } from "../../users/users.ts";
-import { Interpreter } from "../lua/interpreter.ts";
 import { type RedisOptions, startRedis } from "../server/server.ts";
 import { shaOf } from "./script-cache.ts";
 
@@ -57,41 +55,6 @@ describe.each([
   { place: "at the owner", keys: ["{a}1", "{a}2"] },
   { place: "under locks", keys: ["a", "b"] },
 ])("$place", ({ keys }) => {
-  test.each([
-    "while true do end",
-    "while true do pcall(function() while true do end end) end",
-    `string.find(("a"):rep(5000), ".-.-.-.-b")`,
-    `string.rep("x", 2^29)`,
-    `local s = "x" while true do s = s .. s end`,
-    `while true do cjson.decode("[1]") end`,
-    `cmsgpack.unpack(("\\145"):rep(1e5))`,
-    "local t = {} t[1] = t t[2] = t return t",
-    `while true do redis.call("incr", KEYS[1]) end`,
-  ])("a greedy script fails and changes nothing: %s", async (greedy) => {
-    await redis.set(keys[0]!, 1);
-    const refusals = cluster.servers[0]!.refusals.script!;
-    const script = `redis.call("incr", KEYS[1]) redis.call("set", KEYS[2], 1) ${greedy}`;
-    await expect(redis.eval(script, 2, ...keys)).rejects.toThrow(overLimit);
-    expect(await redis.mget(keys)).toEqual(["1", null]);
-    expect(cluster.servers[0]!.refusals.script).toBe(refusals + 1);
-    expect(await redis.eval(increment, 2, ...keys)).toBe(2);
-  });
-
-  test("an endless script runs once, and rolls its transaction back", async () => {
-    const start = vi.spyOn(Interpreter.prototype, "start");
-    onTestFinished(() => start.mockRestore());
-    await expect(redis.eval("while true do end", 2, ...keys)).rejects.toThrow(overLimit);
-    await expect(
-      redis
-        .multi()
-        .set(keys[0]!, 1)
-        .eval("while true do end", 2, ...keys)
-        .exec(),
-    ).rejects.toThrow(overLimit);
-    expect(start).toHaveBeenCalledTimes(2);
-    expect(await redis.exists(keys)).toBe(0);
-  });
-
   test("concurrent scripts at all nodes are serialized", async () => {
     const script = `local n = redis.call("get", KEYS[1]) or 0
       redis.call("set", KEYS[1], n + 1) assert(redis.call("incr", KEYS[2]) == n + 1) return n + 1`;
@@ -107,7 +70,7 @@ describe.each([
     expect(await redis.mget(keys)).toEqual(["3000", "200"]);
   });
 
-  test("pcall(redis.call, ...) is not limited by replays, even if the commands fail", async () => {
+  test("pcall(redis.call, ...) catches the errors of many commands", async () => {
     const script = `local failed = 0
       for i = 1, 1200 do
         if not pcall(redis.call, i % 2 == 0 and "lpop" or "incr", KEYS[2]) then failed = failed + 1 end
@@ -153,17 +116,6 @@ test("a script that misleads the key analysis gets an error", async () => {
   expect(await redis.dbsize()).toBe(0);
 });
 
-test("a suspended script lets others run, and survives the loss of its interpreter", async () => {
-  const other = cluster.client(0);
-  await other.ping();
-  const resume = vi.spyOn(Interpreter.prototype, "resume");
-  onTestFinished(() => resume.mockRestore());
-  const long = redis.eval(`for i = 1, 3000 do redis.call("incr", ARGV[1]) end return ARGV[1]`, 0, "a");
-  await expect.poll(() => resume.mock.calls.length, { interval: 1 }).toBeGreaterThan(0);
-  await expect(Promise.race([long, other.eval("while true do end", 0, "b")])).rejects.toThrow(overLimit);
-  expect([await long, await redis.get("a")]).toEqual(["a", "3000"]);
-});
-
 test("a script can scan and delete the keys of its database", async () => {
   const client = cluster.client(1);
   await client.select(1);
@@ -180,9 +132,9 @@ test("a script's messages are published only if it commits", async () => {
   const subscriber = cluster.client(0);
   await subscriber.subscribe("news");
   const first = once(subscriber, "message");
-  await expect(redis.eval(`redis.call("publish", "news", "lost") while true do end`, 1, "a")).rejects.toThrow(
-    overLimit,
-  );
+  await expect(
+    redis.eval(`redis.call("publish", "news", "lost") string.rep("x", 2^29)`, 1, "a"),
+  ).rejects.toThrow(overLimit);
   expect(await redis.eval(`return redis.call("publish", "news", "kept")`, 1, "a")).toBe(1);
   expect(await first).toEqual(["news", "kept"]);
 });
@@ -264,13 +216,21 @@ test("the engine is loaded by the first Lua script, whose warnings are logged", 
   expect(warn.mock.calls).toMatchObject([[{ event: "script-warning", text: "né 1" }, expect.any(String)]]);
 });
 
-test("an endless loop under locks is stopped early for a client that waits for its key", async () => {
-  const resume = vi.spyOn(Interpreter.prototype, "resume");
-  const poll = vi.spyOn(Transaction.prototype, "pollContention");
-  onTestFinished(() => void vi.restoreAllMocks());
-  const endless = redis.eval(`while true do redis.call("incr", KEYS[1]) end`, 2, "a", "b").catch(String);
-  await vi.waitUntil(() => resume.mock.calls.length > 0);
-  expect(await clients[1]!.get("a")).toBeNull();
-  expect(await endless).toContain("time limit");
-  expect(poll).toHaveLastReturnedWith(true);
+test.each([
+  [`return server == redis and server.call("incr", KEYS[1])`, 1],
+  [`return server.call("incr", ARGV[1])`, 1],
+  [`return {type(os.clock()), (next(os))}`, ["number", "clock"]],
+  [
+    `cjson.decode_array_with_array_mt(true) return cjson.encode(cjson.decode('{"a":[[],{}]}'))`,
+    '{"a":[[],{}]}',
+  ],
+  [`return cjson.encode(cjson.decode("[]"))`, "{}"],
+  [`return cjson.encode(setmetatable({}, {__is_cjson_array = true}))`, "[]"],
+  [
+    `cjson.decode_array_with_array_mt(true) local mark = getmetatable(cjson.decode("[]"))
+    return {mark.__is_cjson_array, (pcall(function() mark.__is_cjson_array = false end))}`,
+    [1, null],
+  ],
+])("additions of Valkey 8 and Redis 8: %s", async (script, expected) => {
+  expect(await redis.eval(script, 1, "a", "b")).toEqual(expected);
 });

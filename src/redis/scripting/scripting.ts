@@ -4,20 +4,28 @@ import type { Call } from "../execution/call.ts";
 import type { CommandDefinitions } from "../execution/command-definition.ts";
 import type { RedisContext } from "../execution/context.ts";
 import { Engine } from "../lua/engine.ts";
+import { luaModule } from "../lua/module.ts";
 import { OwnerRunner } from "./at-owner.ts";
 import { Environment } from "./environment.ts";
 import type { Evaluation } from "./evaluation.ts";
+import { ThreadPool } from "./runners/thread-pool.ts";
 import { ScriptCache, shaOf } from "./script-cache.ts";
 import { runUnderLocks } from "./under-locks.ts";
 
 /** The payload is a script in Latin-1, or null to flush the cache. */
 const cacheMethod = "redis.scripts";
+/** Without a payload. It renews the receiver's `DeadlineExtension`. */
+const slowMethod = "redis.slow-script";
 const broadcastTimeoutMs = 500;
 
 const byContext = new WeakMap<RedisContext, Scripting>();
 
-export function enableScripting(context: RedisContext, definitions: CommandDefinitions): void {
-  byContext.set(context, new Scripting(new Environment(context, definitions)));
+export function enableScripting(
+  context: RedisContext,
+  definitions: CommandDefinitions,
+  timeoutMs: number,
+): void {
+  byContext.set(context, new Scripting(new Environment(context, definitions, timeoutMs)));
 }
 
 /** Undefined if scripting is disabled. */
@@ -28,15 +36,18 @@ export function scriptingOf(context: RedisContext): Scripting | undefined {
 export class Scripting {
   readonly cache: ScriptCache;
   readonly #environment: Environment;
-  readonly #engine = new Engine();
+  readonly #engine = new Engine({ module: luaModule });
+  readonly #threads: ThreadPool;
   #table: Table | undefined;
   #runsEverywhere = false;
 
   constructor(environment: Environment) {
     this.#environment = environment;
+    this.#threads = new ThreadPool(environment.context.runtime);
     this.cache = new ScriptCache(this.#engine, environment.definitions);
     environment.context.door.serveScripts?.((ring) => {
       ring.handle<string | null, null>(cacheMethod, (payload) => this.#receive(payload));
+      ring.handle<null, null>(slowMethod, () => this.#extendDeadlines());
       return new OwnerRunner(environment);
     });
   }
@@ -50,15 +61,35 @@ export class Scripting {
   }
 
   runUnderLocks(call: Call, evaluation: Evaluation): void {
-    runUnderLocks(call, evaluation, this.#environment, this.#engine);
+    runUnderLocks(call, evaluation, {
+      environment: this.#environment,
+      engine: this.#engine,
+      threads: this.#threads,
+      extendDeadlines: () => {
+        this.#extendDeadlines();
+        void this.#callOthers(slowMethod, null);
+      },
+    });
+  }
+
+  close(): Promise<void> {
+    return this.#threads.close();
   }
 
   /** Loads a script on the other nodes, or flushes theirs. A node that misses it replies NOSCRIPT, as after a restart. */
-  async broadcast(text: Buffer | undefined): Promise<void> {
+  broadcast(text: Buffer | undefined): Promise<void> {
+    return this.#callOthers(cacheMethod, text?.toString("latin1") ?? null);
+  }
+
+  #extendDeadlines(): null {
+    this.#environment.context.door.transactions?.extension.renew();
+    return null;
+  }
+
+  async #callOthers(method: string, payload: string | null): Promise<void> {
     const ring = this.#environment.context.ring!;
-    const payload = text?.toString("latin1") ?? null;
     const others = [...ring.table.members, ...(ring.clients ?? [])].filter(({ id }) => id !== ring.nodeId);
-    await Promise.allSettled(others.map(({ id }) => ring.call(id, cacheMethod, payload, broadcastTimeoutMs)));
+    await Promise.allSettled(others.map(({ id }) => ring.call(id, method, payload, broadcastTimeoutMs)));
   }
 
   #receive(payload: string | null): null {

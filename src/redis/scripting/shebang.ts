@@ -1,4 +1,5 @@
 /** The optional first line of a script, as in `#!lua flags=no-writes`. */
+import { splitLine } from "../resp/split-line.ts";
 
 const knownFlags = new Set(["no-writes", "allow-oom", "allow-stale", "no-cluster", "allow-cross-slot-keys"]);
 
@@ -14,7 +15,9 @@ export function parseShebang(text: Buffer): Shebang | string {
   if (text.toString("latin1", 0, 2) !== "#!") return { source: text, flags: undefined };
   const end = text.indexOf("\n");
   if (end === -1) return "ERR Invalid script shebang";
-  const [engine, ...options] = text.toString("latin1", 0, end).trim().split(/\s+/);
+  const words = splitLine(text.subarray(0, end));
+  if (words === undefined) return "ERR Invalid engine in script shebang";
+  const [engine, ...options] = words.map((word) => word.toString("latin1"));
   if (engine !== "#!lua") return `ERR Unexpected engine in script shebang: ${engine}`;
   const other = options.find((option) => !option.startsWith("flags="));
   if (other !== undefined) return `ERR Unknown lua shebang option: ${other}`;

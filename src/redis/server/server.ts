@@ -4,6 +4,7 @@ import type { Runtime } from "../../base/runtime.ts";
 import { Scheduler } from "../../base/scheduler.ts";
 import type { CacheService } from "../../cache/cache-service.ts";
 import type { Batch } from "../../cache/routing/batch.ts";
+import { defaultNodeConfig } from "../../config/config.ts";
 import { isOfThisMachine } from "../../net/addresses.ts";
 import { BufferBudget, defaultBuffersBytesMax } from "../../net/buffer-budget.ts";
 import { ClientListener } from "../../net/client-listener.ts";
@@ -20,8 +21,8 @@ import { CommandCounts } from "../registry/command-counts.ts";
 import { CommandTable } from "../registry/command-table.ts";
 import { BufferPool } from "../resp/buffer-pool.ts";
 import { type ClientSocket, type CreateServer, tcpServer } from "../resp/client-socket.ts";
-import { defaultRedisLimits, type RedisLimits } from "../resp/limits.ts";
-import { enableScripting } from "../scripting/scripting.ts";
+import { defaultRedisLimits, defaultScriptTimeoutMs, type RedisLimits } from "../resp/limits.ts";
+import { enableScripting, scriptingOf } from "../scripting/scripting.ts";
 import { Connection } from "./connection.ts";
 import { RequestBatch } from "./request-batch.ts";
 import { Ticks } from "./ticks.ts";
@@ -50,6 +51,8 @@ export interface RedisOptions {
   /** As `notify-keyspace-events` of Redis; absent: empty. */
   readonly notify?: string;
   readonly disableLua?: boolean;
+  /** Absent: {@link defaultScriptTimeoutMs} for the default request deadline. */
+  readonly scriptTimeoutMs?: number;
   /** DEBUG SLEEP is there; for tests. */
   readonly debug?: boolean;
 }
@@ -95,7 +98,9 @@ export interface RedisServer {
 /** Throws PORT_UNUSABLE. */
 export async function startRedis(options: RedisOptions): Promise<RedisServer> {
   const server = new ServerContext(options);
-  if (options.disableLua !== true) enableScripting(server, commandDefinitions);
+  const { disableLua, scriptTimeoutMs = defaultScriptTimeoutMs(defaultNodeConfig.requestDeadlineMs) } =
+    options;
+  if (disableLua !== true) enableScripting(server, commandDefinitions, scriptTimeoutMs);
   await server.open();
   const { host, port, clusterPort } = server;
   const clusterHost = typeof options.cluster === "object" ? options.cluster.host : host;
@@ -276,6 +281,7 @@ class ServerContext implements RedisContext {
   async drain(): Promise<void> {
     await this.#front.drain();
     await hubOf(this).flush();
+    await scriptingOf(this)?.close();
     this.#overdue?.stop();
   }
 }

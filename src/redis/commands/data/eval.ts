@@ -120,9 +120,11 @@ function evaluate(call: Call, evaluation: Evaluation): void {
     return;
   }
   call.isMultiStep = true;
-  call.execute(scriptOperation(evaluation, call.session.protocol, true), (error, result) => {
+  const context = call.attempt === undefined ? "alone" : "underLock";
+  call.execute(scriptOperation(evaluation, call.session.protocol, context), (error, result) => {
     if (error === undefined) {
-      if (isOverLimit(result) && !isOverScriptLimit(result)) return underLocks();
+      if (isOverScriptLimit(result)) evaluation.script.threadReason = "long";
+      if (isOverLimit(result)) return underLocks();
       writeOwnerReply(call.out, [result]);
       return call.end();
     }
@@ -139,12 +141,16 @@ function ownerPlan(session: Session, evaluation: Evaluation): Plan | undefined {
     evaluation.script.isShort &&
     evaluation.args.every(({ length }) => length <= shortArgumentBytesMax) &&
     scriptingOf(context)!.runsEverywhere(context.ring!.table);
-  const plan = { operations: [scriptOperation(evaluation, protocol, !isShort)], reply: writeOwnerReply };
+  const plan = {
+    operations: [scriptOperation(evaluation, protocol, isShort ? "batch" : "alone")],
+    reply: writeOwnerReply,
+  };
   return isShort ? plan : { ...plan, mayEscalate: true };
 }
 
 /** Client tracking has to see each command. */
-function mayRunAtOwner({ context, tracking }: Session, { keys }: Evaluation): boolean {
+function mayRunAtOwner({ context, tracking }: Session, { script, keys }: Evaluation): boolean {
+  if (script.threadReason === "long") return false;
   return (
     tracking === undefined && keys.length > 0 && keys.length <= ownerKeysMax && sharePartition(context, keys)
   );

@@ -5,7 +5,7 @@
 import { RingcacheError } from "../../../base/errors.ts";
 import { mutants } from "../../../base/mutants.ts";
 import { Code, operation } from "../../../cache/keyspace/operation.ts";
-import { isLimitError, isOverScriptLimit, kept, type Result } from "../../../cache/keyspace/result.ts";
+import { isLimitError, kept, type Result } from "../../../cache/keyspace/result.ts";
 import { refusalOf } from "../../../cache/protocol/refusals.ts";
 import { runTogether } from "../../execution/atomic-batch.ts";
 import type { Call } from "../../execution/call.ts";
@@ -82,9 +82,7 @@ export class Exec {
     else if (operations.length === 0) this.#replyWith([]);
     else {
       runTogether(call, [...markers, ...operations], (error, results) => {
-        const cause = results[1] ?? null;
-        if (results[0] === 0 && isOverScriptLimit(cause)) call.error(cause.failure);
-        else if (error?.code === "OPERATION_TOO_LARGE" || (this.#hasLocks && results[0] === 0)) tooLarge();
+        if (error?.code === "OPERATION_TOO_LARGE" || (this.#hasLocks && results[0] === 0)) tooLarge();
         else if (error !== undefined) call.fail(error);
         else if (results.slice(0, first).some((result) => result !== 1)) abort(call);
         else this.#replyWith(results.slice(first));
@@ -104,7 +102,7 @@ export class Exec {
 
   #underLocks(): void {
     const watched = this.#watched;
-    const steps = this.#steps((plan) => plan.mayEscalate !== true);
+    const steps = this.#steps((plan) => plan.mayEscalate !== true && !isLua(plan));
     const execute: Feed = (part, operations, replies) =>
       eachResult(
         part,
@@ -156,6 +154,12 @@ export class Exec {
 /** SCRIPT keeps its place, because a later EVALSHA may depend on it. */
 function isDeferred({ hasKeys, coversKeyspace, group }: CommandSpec): boolean {
   return !hasKeys && !coversKeyspace && group !== "scripting";
+}
+
+/** Scripts that are sent together share their owner's budget, and can't escalate. */
+function isLua({ operations }: Plan): boolean {
+  const code = operations.at(0)?.code;
+  return code === Code.evaluate || code === Code.evaluateWithoutAdding;
 }
 
 function operationsOf(plans: readonly (Plan | string | undefined)[]): OperationList {

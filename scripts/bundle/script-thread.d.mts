@@ -1,0 +1,2 @@
+/** `src/redis/scripting/runners/thread-program.ts` with its imports, as the text of a CommonJS script. */
+export function threadProgram(): Promise<string>;

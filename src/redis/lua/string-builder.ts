@@ -1,0 +1,39 @@
+/** Builds a Lua string outside Lua's memory. It has a limit of its own, because one value can be encoded many times. */
+import { copyBytes } from "../../storage/span.ts";
+import { LimitExceeded, memoryBytesMax } from "./instance.ts";
+
+/** Pushing the result takes twice its size. */
+const sizeBytesMax = memoryBytesMax / 2;
+const shortCharsMax = 32;
+
+export class StringBuilder {
+  length = 0;
+  #buffer = Buffer.allocUnsafe(128);
+
+  /** Valid until the next change. */
+  get bytes(): Buffer {
+    return this.#buffer.subarray(0, this.length);
+  }
+
+  /** One character per byte. */
+  add(text: string): void {
+    const buffer = this.#reserve(text.length);
+    if (text.length > shortCharsMax) this.length += buffer.write(text, this.length, "latin1");
+    else for (let i = 0; i < text.length; i++) buffer[this.length++] = text.charCodeAt(i);
+  }
+
+  addBytes(bytes: Uint8Array, from = 0, to: number = bytes.length): void {
+    copyBytes(bytes, from, to, this.#reserve(to - from), this.length);
+    this.length += to - from;
+  }
+
+  #reserve(sizeBytes: number): Buffer {
+    const neededBytes = this.length + sizeBytes;
+    if (neededBytes <= this.#buffer.length) return this.#buffer;
+    if (neededBytes > sizeBytesMax) throw new LimitExceeded("memory");
+    const larger = Buffer.allocUnsafe(Math.min(Math.max(neededBytes, 2 * this.#buffer.length), sizeBytesMax));
+    this.#buffer.copy(larger, 0, 0, this.length);
+    this.#buffer = larger;
+    return larger;
+  }
+}

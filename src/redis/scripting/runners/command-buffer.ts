@@ -1,0 +1,48 @@
+/** Collects the commands whose replies a long script discards, so that they are executed in batches. */
+import { Need, type ScriptCommand } from "../../lua/run.ts";
+
+/** A script with more commands is long. Up to here, each write is replicated before the next command starts. */
+export const shortCommandsMax = 64;
+const batchCommandsMax = 1_024;
+const batchArgumentsMax = 16_384;
+const batchBytesMax = 1024 * 1024;
+
+/** Stands in for a reply that the script discards. */
+export const discardedReply: Buffer = Buffer.from(":0\r\n");
+
+export class CommandBuffer {
+  readonly #checkedFrom: number;
+  #commands: ScriptCommand[] = [];
+  #arguments = 0;
+  #sizeBytes = 0;
+  #count = 0;
+
+  /** `checkedFrom`: from this command on, the script waits to see whether each one fails. */
+  constructor(checkedFrom: number) {
+    this.#checkedFrom = checkedFrom;
+  }
+
+  /** Returns whether the script may continue before the command is executed. If not, it waits for the last reply of {@link take}. */
+  add(command: ScriptCommand): boolean {
+    const { args, need } = command;
+    const position = this.#count++;
+    this.#commands.push(command);
+    if (position < shortCommandsMax) return false;
+    if (need !== Need.effect && (need !== Need.success || position >= this.#checkedFrom)) return false;
+    this.#arguments += args.length;
+    for (const { length } of args) this.#sizeBytes += length;
+    return (
+      this.#commands.length < batchCommandsMax &&
+      this.#arguments < batchArgumentsMax &&
+      this.#sizeBytes < batchBytesMax
+    );
+  }
+
+  take(): ScriptCommand[] {
+    const commands = this.#commands;
+    this.#commands = [];
+    this.#arguments = 0;
+    this.#sizeBytes = 0;
+    return commands;
+  }
+}

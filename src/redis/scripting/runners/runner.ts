@@ -1,0 +1,28 @@
+/** A script that runs under slot locks, on the main thread or in a worker thread. */
+import type { Invocation, ScriptCommand } from "../../lua/run.ts";
+import type { Protocol } from "../../resp/writer.ts";
+
+export interface RunnerOptions {
+  readonly invocation: Invocation;
+  /** Of the script's reply. */
+  readonly protocol: Protocol;
+  /** See `CommandBuffer`. */
+  readonly checkedFrom: number;
+}
+
+export interface RunnerListener {
+  /** The script waits for the reply to the last of these commands. */
+  suspended(commands: readonly ScriptCommand[]): void;
+  /** The script has returned or raised an error. Its reply counts once these commands have been executed. */
+  finished(commands: readonly ScriptCommand[], reply: Buffer): void;
+  /** It has exceeded a limit. */
+  failed(error: string): void;
+  log(level: number, message: string): void;
+}
+
+export interface Runner {
+  start(): void;
+  resume(reply: Buffer): void;
+  /** Frees it in any state. The listener is not called afterwards. */
+  stop(): void;
+}

@@ -1,0 +1,101 @@
+/** What the main thread and a script's thread send each other. Bytes are copied into one buffer, which is transferred. */
+import { copyBytes, type Span, spanOf } from "../../../storage/span.ts";
+import type { LuaModule } from "../../lua/instance.ts";
+import type { Need, ScriptCommand } from "../../lua/run.ts";
+import type { Protocol } from "../../resp/writer.ts";
+import type { RunnerOptions } from "./runner.ts";
+
+export interface ThreadData {
+  readonly module: LuaModule;
+  /** Shared. The main thread increments it after each message, because a blocked thread gets no events. */
+  readonly signal: Int32Array;
+}
+
+/** The first message of a run. Each later one is the bytes of a reply. */
+export interface StartMessage extends Omit<RunnerOptions, "invocation"> {
+  readonly sha: string;
+  readonly seed: number;
+  readonly keyCount: number;
+  /** The source, the keys and the arguments. */
+  readonly bytes: ArrayBuffer;
+}
+
+export type ThreadMessage =
+  | { readonly kind: "suspended"; readonly commands: ArrayBuffer }
+  | { readonly kind: "finished"; readonly commands: ArrayBuffer; readonly reply: ArrayBuffer }
+  | { readonly kind: "failed"; readonly error: string }
+  | { readonly kind: "log"; readonly level: number; readonly message: string }
+  /** The thread waits for an empty reply before it takes much memory. */
+  | { readonly kind: "memory" };
+
+const lengthBytes = 4;
+
+/** A copy that shares its memory with nothing else. */
+export function transferable(bytes: Uint8Array): ArrayBuffer {
+  return new Uint8Array(bytes).buffer;
+}
+
+export function encodeStart({ invocation, protocol, checkedFrom }: RunnerOptions): StartMessage {
+  const { sha, seed, source, keys, args } = invocation;
+  return { sha, seed, protocol, checkedFrom, keyCount: keys.length, bytes: pack([source, ...keys, ...args]) };
+}
+
+export function decodeStart({
+  sha,
+  seed,
+  protocol,
+  checkedFrom,
+  keyCount,
+  bytes,
+}: StartMessage): RunnerOptions {
+  const items = unpack(bytes).map(spanOf);
+  const [keys, args] = [items.slice(1, 1 + keyCount), items.slice(1 + keyCount)];
+  return { protocol, checkedFrom, invocation: { sha, seed, source: items[0]!, keys, args } };
+}
+
+/** Each command is a header with its protocol, its need and its number of arguments, followed by these. */
+export function encodeCommands(commands: readonly ScriptCommand[]): ArrayBuffer {
+  const items: Span[] = [];
+  for (const { args, protocol, need } of commands) {
+    const header = Buffer.allocUnsafe(2 + lengthBytes);
+    header.writeUInt32LE(args.length, header.writeUInt8(need, header.writeUInt8(protocol)));
+    items.push(spanOf(header));
+    for (const arg of args) items.push(spanOf(arg));
+  }
+  return pack(items);
+}
+
+export function decodeCommands(encoded: ArrayBuffer): ScriptCommand[] {
+  const items = unpack(encoded);
+  const commands: ScriptCommand[] = [];
+  for (let i = 0; i < items.length; ) {
+    const header = items[i++]!;
+    const args = items.slice(i, i + header.readUInt32LE(2));
+    commands.push({ args, protocol: header[0] as Protocol, need: header[1] as Need });
+    i += args.length;
+  }
+  return commands;
+}
+
+function pack(items: readonly Span[]): ArrayBuffer {
+  const packed = new ArrayBuffer(items.reduce((sum, { length }) => sum + lengthBytes + length, 0));
+  const view = Buffer.from(packed);
+  let at = 0;
+  for (const { bytes, from, to, length } of items) {
+    at = view.writeUInt32LE(length, at);
+    copyBytes(bytes, from, to, view, at);
+    at += length;
+  }
+  return packed;
+}
+
+function unpack(packed: ArrayBuffer): Buffer[] {
+  const view = Buffer.from(packed);
+  const items: Buffer[] = [];
+  for (let at = 0; at < view.length; ) {
+    const from = at + lengthBytes;
+    at = from + view.readUInt32LE(at);
+    items.push(view.subarray(from, at));
+  }
+  return items;
+}

@@ -1,0 +1,64 @@
+/** The program of a worker thread. It runs one script after another, and blocks while the main thread executes their commands. */
+import { parentPort, receiveMessageOnPort, workerData } from "node:worker_threads";
+import { systemRuntime } from "../../../base/runtime.ts";
+import { Engine } from "../../lua/engine.ts";
+import { Run } from "../../lua/run.ts";
+import { BufferPool } from "../../resp/buffer-pool.ts";
+import { ReplyWriter } from "../../resp/writer.ts";
+import { CommandBuffer, discardedReply } from "./command-buffer.ts";
+import type { RunnerOptions } from "./runner.ts";
+import {
+  decodeStart,
+  encodeCommands,
+  type StartMessage,
+  type ThreadData,
+  type ThreadMessage,
+  transferable,
+} from "./thread-messages.ts";
+
+const port = parentPort!;
+const data = workerData as ThreadData;
+const buffers = new BufferPool();
+const engine = new Engine({
+  module: () => data.module,
+  beforeGrowth() {
+    send({ kind: "memory" });
+    receive();
+  },
+});
+
+function send(message: ThreadMessage, transferred: ArrayBuffer[] = []): void {
+  port.postMessage(message, transferred);
+}
+
+function receive<Message>(): Message {
+  for (;;) {
+    const seen = Atomics.load(data.signal, 0);
+    const received = receiveMessageOnPort(port);
+    if (received !== undefined) return received.message as Message;
+    Atomics.wait(data.signal, 0, seen);
+  }
+}
+
+function execute({ invocation, protocol, checkedFrom }: RunnerOptions): void {
+  const buffer = new CommandBuffer(checkedFrom);
+  const out = new ReplyWriter(buffers, protocol, 0);
+  const run = new Run(invocation, {
+    call(command) {
+      if (buffer.add(command)) return discardedReply;
+      const commands = encodeCommands(buffer.take());
+      send({ kind: "suspended", commands }, [commands]);
+      return Buffer.from(receive<ArrayBuffer>());
+    },
+    log: (level, message) => send({ kind: "log", level, message }),
+    monotonicMs: systemRuntime.monotonicMs,
+  });
+  const error = engine.start(run, out, Number.POSITIVE_INFINITY);
+  if (error !== undefined) send({ kind: "failed", error });
+  else {
+    const [commands, reply] = [encodeCommands(buffer.take()), transferable(out.drain())];
+    send({ kind: "finished", commands, reply }, [commands, reply]);
+  }
+}
+
+for (;;) execute(decodeStart(receive<StartMessage>()));

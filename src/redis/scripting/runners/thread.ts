@@ -1,0 +1,66 @@
+/** The main thread's handle on one worker thread. */
+import { Worker } from "node:worker_threads";
+import { threadProgram } from "#script-thread";
+import { luaModule } from "../../lua/module.ts";
+import type { StartMessage, ThreadData, ThreadMessage } from "./thread-messages.ts";
+
+export interface ThreadListener {
+  received(message: ThreadMessage): void;
+  crashed(thrown: unknown): void;
+}
+
+export class Thread {
+  /** Undefined while it is idle. */
+  listener: ThreadListener | undefined;
+  isTerminated = false;
+  readonly #signal = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
+  /** Resolves with undefined if the thread could not be created. */
+  readonly #started: Promise<Worker | undefined>;
+  #worker: Worker | undefined;
+
+  constructor() {
+    this.#started = threadProgram()
+      .then((program) => this.#create(program))
+      .catch((thrown) => void this.#crashed(thrown));
+  }
+
+  /** The message's bytes are transferred. */
+  send(message: StartMessage | ArrayBuffer): void {
+    if (this.#worker === undefined) {
+      void this.#started.then((worker) => worker && this.send(message));
+      return;
+    }
+    this.#worker.postMessage(message, [message instanceof ArrayBuffer ? message : message.bytes]);
+    Atomics.add(this.#signal, 0, 1);
+    Atomics.notify(this.#signal, 0);
+  }
+
+  /** Stops it wherever it is. Resolves when its memory is free. */
+  async terminate(): Promise<void> {
+    this.listener = undefined;
+    this.isTerminated = true;
+    await (await this.#started)?.terminate();
+  }
+
+  #create(program: string): Worker {
+    const workerData: ThreadData = { module: luaModule(), signal: this.#signal };
+    // Without the process's options and environment, it loads no instrumentation and doesn't take the program for a module.
+    const worker = new Worker(program, {
+      eval: true,
+      workerData,
+      execArgv: [],
+      env: {},
+      resourceLimits: { maxYoungGenerationSizeMb: 4 },
+    });
+    worker.on("message", (message: ThreadMessage) => this.listener?.received(message));
+    worker.on("error", (thrown) => this.#crashed(thrown));
+    worker.unref();
+    this.#worker = worker;
+    return worker;
+  }
+
+  #crashed(thrown: unknown): void {
+    this.isTerminated = true;
+    this.listener?.crashed(thrown);
+  }
+}

@@ -1,0 +1,231 @@
+/**
+ * Executes the commands of a script under its transaction's locks. A batch runs in waves: the commands of one wave are sent
+ * together, and keep their order on each key.
+ */
+import { nameOf } from "../../cache/keyspace/key-name.ts";
+import { clientKey } from "../../storage/databases.ts";
+import type { Call, Handler } from "../execution/call.ts";
+import { eachResult } from "../execution/chunked-operations.ts";
+import { commandOf, refusal } from "../execution/dispatch.ts";
+import { joined } from "../execution/operation-list.ts";
+import { permissionRefusal } from "../execution/permission.ts";
+import { ReplyBuffer } from "../execution/reply-buffer.ts";
+import { type Plan, planOf } from "../execution/reply-plan.ts";
+import { PlanWriter } from "../execution/reply-plan-writer.ts";
+import { isErrorReply } from "../lua/conversions.ts";
+import { limitError } from "../lua/engine.ts";
+import { Need, type ScriptCommand } from "../lua/run.ts";
+import type { CommandSpec } from "../registry/command-table.ts";
+import { keyPositions } from "../registry/key-positions.ts";
+import { parseDatabase, storedArgs } from "../registry/stored-keys.ts";
+import { type Environment, isPublish, timeReply } from "./environment.ts";
+import type { Evaluation } from "./evaluation.ts";
+
+/** Commands of one wave that take several steps. Each may hold a large value. */
+const handlersMax = 16;
+/** Messages are kept until the script commits. */
+const publishedBytesMax = 64 * 1024 * 1024;
+const messageOverheadBytes = 500;
+
+export interface BatchResult {
+  /** Why the script must be rolled back: a limit error, or the failure of its transaction. */
+  failure: string | undefined;
+  /** A command has failed after the script went on in the belief that it succeeds. */
+  isMispredicted: boolean;
+  /** To the last command, if the script waits for it. */
+  reply: Buffer | undefined;
+}
+
+/** An admitted command. */
+interface Step {
+  readonly command: ScriptCommand;
+  /** As given by {@link nameOf}. Undefined: it may use any key. */
+  readonly keys: readonly string[] | undefined;
+  /** A plan joins those of its neighbours. */
+  readonly work: Plan | Handler;
+  /** It may take data from one partition to another. */
+  readonly mayMove?: boolean;
+}
+
+export class ScriptCommands {
+  /** Once set, no further wave is sent, and the batch fails with this error. */
+  failure: string | undefined;
+  readonly #call: Call;
+  readonly #environment: Environment;
+  readonly #evaluation: Evaluation;
+  /** Undefined if the script runs alone on its connection, and so may use any key. */
+  readonly #allowedKeys: ReadonlySet<string> | undefined;
+  #database: number;
+  #time: Promise<Buffer> | undefined;
+  #publishedBytes = 0;
+
+  constructor(call: Call, environment: Environment, evaluation: Evaluation) {
+    this.#call = call;
+    this.#environment = environment;
+    this.#evaluation = evaluation;
+    this.#database = call.database;
+    if (evaluation.script.usesDeclaredKeys)
+      this.#allowedKeys = new Set(evaluation.keys.map((key) => clientKey(key).toString("latin1")));
+  }
+
+  /** `isAwaited`: the script waits for the reply to the last command. */
+  execute(commands: readonly ScriptCommand[], isAwaited: boolean, done: (result: BatchResult) => void): void {
+    const steps = commands.map((command) => this.#stepOf(command, commands.length > 1));
+    const result: BatchResult = { failure: undefined, isMispredicted: false, reply: undefined };
+    const awaited = isAwaited ? steps.at(-1) : undefined;
+    if (this.#publishedBytes > publishedBytesMax) this.failure = limitError("memory");
+    const continueAt = (from: number): void => {
+      if (from < steps.length) result.failure ??= this.failure;
+      result.failure = this.#call.attempt!.transaction.error?.message ?? result.failure;
+      if (from === steps.length || result.failure !== undefined || result.isMispredicted) {
+        done(result);
+        return;
+      }
+      const wave = waveAt(steps, from);
+      this.#send(wave, awaited, result, () => this.#call.work(() => continueAt(from + wave.length)));
+    };
+    continueAt(0);
+  }
+
+  #send(wave: readonly Step[], awaited: Step | undefined, result: BatchResult, ended: () => void): void {
+    const call = this.#call;
+    const { transaction } = call.attempt!;
+    let pending = wave.length;
+    const partFor = (step: Step): Call => {
+      const out = new ReplyBuffer<Handler>(call.context.buffers, step.command.protocol);
+      const moves = Number(step.mayMove === true);
+      transaction.movesInFlight += moves;
+      return call.part(() => {
+        transaction.movesInFlight -= moves;
+        const reply = out.drain();
+        result.failure ??= out.limitError;
+        if (step === awaited) result.reply = reply;
+        else result.isMispredicted ||= step.command.need === Need.success && isErrorReply(reply);
+        if (--pending === 0) ended();
+      }, out);
+    };
+    const plans: Plan[] = [];
+    const writers: PlanWriter[] = [];
+    for (const step of wave) {
+      if (typeof step.work === "function") step.work(partFor(step));
+      else {
+        plans.push(step.work);
+        writers.push(new PlanWriter(partFor(step), [step.work], "one"));
+      }
+    }
+    if (plans.length > 0) executeTogether(call, plans, writers);
+  }
+
+  /** `isBatched`: there are other commands, whose order matters. */
+  #stepOf(command: ScriptCommand, isBatched: boolean): Step {
+    const local = (work: Handler): Step => ({ command, keys: [], work });
+    if (command.need === Need.permission) return local((part) => checkPermission(part, command.args));
+    const spec = this.#admit(command.args);
+    if (typeof spec === "string") return local((part) => part.error(spec));
+    if (spec.name === "time") return local((part) => this.#replyWithTime(part));
+    if (spec.name === "select") {
+      this.#database = parseDatabase(command.args[1]!) as number;
+      return local((part) => part.ok());
+    }
+    const database = this.#database;
+    const args = storedArgs(spec, command.args, database);
+    if (isPublish(spec)) this.#publishedBytes += messageOverheadBytes + args[1]!.length + args[2]!.length;
+    const handler: Handler = (part) => part.handle({ spec, args, database });
+    const positions = keyPositions(spec, args) ?? [];
+    const { across, isolation = "strict" } = this.#environment.definitions[spec.name]!;
+    const mayMove =
+      positions.length > 1 && across !== undefined && isolation === "strict" && spec.flags.has("write");
+    if (!isBatched || spec.coversKeyspace) return { command, keys: undefined, work: handler, mayMove };
+    const keys = positions.map((i) => nameOf({ buffer: args[i]! }));
+    const plan = this.#joinablePlan(spec, args);
+    return plan === undefined ? { command, keys, work: handler, mayMove } : { command, keys, work: plan };
+  }
+
+  /** Counts the call, because the command then bypasses its handler. Client tracking has to see each command. */
+  #joinablePlan(spec: CommandSpec, args: readonly Buffer[]): Plan | undefined {
+    const call = this.#call;
+    const planner = this.#environment.definitions[spec.name]!.plan;
+    const plan = planner && call.session.tracking === undefined ? planOf(call, planner, args) : undefined;
+    if (typeof plan !== "object" || plan.mayEscalate === true || plan.operations.length === 0)
+      return undefined;
+    call.context.counts.of(spec.name).calls++;
+    return plan;
+  }
+
+  /** The command, or an error's text. */
+  #admit(args: readonly Buffer[]): CommandSpec | string {
+    const spec = this.#environment.commandOf(args, this.#evaluation.isReadOnly);
+    if (typeof spec === "string") return spec;
+    const allowed = this.#allowedKeys;
+    if (
+      allowed !== undefined &&
+      keyPositions(spec, args)?.some((i) => !allowed.has(args[i]!.toString("latin1")))
+    )
+      return "ERR Script attempted to access an undeclared key";
+    return (
+      refusal(this.#call.session, spec, args)
+        ?.replace(/^NOPERM/, "ERR ACL failure in script:")
+        .replace(/^MOVED.*/, "ERR Script attempted to access a non local key in a cluster node") ?? spec
+    );
+  }
+
+  /** As in Redis, time stands still during a script. */
+  #replyWithTime(part: Call): void {
+    this.#time ??= part
+      .attempt!.transaction.chooseTime((earliestMicros) =>
+        this.#environment.time(part.context.runtime.wallMs(), earliestMicros),
+      )
+      .then(timeReply);
+    void this.#time.then((reply) => {
+      part.out.raw(reply);
+      part.end();
+    });
+  }
+}
+
+/** The longest run of steps that can be sent together. Plans keep their order among themselves; handlers don't. */
+function waveAt(steps: readonly Step[], from: number): Step[] {
+  const planned = new Set<string>();
+  const handled = new Set<string>();
+  let handlers = 0;
+  let end = from;
+  for (; end < steps.length; end++) {
+    const { keys, work } = steps[end]!;
+    if (keys === undefined) break;
+    const isHandler = typeof work === "function";
+    if (keys.some((key) => handled.has(key) || (isHandler && planned.has(key)))) break;
+    if (isHandler && keys.length > 0 && ++handlers > handlersMax) break;
+    for (const key of keys) (isHandler ? handled : planned).add(key);
+  }
+  return steps.slice(from, Math.max(end, from + 1));
+}
+
+/** Gives each writer the results of the plan at its position. */
+function executeTogether(call: Call, plans: readonly Plan[], writers: readonly PlanWriter[]): void {
+  let [at, count] = [0, 0];
+  eachResult(
+    call,
+    joined(plans.map(({ operations }) => operations)),
+    (result) => {
+      writers[at]!.next(result);
+      if (++count < plans[at]!.operations.length) return;
+      count = 0;
+      writers[at++]!.end(undefined);
+    },
+    (error) => {
+      for (const writer of writers.slice(at)) writer.end(error);
+    },
+  );
+}
+
+function checkPermission(call: Call, args: readonly Buffer[]): void {
+  const { context, session } = call;
+  const spec = commandOf(context.commands, args);
+  if (typeof spec === "string") {
+    call.error("ERR Invalid command passed to redis.acl_check_cmd()");
+    return;
+  }
+  const isPermitted = session.user !== undefined && permissionRefusal(session.user, spec, args) === undefined;
+  call.out.raw(Buffer.from(isPermitted ? "#t\r\n" : "#f\r\n"));
+  call.end();
+}

@@ -1,0 +1,60 @@
+/**
+ * Enforces `--script-timeout`. Unlike in Redis, a command may need a round trip to another node. So that a script's success
+ * doesn't depend on the network, each command extends its timeout, up to a number that ends endless loops.
+ */
+import type { Runtime, Timer } from "../../base/runtime.ts";
+
+const commandMs = 1;
+/** Per millisecond of the timeout: 40,000 by default. A script with more gets no extension at all. */
+const commandsPerMs = 10;
+/** Per timeout or request deadline, whichever is shorter. */
+const checks = 5;
+
+export interface TimeoutListener {
+  timedOut(): void;
+  /** Called at each check that finds it still running. */
+  isSlow(): void;
+}
+
+export class ScriptTimeout {
+  /** How many the script has called. */
+  commands = 0;
+  readonly #runtime: Runtime;
+  readonly #timeoutMs: number;
+  readonly #listener: TimeoutListener;
+  readonly #startMs: number;
+  readonly #intervalMs: number;
+  #timer: Timer;
+
+  constructor(runtime: Runtime, timeoutMs: number, requestDeadlineMs: number, listener: TimeoutListener) {
+    this.#runtime = runtime;
+    this.#timeoutMs = timeoutMs;
+    this.#listener = listener;
+    this.#startMs = runtime.monotonicMs();
+    this.#intervalMs = Math.min(timeoutMs, requestDeadlineMs) / checks;
+    this.#timer = runtime.after(this.#intervalMs, this.#check);
+  }
+
+  get elapsedMs(): number {
+    return this.#runtime.monotonicMs() - this.#startMs;
+  }
+
+  get leftMs(): number {
+    const counted = this.commands > this.#timeoutMs * commandsPerMs ? 0 : this.commands;
+    return this.#timeoutMs + counted * commandMs - this.elapsedMs;
+  }
+
+  cancel(): void {
+    this.#timer.cancel();
+  }
+
+  readonly #check = (): void => {
+    const { leftMs } = this;
+    if (leftMs <= 0) {
+      this.#listener.timedOut();
+      return;
+    }
+    this.#timer = this.#runtime.after(Math.min(leftMs, this.#intervalMs), this.#check);
+    this.#listener.isSlow();
+  };
+}
