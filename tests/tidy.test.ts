@@ -218,6 +218,8 @@ test("only machine.ts asks the system for something that may fail while a node r
   prepared.push("src/adapters/next/build.ts");
   // It reads the build once, and a failure is handled.
   prepared.push("src/adapters/next/build-identity.ts");
+  // A thread that can't be started fails one script.
+  prepared.push("src/redis/scripting/runners/thread.ts", "src/redis/scripting/runners/thread-program.ts");
   // Of os it takes a constant.
   prepared.push("src/library/lifecycle/shutdown-signals.ts");
   // Of v8 it takes what works on bytes alone.

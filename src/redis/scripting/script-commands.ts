@@ -20,6 +20,7 @@ import { keyPositions } from "../registry/key-positions.ts";
 import { parseDatabase, storedArgs } from "../registry/stored-keys.ts";
 import { type Environment, isPublish, timeReply } from "./environment.ts";
 import type { Evaluation } from "./evaluation.ts";
+import type { ScriptTimeout } from "./timeout.ts";
 
 /** Commands of one wave that take several steps. Each may hold a large value. */
 const handlersMax = 16;
@@ -53,13 +54,15 @@ export class ScriptCommands {
   readonly #call: Call;
   readonly #environment: Environment;
   readonly #evaluation: Evaluation;
+  readonly #timeout: ScriptTimeout;
   /** Undefined if the script runs alone on its connection, and so may use any key. */
   readonly #allowedKeys: ReadonlySet<string> | undefined;
   #database: number;
   #time: Promise<Buffer> | undefined;
   #publishedBytes = 0;
 
-  constructor(call: Call, environment: Environment, evaluation: Evaluation) {
+  constructor(call: Call, environment: Environment, evaluation: Evaluation, timeout: ScriptTimeout) {
+    this.#timeout = timeout;
     this.#call = call;
     this.#environment = environment;
     this.#evaluation = evaluation;
@@ -82,7 +85,11 @@ export class ScriptCommands {
         return;
       }
       const wave = waveAt(steps, from);
-      this.#send(wave, awaited, result, () => this.#call.work(() => continueAt(from + wave.length)));
+      this.#timeout.commandsSent();
+      this.#send(wave, awaited, result, () => {
+        this.#timeout.commandsAnswered();
+        this.#call.work(() => continueAt(from + wave.length));
+      });
     };
     continueAt(0);
   }

@@ -1,6 +1,7 @@
 /**
  * Enforces `--script-timeout`. Unlike in Redis, a command may need a round trip to another node. So that a script's success
  * doesn't depend on the network, each command extends its timeout, up to a number that ends endless loops.
+ * Its longest wait doesn't count either, so that it survives a failover.
  */
 import type { Runtime, Timer } from "../../base/runtime.ts";
 
@@ -12,7 +13,7 @@ const checks = 5;
 
 export interface TimeoutListener {
   timedOut(): void;
-  /** Called at each check that finds it still running. */
+  /** Called at each check that finds it still running, and not stuck on a command. */
   isSlow(): void;
 }
 
@@ -25,6 +26,9 @@ export class ScriptTimeout {
   readonly #startMs: number;
   readonly #intervalMs: number;
   #timer: Timer;
+  /** Undefined: no command is in flight. */
+  #sentAtMs: number | undefined;
+  #longestWaitMs = 0;
 
   constructor(runtime: Runtime, timeoutMs: number, requestDeadlineMs: number, listener: TimeoutListener) {
     this.#runtime = runtime;
@@ -41,7 +45,22 @@ export class ScriptTimeout {
 
   get leftMs(): number {
     const counted = this.commands > this.#timeoutMs * commandsPerMs ? 0 : this.commands;
-    return this.#timeoutMs + counted * commandMs - this.elapsedMs;
+    return (
+      this.#timeoutMs + counted * commandMs + Math.max(this.#longestWaitMs, this.#waitMs) - this.elapsedMs
+    );
+  }
+
+  commandsSent(): void {
+    this.#sentAtMs = this.#runtime.monotonicMs();
+  }
+
+  commandsAnswered(): void {
+    this.#longestWaitMs = Math.max(this.#longestWaitMs, this.#waitMs);
+    this.#sentAtMs = undefined;
+  }
+
+  get #waitMs(): number {
+    return this.#sentAtMs === undefined ? 0 : this.#runtime.monotonicMs() - this.#sentAtMs;
   }
 
   cancel(): void {
@@ -55,6 +74,6 @@ export class ScriptTimeout {
       return;
     }
     this.#timer = this.#runtime.after(Math.min(leftMs, this.#intervalMs), this.#check);
-    this.#listener.isSlow();
+    if (this.#waitMs < this.#intervalMs / 2) this.#listener.isSlow();
   };
 }

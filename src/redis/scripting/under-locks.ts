@@ -85,7 +85,6 @@ class ScriptAttempt implements CoroutineListener, TimeoutListener {
     this.#evaluation = evaluation;
     this.#resources = resources;
     this.#findings = findings;
-    this.#commands = new ScriptCommands(call, environment, evaluation);
     this.#runner =
       findings.needsThread || evaluation.script.threadReason !== undefined
         ? new ThreadRunner(threads, options, this)
@@ -96,6 +95,7 @@ class ScriptAttempt implements CoroutineListener, TimeoutListener {
       context.door.transactions!.requestDeadlineMs,
       this,
     );
+    this.#commands = new ScriptCommands(call, environment, evaluation, this.#timeout);
   }
 
   start(): void {
