@@ -1,8 +1,8 @@
 /**
  * Executes the commands of a script under its transaction's locks. A batch runs in waves: the commands of one wave are sent
- * together, and keep their order on each key.
+ * together, and keep their order within each slot.
  */
-import { nameOf } from "../../cache/keyspace/key-name.ts";
+import { slotOf } from "../../ring/partition-map/slots.ts";
 import { clientKey } from "../../storage/databases.ts";
 import type { Call, Handler } from "../execution/call.ts";
 import { eachResult } from "../execution/chunked-operations.ts";
@@ -40,8 +40,8 @@ export interface BatchResult {
 /** An admitted command. */
 interface Step {
   readonly command: ScriptCommand;
-  /** As given by {@link nameOf}. Undefined: it may use any key. */
-  readonly keys: readonly string[] | undefined;
+  /** Undefined: it may use any key. */
+  readonly slots: readonly number[] | undefined;
   /** A plan joins those of its neighbours. */
   readonly work: Plan | Handler;
   /** It may take data from one partition to another. */
@@ -125,7 +125,7 @@ export class ScriptCommands {
 
   /** `isBatched`: there are other commands, whose order matters. */
   #stepOf(command: ScriptCommand, isBatched: boolean): Step {
-    const local = (work: Handler): Step => ({ command, keys: [], work });
+    const local = (work: Handler): Step => ({ command, slots: [], work });
     if (command.need === Need.permission) return local((part) => checkPermission(part, command.args));
     const spec = this.#admit(command.args);
     if (typeof spec === "string") return local((part) => part.error(spec));
@@ -142,10 +142,10 @@ export class ScriptCommands {
     const { across, isolation = "strict" } = this.#environment.definitions[spec.name]!;
     const mayMove =
       positions.length > 1 && across !== undefined && isolation === "strict" && spec.flags.has("write");
-    if (!isBatched || spec.coversKeyspace) return { command, keys: undefined, work: handler, mayMove };
-    const keys = positions.map((i) => nameOf({ buffer: args[i]! }));
+    if (!isBatched || spec.coversKeyspace) return { command, slots: undefined, work: handler, mayMove };
+    const slots = positions.map((i) => slotOf(args[i]!));
     const plan = this.#joinablePlan(spec, args);
-    return plan === undefined ? { command, keys, work: handler, mayMove } : { command, keys, work: plan };
+    return plan === undefined ? { command, slots, work: handler, mayMove } : { command, slots, work: plan };
   }
 
   /** Counts the call, because the command then bypasses its handler. Client tracking has to see each command. */
@@ -190,19 +190,19 @@ export class ScriptCommands {
   }
 }
 
-/** The longest run of steps that can be sent together. Plans keep their order among themselves; handlers don't. */
+/** The longest run of steps that can be sent together. Plans keep their order, whereas a handler needs its slots to itself. */
 function waveAt(steps: readonly Step[], from: number): Step[] {
-  const planned = new Set<string>();
-  const handled = new Set<string>();
+  const planned = new Set<number>();
+  const handled = new Set<number>();
   let handlers = 0;
   let end = from;
   for (; end < steps.length; end++) {
-    const { keys, work } = steps[end]!;
-    if (keys === undefined) break;
+    const { slots, work } = steps[end]!;
+    if (slots === undefined) break;
     const isHandler = typeof work === "function";
-    if (keys.some((key) => handled.has(key) || (isHandler && planned.has(key)))) break;
-    if (isHandler && keys.length > 0 && ++handlers > handlersMax) break;
-    for (const key of keys) (isHandler ? handled : planned).add(key);
+    if (slots.some((slot) => handled.has(slot) || (isHandler && planned.has(slot)))) break;
+    if (isHandler && slots.length > 0 && ++handlers > handlersMax) break;
+    for (const slot of slots) (isHandler ? handled : planned).add(slot);
   }
   return steps.slice(from, Math.max(end, from + 1));
 }
