@@ -32,3 +32,5 @@ test.for(["Jedis", "Lettuce", "Redisson"])("%s works with one node and with the 
 
 test("Redisson's map cache reports every expiry to a listener on another node", () =>
   expectToPass("RMapCache"));
+
+test("Redisson's map cache stores and reads 5,000 entries at once", () => expectToPass("large maps"));

@@ -36,6 +36,9 @@ import { SlotLocks } from "./slot-locks.ts";
 import type { Sweeps } from "./sweeps.ts";
 import { anyHash, Uncommitted, waitingMax } from "./uncommitted.ts";
 
+/** With more waiting for a replica, a long script waits for its writes, so that it can't congest the link. */
+const deferredBytesMax = 4 * 1024 * 1024;
+
 /** What a partition needs from the node that owns it. */
 export interface OwnerHost {
   readonly nodeId: string;
@@ -251,7 +254,9 @@ export class OwnedPartition implements StreamOwner {
     const options = optionsIn(locking);
     const lock = this.locks.use(locking, request, options);
     if (typeof lock === "number") return answerNow(answer, [lock]);
-    const commitsLater = (options.flags & TokenFlag.commitLater) !== 0;
+    const commitsLater =
+      (options.flags & TokenFlag.commitLater) !== 0 &&
+      this.streams.every(({ link }) => link.unconfirmedBytes < deferredBytesMax);
     return this.#execute(request, answer, lock.nowMs, receipt, isAdmitted, lock.undo, commitsLater);
   }
 

@@ -298,7 +298,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
   /** False: the deadline stands. */
   #extendDeadline(): boolean {
     const { extension, runtime } = this.#router;
-    if (!this.#client.isRedis) return false;
+    if (!this.#client.isRedis || this.#client.isOptional) return false;
     this.deadlineAtMs = extension.of(this.#firstDeadlineAtMs);
     return this.deadlineAtMs > Math.max(this.#firstDeadlineAtMs, runtime.monotonicMs());
   }

@@ -13,7 +13,13 @@ import { Code, ofKey } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { Partitions } from "../partition/partitions.ts";
 import { DoneListener } from "../protocol/answers.ts";
-import { absentAnswer, decodeRequest, type SentRequest } from "../protocol/wire.ts";
+import {
+  AnswerCode,
+  absentAnswer,
+  decodeRequest,
+  encodeRefusal,
+  type SentRequest,
+} from "../protocol/wire.ts";
 import { ClientAnswer } from "./client-answer.ts";
 import { Router } from "./router.ts";
 
@@ -26,7 +32,7 @@ class FakeRing {
   incarnation = a.incarnation;
   featureLevel = 3;
   readonly nodeId = a.id;
-  readonly config = { partitions: 1 };
+  readonly config = { partitions: 1, requestDeadlineMs: deadlineMs };
   readonly table: Table = {
     ...emptyTable(1),
     epoch: 1,
@@ -155,4 +161,35 @@ test("a write that waits to be sent again isn't completed by the attempt before:
   await runtime.advance(100);
   router.unanswered.completed(1, true);
   expect(answers).toEqual([1]);
+});
+
+test("a Redis client's write outlasts its deadline while scripts run, up to a limit", async () => {
+  const { router, ring, runtime, answers } = setUp();
+  while (answers.length === 0) {
+    await runtime.advance(deadlineMs);
+    router.extension.renew();
+    ring.calls.at(-1)!.reply(encodeRefusal(AnswerCode.late, 1));
+  }
+  expect(ring.sent).toMatchObject(Array.from({ length: 13 }, () => ({ sequence: 1 })));
+  expect(answers).toMatchObject([{ code: "DEADLINE_EXCEEDED", outcome: "none" }]);
+});
+
+test.each([
+  { who: "the library's read", via: Via.library, isOptional: false },
+  { who: "an optional read", via: Via.redis, isOptional: true },
+])("a script doesn't extend the deadline of $who", async ({ via, isOptional }) => {
+  const { router, ring, runtime } = setUp();
+  const errors: unknown[] = [];
+  const read = ofKey(Code.get, Buffer.from("other"));
+  const listener = new DoneListener((error) => errors.push(error?.code), a.id);
+  router.execute(
+    read,
+    0,
+    new ClientAnswer(router, via, deadlineMs, isOptional).begin(read, 0, listener, 0),
+    2,
+  );
+  await runtime.advance(1_000);
+  router.extension.renew();
+  ring.calls.at(-1)!.reply(encodeRefusal(AnswerCode.late, 1));
+  expect(errors).toEqual(["DEADLINE_EXCEEDED"]);
 });

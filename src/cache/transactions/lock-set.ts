@@ -48,6 +48,8 @@ export class LockSet {
   readonly #locks = new Map<number, HeldLock>();
   #waitMs: number = holdingWaitMs.first;
   #renewal: Timer | undefined;
+  /** Waiting for these counts as progress, because it may take longer than a lease. */
+  #queuedExtensions = 0;
 
   constructor(context: LockContext) {
     this.#context = context;
@@ -97,11 +99,11 @@ export class LockSet {
   /** Locks more slots. Out of order, waiting for other holders can deadlock, so it does that for at most `waitMs`. */
   async extend(partition: number, slots: readonly number[], waitMs: number): Promise<boolean> {
     const wanted = new Set(slots);
-    const outcome =
-      waitMs > 0
-        ? this.#lock(partition, wanted, LockMode.wait, waitMs)
-        : this.#lock(partition, wanted, LockMode.try);
-    return (await outcome) === true;
+    if (waitMs === 0) return (await this.#lock(partition, wanted, LockMode.try)) === true;
+    this.#queuedExtensions++;
+    const outcome = await this.#lock(partition, wanted, LockMode.wait, waitMs);
+    this.#queuedExtensions--;
+    return outcome === true;
   }
 
   /** Resolves with the partitions whose locks have ended. `flags`: of `TokenFlag`. */
@@ -198,7 +200,7 @@ export class LockSet {
     const context = this.#context;
     this.#renewal = context.runtime.after(departedLeaseMs / 3, () => {
       const nowMs = context.runtime.monotonicMs();
-      this.hasProgressed ||= this.isComputing;
+      this.hasProgressed ||= this.isComputing || this.#queuedExtensions > 0;
       const isDue = context.hasLeft || (this.hasProgressed && nowMs - renewedAtMs >= context.leaseMs / 3);
       if (isDue) {
         this.hasProgressed = false;

@@ -92,6 +92,11 @@ export class Transaction {
     this.#extensionWaitMs = waitMs;
   }
 
+  /** The script has ended, and later commands of the transaction run as usual. */
+  continueAsUsual(): void {
+    this.#extensionWaitMs = undefined;
+  }
+
   /** While true, its locks are renewed although it sends no requests. */
   set isComputing(isComputing: boolean) {
     this.#locks.isComputing = isComputing;

@@ -69,6 +69,9 @@ export function scriptOperation(
   };
 }
 
+/** Older nodes give up on a script that has exceeded its steps here, instead of running it themselves. */
+const threadsLevel = 4;
+
 export class OwnerRunner implements ScriptRunner {
   readonly #environment: Environment;
   readonly #engine = new Engine({ module: luaModule });
@@ -79,6 +82,10 @@ export class OwnerRunner implements ScriptRunner {
     this.#environment = environment;
     this.#out = new ReplyWriter(environment.context.buffers, 2, 0);
     this.#commandOut = new ReplyWriter(environment.context.buffers, 2, 0);
+  }
+
+  get #allHaveThreads(): boolean {
+    return (this.#environment.context.ring?.featureLevel ?? 0) >= threadsLevel;
   }
 
   run(space: Keyspace, operation: Operation): Result {
@@ -114,7 +121,7 @@ export class OwnerRunner implements ScriptRunner {
     if (run.isSuspended) failure = host.failure;
     else if (failure === undefined) {
       if (outputBytes(space) + out.size > outputBytesMax) failure = needsLocks;
-    } else if (!isAlone || host.commands > manyCommands) failure = needsLocks;
+    } else if (!isAlone || host.commands > manyCommands || !this.#allHaveThreads) failure = needsLocks;
     if (failure === undefined) {
       savepoint.release();
       space.scriptReplyBytes += out.size;

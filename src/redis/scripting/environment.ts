@@ -27,7 +27,9 @@ export class Environment {
       this.context.counts.refusals.note(spec);
       return "ERR Unknown Redis command called from script";
     }
-    if (spec.flags.has("noscript")) return "ERR This Redis command is not allowed from script";
+    // Redis allows WAIT since 7.2.
+    if (spec.flags.has("noscript") && spec.name !== "wait")
+      return "ERR This Redis command is not allowed from script";
     if (isReadOnly && (spec.flags.has("write") || isPublish(spec)))
       return "ERR Write commands are not allowed from read-only scripts.";
     return spec;

@@ -3,6 +3,8 @@ import { once } from "node:events";
 import type { Redis } from "ioredis";
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test, vi } from "vitest";
 import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
+import { mayChange } from "../../cache/operations/execute.ts";
+import { lockOperationOf, optionsIn, TokenFlag } from "../../cache/protocol/lock-wire.ts";
 import { Transaction } from "../../cache/transactions/transaction.ts";
 import { thisRelease } from "../../config/release.ts";
 import { CoroutineRunner } from "./runners/coroutine-runner.ts";
@@ -91,6 +93,32 @@ test("batched commands keep their order, also across moves and databases", async
     local size = redis.call("dbsize") redis.call("select", 1) return {size, redis.call("get", "all")}`;
   expect(await redis.eval(script, 0)).toEqual([1, "60"]);
   expect(await redis.lrange("all", 0, -1)).toEqual(upTo(60).map(String));
+});
+
+test("batched commands see the destination of a MOVE", async () => {
+  await redis.sadd("k", "x", "y");
+  const script = `${prelude} redis.call("move", "k", 1) redis.call("select", 1) redis.call("copy", "k", "other")
+    return redis.call("scard", "other")`;
+  expect(await redis.eval(script, 0)).toBe(2);
+});
+
+test("a move waits for replicas, in a long script and after it", async () => {
+  const execute = vi.spyOn(cluster.nodes[0]!, "execute");
+  await redis.rpush("a", 1, 2);
+  const script = `${prelude} redis.call("set", "later", 1) assert(redis.call("get", "later")) redis.call("rpoplpush", "a", "b")`;
+  await redis.multi().eval(script, 0).rpoplpush("a", "b").exec();
+  const deferred = execute.mock.calls
+    .map(([request]) => request)
+    .filter((request) => mayChange(request) && lockOperationOf(request) !== undefined)
+    .filter((request) => (optionsIn(lockOperationOf(request)!).flags & TokenFlag.commitLater) !== 0);
+  expect(deferred.map(({ keys }) => keys[0]!.text)).toEqual(["later"]);
+  expect(await redis.lrange("b", 0, -1)).toEqual(["1", "2"]);
+});
+
+test("a long script writes more than a replica's link may queue", async () => {
+  const script = `${prelude} local value = ("x"):rep(1e3):rep(1e3) for i = 1, 60 do redis.call("set", "{a}" .. i % 4, value) end`;
+  await Promise.all(clients.map((client) => client.eval(script, 0)));
+  expect(await redis.dbsize()).toBe(4);
 });
 
 test.each(["", compute])(

@@ -141,8 +141,13 @@ export class ScriptCommands {
     const positions = keyPositions(spec, args) ?? [];
     const { across, isolation = "strict" } = this.#environment.definitions[spec.name]!;
     const mayMove =
-      positions.length > 1 && across !== undefined && isolation === "strict" && spec.flags.has("write");
-    if (!isBatched || spec.coversKeyspace) return { command, slots: undefined, work: handler, mayMove };
+      (positions.length > 1 || spec.name === "move") &&
+      across !== undefined &&
+      isolation === "strict" &&
+      spec.flags.has("write");
+    // The destination of MOVE is not among its keys.
+    if (!isBatched || spec.coversKeyspace || spec.name === "move")
+      return { command, slots: undefined, work: handler, mayMove };
     const slots = positions.map((i) => slotOf(args[i]!));
     const plan = this.#joinablePlan(spec, args);
     return plan === undefined ? { command, slots, work: handler, mayMove } : { command, slots, work: plan };

@@ -219,6 +219,7 @@ test("the engine is loaded by the first Lua script, whose warnings are logged", 
 test.each([
   [`return server == redis and server.call("incr", KEYS[1])`, 1],
   [`return server.call("incr", ARGV[1])`, 1],
+  [`return type(redis.call("wait", 1, 0))`, "number"],
   [`return {type(os.clock()), (next(os))}`, ["number", "clock"]],
   [
     `cjson.decode_array_with_array_mt(true) return cjson.encode(cjson.decode('{"a":[[],{}]}'))`,
@@ -231,6 +232,6 @@ test.each([
     return {mark.__is_cjson_array, (pcall(function() mark.__is_cjson_array = false end))}`,
     [1, null],
   ],
-])("additions of Valkey 8 and Redis 8: %s", async (script, expected) => {
+])("additions since Redis 7.0: %s", async (script, expected) => {
   expect(await redis.eval(script, 1, "a", "b")).toEqual(expected);
 });

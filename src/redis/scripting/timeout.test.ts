@@ -137,6 +137,20 @@ test("Redis clients wait for a script beyond the request deadline and the lease"
   expect(await Promise.all([script, ...waiting])).toEqual([2, "2", 0, "2", "2", 0, "2", "2", 0, "2"]);
 });
 
+test("a script keeps its locks while it waits longer than a lease for another script", async () => {
+  const start = vi.spyOn(ThreadRunner.prototype, "start");
+  const spin = (seconds: number): string =>
+    `local start = os.clock() repeat until os.clock() > start + ${seconds}`;
+  // The second script waits for as long as it has run, so it is made to look old.
+  vi.spyOn(ScriptTimeout.prototype, "elapsedMs", "get").mockReturnValue(60_000);
+  const holder = patient.client().eval(`redis.call("set", KEYS[1], 1) ${spin(4)}`, 2, "held", "b");
+  await expect.poll(() => start.mock.calls.length).toBe(1);
+  const waiter = `for i = 1, 100 do redis.call("incr", "half") end return redis.call("get", "held")`;
+  expect(await Promise.all([holder, patient.client().eval(waiter, 0)])).toEqual([null, "1"]);
+  expect(await patient.client().getdel("half")).toBe("100");
+  await patient.client().del("held");
+});
+
 test.each([
   { commandMs: Number.POSITIVE_INFINITY, endsAtMs: 4_000 },
   { commandMs: 0.01, endsAtMs: 4_000 },

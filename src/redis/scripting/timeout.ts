@@ -1,7 +1,7 @@
 /**
  * Enforces `--script-timeout`. Unlike in Redis, a command may need a round trip to another node. So that a script's success
  * doesn't depend on the network, each command extends its timeout, up to a number that ends endless loops.
- * Its longest wait doesn't count either, so that it survives a failover.
+ * Its longest wait doesn't count either, so a failover doesn't cause a timeout.
  */
 import type { Runtime, Timer } from "../../base/runtime.ts";
 

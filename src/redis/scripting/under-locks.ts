@@ -199,6 +199,7 @@ class ScriptAttempt implements CoroutineListener, TimeoutListener {
   #end(): void {
     this.#enter("ended");
     this.#timeout.cancel();
+    this.#transaction.continueAsUsual();
     this.#runner.stop();
     this.#call.end();
   }

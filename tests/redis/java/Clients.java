@@ -2,6 +2,7 @@ import io.lettuce.core.RedisClient;
 import io.lettuce.core.cluster.RedisClusterClient;
 import io.lettuce.core.cluster.api.sync.RedisAdvancedClusterCommands;
 import io.lettuce.core.pubsub.RedisPubSubAdapter;
+import java.util.HashMap;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ArrayBlockingQueue;
@@ -39,6 +40,7 @@ public class Clients {
       case "Lettuce" -> lettuce(ports);
       case "Redisson" -> redisson(ports);
       case "RMapCache" -> expiryEvents(ports);
+      case "large maps" -> largeMaps(ports);
       default -> throw new IllegalArgumentException(args[0]);
     }
     System.out.println("ok");
@@ -129,6 +131,23 @@ public class Clients {
     } finally {
       writer.shutdown();
       listener.shutdown();
+    }
+  }
+
+  /** The scripts of a map cache call several commands per entry. */
+  static void largeMaps(int[] ports) {
+    var config = new Config();
+    // A busy test machine needs more than the default of 3 s.
+    config.useSingleServer().setAddress("redis://" + host + ":" + ports[0]).setTimeout(60_000);
+    RedissonClient client = Redisson.create(config);
+    try {
+      var entries = new HashMap<String, String>();
+      for (int i = 0; i < 5000; i++) entries.put("key" + i, "value" + i);
+      RMapCache<String, String> map = client.getMapCache("redisson:large");
+      map.putAll(entries);
+      check(map.readAllMap().equals(entries), "readAllMap returns what putAll stored");
+    } finally {
+      client.shutdown();
     }
   }
 
