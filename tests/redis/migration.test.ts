@@ -8,6 +8,7 @@ import { TestAuthority } from "../support/certificates.ts";
 import { ask } from "../support/command.ts";
 import { freePort, startNatsServer } from "../support/nats-server.ts";
 import { NodeProcess, Program } from "../support/node-process.ts";
+import { decode, encode } from "../support/redis-resp.ts";
 import { startRedisCluster, startRedisServer } from "../support/redis-server.ts";
 import { beforeAllWith, needsPrograms } from "../support/requirements.ts";
 
@@ -71,6 +72,34 @@ async function beforePages(hook: (page: number) => unknown): Promise<string> {
   await once(proxy, "listening");
   return `redis://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
 }
+
+/** A proxy that replaces commands, as a managed service restricts them. */
+async function restricted(port: number, replace: (args: string[]) => string[] | undefined): Promise<string> {
+  const proxy = createServer((client) => {
+    const server = connect(port, "127.0.0.1");
+    server.on("error", () => {}).pipe(client);
+    client.on("error", () => {}).on("close", () => server.destroy());
+    let input = Buffer.alloc(0);
+    client.on("data", (chunk: Buffer) => {
+      input = Buffer.concat([input, chunk]);
+      for (let next = decode(input); next !== undefined; next = decode(input)) {
+        const other = replace(next.node.elements!.map(({ text }) => text!));
+        server.write(other === undefined ? input.subarray(0, next.end) : encode(other));
+        input = input.subarray(next.end);
+      }
+    });
+  }).listen(0, "127.0.0.1");
+  onTestFinished(() => void proxy.close());
+  await once(proxy, "listening");
+  return `redis://127.0.0.1:${(proxy.address() as AddressInfo).port}`;
+}
+
+/** INFO replies with that text, and the named commands are unknown. */
+function withInfo(text: string, ...unknown: string[]): (args: string[]) => string[] | undefined {
+  return ([name]) => (name === "INFO" ? ["ECHO", text] : unknown.includes(name!) ? ["NOPE"] : undefined);
+}
+
+const sparseInfo = "# Server\r\nredis_version:7.1\r\n";
 
 /** Writes 14 keys. */
 async function populate(client: Redis): Promise<void> {
@@ -175,6 +204,90 @@ test("field TTLs survive a round trip with Valkey, and a target without them ski
     named: { "the target has no field TTLs": ["hash"] },
   });
   expect(await old.dbsize()).toBe(13);
+});
+
+test.for([
+  ["has no Keyspace section", `${sparseInfo}redis_mode:standalone\r\n`, []],
+  ["omits a database", `${sparseInfo}# Keyspace\r\ndb0:keys=1\r\n`, []],
+  ["is all that describes it", sparseInfo, ["HELLO", "DBSIZE", "ROLE", "CLUSTER", "MEMORY"]],
+] as const)("all databases are imported from a server whose INFO %s", async ([, info, unknown]) => {
+  for (const database of [0, 3, 15]) await redis.multi().select(database).set("k", database).exec();
+  const url = await restricted(redis.options.port!, withInfo(info, ...unknown));
+  expect(await migrate("import", url, "--verify")).toMatchObject({ ...success, copied: 3, verified: 3 });
+  await ring.select(15);
+  expect(await ring.get("k")).toBe("15");
+});
+
+test.for([
+  ["denies SELECT", ["NOPE"]],
+  ["accepts any number in SELECT", ["PING"]],
+] as const)(
+  "a server that %s needs a database in the URL, unless INFO lists them",
+  async ([reason, select]) => {
+    await redis.set("k", "v");
+    const urlWith = (info: string): Promise<string> =>
+      restricted(redis.options.port!, (args) => (args[0] === "SELECT" ? [...select] : withInfo(info)(args)));
+    const url = await urlWith(sparseInfo);
+    expect(await migrate("import", url)).toEqual({ code: 1, stderr: expect.stringContaining(reason) });
+    expect(await migrate("import", `${url}/0`)).toMatchObject({ ...success, copied: 1 });
+    expect(await migrate("import", await urlWith("db0:keys=1\r\n"))).toMatchObject({
+      ...success,
+      unchanged: 1,
+    });
+  },
+);
+
+test("all nodes of a cluster are imported if neither INFO nor HELLO says that it is one", async () => {
+  const cluster = await startRedisCluster();
+  onTestFinished(cluster.stop);
+  await ring.mset(...range(200));
+  await migrate("export", `redis://127.0.0.1:${cluster.ports[0]}`);
+  await ring.flushall();
+  const url = await restricted(cluster.ports[0]!, withInfo(sparseInfo, "HELLO"));
+  expect(await migrate("import", url, "--verify")).toMatchObject({ ...success, copied: 100, verified: 100 });
+});
+
+test("a target that hides its evictions is verified without --verify", async () => {
+  await ring.mset(...range(200).flatMap((i) => [`key:${i}`, "x".repeat(40_000)]));
+  const small = await startServer(["--maxmemory", "4mb", "--maxmemory-policy", "allkeys-lru"]);
+  const url = await restricted(small.options.port!, withInfo(sparseInfo));
+  const { code, named } = await migrate("export", url);
+  expect([code, Object.keys(named as object)]).toEqual([1, ["missing in the target"]]);
+});
+
+test("a disconnected replica is reported if INFO doesn't mention it", async () => {
+  const replica = await startServer(["--replicaof", "127.0.0.1", `${await freePort()}`]);
+  const errorsWithout = async (...unknown: string[]): Promise<unknown> =>
+    (await migrate("import", await restricted(replica.options.port!, withInfo(sparseInfo, ...unknown))))
+      .errors;
+  expect(await errorsWithout()).toEqual([expect.stringContaining("disconnected")]);
+  expect(await errorsWithout("ROLE")).toEqual([expect.stringContaining("whether it is in sync")]);
+});
+
+test("field TTLs are not dropped if the source disables HPTTL", async (context) => {
+  needsPrograms(context, "valkey-server");
+  const valkey = await startServer([], "valkey-server");
+  await valkey.call("HSETEX", "hash", "EX", 1_000, "FIELDS", 1, "f", "v");
+  const urlWithout = async (...unknown: string[]): Promise<string> =>
+    restricted(valkey.options.port!, withInfo(await valkey.info(), ...unknown));
+  expect(await migrate("import", await urlWithout("HPTTL", "HTTL"))).toMatchObject({ code: 1, skipped: 1 });
+  expect(await migrate("import", await urlWithout("HPTTL"), "--verify")).toMatchObject(success);
+  expect(await ring.call("HTTL", "hash", "FIELDS", 1, "f")).toEqual([expect.closeTo(1_000, -3)]);
+});
+
+test("an export is verified without the commands that came after Redis 6.0", async () => {
+  const docs = (await redis.call("COMMAND", "DOCS")) as [string, string[]];
+  const sinceOf = (fields: string[]): number => Number.parseFloat(fields[fields.indexOf("since") + 1]!);
+  const later = docs.filter((_, i) => i % 2 === 0 && sinceOf(docs[i + 1] as string[]) > 6) as string[];
+  expect(later).toEqual(expect.arrayContaining(["smismember", "zmscore"]));
+  const old = await startServer(later.flatMap((name) => ["--rename-command", name, ""]));
+  await populate(ring);
+  expect(await migrate("export", urlOf(old), "--verify")).toMatchObject({ ...success, verified: 14 });
+  await old.multi().srem("set", 7).sadd("set", "other").zincrby("zset", 1, 7).exec();
+  expect(await migrate("export", urlOf(old), "--verify", "--dry-run")).toMatchObject({
+    code: 1,
+    named: { "different in the target": ["set", "zset"] },
+  });
 });
 
 test("TTLs beyond ringcache's latest expiry time are clamped, and pass --verify", async () => {

@@ -115,19 +115,25 @@ async function runAndReport(context: ClientContext, plan: Plan): Promise<number>
 async function run(context: ClientContext, options: Plan & MigrationOptions): Promise<void> {
   const { source, target, databases, summary, progress, isDryRun } = options;
   const migration = new Migration(options);
-  if (source.isStaleReplica)
-    summary.errors.push("The source is a replica that is disconnected from its primary.");
+  const staleness = await source.staleness();
+  if (staleness !== undefined) summary.errors.push(`The source ${staleness}.`);
   const before = await evictionCounters(context, options);
   for (const pair of databases) {
     progress.say(`From ${source.seed.address}/${pair.from} to ${target.seed.address}/${pair.to}`);
     await migration.copy(pair);
   }
-  if (!isDryRun && (await evictionCounters(context, options)).some((count, i) => count > before[i]!)) {
+  const after = isDryRun ? [] : await evictionCounters(context, options);
+  const evicted = after.map((count, i) => count - before[i]!);
+  if (evicted.some((count) => count > 0)) {
     summary.errors.push(
       "The target evicted keys during the copy. Give it more memory; --verify names the missing keys.",
     );
   }
-  if (context.values.verify) for (const pair of databases) await migration.verify(pair);
+  // A counter that fell was reset.
+  const mayHaveEvicted = evicted.some((count) => !(count >= 0));
+  if (mayHaveEvicted && !context.values.verify)
+    progress.say("The target doesn't report its evictions, so the copy is verified.");
+  if (context.values.verify || mayHaveEvicted) for (const pair of databases) await migration.verify(pair);
   if (await source.hasResharded())
     summary.errors.push("Slots of the source moved, so keys may be missing. Repeat the copy.");
   if (!source.isRingcache) return;
@@ -136,15 +142,17 @@ async function run(context: ClientContext, options: Plan & MigrationOptions): Pr
   });
 }
 
-/** A ringcache node counts only its own evictions, so all members are asked. NaN for one that is unreachable from here. */
+/** A ringcache node counts only its own evictions, so all members are asked. NaN for one that can't be. */
 function evictionCounters(context: ClientContext, { target, status }: Plan): Promise<number[]> {
   const { protocol } = new URL(context.values.url);
-  const members = target.isRingcache ? status.members.filter(({ http }) => http !== "") : [];
+  const members = target.isRingcache ? status.members : [];
   const ofMembers = members.map(({ http }) =>
-    ask(context, "GET", "/stats", { url: `${protocol}//${http}`, timeoutMs: statsTimeoutMs }).then(
-      ({ body }) => Number(body.total_evicted),
-      () => Number.NaN,
-    ),
+    http === ""
+      ? Number.NaN
+      : ask(context, "GET", "/stats", { url: `${protocol}//${http}`, timeoutMs: statsTimeoutMs }).then(
+          ({ body }) => Number(body.total_evicted),
+          () => Number.NaN,
+        ),
   );
   return Promise.all([target.evictions(), ...ofMembers]);
 }

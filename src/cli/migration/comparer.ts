@@ -78,14 +78,16 @@ export class Comparer {
     const { target } = this.#sides;
     const names = page.map(({ name }) => name);
     switch (type) {
-      case "set":
-        return !(await target.send<number[]>("SMISMEMBER", key, names)).includes(0);
+      case "set": {
+        const found = await this.#lookUp<number>("SMISMEMBER", "SISMEMBER", key, names);
+        return names.every((_, i) => found[i] === 1);
+      }
       case "list": {
         const items = await target.send<Buffer[]>("LRANGE", key, [index, index + page.length - 1]);
         return names.every((name, i) => items[i]?.equals(name));
       }
       case "zset": {
-        const scores = await target.send<(Buffer | null)[]>("ZMSCORE", key, names);
+        const scores = await this.#lookUp<Buffer | null>("ZMSCORE", "ZSCORE", key, names);
         return page.every(({ value }, i) => scoreOf(value) === scoreOf(scores[i]));
       }
       case "hash": {
@@ -98,6 +100,13 @@ export class Comparer {
         );
       }
     }
+  }
+
+  /** One reply for each member. Before Redis 6.2, that takes a command for each. */
+  async #lookUp<T>(ofMany: string, ofOne: string, key: Buffer, names: readonly Buffer[]): Promise<T[]> {
+    const { target } = this.#sides;
+    const replies = await target.sendIfKnown<T[]>(ofMany, key, names);
+    return replies ?? Promise.all(names.map((name) => target.send<T>(ofOne, key, [name])));
   }
 }
 

@@ -166,7 +166,12 @@ export class KeyReader {
   async fieldDeadlines(key: Buffer, fields: readonly Buffer[]): Promise<Deadline[]> {
     if (fields.length === 0) return [];
     const nowMs = this.#runtime.monotonicMs();
-    const ttls = await this.#deployment.fieldTtls(key, fields);
+    const from = this.#deployment;
+    const ttls =
+      (await from.fieldTtls(key, fields)) ??
+      (await from.fieldTtls(key, fields, "HTTL"))?.map((ttl) => (ttl < 0 ? ttl : ttl * 1_000));
+    if (ttls === undefined && from.reportsFieldTtls)
+      throw new Unsupported("field TTLs can't be read without HPTTL or HTTL");
     return fields.map((_, i) => (ttls === undefined ? Infinity : deadlineOf(ttls[i] ?? -2, nowMs)));
   }
 }
