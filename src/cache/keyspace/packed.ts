@@ -29,6 +29,11 @@ export const answerBytesMax = 16 * 1024 * 1024;
 export const answerMembersMax = 262_144;
 export const tooMany: Failure = { failure: "ERR OPERATION_TOO_LARGE ask for fewer members at a time" };
 
+/** {@link answerBytesMax} for so many packed members. Scores don't count, because most replies omit them. */
+export function answerBytesMaxOf(type: number, count: number): number {
+  return answerBytesMax + (type === Type.sortedSet ? scoreBytes * count : 0);
+}
+
 /** The value of an entry of that type, as `Keyspace.setFlagged` takes it. */
 export function flagged(type: number, members: Uint8Array, isFragment = false): Buffer {
   const value = Buffer.allocUnsafe(flagsBytes + members.length);

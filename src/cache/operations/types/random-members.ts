@@ -1,6 +1,8 @@
 /** Members of a collection that chance chooses. */
+import { Type } from "../../../storage/extension.ts";
 import { type Span, spanOf } from "../../../storage/span.ts";
-import { answerBytesMax, answerMembersMax, placesOf, tooMany } from "../../keyspace/packed.ts";
+import { inRedisOrder } from "../../keyspace/integer-sets.ts";
+import { answerBytesMaxOf, answerMembersMax, placesOf, tooMany } from "../../keyspace/packed.ts";
 import { type Failure, wrongType } from "../../keyspace/result.ts";
 import { collectionOf } from "./collections.ts";
 import { Large } from "./large.ts";
@@ -27,7 +29,7 @@ export const randomMembers: Execute = (space, { keys, numbers, flags }) => {
 function choose(type: number, found: Span, count: number, drawn: number): Span | Failure {
   const places = placesOf(type, found);
   const all = places.length - 1;
-  if (all === 0 || count >= all) return found;
+  if (all === 0 || count >= all) return type === Type.set ? inRedisOrder(found) : found;
   if (count < -repeatedMax) return tooMany;
   const parts: Uint8Array[] = [];
   let sizeBytes = 0;
@@ -35,7 +37,7 @@ function choose(type: number, found: Span, count: number, drawn: number): Span |
     const [from, to] = [places[i]!, places[i + 1]!];
     parts.push(found.bytes.subarray(from, to));
     sizeBytes += to - from;
-    if (sizeBytes > answerBytesMax) return tooMany;
+    if (sizeBytes > answerBytesMaxOf(type, parts.length)) return tooMany;
   }
   return spanOf(Buffer.concat(parts, sizeBytes));
 }
@@ -44,7 +46,9 @@ function choose(type: number, found: Span, count: number, drawn: number): Span |
 export function drawFrom(large: Large, count: number, drawn: number): Span | Failure {
   const { head, type } = large;
   if (2 * count >= head.count) {
-    const isOver = head.count > answerMembersMax || head.sizeBytes > answerBytesMax;
+    const wanted = Math.min(count, head.count);
+    const expectedBytes = (head.sizeBytes * wanted) / head.count;
+    const isOver = head.count > answerMembersMax || expectedBytes > answerBytesMaxOf(type, wanted);
     return isOver ? tooMany : choose(type, large.whole(), count, drawn);
   }
   if (Math.abs(count) > drawnMax) return tooMany;
@@ -59,8 +63,8 @@ export function drawFrom(large: Large, count: number, drawn: number): Span | Fai
     const member = near.bytes.subarray(places[i]!, places[i + 1]!);
     if (count > 0 && names.size === names.add(Buffer.from(member).toString("latin1")).size) continue;
     sizeBytes += member.length;
-    if (sizeBytes > answerBytesMax) return tooMany;
     parts.push(member);
+    if (sizeBytes > answerBytesMaxOf(type, parts.length)) return tooMany;
   }
   return spanOf(Buffer.concat(parts));
 }

@@ -2,8 +2,12 @@
 import { Type } from "../../../storage/extension.ts";
 import { integerBytesMax, integerOf } from "../../../storage/integer.ts";
 import { Span, spanOf } from "../../../storage/span.ts";
+import { type Column, columnOf } from "../../keyspace/hash-columns.ts";
+import { integerSetMembersMax } from "../../keyspace/integer-sets.ts";
+import type { Keyspace } from "../../keyspace/keyspace.ts";
+import type { Operation } from "../../keyspace/operation.ts";
 import { countOf, Members } from "../../keyspace/packed.ts";
-import { type Result, wrongType } from "../../keyspace/result.ts";
+import { type Failure, isFailure, wrongType } from "../../keyspace/result.ts";
 import { liveFieldsOf } from "../../keyspace/timed-hash.ts";
 import { collectionOf } from "./collections.ts";
 import { globOf, globWork } from "./glob.ts";
@@ -22,9 +26,18 @@ const listpackBytesMax = 8 * 1024;
 /**
  * Numbers: cursor, 0 at first; about how many. Value: a glob pattern, empty: all. The next cursor, 0 at the end, and members, as `cache/keyspace/packed.ts`
  * has them: those whose hashes lie between the two cursors, so whatever changes meanwhile, who is there throughout comes. A small collection
- * comes whole, whatever the cursor, as Redis does it.
+ * comes whole, whatever the cursor, as Redis does it. A second value names the one {@link Column} of a hash that is wanted; owners before
+ * 0.4.0 ignore it.
  */
-export const scanMembers: Execute = (space, { keys, numbers, values, flags }) => {
+export const scanMembers: Execute = (space, operation) => {
+  const page = pageOf(space, operation);
+  const column = operation.values[1]?.latin1 as Column | undefined;
+  return column === undefined || isFailure(page) ? page : [page[0], columnOf(page[1], column)];
+};
+
+type Page = readonly [cursor: number, members: Span];
+
+function pageOf(space: Keyspace, { keys, numbers, values, flags }: Operation): Page | Failure {
   const found = collectionOf(space, keys[0]!, flags);
   if (found === undefined) return wrongType;
   const [cursor, wanted] = numbers as [number, number];
@@ -47,9 +60,9 @@ export const scanMembers: Execute = (space, { keys, numbers, values, flags }) =>
     parts.push(bytes.subarray(all.from, all.end));
   }
   return [next === hashes ? 0 : next, spanOf(Buffer.concat(parts))];
-};
+}
 
-function scanLarge(large: Large, cursor: number, wanted: number, pattern: Buffer): Result {
+function scanLarge(large: Large, cursor: number, wanted: number, pattern: Buffer): Page {
   const matches = globOf(pattern);
   const parts: Uint8Array[] = [];
   let [count, sizeBytes] = [0, 0];
@@ -63,7 +76,7 @@ function scanLarge(large: Large, cursor: number, wanted: number, pattern: Buffer
     sizeBytes < pageBytesMax &&
     globWork(pattern, sizeBytes) < workMax;
   const next = large.scan(cursor, visit, goesOn);
-  return [next === hashes ? 0 : next, spanOf(Buffer.concat(parts))];
+  return [next === hashes || count === large.head.count ? 0 : next, spanOf(Buffer.concat(parts))];
 }
 
 /** Null, or a word: what Redis would keep the value in as it is. */
@@ -100,7 +113,7 @@ function encodingOfMembers(type: number, value: Span): string {
   }
   // A byte for each tells where it begins when the list is read backwards.
   if (type === Type.list) return value.length + count <= listpackBytesMax ? "listpack" : "quicklist";
-  if (isWhole && count <= 512) return "intset";
+  if (isWhole && count <= integerSetMembersMax) return "intset";
   if (count <= (type === Type.hash ? 512 : 128) && longest <= 64) return "listpack";
   return tableNameOf(type);
 }

@@ -1,6 +1,7 @@
 /** Operations on sets. Their results and failures are those of the Redis commands that they stand for. */
 import { Type } from "../../../storage/extension.ts";
 import { type Key, Span, spanOf } from "../../../storage/span.ts";
+import { inRedisOrder } from "../../keyspace/integer-sets.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { Names } from "../../keyspace/names.ts";
 import { Code } from "../../keyspace/operation.ts";
@@ -51,7 +52,7 @@ export const setPop: Execute = (space, { keys, numbers }) => {
   const popped = Buffer.from(found.buffer);
   if (count >= all) {
     space.delete(keys[0]!);
-    return spanOf(popped);
+    return inRedisOrder(spanOf(popped));
   }
   const first = found.from;
   const chosen = chosenOf(all, count, drawn).sort((a, b) => a - b);

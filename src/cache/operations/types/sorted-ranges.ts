@@ -5,7 +5,7 @@ import { boundaryAtScore } from "../../keyspace/boundaries.ts";
 import { compareNames } from "../../keyspace/names.ts";
 import type { Operation } from "../../keyspace/operation.ts";
 import {
-  answerBytesMax,
+  answerBytesMaxOf,
   answerMembersMax,
   countOf,
   Edit,
@@ -47,8 +47,9 @@ export const sortedRange: Execute = (space, operation) => {
 
 function sliceOf({ ranks }: Large, first: number, end: number): Span | Failure {
   if (end - first > answerMembersMax) return tooMany;
-  const members = ranks.slice(first, end - first, answerBytesMax);
-  return members.length > answerBytesMax ? tooMany : members;
+  const bytesMax = answerBytesMaxOf(Type.sortedSet, end - first);
+  const members = ranks.slice(first, end - first, bytesMax);
+  return members.length > bytesMax ? tooMany : members;
 }
 
 /** The same, and takes them out. */

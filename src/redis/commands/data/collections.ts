@@ -1,4 +1,5 @@
 /** What commands on hashes, sets, sorted sets and lists have in common: how they read arguments and write members. */
+import { inRedisOrder } from "../../../cache/keyspace/integer-sets.ts";
 import { noBytes } from "../../../cache/keyspace/limits.ts";
 import { Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
 import { countOf, Members, placesOf } from "../../../cache/keyspace/packed.ts";
@@ -60,7 +61,8 @@ export function all(
   part?: Part,
   header?: "map" | "set",
 ): { plan: Planner; decoder: OperationDecoder } {
-  const reply = (out: ReplyWriter, result: Result): void => writeMembers(out, result, type, part, header);
+  const reply = (out: ReplyWriter, result: Result): void =>
+    writeMembers(out, type === Type.set ? inRedisOrder(result as Span) : result, type, part, header);
   const of = (key: Key): Operation => ({
     code: Code.members,
     keys: [key],
@@ -142,7 +144,8 @@ export function scan(type: Type): Planner {
     }
     const cursor = Math.min(Number(text), cursorMax);
     const numbers = [cursor, options.count];
-    const given = { flags: type, numbers, values: [options.pattern] };
+    const values = options.hasValues ? [options.pattern] : [options.pattern, Buffer.from("name")];
+    const given = { flags: type, numbers, values };
     return planOfOne(operation(Code.scanMembers, [key], given), (out, result) => {
       const [next, found] = result as [number, Span];
       writePage(out, String(next), found, type, options.hasValues);
@@ -153,7 +156,8 @@ export function scan(type: Type): Planner {
 function writePage(out: ReplyWriter, next: string, found: Result, type: Type, hasValues = true): void {
   out.array(2);
   out.text(next);
-  writeMembers(out, found, type, type === Type.set || !hasValues ? "name" : "texts");
+  if (type === Type.set) writeMembers(out, inRedisOrder(found as Span), type);
+  else writeMembers(out, found, type, hasValues ? "texts" : "name");
 }
 
 interface ScanOptions {

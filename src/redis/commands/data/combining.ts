@@ -1,5 +1,6 @@
 /** Commands that combine sets or sorted sets: as one operation if they are small and in one partition, otherwise in chunks. */
 
+import { inRedisOrder } from "../../../cache/keyspace/integer-sets.ts";
 import { Code, operation } from "../../../cache/keyspace/operation.ts";
 import { countOf, Members } from "../../../cache/keyspace/packed.ts";
 import type { Result } from "../../../cache/keyspace/result.ts";
@@ -79,7 +80,7 @@ function writeHeader(out: ReplyWriter, asked: Combining, count: number): void {
 function writePage(out: ReplyWriter, asked: Combining, page: Span): void {
   const type = resultTypeOf(asked);
   const { withScores = false } = asked;
-  for (const all = new Members(type, page); all.next(); ) {
+  for (const all = new Members(type, type === Type.set ? inRedisOrder(page) : page); all.next(); ) {
     if (withScores && out.protocol === 3) out.array(2);
     writeMember(out, all, type, withScores ? "both" : "name");
   }

@@ -9,6 +9,7 @@ import { type Planner, planOfOne } from "../../execution/reply-plan.ts";
 import { keyAt } from "../../registry/command-metadata.ts";
 import { floatOf, notAFloat, notAnInteger } from "../../resp/numbers.ts";
 import { chunked, variadic } from "./chunked/chunked.ts";
+import { hashColumn } from "./chunked/hash-columns.ts";
 import { samples } from "./chunked/selections.ts";
 import { all, has, random, remove, scan, size } from "./collections.ts";
 
@@ -89,7 +90,7 @@ export const hashCommands = defineCommands("hash", {
     categories: "read hash slow",
     tips: "nondeterministic_output_order",
     keys: [keyAt(1, "RO access")],
-    ...all(Type.hash, "name"),
+    ...chunked(all(Type.hash, "name").plan, hashColumn("name")),
   },
   hvals: {
     summary: "Reads a hash's values without their field names",
@@ -99,7 +100,7 @@ export const hashCommands = defineCommands("hash", {
     categories: "read hash slow",
     tips: "nondeterministic_output_order",
     keys: [keyAt(1, "RO access")],
-    ...all(Type.hash, "value"),
+    ...chunked(all(Type.hash, "value").plan, hashColumn("value")),
   },
   hdel: {
     summary: "Removes the named fields and counts those that existed",

@@ -1,4 +1,5 @@
 /** Chunked forms of the operations that select members by count or range. */
+import { columnOf } from "../../../../cache/keyspace/hash-columns.ts";
 import { Code, type Operation, operation } from "../../../../cache/keyspace/operation.ts";
 import { answerMembersMax, countOf, Members, tooMany } from "../../../../cache/keyspace/packed.ts";
 import type { Result } from "../../../../cache/keyspace/result.ts";
@@ -40,9 +41,17 @@ export const setPops: Chunking = {
   },
 };
 
+/** Drops the values of HRANDFIELD without WITHVALUES. */
+function sentPartOf(members: Span, type: number, { args }: Call): Span {
+  return type === Type.hash && args.length < 4 ? columnOf(members, "name") : members;
+}
+
 /** SRANDMEMBER, HRANDFIELD and ZRANDMEMBER. */
 export const samples: Chunking = {
-  isNeeded: ({ numbers }) => Math.abs(numbers[0]!) > drawnMax,
+  isNeeded: ({ numbers, flags }) => {
+    const count = Math.abs(numbers[0]!);
+    return count > drawnMax || (flags === Type.hash && count > 1 && "maybe");
+  },
   *execute(draw, call) {
     const size = yield* sizeOf(draw, draw.flags);
     if (size === 0) return new Span();
@@ -50,7 +59,8 @@ export const samples: Chunking = {
     if (Math.abs(wanted) > answerMembersMax) return tooMany;
     if (wanted > 0) return yield* distinctSample(call, draw, wanted, size);
     const parts = yield* collect(-wanted, function* (count) {
-      return yield { ...draw, numbers: [-count, call.context.runtime.random()] };
+      const drawn = yield { ...draw, numbers: [-count, call.context.runtime.random()] };
+      return drawn instanceof Span ? sentPartOf(drawn, draw.flags, call) : drawn;
     });
     return joinPages(parts);
   },
@@ -72,7 +82,7 @@ function* distinctSample(
       chosen.push(all.bytes.subarray(all.from, all.end));
       wanted--;
     }
-    parts.push(spanOf(Buffer.concat(chosen)));
+    parts.push(sentPartOf(spanOf(Buffer.concat(chosen)), type, call));
     yield { holdBytes: parts.at(-1)!.length };
   });
   return joinPages(parts);

@@ -1,0 +1,36 @@
+/** HKEYS and HVALS of a hash that is too large for one reply, although its names or its values are not. */
+import { type Column, columnOf } from "../../../../cache/keyspace/hash-columns.ts";
+import { noBytes } from "../../../../cache/keyspace/limits.ts";
+import { Code, operation } from "../../../../cache/keyspace/operation.ts";
+import { answerBytesMax, answerMembersMax, tooMany } from "../../../../cache/keyspace/packed.ts";
+import { Type } from "../../../../storage/extension.ts";
+import type { Span } from "../../../../storage/span.ts";
+import { ask } from "../../../execution/steps.ts";
+import type { Chunking } from "./chunked.ts";
+import { countMembers, joinPages, pageMembers } from "./pages.ts";
+
+export function hashColumn(column: Column): Chunking {
+  const values = [noBytes, Buffer.from(column)];
+  return {
+    isNeeded: () => "maybe",
+    *execute({ keys }) {
+      const key = keys[0]!.buffer;
+      const count = yield* ask<number>(countMembers({ key, type: Type.hash }));
+      if (count > answerMembersMax) return tooMany;
+      const pages: Span[] = [];
+      // The empty column takes a byte for each field.
+      let leftBytes = answerBytesMax + count;
+      for (let cursor = 0; ; ) {
+        const given = { flags: Type.hash, numbers: [cursor, pageMembers], values };
+        const [next, fields] = yield* ask<[number, Span]>(operation(Code.scanMembers, [key], given));
+        const page = columnOf(fields, column);
+        leftBytes -= page.length;
+        if (leftBytes < 0) return tooMany;
+        yield { holdBytes: page.length };
+        pages.push(page);
+        if (next === 0) return joinPages(pages);
+        cursor = next;
+      }
+    },
+  };
+}
