@@ -370,6 +370,10 @@ export class Access {
     const before = valueLengthAt(record, at);
     const length = before - removed + bytes.length;
     const { exemptions } = this.#entries;
+    if ((marks & Mark.own) !== 0 && segments.isLarge(key.length + length)) {
+      this.#patchLarge(hash, key, place, removed, bytes, version);
+      return length;
+    }
     if (length === before && (marks & Mark.own) === 0) {
       // It may be the head of a large collection, whose length never changes.
       const isCounted = exemptions.count > 0;
@@ -404,6 +408,25 @@ export class Access {
     copyBytes(value, place + removed, before, patched, place + bytes.length);
     this.set(hash, key, new Span().of(patched, 0, length), expiresAtMs, version, flags);
     return length;
+  }
+
+  /** Of an entry in segments of its own: only the affected ones are written. */
+  #patchLarge(hash: number, key: Span, place: number, removed: number, bytes: Span, version: number): void {
+    const { segments } = this;
+    // `index.replace` acts on the slot that was found last.
+    const ref = this.refOf(hash, key);
+    this.use(ref);
+    if (removed === bytes.length) {
+      segments.overwrite(ref, place, bytes);
+      writeVersion(segments.bytesOf(ref), segments.placeOf(ref), version);
+      return;
+    }
+    const { exemptions } = this.#entries;
+    const exemptBytes = exemptions.sizeBytesOf(ref);
+    const moved = segments.splice(ref, place, removed, bytes, version);
+    this.index.replace(moved);
+    exemptions.resized(moved, exemptBytes);
+    this.#compactor.step(compactPerWrite);
   }
 
   #numberOf(value: number): Span {

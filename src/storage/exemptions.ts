@@ -53,6 +53,16 @@ export class Exemptions {
     if (this.count > 0 && this.holds(ref)) this.#change(-1, -this.#sizeBytesOf(ref));
   }
 
+  /** What the record counts for; 0 if it isn't exempt. */
+  sizeBytesOf(ref: number): number {
+    return this.holds(ref) ? this.#sizeBytesOf(ref) : 0;
+  }
+
+  /** The record has replaced one in the same queue, which counted for `beforeBytes`. */
+  resized(ref: number, beforeBytes: number): void {
+    this.#change(0, this.sizeBytesOf(ref) - beforeBytes);
+  }
+
   clear(): void {
     this.#change(-this.count, -this.sizeBytes);
   }

@@ -6,6 +6,7 @@
 import { blockBytes, blockBytesMax, blockObjectBytes, type StoreMemory } from "./memory.ts";
 import {
   expiresAtMsAt,
+  flagsAt,
   headerBytesOf,
   keyLengthAt,
   Mark,
@@ -18,7 +19,7 @@ import {
   writeHeader,
   writeOwnSegments,
 } from "./record.ts";
-import { copyBytes, equalBytes, type Span } from "./span.ts";
+import { copyBytes, equalBytes, Span, spanOf } from "./span.ts";
 
 /** Where a segment belongs; in `kept` are fragments and pinned entries, in `exempt` those of `exemptions.ts`, in `own` a part of one large entry, whose record names it. */
 export const Queue = { small: 0, main: 1, kept: 2, exempt: 3, own: 4, free: 5 } as const;
@@ -201,6 +202,58 @@ export class Segments {
     return this.refAt(segment.number, at);
   }
 
+  /** Overwrites a large entry's value from byte `place` on. It must end within the value. */
+  overwrite(ref: number, place: number, patch: Span): void {
+    const bytes = this.bytesOf(ref);
+    const at = this.placeOf(ref);
+    const from = keyLengthAt(bytes, at) + place;
+    const to = from + patch.length;
+    for (let i = 0, start = 0; start < to; i++) {
+      const segment = this.#segments[ownSegmentAt(bytes, at, i)]!;
+      const end = start + segment.usedBytes;
+      if (end > from) {
+        const first = Math.max(start, from);
+        segment.bytes.set(patch.view(first - from, Math.min(end, to) - from), first - start);
+      }
+      start = end;
+    }
+  }
+
+  /**
+   * Puts `patch` in place of `removed` bytes of a large entry's value, which must stay large. The full segments before
+   * `place` are kept, so growth at the end doesn't copy the value. Returns the new record; the old one is dead.
+   */
+  splice(ref: number, place: number, removed: number, patch: Span, version: number): number {
+    const old = this.segmentOf(ref);
+    const { bytes } = old;
+    const at = placeInSegment(ref);
+    const keyLength = keyLengthAt(bytes, at);
+    const before = valueLengthAt(bytes, at);
+    const length = before - removed + patch.length;
+    const from = keyLength + place;
+    const numbers = Array.from({ length: ownSegmentsAt(bytes, at) }, (_, i) => ownSegmentAt(bytes, at, i));
+    let kept = Math.floor(from / this.sizeBytesMax);
+    while (kept > 0 && this.#segments[numbers[kept - 1]!]!.usedBytes < this.sizeBytesMax) kept--;
+    const tail = Buffer.concat([
+      this.#gather(bytes, at, kept * this.sizeBytesMax, from),
+      patch.buffer,
+      this.#gather(bytes, at, from + removed, keyLength + before),
+    ]);
+    const own = [...numbers.slice(0, kept), ...this.#writeOwn(new Span(), spanOf(tail), kept)];
+    const [expiresAtMs, flags] = [expiresAtMsAt(bytes, at), flagsAt(bytes, at)];
+    const marks = marksOf(keyLength, length, expiresAtMs, flags) | (bytes[at]! & (Mark.frequency | Mark.own));
+    const sizeBytes = recordBytesOf(marks, 4, own.length * 4);
+    const segment = this.#reserve(old.queue as LogQueue, sizeBytes);
+    const to = segment.usedBytes - sizeBytes;
+    writeHeader(segment.bytes, to, marks, keyLength, length, version, expiresAtMs, flags);
+    writeOwnSegments(segment.bytes, to, own);
+    if (expiresAtMs !== 0) this.due(segment, expiresAtMs);
+    this.#lists[old.queue as LogQueue].ownBytes += length - before;
+    for (const number of numbers.slice(kept)) this.#free(this.#segments[number]!);
+    this.#die(old, at, recordBytesAt(bytes, at));
+    return this.refAt(segment.number, to);
+  }
+
   /** Whether an entry of so many bytes of key and value gets segments of its own. */
   isLarge(contentBytes: number): boolean {
     return contentBytes > this.sizeBytesMax >> 3;
@@ -328,13 +381,13 @@ export class Segments {
     this.#free(segment);
   }
 
-  /** Key and value, one after the other, in as few segments as waste less than the smallest of them. */
-  #writeOwn(key: Span, value: Span): number[] {
+  /** Key and value, one after the other, in as few segments as waste less than the smallest of them. `kept`: segments that the entry has already. */
+  #writeOwn(key: Span, value: Span, kept = 0): number[] {
     const numbers: number[] = [];
     const contentBytes = key.length + value.length;
     // Before anything is taken. Beside the largest segments there are at most three of each other size, and a rest.
     const count = Math.ceil(contentBytes / this.sizeBytesMax) + 9;
-    if (count > ownSegmentsMax || this.#segments.length - this.#spare.length + count > numberMax) {
+    if (kept + count > ownSegmentsMax || this.#segments.length - this.#spare.length + count > numberMax) {
       throw new RangeError(`an entry of ${contentBytes} bytes exceeds the segment limit`);
     }
     for (let from = 0; from < contentBytes; ) {

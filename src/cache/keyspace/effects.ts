@@ -35,7 +35,24 @@ export function patchSpan(place: number, removed: number, { bytes, from, to }: S
   return spanOf(patch);
 }
 
-export function patchOf({ buffer }: Span): { place: number; removed: number; bytes: Buffer } {
+/** Puts `bytes` in place of `removed` bytes from `place` on. */
+export interface Patch {
+  readonly place: number;
+  readonly removed: number;
+  readonly bytes: Buffer;
+}
+
+/** A copy of the value with the patches applied. */
+export function patched(value: Buffer, patches: readonly Patch[]): Buffer {
+  let result = Buffer.from(value);
+  for (const { place, removed, bytes } of patches) {
+    if (removed === bytes.length) result.set(bytes, place);
+    else result = Buffer.concat([result.subarray(0, place), bytes, result.subarray(place + removed)]);
+  }
+  return result;
+}
+
+export function patchOf({ buffer }: Span): Patch {
   const [place, removed] = [buffer.readUInt32BE(0), buffer.readUInt32BE(4)];
   return { place, removed, bytes: buffer.subarray(patchHeaderBytes) };
 }

@@ -14,7 +14,15 @@ import { encodeInvalidation, Invalidation } from "../../storage/invalidations.ts
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import { Key, keyOf, Span, spanOf } from "../../storage/span.ts";
 import { AbsentKeys } from "./absent-keys.ts";
-import { again, type Effect, EffectKind, patchHeaderBytes, patchSpan } from "./effects.ts";
+import {
+  again,
+  type Effect,
+  EffectKind,
+  type Patch,
+  patched,
+  patchHeaderBytes,
+  patchSpan,
+} from "./effects.ts";
 import { Compression, Entry, flagsBytes, plainOf } from "./entry.ts";
 import { ttlMsAt } from "./expiry.ts";
 import { dropFragments, isReserved } from "./fragments.ts";
@@ -281,19 +289,17 @@ export class Keyspace {
 
   /** Puts `bytes` in place of `removed` bytes of an entry's value, from byte `place` on. Returns its length then. */
   patch(key: Key, place: number, removed: number, bytes: Span): number {
-    this.undo?.save(key);
     const { access } = this.store;
     const hash = this.hash(key);
     const ref = access.locate(hash, key);
     const extensionBytes = access.flagsOf(ref) & Flag.length;
     const entry = extensionBytes === 0 ? undefined : this.peek(key);
     if (entry !== undefined && entry.extension.idleMs !== 0) {
-      const { stored } = entry;
-      const parts = [stored.subarray(0, place), bytes.buffer, stored.subarray(place + removed)];
-      const value = Buffer.concat(parts);
+      const value = patched(entry.stored, [{ place, removed, bytes: bytes.buffer }]);
       this.setValue(key, entry, value);
       return value.length;
     }
+    this.undo?.savePart(key, extensionBytes + place, removed, bytes.length);
     const kind = access.version(ref) === this.version ? EffectKind.patchMore : EffectKind.patch;
     const length = access.patch(hash, ref, key, extensionBytes + place, removed, bytes, this.version);
     this.addedBytes += bytes.length;
@@ -308,6 +314,22 @@ export class Keyspace {
       }
     }
     return length - extensionBytes;
+  }
+
+  /** Applies patches to an entry's value, one after the other, as one keyspace event. */
+  patchEach(key: Key, patches: readonly Patch[]): void {
+    const entry = patches.length > 1 ? this.peek(key)! : undefined;
+    // With sliding expiry, each patch would store the whole value.
+    if (entry !== undefined && entry.extension.idleMs !== 0) {
+      this.setValue(key, entry, patched(entry.stored, patches));
+      return;
+    }
+    const { by } = this;
+    for (const { place, removed, bytes } of patches) {
+      this.patch(key, place, removed, spanOf(bytes));
+      this.by = undefined;
+    }
+    this.by = by;
   }
 
   /** Of integers of up to 15 digits; NaN, with nothing changed, if the value or the sum is another one. */
@@ -382,7 +404,7 @@ export class Keyspace {
 
   /** Gives an entry that there is another end: when it is kept no longer. */
   retime(key: Key, endsAtMs: number): void {
-    this.undo?.save(key);
+    this.undo?.savePart(key);
     const { access } = this.store;
     const isFirst = access.version(access.refOf(this.hash(key), key)) !== this.version;
     this.store.touch(key.buffer, endsAtMs, Number.NEGATIVE_INFINITY, this.version);

@@ -16,6 +16,7 @@ export class Savepoint {
   constructor(space: Keyspace) {
     this.#space = space;
     this.#log = new UndoLog(space.store, new UndoMemory(), space.undo);
+    this.#log.reversals = [];
     this.#changes = space.changes;
     this.#effects = space.effects.length;
     space.undo = this.#log;
@@ -32,6 +33,10 @@ export class Savepoint {
     if (!this.#log.isComplete) return false;
     const space = this.#space;
     for (const image of this.#log.images) restore(space, image, image.version);
+    for (const { key, place, added, bytes, expiresAtMs, version } of this.#log.reversals!.reverse()) {
+      space.store.patch(key.buffer, place, added, bytes, version);
+      space.store.touch(key.buffer, expiresAtMs, Number.NEGATIVE_INFINITY, version);
+    }
     space.changes = this.#changes;
     space.effects.length = this.#effects;
     return true;

@@ -11,6 +11,8 @@ const undoBytesMax = 48 * 1024 * 1024;
 const imageBytes = 256;
 /** What the images may take apart from their values, before scripts are stopped while they can still be rolled back. */
 const overheadBytesMax = 32 * 1024 * 1024;
+/** A smaller value is saved whole, which then covers all its later changes. */
+const reversedBytesMin = 16 * 1024;
 
 export interface Image {
   readonly key: Key;
@@ -20,6 +22,16 @@ export interface Image {
   readonly version: number;
   /** Writing it back under a new version would revive it. */
   readonly isInvalidated: boolean;
+}
+
+/** Undoes a patch or a new expiry: puts `bytes` in place of `added` bytes, and restores the expiry and the version. */
+export interface Reversal {
+  readonly key: Key;
+  readonly place: number;
+  readonly added: number;
+  readonly bytes: Buffer;
+  readonly expiresAtMs: number;
+  readonly version: number;
 }
 
 /** The memory of all logs that share it. */
@@ -33,6 +45,11 @@ export class UndoLog {
   isComplete = true;
   /** The log of the enclosing transaction, which needs the same images. */
   readonly outer: UndoLog | undefined;
+  /**
+   * If set, it takes the place of images for changes of a part. Apply it backwards, after the images. It requires that no
+   * entry changes without this log, which holds only within one request.
+   */
+  reversals: Reversal[] | undefined;
   readonly #store: PartitionStore;
   readonly #memory: UndoMemory;
   readonly #images = new Map<string, Image>();
@@ -56,19 +73,43 @@ export class UndoLog {
   /** Call it before changing the entry. `head`: the key of a fragment's collection. */
   save(key: Key, head: Key = key): void {
     this.outer?.save(key, head);
+    this.#saveImage(key, head);
+  }
+
+  /** As {@link save}, before `added` bytes replace `removed` ones from `place` on, or before only the expiry changes. */
+  savePart(key: Key, place = 0, removed = 0, added = 0): void {
+    this.outer?.savePart(key, place, removed, added);
+    if (!this.isComplete || this.#images.has(nameOf(key))) return;
+    const { access } = this.#store;
+    const ref = access.refOf(this.#store.hash(key), key);
+    if (this.reversals === undefined || ref === 0 || access.valueBytes(ref) < reversedBytesMin) {
+      this.#saveImage(key, key);
+      return;
+    }
+    if (!this.#reserve(imageBytes + key.length + removed)) return;
+    const { expiresAtMs, version } = access.entry(ref);
+    const bytes = Buffer.from(access.segments.partOf(ref, place, place + removed));
+    this.reversals.push({ key: keyOf(Buffer.from(key.buffer)), place, added, bytes, expiresAtMs, version });
+  }
+
+  #reserve(sizeBytes: number): boolean {
+    if (this.#memory.sizeBytes + sizeBytes > undoBytesMax) {
+      this.discard();
+      return false;
+    }
+    this.#sizeBytes += sizeBytes;
+    this.#memory.sizeBytes += sizeBytes;
+    return true;
+  }
+
+  #saveImage(key: Key, head: Key): void {
     const name = nameOf(key);
     if (!this.isComplete || this.#images.has(name)) return;
     const { access } = this.#store;
     const ref = access.refOf(this.#store.hash(key), key);
     const entry = ref === 0 ? undefined : access.entry(ref);
     const overheadBytes = imageBytes + 2 * key.length;
-    const sizeBytes = overheadBytes + (entry?.valueBytes ?? 0);
-    if (this.#memory.sizeBytes + sizeBytes > undoBytesMax) {
-      this.discard();
-      return;
-    }
-    this.#sizeBytes += sizeBytes;
-    this.#memory.sizeBytes += sizeBytes;
+    if (!this.#reserve(overheadBytes + (entry?.valueBytes ?? 0))) return;
     this.#overheadBytes += overheadBytes;
     this.#memory.overheadBytes += overheadBytes;
     let flagged: Buffer | undefined;
@@ -89,6 +130,7 @@ export class UndoLog {
   discard(): void {
     this.isComplete = false;
     this.#images.clear();
+    this.reversals = undefined;
     this.#memory.sizeBytes -= this.#sizeBytes;
     this.#sizeBytes = 0;
     this.#memory.overheadBytes -= this.#overheadBytes;
