@@ -65,7 +65,7 @@ const layers: Readonly<Record<string, string>> = {
   "src/adapters": ". next shared",
   "src/cache":
     ". reports persistence exports transactions routing replica-reads host watches sync partition near replication protocol operations keyspace",
-  "src/cache/operations": ". scripts types",
+  "src/cache/operations": ". scripts|bitmaps|hyperloglog types",
   "src/cli": ". commands node|migration client terminal args",
   "src/coordination": "folder|nats|postgres .",
   "src/dashboard": ".|page",

@@ -36,6 +36,18 @@ const differences: readonly Difference[] = [
       says(expected, "EXECABORT Transaction discarded because of: wrong"),
   },
   {
+    why: "since Redis 7.4 the arguments of BITCOUNT and BITPOS are checked before the key",
+    applies: ([name], expected, actual) =>
+      /^BIT(COUNT|POS)$/.test(name!) &&
+      (says(actual, "ERR syntax error") || says(actual, "ERR value is not an integer")) &&
+      (says(expected, "WRONGTYPE") || /^(0|-1)$/.test(expected.text ?? "")),
+  },
+  {
+    why: "PFADD refuses every corrupt HyperLogLog; Redis checks only up to the register that it changes",
+    applies: ([name], expected, actual) =>
+      name === "PFADD" && !isError(expected) && says(actual, "INVALIDOBJ"),
+  },
+  {
     why: "since Redis 7.2 ranks may come with scores, and a further argument is for that",
     applies: (command) => /^Z(REV)?RANK$/.test(command[0]!) && command.length > 3,
   },
@@ -52,6 +64,8 @@ type Rule =
   | "time"
   | "form"
   | "set"
+  | "integers"
+  | "times"
   | "scan"
   | "encoding"
   | "count"
@@ -63,6 +77,7 @@ const rules: Readonly<Record<string, Rule>> = {
   PTTL: "time",
   EXPIRETIME: "time",
   PEXPIRETIME: "time",
+  HEXPIRETIME: "times",
   // In no particular order.
   KEYS: "set",
   HGETALL: "pairs",
@@ -71,10 +86,10 @@ const rules: Readonly<Record<string, Rule>> = {
   HSCAN: "page",
   ZSCAN: "page",
   SSCAN: "members",
-  SMEMBERS: "set",
-  SINTER: "set",
-  SUNION: "set",
-  SDIFF: "set",
+  SMEMBERS: "integers",
+  SINTER: "integers",
+  SUNION: "integers",
+  SDIFF: "integers",
   SPOP: "set",
   // A step through the keyspace: its size is no promise, only that a whole walk meets every key.
   SCAN: "scan",
@@ -115,6 +130,13 @@ const isError = (node: Node): boolean => node.type === "-" || node.type === "!";
 const same = (a: Node, b: Node): boolean => JSON.stringify(a) === JSON.stringify(b);
 const sorted = (node: Node): string => JSON.stringify((node.elements ?? []).map((one) => one.text).sort());
 
+function isAscending({ elements = [] }: Node): boolean {
+  const numbers = elements.map(({ text }) =>
+    /^(0|-?[1-9]\d*)$/.test(text ?? "") ? Number(text) : Number.NaN,
+  );
+  return numbers.every((number, i) => number > (numbers[i - 1] ?? Number.NEGATIVE_INFINITY));
+}
+
 /** What comes in twos, in any order. */
 function twosOf(node: Node | undefined): string[] {
   const elements = node?.elements ?? [];
@@ -135,6 +157,10 @@ function agrees(rule: Rule, a: Node, b: Node): boolean {
       const [one, other] = [Number(a.text), Number(b.text)];
       return one > 0 && other > 0 && Math.abs(one - other) <= apartMsMax;
     }
+    case "times":
+      return a.elements!.every((one, i) => agrees("time", one, b.elements![i]!));
+    case "integers":
+      return !isAscending(a) && agrees("set", a, b);
     case "set":
       return a.text === b.text && sorted(a) === sorted(b);
     case "pairs":

@@ -3,14 +3,16 @@
  * byte by byte, and at the end what both hold. Known differences: `docs/redis.md`.
  */
 import fc from "fast-check";
-import { afterAll, beforeAll, describe, test } from "vitest";
+import { afterAll, beforeAll, describe, onTestFinished, test } from "vitest";
 import { type RedisServer, startRedisServer } from "../support/redis-server.ts";
 import { type RedisSubject, startRedisSubject } from "../support/redis-subject.ts";
+import { needsPrograms } from "../support/requirements.ts";
 import { type Manner, play } from "./play.ts";
 import {
   databases,
   databasesOfOne,
   databasesOfTwo,
+  fieldsOfOne,
   sequenceOfOne,
   sequenceOfTwo,
 } from "./random-commands.ts";
@@ -36,6 +38,17 @@ describe.each([0, 1])("%i backups", (backups) => {
     await fc.assert(
       fc.asyncProperty(sequence, (steps) => play(steps, sides, 2, manner, databases)),
       { numRuns: runs(30) },
+    );
+  });
+
+  test("replies to HGETDEL, HGETEX and HSETEX are those of Valkey", async (context) => {
+    needsPrograms(context, "valkey-server");
+    const valkey = await startRedisServer(false, [], "valkey-server");
+    onTestFinished(valkey.stop);
+    const sides = { expected: valkey.port, actual: subject.ports[backups]! };
+    await fc.assert(
+      fc.asyncProperty(fieldsOfOne, (steps) => play(steps, sides, 3, "whole")),
+      { numRuns: runs(40) },
     );
   });
 

@@ -290,6 +290,26 @@ test("an export is verified without the commands that came after Redis 6.0", asy
   });
 });
 
+test("imported HyperLogLogs count as in Redis, can be added to, and export back", async () => {
+  const keys = ["sparse", "dense"];
+  const countsOf = (client: Redis): Promise<number[]> => Promise.all(keys.map((key) => client.pfcount(key)));
+  await redis
+    .multi()
+    .pfadd("sparse", ...range(500))
+    .pfadd("dense", ...range(20_000))
+    .exec();
+  expect(await migrate("import", urlOf(redis), "--verify")).toMatchObject({ ...success, verified: 2 });
+  expect(await countsOf(ring)).toEqual(await countsOf(redis));
+  for (const client of [redis, ring])
+    for (const key of keys) await client.pfadd(key, ...range(300).map((i) => `new ${i}`));
+  const expected = await countsOf(redis);
+  expect(await migrate("export", urlOf(redis), "--replace", "--verify")).toMatchObject({
+    ...success,
+    copied: 2,
+  });
+  expect([await countsOf(redis), await countsOf(ring)]).toEqual([expected, expected]);
+});
+
 test("TTLs beyond ringcache's latest expiry time are clamped, and pass --verify", async () => {
   await Promise.all([redis.set("string", "1"), redis.sadd("set", "1"), redis.rpush("list", ...range(1_500))]);
   await redis.expire("string", Number.MAX_SAFE_INTEGER);

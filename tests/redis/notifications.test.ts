@@ -81,6 +81,22 @@ const lines = [
     "RPOPLPUSH {t}k {t}k",
     "LMPOP 1 {t}l LEFT",
   ],
+  ...[
+    "SETBIT {t}f 200 1",
+    "SETBIT {t}f 200 1",
+    "SETBIT {t}f 0 1",
+    "BITFIELD {t}f SET u8 8 1 INCRBY u8 100 1 SET u1 900 1",
+  ],
+  ...["BITFIELD {t}f OVERFLOW FAIL SET u1 2000 5", "BITOP OR {t}g {t}f {t}none", "BITOP AND {t}g {t}none"],
+  ...["BITOP NOT {t}g none", "BITOP XOR {t}g {t}f none", "BITOP NOT {t}g none"],
+  ...[
+    "PFADD {t}p",
+    "PFADD {t}p a b",
+    "PFADD {t}p a",
+    "PFCOUNT {t}p",
+    "PFMERGE {t}q {t}p",
+    "PFMERGE {t}q none",
+  ],
   ...["ZREMRANGEBYLEX {t}y - +", "RENAME {t}x {t}w", "COPY {t}w {t}v", "SET {t}end 1 PX 30"],
 ];
 
@@ -104,6 +120,29 @@ test("clients of other nodes hear the same events as from Redis, in the same ord
   const expected = await heard(redis.port, redis.port);
   expect(expected.length).toBeGreaterThan(100);
   expect(await heard(subject.ports[1], subject.ports[2])).toEqual(expected);
+});
+
+test("HSETEX, HGETEX and HGETDEL send the events that Redis 8.8 sends", async () => {
+  const steps = [
+    ["HSETEX {t}e FIELDS 3 a 1 b 2 c 3", "hset"],
+    ["HSETEX {t}e EX 100 FIELDS 1 a 1", "hset hexpire"],
+    ["HSETEX {t}e FNX FIELDS 1 a 1", ""],
+    ["HGETEX {t}e EX 100 FIELDS 2 b none", "hexpire"],
+    ["HGETEX {t}e PERSIST FIELDS 1 b", "hpersist"],
+    ["HGETEX {t}e PERSIST FIELDS 1 b", ""],
+    ["HGETEX {t}e PXAT 1 FIELDS 1 b", "hdel"],
+    ["HGETDEL {t}e FIELDS 1 none", ""],
+    ["HGETDEL {t}e FIELDS 2 a c", "hdel del"],
+    ["HSETEX {t}e EX 0 FIELDS 1 a 1", "hset hdel del"],
+  ];
+  const events = await heard(subject.ports[0], subject.ports[1], [
+    ...steps.map(([line]) => line!),
+    "SET {t}end 1 PX 30",
+  ]);
+  const prefix = "__keyspace@0__:{t}e ";
+  expect(
+    events.filter((event) => event.startsWith(prefix)).map((event) => event.slice(prefix.length)),
+  ).toEqual(steps.flatMap(([, names]) => names!.match(/\w+/g) ?? []));
 });
 
 test("SMOVE is told as a change of both sets", async () => {

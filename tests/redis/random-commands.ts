@@ -124,6 +124,84 @@ const strings: Record<string, Arguments> = {
   INCRBYFLOAT: all(key, fc.oneof(float, fraction)),
 };
 
+/** One is in an entry's own segments. Offsets between 2^27 and 2^32 are left out, because only Redis can write there. */
+const bitOffset = fc.constantFrom(
+  "0",
+  "1",
+  "7",
+  "8",
+  "13",
+  "63",
+  "100",
+  "300",
+  "70000",
+  "-1",
+  "x",
+  "4294967296",
+);
+const bit = fc.constantFrom("0", "1", "0", "1", "1", "2", "-1", "x");
+const bitIndex = fc.oneof(index, fc.integer({ min: -40, max: 40 }).map(String));
+const bitUnit = word("BIT", "bit", "BYTE", "x");
+const bitField = all(
+  fc.constantFrom(
+    "u1",
+    "i1",
+    "u4",
+    "i5",
+    "u8",
+    "i8",
+    "i16",
+    "u31",
+    "i32",
+    "u63",
+    "i64",
+    "i64",
+    "u64",
+    "i0",
+    "I8",
+  ),
+  fc.oneof(bitOffset, fc.constantFrom("0", "3", "#0", "#1", "#3", "#-1")),
+);
+const amount = fc.oneof(
+  fc.integer({ min: -300, max: 300 }).map(String),
+  fc.bigInt({ min: -(2n ** 63n), max: 2n ** 63n - 1n }).map(String),
+);
+const bitFieldRead = joined(word("GET", "get"), bitField);
+const bitFieldAccess = fc.oneof(
+  bitFieldRead,
+  joined(word("SET", "INCRBY"), bitField, all(amount)),
+  joined(
+    word("OVERFLOW"),
+    word("WRAP", "SAT", "sat", "FAIL", "fail", "x"),
+    word("SET", "incrby"),
+    bitField,
+    all(amount),
+  ),
+);
+const someKeys = fc.oneof(listOf(key), listOf(keysOfOneSlot));
+
+const bitmaps: Record<string, Arguments> = {
+  SETBIT: all(key, bitOffset, bit),
+  GETBIT: all(key, fc.oneof(bitOffset, fc.constant("4294967295"))),
+  BITCOUNT: joined(
+    all(key),
+    fc.oneof(none, all(bitIndex, bitIndex), joined(all(bitIndex, bitIndex), bitUnit)),
+  ),
+  BITPOS: joined(
+    all(key, bit),
+    fc.oneof(none, all(bitIndex), all(bitIndex, bitIndex), joined(all(bitIndex, bitIndex), bitUnit)),
+  ),
+  BITOP: fc.oneof(
+    joined(word("AND", "or", "XOR", "NOT", "x"), all(keysOfOneSlot), someKeys),
+    joined(word("not"), all(key, key)),
+  ),
+  BITFIELD: joined(
+    all(key),
+    fc.array(bitFieldAccess, { maxLength: 4 }).map((list) => list.flat()),
+  ),
+  BITFIELD_RO: joined(all(key), fc.oneof(bitFieldRead, joined(bitFieldRead, bitFieldAccess))),
+};
+
 /** Enough for a collection that is no longer one entry, and few enough for one page of a scan. */
 const manyCount = 400;
 const nameOfMany = (i: number): string => `${"member".repeat(4)}:${i}`;
@@ -190,10 +268,19 @@ const countedKeys = fc
   .map(([keys, off]): Argument[] => [String(keys.length + off), ...keys]);
 const limit = joined(word("LIMIT"), all(fc.constantFrom("0", "1", "100", "-1", "x")));
 
+const hyperLogLogs: Record<string, Arguments> = {
+  PFADD: joined(
+    all(key),
+    orMany(listOf(member, 0), (name) => [name]),
+  ),
+  PFCOUNT: fc.oneof(all(key), someKeys),
+  PFMERGE: someKeys,
+};
+
 const sets: Record<string, Arguments> = {
   SADD: joined(
     all(key),
-    orMany(listOf(member), (name) => [name]),
+    orMany(fc.oneof(listOf(member), listOf(fc.integer({ min: -20, max: 20 }).map(String))), (name) => [name]),
   ),
   SREM: joined(all(key), listOf(member)),
   SISMEMBER: all(key, member),
@@ -394,6 +481,8 @@ const transactions: Record<string, Arguments> = {
 /** Every command here, in upper case. */
 export const namesAtRandom: readonly string[] = [
   strings,
+  bitmaps,
+  hyperLogLogs,
   hashes,
   sets,
   sortedSets,
@@ -439,7 +528,7 @@ const ofStrings: Commands = fc.oneof(
   { weight: 10, arbitrary: commonCommands },
 );
 /** Mostly of one type, so that members come together. */
-const ofTypes: readonly Commands[] = [hashes, sets, sortedSets, lists].map((table) =>
+const ofTypes: readonly Commands[] = [hashes, sets, sortedSets, lists, bitmaps, hyperLogLogs].map((table) =>
   fc.oneof(
     { weight: 16, arbitrary: commandsOf(table) },
     { weight: 2, arbitrary: commandsOf(strings) },
@@ -474,6 +563,46 @@ export const sequenceOfOne: fc.Arbitrary<Step[]> = fc.oneof(...[ofStrings, ...of
 /** For two connections, whose steps are taken one after the other. */
 export const sequenceOfTwo: fc.Arbitrary<Step[]> = fc.oneof(
   ...[ofStrings, ...ofTypes].map(sequenceOfConnections),
+);
+
+/** Far away, or over. */
+const fieldExpiry = fc.constantFrom<Argument[]>(
+  ["EX", "1000"],
+  ["px", "5000000"],
+  ["EXAT", "33177117420"],
+  ["PXAT", "1"],
+  [],
+);
+const distinctFields = fc.uniqueArray(fc.constantFrom("f", "g", "", nameOfMany(7)), { minLength: 1 });
+const countedFields = distinctFields.map((fields): Argument[] => [
+  "FIELDS",
+  String(fields.length),
+  ...fields,
+]);
+const countedPairs = fc
+  .tuple(distinctFields, value)
+  .map(([fields, one]): Argument[] => [
+    "FIELDS",
+    String(fields.length),
+    ...fields.flatMap((name) => [name, one]),
+  ]);
+const fewKeys = fc.constantFrom("a", "b");
+const fieldAccesses: Record<string, Arguments> = {
+  HGETDEL: joined(all(fewKeys), countedFields),
+  HGETEX: joined(all(fewKeys), fc.oneof(fieldExpiry, word("PERSIST")), countedFields),
+  HSETEX: joined(
+    all(fewKeys),
+    fc.oneof(none, word("FNX", "fxx")),
+    fc.oneof(fieldExpiry, word("KEEPTTL")),
+    countedPairs,
+  ),
+  HEXPIRETIME: joined(all(fewKeys), countedFields),
+  HSET: joined(all(fewKeys), fieldsWithValues),
+  EXPIRE: all(fewKeys, fc.constant("100000")),
+};
+/** Commands of Redis 8, for a Valkey that has them too. They are well-formed, because its errors differ. */
+export const fieldsOfOne: fc.Arbitrary<Step[]> = sequence(
+  fc.oneof(...Object.entries(fieldAccesses).map(([name, args]) => joined(word(name), args))),
 );
 
 export const databases: readonly string[] = ["0", "1", "15"];

@@ -1,5 +1,5 @@
 /**
- * What Redis has learned since 7.0, which Debian has: replies that a redis-server 7.4.7 has given to the same commands, and DUMP and RESTORE over
+ * What Redis has learned since 7.0, which Debian has: replies that redis-server 7.4.7 and 8.8.0 have given to the same commands, and DUMP and RESTORE over
  * several nodes.
  */
 import { readFileSync } from "node:fs";
@@ -13,8 +13,11 @@ beforeAll(async () => {
 });
 afterAll(() => subject?.end());
 
-test("fields of hashes expire, ranks have scores and scans of hashes no values, as in Redis 7.4", async () => {
-  const file = new URL("replies-of-7.4.json", import.meta.url);
+test.for([
+  ["fields of hashes expire, ranks have scores and scans of hashes no values", "7.4"],
+  ["HGETDEL, HGETEX and HSETEX reply", "8.8"],
+])("%s, as in Redis %s", async ([, version]) => {
+  const file = new URL(`replies-of-${version}.json`, import.meta.url);
   const recorded = JSON.parse(readFileSync(file, "utf8")) as readonly (readonly [string, string])[];
   const connection = await RespConnection.connect(subject.ports[0]);
   for (const [line, reply] of recorded) {

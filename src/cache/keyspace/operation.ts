@@ -51,6 +51,21 @@ export const Code = {
   /** See `cache/operations/types/dumps.ts`. */
   dump: 37,
   restore: 38,
+  /** See `cache/operations/bitmaps/`. */
+  getBitFields: 39,
+  setBitFields: 47,
+  countBits: 48,
+  findBit: 49,
+  combineBits: 58,
+  /** See `cache/operations/hyperloglog/`. */
+  sketchAdd: 59,
+  sketchCount: 65,
+  sketchUnion: 66,
+  sketchMerge: 67,
+  /** See `cache/operations/types/field-access.ts`. */
+  hashGetDelete: 68,
+  hashGetExpire: 69,
+  hashSetExpire: 77,
   /** See `cache/operations/types/collections.ts`. */
   members: 40,
   countMembers: 41,

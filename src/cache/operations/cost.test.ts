@@ -11,7 +11,9 @@ import { Keyspace } from "../keyspace/keyspace.ts";
 import { valueSizeBytesMax } from "../keyspace/limits.ts";
 import { Code, type Given, type Operation, ofKey, operation, runOf, setOf } from "../keyspace/operation.ts";
 import { putResult, type Result, resultSizeBytes } from "../keyspace/result.ts";
+import { encodeAccess } from "./bitmaps/bit-fields.ts";
 import { costOf, execute, fits, runSizeBytesMax } from "./execute.ts";
+import { updatesOf } from "./hyperloglog/registers.ts";
 import { putOf } from "./types/entries.ts";
 import { deltaOf, SetFlag } from "./types/strings.ts";
 
@@ -100,7 +102,36 @@ const anyOperation = fc.oneof(
   any(Code.randomKey, 0, fc.constant({ numbers: [0.5] })),
   any(Code.size, 0),
   ...anyOfMembers(),
+  ...anyOfBits(),
 );
+
+function anyOfBits(): fc.Arbitrary<Operation>[] {
+  const access = fc
+    .record({
+      action: fc.nat(2),
+      overflow: fc.nat(2),
+      isSigned: fc.boolean(),
+      bits: fc.integer({ min: 1, max: 63 }),
+      offset: fc.nat(40_000),
+      amount: fc.bigInt(-9n, 9n),
+    })
+    .map(encodeAccess);
+  const accesses = fc.record({ values: fc.array(access, { maxLength: 5 }) });
+  const updates = fc.constantFrom(0, 3, 3_000).map((length) => ({
+    values: [updatesOf(Array.from({ length }, (_, i) => bytes(`${i}`)))],
+  }));
+  return [
+    ...[Code.getBitFields, Code.setBitFields, Code.setBitFields].map((code) => any(code, 1, accesses)),
+    ...[Code.countBits, Code.findBit].map((code) =>
+      any(code, 1, fc.record({ numbers: numbers(place, place) })),
+    ),
+    any(Code.combineBits, 3, fc.record({ flags: fc.nat(2) })),
+    any(Code.sketchAdd, 1, updates),
+    any(Code.sketchCount, 1),
+    any(Code.sketchUnion, 2),
+    any(Code.sketchMerge, 2),
+  ];
+}
 
 function anyOfMembers(): fc.Arbitrary<Operation>[] {
   const names = fc.array(value, { minLength: 1, maxLength: 4 });
@@ -148,6 +179,9 @@ function anyOfMembers(): fc.Arbitrary<Operation>[] {
       1,
       fc.record({ numbers: numbers(fc.constantFrom(1, nowMs + 1_000)), values: names }),
     ),
+    any(Code.hashGetDelete, 1, fc.record({ values: names })),
+    any(Code.hashGetExpire, 1, fc.record({ numbers: numbers(fc.constantFrom(1, 5_000)), values: names })),
+    any(Code.hashSetExpire, 1, fc.record({ numbers: numbers(expiry), values: pairs, flags: fc.nat(2) })),
     any(Code.hashExpiry, 1, fc.record({ values: names })),
     any(Code.dump, 1),
     any(Code.restore, 1, fc.record({ flags, numbers: numbers(expiry), values: fc.tuple(dumped) })),

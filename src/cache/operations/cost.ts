@@ -1,6 +1,6 @@
 /** What operations write and answer at most, in bytes, worked out before they change anything. */
 
-import { tagBytesMax, tagsMax } from "../../storage/extension.ts";
+import { Flag, tagBytesMax, tagsMax } from "../../storage/extension.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { Key, Span } from "../../storage/span.ts";
 import { fragmentation, fragmentOf, fragmentsOf, headUnder, numberOf } from "../keyspace/fragments.ts";
@@ -8,6 +8,9 @@ import { nameOf } from "../keyspace/key-name.ts";
 import { valueSizeBytesMax } from "../keyspace/limits.ts";
 import type { Operation } from "../keyspace/operation.ts";
 import { answerBytesMax, answerMembersMax, storedBytesMax } from "../keyspace/packed.ts";
+import { endOfWrites } from "./bitmaps/bit-fields.ts";
+import { scannedBytesMax } from "./bitmaps/bit-ranges.ts";
+import { denseBytes } from "./hyperloglog/format.ts";
 import { isDumpOfString } from "./types/dumps.ts";
 import { touchedMax } from "./types/large.ts";
 import { rangeOf, SetFlag } from "./types/strings.ts";
@@ -32,6 +35,8 @@ export class Lengths {
   #lengths: number[] = [];
   /** Of the members that the operations so far have stored. */
   largestMemberBytes = 0;
+  /** Whether all writes so far have set bits, so that lengths are exact and extensions unchanged. */
+  hasOnlySetBits = true;
 
   constructor(store: PartitionStore, nowMs: number) {
     this.#store = store;
@@ -60,6 +65,16 @@ export class Lengths {
     const isChanged = this.#changed?.has(nameOf(key)) === true;
     const entry = isChanged ? undefined : this.#store.peek(key.buffer, Number.NEGATIVE_INFINITY);
     return isChanged || (entry?.flags ?? 0) !== 0 ? length : 0;
+  }
+
+  /** What a change of bits up to `endBytes` replicates besides them: new zeros, or the whole of an entry with an extension. */
+  ofGrowth(key: Key, endBytes: number): number {
+    const { access } = this.#store;
+    const ref = access.find(this.#store.hash(key), key, this.#nowMs);
+    const isPlain = this.hasOnlySetBits && (ref === 0 || access.flagsOf(ref) === 0);
+    const before = this.of(key);
+    if (!isPlain) return this.change(key, Math.max(before, endBytes + Math.min(before, Flag.length)));
+    return this.change(key, Math.max(before, endBytes)) - before;
   }
 
   /** The same; of a large collection all its members. */
@@ -311,6 +326,51 @@ export const ofFieldExpiry: Cost = (lengths, { keys, values }) => {
     headerBytes + 4 * Math.max(lengths.of(keys[0]!), Math.min(lengths.ofWhole(keys[0]!), storedBytesMax));
   return headerBytes * values.length + lengths.change(keys[0]!, sizeBytes);
 };
+
+export const ofFieldsTaken: Cost = (lengths, operation) =>
+  ofMembers(lengths, operation) + ofMemberChange(lengths, operation);
+
+export const ofFieldsRetimed: Cost = (lengths, operation) =>
+  ofFieldsTaken(lengths, operation) + ofFieldExpiry(lengths, operation);
+
+export const ofFieldsSet: Cost = (lengths, operation) =>
+  ofMemberChange(lengths, operation) + ofFieldsRetimed(lengths, operation);
+
+export const ofBitFieldsRead: Cost = (_, { values }) => headerBytes * values.length;
+
+export const ofBitFieldsWritten: Cost = (lengths, { keys, values }) =>
+  values.length * (headerBytes + keys[0]!.length) +
+  lengths.ofGrowth(keys[0]!, Math.min(endOfWrites(values), valueSizeBytesMax));
+
+/** What is scanned counts as work. */
+export const ofBitScan: Cost = (lengths, { keys }) => Math.min(lengths.of(keys[0]!), scannedBytesMax);
+
+export const ofBitLogic: Cost = (lengths, { keys: [to, ...sources] }) => {
+  const sizeBytes = Math.min(
+    sources.reduce((sum, key) => sum + lengths.of(key), 0),
+    scannedBytesMax,
+  );
+  return sizeBytes + lengths.change(to!, Math.max(lengths.of(to!), sizeBytes));
+};
+
+/** Visiting all registers takes about as long as copying this much. */
+const sketchWorkBytes = 4 * denseBytes;
+
+export const ofSketchChange: Cost = (lengths, { keys }) =>
+  headerBytes +
+  keys[0]!.length +
+  lengths.change(
+    keys[0]!,
+    Math.max(lengths.of(keys[0]!), denseBytes + Math.min(lengths.of(keys[0]!), Flag.length)),
+  );
+
+export const ofSketchCount: Cost = (lengths, { keys }) =>
+  sketchWorkBytes + keys[0]!.length + lengths.of(keys[0]!);
+
+export const ofSketchUnion: Cost = (_, { keys }) => sketchWorkBytes * keys.length;
+
+export const ofSketchMerge: Cost = (lengths, operation) =>
+  ofSketchUnion(lengths, operation) + ofSketchChange(lengths, operation);
 
 /** It answers with the values at most, and changes them to numbers and arguments, a few times. */
 export const ofScript: Cost = (lengths, { keys, values }) => {

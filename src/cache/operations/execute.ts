@@ -128,6 +128,7 @@ export function costOf(parts: readonly Operation[], store: PartitionStore, nowMs
     if (part.code === Code.limit) return sizeBytes + part.numbers[0]!;
     sizeBytes += headerBytes + (table[part.code]?.cost(lengths, part) ?? 0);
     if (sizeBytes > runSizeBytesMax) break;
+    if (part.code !== Code.setBitFields && mayChange(part)) lengths.hasOnlySetBits = false;
   }
   return sizeBytes;
 }

@@ -1,13 +1,18 @@
 /** Every kind of operation: a new one is a row here and a function. */
 import { Kind } from "../../telemetry/metrics/operations.ts";
 import { Code } from "../keyspace/operation.ts";
+import { getBitFields, setBitFields } from "./bitmaps/bit-fields.ts";
+import { combineBits } from "./bitmaps/bit-logic.ts";
+import { countBits, findBit } from "./bitmaps/bit-ranges.ts";
 import * as cost from "./cost.ts";
+import * as sketches from "./hyperloglog/sketches.ts";
 import { evaluate, script } from "./scripts/scripts.ts";
 import * as collections from "./types/collections.ts";
 import * as combining from "./types/combining.ts";
 import { describe } from "./types/describe.ts";
 import * as dumps from "./types/dumps.ts";
 import * as entries from "./types/entries.ts";
+import * as fieldAccess from "./types/field-access.ts";
 import * as expiries from "./types/field-expiry.ts";
 import * as hashes from "./types/hashes.ts";
 import * as keys from "./types/keys.ts";
@@ -71,6 +76,13 @@ export const setEachLevel = 2;
 export const transactionsLevel = 3;
 /** Until all members know databases, there is only database 0, and no empty key. */
 export const databasesLevel = 3;
+
+/** Until all members know them, there are no bit commands, HyperLogLogs, HGETEX, HSETEX or HGETDEL. */
+export const bitmapsLevel = 4;
+
+function withBitmaps(may: May, form: string, execute: strings.Execute, of: cost.Cost): Omit<Row, "name"> {
+  return { ...row(may, form, execute, of), level: bitmapsLevel };
+}
 
 /** The first operation of a run, on which the partition or the run acts. */
 function marker(form: string): Omit<Row, "name"> {
@@ -140,6 +152,18 @@ const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
   hashAddFloat: ofCollection("add", "v", hashes.hashAddFloat),
   hashExpire: { ...row("add", "nfv", expiries.hashExpire, cost.ofFieldExpiry), level: collectionsLevel },
   hashExpiry: ofCollection("read", "fv", expiries.hashExpiry),
+  hashGetDelete: withBitmaps("free", "v", fieldAccess.hashGetDelete, cost.ofFieldsTaken),
+  hashGetExpire: withBitmaps("add", "nfv", fieldAccess.hashGetExpire, cost.ofFieldsRetimed),
+  hashSetExpire: withBitmaps("add", "nfv", fieldAccess.hashSetExpire, cost.ofFieldsSet),
+  getBitFields: withBitmaps("read", "v", getBitFields, cost.ofBitFieldsRead),
+  setBitFields: withBitmaps("add", "v", setBitFields, cost.ofBitFieldsWritten),
+  countBits: withBitmaps("read", "fn", countBits, cost.ofBitScan),
+  findBit: withBitmaps("read", "fn", findBit, cost.ofBitScan),
+  combineBits: withBitmaps("add", "f", combineBits, cost.ofBitLogic),
+  sketchAdd: withBitmaps("add", "v", sketches.sketchAdd, cost.ofSketchChange),
+  sketchCount: withBitmaps("free", "", sketches.sketchCount, cost.ofSketchCount),
+  sketchUnion: withBitmaps("read", "", sketches.sketchUnion, cost.ofSketchUnion),
+  sketchMerge: withBitmaps("add", "v", sketches.sketchMerge, cost.ofSketchMerge),
   setAdd: ofCollection("add", "v", sets.setAdd),
   setPop: ofCollection("free", "nn", sets.setPop),
   setMove: ofCollection("add", "v", sets.setMove),

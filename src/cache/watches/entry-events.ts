@@ -13,6 +13,9 @@ import { AddFlag } from "../operations/types/sorted-sets.ts";
 const names: Readonly<Partial<Record<Code, string>>> = {
   [Code.append]: "append",
   [Code.setRange]: "setrange",
+  [Code.setBitFields]: "setbit",
+  [Code.sketchAdd]: "pfadd",
+  [Code.sketchMerge]: "pfadd",
   [Code.add]: "incrby",
   [Code.addFloat]: "incrbyfloat",
   [Code.copy]: "copy_to",

@@ -30,13 +30,13 @@ const patterns: readonly (readonly [RefusalKind, RegExp])[] = [
 
 /** Redis commands, subcommands and module prefixes that applications may miss. */
 const knownWords: ReadonlySet<string> = new Set(
-  `addslots addslotsrange bf bgrewriteaof bgsave bitcount bitfield bitfield_ro bitop bitpos blmove blmpop
+  `addslots addslotsrange bf bgrewriteaof bgsave blmove blmpop
   blpop brpop brpoplpush bumpepoch bzmpop bzpopmax bzpopmin cf count-failure-reports debug delslots
   delslotsrange deluser dryrun failover fcall fcall_ro flushslots forget ft function genpass geoadd geodist
   geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch geosearchstore
-  getbit getuser hgetdel hgetex hsetex json kill lcs load loadex log lolwut meet migrate monitor pause
-  pfadd pfcount pfdebug pfmerge pfselftest psync replconf replicaof replicate reset restore-asking rewrite
-  save saveconfig sentinel set set-config-epoch setbit setslot setuser shutdown slaveof sort sort_ro sync
+  getuser json kill lcs load loadex log lolwut meet migrate monitor pause
+  pfdebug pfselftest psync replconf replicaof replicate reset restore-asking rewrite
+  save saveconfig sentinel set set-config-epoch setslot setuser shutdown slaveof sort sort_ro sync
   ts unblock unload unpause users waitaof xack xadd xautoclaim xclaim xdel xgroup xinfo xlen xpending
   xrange xread xreadgroup xrevrange xsetid xtrim`.split(/\s+/),
 );

@@ -21,7 +21,7 @@ const edit = new Edit();
 export const hashSet: Execute = (space, { keys, values, flags }) =>
   setFields(space, keys[0]!, values, { onlyIfNew: flags === onlyIfNewField, keepsExpiry: false });
 
-function setFields(
+export function setFields(
   space: Keyspace,
   key: Key,
   values: readonly Span[],

@@ -134,7 +134,7 @@ function keys(call: Call, withFlags: boolean): void {
   }
   const found: { readonly key: Buffer; readonly flags: readonly string[] }[] = [];
   for (const keySpec of specs) {
-    const flags = spec.name === "set" ? flagsOfSet(args) : keySpec.flags;
+    const flags = flagsByOptions(spec.name, args) ?? keySpec.flags;
     const positions = positionsOf(keySpec, args) ?? [];
     if (positions.length === 0 && !spec.flags.has("no_mandatory_keys")) {
       call.error("ERR Invalid arguments specified for command");
@@ -153,10 +153,13 @@ function keys(call: Call, withFlags: boolean): void {
   });
 }
 
-/** The only command here whose options say what it does with its key. */
-function flagsOfSet(args: readonly Buffer[]): readonly string[] {
-  const readsToo = args.slice(3).some((option) => textOf(option).toLowerCase() === "get");
-  return readsToo ? ["RW", "access", "update"] : ["OW", "update"];
+/** Of the commands whose options say what they do with their key. */
+function flagsByOptions(name: string, args: readonly Buffer[]): readonly string[] | undefined {
+  const has = (from: number, word: RegExp): boolean =>
+    args.slice(from).some((option) => word.test(textOf(option)));
+  if (name === "set") return has(3, /^get$/i) ? ["RW", "access", "update"] : ["OW", "update"];
+  if (name === "bitfield") return has(2, /^(set|incrby)$/i) ? ["RW", "access", "update"] : ["RO", "access"];
+  return undefined;
 }
 
 export const commandCommands = defineCommands("server", {

@@ -3,9 +3,10 @@
 import { Code, operation } from "../../../cache/keyspace/operation.ts";
 import { persists } from "../../../cache/operations/types/field-expiry.ts";
 import { asTime, ExpireFlag } from "../../../cache/operations/types/keys.ts";
+import { Type } from "../../../storage/extension.ts";
 import { integerOf } from "../../../storage/integer.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
-import { type Planner, planOfOne } from "../../execution/reply-plan.ts";
+import { type Plan, type Planner, planOfOne } from "../../execution/reply-plan.ts";
 import { keyAt } from "../../registry/command-metadata.ts";
 import { expiryOf, notAnInteger, wordOf } from "../../resp/numbers.ts";
 import { variadic } from "./chunked/chunked.ts";
@@ -21,7 +22,11 @@ const conditions: Readonly<Record<string, number>> = {
 };
 
 /** The fields of `FIELDS count field [field ...]`, from `at` on; or an error's text. */
-function fieldsAt(args: readonly Buffer[], at: number, wrongCount: string): readonly Buffer[] | string {
+export function fieldsAt(
+  args: readonly Buffer[],
+  at: number,
+  wrongCount = "Number of fields must be a positive integer",
+): readonly Buffer[] | string {
   if (wordOf(args[at]) !== "FIELDS") {
     return "ERR Mandatory argument FIELDS is missing or not at the right position";
   }
@@ -34,31 +39,46 @@ function fieldsAt(args: readonly Buffer[], at: number, wrongCount: string): read
   return fields;
 }
 
+export type TimeForm = readonly [unitMs: 1 | 1_000, isFromNow: boolean];
+
+/** As of `cache/keyspace/expiry.ts`; or an error's text. */
+export function fieldExpiryOf(
+  command: string,
+  given: Buffer,
+  [unitMs, isFromNow]: TimeForm,
+  nowMs: number,
+): number | string {
+  const amount = integerOf(given);
+  if (amount === undefined) return notAnInteger;
+  if (amount < 0n) return "ERR invalid expire time, must be >= 0";
+  const baseMs = isFromNow ? BigInt(Math.floor(nowMs)) : 0n;
+  const invalid = `ERR invalid expire time in '${command}' command`;
+  if (amount * BigInt(unitMs) > expiresAtMsMax - baseMs) return invalid;
+  return expiryOf(amount, unitMs, isFromNow, nowMs) ?? invalid;
+}
+
+/** The error of a command that checks its key's type before its arguments. */
+export function refusedOfHash(key: Buffer, error: string): Plan {
+  return planOfOne(operation(Code.countMembers, [key], { flags: Type.hash }), (out) => out.error(error));
+}
+
 function expire(command: string, unitMs: 1 | 1_000, isFromNow: boolean): Planner {
   return (args, nowMs) => {
-    const amount = integerOf(args[2]!);
-    if (amount === undefined) return notAnInteger;
-    if (amount < 0n) return "ERR invalid expire time, must be >= 0";
-    const baseMs = isFromNow ? BigInt(Math.floor(nowMs)) : 0n;
-    const invalid = `ERR invalid expire time in '${command}' command`;
-    if (amount * BigInt(unitMs) > expiresAtMsMax - baseMs) return invalid;
-    const expiresAtMs = expiryOf(amount, unitMs, isFromNow, nowMs);
-    if (expiresAtMs === undefined) return invalid;
+    const expiresAtMs = fieldExpiryOf(command, args[2]!, [unitMs, isFromNow], nowMs);
+    if (typeof expiresAtMs === "string") return refusedOfHash(args[1]!, expiresAtMs);
     const flags = conditions[wordOf(args[3])] ?? 0;
     const wrongCount = "Parameter `numFields` should be greater than 0";
     const fields = fieldsAt(args, flags === 0 ? 3 : 4, wrongCount);
-    if (typeof fields === "string") return fields;
+    if (typeof fields === "string") return refusedOfHash(args[1]!, fields);
     return planOfOne(
       operation(Code.hashExpire, [args[1]!], { numbers: [expiresAtMs], flags, values: fields }),
     );
   };
 }
 
-const wrongCount = "Number of fields must be a positive integer";
-
 const persist: Planner = (args) => {
-  const fields = fieldsAt(args, 2, wrongCount);
-  if (typeof fields === "string") return fields;
+  const fields = fieldsAt(args, 2);
+  if (typeof fields === "string") return refusedOfHash(args[1]!, fields);
   const given = { numbers: [0], flags: persists, values: fields };
   return planOfOne(operation(Code.hashExpire, [args[1]!], given));
 };
@@ -66,8 +86,8 @@ const persist: Planner = (args) => {
 /** `unitMs`: what is left, or the time, is said in units of so much, rounded up. */
 function expiry(isTime: boolean, unitMs: 1 | 1_000): Planner {
   return (args) => {
-    const fields = fieldsAt(args, 2, wrongCount);
-    if (typeof fields === "string") return fields;
+    const fields = fieldsAt(args, 2);
+    if (typeof fields === "string") return refusedOfHash(args[1]!, fields);
     const asked = operation(Code.hashExpiry, [args[1]!], { flags: isTime ? asTime : 0, values: fields });
     return planOfOne(asked, (out, result) => {
       const all = result as readonly number[];

@@ -13,7 +13,7 @@ import type { Publication } from "./topics.ts";
 /** The letters of `notify-keyspace-events` that mean something here, with the events that each stands for. */
 const classes: Readonly<Record<string, RegExp>> = {
   g: /^(del|expire|persist|rename_from|rename_to|move_from|move_to|copy_to|restore)$/,
-  $: /^(set|setrange|append|incrby|incrbyfloat)$/,
+  $: /^(set|setrange|append|incrby|incrbyfloat|setbit|pfadd)$/,
   l: /^([lr](push|pop)|lset|linsert|lrem|ltrim)$/,
   h: /^h/,
   s: /^s(add|rem|pop|unionstore|interstore|diffstore)$/,

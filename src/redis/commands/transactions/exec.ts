@@ -10,6 +10,7 @@ import { refusalOf } from "../../../cache/protocol/refusals.ts";
 import { runTogether } from "../../execution/atomic-batch.ts";
 import type { Call } from "../../execution/call.ts";
 import { eachResult, isOneSlot, ofOnePartition } from "../../execution/chunked-operations.ts";
+import { upgradeIncomplete } from "../../execution/feature-level.ts";
 import { isolate, transactionsOf } from "../../execution/isolation.ts";
 import { joined, type OperationList } from "../../execution/operation-list.ts";
 import { type Plan, planOf } from "../../execution/reply-plan.ts";
@@ -51,7 +52,7 @@ export class Exec {
     for (const { spec, args } of this.#queued.slice(plans.length, plans.length + plannedAtOnce)) {
       const planner = dataCommands[spec.name]?.plan;
       const plan = planner && planOf(call, planner, args);
-      if (typeof plan === "string" && isLimitError(plan)) {
+      if (typeof plan === "string" && (isLimitError(plan) || plan === upgradeIncomplete)) {
         call.error(plan);
         return;
       }

@@ -12,6 +12,9 @@ import { type Plan, type Planner, planOf, writeReply } from "../../../execution/
 import { ChunkWriter, checked, type Steps, stepwise } from "../../../execution/steps.ts";
 import { pageBytes, pageMembers } from "./pages.ts";
 
+/** So many dense HyperLogLogs are merged in a few milliseconds. */
+const keysPerOperationMax = 64;
+
 /** Part of a command definition. */
 export interface Chunked {
   readonly plan: Planner;
@@ -43,6 +46,12 @@ export function escalating(plan: Plan, { featureLevel }: Parameters<Planner>[2])
   return featureLevel < transactionsLevel ? plan : { ...plan, mayEscalate: true };
 }
 
+/** Whether the keys are in one partition, and few enough for an operation that reads all of each. */
+export function isOneOperation(keys: readonly Buffer[], ring: Parameters<Planner>[2]): boolean {
+  const partition = ring.partitionFor(keys[0]!);
+  return keys.length <= keysPerOperationMax && keys.every((key) => ring.partitionFor(key) === partition);
+}
+
 /** Planning validates all arguments before the first chunk. */
 export function handlerOf(planner: Planner, execute: Chunking["execute"]): Handler {
   return stepwise(function* (call) {
@@ -54,18 +63,18 @@ export function handlerOf(planner: Planner, execute: Chunking["execute"]): Handl
 }
 
 /** For a command with any number of members as arguments. */
-export function variadic(planner: Planner): Chunked {
+export function variadic(planner: Planner, execute: Chunking["execute"] = byValues): Chunked {
   return {
     plan: (args, nowMs, ring, runtime) =>
       isLong(args) && ring.featureLevel >= transactionsLevel
         ? undefined
         : planner(args, nowMs, ring, runtime),
-    across: handlerOf(planner, byValues),
+    across: handlerOf(planner, execute),
     isolation: "resumable",
   };
 }
 
-function isLong(args: readonly Buffer[]): boolean {
+export function isLong(args: readonly Buffer[]): boolean {
   if (args.length > touchedMax) return true;
   let sizeBytes = 0;
   for (const { length } of args) sizeBytes += length;
@@ -73,13 +82,15 @@ function isLong(args: readonly Buffer[]): boolean {
   return sizeBytes > storedBytesMax - pageBytes;
 }
 
+const ofPairs: ReadonlySet<Code> = new Set([Code.hashSet, Code.hashSetExpire, Code.sortedAdd]);
+
 /** Results per member are concatenated, and counts are added up. A push results in the final length. */
-function* byValues(operation: Operation): Steps<Result> {
+export function* byValues(operation: Operation): Steps<Result> {
   const { code } = operation;
   const writer = mayChange(operation) ? new ChunkWriter() : undefined;
   const results: Result[] = [];
   let count = 0;
-  for (const values of chunksOf(operation.values, code === Code.hashSet || code === Code.sortedAdd ? 2 : 1)) {
+  for (const values of chunksOf(operation.values, ofPairs.has(code) ? 2 : 1)) {
     const chunk = { ...operation, values };
     const result = yield* checked(writer === undefined ? yield chunk : yield* writer.write(chunk));
     if (values.length === operation.values.length) return result;
@@ -93,7 +104,7 @@ function* byValues(operation: Operation): Steps<Result> {
 }
 
 /** `step`: values per member. */
-function* chunksOf(values: readonly Span[], step: 1 | 2): Generator<readonly Span[]> {
+export function* chunksOf(values: readonly Span[], step: 1 | 2): Generator<readonly Span[]> {
   let [from, sizeBytes] = [0, 0];
   for (let i = 0; i < values.length; i += step) {
     const memberBytes = values[i]!.length + (step === 2 ? values[i + 1]!.length : 0);

@@ -1,0 +1,97 @@
+/** Counting and finding bits in a range of a string. */
+import type { Keyspace } from "../../keyspace/keyspace.ts";
+import type { Operation } from "../../keyspace/operation.ts";
+import { type Failure, limitPrefix, wrongType } from "../../keyspace/result.ts";
+import type { Execute } from "../types/strings.ts";
+
+/** `inBits`: the range is in bits, not bytes. Of {@link findBit} only: `one` is the bit to find, and without `hasEnd` zeros follow the value. */
+export const BitFlag = { inBits: 1, one: 2, hasEnd: 4 } as const;
+
+/** What one operation scans, in about a millisecond. A command that needs more runs in chunks. */
+export const scannedBytesMax = 1024 * 1024;
+export const scanTooLong: Failure = {
+  failure: `${limitPrefix}at most ${scannedBytesMax} bytes of bitmaps can be read at a time`,
+};
+/** A search reads this much at a time, because it usually ends early. */
+const searchedBytes = 64 * 1024;
+
+/** In bits: the first one, and the one after the last. */
+export type BitRange = readonly [first: number, end: number];
+
+/** Numbers: the first and the last byte or bit, from the end if negative. */
+export function bitRangeOf(lengthBytes: number, { numbers, flags }: Operation): BitRange {
+  const unit = (flags & BitFlag.inBits) === 0 ? 8 : 1;
+  const size = (8 * lengthBytes) / unit;
+  const [first, last] = numbers.map((index) => (index < 0 ? Math.max(size + index, 0) : index)) as [
+    number,
+    number,
+  ];
+  const end = Math.min(last + 1, size);
+  return first < end ? [first * unit, end * unit] : [0, 0];
+}
+
+/** Numbers: as of {@link bitRangeOf}; {@link BitFlag}s. How many bits are set. */
+export const countBits: Execute = (space, operation) => {
+  if (!space.lookUp(operation.keys[0]!)) return 0;
+  if (space.isOpaque) return wrongType;
+  const [from, to] = operation.numbers as [number, number];
+  const [first, end] = bitRangeOf(space.valueBytes, operation);
+  if (first === end || (to < from && from < 0)) return 0;
+  if (end - first > 8 * scannedBytesMax) return scanTooLong;
+  const { buffer } = space.part(first >>> 3, (end + 7) >>> 3);
+  const before = buffer[0]! >>> (8 - (first & 7));
+  const after = buffer.at(-1)! & ((1 << (-end & 7)) - 1);
+  return onesIn(buffer) - onesOf(before) - onesOf(after);
+};
+
+function onesIn(bytes: Buffer): number {
+  const { length } = bytes;
+  const view = new DataView(bytes.buffer, bytes.byteOffset, length);
+  let count = 0;
+  let at = 0;
+  for (; at + 4 <= length; at += 4) count += onesOf(view.getInt32(at, true));
+  for (; at < length; at++) count += onesOf(bytes[at]!);
+  return count;
+}
+
+/** Warren, Hacker's Delight, 5-1. */
+function onesOf(word: number): number {
+  const pairs = (word - ((word >>> 1) & 0x5555_5555)) | 0;
+  const nibbles = (pairs & 0x3333_3333) + ((pairs >>> 2) & 0x3333_3333);
+  return Math.imul((nibbles + (nibbles >>> 4)) & 0x0f0f_0f0f, 0x0101_0101) >>> 24;
+}
+
+/** Numbers: as of {@link bitRangeOf}; {@link BitFlag}s. The offset of the first such bit, or -1. */
+export const findBit: Execute = (space, operation) => {
+  const bit = (operation.flags & BitFlag.one) === 0 ? 0 : 1;
+  if (!space.lookUp(operation.keys[0]!)) return bit === 1 ? -1 : 0;
+  if (space.isOpaque) return wrongType;
+  const range = bitRangeOf(space.valueBytes, operation);
+  const [first, end] = range;
+  for (let from = first; from < end; from += 8 * searchedBytes) {
+    if (from - first >= 8 * scannedBytesMax) return scanTooLong;
+    const offset = search(space, bit, [from, Math.min(from + 8 * searchedBytes, end)]);
+    if (offset >= 0) return offset;
+  }
+  return notFound(range, operation);
+};
+
+/** The result of {@link findBit} if its range lacks the bit. */
+export function notFound([first, end]: BitRange, { flags }: Operation): number {
+  return first < end && (flags & (BitFlag.one | BitFlag.hasEnd)) === 0 ? end : -1;
+}
+
+function search(space: Keyspace, bit: number, [first, end]: BitRange): number {
+  const base = first >>> 3;
+  const { buffer } = space.part(base, (end + 7) >>> 3);
+  const { length } = buffer;
+  const other = bit === 1 ? 0 : 0xff;
+  for (let i = 0; i < length; i++) {
+    if (buffer[i] === other) continue;
+    const matches = (buffer[i]! ^ other) & (i === 0 ? 0xff >>> (first & 7) : 0xff);
+    if (matches === 0) continue;
+    const offset = 8 * (base + i) + Math.clz32(matches) - 24;
+    return offset < end ? offset : -1;
+  }
+  return -1;
+}

@@ -1,0 +1,73 @@
+/** Chunked forms of the operations that scan bitmaps. Only BITOP's result is written, in one piece. */
+import { Code, type Operation, ofKey, operation, setOf } from "../../../../cache/keyspace/operation.ts";
+import type { Result } from "../../../../cache/keyspace/result.ts";
+import { BitCombination } from "../../../../cache/operations/bitmaps/bit-logic.ts";
+import {
+  BitFlag,
+  type BitRange,
+  bitRangeOf,
+  notFound,
+  scannedBytesMax,
+} from "../../../../cache/operations/bitmaps/bit-ranges.ts";
+import type { Span } from "../../../../storage/span.ts";
+import { ask, type Steps } from "../../../execution/steps.ts";
+import type { Chunking } from "./chunked.ts";
+
+function lengthOf({ buffer }: Span): Steps<number> {
+  return ask<number>(ofKey(Code.length, buffer));
+}
+
+function* partsOf(scan: Operation, [first, end]: BitRange): Generator<Operation> {
+  const flags = scan.flags | BitFlag.inBits | BitFlag.hasEnd;
+  for (let from = first; from < end; from += 8 * scannedBytesMax)
+    yield { ...scan, flags, numbers: [from, Math.min(from + 8 * scannedBytesMax, end) - 1] };
+}
+
+/** The range if it needs several operations. The value may have changed since the first attempt. */
+function* longRangeOf(scan: Operation): Steps<BitRange | undefined> {
+  const range = bitRangeOf(yield* lengthOf(scan.keys[0]!), scan);
+  return range[1] - range[0] > 8 * scannedBytesMax ? range : undefined;
+}
+
+/** BITCOUNT. */
+export const bitCounts: Chunking = {
+  isNeeded: () => "maybe",
+  *execute(scan) {
+    const range = yield* longRangeOf(scan);
+    if (range === undefined) return yield scan;
+    let count = 0;
+    for (const part of partsOf(scan, range)) count += yield* ask<number>(part);
+    return count;
+  },
+};
+
+/** BITPOS. */
+export const bitSearches: Chunking = {
+  isNeeded: () => "maybe",
+  *execute(scan) {
+    const range = yield* longRangeOf(scan);
+    if (range === undefined) return yield scan;
+    for (const part of partsOf(scan, range)) {
+      const offset = yield* ask<number>(part);
+      if (offset >= 0) return offset;
+    }
+    return notFound(range, scan);
+  },
+};
+
+/** BITOP, also across partitions. */
+export function* combineBitmaps({ keys: [to, ...sources], flags }: Operation): Steps<Result> {
+  const lengths: number[] = [];
+  for (const key of sources) lengths.push(yield* lengthOf(key));
+  yield { holdBytes: lengths.reduce((a, b) => Math.max(a, b)) };
+  const combination = new BitCombination(flags, lengths);
+  for (const [i, { buffer: key }] of sources.entries()) {
+    for (let place = 0; place < lengths[i]!; place += scannedBytesMax) {
+      const numbers = [place, place + scannedBytesMax - 1];
+      combination.add((yield* ask<Span>(operation(Code.getRange, [key], { numbers }))).buffer, place);
+    }
+  }
+  const { result } = combination;
+  yield* ask(result.length === 0 ? ofKey(Code.delete, to!.buffer) : setOf(to!.buffer, result));
+  return result.length;
+}

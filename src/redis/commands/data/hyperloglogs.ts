@@ -1,0 +1,103 @@
+/** Commands on HyperLogLogs. Elements are hashed at the client's node, so only register updates travel to the owner. */
+import { Code, type Operation, ofKey, operation } from "../../../cache/keyspace/operation.ts";
+import {
+  applyUpdates,
+  estimate,
+  registerCount,
+  updatesFor,
+  updatesOf,
+} from "../../../cache/operations/hyperloglog/registers.ts";
+import { Union } from "../../../cache/operations/hyperloglog/sketches.ts";
+import { bitmapsLevel } from "../../../cache/operations/table.ts";
+import { type Span, spanOf } from "../../../storage/span.ts";
+import type { Call } from "../../execution/call.ts";
+import { defineCommands } from "../../execution/command-definition.ts";
+import { fromLevel } from "../../execution/feature-level.ts";
+import { type Planner, planOfOne } from "../../execution/reply-plan.ts";
+import { ask, type Steps, stepwise } from "../../execution/steps.ts";
+import { keyAt, keysFrom } from "../../registry/command-metadata.ts";
+import { chunksOf, isLong, isOneOperation } from "./chunked/chunked.ts";
+
+function addition(key: Buffer, updates: Buffer): Operation {
+  return operation(Code.sketchAdd, [key], { values: [updates] });
+}
+
+/** Hashes the elements in chunks, and then writes once. */
+function* addMany(call: Call): Steps {
+  const { args } = call;
+  const registers = new Uint8Array(registerCount);
+  for (const chunk of chunksOf(args.slice(2).map(spanOf), 1)) {
+    applyUpdates(registers, updatesOf(chunk.map(({ buffer }) => buffer)));
+    yield;
+  }
+  const hasChanged = yield* ask<number>(addition(args[1]!, updatesFor(registers)));
+  call.out.integer(hasChanged);
+}
+
+const count: Planner = ([, ...keys], _nowMs, ring, _runtime, session) => {
+  // Caching the count is a write, which a read-only user must not cause.
+  if (keys.length === 1 && session?.user?.is("write") !== false)
+    return planOfOne(ofKey(Code.sketchCount, keys[0]!));
+  if (!isOneOperation(keys, ring)) return undefined;
+  return planOfOne(operation(Code.sketchUnion, keys), (out, sketch) => {
+    const union = new Union();
+    union.add((sketch as Span).buffer);
+    out.integer(estimate(union.registers));
+  });
+};
+
+function* unionOf(keys: readonly Buffer[]): Steps<Union> {
+  const union = new Union();
+  for (const key of keys) union.add((yield* ask<Span>(ofKey(Code.sketchUnion, key))).buffer);
+  return union;
+}
+
+function* countApart(call: Call): Steps {
+  const { registers } = yield* unionOf(call.args.slice(1));
+  call.out.integer(estimate(registers));
+}
+
+function* mergeApart(call: Call): Steps {
+  const union = yield* unionOf(call.args.slice(1));
+  yield* ask(operation(Code.sketchMerge, [call.args[1]!], { values: [union.encode()] }));
+  call.out.ok();
+}
+
+export const hyperLogLogCommands = defineCommands(
+  "hyperloglog",
+  fromLevel(bitmapsLevel, {
+    pfadd: {
+      summary: "Records elements in a HyperLogLog",
+      since: "2.8.9",
+      arity: -2,
+      flags: "write denyoom fast",
+      categories: "write hyperloglog fast",
+      keys: [keyAt(1, "RW insert")],
+      plan: (args) => (isLong(args) ? undefined : planOfOne(addition(args[1]!, updatesOf(args.slice(2))))),
+      across: stepwise(addMany),
+      isolation: "resumable",
+    },
+    pfcount: {
+      summary: "Estimates the number of distinct elements in one or more HyperLogLogs",
+      since: "2.8.9",
+      arity: -2,
+      flags: "readonly",
+      categories: "read hyperloglog slow",
+      keys: [keysFrom(1, "RW access")],
+      plan: count,
+      across: stepwise(countApart),
+    },
+    pfmerge: {
+      summary: "Adds the elements of other HyperLogLogs to one",
+      since: "2.8.9",
+      arity: -2,
+      flags: "write denyoom",
+      categories: "write hyperloglog slow",
+      keys: [keyAt(1, "RW access insert"), keysFrom(2, "RO access")],
+      runsAlone: true,
+      plan: ([, ...keys], _nowMs, ring) =>
+        isOneOperation(keys, ring) ? planOfOne(operation(Code.sketchMerge, keys)) : undefined,
+      across: stepwise(mergeApart),
+    },
+  }),
+);
