@@ -11,6 +11,7 @@ import { fail, root, setup } from "./setup.mjs";
 
 const units = [
   ...["type/hash", "type/list", "type/set", "type/zset", "expire", "scan", "keyspace"],
+  ...["type/hash-field-expire", "bitops", "bitfield", "hyperloglog"],
   ...["pubsub", "pubsubshard", "introspection", "introspection-2", "multi", "scripting"],
 ];
 /** A test that waits longer for a reply won't get it. */
@@ -19,6 +20,12 @@ const silentMsMax = 600_000;
 /** Tests of what is another way here, as docs/redis.md says, and why. */
 const differences = [
   [/cmsgpack pack\/unpack smoke test/, "it exceeds a script's step limit"],
+  [
+    /^Lazy Expire - (fields are|HLEN|verify)|HSCAN with mostly expired|RENAME hash with fields|converts to ht and active/,
+    "expired hash fields disappear immediately",
+  ],
+  [/only increase dirty|HRANDFIELD deletes all expired|Hashes with HFEs/, "INFO omits what isn't measured"],
+  [/listpack debug listpack/, "DEBUG is disabled"],
   [/last access time/, "entries know how often they were used, not when"],
   [/^CLIENT (LIST|INFO)$/, "`qbuf` is without the request that is being carried out"],
   [/^CONFIG GET (hidden configs|multiple args)$/, "CONFIG GET knows what clients ask for"],

@@ -80,5 +80,9 @@ set ::curfile tests/$unit.tcl
 set channel [open $::curfile]
 set tests [read $channel]
 close $channel
+# This unit is closed to external servers only because it turns off active expiry with DEBUG, which replies here don't depend on.
+if {$unit eq "unit/type/hash-field-expire"} {
+    set tests [string map {{"external:skip needs:debug"} {} {r debug set-active-expire} list} $tests]
+}
 # The scripting unit would repeat its tests with FUNCTION, which isn't supported.
 eval [string map {"foreach is_eval {0 1}" "foreach is_eval {1}"} $tests]
