@@ -357,7 +357,7 @@ export const ofBitLogic: Cost = (lengths, { keys: [to, ...sources] }) => {
 const sketchWorkBytes = 4 * denseBytes;
 
 export const ofSketchChange: Cost = (lengths, { keys }) =>
-  headerBytes +
+  sketchWorkBytes +
   keys[0]!.length +
   lengths.change(
     keys[0]!,

@@ -2,13 +2,14 @@
 import { spanOf } from "../../../storage/span.ts";
 import { wrongType } from "../../keyspace/result.ts";
 import type { Execute } from "../types/strings.ts";
-import { scannedBytesMax, scanTooLong } from "./bit-ranges.ts";
+import { scannedBytesMax, scanTooLong, wordsOf } from "./bit-ranges.ts";
 
 /** The numbers are on the wire. */
 export const Logic = { and: 0, or: 1, xor: 2, not: 3 } as const;
 
 /** Builds a result from parts of the sources, in any order. */
 export class BitCombination {
+  /** It is not pooled, so its words are aligned. */
   readonly result: Buffer;
   readonly #logic: number;
 
@@ -25,23 +26,22 @@ export class BitCombination {
       );
   }
 
-  /** `part`: a source's bytes from `place` on. */
+  /** `part`: a source's bytes from `place` on, which is a multiple of 4. */
   add(part: Buffer, place: number): void {
-    const { result } = this;
-    const logic = this.#logic;
-    const { length } = part;
-    const from = new DataView(part.buffer, part.byteOffset, length);
-    const to = new DataView(result.buffer, result.byteOffset + place, length);
-    let at = 0;
-    for (; at + 4 <= length; at += 4)
-      to.setInt32(at, apply(logic, to.getInt32(at, true), from.getInt32(at, true)), true);
-    for (; at < length; at++) to.setUint8(at, apply(logic, to.getUint8(at), part[at]!));
+    const target = this.result.subarray(place, place + part.length);
+    const rest = part.length & ~3;
+    combine(this.#logic, wordsOf(target), wordsOf(part));
+    const tail = Int32Array.from(target.subarray(rest));
+    combine(this.#logic, tail, Int32Array.from(part.subarray(rest)));
+    target.set(tail, rest);
   }
 }
 
-function apply(logic: number, a: number, b: number): number {
-  if (logic === Logic.and) return a & b;
-  return logic === Logic.or ? a | b : a ^ b;
+function combine(logic: number, to: Int32Array, from: Int32Array): void {
+  const { length } = from;
+  if (logic === Logic.and) for (let i = 0; i < length; i++) to[i]! &= from[i]!;
+  else if (logic === Logic.or) for (let i = 0; i < length; i++) to[i]! |= from[i]!;
+  else for (let i = 0; i < length; i++) to[i]! ^= from[i]!;
 }
 
 /** Keys: the destination, then the sources. Flags: a {@link Logic}. The length of the result; an empty one deletes the destination. */

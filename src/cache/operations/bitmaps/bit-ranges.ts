@@ -7,7 +7,7 @@ import type { Execute } from "../types/strings.ts";
 /** `inBits`: the range is in bits, not bytes. Of {@link findBit} only: `one` is the bit to find, and without `hasEnd` zeros follow the value. */
 export const BitFlag = { inBits: 1, one: 2, hasEnd: 4 } as const;
 
-/** What one operation scans, in about a millisecond. A command that needs more runs in chunks. */
+/** What one operation scans, in a few milliseconds. A command that needs more runs in chunks. */
 export const scannedBytesMax = 1024 * 1024;
 export const scanTooLong: Failure = {
   failure: `${limitPrefix}at most ${scannedBytesMax} bytes of bitmaps can be read at a time`,
@@ -44,13 +44,17 @@ export const countBits: Execute = (space, operation) => {
   return onesIn(buffer) - onesOf(before) - onesOf(after);
 };
 
+/** All whole words of the bytes: a view, or a copy if they aren't aligned. */
+export function wordsOf(bytes: Uint8Array): Int32Array {
+  const { buffer, byteOffset } = bytes.byteOffset % 4 === 0 ? bytes : new Uint8Array(bytes);
+  return new Int32Array(buffer, byteOffset, bytes.length >>> 2);
+}
+
 function onesIn(bytes: Buffer): number {
-  const { length } = bytes;
-  const view = new DataView(bytes.buffer, bytes.byteOffset, length);
+  const words = wordsOf(bytes);
   let count = 0;
-  let at = 0;
-  for (; at + 4 <= length; at += 4) count += onesOf(view.getInt32(at, true));
-  for (; at < length; at++) count += onesOf(bytes[at]!);
+  for (let i = 0; i < words.length; i++) count += onesOf(words[i]!);
+  for (let at = 4 * words.length; at < bytes.length; at++) count += onesOf(bytes[at]!);
   return count;
 }
 
@@ -86,6 +90,8 @@ function search(space: Keyspace, bit: number, [first, end]: BitRange): number {
   const { buffer } = space.part(base, (end + 7) >>> 3);
   const { length } = buffer;
   const other = bit === 1 ? 0 : 0xff;
+  // Long stretches without the bit are skipped by a native comparison.
+  if (buffer[0] === other && buffer.compare(buffer, 1, length, 0, length - 1) === 0) return -1;
   for (let i = 0; i < length; i++) {
     if (buffer[i] === other) continue;
     const matches = (buffer[i]! ^ other) & (i === 0 ? 0xff >>> (first & 7) : 0xff);

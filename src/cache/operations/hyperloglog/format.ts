@@ -100,19 +100,30 @@ function outdated(sketch: Buffer): Buffer {
 /** Leaves room for the header. Undefined if the registers don't fit. */
 function encodeSparse(registers: Registers): Buffer | undefined {
   const sketch = Buffer.allocUnsafe(sparseBytesMax + 2);
+  const words = new Int32Array(registers.buffer, registers.byteOffset, registerCount / 4);
   let at = headerBytes;
   for (let index = 0; index < registerCount; ) {
     const rank = registers[index]!;
-    const first = index;
-    const end = rank === 0 ? registerCount : Math.min(first + rankRunMax, registerCount);
-    while (index < end && registers[index] === rank) index++;
-    const length = index - first;
+    const length = runEnd(registers, words, index) - index;
+    index += length;
     if (rank > 0) sketch[at++] = 0x80 | ((rank - 1) << 2) | (length - 1);
     else if (length <= shortZeroRunMax) sketch[at++] = length - 1;
     else at = sketch.writeUInt16BE(0x4000 | (length - 1), at);
     if (rank > sparseRankMax || at > sparseBytesMax) return undefined;
   }
   return sketch.subarray(0, at);
+}
+
+/** Where the run that starts at `first` ends. `words`: the same memory, to skip zeros four at a time. */
+function runEnd(registers: Registers, words: Int32Array, first: number): number {
+  const rank = registers[first]!;
+  const end = rank === 0 ? registerCount : Math.min(first + rankRunMax, registerCount);
+  let index = first + 1;
+  while (index < end && registers[index] === rank) {
+    index++;
+    if (rank === 0 && (index & 3) === 0) while (index < end && words[index >>> 2] === 0) index += 4;
+  }
+  return index;
 }
 
 function denseRank(sketch: Buffer, index: number): number {
