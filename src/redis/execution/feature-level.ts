@@ -14,8 +14,8 @@ export function fromLevel(
 ): Record<string, Planned> {
   const checked =
     (plan: Planner): Planner =>
-    (args, nowMs, ring, ...rest) =>
-      ring.featureLevel < level ? upgradeIncomplete : plan(args, nowMs, ring, ...rest);
+    (args, nowMs, ring, runtime, session) =>
+      ring.featureLevel < level ? upgradeIncomplete : plan(args, nowMs, ring, runtime, session);
   return Object.fromEntries(
     Object.entries(commands).map(([name, command]) => [name, { ...command, plan: checked(command.plan) }]),
   );
