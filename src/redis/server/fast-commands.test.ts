@@ -1,6 +1,7 @@
 import fc from "fast-check";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
+import { systemRuntime } from "../../base/runtime.ts";
 import { dataCommands } from "../commands/data/data-commands.ts";
 
 const names = Object.keys(dataCommands).filter((name) => dataCommands[name]!.decoder !== undefined);
@@ -15,6 +16,9 @@ const request = fc.tuple(
 test("every decoder replies as its planner does, for local and routed keys", async () => {
   const cluster = await MemoryCluster.start();
   onTestFinished(() => cluster.close());
+  // Both clients must see the same remaining TTLs.
+  const clock = vi.spyOn(systemRuntime, "wallMs").mockReturnValue(systemRuntime.wallMs());
+  onTestFinished(() => clock.mockRestore());
   const [decoded, planned] = [cluster.client(), cluster.client()];
   // Decoders apply to database 0 only.
   await planned.select(1);
