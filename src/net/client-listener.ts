@@ -4,7 +4,7 @@
  * cutting anyone off.
  */
 
-import type { Runtime } from "../base/runtime.ts";
+import { keptAlive, type Runtime, sleep } from "../base/runtime.ts";
 import type { Log } from "../telemetry/log.ts";
 import { listenOn, type PortServer } from "./listening.ts";
 
@@ -159,11 +159,17 @@ export class ClientListener<C extends { destroy(): void }> {
 
   async #drain(): Promise<void> {
     await this.#acceptAll();
-    const deadlineMs = this.#options.runtime.monotonicMs() + this.#options.closeTimeoutMs;
+    const { runtime, closeTimeoutMs, isBusy } = this.#options;
+    const deadlineMs = runtime.monotonicMs() + closeTimeoutMs;
     const closings = this.#servers.map((server) => new Promise<void>((closed) => server.close(closed)));
     const stopSweeping = this.#sweep(deadlineMs);
     await Promise.all(closings);
+    // A connection outlives its socket while it executes what the client sent before it left.
+    while (runtime.monotonicMs() < deadlineMs && [...this.connections()].some(isBusy)) {
+      await keptAlive(runtime, sleep(runtime, sweepMs));
+    }
     stopSweeping();
+    for (const connection of this.connections()) connection.destroy();
   }
 
   /**

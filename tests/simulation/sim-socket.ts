@@ -67,7 +67,7 @@ class SimServer implements PortServer {
   }
 }
 
-type Event = "data" | "end" | "error" | "close";
+type Event = "data" | "end" | "close";
 
 class SimSocket implements ClientSocket, StreamHandlers {
   bytesRead = 0;

@@ -1,8 +1,9 @@
-/** What the door needs of a client's connection, and of what accepts connections. Node's `Socket` and `Server` fit; so do those of the simulator. */
+/** What the door needs of a client's connection, and of what accepts connections. The simulator has its own. */
 import { Server } from "node:net";
 import { Server as TlsServer } from "node:tls";
 import type { PortServer } from "../../net/listening.ts";
 import { type SecurePortOptions, securePort, serverOptions } from "../../net/tls/secure-port.ts";
+import { ResetTolerantSocket } from "./reset-tolerant-socket.ts";
 import type { Output } from "./writer.ts";
 
 export interface ClientSocket extends Output {
@@ -13,8 +14,8 @@ export interface ClientSocket extends Output {
   readonly localAddress?: string | undefined;
   readonly localPort?: number | undefined;
   on(name: "data", listener: (chunk: Buffer) => void): unknown;
-  /** `end`: the client sends no more. `close` follows on `error`. */
-  on(name: "end" | "error" | "close", listener: () => void): unknown;
+  /** `end`: the client sends no more. */
+  on(name: "end" | "close", listener: () => void): unknown;
   isPaused(): boolean;
   pause(): unknown;
   resume(): unknown;
@@ -28,12 +29,14 @@ export type CreateServer = (accept: (socket: ClientSocket) => void) => PortServe
 /** A client that has sent its last request still gets its replies: so a connection may be half open. */
 const tcpOptions = { allowHalfOpen: true, noDelay: true, keepAlive: true, keepAliveInitialDelay: 60_000 };
 
-export const tcpServer: CreateServer = (accept) => new Server(tcpOptions, accept);
+export const tcpServer: CreateServer = (accept) =>
+  new Server(tcpOptions, (socket) => accept(new ResetTolerantSocket(socket)));
 
 export function tlsServer(options: Omit<SecurePortOptions, "door">): CreateServer {
-  return (accept) =>
-    securePort(new TlsServer({ ...tcpOptions, ...serverOptions(options.tls) }, accept), {
-      ...options,
-      door: "redis",
-    });
+  return (accept) => {
+    const server = new TlsServer({ ...tcpOptions, ...serverOptions(options.tls) }, (socket) =>
+      accept(new ResetTolerantSocket(socket)),
+    );
+    return securePort(server, { ...options, door: "redis" });
+  };
 }

@@ -104,7 +104,8 @@ export class Connection extends Session implements Requester, Caller, TickTask {
 
   /** Something was asked and isn't answered, or an answer isn't sent. */
   get isBusy(): boolean {
-    return this.unanswered > 0 || this.#hasUndone() || this.unsentBytes > 0;
+    const hasUnread = this.#paused && !this.#ending;
+    return this.unanswered > 0 || this.#hasUndone() || hasUnread || this.unsentBytes > 0;
   }
 
   /** Requests were found that aren't carried out. */

@@ -5,7 +5,7 @@ import { Scheduler } from "../../base/scheduler.ts";
 import type { CacheService } from "../../cache/cache-service.ts";
 import type { Batch } from "../../cache/routing/batch.ts";
 import { defaultNodeConfig } from "../../config/config.ts";
-import { isOfThisMachine } from "../../net/addresses.ts";
+import { isExposed, isOfThisMachine } from "../../net/addresses.ts";
 import { BufferBudget, defaultBuffersBytesMax } from "../../net/buffer-budget.ts";
 import { ClientListener } from "../../net/client-listener.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -234,14 +234,12 @@ class ServerContext implements RedisContext {
   }
 
   async #listen(host: string, port: number, atClusterDoor: boolean): Promise<number> {
-    const server = this.#createServer((socket) => this.#accept(socket, atClusterDoor));
+    const server = this.#createServer((socket) => this.#accept(socket, host, atClusterDoor));
     return await this.#front.open(server, host, port);
   }
 
-  #accept(socket: ClientSocket, atClusterDoor: boolean): void {
+  #accept(socket: ClientSocket, host: string, atClusterDoor: boolean): void {
     this.statistics.connections++;
-    // "close" follows.
-    socket.on("error", () => {});
     const id = ++this.#lastId;
     const connection = new Connection(id, socket, this, {
       turns: this.#turns,
@@ -254,7 +252,9 @@ class ServerContext implements RedisContext {
       this.#front.left(connection);
     });
     this.#front.enter(connection);
-    if (this.#isProtected && !isOfThisMachine(socket)) connection.dismiss(denied);
+    // A connection that was reset before it was accepted has no remote address.
+    const isLocal = socket.remoteAddress === undefined ? !isExposed(host) : isOfThisMachine(socket);
+    if (this.#isProtected && !isLocal) connection.dismiss(denied);
   }
 
   /** A user has other rights from now on, or another password. */

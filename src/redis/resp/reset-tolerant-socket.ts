@@ -1,0 +1,150 @@
+/**
+ * A client that closes without reading its replies resets the connection. Node would then destroy the socket, and with it
+ * requests that have arrived but weren't read yet. This class presents a reset as a half-close instead: the remaining
+ * input is delivered, replies are discarded, and `close` follows only once the server has ended its side too.
+ */
+import type { Socket } from "node:net";
+import type { ClientSocket } from "./client-socket.ts";
+
+type Written = (error?: Error | null) => void;
+
+export class ResetTolerantSocket implements ClientSocket {
+  readonly encrypted: boolean;
+  readonly #socket: Socket;
+  readonly #listeners = {
+    data: [] as ((chunk: Buffer) => void)[],
+    end: [] as (() => void)[],
+    close: [] as (() => void)[],
+  };
+  #isWritable = true;
+  #isEndedByServer = false;
+  #isDisconnected = false;
+  #isClosed = false;
+
+  constructor(socket: Socket) {
+    this.#socket = socket;
+    this.encrypted = "encrypted" in socket;
+    this.#absorbWriteErrors();
+    socket.on("data", (chunk: Buffer) => this.#deliver(chunk));
+    socket.on("end", () => this.#endInput());
+    // "close" follows.
+    socket.on("error", () => {});
+    socket.on("close", () => this.#disconnected());
+  }
+
+  get bytesRead(): number {
+    return this.#socket.bytesRead;
+  }
+
+  get bytesWritten(): number {
+    return this.#socket.bytesWritten;
+  }
+
+  get writableLength(): number {
+    return this.#isDisconnected ? 0 : this.#socket.writableLength;
+  }
+
+  get remoteAddress(): string | undefined {
+    return this.#socket.remoteAddress;
+  }
+
+  get remotePort(): number | undefined {
+    return this.#socket.remotePort;
+  }
+
+  get localAddress(): string | undefined {
+    return this.#socket.localAddress;
+  }
+
+  get localPort(): number | undefined {
+    return this.#socket.localPort;
+  }
+
+  on(name: "data" | "end" | "close", listener: (chunk: Buffer) => void): void {
+    this.#listeners[name].push(listener as () => void);
+  }
+
+  isPaused(): boolean {
+    return this.#socket.isPaused();
+  }
+
+  pause(): void {
+    this.#socket.pause();
+  }
+
+  resume(): void {
+    this.#socket.resume();
+  }
+
+  write(bytes: Uint8Array, written?: Written): void {
+    if (this.#isWritable && !this.#socket.destroyed) this.#socket.write(bytes, written);
+    else if (written !== undefined) process.nextTick(written);
+  }
+
+  cork(): void {
+    this.#socket.cork();
+  }
+
+  uncork(): void {
+    this.#socket.uncork();
+  }
+
+  end(): void {
+    if (this.#isWritable && !this.#isDisconnected) {
+      this.#isEndedByServer = true;
+      this.#socket.end();
+    } else this.destroy();
+  }
+
+  destroy(): void {
+    this.#isEndedByServer = true;
+    if (this.#isDisconnected) process.nextTick(() => this.#close());
+    else this.#socket.destroy();
+  }
+
+  /** A stream is destroyed when its write method reports an error, but the kernel may still hold input. */
+  #absorbWriteErrors(): void {
+    const socket = this.#socket;
+    const { _write: write, _writev: writev } = socket;
+    // A stream has one write in progress at a time.
+    let callback: Written;
+    const absorb: Written = (error) => {
+      if (error) this.#isWritable = false;
+      callback();
+    };
+    socket._write = (chunk, encoding, next) => {
+      callback = next;
+      write.call(socket, chunk, encoding, absorb);
+    };
+    socket._writev = (chunks, next) => {
+      callback = next;
+      writev!.call(socket, chunks, absorb);
+    };
+  }
+
+  #disconnected(): void {
+    this.#isDisconnected = true;
+    if (this.#isEndedByServer) {
+      this.#close();
+      return;
+    }
+    // A paused stream still holds what it read ahead.
+    const socket = this.#socket.removeAllListeners("data");
+    for (let chunk = socket.read(); chunk !== null; chunk = socket.read()) this.#deliver(chunk as Buffer);
+    this.#endInput();
+  }
+
+  #deliver(chunk: Buffer): void {
+    for (const listener of this.#listeners.data) listener(chunk);
+  }
+
+  #endInput(): void {
+    for (const listener of this.#listeners.end) listener();
+  }
+
+  #close(): void {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    for (const listener of this.#listeners.close) listener();
+  }
+}
