@@ -93,6 +93,8 @@ export abstract class Session {
   readonly atClusterDoor: boolean;
   /** It gets MOVED and CROSSSLOT instead of having its requests forwarded. */
   isClusterAware: boolean;
+  /** It has sent a command that only cluster clients send, such as CLUSTER SLOTS. */
+  hasSentClusterCommand = false;
   name = "";
   libraryName = "";
   libraryVersion = "";
@@ -179,6 +181,7 @@ export abstract class Session {
   /** As after connecting, for RESET; only what the library said of itself stays. */
   reset(): void {
     this.isClusterAware = this.atClusterDoor;
+    this.hasSentClusterCommand = false;
     this.letGo();
     this.transaction = undefined;
     this.protocol = 2;

@@ -100,6 +100,14 @@ describe("the plain door", () => {
     expect(await ask(lines, { alone: true })).toBe(`${disabled.repeat(3)}$-1\r\n`);
   });
 
+  test("reports `cluster_state:ok`, by which RedisInsight detects a cluster, only to cluster clients", async () => {
+    const plain = await ask(["CLUSTER INFO"], { plain: true });
+    expect(plain).toMatch(/^\$\d+\r\ncluster_slots_assigned:16384\r\n/);
+    expect(plain).not.toContain("cluster_state");
+    expect(await ask(["CLUSTER SLOTS", "CLUSTER INFO"], { plain: true })).toContain("cluster_state:ok");
+    expect(await ask(["READONLY", "RESET", "CLUSTER INFO"], { plain: true })).not.toContain("cluster_state");
+  });
+
   test("is no node of a cluster", async () => {
     expect(await ask(["INFO cluster"], { plain: true })).toContain("cluster_enabled:0");
     expect(await ask(["INFO cluster"])).toContain("cluster_enabled:1");

@@ -38,6 +38,7 @@ function ofClusterClient(answer: (call: Call, ring: RingView) => void): Handler 
   return clustered((call, ring) => {
     // A redirect would take the client to database 0.
     if (call.context.detectsClusterClients && call.database === 0) call.session.isClusterAware = true;
+    call.session.hasSentClusterCommand = true;
     answer(call, ring);
   });
 }
@@ -150,13 +151,17 @@ function unownedSlots(table: RingView["table"]): number {
   }, 0);
 }
 
-/** Failed slots leave the state `ok`, as in Redis with `cluster-require-full-coverage no`. */
+/**
+ * Failed slots leave the state `ok`, as in Redis with `cluster-require-full-coverage no`. Plain clients aren't told that
+ * state, because RedisInsight would switch to cluster mode. An error instead would fail the ready check of ioredis.
+ */
 function info(call: Call, { table }: RingView): void {
+  const isClusterClient = call.isClusterAware || call.session.hasSentClusterCommand;
   const ranges = servedRanges(table);
   const assigned = ranges.reduce((sum, { first, last }) => sum + last - first + 1, 0);
   const failed = Math.min(unownedSlots(table), assigned);
   const fields = {
-    cluster_state: assigned === slotCount ? "ok" : "fail",
+    ...(assigned < slotCount ? { cluster_state: "fail" } : isClusterClient && { cluster_state: "ok" }),
     cluster_slots_assigned: assigned,
     cluster_slots_ok: assigned - failed,
     cluster_slots_pfail: 0,
