@@ -130,6 +130,9 @@ export const Code = {
   describe: 125,
   /** See `cache/operations/types/restore-log.ts`. */
   logRestore: 126,
+  /** See `cache/operations/types/staging.ts`. */
+  stage: 254,
+  swap: 255,
 } as const;
 export type Code = (typeof Code)[keyof typeof Code];
 

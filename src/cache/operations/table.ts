@@ -25,6 +25,7 @@ import * as scans from "./types/scan-members.ts";
 import * as sets from "./types/sets.ts";
 import * as sortedRanges from "./types/sorted-ranges.ts";
 import * as sortedSets from "./types/sorted-sets.ts";
+import * as staging from "./types/staging.ts";
 import * as strings from "./types/strings.ts";
 
 /** What an operation may do to entries: nothing; change them, without needing memory for it; or whatever it likes. */
@@ -189,6 +190,8 @@ const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
   evaluateWithoutAdding: { ...row("free", "fv", evaluate, cost.ofScript), level: transactionsLevel },
   label: { ...row("read", "v", label), level: transactionsLevel },
   logRestore: { ...row("add", "nnv", logRestore, cost.ofGiven), level: restoreLogLevel },
+  stage: { ...row("add", "fnv", staging.stage, cost.ofGiven), level: staging.stagingLevel },
+  swap: { ...row("add", "nn", staging.swap, cost.ofExpire), level: staging.stagingLevel },
   lock: marker("fnv"),
   unlock: marker("v"),
   token: marker("nv"),

@@ -50,6 +50,8 @@ function givenBytes(request: Request): number {
     for (const part of request.parts) sizeBytes += givenBytes(part);
     return sizeBytes;
   }
+  // It adds all that was staged.
+  if (request.code === Code.swap) return Number.POSITIVE_INFINITY;
   const { keys, values } = request;
   for (let i = 0; i < keys.length; i++) sizeBytes += entryBytes + keys[i]!.length;
   for (let i = 0; i < values.length; i++) sizeBytes += values[i]!.length;

@@ -13,6 +13,7 @@ import {
   type Head,
   hashesOf,
   idBytes,
+  isReserved,
   newId,
   nodesFrom,
   numberOf,
@@ -331,7 +332,9 @@ export class Large {
 
   #encoded(): Buffer {
     const flags = Buffer.allocUnsafe(flagsBytes);
-    flags.writeUInt32BE(largeFlagsOf(this.type) >>> 0);
+    // See `staging.ts`.
+    const hidden = isReserved(this.#key) ? Flag.fragment : 0;
+    flags.writeUInt32BE((largeFlagsOf(this.type) | hidden) >>> 0);
     return Buffer.concat([flags, encodeHead(this.head).buffer]);
   }
 }

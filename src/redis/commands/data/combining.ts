@@ -13,7 +13,7 @@ import { type Steps, stepwise } from "../../execution/steps.ts";
 import type { ReplyWriter } from "../../resp/writer.ts";
 import { escalating } from "./chunked/chunked.ts";
 import { combined, inputsOf, intersectionSize, type Operands } from "./chunked/combination.ts";
-import { storePages } from "./chunked/pages.ts";
+import { storePages } from "./chunked/replacement.ts";
 import { writeMember } from "./collections.ts";
 
 /** What a request asks for. */

@@ -9,11 +9,12 @@ import { noBytes } from "../../../cache/keyspace/limits.ts";
 import { Code, type Operation, ofKey, operation } from "../../../cache/keyspace/operation.ts";
 import { isFailure, type Result } from "../../../cache/keyspace/result.ts";
 import { onlyIfNew } from "../../../cache/operations/types/keys.ts";
+import { additionOf } from "../../../cache/operations/types/staging.ts";
 import { Type } from "../../../storage/extension.ts";
 import { type Span, spanOf } from "../../../storage/span.ts";
 import { runTogether } from "../../execution/atomic-batch.ts";
 import type { Call } from "../../execution/call.ts";
-import { additionOf, pageBytes, pageMembers, pagesOf } from "./chunked/pages.ts";
+import { pageBytes, pageMembers, pagesOf } from "./chunked/pages.ts";
 
 /** If this node dies, what it has copied is gone after so long. */
 const unfinishedMs = 60_000;
@@ -104,7 +105,7 @@ export class LargeCopy {
   #store(members: Span, isLast: boolean): void {
     const { type } = this.#from;
     const pages = pagesOf(type, spanOf(Buffer.from(members.buffer)));
-    const operations = Array.from(pages, (page) => additionOf({ key: this.#unfinished, type }, page));
+    const operations = Array.from(pages, (page) => additionOf(this.#unfinished, type, page));
     const next = (i: number): void => {
       const add = operations[i];
       if (add === undefined) {

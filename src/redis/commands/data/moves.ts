@@ -16,7 +16,8 @@ import { ask, labelled, runSteps, type Steps } from "../../execution/steps.ts";
 import { keyAt } from "../../registry/command-metadata.ts";
 import { parseDatabase } from "../../registry/stored-keys.ts";
 import { syntaxError, wordOf } from "../../resp/numbers.ts";
-import { type Collection, countMembers, type Destination, eachPage, replacing } from "./chunked/pages.ts";
+import { type Collection, countMembers, eachPage } from "./chunked/pages.ts";
+import { type Destination, replacementOf } from "./chunked/replacement.ts";
 import { LargeCopy } from "./large-copy.ts";
 
 /** Undefined if the keys are in several partitions. */
@@ -84,7 +85,9 @@ const wayOfStrings: Way = {
 /** Under locks. Returns whether the destination was written. */
 function* copyPages(call: Call, source: Collection, to: Destination, onlyIfNew: boolean): Steps<boolean> {
   if (onlyIfNew && (yield* ask(ofKey(Code.exists, to.key))) === 1) return false;
-  yield* eachPage(call, source, yield* ask<number>(countMembers(source)), replacing(to));
+  const replacement = replacementOf(call, to);
+  yield* eachPage(call, source, yield* ask<number>(countMembers(source)), replacement.add);
+  yield* replacement.finish();
   return true;
 }
 

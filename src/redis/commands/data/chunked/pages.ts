@@ -1,14 +1,12 @@
-/** Reads and replaces whole collections, page by page. A page is a run of packed members that one operation can handle. */
+/** Reads whole collections, page by page. A page is a run of packed members that one operation can handle. */
 import { noBytes } from "../../../../cache/keyspace/limits.ts";
-import { Code, type Operation, ofKey, operation } from "../../../../cache/keyspace/operation.ts";
-import { Members, scoreBytes } from "../../../../cache/keyspace/packed.ts";
+import { Code, type Operation, operation } from "../../../../cache/keyspace/operation.ts";
+import { Members } from "../../../../cache/keyspace/packed.ts";
 import { isOverLimit, type Result } from "../../../../cache/keyspace/result.ts";
-import { putOf } from "../../../../cache/operations/types/entries.ts";
-import { ListFlag } from "../../../../cache/operations/types/lists.ts";
 import { Type } from "../../../../storage/extension.ts";
 import { Span, spanOf } from "../../../../storage/span.ts";
 import type { Call } from "../../../execution/call.ts";
-import { ask, ChunkWriter, checked, type Steps } from "../../../execution/steps.ts";
+import { ask, checked, type Steps } from "../../../execution/steps.ts";
 
 /** Up to about 10 ms of work at the owner. A larger member gets a page of its own. */
 export const pageMembers = 1_024;
@@ -94,64 +92,6 @@ export function* eachPage(call: Call, source: Collection, count: number, visit: 
       cursor = next;
     }
   }
-}
-
-const addCodes: Readonly<Record<number, Code>> = {
-  [Type.hash]: Code.hashSet,
-  [Type.set]: Code.setAdd,
-  [Type.sortedSet]: Code.sortedAdd,
-  [Type.list]: Code.listPush,
-};
-
-export function additionOf({ key, type }: Collection, page: Span): Operation {
-  const values: Span[] = [];
-  for (const all = new Members(type, page); all.next(); ) {
-    values.push(new Span().of(all.bytes, all.nameFrom, all.nameTo));
-    if (type === Type.hash) values.push(new Span().of(all.bytes, all.valueFrom, all.end));
-    else if (type === Type.sortedSet) values.push(new Span().of(all.bytes, all.from, all.from + scoreBytes));
-  }
-  return { ...ofKey(addCodes[type]!, key), values, flags: type === Type.list ? ListFlag.last : 0 };
-}
-
-export interface Destination extends Collection {
-  readonly notification: string;
-  /** See `cache/keyspace/expiry.ts`. */
-  readonly expiry?: number;
-}
-
-/** Under a lock, the first page replaces whatever the key holds, and the others are added. */
-export function replacing(destination: Destination): Visit {
-  const { key, type, notification, expiry = 0 } = destination;
-  const writer = new ChunkWriter(notification);
-  let isFirst = true;
-  return function* (page) {
-    const write = isFirst
-      ? putOf(key, page.buffer, { flags: type << 16, expiry })
-      : additionOf(destination, page);
-    yield* checked(yield* writer.write(write));
-    const mayHaveExpired = isFirst && expiry > 0;
-    isFirst = false;
-    return !mayHaveExpired || (yield* ask(ofKey(Code.exists, key))) === 1;
-  };
-}
-
-/** Replaces the key's value; no pages delete it. Without a lock, they have to fit in one write. */
-export function* storePages(call: Call, destination: Destination, pages: Iterable<Span>): Steps {
-  const { key, type, expiry = 0 } = destination;
-  if (call.attempt === undefined) {
-    const { buffer } = joinPages([...pages]);
-    yield* ask(
-      buffer.length === 0 ? ofKey(Code.delete, key) : putOf(key, buffer, { flags: type << 16, expiry }),
-    );
-    return;
-  }
-  const store = replacing(destination);
-  let isEmpty = true;
-  for (const page of pages) {
-    isEmpty = false;
-    if ((yield* store(page)) === false) return;
-  }
-  if (isEmpty) yield* ask(ofKey(Code.delete, key));
 }
 
 export function joinPages(pages: readonly Span[]): Span {

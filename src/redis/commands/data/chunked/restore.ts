@@ -14,7 +14,8 @@ import type { Call } from "../../../execution/call.ts";
 import type { Steps } from "../../../execution/steps.ts";
 import type { Chunking } from "./chunked.ts";
 import { MemberTable } from "./member-table.ts";
-import { pagesOf, storePages } from "./pages.ts";
+import { pagesOf } from "./pages.ts";
+import { storePages } from "./replacement.ts";
 
 const types: ReadonlySet<number> = new Set([Type.hash, Type.set, Type.sortedSet, Type.list]);
 

@@ -11,7 +11,8 @@ import { Span, spanOf } from "../../../../storage/span.ts";
 import type { Call } from "../../../execution/call.ts";
 import { ask, ChunkWriter, checked, type Steps } from "../../../execution/steps.ts";
 import type { Chunking } from "./chunked.ts";
-import { countMembers, eachPage, joinPages, Pager, pageMembers, pagesOf, storePages } from "./pages.ts";
+import { countMembers, eachPage, joinPages, Pager, pageMembers, pagesOf } from "./pages.ts";
+import { storePages } from "./replacement.ts";
 
 function sizeOf({ keys }: Operation, type: number): Steps<number> {
   return ask<number>(countMembers({ key: keys[0]!.buffer, type }));
