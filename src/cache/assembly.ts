@@ -8,6 +8,7 @@ import { precheckStart } from "../ring/start-gate.ts";
 import { Startup } from "../ring/startup.ts";
 import type { StoreMemory } from "../storage/memory.ts";
 import { keyOf } from "../storage/span.ts";
+import type { LogControl } from "../telemetry/log.ts";
 import { Namespaces } from "../telemetry/metrics/namespaces.ts";
 import { OperationCounters } from "../telemetry/metrics/operations.ts";
 import type { Spans } from "../telemetry/tracing.ts";
@@ -37,6 +38,8 @@ export interface CacheNodeOptions extends Omit<RingOptions, "keeper" | "closed">
   readonly counts?: boolean;
   /** From one sample of the node to the next; a second if absent. For the simulator, where nobody looks at them. */
   readonly sampleEveryMs?: number;
+  /** Lets CONFIG SET change the log level; absent if the application owns the logger. */
+  readonly logControl?: LogControl;
   /** Operations are traced by these; absent: they are not. */
   readonly spans?: Spans | undefined;
   /** Where it keeps its partitions; absent: in memory only. */

@@ -19,6 +19,7 @@ import type {
 import type { SlowLogReport } from "./reports/slow-log-report.ts";
 import type { StorageState } from "./reports/storage-state.ts";
 import type { Batch } from "./routing/batch.ts";
+import type { RuntimeConfig } from "./runtime-config.ts";
 import type { Transactions } from "./transactions/transactions.ts";
 import type { Filter } from "./watches/change.ts";
 import type { Watcher } from "./watches/watcher.ts";
@@ -32,6 +33,8 @@ export interface CacheService {
   readonly transactions?: Transactions | undefined;
   /** Undefined until the node has joined. */
   readonly slowLog?: SlowLog | undefined;
+  /** Undefined until the node has joined. */
+  readonly runtimeConfig?: RuntimeConfig | undefined;
   /**
    * Throws NOT_READY, with the reason, unless this node serves and, since it joined, had its share of the partitions while no copy was
    * missing in the cluster.

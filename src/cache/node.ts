@@ -41,6 +41,7 @@ import { ClientAnswer } from "./routing/client-answer.ts";
 import { InFlight } from "./routing/in-flight.ts";
 import { libraryCaller, unordered } from "./routing/key-order.ts";
 import { OwnReads } from "./routing/own-reads.ts";
+import { RuntimeConfig } from "./runtime-config.ts";
 import { Transactions } from "./transactions/transactions.ts";
 import type { Filter } from "./watches/change.ts";
 import type { Watcher } from "./watches/watcher.ts";
@@ -55,6 +56,8 @@ export class CacheNode implements CacheService {
   readonly transactions: Transactions;
   /** The latest operations of this node's clients that took at least `slowLogThresholdMs`. */
   readonly slowLog: SlowLog;
+  /** For CONFIG SET. */
+  readonly runtimeConfig: RuntimeConfig;
   readonly #config: NodeConfig;
   readonly #parts: Parts;
   readonly #runtime: Runtime;
@@ -81,6 +84,15 @@ export class CacheNode implements CacheService {
     this.slowLog = new SlowLog(runtime, config.slowLogThresholdMs ?? defaultSlowLogThresholdMs);
     serveSlowLog(ring, this.slowLog);
     servePolls(ring);
+    this.runtimeConfig = new RuntimeConfig({
+      ring,
+      runtime,
+      log,
+      logControl: options.logControl,
+      slowLog: this.slowLog,
+      memory: parts.stores.memory,
+      memoryLimitChanged: () => parts.keeper.memoryLimitChanged(),
+    });
     this.#runtime = runtime;
     this.#view = new ClusterView({
       ring,

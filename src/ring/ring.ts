@@ -3,6 +3,7 @@
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive, type Runtime, settledWithin } from "../base/runtime.ts";
 import type { NodeConfig } from "../config/config.ts";
+import type { About } from "../config/release.ts";
 import type { Coordination } from "../coordination/coordination.ts";
 import type { Peers } from "../peers/peers.ts";
 import type { Log } from "../telemetry/log.ts";
@@ -23,6 +24,7 @@ import {
   livingMembers,
   type Member,
   memberOf,
+  type Overrides,
   type Table,
 } from "./partition-map/partition-map.ts";
 import { partitionOf, slotOf } from "./partition-map/slots.ts";
@@ -289,11 +291,30 @@ export class Ring extends RingEmitter {
 
   /** Tells the coordinator which partitions this node has no room for, so that it plans them elsewhere. */
   announceRefused(partitions: readonly number[]): void {
-    const { membership } = this.#services;
-    const { refused: _, ...about } = aboutOf(membership.self);
-    void membership
-      .announce({ about: partitions.length === 0 ? about : { ...about, refused: partitions } })
-      .then(() => this.#coordinator.planNow());
+    const { refused: _, ...about } = aboutOf(this.#services.membership.self);
+    this.#announce(partitions.length === 0 ? about : { ...about, refused: partitions });
+  }
+
+  /** Tells the coordinator this member's new memory limit, which decides its share of the partitions. */
+  announceMemory(limitBytes: number): void {
+    this.#announce({ ...aboutOf(this.#services.membership.self), memory: limitBytes });
+  }
+
+  #announce(about: About): void {
+    void this.#services.membership.announce({ about }).then(() => this.#coordinator.planNow());
+  }
+
+  /** Changes the map's overrides; `change` as of `MapStore.publish`. Waits while the store is unavailable. */
+  publishOverrides(change: (current: Overrides) => Overrides | undefined): Promise<void> {
+    return this.#tables.publish((table) => {
+      const overrides = change(table.overrides ?? {});
+      return overrides && { ...table, epoch: table.epoch + 1, overrides };
+    });
+  }
+
+  /** Resolves when this node knows that partition map or a later one. Throws DEADLINE_EXCEEDED. */
+  waitForEpoch(epoch: number, timeoutMs: number): Promise<void> {
+    return this.#waitFor(() => this.table.epoch >= epoch, timeoutMs, `partition map ${epoch}`);
   }
 
   /** Whether the partition is this node's, though it may be sealed, about to open or without a lease just now. */

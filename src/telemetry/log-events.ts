@@ -365,6 +365,17 @@ export const logEvents = {
     fields: { level: "new feature level", before: "previous feature level" },
     meaning: "The feature level was raised, so older releases can no longer join. Logged by the coordinator.",
   },
+  "config-overridden": {
+    level: "info",
+    fields: { overrides: "all overridden settings" },
+    meaning:
+      "Settings from CONFIG SET take precedence over this node's options. Logged at startup and on changes.",
+  },
+  "memory-limit-changed": {
+    level: "info",
+    fields: { maxMemoryBytes: "the new limit" },
+    meaning: "CONFIG SET changed this node's memory limit, until it restarts.",
+  },
   "plan-failed": { level: "error", fields: { error }, meaning: "Planning failed; it will be retried." },
   "publish-failed": {
     level: "error",

@@ -22,6 +22,15 @@ export interface Log {
   error(fields: LogFields<"error">, message: string): void;
 }
 
+/** The lowest level that is logged. */
+export type LogThreshold = LogLevel | "silent";
+
+/** Changes the level of a running node's log. */
+export interface LogControl {
+  readonly initial: LogThreshold;
+  set(level: LogThreshold): void;
+}
+
 export const silentLog: Log = { debug() {}, info() {}, warn() {}, error() {} };
 
 const defectKindsMax = 100;

@@ -1,6 +1,7 @@
 /** The latest slow operations of a node's clients. It records commands and keys, never values. */
 import type { Runtime } from "../base/runtime.ts";
 
+/** By default. */
 export const slowEntriesMax = 128;
 export const slowKeyBytesMax = 128;
 /** Per interface, as in Redis. */
@@ -37,11 +38,13 @@ export interface LatencyHistory {
 }
 
 export class SlowLog {
-  readonly thresholdMs: number;
+  /** Infinity: nothing is logged. */
+  thresholdMs: number;
   /** By interface. {@link reset} doesn't affect it. */
   readonly latency: Map<SlowOperation["interface"], LatencyHistory> = new Map();
   readonly #runtime: Runtime;
   #entries: SlowEntry[] = [];
+  #entriesMax = slowEntriesMax;
   #nextId = 0;
 
   constructor(runtime: Runtime, thresholdMs: number) {
@@ -66,8 +69,17 @@ export class SlowLog {
       key: key && Buffer.from(key.subarray(0, slowKeyBytesMax)),
       keyBytes: key?.length ?? 0,
     });
-    if (this.#entries.length > slowEntriesMax) this.#entries.shift();
+    if (this.#entries.length > this.#entriesMax) this.#entries.shift();
     this.#addSpike(operation.interface, Math.floor(atMs / 1_000), durationMs);
+  }
+
+  get entriesMax(): number {
+    return this.#entriesMax;
+  }
+
+  resize(entriesMax: number): void {
+    this.#entriesMax = entriesMax;
+    this.#entries.splice(0, this.#entries.length - entriesMax);
   }
 
   /** Newest first. */

@@ -295,6 +295,11 @@ export class CacheHost implements PartitionHost {
     await Promise.all([read, saver?.archiving(partition)]);
   }
 
+  /** Starts evicting if the new limit requires it. */
+  memoryLimitChanged(): void {
+    this.#pressure.noticed();
+  }
+
   activate(partition: number): void {
     const owned = this.#options.partitions.get(partition);
     owned.serving = true;

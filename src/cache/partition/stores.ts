@@ -32,8 +32,6 @@ const lineageBytes = 8;
 export class Stores {
   readonly memory: StoreMemory;
   readonly eviction: EvictionPolicy;
-  /** The limit of `memory.exemptBytes`. Infinity if nothing is evicted: then there is no cache to leave room for. */
-  readonly exemptBytesMax: number;
   readonly answers = new LargeAnswers();
   readonly undo = new UndoMemory();
   readonly #runtime: Runtime;
@@ -45,9 +43,14 @@ export class Stores {
     this.#runtime = runtime;
     this.memory = memory ?? new StoreMemory(maxMemoryBytes || Math.floor(machineMemoryBytes() / 2));
     this.eviction = eviction;
-    this.exemptBytesMax =
-      eviction === "none" ? Number.POSITIVE_INFINITY : Math.floor(this.memory.limitBytes * exemptShare);
     this.#exemptKeys = exemptKeysOf(noEvict);
+  }
+
+  /** The limit of `memory.exemptBytes`. Infinity if nothing is evicted: then there is no cache to leave room for. */
+  get exemptBytesMax(): number {
+    return this.eviction === "none"
+      ? Number.POSITIVE_INFINITY
+      : Math.floor(this.memory.limitBytes * exemptShare);
   }
 
   /** Of a partition of which there may be copies on disks; they have nothing that was removed up to `lsn`. */

@@ -22,7 +22,7 @@ export interface SlowOperationReport {
 
 /** The body of `GET /slowlog`. */
 export interface SlowLogReport {
-  /** Of the responding node. */
+  /** Of the responding node; -1 if its slow log is off. */
   readonly threshold_seconds: number;
   /** Newest first. */
   readonly entries: readonly SlowOperationReport[];
@@ -32,17 +32,20 @@ export interface SlowLogReport {
 
 export function serveSlowLog(ring: Ring, log: SlowLog): void {
   ring.handle(method, (): SlowOperationReport[] =>
-    log.entries().map(({ key, ...entry }) => ({
-      node: ring.nodeId,
-      id: entry.id,
-      at_ms: Math.round(entry.atMs),
-      duration_seconds: Math.round(entry.durationMs * 1_000) / 1e6,
-      interface: entry.interface,
-      command: entry.command,
-      db: entry.database,
-      key: key === undefined ? null : keyText(key) + (key.length < entry.keyBytes ? "…" : ""),
-      client: entry.client ?? null,
-    })),
+    log
+      .entries()
+      .slice(0, slowEntriesMax)
+      .map(({ key, ...entry }) => ({
+        node: ring.nodeId,
+        id: entry.id,
+        at_ms: Math.round(entry.atMs),
+        duration_seconds: Math.round(entry.durationMs * 1_000) / 1e6,
+        interface: entry.interface,
+        command: entry.command,
+        db: entry.database,
+        key: key === undefined ? null : keyText(key) + (key.length < entry.keyBytes ? "…" : ""),
+        client: entry.client ?? null,
+      })),
   );
 }
 
@@ -52,7 +55,7 @@ export async function collectSlowLogs(ring: Ring, { thresholdMs }: SlowLog): Pro
   const { answers } = await poll<SlowOperationReport[]>(ring, { method }, asked);
   const entries = [...answers.values()].flat().sort((a, b) => b.at_ms - a.at_ms);
   return {
-    threshold_seconds: thresholdMs / 1_000,
+    threshold_seconds: Number.isFinite(thresholdMs) ? thresholdMs / 1_000 : -1,
     entries: entries.slice(0, slowEntriesMax),
     missing_nodes: nodes.filter((node) => !answers.has(node)),
   };

@@ -207,6 +207,7 @@ async function startNodes(
       spans,
       budget,
       log: nodeLog,
+      logControl: log.control,
       data: dataOf(values, slots.http.nodeId, log, (look) => explainLoading(slots, look)),
     });
     slots.fill(node);

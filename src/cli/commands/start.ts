@@ -9,6 +9,7 @@ import type { RedisServer } from "../../redis/server/server.ts";
 import { openHosts, partitionsOf, ringBucketOf } from "../../ring/join.ts";
 import { defaultPeerTls, openCoordination } from "../../ring/open-coordination.ts";
 import { Startup } from "../../ring/startup.ts";
+import type { LogControl } from "../../telemetry/log.ts";
 import { ProcessExposition } from "../../telemetry/metrics/process.ts";
 import { findSpans } from "../../telemetry/tracing.ts";
 import type { OptionFiles } from "../args/environment.ts";
@@ -56,7 +57,8 @@ export async function start(
 ): Promise<number> {
   const outlet = new LogSink(1, runtime);
   const { "log-level": level, "log-format": format } = values;
-  const log = (await createLog({ level, format, outlet })).child({ node: values.node });
+  const root = await createLog({ level, format, outlet });
+  const log = root.child({ node: values.node });
   exitOnDefect(log);
   const stop = listenForStop(runtime, log);
   const reloads = listenForReload(log);
@@ -70,9 +72,8 @@ export async function start(
   void stop.asked.then(() => startup.abort());
   let running: Running;
   try {
-    running = await startNode(values, { files, reloads, runtime, log }, outlet, startup, (by) =>
-      stop.ask(by),
-    );
+    const context = { files, reloads, runtime, log, logControl: root.control };
+    running = await startNode(values, context, outlet, startup, (by) => stop.ask(by));
   } catch (error) {
     if (!startup.isAborted) throw error;
     log.info({ event: "stopped" }, "stopped before the node had joined");
@@ -121,7 +122,7 @@ interface Running {
 /** Whatever was opened is closed again if a later step fails. */
 async function startNode(
   values: Values,
-  context: FileContext,
+  context: FileContext & { readonly logControl: LogControl },
   outlet: LogSink,
   startup: Startup,
   leave: (by: string) => void,
@@ -205,6 +206,7 @@ async function startNode(
       transport: tls.transport,
       fileWarnings: () => reloads.flatMap((file) => file.warnings()),
       log,
+      logControl: context.logControl,
       spans,
       startup,
       data: dataOf(values, "", log, loading, () => leave(diskFailed)),

@@ -1,11 +1,11 @@
 /** The log of a running node: one line per event, JSON for machines or coloured text for people. */
-import { pino } from "pino";
-import type { Log } from "../../telemetry/log.ts";
+import { type Logger, pino } from "pino";
+import type { Log, LogControl, LogThreshold } from "../../telemetry/log.ts";
 import type { LogSink } from "../terminal/log-sink.ts";
 import { printable } from "../terminal/printable.ts";
 
 export interface LogOptions {
-  readonly level: "debug" | "info" | "warn" | "error" | "silent";
+  readonly level: LogThreshold;
   /** `auto`: human if stdout is a terminal, else json. */
   readonly format: "auto" | "human" | "json";
   /** Takes the lines. */
@@ -15,6 +15,8 @@ export interface LogOptions {
 /** `child(fields)` makes one that adds fields to every line. */
 export interface RootLog extends Log {
   child(fields: object): Log;
+  /** Also for its children. */
+  readonly control: LogControl;
 }
 
 /** A pino logger. */
@@ -22,9 +24,11 @@ export async function createLog({ level, format, outlet }: LogOptions): Promise<
   const isTerminal = process.stdout.isTTY === true;
   const human = format === "human" || (format === "auto" && isTerminal);
   const formatted = human ? await prettyLines(isTerminal) : (line: string) => line;
+  const children: Logger[] = [];
   const log = pino(
     {
       level,
+      onChild: (child) => void children.push(child),
       base: null,
       timestamp: pino.stdTimeFunctions.isoTime,
       // Whatever name a caller gives the error, it is written with type, message and stack.
@@ -43,7 +47,10 @@ export async function createLog({ level, format, outlet }: LogOptions): Promise<
   );
   outlet.recovered = (lines) =>
     log.warn({ event: "log-dropped", lines }, `dropped ${lines} log lines: the output was not writable`);
-  return log;
+  const set = (next: LogThreshold): void => {
+    for (const one of [log, ...children]) one.level = next;
+  };
+  return Object.assign(log, { control: { initial: level, set } });
 }
 
 /** Not pino-pretty's own stream: what was logged before an exit would be lost in it. */

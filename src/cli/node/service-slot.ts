@@ -57,6 +57,10 @@ export class ServiceSlot implements CacheService {
     return this.#door?.slowLog;
   }
 
+  get runtimeConfig(): CacheService["runtimeConfig"] {
+    return this.#door?.runtimeConfig;
+  }
+
   get transactions(): CacheService["transactions"] {
     return this.#door?.transactions;
   }

@@ -53,7 +53,7 @@ export class SlowLog extends Component {
     const { entries = [], missing_nodes: missing = [] } = report ?? {};
     const problem = error ?? (missing.length > 0 && `Not included: ${missing.join(", ")}.`);
     return html`
-      <h2>Slow operations ${report && html`<small>${format.duration(report.threshold_seconds)} or longer</small>`}</h2>
+      <h2>Slow operations ${report && html`<small>${report.threshold_seconds < 0 ? "off" : `${format.duration(report.threshold_seconds)} or longer`}</small>`}</h2>
       ${problem && html`<p class="notice bad">${problem}</p>`}
       ${report && entries.length === 0 && html`<p class="notice">None recorded.</p>`}
       ${

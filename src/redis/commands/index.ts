@@ -3,6 +3,7 @@
 import type { CommandDefinitions } from "../execution/command-definition.ts";
 import { clusterCommands } from "./admin/cluster.ts";
 import { commandCommands } from "./admin/command.ts";
+import { configCommands } from "./admin/config.ts";
 import { diagnosticCommands } from "./admin/diagnostics.ts";
 import { helpCommands } from "./admin/help.ts";
 import { serverCommands } from "./admin/server.ts";
@@ -25,6 +26,7 @@ export const commandDefinitions: CommandDefinitions = {
   ...clientCommands,
   ...clusterCommands,
   ...commandCommands,
+  ...configCommands,
   ...connectionCommands,
   ...diagnosticCommands,
   ...slowLogCommands,

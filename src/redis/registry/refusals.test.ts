@@ -40,7 +40,7 @@ test("every refusal is counted, and each kind is logged once without the client'
     [
       ["command", "", "unknown command"],
       ["command", "blpop", "unknown command"],
-      ["command", "config|set", "unknown subcommand"],
+      ["command", "config|set", "can't set immutable config"],
       ["limit", "setrange", "string exceeds maximum allowed size"],
       ["limit", "", "the key is longer than 64 KiB"],
       ["database", "", "DB index is out of range"],

@@ -11,6 +11,8 @@ export type RefusalKind = "command" | "database" | "script" | "limit";
 const patterns: readonly (readonly [RefusalKind, RegExp])[] = [
   // Clients probe for MAINT_NOTIFICATIONS when they connect, and Redis refuses it too.
   ["command", /^ERR (unknown (?:sub)?command) '(?!maint_notifications)/i],
+  ["command", /^ERR CONFIG SET failed .* - (can't set immutable config)/],
+  ["command", /^ERR (Unknown option) or number of arguments for CONFIG SET/],
   ["database", /^ERR (DB index is out of range|this cache has one database|no database is selected)/],
   ["database", /^ERR (SWAPDB is not supported)/],
   ["database", /^ERR [\w ]+ is (not allowed in cluster mode)/],
@@ -36,7 +38,7 @@ const knownWords: ReadonlySet<string> = new Set(
   geohash geopos georadius georadius_ro georadiusbymember georadiusbymember_ro geosearch geosearchstore
   getuser json kill lcs load loadex log lolwut meet migrate monitor pause
   pfdebug pfselftest psync replconf replicaof replicate reset restore-asking rewrite
-  save saveconfig sentinel set set-config-epoch setslot setuser shutdown slaveof sort sort_ro sync
+  save saveconfig sentinel set-config-epoch setslot setuser shutdown slaveof sort sort_ro sync
   ts unblock unload unpause users waitaof xack xadd xautoclaim xclaim xdel xgroup xinfo xlen xpending
   xrange xread xreadgroup xrevrange xsetid xtrim`.split(/\s+/),
 );

@@ -132,7 +132,6 @@ class ServerContext implements RedisContext {
   readonly buffers = new BufferPool();
   readonly users: Users | undefined;
   readonly host: string;
-  readonly notify: string;
   readonly debug: boolean;
   readonly sessions = new Map<number, Connection>();
   readonly tracked = new TrackedKeys(this);
@@ -140,6 +139,7 @@ class ServerContext implements RedisContext {
   readonly counts: CommandCounts;
   port: number;
   clusterPort: number | undefined;
+  readonly #notify: string;
   readonly #ring: () => RingView | undefined;
   readonly #cluster: RedisOptions["cluster"];
   readonly #createServer: CreateServer;
@@ -173,7 +173,7 @@ class ServerContext implements RedisContext {
     this.users = options.users;
     this.users?.onChange(() => this.#dismissChanged());
     this.#isProtected = this.users === undefined && options.isInsecure !== true;
-    this.notify = options.notify ?? "";
+    this.#notify = options.notify ?? "";
     this.debug = options.debug ?? false;
     this.#ring = options.ring;
     const [startedMs, startedWallMs] = [runtime.monotonicMs(), runtime.wallMs()];
@@ -198,6 +198,10 @@ class ServerContext implements RedisContext {
 
   get ring(): RingView | undefined {
     return this.#ring();
+  }
+
+  get notify(): string {
+    return this.door.runtimeConfig?.overrides.notify ?? this.#notify;
   }
 
   get detectsClusterClients(): boolean {

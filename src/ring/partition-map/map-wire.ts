@@ -131,7 +131,17 @@ export function parseTable(bytes: Uint8Array): {
 }
 
 function tableFrom(wire: WireTable, found: Table | undefined, known: Table | undefined): Table {
-  const { epoch, writer, history, featureLevel, members: named, rows: listed, base, ...later } = wire;
+  const {
+    epoch,
+    writer,
+    history,
+    featureLevel,
+    overrides,
+    members: named,
+    rows: listed,
+    base,
+    ...later
+  } = wire;
   const before = new Map(known?.members.map((member) => [member.incarnation, member]));
   const members = named.flatMap((one): readonly Member[] => {
     if (Array.isArray(one)) return found!.members.slice(one[0], one[0] + one[1]);
@@ -155,6 +165,7 @@ function tableFrom(wire: WireTable, found: Table | undefined, known: Table | und
     rows,
     ...(history !== undefined && { history }),
     ...(featureLevel !== undefined && { featureLevel }),
+    ...(overrides !== undefined && { overrides }),
     ...(Object.keys(later).length > 0 && { later }),
   };
 }

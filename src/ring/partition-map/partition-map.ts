@@ -59,9 +59,13 @@ export interface Table {
   readonly history?: History;
   /** What members may send to each other and store: see {@link featureLevelOf}. Only the coordinator raises it. */
   readonly featureLevel?: number;
+  /** Settings that override each node's own options: see `cache/runtime-config.ts`. From feature level 4 on. */
+  readonly overrides?: Overrides;
   /** Fields that a later release adds; kept as they are. Absent: none. */
   readonly later?: Readonly<Record<string, unknown>>;
 }
+
+export type Overrides = Readonly<Record<string, string | number>>;
 
 /** Which tables are the ones before this one. */
 export interface History {

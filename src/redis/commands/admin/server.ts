@@ -1,21 +1,11 @@
 /** What is asked of a server rather than of its data. */
 
-import { globOf, patternSizeBytesMax } from "../../../cache/operations/types/glob.ts";
-import { databaseCount } from "../../../storage/databases.ts";
 import { integerOf } from "../../../storage/integer.ts";
-import { slowEntriesMax } from "../../../telemetry/slow-log.ts";
 import { textOf } from "../../execution/arguments.ts";
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
-import { portOf, type RedisContext } from "../../execution/context.ts";
-import { hasDatabases } from "../../execution/database.ts";
-import type { Session } from "../../execution/session.ts";
-import { longPattern } from "../../resp/numbers.ts";
-import { normalized } from "../pubsub/notifications.ts";
-import { infoText, policyNames, resetStatistics } from "./info.ts";
-
-/** Of one CONFIG GET. */
-const patternsMax = 100;
+import type { RedisContext } from "../../execution/context.ts";
+import { infoText } from "./info.ts";
 
 /** How many copies beside the owner's a write has that was answered, where fewest have it. */
 function backupsOf({ ring }: RedisContext): number {
@@ -44,50 +34,6 @@ function debug(call: Call): void {
   context.runtime.after(seconds * 1000, () => call.ok());
 }
 
-/** What CONFIG GET knows: the parameters that clients and tools ask for. */
-function parameters({
-  context,
-  atClusterDoor,
-  isClusterAware,
-}: Session): Readonly<Record<string, string | number>> {
-  const { limits } = context;
-  const state = context.door.storageState();
-  const { slowLog } = context.door;
-  const fsync = state?.disk?.fsync;
-  return {
-    appendonly: fsync === undefined ? "no" : "yes",
-    appendfsync: fsync === undefined || fsync === "never" ? "no" : fsync,
-    bind: context.host,
-    "client-output-buffer-limit": `normal ${limits.outputBytesMax} 0 0 slave 0 0 0 pubsub ${limits.pubsubOutputBytesMax} 0 0`,
-    "client-query-buffer-limit": limits.requestBytesMax,
-    "cluster-enabled": atClusterDoor ? "yes" : "no",
-    databases: hasDatabases(context) && !isClusterAware ? databaseCount : 1,
-    maxclients: limits.clientsMax,
-    maxmemory: memoryMaxBytes(context),
-    ...(state && { "maxmemory-policy": policyNames[state.eviction] }),
-    "notify-keyspace-events": normalized(context.notify),
-    port: portOf(context, atClusterDoor),
-    "proto-max-bulk-len": limits.bulkBytesMax,
-    ...(slowLog && {
-      "latency-monitor-threshold": slowLog.thresholdMs,
-      "slowlog-log-slower-than": slowLog.thresholdMs * 1_000,
-      "slowlog-max-len": slowEntriesMax,
-    }),
-    "replica-read-only": "yes",
-    replicaof: "",
-    requirepass: context.users === undefined ? "" : "********",
-    save: "",
-    "slave-read-only": "yes",
-    slaveof: "",
-    "tcp-keepalive": 60,
-    timeout: 0,
-  };
-}
-
-function memoryMaxBytes({ door, ring }: RedisContext): number {
-  return ring === undefined ? 0 : door.stats().memory_max_bytes;
-}
-
 /** Like a Redis that has never saved, a node that knows of no sync reports its start. */
 function lastSavedMs({ door, runtime, statistics }: RedisContext): number {
   const disk = door.storageState()?.disk;
@@ -111,45 +57,6 @@ export const serverCommands = defineCommands("server", {
         ),
       );
       call.end();
-    },
-  },
-  "config|get": {
-    summary: "Reads the settings whose names match the patterns",
-    syntax: "<pattern> [<pattern> ...]",
-    since: "2.0.0",
-    arity: -3,
-    flags: "admin noscript loading stale",
-    categories: "admin slow dangerous",
-    handle(call) {
-      const isLong = call.args.some((pattern) => pattern.length > patternSizeBytesMax);
-      if (isLong || call.args.length > patternsMax) {
-        call.error(isLong ? longPattern : `ERR more than ${patternsMax} patterns`);
-        return;
-      }
-      const patterns = call.args
-        .slice(2)
-        .map((pattern) => globOf(Buffer.from(textOf(pattern).toLowerCase())));
-      const found = Object.entries(parameters(call.session)).filter(([name]) => {
-        const bytes = Buffer.from(name);
-        return patterns.some((matches) => matches(bytes));
-      });
-      call.out.map(found.length);
-      for (const [name, value] of found) {
-        call.out.text(name);
-        call.out.text(String(value));
-      }
-      call.end();
-    },
-  },
-  "config|resetstat": {
-    summary: "Restarts this node's INFO counters at zero",
-    since: "2.0.0",
-    arity: 2,
-    flags: "admin noscript loading stale",
-    categories: "admin slow dangerous",
-    handle(call) {
-      resetStatistics(call.context);
-      call.ok();
     },
   },
   time: {

@@ -55,7 +55,7 @@ class Hub {
   constructor(context: RedisContext) {
     this.#context = context;
     this.#deliveries = new DeliveryQueue(context, this.#matcher);
-    this.notifications = new Notifications(context.notify, context, this);
+    this.notifications = new Notifications(context, this);
   }
 
   /** Messages that not all subscribers have yet. */

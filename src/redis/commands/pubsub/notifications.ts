@@ -5,6 +5,7 @@
 
 import { messageOf } from "../../../base/errors.ts";
 import { ChangeKind } from "../../../cache/watches/change.ts";
+import type { Watcher } from "../../../cache/watches/watcher.ts";
 import { clientKey, databaseCount, databaseOf } from "../../../storage/databases.ts";
 import type { RedisContext } from "../../execution/context.ts";
 import type { Session } from "../../execution/session.ts";
@@ -46,50 +47,71 @@ interface Hub {
 }
 
 export class Notifications {
-  /** Normalized; empty: nobody is told anything. */
-  readonly letters: string;
   readonly #context: RedisContext;
-  readonly #wanted: readonly RegExp[];
   readonly #hub: Hub;
+  /** Normalized; empty: nobody is told anything. */
+  #letters = "";
+  #wanted: readonly RegExp[] = [];
+  /** Until a client subscribes, the node needn't watch. */
+  #hasHadSubscribers = false;
+  #watcher: Watcher | undefined;
   #begun: Promise<void> | undefined;
 
-  constructor(letters: string, context: RedisContext, hub: Hub) {
-    this.letters = normalized(letters);
+  constructor(context: RedisContext, hub: Hub) {
     this.#context = context;
     this.#hub = hub;
-    this.#wanted = [...this.letters.replace("A", all)].flatMap((letter) => classes[letter] ?? []);
   }
 
-  get isOn(): boolean {
-    return this.#wanted.length > 0 && /[KE]/.test(this.letters) && this.#context.ring !== undefined;
+  /** For a new subscription: calls `then` once every later event will be delivered. */
+  whenListening(then: () => void): void {
+    if (!this.#hasHadSubscribers)
+      this.#context.door.runtimeConfig?.onChange(async () => await this.#update());
+    this.#hasHadSubscribers = true;
+    const begun = this.#update();
+    if (begun === undefined) then();
+    else void begun.then(then);
   }
 
-  /** Resolves when whatever happens from then on is told. A node without subscribers needn't know. */
-  begin(): Promise<void> {
-    this.#begun ??= new Promise((resolve) => void this.#listen(resolve));
+  /** Starts or stops watching, as the current setting requires. Undefined if notifications are off. */
+  #update(): Promise<void> | undefined {
+    const { notify, ring } = this.#context;
+    this.#letters = normalized(notify);
+    this.#wanted = [...this.#letters.replace("A", all)].flatMap((letter) => classes[letter] ?? []);
+    if (this.#wanted.length > 0 && /[KE]/.test(this.#letters) && ring !== undefined)
+      this.#begun ??= this.#begin();
+    else {
+      this.#watcher?.close();
+      this.#watcher = undefined;
+      this.#begun = undefined;
+    }
     return this.#begun;
   }
 
+  #begin(): Promise<void> {
+    return new Promise((begun) => {
+      this.#listen(begun)
+        .catch((error: unknown) => {
+          this.#begun = undefined;
+          this.#context.log.warn(
+            { event: "notifications-ended", error: messageOf(error) },
+            "keyspace notifications stopped until the next subscription",
+          );
+        })
+        .finally(begun);
+    });
+  }
+
   async #listen(begun: () => void): Promise<void> {
-    try {
-      const watcher = this.#context.door.watchKeys({ prefix: "", events: true });
-      for (let change = await watcher.next(); change !== undefined; change = await watcher.next()) {
-        // Redis tells nobody what they have missed either.
-        if (change.kind === ChangeKind.gap) begun();
-        else if (change.event !== undefined) this.#tell(change.name, change.event);
-        while (this.#hub.waiting > waitingMax) {
-          await new Promise<void>((resolve) => this.#context.runtime.soon(resolve));
-        }
+    const watcher = this.#context.door.watchKeys({ prefix: "", events: true });
+    this.#watcher = watcher;
+    for (let change = await watcher.next(); change !== undefined; change = await watcher.next()) {
+      // Redis tells nobody what they have missed either.
+      if (change.kind === ChangeKind.gap) begun();
+      else if (change.event !== undefined) this.#tell(change.name, change.event);
+      while (this.#hub.waiting > waitingMax) {
+        await new Promise<void>((resolve) => this.#context.runtime.soon(resolve));
       }
-    } catch (error) {
-      const { log } = this.#context;
-      log.warn(
-        { event: "notifications-ended", error: messageOf(error) },
-        "keyspace notifications stopped until the next subscription",
-      );
     }
-    this.#begun = undefined;
-    begun();
   }
 
   #tell(key: string, event: string): void {
@@ -98,8 +120,8 @@ export class Notifications {
     const name = clientKey(stored);
     const { keyspace, keyevent } = channelPrefixes[databaseOf(stored)]!;
     const what = Buffer.from(event);
-    if (this.letters.includes("K")) this.#deliver(Buffer.concat([keyspace, name]), what);
-    if (this.letters.includes("E")) this.#deliver(Buffer.concat([keyevent, what]), name);
+    if (this.#letters.includes("K")) this.#deliver(Buffer.concat([keyspace, name]), what);
+    if (this.#letters.includes("E")) this.#deliver(Buffer.concat([keyevent, what]), name);
   }
 
   #deliver(channel: Buffer, message: Buffer): void {

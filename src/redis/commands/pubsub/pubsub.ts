@@ -1,42 +1,17 @@
 /** The commands that subscribe and publish. */
 
-import { RingcacheError } from "../../../base/errors.ts";
 import { patternSizeBytesMax } from "../../../cache/operations/types/glob.ts";
 import type { Call, Handler } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
-import type { RedisContext } from "../../execution/context.ts";
+import { onceJoined } from "../../execution/once-joined.ts";
 import { keyAt, keysFrom } from "../../registry/command-metadata.ts";
 import { longPattern } from "../../resp/numbers.ts";
 import { hubOf, type Receivers, subscriptionCount } from "./hub.ts";
 import { writePush } from "./push.ts";
 import { channelBytesMax, type Kind, longChannel } from "./topics.ts";
 
-/** How long a command waits for this node to join its cluster. */
-const joinWaitMs = 5_000;
-const joinPollMs = 20;
 /** A fraction of a millisecond's work. */
 const namesPerChunk = 256;
-
-/** The port opens before the node has joined. A command that succeeded then would not reach the other nodes. */
-function onceJoined(handler: Handler): Handler {
-  const attempt = (call: Call, leftMs: number): void => {
-    const error = whyNotJoined(call.context);
-    if (error === undefined) handler(call);
-    else if (leftMs <= 0 || call.session.isClosed) call.fail(error);
-    else call.context.runtime.after(joinPollMs, () => call.work(() => attempt(call, leftMs - joinPollMs)));
-  };
-  return (call) => attempt(call, joinWaitMs);
-}
-
-function whyNotJoined({ door, ring }: RedisContext): RingcacheError | undefined {
-  try {
-    if (ring === undefined) door.requireReady();
-    return undefined;
-  } catch (error) {
-    if (error instanceof RingcacheError) return error;
-    throw error;
-  }
-}
 
 /**
  * Changes the subscriptions in chunks, and confirms each chunk once the other nodes know of it. Messages that arrive meanwhile
@@ -77,8 +52,7 @@ function subscribe(word: string, kind: Kind): Handler {
     // CLIENT REPLY OFF is about replies: confirmations are messages.
     call.muted = false;
     const change = (): void => changeEach(call, word, names, (name) => hub.subscribe(session, name, kind));
-    if (hub.notifications.isOn) void hub.notifications.begin().then(change);
-    else change();
+    hub.notifications.whenListening(change);
   });
 }
 

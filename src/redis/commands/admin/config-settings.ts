@@ -1,0 +1,109 @@
+/** Parses the arguments of CONFIG SET, with Redis's names, units and errors. */
+import { redisLogLevels, type Settings } from "../../../cache/runtime-config.ts";
+import { maxMemoryBytesMin } from "../../../config/config.ts";
+import { integerOf } from "../../../storage/integer.ts";
+import { textOf } from "../../execution/arguments.ts";
+import { syntaxError } from "../../resp/numbers.ts";
+import { normalized } from "../pubsub/notifications.ts";
+
+/** SLOWLOG GET writes them in one tick. */
+const slowLogEntriesMax = 10_000;
+const textBytesMax = 1_024;
+/** In place of a value: the nodes' own options apply again. */
+const reset = "default";
+
+type Parsed = string | number | undefined | { readonly error: string };
+
+const settable = new Map<string, readonly [keyof Settings, (text: string) => Parsed]>([
+  ["notify-keyspace-events", ["notify", parseEvents]],
+  ["maxmemory", ["maxMemoryBytes", parseMemory]],
+  ["loglevel", ["logLevel", parseLogLevel]],
+  ["slowlog-log-slower-than", ["slowLogThresholdUs", integerIn(-1, Number.MAX_SAFE_INTEGER)]],
+  ["slowlog-max-len", ["slowLogEntriesMax", integerIn(0, slowLogEntriesMax)]],
+]);
+
+/** By option, the Redis parameters that it replaces. */
+const options: Readonly<Record<string, string>> = {
+  "--eviction": "maxmemory-policy",
+  "--data": "appendonly save dir dbfilename appendfilename appenddirname",
+  "--fsync": "appendfsync",
+  "--backups": "replicaof slaveof min-replicas-to-write min-slaves-to-write",
+  "--redis": "bind port tls-port",
+  "--redis-cluster": "cluster-enabled cluster-port cluster-announce-port",
+  "--advertise": "cluster-announce-ip cluster-announce-hostname",
+  "--lease": "cluster-node-timeout",
+  "--redis-password": "requirepass",
+  "--users": "aclfile",
+  "--insecure": "protected-mode",
+  "--max-buffers": "maxmemory-clients client-output-buffer-limit client-query-buffer-limit",
+  "--script-timeout": "lua-time-limit busy-reply-threshold",
+  "--slow-log-threshold": "latency-monitor-threshold",
+  "--tls-cert": "tls-cert-file",
+  "--tls-key": "tls-key-file",
+  "--tls-ca": "tls-ca-cert-file",
+  "--tls-client-auth": "tls-auth-clients",
+  "--peer-tls": "tls-cluster tls-replication",
+};
+
+/** `pairs`: names and values. `readable`: the names that CONFIG GET knows. A string is an error, in latin1. */
+export function settingsOf(pairs: readonly Buffer[], readable: readonly string[]): Settings | string {
+  if (pairs.length % 2 !== 0) return syntaxError;
+  const settings: Record<string, Parsed> = {};
+  for (let i = 0; i < pairs.length; i += 2) {
+    const name = textOf(pairs[i]!.subarray(0, textBytesMax));
+    if (pairs[i + 1]!.length > textBytesMax) return failed(name, "the value is too long");
+    const text = textOf(pairs[i + 1]!);
+    const [property, parse] = settable.get(name.toLowerCase()) ?? [];
+    if (property === undefined || parse === undefined) return unsupported(name, readable);
+    if (property in settings) return failed(name, "duplicate parameter");
+    const value = text.toLowerCase() === reset ? undefined : parse(text);
+    if (typeof value === "object") return failed(name, value.error);
+    settings[property] = value;
+  }
+  return settings;
+}
+
+function failed(name: string, why: string): string {
+  return `ERR CONFIG SET failed (possibly related to argument '${name}') - ${why}`;
+}
+
+function unsupported(name: string, readable: readonly string[]): string {
+  const lower = name.toLowerCase();
+  const option = Object.keys(options).find((one) => options[one]!.split(" ").includes(lower));
+  if (option !== undefined) return failed(name, `can't set immutable config: start the nodes with ${option}`);
+  if (readable.includes(lower)) return failed(name, "can't set immutable config");
+  return `ERR Unknown option or number of arguments for CONFIG SET - '${name}'`;
+}
+
+function parseEvents(text: string): Parsed {
+  if (!/^[Ag$lshzxeKEtmdn]*$/.test(text))
+    return { error: "Invalid event class character. Use 'Ag$lshzxeKEtmdn'." };
+  return /[mn]/.test(text) ? { error: "the event classes 'm' and 'n' are not supported" } : normalized(text);
+}
+
+/** In Redis, 0 means no limit. A node always has one, so 0 restores `--max-memory`. */
+function parseMemory(text: string): Parsed {
+  const [, digits, prefix = "", binary] = /^(\d+)([kmg]?)(b?)$/.exec(text.toLowerCase()) ?? [];
+  if (digits === undefined) return { error: "argument must be a memory value" };
+  const bytes = Number(digits) * (binary === "" ? 1_000 : 1_024) ** ["", "k", "m", "g"].indexOf(prefix);
+  return bytes === 0 ? undefined : within(bytes, maxMemoryBytesMin, Number.MAX_SAFE_INTEGER);
+}
+
+function parseLogLevel(text: string): Parsed {
+  if (redisLogLevels.has(text.toLowerCase())) return text.toLowerCase();
+  return { error: `argument(s) must be one of the following: ${[...redisLogLevels.keys()].join(", ")}` };
+}
+
+function integerIn(min: number, max: number): (text: string) => Parsed {
+  return (text) => {
+    const value = integerOf(Buffer.from(text, "latin1"));
+    if (value === undefined) return { error: "argument couldn't be parsed into an integer" };
+    return within(Number(value), min, max);
+  };
+}
+
+function within(value: number, min: number, max: number): Parsed {
+  return value >= min && value <= max
+    ? value
+    : { error: `argument must be between ${min} and ${max} inclusive` };
+}
