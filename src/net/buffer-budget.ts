@@ -79,6 +79,11 @@ export class BufferBudget {
     return this.#sumBytes;
   }
 
+  /** By the last reports, so it costs nothing. */
+  get isHalfUsed(): boolean {
+    return 2 * this.#sumBytes >= this.sizeBytesMax;
+  }
+
   /**
    * To be called when `holder` has come to hold more. May close clients, `holder` too. Costs next to nothing below
    * {@link unreportedBytesMax}.

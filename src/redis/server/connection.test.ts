@@ -5,6 +5,7 @@ import { startHoldableNode } from "../../../tests/support/holdable-node.ts";
 import { StoreDoor } from "../../../tests/support/store-door.ts";
 import { type Runtime, systemRuntime } from "../../base/runtime.ts";
 import { batchOperationsMax } from "../../cache/keyspace/limits.ts";
+import { BufferBudget } from "../../net/buffer-budget.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { defaultUser } from "../../users/user.ts";
 import { Users } from "../../users/users.ts";
@@ -326,6 +327,30 @@ describe("bounds", () => {
       if (size >= whole) break;
     }
     expect(size).toBe(whole);
+  });
+
+  test("a client may send 20 MB of requests before it reads as many of replies", async () => {
+    const one = await client();
+    const values = Array.from({ length: 2_000 }, (_, i) => String(i).padEnd(10_000, "x"));
+    one.socket.pause();
+    await new Promise((sent) =>
+      one.socket.write(values.map((value) => request("ECHO", value)).join(""), sent),
+    );
+    one.socket.end().resume();
+    expect((await one.untilEnd()) === values.map(bulk).join("")).toBe(true);
+  });
+
+  test("requests of a client that doesn't read take at most half of the buffer budget", async () => {
+    const budget = new BufferBudget({ sizeBytesMax: 8_000_000, runtime: systemRuntime, log: silentLog });
+    const { port } = await start({ budget });
+    const one = new Client(port);
+    const value = "x".repeat(10_000);
+    one.socket.pause().end(request("ECHO", value).repeat(4_000));
+    while (!budget.isHalfUsed) await roundTrips(port);
+    await roundTrips(port);
+    expect(budget.heldBytes).toBeLessThan(4_500_000);
+    one.socket.resume();
+    expect((await one.untilEnd()).length).toBe(4_000 * bulk(value).length);
   });
 
   test("clients", async () => {

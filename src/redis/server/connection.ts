@@ -1,7 +1,7 @@
 /**
  * One connection: its requests in, its replies out in the order of the requests, though some end later than others. What
  * ends in its own turn, with nothing unanswered before it, is written straight into the connection's output; the rest
- * takes its place in a queue. Memory is bounded: with too much unanswered or unsent, nothing more is read or carried out.
+ * takes its place in a queue. Memory is bounded: with too much unanswered or unsent, nothing more is executed.
  */
 
 import { messageOf } from "../../base/errors.ts";
@@ -274,8 +274,8 @@ export class Connection extends Session implements Requester, Caller, TickTask {
 
   #resume(): void {
     if (!this.#paused) return;
-    this.#paused = false;
-    this.socket.resume();
+    if (this.intake.resume()) this.#paused = false;
+    else this.#pace.schedule();
   }
 
   #request(): void {
@@ -379,6 +379,8 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     if (!mayHold) this.flush();
     this.#backlog.look();
     if (this.unsentBytes < this.context.limits.unsentBytesMax) this.#calls.resume();
+    // A blocking client reads no reply until it has sent its whole pipeline.
+    else if (this.#paused && !this.context.budget.isHalfUsed) this.intake.readAhead();
     if (this.unanswered > 0 || this.#hasUndone()) return;
     if (this.intake.isEmpty) this.intake.rest();
     if (this.#ending || (this.#inputEnded && !this.#paused)) this.#end();

@@ -10,6 +10,8 @@ import { Parsed, RequestParser } from "../resp/parser.ts";
 
 /** So many arguments are made at once: about half a millisecond's work. */
 const argumentsAtOnce = 4_096;
+/** What a buffer takes beside its bytes. */
+const chunkBytes = 512;
 const noArgs: readonly Buffer[] = [];
 
 export class Intake {
@@ -30,6 +32,10 @@ export class Intake {
   #returned: (readonly Buffer[])[] = [];
   /** Of a request with very many, those arguments that are made. */
   #made: Buffer[] = [];
+  readonly #socket: ClientSocket;
+  /** Chunks that wait for the parser: see {@link readAhead}. Undefined: it gets them at once. */
+  #ahead: Buffer[] | undefined;
+  #aheadBytes = 0;
 
   constructor(socket: ClientSocket, limits: RedisLimits, budget: BufferBudget) {
     this.#parser = new RequestParser(
@@ -37,6 +43,7 @@ export class Intake {
       (sizeBytes) => budget.hasRoomFor(sizeBytes),
       budget.sizeBytesMax,
     );
+    this.#socket = socket;
     socket.on("data", (chunk: Buffer) => this.#receive(chunk));
   }
 
@@ -60,17 +67,19 @@ export class Intake {
     this.#returned = [];
     this.#found = Parsed.nothing;
     this.#made = [];
+    this.#ahead &&= [];
+    this.#aheadBytes = 0;
     this.#parser.giveUp();
   }
 
   /** Bytes of requests that are here and not dealt with. */
   get heldBytes(): number {
-    return this.#parser.heldBytes;
+    return this.#parser.heldBytes + this.#aheadBytes;
   }
 
   /** See {@link RequestParser.unfinished}. */
   get unfinished(): number {
-    return this.#parser.unfinished;
+    return this.#ahead === undefined ? this.#parser.unfinished : 0;
   }
 
   /** Requests were found that aren't dealt with. */
@@ -101,8 +110,33 @@ export class Intake {
 
   #receive(chunk: Buffer): void {
     if (this.isOver) return;
-    this.#parser.feed(chunk);
+    if (this.#ahead === undefined) this.#parser.feed(chunk);
+    else {
+      this.#ahead.push(chunk);
+      this.#aheadBytes += chunkBytes + chunk.length;
+      this.#socket.pause();
+    }
     this.onReceived(chunk.length);
+  }
+
+  /** Reads one more chunk of a paused connection, and keeps it for {@link resume}. */
+  readAhead(): void {
+    this.#ahead ??= [];
+    this.#socket.resume();
+  }
+
+  /** Continues reading. False: the parser got a chunk that was read ahead, and the connection stays paused. */
+  resume(): boolean {
+    const chunk = this.isOver ? undefined : this.#ahead?.shift();
+    if (chunk !== undefined) {
+      this.#aheadBytes -= chunkBytes + chunk.length;
+      this.#parser.feed(chunk);
+      return false;
+    }
+    this.#ahead = undefined;
+    this.#aheadBytes = 0;
+    this.#socket.resume();
+    return true;
   }
 
   /** See {@link RequestParser.isWithinArgument}. */
