@@ -7,6 +7,8 @@ import { ResetTolerantSocket } from "./reset-tolerant-socket.ts";
 import type { Output } from "./writer.ts";
 
 export interface ClientSocket extends Output {
+  /** The client has left, so replies are discarded. Its last requests may still arrive. */
+  readonly hasLeft?: boolean;
   readonly bytesRead: number;
   readonly bytesWritten: number;
   readonly remoteAddress?: string | undefined;

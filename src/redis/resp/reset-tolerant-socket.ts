@@ -32,6 +32,10 @@ export class ResetTolerantSocket implements ClientSocket {
     socket.on("close", () => this.#disconnected());
   }
 
+  get hasLeft(): boolean {
+    return !this.#isWritable || this.#isDisconnected;
+  }
+
   get bytesRead(): number {
     return this.#socket.bytesRead;
   }
@@ -90,10 +94,9 @@ export class ResetTolerantSocket implements ClientSocket {
   }
 
   end(): void {
-    if (this.#isWritable && !this.#isDisconnected) {
-      this.#isEndedByServer = true;
-      this.#socket.end();
-    } else this.destroy();
+    this.#isEndedByServer = true;
+    if (this.hasLeft) this.destroy();
+    else this.#socket.end();
   }
 
   destroy(): void {

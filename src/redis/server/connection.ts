@@ -37,6 +37,10 @@ export interface ConnectionOptions {
   readonly atClusterDoor: boolean;
 }
 
+function isReadOnly(spec: CommandSpec | undefined): boolean {
+  return spec?.flags.has("readonly") === true;
+}
+
 export class Connection extends Session implements Requester, Caller, TickTask {
   readonly id: number;
   readonly socket: ClientSocket;
@@ -178,8 +182,10 @@ export class Connection extends Session implements Requester, Caller, TickTask {
       context.statistics.commands++;
     }
     const needsCheck = !isUnrestricted(this);
+    const hasLeft = this.socket.hasLeft === true;
     for (let parser = intake.peek(); parser !== undefined; parser = intake.peek()) {
       if (needsCheck && !isAdmitted(this, parser)) return false;
+      if (hasLeft && isReadOnly(context.commands.find(parser.arg(0)))) return false;
       const taken = common.take(this, parser);
       if (taken !== Taken.yes) return taken === Taken.full;
       intake.taken();
@@ -290,6 +296,8 @@ export class Connection extends Session implements Requester, Caller, TickTask {
   }
 
   #admit(spec: CommandSpec, sent: readonly Buffer[]): void {
+    // Nobody would get the reply, which may be far larger than the request.
+    if (this.socket.hasLeft === true && this.transaction === undefined && isReadOnly(spec)) return;
     const database = this.transaction?.database ?? this.database;
     const args = storedArgs(spec, sent, database);
     if (this.transaction !== undefined && !spec.runsInMulti) {

@@ -160,6 +160,19 @@ test.each(["closes", "resets"])("a TLS client that %s has its requests executed"
   await vi.waitFor(async () => expect(await countOf(prefix)).toBe(200), patience);
 });
 
+test("reads are skipped once their replies can't be delivered", async () => {
+  const { node } = holdable;
+  const server = await serve({ door: node, ring: () => node.ring });
+  const socket = await open(server.port);
+  const before = holdable.executed;
+  const reads = pipeline(2_000, () => [["GET", "k"]]);
+  await send(socket, Buffer.concat([encode(["SET", "k", "x".repeat(10_000)]), reads, encode(["DEL", "k"])]));
+  socket.resetAndDestroy();
+  await untilAlone(server);
+  expect(holdable.executed - before).toBeLessThan(1_000);
+  expect(node.storageState().databases[0]?.keys ?? 0).toBe(0);
+});
+
 test("CLIENT KILL discards what a departed client has left", async () => {
   const { node } = holdable;
   const server = await serve({ door: node, ring: () => node.ring });
