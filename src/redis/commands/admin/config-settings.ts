@@ -45,8 +45,14 @@ const options: Readonly<Record<string, string>> = {
   "--peer-tls": "tls-cluster tls-replication",
 };
 
-/** `pairs`: names and values. `readable`: the names that CONFIG GET knows. A string is an error, in latin1. */
-export function settingsOf(pairs: readonly Buffer[], readable: readonly string[]): Settings | string {
+/** CONFIG GET shows a placeholder for these. */
+const placeholders: ReadonlySet<string> = new Set(["requirepass", "save"]);
+
+/** `pairs`: names and values. `current`: what CONFIG GET shows. A string is an error, in latin1. */
+export function settingsOf(
+  pairs: readonly Buffer[],
+  current: ReadonlyMap<string, unknown>,
+): Settings | string {
   if (pairs.length % 2 !== 0) return syntaxError;
   const settings: Record<string, Parsed> = {};
   for (let i = 0; i < pairs.length; i += 2) {
@@ -54,7 +60,11 @@ export function settingsOf(pairs: readonly Buffer[], readable: readonly string[]
     if (pairs[i + 1]!.length > textBytesMax) return failed(name, "the value is too long");
     const text = textOf(pairs[i + 1]!);
     const [property, parse] = settable.get(name.toLowerCase()) ?? [];
-    if (property === undefined || parse === undefined) return unsupported(name, readable);
+    if (property === undefined || parse === undefined) {
+      const refusal = refusalOf(name, text, current);
+      if (refusal !== undefined) return refusal;
+      continue;
+    }
     if (property in settings) return failed(name, "duplicate parameter");
     const value = text.toLowerCase() === reset ? undefined : parse(text);
     if (typeof value === "object") return failed(name, value.error);
@@ -67,11 +77,14 @@ function failed(name: string, why: string): string {
   return `ERR CONFIG SET failed (possibly related to argument '${name}') - ${why}`;
 }
 
-function unsupported(name: string, readable: readonly string[]): string {
+/** Undefined if the value is in force already: an application that insists on it can start once the option is set. */
+function refusalOf(name: string, text: string, current: ReadonlyMap<string, unknown>): string | undefined {
   const lower = name.toLowerCase();
+  const isSame = current.has(lower) && String(current.get(lower)) === text.toLowerCase();
+  if (isSame && !placeholders.has(lower)) return undefined;
   const option = Object.keys(options).find((one) => options[one]!.split(" ").includes(lower));
   if (option !== undefined) return failed(name, `can't set immutable config: start the nodes with ${option}`);
-  if (readable.includes(lower)) return failed(name, "can't set immutable config");
+  if (current.has(lower)) return failed(name, "can't set immutable config");
   return `ERR Unknown option or number of arguments for CONFIG SET - '${name}'`;
 }
 

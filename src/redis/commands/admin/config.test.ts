@@ -142,6 +142,13 @@ test("one bad pair changes nothing, and its error says why", async () => {
   expect(await client.config("GET", "*")).toEqual(before);
 });
 
+test("a fixed setting may be set to the value that it has", async () => {
+  const client = (await start(1)).client();
+  expect(await set(client, "maxmemory-policy", "ALLKEYS-LFU", "loglevel", "debug")).toBe("OK");
+  expect(await get(client, "loglevel")).toBe("debug");
+  expect(await set(client, "requirepass", "")).toContain("--redis-password");
+});
+
 test("it works in a transaction, and is refused in a script", async () => {
   const client = (await start()).client();
   const replies = await client.multi().set("a", 1).config("SET", "loglevel", "debug").set("b", 1).exec();

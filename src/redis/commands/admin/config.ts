@@ -64,7 +64,7 @@ function memoryMaxBytes({ door, ring }: RedisContext): number {
 
 function setParameters(call: Call): void {
   const { args, context, session } = call;
-  const settings = settingsOf(args.slice(2), Object.keys(parameters(session)));
+  const settings = settingsOf(args.slice(2), new Map(Object.entries(parameters(session))));
   if (typeof settings === "string") {
     call.out.errorLatin1(settings);
     call.end();
