@@ -134,6 +134,10 @@ const scenarios: Readonly<Record<string, readonly string[]>> = {
     ...["~ 0 1", "1 SET other 1", "1 SET org:1 1", "~ 0 2", "0 CLIENT TRACKING ON BCAST PREFIX user:1"],
     ...["0 CLIENT TRACKING ON", "0 CLIENT TRACKING OFF", "0 CLIENT TRACKING ON BCAST PREFIX a PREFIX ab"],
   ],
+  "TRACKINGINFO: the empty prefix of BCAST, and CACHING, which outlasts other CLIENT commands": [
+    ...["0 CLIENT TRACKING ON BCAST", "0 CLIENT TRACKINGINFO", "0 CLIENT TRACKING OFF"],
+    ...["0 CLIENT TRACKING ON OPTIN", "0 CLIENT CACHING YES", "0 CLIENT GETREDIR", "0 CLIENT TRACKINGINFO"],
+  ],
   "REDIRECT: a connection of RESP2 is told by a channel": [
     ...["2 SUBSCRIBE __redis__:invalidate", "0 CLIENT TRACKING ON REDIRECT ID2"],
     ...["1 SET a 1", "0 GET a", "1 SET a 2", "~ 2 1"],

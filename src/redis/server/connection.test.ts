@@ -404,6 +404,15 @@ test.each([
   await other.receive("$-1\r\n");
 });
 
+test("a connection is gone after QUIT, even if its client keeps it open", async () => {
+  const { port } = await start({ limits: { lingerMs: 60_000 } });
+  const [one, other] = [new Client(port), new Client(port)];
+  one.send("CLIENT ID\r\nQUIT\r\n");
+  const id = Number.parseInt((await one.untilEnd()).slice(1), 10);
+  other.send(`CLIENT LIST ID ${id}\r\nCLIENT TRACKING ON REDIRECT ${id}\r\n`);
+  await other.receive(`${bulk("")}-ERR The client ID you want redirect to does not exist\r\n`);
+});
+
 test("CLIENT REPLY OFF, SKIP and ON", async () => {
   const one = await client();
   const skip = request("CLIENT", "REPLY", "SKIP");

@@ -35,6 +35,8 @@ export interface ConnectionOptions {
   readonly turns: Ticks;
   readonly handlers: Handlers;
   readonly atClusterDoor: boolean;
+  /** It has sent its last reply, though its socket may stay open for the client to read that. */
+  readonly ended: () => void;
 }
 
 function isReadOnly(spec: CommandSpec | undefined): boolean {
@@ -49,6 +51,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
   readonly intake: Intake;
   readonly #pace: Pace;
   readonly #handlers: Handlers;
+  readonly #ended: () => void;
   readonly #calls: CallQueue;
   readonly #backlog: Backlog;
   /** While {@link RequestBatch} are carried out: to which the next of them belong. */
@@ -72,7 +75,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     id: number,
     socket: ClientSocket,
     context: RedisContext,
-    { turns, handlers, atClusterDoor }: ConnectionOptions,
+    { turns, handlers, atClusterDoor, ended }: ConnectionOptions,
   ) {
     super(context, atClusterDoor);
     this.id = id;
@@ -82,6 +85,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     this.intake.onReceived = (count) => this.#received(count);
     this.#pace = new Pace(turns, this);
     this.#handlers = handlers;
+    this.#ended = ended;
     this.#calls = new CallQueue(this, this);
     this.#backlog = new Backlog(this, this.#calls);
     this.connectedMs = context.runtime.monotonicMs();
@@ -406,6 +410,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
   #end(): void {
     if (this.#linger !== undefined) return;
     this.endAfterReply();
+    this.#ended();
     this.#linger = this.context.runtime.after(this.context.limits.lingerMs, () => this.destroy());
     this.#resume();
     // Closed once the client has ended its side too.

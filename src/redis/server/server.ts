@@ -249,6 +249,7 @@ class ServerContext implements RedisContext {
       turns: this.#turns,
       handlers: this.#handlers,
       atClusterDoor,
+      ended: () => this.sessions.delete(id),
     });
     this.sessions.set(id, connection);
     connection.socket.on("close", () => {

@@ -137,7 +137,7 @@ export class TrackedKeys implements KeyTracking {
   sees(session: Session, request: Queued): void {
     const tracking = session.tracking!;
     const { name } = request.spec;
-    if (name === "client|caching") return;
+    if (name.startsWith("client|")) return;
     const queued = name === "exec" ? (session.transaction?.queued ?? []) : [];
     let seen = 0;
     for (const one of [request, ...queued]) {

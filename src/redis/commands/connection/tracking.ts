@@ -218,7 +218,7 @@ export const trackingCommands = defineCommands("connection", {
       out.text("redirect");
       out.integer(tracking?.redirect ?? -1);
       out.text("prefixes");
-      const prefixes = (tracking?.prefixes ?? []).filter((prefix) => prefix !== "");
+      const prefixes = tracking?.prefixes ?? [];
       out.array(prefixes.length);
       for (const prefix of prefixes) out.bulk(Buffer.from(prefix, "latin1"));
       call.end();
