@@ -13,6 +13,8 @@ const units = [
   ...["type/hash", "type/list", "type/set", "type/zset", "expire", "scan", "keyspace"],
   ...["type/hash-field-expire", "bitops", "bitfield", "hyperloglog"],
   ...["pubsub", "pubsubshard", "introspection", "introspection-2", "multi", "scripting"],
+  ...["type/string", "type/incr", "type/list-2", "type/list-3", "dump", "other", "protocol", "quit"],
+  ...["slowlog", "info-command"],
 ];
 /** A test that waits longer for a reply won't get it. */
 const silentMsMax = 600_000;
@@ -30,6 +32,10 @@ const differences = [
   [/^CLIENT (LIST|INFO)$/, "`qbuf` is without the request that is being carried out"],
   [/^CONFIG GET (hidden configs|multiple args)$/, "CONFIG GET knows what clients ask for"],
   [/pattern matching very long/, "patterns have up to 1,024 bytes"],
+  [/^SLOWLOG - (Rewritten commands|commands with too many|too long arguments)/, "the slow log omits values"],
+  [/new key test/, "`new` events are not sent"],
+  [/OOM$|use-memory command|errors while queueing commands #2/, "`maxmemory` is at least 4mb"],
+  [/^MIGRATE cached|^info command with multiple sub-sections/, "INFO omits fields that aren't measured"],
   [/COMMAND LIST FILTERBY|is marked with movablekeys/, "it is about commands that aren't there"],
 ];
 

@@ -13,12 +13,11 @@ eval [string range $helper 0 [string first "# parse arguments" $helper]-1]
 
 set ::external 1
 lassign $argv checkout ::host ::port unit ::skiptests
-set ::singledb 1
 set ::ignoreencoding 1
 set ::ignoredigest 1
 # Without it the first error that isn't an assertion ends the unit.
 set ::durable 1
-set ::denytags {needs:debug needs:repl needs:save needs:config-maxmemory large-memory}
+set ::denytags {needs:debug needs:repl needs:save large-memory}
 set ::test_server_fd stdout
 set ::missing {}
 set ::served {command}
@@ -38,8 +37,9 @@ proc send_data_packet {fd status data {elapsed 0}} {
     if {$status eq "testing"} {
         puts "testing [base64 $data] -"
     } else {
-        # A test that ends early may leave replies unread.
+        # A test that ends early may leave replies unread, and subscribers that later tests would count.
         if {$status eq "err"} {catch reconnect}
+        if {$status eq "err" && $::unit eq "unit/pubsub"} {r client kill type pubsub}
         set details [expr {$outcome eq "missing" ? [join [lsort -unique $::missing] "; "] : $data}]
         set title [string map [list " in $::curfile" ""] [lindex [split $data "\n"] 0]]
         puts "$outcome [base64 $title] [base64 $details]"
@@ -67,6 +67,9 @@ foreach client {redis valkey} {
         if {$code && [regexp -nocase {unknown subcommand|unknown redis command|invalid command specified} $reply]} {
             lappend ::missing [string toupper "$method [string range [lindex $args 0] 0 20]"]
         }
+        if {$code && [regexp {Unknown option .* CONFIG SET|immutable config|SWAPDB is not supported} $reply]} {
+            lappend ::missing "[string toupper $method] [lrange $args 0 1]"
+        }
         return -code $code $reply
     }]
 }
@@ -85,4 +88,10 @@ if {$unit eq "unit/type/hash-field-expire"} {
     set tests [string map {{"external:skip needs:debug"} {} {r debug set-active-expire} list} $tests]
 }
 # The scripting unit would repeat its tests with FUNCTION, which isn't supported.
-eval [string map {"foreach is_eval {0 1}" "foreach is_eval {1}"} $tests]
+set tests [string map {"foreach is_eval {0 1}" "foreach is_eval {1}"} $tests]
+# Before these two, a stream test fails to empty the database, and a SELECT fails, which blocks the connection.
+set tests [string map {"r set mykey foobar\n        r move" "r flushdb; r set mykey foobar; r move"} $tests]
+set tests [string map {"test {APPEND basics}" "reconnect; test {APPEND basics}"} $tests]
+# Only the last part of the sharded pub/sub unit needs servers of its own.
+if {$unit eq "unit/pubsubshard"} {regsub { external:skip} $tests {} tests}
+eval $tests
