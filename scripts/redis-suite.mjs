@@ -33,6 +33,7 @@ const differences = [
   [/^CONFIG GET (hidden configs|multiple args)$/, "CONFIG GET knows what clients ask for"],
   [/pattern matching very long/, "patterns have up to 1,024 bytes"],
   [/^SLOWLOG - (Rewritten commands|commands with too many|too long arguments)/, "the slow log omits values"],
+  [/^RESTORE can set LFU$/, "OBJECT FREQ ranges from 0 to 3"],
   [/new key test/, "`new` events are not sent"],
   [/OOM$|use-memory command|errors while queueing commands #2/, "`maxmemory` is at least 4mb"],
   [/^MIGRATE cached|^info command with multiple sub-sections/, "INFO omits fields that aren't measured"],
