@@ -1,7 +1,7 @@
 /**
- * A client that closes without reading its replies resets the connection. Node would then destroy the socket, and with it
- * requests that have arrived but weren't read yet. This class presents a reset as a half-close instead: the remaining
- * input is delivered, replies are discarded, and `close` follows only once the server has ended its side too.
+ * A client that closes without reading its replies resets the connection. This class presents a reset as a half-close:
+ * what Node has read is still delivered, replies are discarded, and `close` follows only once the server has ended its
+ * side too. What is still in the kernel is lost, which is why connections read ahead.
  */
 import type { Socket } from "node:net";
 import type { ClientSocket } from "./client-socket.ts";
@@ -16,7 +16,6 @@ export class ResetTolerantSocket implements ClientSocket {
     end: [] as (() => void)[],
     close: [] as (() => void)[],
   };
-  #isWritable = true;
   #isEndedByServer = false;
   #isDisconnected = false;
   #isClosed = false;
@@ -24,7 +23,6 @@ export class ResetTolerantSocket implements ClientSocket {
   constructor(socket: Socket) {
     this.#socket = socket;
     this.encrypted = "encrypted" in socket;
-    this.#absorbWriteErrors();
     socket.on("data", (chunk: Buffer) => this.#deliver(chunk));
     socket.on("end", () => this.#endInput());
     // "close" follows.
@@ -33,7 +31,7 @@ export class ResetTolerantSocket implements ClientSocket {
   }
 
   get hasLeft(): boolean {
-    return !this.#isWritable || this.#isDisconnected;
+    return this.#socket.destroyed;
   }
 
   get bytesRead(): number {
@@ -81,8 +79,8 @@ export class ResetTolerantSocket implements ClientSocket {
   }
 
   write(bytes: Uint8Array, written?: Written): void {
-    if (this.#isWritable && !this.#socket.destroyed) this.#socket.write(bytes, written);
-    else if (written !== undefined) process.nextTick(written);
+    if (!this.hasLeft) this.#socket.write(bytes, written);
+    else if (written !== undefined) queueMicrotask(written);
   }
 
   cork(): void {
@@ -101,28 +99,8 @@ export class ResetTolerantSocket implements ClientSocket {
 
   destroy(): void {
     this.#isEndedByServer = true;
-    if (this.#isDisconnected) process.nextTick(() => this.#close());
+    if (this.#isDisconnected) queueMicrotask(() => this.#close());
     else this.#socket.destroy();
-  }
-
-  /** A stream is destroyed when its write method reports an error, but the kernel may still hold input. */
-  #absorbWriteErrors(): void {
-    const socket = this.#socket;
-    const { _write: write, _writev: writev } = socket;
-    // A stream has one write in progress at a time.
-    let callback: Written;
-    const absorb: Written = (error) => {
-      if (error) this.#isWritable = false;
-      callback();
-    };
-    socket._write = (chunk, encoding, next) => {
-      callback = next;
-      write.call(socket, chunk, encoding, absorb);
-    };
-    socket._writev = (chunks, next) => {
-      callback = next;
-      writev!.call(socket, chunks, absorb);
-    };
   }
 
   #disconnected(): void {

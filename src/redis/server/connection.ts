@@ -21,14 +21,14 @@ import { Parsed } from "../resp/parser.ts";
 import type { ReplyWriter } from "../resp/writer.ts";
 import { Backlog } from "./backlog.ts";
 import { CallQueue } from "./call-queue.ts";
-import { Intake } from "./intake.ts";
+import { Intake, readSizeBytesMax } from "./intake.ts";
 import { type RequestBatch, type Requester, Taken } from "./request-batch.ts";
 import { Pace, type Ticks, type TickTask } from "./ticks.ts";
 
 /** The requests of one client get so much time in a turn: few bytes can ask for much work, such as an APPEND to a large value. */
 const turnMs = 1;
-/** The most that Node reads at once: after so much there may be more in this very turn. */
-const readSizeBytesMax = 64 * 1024;
+/** What a paused connection still reads while its client reads replies. */
+const aheadBytesMax = 1024 * 1024;
 const heldBytesMax = 16 * 1024;
 
 export interface ConnectionOptions {
@@ -66,6 +66,8 @@ export class Connection extends Session implements Requester, Caller, TickTask {
   #wasIdle = false;
   #processing = false;
   #paused = false;
+  /** What was read ahead has gone to the parser, for the next turn. */
+  #hasNewInput = false;
   #ending = false;
   #inputEnded = false;
   isClosed = false;
@@ -112,7 +114,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
 
   /** Something was asked and isn't answered, or an answer isn't sent. */
   get isBusy(): boolean {
-    const hasUnread = this.#paused && !this.#ending;
+    const hasUnread = (this.#paused || this.#hasNewInput) && !this.#ending;
     return this.unanswered > 0 || this.#hasUndone() || hasUnread || this.unsentBytes > 0;
   }
 
@@ -167,7 +169,10 @@ export class Connection extends Session implements Requester, Caller, TickTask {
   #received(count: number): void {
     this.context.statistics.bytesIn += count;
     // What else there is waits until this is dealt with. A part of a large argument only has to be kept.
-    if (count >= readSizeBytesMax && !this.intake.isWithinArgument) this.#pause();
+    if (this.#paused) {
+      this.#backlog.look();
+      this.#readAhead();
+    } else if (count >= readSizeBytesMax && !this.intake.isWithinArgument) this.#pause();
     this.#pace.schedule();
   }
 
@@ -279,13 +284,27 @@ export class Connection extends Session implements Requester, Caller, TickTask {
   #pause(): void {
     if (this.#paused) return;
     this.#paused = true;
-    this.socket.pause();
+    this.intake.pause();
+    this.#readAhead();
+  }
+
+  /**
+   * A paused connection keeps reading, within bounds. Requests that stay in the kernel are lost if the client resets the
+   * connection, and a blocking client reads no reply until it has sent its whole pipeline.
+   */
+  #readAhead(): void {
+    const { budget, limits } = this.context;
+    const isWanted = this.intake.aheadBytes < aheadBytesMax || this.unsentBytes >= limits.unsentBytesMax;
+    if (isWanted && !budget.isHalfUsed) this.socket.resume();
+    else this.socket.pause();
   }
 
   #resume(): void {
     if (!this.#paused) return;
-    if (this.intake.resume()) this.#paused = false;
-    else this.#pace.schedule();
+    this.#hasNewInput = this.intake.aheadBytes > 0;
+    if (this.#hasNewInput) this.#pace.schedule();
+    this.#paused = !this.intake.resume();
+    if (!this.#paused) this.socket.resume();
   }
 
   #request(): void {
@@ -374,6 +393,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
   turn(nowMs: number, hasMore: boolean): void {
     this.#pace.begin(nowMs);
     this.activeMs = nowMs;
+    this.#hasNewInput = false;
     if (this.isClosed) return;
     if (this.unanswered > 0) this.#calls.measure();
     // Nearly always a batch has carried everything out.
@@ -391,11 +411,10 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     if (!mayHold) this.flush();
     this.#backlog.look();
     if (this.unsentBytes < this.context.limits.unsentBytesMax) this.#calls.resume();
-    // A blocking client reads no reply until it has sent its whole pipeline.
-    else if (this.#paused && !this.context.budget.isHalfUsed) this.intake.readAhead();
+    if (this.#paused) this.#readAhead();
     if (this.unanswered > 0 || this.#hasUndone()) return;
     if (this.intake.isEmpty) this.intake.rest();
-    if (this.#ending || (this.#inputEnded && !this.#paused)) this.#end();
+    if (this.#ending || (this.#inputEnded && !this.#paused && !this.#hasNewInput)) this.#end();
   }
 
   flush(): void {
@@ -411,6 +430,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     if (this.#linger !== undefined) return;
     this.endAfterReply();
     this.#ended();
+    this.intake.giveUp();
     this.#linger = this.context.runtime.after(this.context.limits.lingerMs, () => this.destroy());
     this.#resume();
     // Closed once the client has ended its side too.

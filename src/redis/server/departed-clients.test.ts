@@ -127,14 +127,14 @@ describe.each(Object.entries(departures))("a client that %s without waiting for 
     await vi.waitFor(() => expect(received).toEqual(Array.from({ length: 20 }, (_, i) => `${i}`)), patience);
   });
 
-  test("has requests executed that the node had not read yet", async () => {
+  test("has requests executed that arrived behind a slow one", async () => {
     const prefix = `run${++runs}:`;
     const server = await serve();
     const socket = await open(server.port);
     await send(socket, Buffer.concat([encode(["DEBUG", "SLEEP", "0.2"]), renames(`${prefix}first`)]));
     const value = "x".repeat(1_000);
-    // Separate writes, so that Node stops reading and leaves the rest to the kernel.
-    for (let part = 0; part < 8; part++) {
+    // More than Node buffers for a paused socket.
+    for (let part = 0; part < 30; part++) {
       await reader.ping();
       await send(
         socket,
@@ -143,7 +143,7 @@ describe.each(Object.entries(departures))("a client that %s without waiting for 
     }
     depart(socket);
     await untilAlone(server);
-    expect(await countOf(prefix)).toBe(100);
+    expect(await countOf(prefix)).toBe(320);
   });
 });
 

@@ -10,6 +10,8 @@ import { Parsed, RequestParser } from "../resp/parser.ts";
 
 /** So many arguments are made at once: about half a millisecond's work. */
 const argumentsAtOnce = 4_096;
+/** The most that Node reads at once: after so much there may be more in this very turn. */
+export const readSizeBytesMax: number = 64 * 1024;
 /** What a buffer takes beside its bytes. */
 const chunkBytes = 512;
 const noArgs: readonly Buffer[] = [];
@@ -32,8 +34,7 @@ export class Intake {
   #returned: (readonly Buffer[])[] = [];
   /** Of a request with very many, those arguments that are made. */
   #made: Buffer[] = [];
-  readonly #socket: ClientSocket;
-  /** Chunks that wait for the parser: see {@link readAhead}. Undefined: it gets them at once. */
+  /** Chunks that wait for the parser: see {@link pause}. Undefined: it gets them at once. */
   #ahead: Buffer[] | undefined;
   #aheadBytes = 0;
 
@@ -43,7 +44,6 @@ export class Intake {
       (sizeBytes) => budget.hasRoomFor(sizeBytes),
       budget.sizeBytesMax,
     );
-    this.#socket = socket;
     socket.on("data", (chunk: Buffer) => this.#receive(chunk));
   }
 
@@ -114,29 +114,32 @@ export class Intake {
     else {
       this.#ahead.push(chunk);
       this.#aheadBytes += chunkBytes + chunk.length;
-      this.#socket.pause();
     }
     this.onReceived(chunk.length);
   }
 
-  /** Reads one more chunk of a paused connection, and keeps it for {@link resume}. */
-  readAhead(): void {
-    this.#ahead ??= [];
-    this.#socket.resume();
+  /** Of what has arrived since {@link pause}. */
+  get aheadBytes(): number {
+    return this.#aheadBytes;
   }
 
-  /** Continues reading. False: the parser got a chunk that was read ahead, and the connection stays paused. */
+  /** From now on, chunks wait for {@link resume}. */
+  pause(): void {
+    this.#ahead ??= [];
+  }
+
+  /** Gives the parser about one read of the waiting chunks, or all of a large argument. False: more are waiting. */
   resume(): boolean {
-    const chunk = this.isOver ? undefined : this.#ahead?.shift();
-    if (chunk !== undefined) {
-      this.#aheadBytes -= chunkBytes + chunk.length;
-      this.#parser.feed(chunk);
-      return false;
+    const ahead = this.#ahead ?? [];
+    let [count, fedBytes] = [0, 0];
+    for (; count < ahead.length && (fedBytes < readSizeBytesMax || this.isWithinArgument); count++) {
+      this.#parser.feed(ahead[count]!);
+      fedBytes += chunkBytes + ahead[count]!.length;
     }
-    this.#ahead = undefined;
-    this.#aheadBytes = 0;
-    this.#socket.resume();
-    return true;
+    ahead.splice(0, count);
+    this.#aheadBytes -= fedBytes;
+    if (ahead.length === 0) this.#ahead = undefined;
+    return ahead.length === 0;
   }
 
   /** See {@link RequestParser.isWithinArgument}. */
