@@ -479,7 +479,7 @@ export const options = {
     env: "RINGCACHE_SCRIPT_TIMEOUT",
     commands: nodes,
     description:
-      "Stops a Lua script that runs longer, and rolls it back. Each command adds 1ms for its round trip, up to ten times this value. " +
+      "Stops a Lua script that runs longer, and rolls it back. Each command adds 3ms for its round trip, up to ten times this value. " +
       "The value on the node that receives the request applies. Default: 80% of --request-deadline.",
   }),
   notify: option({

@@ -155,7 +155,8 @@ test.each([
   { commandMs: Number.POSITIVE_INFINITY, endsAtMs: 4_000 },
   { commandMs: 0.01, endsAtMs: 4_000 },
   { commandMs: 0.5, endsAtMs: 20_800 },
-  { commandMs: 5, endsAtMs: 5_000 },
+  { commandMs: 2, endsAtMs: 44_000 },
+  { commandMs: 15, endsAtMs: 5_000 },
 ])("with a command every $commandMs ms, 4 s end after $endsAtMs ms", async ({ commandMs, endsAtMs }) => {
   const sim = new Simulation(1);
   const { runtime } = sim.node("node");

@@ -5,7 +5,9 @@
  */
 import type { Runtime, Timer } from "../../base/runtime.ts";
 
-const commandMs = 1;
+const commandMs = 3;
+/** In timeouts. */
+const extensionMax = 10;
 /** Per millisecond of the timeout: 40,000 by default. A script with more gets no extension at all. */
 const commandsPerMs = 10;
 /** Per timeout or request deadline, whichever is shorter. */
@@ -45,9 +47,8 @@ export class ScriptTimeout {
 
   get leftMs(): number {
     const counted = this.commands > this.#timeoutMs * commandsPerMs ? 0 : this.commands;
-    return (
-      this.#timeoutMs + counted * commandMs + Math.max(this.#longestWaitMs, this.#waitMs) - this.elapsedMs
-    );
+    const extensionMs = Math.min(counted * commandMs, extensionMax * this.#timeoutMs);
+    return this.#timeoutMs + extensionMs + Math.max(this.#longestWaitMs, this.#waitMs) - this.elapsedMs;
   }
 
   commandsSent(): void {
