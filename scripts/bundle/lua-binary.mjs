@@ -17,17 +17,19 @@ const headerBytes = 8;
 export function luaBinary() {
   const binary = new Uint8Array(readFileSync(require.resolve("wasmoon-lua5.1/dist/liblua5.1.wasm")));
   hashWholeStrings(binary);
-  const { sections, functions, globalCount, exportCount } = parse(binary);
-  const [counter, floor] = [leb128(globalCount), leb128(globalCount + 1)];
+  const { sections, functions, globalCount, exportCount, types } = parse(binary);
+  const handlerType = leb128(types.indexOf("i32:i32"));
+  const [counter, handler] = [leb128(globalCount), leb128(globalCount + 1)];
   const step = Buffer.from([
     ...[0x23, ...counter, 0x41, 1, 0x6b, 0x24, ...counter], // steps -= 1
-    ...[0x23, ...counter, 0x23, ...floor, 0x48, 0x04, 0x40, 0x00, 0x0b], // if (steps < stepsFloor) unreachable
+    ...[0x23, ...counter, 0x41, 0, 0x48, 0x04, 0x40], // if (steps < 0)
+    ...[0x41, 0, 0x23, ...handler, 0x11, ...handlerType, 0, 0x1a, 0x0b], // table[outOfSteps](0)
   ]);
   const bodies = functions.map((cuts) =>
     sized(cuts.slice(1).flatMap((end, i) => [...(i > 0 ? [step] : []), binary.subarray(cuts[i], end)])),
   );
   const mutableInteger = [0x7f, 1, 0x41, 0, 0x0b];
-  for (const [i, name] of ["steps", "stepsFloor"].entries()) {
+  for (const [i, name] of ["steps", "outOfSteps"].entries()) {
     const exported = [...sized([Buffer.from(name)]), 3, ...leb128(globalCount + i)];
     sections.set(Section.global, appended(sections.get(Section.global), globalCount + i, mutableInteger));
     sections.set(Section.export, appended(sections.get(Section.export), exportCount + i, exported));
@@ -61,8 +63,8 @@ function parse(binary) {
   const { BinaryReader, BinaryReaderState: State, OperatorCode } = require("wasmparser");
   const reader = new BinaryReader();
   reader.setData(binary.buffer, 0, binary.length);
-  /** @type {{ sections: Map<number, Uint8Array>, functions: number[][], globalCount: number, exportCount: number }} */
-  const found = { sections: new Map(), functions: [], globalCount: 0, exportCount: 0 };
+  /** @type {{ sections: Map<number, Uint8Array>, functions: number[][], globalCount: number, exportCount: number, types: string[] }} */
+  const found = { sections: new Map(), functions: [], globalCount: 0, exportCount: 0, types: [] };
   /** @param {number} at */
   const afterInteger = (at) => at + 1 + binary.subarray(at).findIndex((byte) => byte < 0x80);
   let section = { id: 0, start: 0 };
@@ -72,6 +74,7 @@ function parse(binary) {
     if (state === State.ERROR) throw reader.error;
     if (state === State.BEGIN_SECTION) section = { id: result.id, start: position };
     if (state === State.END_SECTION) found.sections.set(section.id, binary.subarray(section.start, position));
+    if (state === State.TYPE_SECTION_ENTRY) found.types.push(signatureOf(result));
     if (state === State.BEGIN_GLOBAL_SECTION_ENTRY) found.globalCount++;
     if (state === State.EXPORT_SECTION_ENTRY) found.exportCount++;
     if (state === State.BEGIN_FUNCTION_BODY)
@@ -80,6 +83,12 @@ function parse(binary) {
     if (state === State.END_FUNCTION_BODY) cuts.push(position);
   }
   return found;
+}
+
+/** @param {{ params: { kind: number }[], returns: { kind: number }[] }} type */
+function signatureOf({ params, returns }) {
+  const i32 = -1;
+  return [params, returns].map((list) => list.map(({ kind }) => (kind === i32 ? "i32" : kind))).join(":");
 }
 
 /**

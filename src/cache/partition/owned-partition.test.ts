@@ -4,7 +4,7 @@ import { RingcacheError } from "../../base/errors.ts";
 import { setOf } from "../keyspace/operation.ts";
 
 test("closing a partition doesn't commit writes that its replica has not confirmed", () => {
-  const served = new ServedPartition({ on() {}, relay: { handle() {} } });
+  const served = new ServedPartition({ config: {}, on() {}, relay: { handle() {} } });
   const { owned } = served;
   const replica = served.addBackup();
   const answer = { waits: () => Number.POSITIVE_INFINITY, done() {}, failed() {} };

@@ -54,6 +54,6 @@ export interface FunctionTable {
 export interface CApi extends Readonly<Record<Name, CFunction>> {
   readonly memory: { readonly buffer: ArrayBuffer; grow(pages: number): number };
   readonly steps: { value: number };
-  readonly stepsFloor: { value: number };
+  readonly outOfSteps: { value: number };
   readonly __indirect_function_table: FunctionTable;
 }

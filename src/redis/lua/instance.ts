@@ -46,6 +46,8 @@ export interface InstanceOptions {
   module(): LuaModule;
   /** Called before the memory grows. It may block. */
   beforeGrowth?(): void;
+  /** Returns more steps, or throws {@link LimitExceeded}. Absent: the first budget is the limit. */
+  refill?(): number;
 }
 
 /** Emscripten implements `longjmp`, and so Lua's errors, by throwing through JavaScript. */
@@ -62,7 +64,6 @@ export class Instance {
   readonly #functions = new Map<number, CFunction>();
   readonly #options: InstanceOptions;
   #uncharged = 0;
-  #isLimited = true;
 
   constructor(options: InstanceOptions) {
     this.#options = options;
@@ -77,20 +78,16 @@ export class Instance {
     this.#table = table;
     this.heap = Buffer.from(exports.memory.buffer);
     this.steps = stepsMax;
+    this.api.outOfSteps.value = this.pointerTo(() => this.#refill());
     initialize();
   }
 
-  /** The remaining budget, which may be infinite. */
+  /** The remaining budget. */
   get steps(): number {
-    if (!this.#isLimited) return Number.POSITIVE_INFINITY;
     return this.api.steps.value - this.#uncharged;
   }
 
   set steps(steps: number) {
-    const isLimited = steps !== Number.POSITIVE_INFINITY;
-    // The counter has 32 bits and wraps around, so it never falls below this floor.
-    if (isLimited !== this.#isLimited) this.api.stepsFloor.value = isLimited ? 0 : -(2 ** 31);
-    this.#isLimited = isLimited;
     this.api.steps.value = steps;
     this.#uncharged = 0;
   }
@@ -100,14 +97,20 @@ export class Instance {
     this.#uncharged += steps;
     if (this.#uncharged < unchargedMax) return;
     const left = this.steps;
-    if (left < 0) throw new LimitExceeded("step");
-    this.steps = left;
+    if (left < 0) this.#refill();
+    else this.steps = left;
+  }
+
+  #refill(): number {
+    if (this.#options.refill === undefined) throw new LimitExceeded("step");
+    this.steps = this.#options.refill();
+    return 0;
   }
 
   /** The name of the limit that caused the exception, if any. */
   limitOf(thrown: unknown): string | undefined {
     if (thrown instanceof LimitExceeded) return thrown.message;
-    if (thrown instanceof WebAssembly.RuntimeError) return this.steps < 0 ? "step" : "memory";
+    if (thrown instanceof WebAssembly.RuntimeError) return "memory";
     return thrown instanceof RangeError && thrown.message.includes("call stack") ? "stack" : undefined;
   }
 

@@ -110,8 +110,9 @@ test("scripts that occupy threads delay neither other slots nor a short script t
       .catch(() => ended++),
   );
   onTestFinished(async () => {
-    for (const runner of start.mock.contexts as ThreadRunner[]) runner.crashed("the test is over");
+    const left = vi.spyOn(ScriptTimeout.prototype, "leftMs", "get").mockReturnValue(0);
     await Promise.all(endless);
+    left.mockRestore();
     await cluster.close();
   });
   await expect.poll(() => start.mock.calls.length).toBe(4);

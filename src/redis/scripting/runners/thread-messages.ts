@@ -9,6 +9,8 @@ export interface ThreadData {
   readonly module: LuaModule;
   /** Shared. The main thread increments it after each message, because a blocked thread gets no events. */
   readonly signal: Int32Array;
+  /** Shared. The main thread sets it to 1 to stop the script. */
+  readonly stopFlag: Int32Array;
 }
 
 /** The first message of a run. Each later one is the bytes of a reply. */

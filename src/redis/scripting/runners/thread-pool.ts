@@ -58,18 +58,18 @@ export class ThreadPool {
   /** Takes back a thread whose script has finished. */
   giveBack(thread: Thread): void {
     thread.listener = undefined;
-    if (this.#isClosed) void thread.terminate();
+    if (this.#isClosed) void thread.terminate(this.runtime);
     // The oldest is first, and its timer is the next to fire.
     else
       this.#idle.push({
         thread,
-        timer: this.runtime.after(idleMs, () => void this.#idle.shift()!.thread.terminate()),
+        timer: this.runtime.after(idleMs, () => void this.#idle.shift()!.thread.terminate(this.runtime)),
       });
   }
 
   async close(): Promise<void> {
     this.#isClosed = true;
     for (const { timer } of this.#idle) timer.cancel();
-    await Promise.all(this.#idle.splice(0).map(({ thread }) => thread.terminate()));
+    await Promise.all(this.#idle.splice(0).map(({ thread }) => thread.terminate(this.runtime)));
   }
 }

@@ -2,6 +2,7 @@
 import { parentPort, receiveMessageOnPort, workerData } from "node:worker_threads";
 import { systemRuntime } from "../../../base/runtime.ts";
 import { Engine } from "../../lua/engine.ts";
+import { LimitExceeded, stepsMax } from "../../lua/instance.ts";
 import { Run } from "../../lua/run.ts";
 import { BufferPool } from "../../resp/buffer-pool.ts";
 import { ReplyWriter } from "../../resp/writer.ts";
@@ -23,7 +24,11 @@ const engine = new Engine({
   module: () => data.module,
   beforeGrowth() {
     send({ kind: "memory" });
-    receive();
+    receiveReply();
+  },
+  refill() {
+    checkStopFlag();
+    return stepsMax;
   },
 });
 
@@ -31,11 +36,20 @@ function send(message: ThreadMessage, transferred: ArrayBuffer[] = []): void {
   port.postMessage(message, transferred);
 }
 
-function receive<Message>(): Message {
+function checkStopFlag(): void {
+  if (Atomics.load(data.stopFlag, 0) === 1) throw new LimitExceeded("time");
+}
+
+function receiveReply(): ArrayBuffer {
+  return receive(checkStopFlag) as ArrayBuffer;
+}
+
+function receive(beforeWaiting?: () => void): StartMessage | ArrayBuffer {
   for (;;) {
     const seen = Atomics.load(data.signal, 0);
     const received = receiveMessageOnPort(port);
-    if (received !== undefined) return received.message as Message;
+    if (received !== undefined) return received.message;
+    beforeWaiting?.();
     Atomics.wait(data.signal, 0, seen);
   }
 }
@@ -48,12 +62,12 @@ function execute({ invocation, protocol, checkedFrom }: RunnerOptions): void {
       if (buffer.add(command)) return discardedReply;
       const commands = encodeCommands(buffer.take());
       send({ kind: "suspended", commands }, [commands]);
-      return Buffer.from(receive<ArrayBuffer>());
+      return Buffer.from(receiveReply());
     },
     log: (level, message) => send({ kind: "log", level, message }),
     monotonicMs: systemRuntime.monotonicMs,
   });
-  const error = engine.start(run, out, Number.POSITIVE_INFINITY);
+  const error = engine.start(run, out, stepsMax);
   if (error !== undefined) send({ kind: "failed", error });
   else {
     const [commands, reply] = [encodeCommands(buffer.take()), transferable(out.drain())];
@@ -61,4 +75,8 @@ function execute({ invocation, protocol, checkedFrom }: RunnerOptions): void {
   }
 }
 
-for (;;) execute(decodeStart(receive<StartMessage>()));
+for (;;) {
+  const message = receive();
+  // A stopped script may have left a reply behind.
+  if (!(message instanceof ArrayBuffer)) execute(decodeStart(message));
+}

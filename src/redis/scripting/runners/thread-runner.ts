@@ -14,7 +14,8 @@ export class ThreadRunner implements Runner, ThreadListener {
   readonly #pool: ThreadPool;
   readonly #options: RunnerOptions;
   readonly #listener: RunnerListener;
-  #state: "new" | "started" | "finished" | "stopped" = "new";
+  /** `stopping`: the thread has been told to stop, and hasn't yet. */
+  #state: "new" | "started" | "stopping" | "ended" = "new";
   #thread: Thread | undefined;
   #needsMemory = false;
   #shortTimer: Timer | undefined;
@@ -37,27 +38,22 @@ export class ThreadRunner implements Runner, ThreadListener {
   }
 
   stop(): void {
-    const state = this.#state;
-    this.#state = "stopped";
-    if (state === "new" || state === "stopped") return;
-    this.#shortTimer?.cancel();
-    const thread = this.#thread;
-    if (thread === undefined) this.#release();
-    else if (state === "finished" && !this.#needsMemory) {
-      this.#pool.giveBack(thread);
-      this.#release();
-    } else void thread.terminate().then(() => this.#release());
+    if (this.#state !== "started") return;
+    this.#state = "stopping";
+    if (this.#thread === undefined) this.#end();
+    else this.#thread.stop();
   }
 
   received(message: ThreadMessage): void {
     const listener = this.#listener;
+    const isStopping = this.#state === "stopping";
+    if (message.kind === "finished" || message.kind === "failed") this.#end();
+    if (isStopping) return;
     switch (message.kind) {
       case "suspended":
         listener.suspended(decodeCommands(message.commands));
         break;
       case "finished":
-        this.#state = "finished";
-        this.stop();
         listener.finished(decodeCommands(message.commands), Buffer.from(message.reply));
         break;
       case "failed":
@@ -76,13 +72,16 @@ export class ThreadRunner implements Runner, ThreadListener {
   }
 
   crashed(thrown: unknown): void {
-    this.#listener.failed(`${limitPrefix}the script's thread failed: ${messageOf(thrown)}`);
+    this.received({
+      kind: "failed",
+      error: `${limitPrefix}the script's thread failed: ${messageOf(thrown)}`,
+    });
   }
 
   readonly #threadGranted = (): void => {
     this.#thread = this.#pool.take();
     this.#thread.listener = this;
-    this.#thread.send(encodeStart(this.#options));
+    this.#thread.start(encodeStart(this.#options));
     this.#shortTimer = this.#pool.runtime.after(shortMs, () => {
       this.#longPermit = "requested";
       this.#pool.longThreads.acquire(this.#longGranted);
@@ -95,6 +94,19 @@ export class ThreadRunner implements Runner, ThreadListener {
   };
 
   readonly #memoryGranted = (): void => this.#thread!.send(new ArrayBuffer(0));
+
+  /** The thread, if it got one, runs no script now. */
+  #end(): void {
+    const thread = this.#thread;
+    this.#state = "ended";
+    this.#shortTimer?.cancel();
+    if (thread !== undefined && this.#needsMemory) {
+      void thread.terminate(this.#pool.runtime).then(() => this.#release());
+      return;
+    }
+    if (thread !== undefined) this.#pool.giveBack(thread);
+    this.#release();
+  }
 
   #release(): void {
     if (this.#needsMemory) this.#pool.largeMemory.release(this.#memoryGranted);

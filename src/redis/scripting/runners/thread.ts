@@ -1,8 +1,15 @@
 /** The main thread's handle on one worker thread. */
 import { Worker } from "node:worker_threads";
 import { threadProgram } from "#script-thread";
+import { keptAlive, type Runtime, sleep } from "../../../base/runtime.ts";
 import { luaModule } from "../../lua/module.ts";
 import type { StartMessage, ThreadData, ThreadMessage } from "./thread-messages.ts";
+
+/**
+ * Node 20 can abort the whole process if a worker ends while V8 is optimizing its code in the background. So a thread is
+ * never terminated to stop a script, and is left alone for this long first.
+ */
+const quietMs = 250;
 
 export interface ThreadListener {
   received(message: ThreadMessage): void;
@@ -14,6 +21,7 @@ export class Thread {
   listener: ThreadListener | undefined;
   isTerminated = false;
   readonly #signal = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
+  readonly #stopFlag = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
   /** Resolves with undefined if the thread could not be created. */
   readonly #started: Promise<Worker | undefined>;
   #worker: Worker | undefined;
@@ -24,6 +32,17 @@ export class Thread {
       .catch((thrown) => void this.#crashed(thrown));
   }
 
+  start(message: StartMessage): void {
+    Atomics.store(this.#stopFlag, 0, 0);
+    this.send(message);
+  }
+
+  /** The script ends soon, with the message `failed` or `finished`. */
+  stop(): void {
+    Atomics.store(this.#stopFlag, 0, 1);
+    this.#wake();
+  }
+
   /** The message's bytes are transferred. */
   send(message: StartMessage | ArrayBuffer): void {
     if (this.#worker === undefined) {
@@ -31,19 +50,24 @@ export class Thread {
       return;
     }
     this.#worker.postMessage(message, [message instanceof ArrayBuffer ? message : message.bytes]);
+    this.#wake();
+  }
+
+  #wake(): void {
     Atomics.add(this.#signal, 0, 1);
     Atomics.notify(this.#signal, 0);
   }
 
-  /** Stops it wherever it is. Resolves when its memory is free. */
-  async terminate(): Promise<void> {
+  /** Its script must have ended. Resolves when its memory is free. */
+  async terminate(runtime: Runtime): Promise<void> {
     this.listener = undefined;
     this.isTerminated = true;
+    await keptAlive(runtime, sleep(runtime, quietMs));
     await (await this.#started)?.terminate();
   }
 
   #create(program: string): Worker {
-    const workerData: ThreadData = { module: luaModule(), signal: this.#signal };
+    const workerData: ThreadData = { module: luaModule(), signal: this.#signal, stopFlag: this.#stopFlag };
     // Without the process's options and environment, it loads no instrumentation and doesn't take the program for a module.
     const worker = new Worker(program, {
       eval: true,
