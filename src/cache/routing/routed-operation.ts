@@ -281,7 +281,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
     if (code === "METHOD_UNKNOWN") this.#fail("UPGRADE_INCOMPLETE", message);
     else if (
       code === "VALUE_TOO_LARGE" ||
-      (code === "DEADLINE_EXCEEDED" && outcome === "unknown" && this.isWrite)
+      (code === "DEADLINE_EXCEEDED" && outcome === "unknown" && this.isWrite && !this.#extendDeadline())
     ) {
       this.#fail(code, message, outcome);
     } else {

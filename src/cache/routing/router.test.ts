@@ -193,3 +193,15 @@ test.each([
   ring.calls.at(-1)!.reply(encodeRefusal(AnswerCode.late, 1));
   expect(errors).toEqual(["DEADLINE_EXCEEDED"]);
 });
+
+test("a Redis client's write whose call times out during a script is sent again under its number", async () => {
+  const { router, ring, runtime, answers } = setUp();
+  await runtime.advance(deadlineMs);
+  router.extension.renew();
+  ring.calls[0]!.failed(
+    new RingcacheError("DEADLINE_EXCEEDED", "b didn't answer in time", { outcome: "unknown" }),
+  );
+  await runtime.advance(100);
+  ring.calls[1]!.reply(absentAnswer);
+  expect([ring.sent.map(({ sequence }) => sequence), answers]).toEqual([[1, 1], [0]]);
+});
