@@ -50,6 +50,12 @@ const sorted: DataType = {
   changes: ["ZADD $1 0 new 4 +$1", "ZREM $1 both"],
   read: "ZRANGE $1 0 -1 WITHSCORES",
 };
+const counters: DataType = {
+  create: "PFADD $1 both $1",
+  write: "PFADD $1 extra",
+  changes: ["PFADD $1 +$1 -$1"],
+  read: "PFCOUNT $1",
+};
 
 /** Without spaces, which separate the arguments of a sample. */
 const concatenate = "return{redis.call('APPEND',KEYS[1],redis.call('GET',KEYS[2]))}";
@@ -58,6 +64,7 @@ const sha1 = (script: string): string => createHash("sha1").update(script).diges
 
 /** The arguments of each command. `$1`, `$2` and `$3` are keys on different nodes. */
 const samples: Record<string, readonly [DataType, string]> = {
+  bitop: [strings, "OR $3 $1 $2"],
   copy: [strings, "$1 $2 REPLACE"],
   del: [strings, "$1 $2"],
   eval: [strings, `${concatenate} 2 $1 $2`],
@@ -70,6 +77,8 @@ const samples: Record<string, readonly [DataType, string]> = {
   mget: [strings, "$1 $2"],
   mset: [strings, "$1 first $2 second"],
   msetnx: [missing, "$1 first $2 second"],
+  pfcount: [counters, "$1 $2"],
+  pfmerge: [counters, "$3 $1 $2"],
   rename: [lists, "$1 $2"],
   renamenx: [deleted, "$1 $3"],
   rpoplpush: [lists, "$1 $2"],
