@@ -79,6 +79,14 @@ describe.each(transports)("a stream over %s", (_, transport) => {
     for (const end of [near, far]) expect(Buffer.concat(end.chunks).equals(expected)).toBe(true);
   });
 
+  test("a normal close is no error for a peer whose last write has just been sent", async () => {
+    const { near, far, nearStream, farStream } = await pair(transport);
+    farStream.write([Buffer.from("crossing")]);
+    nearStream.end();
+    await until(() => far.isClosed && near.isClosed);
+    expect(far.reason).toEqual({ refused: false, error: undefined });
+  });
+
   test("an end that closes is told to the other one", async () => {
     const { near, far, nearStream } = await pair(transport);
     nearStream.write([Buffer.from("last")]);
@@ -101,7 +109,7 @@ describe.each(transports)("a stream over %s", (_, transport) => {
   );
 
   describe.each(["near", "far"] as const)("a reset right after the %s end's data", (side) => {
-    test.each(["idle", "replying", "backlogged"] as const)(
+    test.each(["idle", "replying", "sending", "backlogged"] as const)(
       "is an error for a peer that is %s",
       async (state) => {
         const { near, far, nearStream, farStream } = await pair(transport);
@@ -112,6 +120,7 @@ describe.each(transports)("a stream over %s", (_, transport) => {
         if (state === "replying") peer.data = (bytes) => peerStream.write([Buffer.from(bytes)]);
         if (state === "backlogged") peerStream.write([Buffer.alloc(32 * 1024 * 1024)]);
         stream.write([Buffer.from("last")]);
+        if (state === "sending") peerStream.write([Buffer.from("accepted by the kernel before the reset")]);
         stream.destroy();
         await until(() => near.isClosed && far.isClosed);
         expect(peer.reason).toMatchObject({ refused: false, error: expect.any(Error) });

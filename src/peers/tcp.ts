@@ -127,8 +127,14 @@ export class Ending {
     this.#last = socket;
     socket.on("end", () => {
       // If data and a reset arrive within one poll, libuv reports the data and then a normal end, which would count as
-      // evidence of a crash. An empty write sends nothing, but fails on a reset connection, as a pending write does.
-      if (socket.writable && socket.writableLength === 0) this.#wire!.write(noBytes);
+      // evidence of a crash. An empty write sends nothing, but fails on a reset connection.
+      if (!socket.writable) return;
+      const probe = (): void => {
+        if (this.#wire!.writable) this.#wire!.write(noBytes);
+      };
+      // A pending write is no substitute: TLS reports success a turn after the kernel has accepted the data.
+      if (socket.writableLength === 0) probe();
+      else socket.write(noBytes, probe);
     });
     socket.on("error", (error: Error) => {
       this.#error ??= this.#explained(error);
