@@ -1,7 +1,10 @@
 /** The two ways to apply an undo log: before its changes are replicated, and after. */
+import { isLarge } from "../../storage/extension.ts";
+import type { PartitionStore } from "../../storage/partition-store.ts";
 import { Span, spanOf } from "../../storage/span.ts";
 import { EffectKind } from "./effects.ts";
 import { flagsBytes } from "./entry.ts";
+import { isReserved } from "./fragments.ts";
 import type { Keyspace } from "./keyspace.ts";
 import { type Image, UndoLog, UndoMemory } from "./undo-log.ts";
 
@@ -43,17 +46,60 @@ export class Savepoint {
   }
 }
 
-/** Undoes replicated changes with a new write. False if the log is incomplete; then nothing changes. */
-export function compensate(space: Keyspace, log: UndoLog): boolean {
-  if (!log.isComplete) return false;
-  for (const image of log.images) {
+export const Compensated = { impossible: 0, whole: 1, partly: 2 } as const;
+export type Compensated = (typeof Compensated)[keyof typeof Compensated];
+
+const pagesLeft = new WeakMap<UndoLog, Iterator<readonly Image[], readonly Image[]>>();
+
+/** Undoes replicated changes with a new write. A log of more than `pageKeys` entries takes several calls. */
+export function compensate(space: Keyspace, log: UndoLog, pageKeys = Number.POSITIVE_INFINITY): Compensated {
+  if (!log.isComplete) return Compensated.impossible;
+  const pages = pagesLeft.get(log) ?? pagesOf(space.store, log, pageKeys);
+  const { done, value: images } = pages.next();
+  if (done) pagesLeft.delete(log);
+  else pagesLeft.set(log, pages);
+  for (const image of images) {
     const { key, expiresAtMs } = image;
     const flagged = image.isInvalidated ? undefined : image.flagged;
     restore(space, { ...image, flagged }, space.version);
     if (flagged === undefined) space.changed(EffectKind.delete, key, new Span(), 0);
     else space.changed(EffectKind.setFlagged, key, spanOf(flagged), expiresAtMs);
   }
-  return true;
+  return done ? Compensated.whole : Compensated.partly;
+}
+
+/**
+ * A failure may end the rollback after any page. So large collections return in one page, because a head must match its
+ * fragments. Deleted keys return first and created ones go last, so that a renamed value is never missing from both keys.
+ */
+function* pagesOf(
+  store: PartitionStore,
+  log: UndoLog,
+  pageKeys: number,
+): Generator<readonly Image[], readonly Image[]> {
+  if (log.size <= pageKeys) return [...log.images];
+  const large: Image[] = [];
+  const overwritten: Image[] = [];
+  const created: Image[] = [];
+  let deleted: Image[] = [];
+  let count = 0;
+  for (const image of log.images) {
+    const { key, flagged } = image;
+    const ref = store.access.refOf(store.hash(key), key);
+    const isLargeNow = ref !== 0 && isLarge(store.access.flagsOf(ref));
+    const wasLarge = flagged !== undefined && isLarge(flagged.readUInt32BE(0));
+    if (isReserved(key) || isLargeNow || wasLarge) large.push(image);
+    else if (flagged === undefined) created.push(image);
+    else (ref === 0 ? deleted : overwritten).push(image);
+    if (++count % pageKeys > 0) continue;
+    yield deleted;
+    deleted = [];
+  }
+  yield deleted.concat(large);
+  const rest = overwritten.concat(created);
+  let from = 0;
+  for (; from + pageKeys < rest.length; from += pageKeys) yield rest.slice(from, from + pageKeys);
+  return rest.slice(from);
 }
 
 /** Leaves a collection's fragments alone: those that changed have images of their own. */

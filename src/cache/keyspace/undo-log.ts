@@ -5,7 +5,7 @@ import { type Key, keyOf } from "../../storage/span.ts";
 import { flagsBytes } from "./entry.ts";
 import { nameOf } from "./key-name.ts";
 
-/** A rollback is replicated as one write, so it has to fit in a message. */
+/** A rollback may be replicated as one write, so it has to fit in a message. */
 const undoBytesMax = 48 * 1024 * 1024;
 /** Heap overhead per image. */
 const imageBytes = 256;
@@ -64,6 +64,11 @@ export class UndoLog {
 
   get images(): Iterable<Image> {
     return this.#images.values();
+  }
+
+  /** The number of images. */
+  get size(): number {
+    return this.#images.size;
   }
 
   get isNearlyFull(): boolean {

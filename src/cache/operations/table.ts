@@ -196,7 +196,7 @@ const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
   unlock: marker("v"),
   token: marker("nv"),
   atomic: marker(""),
-  rollback: { ...row("free", "", keys.rollback), level: transactionsLevel },
+  rollback: { ...row("free", "n", keys.rollback), level: transactionsLevel },
   watch: { ...row("read", "", keys.watch, cost.ofKeys), level: transactionsLevel },
 };
 

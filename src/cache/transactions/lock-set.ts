@@ -2,6 +2,7 @@
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import { Code, operation, type Run } from "../keyspace/operation.ts";
+import { Compensated } from "../keyspace/rollback.ts";
 import {
   allSlots,
   departedLeaseMs,
@@ -18,7 +19,9 @@ import type { LockScope } from "./lock-scope.ts";
 
 /** How long a transaction waits for a lock while it holds others. It doubles after each timeout, for slow networks. */
 const holdingWaitMs = { first: 250, max: 1_000 } as const;
-const rollback = operation(Code.rollback, []);
+const rollbackAtOnce = operation(Code.rollback, []);
+/** A page takes the owner and its replicas about 10 ms. */
+const rollbackInPages = operation(Code.rollback, [], { numbers: [2_048] });
 
 export interface LockContext {
   readonly runtime: Runtime;
@@ -137,8 +140,12 @@ export class LockSet {
 
   /** Whether the writes under the partition's lock were undone. */
   async rollBack(partition: number): Promise<boolean> {
-    this.hasProgressed = true;
-    return (await this.#context.send(underLock(this.#locks.get(partition)!, [rollback]))) === 1;
+    const rollback = this.hasTokenOptions ? rollbackInPages : rollbackAtOnce;
+    for (;;) {
+      this.hasProgressed = true;
+      const result = await this.#context.send(underLock(this.#locks.get(partition)!, [rollback]));
+      if (result !== Compensated.partly) return result === Compensated.whole;
+    }
   }
 
   /** `timeMicros`: the latest time that its scripts have seen, or 0. */

@@ -11,7 +11,7 @@ import { fragmentsOf, headUnder } from "../../keyspace/fragments.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { storedBytesMax, tooLarge } from "../../keyspace/packed.ts";
 import { ok, type Result } from "../../keyspace/result.ts";
-import { compensate } from "../../keyspace/rollback.ts";
+import { Compensated, compensate } from "../../keyspace/rollback.ts";
 import { stateOf } from "./describe.ts";
 import { globOf, globWork } from "./glob.ts";
 import { Large } from "./large.ts";
@@ -148,9 +148,9 @@ function watchedVersion(space: Keyspace, key: Key): number {
   return space.peek(key)?.writtenAt ?? space.absent.versionOf(space.hash(key), space.version);
 }
 
-/** Undoes the writes under the run's slot lock. 1, or 0 if that is impossible. */
-export const rollback: Execute = (space) =>
-  space.undo !== undefined && compensate(space, space.undo) ? 1 : 0;
+/** Undoes the writes under the run's slot lock. From feature level 4, a number gives the keys per page. Results in a {@link Compensated}. */
+export const rollback: Execute = (space, { numbers }) =>
+  space.undo === undefined ? Compensated.impossible : compensate(space, space.undo, numbers[0]);
 
 /**
  * Numbers: the version of each key; and, if there is one more, since when nothing was lost: after a loss versions begin again. 1 if all are as they were; 0 if not, and
