@@ -10,6 +10,15 @@ export default class ResultsReporter {
 }
 
 /**
+ * An assertion's message abbreviates the value, and the summary may be all that is kept of a run.
+ * @param {{ message: string, actual?: unknown } | undefined} error
+ * @returns {string | undefined}
+ */
+function describe(error) {
+  return typeof error?.actual === "string" ? `${error.message}; actual: ${error.actual}` : error?.message;
+}
+
+/**
  * @param {import("vitest/node").TestModule} module
  * @returns {import("./test-summary.mjs").TestResult[]}
  */
@@ -22,7 +31,7 @@ function resultsOf(module) {
     const result = test.result();
     if (result.state !== "skipped") {
       const state = result.state === "passed" ? "passed" : "failed";
-      results.push({ name, project, state, error: result.errors?.[0]?.message });
+      results.push({ name, project, state, error: describe(result.errors?.[0]) });
     } else if (result.note !== undefined || globalConfig.testNamePattern === undefined) {
       results.push({ name, project, state: "skipped", reason: result.note });
     }

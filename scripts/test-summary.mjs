@@ -39,7 +39,7 @@ export function summarize(results, { tier, isCi }) {
     const heading =
       state === "failed" ? "Failed:" : `${isUnexpected ? "Unexpectedly skipped" : "Not run"} (${reason}):`;
     const cause =
-      result.error === undefined ? [] : [`    ${result.error.replace(/\s+/g, " ").slice(0, 400)}`];
+      result.error === undefined ? [] : [`    ${result.error.replace(/\s+/g, " ").slice(0, 900)}`];
     groups.set(heading, [...(groups.get(heading) ?? []), `  ${name}`, ...cause]);
   }
   const { passed, failed, skipped } = counts;

@@ -18,6 +18,8 @@ export type DoorState = "open" | "leaving" | "failing" | "dead";
 /** One node's HTTP door, over which clients hold keep-alive connections. */
 export class Door {
   readonly id: string;
+  /** Requests without a response. */
+  pending = 0;
   #node: NodeProcess;
   #http: HttpClient;
   #state: DoorState = "open";
@@ -168,10 +170,17 @@ export class Load {
     const call = { client, key, invokedAt };
     let answer: JsonAnswer | undefined;
     let error: unknown;
+    door.pending++;
     try {
       answer = await withinTime(ask(door.http, kind, key, value));
     } catch (thrown) {
       error = thrown;
+    }
+    door.pending--;
+    // Nothing was sent, so a load balancer tries another node. A new connection may precede the first `Connection: close`.
+    if (isRefused(error) && door.node.isTerminating) {
+      if (door.state === "open") door.state = "leaving";
+      return false;
     }
     const completedAt = performance.now();
     this.operations++;
@@ -256,8 +265,12 @@ function written(call: Call, kind: Kind, value: string): Operation {
 
 /** What an error answer says about its outcome is believed: a wrong "none" shows as a history that can't be. */
 function mayHaveHappened(answer: JsonAnswer | undefined, error: unknown): boolean {
-  if (answer === undefined) return (error as { code?: unknown }).code !== "ECONNREFUSED";
+  if (answer === undefined) return !isRefused(error);
   return (answer.body as { error?: { outcome?: unknown } } | undefined)?.error?.outcome !== "none";
+}
+
+function isRefused(error: unknown): boolean {
+  return (error as { code?: unknown } | undefined)?.code === "ECONNREFUSED";
 }
 
 function withinTime(asked: Promise<JsonAnswer>): Promise<JsonAnswer> {

@@ -24,10 +24,13 @@ export interface LogLine {
 
 /** A program of this project, run as its users run it: its output, its end, and a watchdog that ends it with the test. */
 export class Program {
+  readonly script: string;
   readonly exited: Promise<Exit>;
   readonly startedAtMs: number = performance.now();
   stdout = "";
   stderr = "";
+  /** It has been sent SIGTERM. */
+  isTerminating = false;
   readonly #child: ChildProcess;
   readonly #watchdog: ChildProcess;
   readonly #listeners = new Set<() => void>();
@@ -43,6 +46,7 @@ export class Program {
     binary: string = process.execPath,
   ) {
     if (!existsSync(script)) throw new Error(`${script} isn't there: build first, with \`npm run build\``);
+    this.script = script;
     const [command, ...rest] = [...launcher, binary, script, ...args];
     this.#child = spawn(command!, rest, {
       stdio: ["pipe", "pipe", "pipe"],
@@ -82,6 +86,7 @@ export class Program {
   }
 
   signal(signal: NodeJS.Signals): void {
+    this.isTerminating ||= signal === "SIGTERM";
     this.#child.kill(signal);
   }
 

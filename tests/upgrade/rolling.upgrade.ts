@@ -9,6 +9,7 @@ import { programOf, releases, releaseThatSays } from "./releases.ts";
 /** Tells a partition that hangs from one on a busy machine. */
 const gapMsMax = 10_000;
 const readyMsMax = 40_000;
+const firstRelease = programOf(releases[0].commit);
 
 test.each(releases)("a rolling upgrade from $version under load", async ({ version, level, commit }) => {
   const previousRelease = programOf(commit);
@@ -45,9 +46,16 @@ test.each(releases)("a rolling upgrade from $version under load", async ({ versi
 
 /** Stops the node in good order; its clients find out by its answers and go elsewhere until it is back. */
 async function replace(stage: Stage, door: Door, script?: string): Promise<void> {
+  if (door.node.script === firstRelease) await takeOutOfRotation(door);
   await door.node.terminate();
   expect(door.state).toBe("leaving");
   await begin(stage, door, script);
+}
+
+/** As `docs/upgrades.md` advises: a busy 0.1.0 node closes connections with unread requests when it stops. */
+async function takeOutOfRotation(door: Door): Promise<void> {
+  door.state = "leaving";
+  await expect.poll(() => door.pending).toBe(0);
 }
 
 async function begin(stage: Stage, door: Door, script?: string): Promise<void> {
