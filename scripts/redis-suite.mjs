@@ -21,7 +21,6 @@ const silentMsMax = 600_000;
 
 /** Tests of what is another way here, as docs/redis.md says, and why. */
 const differences = [
-  [/cmsgpack pack\/unpack smoke test/, "it exceeds a script's step limit"],
   [
     /^Lazy Expire - (fields are|HLEN|verify)|HSCAN with mostly expired|RENAME hash with fields|converts to ht and active/,
     "expired hash fields disappear immediately",

@@ -16,6 +16,7 @@ export interface RingView {
   /** What all members know: see `config/release.ts`. */
   readonly featureLevel: number;
   partitionFor(key: Buffer): number;
+  nodeForPartition(partition: number): string;
   /** Whether this node may carry out operations of that partition in this turn. */
   serves(partition: number): boolean;
   on(name: "table", listener: (table: Table) => void): unknown;

@@ -76,7 +76,10 @@ function firstUser({ users }: RedisContext): User | undefined {
 
 export abstract class Session {
   abstract readonly id: number;
-  abstract readonly socket: ClientSocket;
+  abstract readonly socket: Pick<
+    ClientSocket,
+    `${"remote" | "local"}${"Address" | "Port"}` | "writableLength"
+  >;
   /** On the monotonic clock. */
   abstract readonly connectedMs: number;
   abstract readonly activeMs: number;

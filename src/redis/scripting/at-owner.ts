@@ -6,8 +6,10 @@ import type { Keyspace, ScriptRunner } from "../../cache/keyspace/keyspace.ts";
 import { Code, type Operation } from "../../cache/keyspace/operation.ts";
 import {
   type Failure,
+  isFailure,
   isLimitError,
   isOverLimit,
+  isOverScriptLimit,
   kept,
   limitPrefix,
   type Result,
@@ -44,6 +46,12 @@ const commandMs = 0.01;
 /** The changes and replies of one request must fit in a message. */
 const outputBytesMax = 24 * 1024 * 1024;
 const needsLocks = `${limitPrefix}the script does not fit in one operation`;
+const tooMuchWork = `${limitPrefix}the script does too much for one operation`;
+
+/** Of a script that has escalated: whether it did so because of how many commands it calls, or how much data they involve. */
+export function isLongRunning(result: Result): boolean {
+  return isFailure(result) && result.failure !== needsLocks && !isOverScriptLimit(result);
+}
 
 /**
  * Its result is the script's reply in RESP, or a limit failure. `context`: a request batch, from which it can't escalate;
@@ -121,7 +129,8 @@ export class OwnerRunner implements ScriptRunner {
     if (run.isSuspended) failure = host.failure;
     else if (failure === undefined) {
       if (outputBytes(space) + out.size > outputBytesMax) failure = needsLocks;
-    } else if (!isAlone || host.commands > manyCommands || !this.#allHaveThreads) failure = needsLocks;
+    } else if (host.commands > manyCommands) failure = tooMuchWork;
+    else if (!isAlone || !this.#allHaveThreads) failure = needsLocks;
     if (failure === undefined) {
       savepoint.release();
       space.scriptReplyBytes += out.size;
@@ -162,7 +171,8 @@ class OwnerHost implements ScriptHost {
     const { ring, runtime, counts } = environment.context;
     const { keys, flags } = this.#operation;
     const { nowMs } = this.#space;
-    if ((flags & Flag.mayEscalate) !== 0 && this.#isLate(runtime.monotonicMs())) return undefined;
+    if ((flags & Flag.mayEscalate) !== 0 && this.#isLate(runtime.monotonicMs()))
+      return this.#stop(tooMuchWork);
     const spec = environment.commandOf(args, (flags & Flag.readOnly) !== 0);
     if (typeof spec === "string") return errorReply(spec);
     // Under a lock, only the transaction knows the times that its other scripts have seen.
@@ -193,11 +203,12 @@ class OwnerHost implements ScriptHost {
     let readBytes = 0;
     for (let i = 0; i < operations.length; i++) {
       const operation = operations.at(i)!;
-      if (!this.#areDeclared(operation.keys) || !fits(operation, space.store, space.nowMs)) return undefined;
+      if (!this.#areDeclared(operation.keys)) return undefined;
+      if (!fits(operation, space.store, space.nowMs)) return this.#stop(tooMuchWork);
       const result = execute(space, operation);
       if (isOverLimit(result)) return this.#stop((result as Failure).failure);
       if (result instanceof Span) readBytes += result.length;
-      if (outputBytes(space) + readBytes > outputBytesMax) return undefined;
+      if (outputBytes(space) + readBytes > outputBytesMax) return this.#stop(tooMuchWork);
       results.push(operations.length === 1 ? result : kept(result));
     }
     const out = this.#out;

@@ -9,6 +9,8 @@ export interface Evaluation {
   readonly keys: readonly Buffer[];
   readonly args: readonly Buffer[];
   readonly isReadOnly: boolean;
+  /** If given, the script is stopped before it writes or publishes, and this is called. */
+  readonly onWrite?: () => void;
 }
 
 /** A script's own error is counted, but never taken for a limit error, whatever it says. */

@@ -129,6 +129,11 @@ export class ScriptCommands {
     if (command.need === Need.permission) return local((part) => checkPermission(part, command.args));
     const spec = this.#admit(command.args);
     if (typeof spec === "string") return local((part) => part.error(spec));
+    const { onWrite } = this.#evaluation;
+    if (onWrite !== undefined && (spec.flags.has("write") || isPublish(spec))) {
+      this.failure = "ERR the probe has reached a write";
+      onWrite();
+    }
     if (spec.name === "time") return local((part) => this.#replyWithTime(part));
     if (spec.name === "select") {
       this.#database = parseDatabase(command.args[1]!) as number;

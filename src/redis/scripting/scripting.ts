@@ -1,4 +1,5 @@
-/** A Redis server's scripts: its cache, and the two places where they run. See `docs/internals/scripts.md`. */
+/** A Redis server's scripts: its cache, and the places where they run. See `docs/internals/scripts.md`. */
+import { keptAlive, sleep } from "../../base/runtime.ts";
 import type { Table } from "../../ring/partition-map/partition-map.ts";
 import type { Call } from "../execution/call.ts";
 import type { CommandDefinitions } from "../execution/command-definition.ts";
@@ -8,6 +9,9 @@ import { luaModule } from "../lua/module.ts";
 import { OwnerRunner } from "./at-owner.ts";
 import { Environment } from "./environment.ts";
 import type { Evaluation } from "./evaluation.ts";
+import { ForwardedSession } from "./forwarded-session.ts";
+import { decodeForwarded, forwardMethod } from "./forwarded-wire.ts";
+import { forward, forwardingTarget } from "./forwarding.ts";
 import { ThreadPool } from "./runners/thread-pool.ts";
 import { ScriptCache, shaOf } from "./script-cache.ts";
 import { runUnderLocks } from "./under-locks.ts";
@@ -17,6 +21,7 @@ const cacheMethod = "redis.scripts";
 /** Without a payload. It renews the receiver's `DeadlineExtension`. */
 const slowMethod = "redis.slow-script";
 const broadcastTimeoutMs = 500;
+const closePollMs = 20;
 
 const byContext = new WeakMap<RedisContext, Scripting>();
 
@@ -40,6 +45,9 @@ export class Scripting {
   readonly #threads: ThreadPool;
   #table: Table | undefined;
   #runsEverywhere = false;
+  /** Scripts of other nodes' clients that are running here. */
+  #forwarded = 0;
+  #isClosing = false;
 
   constructor(environment: Environment) {
     this.#environment = environment;
@@ -48,6 +56,7 @@ export class Scripting {
     environment.context.door.serveScripts?.((ring) => {
       ring.handle<string | null, null>(cacheMethod, (payload) => this.#receive(payload));
       ring.handle<null, null>(slowMethod, () => this.#extendDeadlines());
+      ring.handle<Buffer, Buffer | undefined>(forwardMethod, (payload) => this.#serve(payload));
       return new OwnerRunner(environment);
     });
   }
@@ -72,13 +81,50 @@ export class Scripting {
     });
   }
 
-  close(): Promise<void> {
-    return this.#threads.close();
+  /** For a script that is likely to call many commands on keys of one partition: it runs at their owner if possible. */
+  runNearKeys(call: Call, evaluation: Evaluation): void {
+    const owner = forwardingTarget(call, evaluation);
+    if (owner === undefined) {
+      this.runUnderLocks(call, evaluation);
+      return;
+    }
+    call.isMultiStep = true;
+    forward(call, evaluation, owner)
+      .then((hasEnded) => hasEnded || this.runUnderLocks(call, evaluation))
+      .catch((thrown: unknown) => call.session.fail(thrown));
+  }
+
+  /** Forwarded scripts get as long to finish as those of the node's own clients. */
+  async close(): Promise<void> {
+    this.#isClosing = true;
+    const { runtime, limits } = this.#environment.context;
+    const deadlineMs = runtime.monotonicMs() + limits.closeTimeoutMs;
+    while (this.#forwarded > 0 && runtime.monotonicMs() < deadlineMs)
+      await keptAlive(runtime, sleep(runtime, closePollMs));
+    await this.#threads.close();
   }
 
   /** Loads a script on the other nodes, or flushes theirs. A node that misses it replies NOSCRIPT, as after a restart. */
   broadcast(text: Buffer | undefined): Promise<void> {
     return this.#callOthers(cacheMethod, text?.toString("latin1") ?? null);
+  }
+
+  async #serve(payload: Buffer): Promise<Buffer | undefined> {
+    if (this.#isClosing) return undefined;
+    const { client, evaluation, isProbe } = decodeForwarded(payload);
+    let isStopped = false;
+    const onWrite = (): void => {
+      isStopped = true;
+    };
+    this.#forwarded++;
+    try {
+      const reply = await new ForwardedSession(this.#environment, client).evaluate(evaluation.keys, (call) =>
+        this.runUnderLocks(call, isProbe ? { ...evaluation, onWrite } : evaluation),
+      );
+      return isStopped ? undefined : reply;
+    } finally {
+      this.#forwarded--;
+    }
   }
 
   #extendDeadlines(): null {

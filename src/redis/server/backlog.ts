@@ -1,15 +1,18 @@
 /** What a node holds for one client of the Redis door: its requests, its transaction, the replies and messages that it hasn't read. */
 import { type BufferHolder, unreportedBytesMax } from "../../net/buffer-budget.ts";
 import type { Session, SharedMessage } from "../execution/session.ts";
+import type { ClientSocket } from "../resp/client-socket.ts";
 import type { CallQueue } from "./call-queue.ts";
 
+type Client = Session & { readonly socket: ClientSocket };
+
 export class Backlog implements BufferHolder {
-  readonly #session: Session;
+  readonly #session: Client;
   readonly #calls: CallQueue;
   /** In their order. */
   readonly #messages: SharedMessage[] = [];
 
-  constructor(session: Session, calls: CallQueue) {
+  constructor(session: Client, calls: CallQueue) {
     this.#session = session;
     this.#calls = calls;
     session.socket.on("close", () => session.context.budget.gone(this));

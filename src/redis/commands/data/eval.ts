@@ -15,7 +15,7 @@ import { writeResult } from "../../execution/write-result.ts";
 import { parseDatabase } from "../../registry/stored-keys.ts";
 import { notAnInteger, numberOf, wordOf } from "../../resp/numbers.ts";
 import type { ReplyWriter } from "../../resp/writer.ts";
-import { scriptOperation } from "../../scripting/at-owner.ts";
+import { isLongRunning, scriptOperation } from "../../scripting/at-owner.ts";
 import { type Evaluation, writeScriptReply } from "../../scripting/evaluation.ts";
 import { shaOf } from "../../scripting/script-cache.ts";
 import { type Scripting, scriptingOf } from "../../scripting/scripting.ts";
@@ -27,6 +27,8 @@ const crossSlot = "CROSSSLOT Keys in request don't hash to the same slot";
 const shortArgumentBytesMax = 8 * 1024;
 /** More keys are hashed in chunks, while they are locked. */
 const ownerKeysMax = 4_096;
+/** A script with more probably calls a command for each. */
+const manyArguments = 256;
 
 interface Variant {
   readonly by: "text" | "sha";
@@ -114,7 +116,13 @@ function inDatabase(keys: readonly Buffer[], argument: Buffer | undefined): read
 }
 
 function evaluate(call: Call, evaluation: Evaluation): void {
-  const underLocks = (): void => scriptingOf(call.context)!.runUnderLocks(call, evaluation);
+  const scripting = scriptingOf(call.context)!;
+  const underLocks = (isLong = false): void => {
+    const isNearKeys =
+      (isLong || evaluation.args.length > manyArguments) && hasOneOwner(call.session, evaluation);
+    if (isNearKeys) scripting.runNearKeys(call, evaluation);
+    else scripting.runUnderLocks(call, evaluation);
+  };
   if (!mayRunAtOwner(call.session, evaluation)) {
     underLocks();
     return;
@@ -124,7 +132,7 @@ function evaluate(call: Call, evaluation: Evaluation): void {
   call.execute(scriptOperation(evaluation, call.session.protocol, context), (error, result) => {
     if (error === undefined) {
       if (isOverScriptLimit(result)) evaluation.script.threadReason = "long";
-      if (isOverLimit(result)) return underLocks();
+      if (isOverLimit(result)) return underLocks(isLongRunning(result));
       writeOwnerReply(call.out, [result]);
       return call.end();
     }
@@ -149,11 +157,13 @@ function ownerPlan(session: Session, evaluation: Evaluation): Plan | undefined {
 }
 
 /** Client tracking has to see each command. */
-function mayRunAtOwner({ context, tracking }: Session, { script, keys }: Evaluation): boolean {
-  if (script.threadReason === "long") return false;
-  return (
-    tracking === undefined && keys.length > 0 && keys.length <= ownerKeysMax && sharePartition(context, keys)
-  );
+function mayRunAtOwner(session: Session, evaluation: Evaluation): boolean {
+  if (evaluation.script.threadReason === "long") return false;
+  return session.tracking === undefined && hasOneOwner(session, evaluation);
+}
+
+function hasOneOwner({ context }: Session, { keys }: Evaluation): boolean {
+  return keys.length > 0 && keys.length <= ownerKeysMax && sharePartition(context, keys);
 }
 
 function writeOwnerReply(out: ReplyWriter, results: readonly Result[]): void {
