@@ -34,7 +34,11 @@ const differences = [
   [/^SLOWLOG - (Rewritten commands|commands with too many|too long arguments)/, "the slow log omits values"],
   [/^RESTORE can set LFU$/, "OBJECT FREQ ranges from 0 to 3"],
   [/new key test/, "`new` events are not sent"],
-  [/OOM$|use-memory command|errors while queueing commands #2/, "`maxmemory` is at least 4mb"],
+  [
+    /OOM$|use-memory command|errors while queueing commands #2|^allow-oom|Lua stack leak$|^Consistent eval error/,
+    "`maxmemory` is at least 4mb",
+  ],
+  [/Scripts do not block on wait$/, "WAIT counts the replica that each partition has"],
   [/^MIGRATE cached|^info command with multiple sub-sections/, "INFO omits fields that aren't measured"],
   [/COMMAND LIST FILTERBY|is marked with movablekeys/, "it is about commands that aren't there"],
 ];

@@ -4,9 +4,43 @@ import type { PartitionStore } from "../../storage/partition-store.ts";
 import { Span, spanOf } from "../../storage/span.ts";
 import { EffectKind } from "./effects.ts";
 import { flagsBytes } from "./entry.ts";
-import { isReserved } from "./fragments.ts";
+import { headUnder, isReserved } from "./fragments.ts";
 import type { Keyspace } from "./keyspace.ts";
+import { Code, type Operation } from "./operation.ts";
 import { type Image, UndoLog, UndoMemory } from "./undo-log.ts";
+
+/** These remove the collection at a key as a whole. Other operations change a few thousand members at most. */
+const replacing: ReadonlySet<Code> = new Set([
+  Code.delete,
+  Code.set,
+  Code.setEach,
+  Code.put,
+  Code.rename,
+  Code.copy,
+  Code.restore,
+  Code.swap,
+  Code.storeCombined,
+  Code.storeSortedRange,
+  Code.combineBits,
+]);
+/** Allows for changed members, and for the overhead of small entries. */
+const marginBytes = 8 * 1024 * 1024;
+
+/** Estimates whether the writes would exceed the memory of the log or of an enclosing one, which would then be discarded. */
+export function mayOverflow(log: UndoLog, operations: readonly Operation[]): boolean {
+  const { store } = log;
+  let sizeBytes = marginBytes;
+  for (const { code, keys } of operations) {
+    for (const key of keys) {
+      if (log.has(key)) continue;
+      const ref = store.access.refOf(store.hash(key), key);
+      if (ref !== 0) sizeBytes += store.access.valueBytes(ref);
+    }
+    // Fragments take up to twice the size of their members.
+    if (replacing.has(code)) for (const key of keys) sizeBytes += 2 * (headUnder(store, key)?.sizeBytes ?? 0);
+  }
+  return sizeBytes > Math.min(log.freeBytes, log.outer?.freeBytes ?? log.freeBytes);
+}
 
 /** A point within the current request. Rolling back to it leaves no trace, because nothing has been replicated yet. */
 export class Savepoint {

@@ -50,14 +50,14 @@ export class UndoLog {
    * entry changes without this log, which holds only within one request.
    */
   reversals: Reversal[] | undefined;
-  readonly #store: PartitionStore;
+  readonly store: PartitionStore;
   readonly #memory: UndoMemory;
   readonly #images = new Map<string, Image>();
   #sizeBytes = 0;
   #overheadBytes = 0;
 
   constructor(store: PartitionStore, memory: UndoMemory, outer?: UndoLog) {
-    this.#store = store;
+    this.store = store;
     this.#memory = memory;
     this.outer = outer;
   }
@@ -71,8 +71,18 @@ export class UndoLog {
     return this.#images.size;
   }
 
+  /** What it may still save. */
+  get freeBytes(): number {
+    return undoBytesMax - this.#memory.sizeBytes;
+  }
+
   get isNearlyFull(): boolean {
     return this.isComplete && this.#memory.overheadBytes > overheadBytesMax;
+  }
+
+  /** Whether it has the entry's image. */
+  has(key: Key): boolean {
+    return this.#images.has(nameOf(key));
   }
 
   /** Call it before changing the entry. `head`: the key of a fragment's collection. */
@@ -84,9 +94,9 @@ export class UndoLog {
   /** As {@link save}, before `added` bytes replace `removed` ones from `place` on, or before only the expiry changes. */
   savePart(key: Key, place = 0, removed = 0, added = 0): void {
     this.outer?.savePart(key, place, removed, added);
-    if (!this.isComplete || this.#images.has(nameOf(key))) return;
-    const { access } = this.#store;
-    const ref = access.refOf(this.#store.hash(key), key);
+    if (!this.isComplete || this.has(key)) return;
+    const { access } = this.store;
+    const ref = access.refOf(this.store.hash(key), key);
     if (this.reversals === undefined || ref === 0 || access.valueBytes(ref) < reversedBytesMin) {
       this.#saveImage(key, key);
       return;
@@ -98,7 +108,7 @@ export class UndoLog {
   }
 
   #reserve(sizeBytes: number): boolean {
-    if (this.#memory.sizeBytes + sizeBytes > undoBytesMax) {
+    if (sizeBytes > this.freeBytes) {
       this.discard();
       return false;
     }
@@ -110,8 +120,8 @@ export class UndoLog {
   #saveImage(key: Key, head: Key): void {
     const name = nameOf(key);
     if (!this.isComplete || this.#images.has(name)) return;
-    const { access } = this.#store;
-    const ref = access.refOf(this.#store.hash(key), key);
+    const { access } = this.store;
+    const ref = access.refOf(this.store.hash(key), key);
     const entry = ref === 0 ? undefined : access.entry(ref);
     const overheadBytes = imageBytes + 2 * key.length;
     if (!this.#reserve(overheadBytes + (entry?.valueBytes ?? 0))) return;
@@ -143,9 +153,9 @@ export class UndoLog {
   }
 
   #isInvalidated(key: Key): boolean {
-    const { access, invalidations } = this.#store;
+    const { access, invalidations } = this.store;
     return (
-      invalidations.last !== 0 && access.verdict(access.refOf(this.#store.hash(key), key)) !== Verdict.alive
+      invalidations.last !== 0 && access.verdict(access.refOf(this.store.hash(key), key)) !== Verdict.alive
     );
   }
 }

@@ -4,9 +4,10 @@
  */
 import { mutants } from "../../base/mutants.ts";
 import { Code, type Operation, type Request } from "../keyspace/operation.ts";
+import { mayOverflow } from "../keyspace/rollback.ts";
 import type { ScriptClock } from "../keyspace/script-clock.ts";
 import type { UndoLog } from "../keyspace/undo-log.ts";
-import { mayChange } from "../operations/execute.ts";
+import { mayChange, partsOf } from "../operations/execute.ts";
 import {
   allSlots,
   Declined,
@@ -145,7 +146,11 @@ export class SlotLocks {
       this.#extend(lock, slots);
     }
     if (timeMicros > 0 && timeMicros < this.#options.clock.earliestFor(slots)) return Declined.staleTime;
-    return isLong && lock.undo.isNearlyFull && mayChange(request) ? Declined.undoFull : lock;
+    if (isLong && lock.undo.isNearlyFull && mayChange(request)) return Declined.undoFull;
+    const isSpeculative = (flags & TokenFlag.speculative) !== 0;
+    return isSpeculative && mayOverflow(lock.undo, partsOf(request).filter(mayChange))
+      ? Declined.irreversible
+      : lock;
   }
 
   /** Releases the locks of stalled holders. `nowMs`: on the monotonic clock. */

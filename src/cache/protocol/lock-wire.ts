@@ -36,6 +36,8 @@ export const Declined = {
   staleTime: 3,
   /** The owner has no memory to undo more changes. */
   undoFull: 4,
+  /** The write is speculative, and might be too large to undo. */
+  irreversible: 5,
 } as const;
 
 /** The feature level that brought {@link TokenOptions}. */
@@ -46,6 +48,8 @@ export const TokenFlag = {
   long: 1,
   /** The result doesn't wait for replicas and near caches. */
   commitLater: 8,
+  /** The transaction may have to be rerun, so the write is declined unless it can be undone. */
+  speculative: 16,
   /** Of a renewal: its result waits for replicas and near caches. */
   commit: 2,
   /** Of a renewal: its result is the earliest time that a script may see on the lock's slots. */

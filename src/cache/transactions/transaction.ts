@@ -5,7 +5,15 @@ import { type Request, runCode } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
 import { kindOf, mayChange, partsOf } from "../operations/execute.ts";
 import type { Done } from "../protocol/answers.ts";
-import { Declined, type LockId, refused, slotsOf, TokenFlag, underLock } from "../protocol/lock-wire.ts";
+import {
+  allSlots,
+  Declined,
+  type LockId,
+  refused,
+  slotsOf,
+  TokenFlag,
+  underLock,
+} from "../protocol/lock-wire.ts";
 import type { LockScope } from "./lock-scope.ts";
 import type { LockSet } from "./lock-set.ts";
 
@@ -16,6 +24,8 @@ const staleTimesMax = 3;
 export interface TransactionOptions {
   /** It grows when the transaction touches other slots. */
   readonly scope: LockScope;
+  /** See {@link Attempts.isSpeculative}. */
+  readonly isSpeculative?: boolean;
   execute(request: Request, done: Done): void;
 }
 
@@ -23,6 +33,15 @@ export interface TransactionOptions {
 export class Attempts {
   /** How many were restarted because of their time. */
   staleTimes = 0;
+  /**
+   * An attempt may call {@link Transaction.rerun}, which needs a rollback. Before a write that can't be undone, this is
+   * set to false and the transaction is rerun.
+   */
+  isSpeculative: boolean;
+
+  constructor(isSpeculative: boolean) {
+    this.isSpeculative = isSpeculative;
+  }
 }
 
 export class Transaction {
@@ -76,6 +95,9 @@ export class Transaction {
   /** Any error but OPERATION_TOO_LARGE aborts the transaction. The request's bytes must stay valid until `done`. */
   execute(request: Request, done: Done): void {
     this.#pending++;
+    // A flush.
+    if (this.attempts.isSpeculative && mayChange(request) && slotsOf(request)[0] === allSlots)
+      this.#stopSpeculating();
     this.#dispatch(request, this.#partitionOf(request), (error, result, node) => {
       this.#locks.hasProgressed = true;
       if (error !== undefined && error.code !== "OPERATION_TOO_LARGE") this.abort(error);
@@ -186,7 +208,11 @@ export class Transaction {
     const { partition } = lock;
     const writes = Number(mayChange(request));
     const commitsLater = this.#isLong && this.movesInFlight === 0;
-    const flags = (this.#isLong ? TokenFlag.long : 0) | (commitsLater ? TokenFlag.commitLater : 0);
+    const isSpeculative = writes > 0 && this.attempts.isSpeculative && this.#locks.hasTokenOptions;
+    const flags =
+      (this.#isLong ? TokenFlag.long : 0) |
+      (commitsLater ? TokenFlag.commitLater : 0) |
+      (isSpeculative ? TokenFlag.speculative : 0);
     const options = { flags, timeMicros: this.#firstMicros };
     if (newSlots !== undefined) this.#widenScope(partition, newSlots);
     this.#mustCommit ||= commitsLater;
@@ -215,12 +241,18 @@ export class Transaction {
   /** The owner hasn't executed a request. After a conflict, it is sent again once its slots are locked. */
   #declined(partition: number, reason: number): void {
     if (reason === refused) this.#lose(partition);
+    else if (reason === Declined.irreversible) this.#stopSpeculating();
     else if (reason === Declined.undoFull)
       this.abort(new RingcacheError("OPERATION_TOO_LARGE", "the script changed too many keys"));
     else if (reason === Declined.staleTime && this.error === undefined) {
       if (++this.attempts.staleTimes >= staleTimesMax) this.#options.scope.addEverything();
       this.#restart(new RingcacheError("OVERLOADED", "other scripts kept using the keys with a later TIME"));
     }
+  }
+
+  #stopSpeculating(): void {
+    this.attempts.isSpeculative = false;
+    this.rerun("the script had to be rerun before a write that can't be undone");
   }
 
   #lose(partition: number): void {

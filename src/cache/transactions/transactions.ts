@@ -76,7 +76,7 @@ export class Transactions implements LockContext {
     attempt: (transaction: Transaction) => Promise<void>,
   ): Promise<void> {
     const { requestDeadlineMs } = this;
-    const attempts = new Attempts();
+    const attempts = new Attempts(options.isSpeculative === true);
     let deadlineAtMs = this.runtime.monotonicMs() + requestDeadlineMs;
     for (let count = 1; ; count++) {
       const locks = new LockSet(this);

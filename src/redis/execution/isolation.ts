@@ -68,7 +68,11 @@ async function run(call: Call, work: Isolated, transactions: Transactions): Prom
   let last: BufferedAttempt | undefined;
   try {
     await transactions.run(
-      { scope, execute: (request, done) => call.execute(request, done) },
+      {
+        scope,
+        isSpeculative: work.requests.some(({ spec }) => spec.group === "scripting"),
+        execute: (request, done) => call.execute(request, done),
+      },
       (transaction) => {
         last?.discard();
         if (work.isolation === "strict") transaction.requireIsolation();
@@ -112,6 +116,11 @@ function* keysOf({ requests, watched = [] }: Isolated): Generator<Buffer> {
 }
 
 const replyTooLarge = `the reply of a transaction is limited to ${replyBytesMax} bytes`;
+
+/** What aborts a transaction in which a command has this limit error as its reply. */
+export function limitFailure(reply: string): RingcacheError {
+  return new RingcacheError("OPERATION_TOO_LARGE", reply.replace(limitPrefix, "").replace(/^ERR /, ""));
+}
 
 class BufferedAttempt implements Attempt {
   readonly transaction: Transaction;
@@ -167,9 +176,7 @@ class BufferedAttempt implements Attempt {
 
   #checkLimitError(): void {
     const { limitError } = this.#reply;
-    if (limitError === undefined) return;
-    const message = limitError.replace(limitPrefix, "").replace(/^ERR /, "");
-    this.transaction.abort(new RingcacheError("OPERATION_TOO_LARGE", message));
+    if (limitError !== undefined) this.transaction.abort(limitFailure(limitError));
   }
 
   #hold(sizeBytes: number): void {

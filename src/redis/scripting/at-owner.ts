@@ -14,9 +14,9 @@ import {
   limitPrefix,
   type Result,
 } from "../../cache/keyspace/result.ts";
-import { Savepoint } from "../../cache/keyspace/rollback.ts";
+import { mayOverflow, Savepoint } from "../../cache/keyspace/rollback.ts";
 import { headerBytes } from "../../cache/operations/cost.ts";
-import { execute, fits } from "../../cache/operations/execute.ts";
+import { execute, fits, mayChange } from "../../cache/operations/execute.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 import { databaseOf, hasPrefix, prefixBytes } from "../../storage/databases.ts";
 import { equalBytes, type Key, keyOf, Span, spanOf } from "../../storage/span.ts";
@@ -199,12 +199,15 @@ class OwnerHost implements ScriptHost {
 
   #execute({ operations, reply }: Plan, protocol: Protocol): Buffer | undefined {
     const space = this.#space;
+    const mayEscalate = (this.#operation.flags & Flag.mayEscalate) !== 0;
     const results: Result[] = [];
     let readBytes = 0;
     for (let i = 0; i < operations.length; i++) {
       const operation = operations.at(i)!;
       if (!this.#areDeclared(operation.keys)) return undefined;
       if (!fits(operation, space.store, space.nowMs)) return this.#stop(tooMuchWork);
+      // A script that escalates later has to be rolled back.
+      if (mayEscalate && mayChange(operation) && mayOverflow(space.undo!, [operation])) return undefined;
       const result = execute(space, operation);
       if (isOverLimit(result)) return this.#stop((result as Failure).failure);
       if (result instanceof Span) readBytes += result.length;

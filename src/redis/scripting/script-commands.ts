@@ -7,6 +7,7 @@ import { clientKey } from "../../storage/databases.ts";
 import type { Call, Handler } from "../execution/call.ts";
 import { eachResult } from "../execution/chunked-operations.ts";
 import { commandOf, refusal } from "../execution/dispatch.ts";
+import { limitFailure } from "../execution/isolation.ts";
 import { joined } from "../execution/operation-list.ts";
 import { permissionRefusal } from "../execution/permission.ts";
 import { ReplyBuffer } from "../execution/reply-buffer.ts";
@@ -120,7 +121,14 @@ export class ScriptCommands {
         writers.push(new PlanWriter(partFor(step), [step.work], "one"));
       }
     }
-    if (plans.length > 0) executeTogether(call, plans, writers);
+    if (plans.length > 0) executeTogether(call, plans, writers, () => this.#progressed());
+  }
+
+  /** A wave with large replies takes many rounds. They count as separate waits, and the timeout ends them. */
+  #progressed(): void {
+    this.#timeout.commandsAnswered();
+    this.#timeout.commandsSent();
+    if (this.failure !== undefined) this.#call.attempt!.transaction.abort(limitFailure(this.failure));
   }
 
   /** `isBatched`: there are other commands, whose order matters. */
@@ -218,12 +226,18 @@ function waveAt(steps: readonly Step[], from: number): Step[] {
 }
 
 /** Gives each writer the results of the plan at its position. */
-function executeTogether(call: Call, plans: readonly Plan[], writers: readonly PlanWriter[]): void {
+function executeTogether(
+  call: Call,
+  plans: readonly Plan[],
+  writers: readonly PlanWriter[],
+  progressed: () => void,
+): void {
   let [at, count] = [0, 0];
   eachResult(
     call,
     joined(plans.map(({ operations }) => operations)),
     (result) => {
+      progressed();
       writers[at]!.next(result);
       if (++count < plans[at]!.operations.length) return;
       count = 0;

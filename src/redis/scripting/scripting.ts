@@ -20,6 +20,7 @@ import { runUnderLocks } from "./under-locks.ts";
 const cacheMethod = "redis.scripts";
 /** Without a payload. It renews the receiver's `DeadlineExtension`. */
 const slowMethod = "redis.slow-script";
+const announcementIntervalMs = 100;
 const broadcastTimeoutMs = 500;
 const closePollMs = 20;
 
@@ -48,6 +49,7 @@ export class Scripting {
   /** Scripts of other nodes' clients that are running here. */
   #forwarded = 0;
   #isClosing = false;
+  #nextAnnouncementMs = 0;
 
   constructor(environment: Environment) {
     this.#environment = environment;
@@ -74,10 +76,7 @@ export class Scripting {
       environment: this.#environment,
       engine: this.#engine,
       threads: this.#threads,
-      extendDeadlines: () => {
-        this.#extendDeadlines();
-        void this.#callOthers(slowMethod, null);
-      },
+      extendDeadlines: () => this.#announceSlowScript(),
     });
   }
 
@@ -125,6 +124,14 @@ export class Scripting {
     } finally {
       this.#forwarded--;
     }
+  }
+
+  #announceSlowScript(): void {
+    const nowMs = this.#environment.context.runtime.monotonicMs();
+    if (nowMs < this.#nextAnnouncementMs) return;
+    this.#nextAnnouncementMs = nowMs + announcementIntervalMs;
+    this.#extendDeadlines();
+    void this.#callOthers(slowMethod, null);
   }
 
   #extendDeadlines(): null {

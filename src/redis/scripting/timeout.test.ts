@@ -13,6 +13,7 @@ import {
 } from "vitest";
 import { Simulation } from "../../../tests/simulation/sim-runtime.ts";
 import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
+import { Transaction } from "../../cache/transactions/transaction.ts";
 import { ThreadRunner } from "./runners/thread-runner.ts";
 import { ScriptTimeout } from "./timeout.ts";
 
@@ -136,6 +137,50 @@ test("Redis clients wait for a script beyond the request deadline and the lease"
     cluster.client(node).eval(`return redis.call("get", KEYS[1])`, 2, "a", "c"),
   ]);
   expect(await Promise.all([script, ...waiting])).toEqual([2, "2", 0, "2", "2", 0, "2", "2", 0, "2"]);
+});
+
+test("Redis clients wait for a series of scripts that are each too short to be checked", async () => {
+  const cluster = await MemoryCluster.start({ ...config, requestDeadlineMs: 2_000 });
+  onTestFinished(() => cluster.close());
+  const start = vi.spyOn(ThreadRunner.prototype, "start");
+  const slow = `pcall(function() redis.call("incr", KEYS[1]) end) local start = os.clock() repeat until os.clock() > start + 0.1`;
+  const transaction = cluster.client().multi();
+  for (let i = 0; i < 30; i++) transaction.eval(slow, 2, "a", "b");
+  const scripts = transaction.exec();
+  await expect.poll(() => start.mock.calls.length).toBeGreaterThan(0);
+  const waiting = [0, 1, 2].map((node) => cluster.client(node).get("a"));
+  expect((await Promise.all([scripts, ...waiting])).slice(1)).toEqual(["30", "30", "30"]);
+});
+
+test("a script's timeout doesn't run while it waits for memory that another one uses", async () => {
+  const pauses = vi.spyOn(ScriptTimeout.prototype, "isPaused", "set");
+  const large = `local s = ("x"):rep(1e3):rep(2e4) return #s`;
+  const lengths = await Promise.all([1, 2].map(() => patient.client().eval(large, 0)));
+  expect(lengths).toEqual([2e7, 2e7]);
+  // For each script's thread, and for its memory.
+  expect(pauses.mock.calls.filter(([isPaused]) => isPaused).length).toBe(4);
+
+  const sim = new Simulation(1);
+  const listener = { isSlow: vi.fn(), timedOut: vi.fn() };
+  const timeout = new ScriptTimeout(sim.node("node").runtime, 4_000, 5_000, listener);
+  timeout.isPaused = true;
+  await sim.run(10_000);
+  timeout.isPaused = false;
+  expect([timeout.leftMs, listener.isSlow.mock.calls.length > 0]).toEqual([4_000, true]);
+  await sim.run(60_000);
+  expect(listener.timedOut).toHaveBeenCalledOnce();
+});
+
+test("the timeout ends a batch of commands with large replies", async () => {
+  await redis.set("big", Buffer.alloc(4_000_000));
+  const requests = vi.spyOn(Transaction.prototype, "execute");
+  // The time is up once the first batch has begun.
+  vi.spyOn(ScriptTimeout.prototype, "leftMs", "get").mockImplementation(() =>
+    requests.mock.calls.length > 66 ? 0 : 1,
+  );
+  const script = `for i = 1, 64 do redis.call("exists", "big") end while true do redis.call("get", "big") end`;
+  await expect(redis.eval(script, 0)).rejects.toThrow(overLimit);
+  expect(requests.mock.calls.length).toBeLessThan(200);
 });
 
 test("a script keeps its locks while it waits longer than a lease for another script", async () => {

@@ -1,7 +1,7 @@
 /**
  * Enforces `--script-timeout`. Unlike in Redis, a command may need a round trip to another node. So that a script's success
  * doesn't depend on the network, each command extends its timeout, up to a number that ends endless loops.
- * Its longest wait doesn't count either, so a failover doesn't cause a timeout.
+ * Its longest wait for a result doesn't count, so a failover doesn't cause a timeout. Nor does its wait for a thread.
  */
 import type { Runtime, Timer } from "../../base/runtime.ts";
 
@@ -12,10 +12,12 @@ const extensionMax = 10;
 const commandsPerMs = 10;
 /** Per timeout or request deadline, whichever is shorter. */
 const checks = 5;
+/** A series of scripts that each take this long can keep other clients waiting beyond their deadline. */
+const slowMs = 50;
 
 export interface TimeoutListener {
   timedOut(): void;
-  /** Called at each check that finds it still running, and not stuck on a command. */
+  /** Called at each check that finds it still running, and not stuck on a command. Also at the end of a slow script. */
   isSlow(): void;
 }
 
@@ -25,12 +27,14 @@ export class ScriptTimeout {
   readonly #runtime: Runtime;
   readonly #timeoutMs: number;
   readonly #listener: TimeoutListener;
-  readonly #startMs: number;
+  #startMs: number;
   readonly #intervalMs: number;
   #timer: Timer;
   /** Undefined: no command is in flight. */
   #sentAtMs: number | undefined;
   #longestWaitMs = 0;
+  /** Undefined: it isn't paused. */
+  #pausedAtMs: number | undefined;
 
   constructor(runtime: Runtime, timeoutMs: number, requestDeadlineMs: number, listener: TimeoutListener) {
     this.#runtime = runtime;
@@ -41,8 +45,15 @@ export class ScriptTimeout {
     this.#timer = runtime.after(this.#intervalMs, this.#check);
   }
 
+  /** Without pauses. */
   get elapsedMs(): number {
-    return this.#runtime.monotonicMs() - this.#startMs;
+    return (this.#pausedAtMs ?? this.#runtime.monotonicMs()) - this.#startMs;
+  }
+
+  set isPaused(isPaused: boolean) {
+    const nowMs = this.#runtime.monotonicMs();
+    this.#startMs += nowMs - (this.#pausedAtMs ?? nowMs);
+    this.#pausedAtMs = isPaused ? nowMs : undefined;
   }
 
   get leftMs(): number {
@@ -64,8 +75,9 @@ export class ScriptTimeout {
     return this.#sentAtMs === undefined ? 0 : this.#runtime.monotonicMs() - this.#sentAtMs;
   }
 
-  cancel(): void {
+  end(): void {
     this.#timer.cancel();
+    if (this.elapsedMs - this.#longestWaitMs >= slowMs) this.#listener.isSlow();
   }
 
   readonly #check = (): void => {
@@ -74,7 +86,10 @@ export class ScriptTimeout {
       this.#listener.timedOut();
       return;
     }
-    this.#timer = this.#runtime.after(Math.min(leftMs, this.#intervalMs), this.#check);
+    this.#timer = this.#runtime.after(
+      this.#pausedAtMs === undefined ? Math.min(leftMs, this.#intervalMs) : this.#intervalMs,
+      this.#check,
+    );
     if (this.#waitMs < this.#intervalMs / 2) this.#listener.isSlow();
   };
 }

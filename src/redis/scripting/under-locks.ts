@@ -38,7 +38,7 @@ export interface ScriptResources {
 /** What earlier attempts of a transaction have found out about its scripts. */
 interface Findings {
   needsThread: boolean;
-  /** See `CommandBuffer`. */
+  /** See `Checks`. */
   checkedFrom: number;
 }
 
@@ -79,14 +79,16 @@ class ScriptAttempt implements CoroutineListener, TimeoutListener {
       checkedFrom: Number.POSITIVE_INFINITY,
     };
     findingsOf.set(transaction.attempts, findings);
-    const options = { invocation, protocol: call.out.protocol, checkedFrom: findings.checkedFrom };
+    const { isSpeculative } = transaction.attempts;
+    const checks = { checkedFrom: findings.checkedFrom, isSpeculative };
+    const options = { invocation, protocol: call.out.protocol, checks };
     this.#call = call;
     this.#transaction = transaction;
     this.#evaluation = evaluation;
     this.#resources = resources;
     this.#findings = findings;
     this.#runner =
-      findings.needsThread || evaluation.script.threadReason !== undefined
+      findings.needsThread || !isSpeculative || evaluation.script.threadReason !== undefined
         ? new ThreadRunner(threads, options, this)
         : new CoroutineRunner(context, engine, options, this);
     this.#timeout = new ScriptTimeout(
@@ -136,6 +138,10 @@ class ScriptAttempt implements CoroutineListener, TimeoutListener {
     this.#resources.environment.log(this.#evaluation.script.sha, level, message);
   }
 
+  queued(isQueued: boolean): void {
+    this.#timeout.isPaused = isQueued;
+  }
+
   isSlow(): void {
     this.#resources.extendDeadlines();
   }
@@ -157,11 +163,6 @@ class ScriptAttempt implements CoroutineListener, TimeoutListener {
     isAwaited: boolean,
     then: (result: BatchResult) => void,
   ): void {
-    // Nothing could be rolled back afterwards.
-    if (this.#runner instanceof CoroutineRunner && commands.some(isFlush)) {
-      this.needsThread(undefined);
-      return;
-    }
     const position = this.#timeout.commands;
     this.#timeout.commands += commands.length;
     if (this.#timeout.commands > shortCommandsMax) this.#transaction.continueAsLong(this.#lockWaitMs);
@@ -198,13 +199,9 @@ class ScriptAttempt implements CoroutineListener, TimeoutListener {
 
   #end(): void {
     this.#enter("ended");
-    this.#timeout.cancel();
+    this.#timeout.end();
     this.#transaction.continueAsUsual();
     this.#runner.stop();
     this.#call.end();
   }
-}
-
-function isFlush({ args: [name] }: ScriptCommand): boolean {
-  return name!.length >= 7 && name!.length <= 8 && /^flush(db|all)$/i.test(name!.toString("latin1"));
 }

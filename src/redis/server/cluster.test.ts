@@ -108,6 +108,13 @@ describe("the plain door", () => {
     expect(await ask(["READONLY", "RESET", "CLUSTER INFO"], { plain: true })).not.toContain("cluster_state");
   });
 
+  test("refuses cluster commands from RedisInsight, which asks a preconfigured server for CLUSTER NODES", async () => {
+    const lines = ["CLIENT SETNAME redisinsight-browser-1", "CLUSTER NODES"];
+    const refusal = "+OK\r\n-ERR This instance has cluster support disabled\r\n";
+    expect(await ask(lines, { plain: true })).toBe(refusal);
+    expect(await ask(lines)).toContain("myself,master");
+  });
+
   test("is no node of a cluster", async () => {
     expect(await ask(["INFO cluster"], { plain: true })).toContain("cluster_enabled:0");
     expect(await ask(["INFO cluster"])).toContain("cluster_enabled:1");

@@ -24,10 +24,15 @@ const busPortOffset = 10_000;
 const disabled = "ERR This instance has cluster support disabled";
 
 /** Both doors tell of the cluster, so that a client finds its way from either. */
+/** For a preconfigured or imported connection, RedisInsight tries cluster mode first, and would then have one database. */
+function isInsightAtPlainPort({ session, isClusterAware }: Call): boolean {
+  return !isClusterAware && session.name.startsWith("redisinsight-");
+}
+
 function clustered(answer: (call: Call, ring: RingView) => void): Handler {
   return (call) => {
     const { ring, clusterPort } = call.context;
-    if (clusterPort === undefined) call.error(disabled);
+    if (clusterPort === undefined || isInsightAtPlainPort(call)) call.error(disabled);
     else if (ring === undefined) call.error("CLUSTERDOWN The cluster is down");
     else answer(call, ring);
   };

@@ -45,9 +45,6 @@ const options: Readonly<Record<string, string>> = {
   "--peer-tls": "tls-cluster tls-replication",
 };
 
-/** CONFIG GET shows a placeholder for these. */
-const placeholders: ReadonlySet<string> = new Set(["requirepass", "save"]);
-
 /** `pairs`: names and values. `current`: what CONFIG GET shows. A string is an error, in latin1. */
 export function settingsOf(
   pairs: readonly Buffer[],
@@ -81,7 +78,9 @@ function failed(name: string, why: string): string {
 function refusalOf(name: string, text: string, current: ReadonlyMap<string, unknown>): string | undefined {
   const lower = name.toLowerCase();
   const isSame = current.has(lower) && String(current.get(lower)) === text.toLowerCase();
-  if (isSame && !placeholders.has(lower)) return undefined;
+  // CONFIG GET hides the password, and shows no snapshot rules for a node that has a data folder.
+  const isPlaceholder = lower === "requirepass" || (lower === "save" && current.get("appendonly") === "yes");
+  if (isSame && !isPlaceholder) return undefined;
   const option = Object.keys(options).find((one) => options[one]!.split(" ").includes(lower));
   if (option !== undefined) return failed(name, `can't set immutable config: start the nodes with ${option}`);
   if (current.has(lower)) return failed(name, "can't set immutable config");

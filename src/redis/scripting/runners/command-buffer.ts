@@ -10,16 +10,23 @@ const batchBytesMax = 1024 * 1024;
 /** Stands in for a reply that the script discards. */
 export const discardedReply: Buffer = Buffer.from(":0\r\n");
 
+/** Which commands the script waits for, only to see whether they fail. */
+export interface Checks {
+  /** All from this position on. */
+  readonly checkedFrom: number;
+  /** False: a rerun may be impossible, so all but deletions, which don't fail because of the data. */
+  readonly isSpeculative: boolean;
+}
+
 export class CommandBuffer {
-  readonly #checkedFrom: number;
+  readonly #checks: Checks;
   #commands: ScriptCommand[] = [];
   #arguments = 0;
   #sizeBytes = 0;
   #count = 0;
 
-  /** `checkedFrom`: from this command on, the script waits to see whether each one fails. */
-  constructor(checkedFrom: number) {
-    this.#checkedFrom = checkedFrom;
+  constructor(checks: Checks) {
+    this.#checks = checks;
   }
 
   /** Returns whether the script may continue before the command is executed. If not, it waits for the last reply of {@link take}. */
@@ -28,7 +35,7 @@ export class CommandBuffer {
     const position = this.#count++;
     this.#commands.push(command);
     if (position < shortCommandsMax) return false;
-    if (need !== Need.effect && (need !== Need.success || position >= this.#checkedFrom)) return false;
+    if (need !== Need.effect && (need !== Need.success || this.#isChecked(position, args[0]!))) return false;
     this.#arguments += args.length;
     for (const { length } of args) this.#sizeBytes += length;
     return (
@@ -44,5 +51,12 @@ export class CommandBuffer {
     this.#arguments = 0;
     this.#sizeBytes = 0;
     return commands;
+  }
+
+  #isChecked(position: number, name: Buffer): boolean {
+    const { checkedFrom, isSpeculative } = this.#checks;
+    return (
+      position >= checkedFrom || !(isSpeculative || /^(del|unlink)$/i.test(name.toString("latin1", 0, 7)))
+    );
   }
 }

@@ -35,7 +35,7 @@ export class CoroutineRunner implements Runner, ScriptHost {
     this.#engine = engine;
     this.#listener = listener;
     this.#run = new Run(options.invocation, this);
-    this.#buffer = new CommandBuffer(options.checkedFrom);
+    this.#buffer = new CommandBuffer(options.checks);
     this.#out = new ReplyWriter(context.buffers, options.protocol, 0);
   }
 

@@ -1,13 +1,13 @@
 /** A script that runs under slot locks, on the main thread or in a worker thread. */
 import type { Invocation, ScriptCommand } from "../../lua/run.ts";
 import type { Protocol } from "../../resp/writer.ts";
+import type { Checks } from "./command-buffer.ts";
 
 export interface RunnerOptions {
   readonly invocation: Invocation;
   /** Of the script's reply. */
   readonly protocol: Protocol;
-  /** See `CommandBuffer`. */
-  readonly checkedFrom: number;
+  readonly checks: Checks;
 }
 
 export interface RunnerListener {
@@ -17,6 +17,8 @@ export interface RunnerListener {
   finished(commands: readonly ScriptCommand[], reply: Buffer): void;
   /** It has exceeded a limit. */
   failed(error: string): void;
+  /** It starts or stops waiting for a thread, or for memory, that other scripts are using. */
+  queued(isQueued: boolean): void;
   log(level: number, message: string): void;
 }
 

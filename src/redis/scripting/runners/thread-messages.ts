@@ -37,22 +37,15 @@ export function transferable(bytes: Uint8Array): ArrayBuffer {
   return new Uint8Array(bytes).buffer;
 }
 
-export function encodeStart({ invocation, protocol, checkedFrom }: RunnerOptions): StartMessage {
+export function encodeStart({ invocation, protocol, checks }: RunnerOptions): StartMessage {
   const { sha, seed, source, keys, args } = invocation;
-  return { sha, seed, protocol, checkedFrom, keyCount: keys.length, bytes: pack([source, ...keys, ...args]) };
+  return { sha, seed, protocol, checks, keyCount: keys.length, bytes: pack([source, ...keys, ...args]) };
 }
 
-export function decodeStart({
-  sha,
-  seed,
-  protocol,
-  checkedFrom,
-  keyCount,
-  bytes,
-}: StartMessage): RunnerOptions {
+export function decodeStart({ sha, seed, protocol, checks, keyCount, bytes }: StartMessage): RunnerOptions {
   const items = unpack(bytes).map(spanOf);
   const [keys, args] = [items.slice(1, 1 + keyCount), items.slice(1 + keyCount)];
-  return { protocol, checkedFrom, invocation: { sha, seed, source: items[0]!, keys, args } };
+  return { protocol, checks, invocation: { sha, seed, source: items[0]!, keys, args } };
 }
 
 /** Each command is a header with its protocol, its need and its number of arguments, followed by these. */

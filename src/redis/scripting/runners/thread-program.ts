@@ -54,8 +54,8 @@ function receive(beforeWaiting?: () => void): StartMessage | ArrayBuffer {
   }
 }
 
-function execute({ invocation, protocol, checkedFrom }: RunnerOptions): void {
-  const buffer = new CommandBuffer(checkedFrom);
+function execute({ invocation, protocol, checks }: RunnerOptions): void {
+  const buffer = new CommandBuffer(checks);
   const out = new ReplyWriter(buffers, protocol, 0);
   const run = new Run(invocation, {
     call(command) {

@@ -30,6 +30,7 @@ export class ThreadRunner implements Runner, ThreadListener {
 
   start(): void {
     this.#state = "started";
+    this.#listener.queued(true);
     this.#pool.threads.acquire(this.#threadGranted);
   }
 
@@ -66,6 +67,7 @@ export class ThreadRunner implements Runner, ThreadListener {
         if (this.#needsMemory) this.#memoryGranted();
         else {
           this.#needsMemory = true;
+          listener.queued(true);
           this.#pool.largeMemory.acquire(this.#memoryGranted);
         }
     }
@@ -79,6 +81,7 @@ export class ThreadRunner implements Runner, ThreadListener {
   }
 
   readonly #threadGranted = (): void => {
+    this.#listener.queued(false);
     this.#thread = this.#pool.take();
     this.#thread.listener = this;
     this.#thread.start(encodeStart(this.#options));
@@ -93,7 +96,11 @@ export class ThreadRunner implements Runner, ThreadListener {
     this.#pool.threads.release(this.#threadGranted);
   };
 
-  readonly #memoryGranted = (): void => this.#thread!.send(new ArrayBuffer(0));
+  readonly #memoryGranted = (): void => {
+    if (this.#state !== "started") return;
+    this.#listener.queued(false);
+    this.#thread!.send(new ArrayBuffer(0));
+  };
 
   /** The thread, if it got one, runs no script now. */
   #end(): void {
