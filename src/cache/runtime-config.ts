@@ -75,6 +75,10 @@ export class RuntimeConfig {
     return this.#overrides;
   }
 
+  get memoryLimitBytes(): number {
+    return this.#options.memory.limitBytes;
+  }
+
   /** In Redis's words. */
   get logLevel(): string {
     const own = this.#options.logControl?.initial ?? "info";

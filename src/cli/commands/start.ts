@@ -94,7 +94,7 @@ export async function start(
   if (variation.serving !== undefined) outlet.write(variation.serving(`${schemeOf("http", values)}${http}/`));
   void running.ready.then(tellSupervisor);
   fixHeapGrowth();
-  limitGarbage(runtime, config);
+  limitGarbage(runtime, config, running.memoryLimitBytes);
   const by = await stop.asked;
   const isDiskFailure = by === diskFailed;
   log.info({ event: "stopping", by }, "leaving the ring; a second signal stops at once");
@@ -115,6 +115,8 @@ interface Running {
   readonly store: { readonly coordination: string; readonly nats?: string };
   /** See {@link CacheNode.whenReady}. */
   readonly ready: Promise<void>;
+  /** CONFIG SET may change it. */
+  memoryLimitBytes(): number;
   /** `isForGood`: what its disk has is handed over, too. */
   stop(isForGood: boolean): Promise<void>;
 }
@@ -219,6 +221,7 @@ async function startNode(
       redis,
       store: { coordination: location, ...(store.address.kind === "nats" && { nats: location }) },
       ready: joined.whenReady(),
+      memoryLimitBytes: () => joined.runtimeConfig.memoryLimitBytes,
       async stop(isForGood) {
         // The doors stay open while the node drains: what still comes in is carried out at the new owners.
         await (isForGood ? joined.evacuate() : joined.drain());

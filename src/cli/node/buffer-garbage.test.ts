@@ -12,7 +12,7 @@ function watched(residentMb: number) {
     bufferBytes: () => state.bufferMb * megabyte,
     start: () => void state.started++,
   };
-  new BufferGarbage(runtime, collector, 405 * megabyte).collected();
+  new BufferGarbage(runtime, collector, () => 405 * megabyte).collected();
   const startedAt = async (bufferMb: number): Promise<number> => {
     state.bufferMb = bufferMb;
     await runtime.advance(10);

@@ -25,17 +25,17 @@ export interface Collector {
 export class BufferGarbage {
   readonly #runtime: Runtime;
   readonly #collector: Collector;
-  readonly #tightFromBytes: number;
+  readonly #sizeBytesMax: () => number;
   /** The least that buffers have taken since a collection was last started here. */
   #lowBytes = Number.POSITIVE_INFINITY;
   #pollUntilMs = 0;
   #isPolling = false;
 
   /** `sizeBytesMax`: what the resident memory is to stay below. */
-  constructor(runtime: Runtime, collector: Collector, sizeBytesMax: number) {
+  constructor(runtime: Runtime, collector: Collector, sizeBytesMax: () => number) {
     this.#runtime = runtime;
     this.#collector = collector;
-    this.#tightFromBytes = sizeBytesMax - marginBytes;
+    this.#sizeBytesMax = sizeBytesMax;
   }
 
   /** Call it after every collection of any kind: that is the sign that the node is busy. */
@@ -49,7 +49,7 @@ export class BufferGarbage {
     const bytes = collector.bufferBytes();
     this.#lowBytes = Math.min(this.#lowBytes, bytes);
     const hasGrown = bytes > Math.max(this.#lowBytes + growthBytes, buffersBytesMin);
-    if (hasGrown && collector.residentBytes() > this.#tightFromBytes) {
+    if (hasGrown && collector.residentBytes() > this.#sizeBytesMax() - marginBytes) {
       collector.start();
       this.#lowBytes = collector.bufferBytes();
     }

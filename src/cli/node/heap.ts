@@ -37,12 +37,16 @@ export function fixHeapGrowth(): void {
 }
 
 /** Keeps garbage within the container size that `docs/memory.md` gives, for the rest of the process's life. */
-export function limitGarbage(runtime: Runtime, { maxMemoryBytes, maxBuffersBytes }: NodeConfig): void {
+export function limitGarbage(
+  runtime: Runtime,
+  { maxMemoryBytes, maxBuffersBytes }: NodeConfig,
+  memoryLimitBytes: () => number,
+): void {
   const buffersBytes = buffersBytesOf(maxBuffersBytes, maxMemoryBytes);
   const buffers = new BufferGarbage(
     runtime,
     v8Collector,
-    1.1 * maxMemoryBytes + buffersBytes + 200 * megabyte,
+    () => 1.1 * memoryLimitBytes() + buffersBytes + 200 * megabyte,
   );
   const limitYoung =
     v8Version >= largeSemiSpaceV8Min && maySet(/--[\w-]*semi.space/) ? youngLimiter() : undefined;

@@ -92,6 +92,8 @@ set tests [string map {"foreach is_eval {0 1}" "foreach is_eval {1}"} $tests]
 # Before these two, a stream test fails to empty the database, and a SELECT fails, which blocks the connection.
 set tests [string map {"r set mykey foobar\n        r move" "r flushdb; r set mykey foobar; r move"} $tests]
 set tests [string map {"test {APPEND basics}" "reconnect; test {APPEND basics}"} $tests]
+# Before this one, a blocking pop fails, and the new connection has lost its protocol.
+set tests [string map {{test "ZMPOP readraw in} {r hello $resp; test "ZMPOP readraw in}} $tests]
 # Only the last part of the sharded pub/sub unit needs servers of its own.
 if {$unit eq "unit/pubsubshard"} {regsub { external:skip} $tests {} tests}
 eval $tests

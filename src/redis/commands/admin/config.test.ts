@@ -146,6 +146,7 @@ test("a fixed setting may be set to the value that it has", async () => {
   const client = (await start(1)).client();
   expect(await set(client, "maxmemory-policy", "ALLKEYS-LFU", "loglevel", "debug")).toBe("OK");
   expect(await get(client, "loglevel")).toBe("debug");
+  expect(await set(client, "save", "")).toBe("OK");
   expect(await set(client, "requirepass", "")).toContain("--redis-password");
 });
 
