@@ -1,8 +1,9 @@
-/** A forwarded script as the payload of a call: a JSON header, the source, the keys and the arguments, each after its u32 length. */
+/** A forwarded script as the payload of a call: a JSON header, the source, the keys and the arguments, as packed items. */
 import { spanOf } from "../../storage/span.ts";
 import type { User } from "../../users/user.ts";
 import type { Protocol } from "../resp/writer.ts";
 import type { Evaluation } from "./evaluation.ts";
+import { pack, unpack } from "./packed-items.ts";
 import type { Script } from "./script-cache.ts";
 
 /** Its result is the script's reply in RESP. None: the script has had no effect, because it was a probe or the node is stopping. */
@@ -33,20 +34,13 @@ export function encodeForwarded({ client, evaluation, isProbe }: Forwarded): Buf
   const { keys, args, isReadOnly } = evaluation;
   const { shaBytes: _, source, ...script } = evaluation.script;
   const header: Header = { client, isProbe, script, isReadOnly, keyCount: keys.length };
-  const parts = [Buffer.from(JSON.stringify(header)), source.buffer, ...keys, ...args];
-  const bytes = Buffer.allocUnsafe(parts.reduce((sum, { length }) => sum + 4 + length, 0));
-  let at = 0;
-  for (const part of parts) {
-    at = bytes.writeUInt32BE(part.length, at);
-    at += part.copy(bytes, at);
-  }
-  return bytes;
+  return Buffer.from(
+    pack([Buffer.from(JSON.stringify(header)), source.buffer, ...keys, ...args].map(spanOf)),
+  );
 }
 
 export function decodeForwarded(bytes: Buffer): Forwarded {
-  const parts: Buffer[] = [];
-  for (let at = 0; at < bytes.length; at += 4 + parts.at(-1)!.length)
-    parts.push(bytes.subarray(at + 4, at + 4 + bytes.readUInt32BE(at)));
+  const parts = unpack(bytes);
   const { client, isProbe, script, isReadOnly, keyCount } = JSON.parse(parts[0]!.toString()) as Header;
   const evaluation = {
     script: { ...script, shaBytes: spanOf(Buffer.from(script.sha)), source: spanOf(parts[1]!) },

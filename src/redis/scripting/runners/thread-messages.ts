@@ -1,8 +1,9 @@
 /** What the main thread and a script's thread send each other. Bytes are copied into one buffer, which is transferred. */
-import { copyBytes, type Span, spanOf } from "../../../storage/span.ts";
+import { type Span, spanOf } from "../../../storage/span.ts";
 import type { LuaModule } from "../../lua/instance.ts";
 import type { Need, ScriptCommand } from "../../lua/run.ts";
 import type { Protocol } from "../../resp/writer.ts";
+import { lengthBytes, pack, unpack } from "../packed-items.ts";
 import type { RunnerOptions } from "./runner.ts";
 
 export interface ThreadData {
@@ -30,8 +31,6 @@ export type ThreadMessage =
   /** The thread waits for an empty reply before it takes much memory. */
   | { readonly kind: "memory" };
 
-const lengthBytes = 4;
-
 /** A copy that shares its memory with nothing else. */
 export function transferable(bytes: Uint8Array): ArrayBuffer {
   return new Uint8Array(bytes).buffer;
@@ -43,7 +42,7 @@ export function encodeStart({ invocation, protocol, checks }: RunnerOptions): St
 }
 
 export function decodeStart({ sha, seed, protocol, checks, keyCount, bytes }: StartMessage): RunnerOptions {
-  const items = unpack(bytes).map(spanOf);
+  const items = unpack(Buffer.from(bytes)).map(spanOf);
   const [keys, args] = [items.slice(1, 1 + keyCount), items.slice(1 + keyCount)];
   return { protocol, checks, invocation: { sha, seed, source: items[0]!, keys, args } };
 }
@@ -61,7 +60,7 @@ export function encodeCommands(commands: readonly ScriptCommand[]): ArrayBuffer 
 }
 
 export function decodeCommands(encoded: ArrayBuffer): ScriptCommand[] {
-  const items = unpack(encoded);
+  const items = unpack(Buffer.from(encoded));
   const commands: ScriptCommand[] = [];
   for (let i = 0; i < items.length; ) {
     const header = items[i++]!;
@@ -70,27 +69,4 @@ export function decodeCommands(encoded: ArrayBuffer): ScriptCommand[] {
     i += args.length;
   }
   return commands;
-}
-
-function pack(items: readonly Span[]): ArrayBuffer {
-  const packed = new ArrayBuffer(items.reduce((sum, { length }) => sum + lengthBytes + length, 0));
-  const view = Buffer.from(packed);
-  let at = 0;
-  for (const { bytes, from, to, length } of items) {
-    at = view.writeUInt32LE(length, at);
-    copyBytes(bytes, from, to, view, at);
-    at += length;
-  }
-  return packed;
-}
-
-function unpack(packed: ArrayBuffer): Buffer[] {
-  const view = Buffer.from(packed);
-  const items: Buffer[] = [];
-  for (let at = 0; at < view.length; ) {
-    const from = at + lengthBytes;
-    at = from + view.readUInt32LE(at);
-    items.push(view.subarray(from, at));
-  }
-  return items;
 }
