@@ -9,7 +9,7 @@ import type { Keyspace } from "./keyspace.ts";
 import { Code, type Operation } from "./operation.ts";
 import { type Image, UndoLog, UndoMemory } from "./undo-log.ts";
 
-/** These remove the collection at a key as a whole. Other operations change a few thousand members at most. */
+/** These remove the collection at a key as a whole. So does an expiry in the past, which the estimate misses. */
 const replacing: ReadonlySet<Code> = new Set([
   Code.delete,
   Code.set,
