@@ -4,7 +4,7 @@ import { BufferGarbage } from "./buffer-garbage.ts";
 
 const megabyte = 1024 * 1024;
 
-function watched(residentMb: number) {
+function watched(residentMb: number, sizeMbMax = () => 405) {
   const runtime = new ManualRuntime();
   const state = { bufferMb: 20, started: 0 };
   const collector = {
@@ -12,7 +12,7 @@ function watched(residentMb: number) {
     bufferBytes: () => state.bufferMb * megabyte,
     start: () => void state.started++,
   };
-  new BufferGarbage(runtime, collector, () => 405 * megabyte).collected();
+  new BufferGarbage(runtime, collector, () => sizeMbMax() * megabyte).collected();
   const startedAt = async (bufferMb: number): Promise<number> => {
     state.bufferMb = bufferMb;
     await runtime.advance(10);
@@ -33,6 +33,14 @@ test("close to the container size, a collection starts whenever buffers have gro
 
 test("far from the container size, collections are left to V8", async () => {
   expect(await watched(200).startedAt(100)).toBe(0);
+});
+
+test("the container size follows a raised memory limit", async () => {
+  let sizeMbMax = 405;
+  const { startedAt } = watched(330, () => sizeMbMax);
+  expect(await startedAt(40)).toBe(1);
+  sizeMbMax = 2_000;
+  expect(await startedAt(100)).toBe(1);
 });
 
 test("an idle node has no timer for it", async () => {

@@ -11,6 +11,16 @@ test.each([
   expect(of(source)).toMatchObject({ usesDeclaredKeys: true, isShort: true });
 });
 
+test.each(["upper()", "lower()", "reverse()", `gmatch(".")`])(
+  "work that grows with a value may need to escalate: %s",
+  (call) => {
+    expect(of(`return redis.call("get", KEYS[1]):${call}`)).toMatchObject({
+      usesDeclaredKeys: true,
+      isShort: false,
+    });
+  },
+);
+
 test("a loop over the declared keys may need to escalate", () => {
   expect(of(`for i = 1, #KEYS do redis.call("del", KEYS[i]) end`)).toEqual({
     usesDeclaredKeys: true,
