@@ -3,7 +3,7 @@ import { spanOf } from "../../storage/span.ts";
 import type { User } from "../../users/user.ts";
 import type { Protocol } from "../resp/writer.ts";
 import type { Evaluation } from "./evaluation.ts";
-import { pack, unpack } from "./packed-items.ts";
+import { pack, unpack } from "./runners/packed-items.ts";
 import type { Script } from "./script-cache.ts";
 
 /** Its result is the script's reply in RESP. None: the script has had no effect, because it was a probe or the node is stopping. */

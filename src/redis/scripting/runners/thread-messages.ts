@@ -3,7 +3,7 @@ import { type Span, spanOf } from "../../../storage/span.ts";
 import type { LuaModule } from "../../lua/instance.ts";
 import type { Need, ScriptCommand } from "../../lua/run.ts";
 import type { Protocol } from "../../resp/writer.ts";
-import { lengthBytes, pack, unpack } from "../packed-items.ts";
+import { lengthBytes, pack, unpack } from "./packed-items.ts";
 import type { RunnerOptions } from "./runner.ts";
 
 export interface ThreadData {

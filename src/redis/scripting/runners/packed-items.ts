@@ -1,5 +1,5 @@
 /** A list of byte strings in one buffer, each after its length as a little-endian u32. */
-import { copyBytes, type Span } from "../../storage/span.ts";
+import { copyBytes, type Span } from "../../../storage/span.ts";
 
 export const lengthBytes = 4;
 
