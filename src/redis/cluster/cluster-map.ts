@@ -1,4 +1,7 @@
-/** The ring as a cluster of Redis sees itself: masters with ranges of slots. Backups are no replicas: a node is both. */
+/**
+ * Presents the ring as a Redis Cluster topology: masters with slot ranges. No Redis replicas are reported,
+ * because every node holds both owned partitions and replicas.
+ */
 import { createHash } from "node:crypto";
 import type { Member, Table } from "../../ring/partition-map/partition-map.ts";
 import { slotRange } from "../../ring/partition-map/slots.ts";
@@ -8,12 +11,15 @@ export function nodeIdOf(id: string): string {
   return createHash("sha1").update(id).digest("hex");
 }
 
-/** A living member that clients of Redis Cluster can reach. */
+/** A live member that Redis Cluster clients can reach. */
 export interface Master extends Member {
   readonly redisCluster: string;
 }
 
-/** Those that clients are told of, in the order of the table. One that leaves is none of them as soon as it has no slots: its door is about to close. */
+/**
+ * The masters announced to clients, in partition map order. A leaving member is omitted as soon as it has no
+ * slots, because its server is about to close.
+ */
 export function announcedMasters(table: Table): Master[] {
   const withSlots = new Set(mastersOf(table));
   return mastersIn(table).filter((member) => !member.leaving || withSlots.has(member));
@@ -28,11 +34,13 @@ function mastersIn(table: Table): Master[] {
 const known = new WeakMap<Table, readonly (Master | undefined)[]>();
 
 /**
- * By partition, the node that answers for it to clients of Redis Cluster; undefined if there is none at all.
+ * For each partition, the node that Redis Cluster clients see as its master; undefined if no member has a
+ * cluster port.
  *
- * That is who is to own the partition, from the moment at which the move is planned: to these clients a node that joins or leaves is one
- * change instead of many, and whoever asks all masters for their keys meanwhile gets each key once. Until the partition has moved, its
- * master passes requests on. So does another member where the owner has no cluster door.
+ * The incoming owner becomes the master as soon as a move is planned. Clients then see a join or leave as one
+ * topology change instead of many, and a client that scans all masters during the move gets each key once.
+ * The master forwards requests until the partition has moved. If the owner has no cluster port, another
+ * member acts as the master and forwards them.
  */
 export function mastersOf(table: Table): readonly (Master | undefined)[] {
   let masters = known.get(table);
@@ -55,7 +63,7 @@ export interface SlotRange {
   readonly last: number;
 }
 
-/** Slots of partitions that follow each other and have one master are one range. In ascending order. */
+/** The slots of consecutive partitions that have the same master. Ranges are listed in ascending order. */
 export interface ServedRange extends SlotRange {
   readonly master: Master;
 }
@@ -77,7 +85,7 @@ export function rangesOf(ranges: readonly ServedRange[], member: Member): SlotRa
   return ranges.filter(({ master }) => master === member);
 }
 
-/** Of `host:port`. */
+/** Parses `host:port`. */
 export function splitAddress(address: string): { host: string; port: number } {
   const at = address.lastIndexOf(":");
   return { host: address.slice(0, at).replace(/^\[(.*)\]$/, "$1"), port: Number(address.slice(at + 1)) };

@@ -1,7 +1,7 @@
 /**
- * The partitions for which this node answers at its cluster door, as their master. Tables reach the nodes one after the other; so a
- * node goes on for a moment with what it has just lost. Else two nodes would send a client to each other, and a SCAN of all
- * nodes could miss the partition.
+ * Tracks the partitions that this node serves as master on its cluster port. Nodes receive a new partition
+ * map at different times, so a node briefly keeps serving a partition that it has just lost. Otherwise two
+ * nodes would redirect a client to each other, and a SCAN of all nodes could miss the partition.
  */
 
 import type { Runtime } from "../../base/runtime.ts";
@@ -9,22 +9,22 @@ import type { Table } from "../../ring/partition-map/partition-map.ts";
 import { mastersOf } from "./cluster-map.ts";
 import type { RingView } from "./ring-view.ts";
 
-/** For how long it goes on: far longer than a table takes to reach all nodes. */
+/** How long a lost partition is still served: much longer than a map takes to reach all nodes. */
 const overlapMs = 250;
-/** SCANs begun under so many different sets are told apart. */
+/** How many distinct partition sets are remembered for SCANs in progress. */
 export const scansMax = 64;
 
-/** By partition: 1 if it is one of them. */
+/** Indexed by partition: 1 if the partition is in the set. */
 export type PartitionSet = Uint8Array;
 
 export class Mastership {
   readonly #ring: RingView;
   readonly #runtime: Runtime;
   #own: PartitionSet;
-  /** Those included that were its own until {@link #untilMs}. */
+  /** Also includes recently lost partitions, until {@link #untilMs}. */
   #served: PartitionSet;
   #untilMs = 0;
-  /** What SCANs that may still go on have begun with; the last one is at {@link #lastScan}. */
+  /** A ring buffer of the sets that recent SCANs started with; the newest is at {@link #lastScan}. */
   readonly #scans: PartitionSet[] = [];
   #lastScan = -1;
 
@@ -36,12 +36,12 @@ export class Mastership {
     ring.on("table", (table) => this.#changed(table));
   }
 
-  /** Those whose master it is. */
+  /** The partitions of which this node is the master. */
   get own(): PartitionSet {
     return this.#own;
   }
 
-  /** The same, and what it has lost a moment ago. */
+  /** {@link own}, plus recently lost partitions. */
   get served(): PartitionSet {
     if (this.#served !== this.#own && this.#runtime.monotonicMs() >= this.#untilMs) this.#served = this.#own;
     return this.#served;
@@ -51,7 +51,10 @@ export class Mastership {
     return this.#own[partition] === 1 || this.served[partition] === 1;
   }
 
-  /** A SCAN goes through the partitions that were served when it began, wherever they are by then. Returns its number. */
+  /**
+   * A SCAN covers the partitions that were served when it started, even if they move later. Returns the
+   * number under which that set is remembered.
+   */
   beginScan(): number {
     const { served } = this;
     const last = this.#scans[this.#lastScan];

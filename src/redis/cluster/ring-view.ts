@@ -1,10 +1,10 @@
-/** What the door needs of the ring, for the answers of a cluster. */
+/** The part of the ring that the Redis server needs to answer as a Redis Cluster. */
 import type { NodeConfig } from "../../config/config.ts";
 import type { Coordination } from "../../coordination/coordination.ts";
 import type { Mesh } from "../../ring/mesh/mesh.ts";
 import type { Table } from "../../ring/partition-map/partition-map.ts";
 
-/** A `Ring` is one. */
+/** Implemented by `Ring`. */
 export interface RingView {
   readonly nodeId: string;
   readonly config: Pick<NodeConfig, "platform">;
@@ -13,11 +13,11 @@ export interface RingView {
   readonly table: Table;
   /** Nodes without partitions. */
   readonly clients?: Table["members"];
-  /** What all members know: see `config/release.ts`. */
+  /** The feature level that all members support: see `config/release.ts`. */
   readonly featureLevel: number;
   partitionFor(key: Buffer): number;
   nodeForPartition(partition: number): string;
-  /** Whether this node may carry out operations of that partition in this turn. */
+  /** Whether this node may execute the partition's operations in the current tick. */
   serves(partition: number): boolean;
   on(name: "table", listener: (table: Table) => void): unknown;
   handle<P, R>(method: string, handler: (payload: P) => R | Promise<R>): void;
