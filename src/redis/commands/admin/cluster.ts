@@ -1,4 +1,4 @@
-/** What cluster-aware clients ask for to find the owners of keys by themselves. */
+/** The CLUSTER commands, which cluster-aware clients use to find the owners of keys. */
 
 import { keySizeBytesMax } from "../../../cache/keyspace/limits.ts";
 import { livingMembers } from "../../../ring/partition-map/partition-map.ts";
@@ -18,12 +18,18 @@ import { longKey } from "../../registry/stored-keys.ts";
 import { numberOf } from "../../resp/numbers.ts";
 import { keysInSlot } from "./slot-scan.ts";
 
-/** How Redis knows the bus of a node whose port for clients is that. There is none; some clients want to see the number. */
+/**
+ * Redis's cluster bus port is the client port plus this offset. There is no bus here, but some clients expect
+ * the number.
+ */
 const busPortOffset = 10_000;
 
 const disabled = "ERR This instance has cluster support disabled";
 
-/** Both doors tell of the cluster, so that a client finds its way from either. */
+/**
+ * Both the plain port and the cluster port report the topology, so a client can discover the cluster from
+ * either.
+ */
 /** For a preconfigured or imported connection, RedisInsight tries cluster mode first, and would then have one database. */
 function isInsightAtPlainPort({ session, isClusterAware }: Call): boolean {
   return !isClusterAware && session.name.startsWith("redisinsight-");
@@ -48,10 +54,13 @@ function ofClusterClient(answer: (call: Call, ring: RingView) => void): Handler 
   });
 }
 
-/** READONLY and the like: there are no replicas to read from, and no slot migrates from one node's Redis to another's. */
+/**
+ * READONLY, READWRITE and ASKING do nothing: there are no Redis replicas to read from, and no Redis-style
+ * slot migrations.
+ */
 const accepted = ofClusterClient((call) => call.ok());
 
-/** At the cluster door a node tells of its own keys only. */
+/** On the cluster port, a node reports only its own keys. */
 function isElsewhere({ session, context: { ring, mastership } }: Call, slot: number): boolean {
   return session.atClusterDoor && !mastership!.serves(partitionOf(slot, ring!.table.rows.length));
 }
@@ -157,8 +166,9 @@ function unownedSlots(table: RingView["table"]): number {
 }
 
 /**
- * Failed slots leave the state `ok`, as in Redis with `cluster-require-full-coverage no`. Plain clients aren't told that
- * state, because RedisInsight would switch to cluster mode. An error instead would fail the ready check of ioredis.
+ * Failed slots leave the state `ok`, as in Redis with `cluster-require-full-coverage no`. That state is
+ * omitted for plain clients, because RedisInsight would switch to cluster mode. An error instead would fail
+ * the ready check of ioredis.
  */
 function info(call: Call, { table }: RingView): void {
   const isClusterClient = call.isClusterAware || call.session.hasSentClusterCommand;
@@ -258,7 +268,6 @@ export const clusterCommands = defineCommands("cluster", {
     tips: "nondeterministic_output",
     handle: clustered(replicas),
   },
-  // There is no bus.
   "cluster|links": {
     summary: "Always empty: there is no cluster bus",
     since: "7.0.0",

@@ -1,4 +1,4 @@
-/** COMMAND: what commands there are, for clients that ask rather than know. */
+/** COMMAND and its subcommands, which let clients discover the supported commands. */
 
 import { globOf, patternSizeBytesMax } from "../../../cache/operations/types/glob.ts";
 import { textOf } from "../../execution/arguments.ts";
@@ -11,10 +11,13 @@ import type { CommandSpec } from "../../registry/command-table.ts";
 import { positionsOf } from "../../registry/key-positions.ts";
 import type { ReplyWriter } from "../../resp/writer.ts";
 
-/** Of one COMMAND INFO or COMMAND DOCS. */
+/** The most command names in one COMMAND INFO or COMMAND DOCS. */
 const namesMax = 1_000;
 
-/** Each name may make a reply of some kilobytes. If there are more than there are commands, the client is told. */
+/**
+ * Each name can add several kilobytes to the reply. Replies with an error if the request has more names than
+ * the limit, which exceeds the number of commands.
+ */
 function hasManyNames(call: Call): boolean {
   const isTooMany = call.args.length - 2 > namesMax;
   if (isTooMany) call.error(`ERR more than ${namesMax} names`);
@@ -29,7 +32,7 @@ function named(call: Call): readonly (CommandSpec | undefined)[] {
 function listed(call: Call, specs: readonly (CommandSpec | undefined)[]): void {
   call.out.array(specs.length);
   for (const spec of specs) {
-    // Redis has the null array here.
+    // Redis replies with a null array here.
     if (spec === undefined) call.out.nullArray();
     else writeInfo(call.out, spec);
   }
@@ -153,7 +156,7 @@ function keys(call: Call, withFlags: boolean): void {
   });
 }
 
-/** Of the commands whose options say what they do with their key. */
+/** Key flags for the commands whose key access depends on their options. */
 function flagsByOptions(name: string, args: readonly Buffer[]): readonly string[] | undefined {
   const has = (from: number, word: RegExp): boolean =>
     args.slice(from).some((option) => word.test(textOf(option)));

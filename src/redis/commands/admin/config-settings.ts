@@ -6,10 +6,10 @@ import { textOf } from "../../execution/arguments.ts";
 import { syntaxError } from "../../resp/numbers.ts";
 import { normalized } from "../pubsub/notifications.ts";
 
-/** SLOWLOG GET writes them in one tick. */
+/** Bounded because SLOWLOG GET writes all entries in one tick. */
 const slowLogEntriesMax = 10_000;
 const textBytesMax = 1_024;
-/** In place of a value: the nodes' own options apply again. */
+/** A special value that restores each node's startup option. */
 const reset = "default";
 
 type Parsed = string | number | undefined | { readonly error: string };
@@ -22,7 +22,7 @@ const settable = new Map<string, readonly [keyof Settings, (text: string) => Par
   ["slowlog-max-len", ["slowLogEntriesMax", integerIn(0, slowLogEntriesMax)]],
 ]);
 
-/** By option, the Redis parameters that it replaces. */
+/** Maps each ringcache option to the Redis parameters that it replaces. */
 const options: Readonly<Record<string, string>> = {
   "--eviction": "maxmemory-policy",
   "--data": "appendonly save dir dbfilename appendfilename appenddirname",
@@ -45,7 +45,10 @@ const options: Readonly<Record<string, string>> = {
   "--peer-tls": "tls-cluster tls-replication",
 };
 
-/** `pairs`: names and values. `current`: what CONFIG GET shows. A string is an error, in latin1. */
+/**
+ * `pairs` holds alternating names and values, and `current` the values that CONFIG GET reports. A returned
+ * string is an error message in latin1.
+ */
 export function settingsOf(
   pairs: readonly Buffer[],
   current: ReadonlyMap<string, unknown>,
@@ -74,7 +77,10 @@ function failed(name: string, why: string): string {
   return `ERR CONFIG SET failed (possibly related to argument '${name}') - ${why}`;
 }
 
-/** Undefined if the value is in force already: an application that insists on it can start once the option is set. */
+/**
+ * The error for a parameter that can't be set. Undefined if it already has this value, so that an application
+ * that always sets it can start once the matching option is set.
+ */
 function refusalOf(name: string, text: string, current: ReadonlyMap<string, unknown>): string | undefined {
   const lower = name.toLowerCase();
   const isSame = current.has(lower) && String(current.get(lower)) === text.toLowerCase();

@@ -14,10 +14,10 @@ import { normalized } from "../pubsub/notifications.ts";
 import { settingsOf } from "./config-settings.ts";
 import { policyNames, resetStatistics } from "./info.ts";
 
-/** Of one CONFIG GET. */
+/** The most patterns in one CONFIG GET. */
 const patternsMax = 100;
 
-/** What CONFIG GET knows: the parameters that clients and tools ask for. */
+/** The parameters that CONFIG GET reports: those that clients and tools query. */
 function parameters({
   context,
   atClusterDoor,

@@ -1,9 +1,9 @@
-/** What tools with a graphical interface ask a server about itself, beside INFO. */
+/** Commands other than INFO that GUI tools use to inspect a server. */
 
 import type { Call } from "../../execution/call.ts";
 import { defineCommands } from "../../execution/command-definition.ts";
 
-/** Those fields of Redis's that mean something here, for this node. */
+/** Reports, for this node, the fields of Redis's MEMORY STATS that apply to ringcache. */
 function memoryStats(call: Call): void {
   const { door, ring, budget } = call.context;
   const stats = ring === undefined ? undefined : door.stats();
@@ -31,7 +31,7 @@ function memoryStats(call: Call): void {
 }
 
 export const diagnosticCommands = defineCommands("server", {
-  /** Every node answers for its partitions; their copies are nobody's replica. */
+  /** Every node is the master of its partitions. Partition replicas are not reported as Redis replicas. */
   role: {
     summary: "Reports this node as a master",
     since: "2.8.12",

@@ -36,7 +36,10 @@ const sections: Readonly<Record<string, { title: string; fields: (session: Sessi
   keyspace: { title: "Keyspace", fields: keyspace },
 };
 
-/** `names` in lower case; none: those that are of use to most. Each section once, in the order above. */
+/**
+ * `names` are lower-case section names; an empty list selects the default sections. Each section appears
+ * once, in the order above.
+ */
 export function infoText(session: Session, names: readonly string[]): string {
   const isAll = names.includes("all") || names.includes("everything");
   const isUsual = names.length === 0 || names.includes("default");
@@ -119,7 +122,7 @@ function human(bytes: number): string {
 function persistence({ door, ring }: RedisContext): Fields {
   const disk = door.storageState()?.disk;
   return {
-    // A client asks this before it sends anything: a node that has not joined can't serve.
+    // Clients check this before they send commands, and a node that has not joined can't serve them.
     loading: ring === undefined ? 1 : 0,
     aof_enabled: disk === undefined ? 0 : 1,
     ...(disk && {
@@ -130,10 +133,10 @@ function persistence({ door, ring }: RedisContext): Fields {
   };
 }
 
-/** What {@link statistics} had counted when CONFIG RESETSTAT was sent last. */
+/** The counter values at the last CONFIG RESETSTAT, which {@link statistics} subtracts. */
 const earlier = new WeakMap<RedisContext, Readonly<Record<string, number>>>();
 
-/** Everything that is counted begins at 0 again, for INFO. */
+/** Resets all INFO counters to 0. */
 export function resetStatistics(context: RedisContext): void {
   earlier.set(context, countedSoFar(context));
   context.counts.reset();

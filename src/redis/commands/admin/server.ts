@@ -1,4 +1,4 @@
-/** What is asked of a server rather than of its data. */
+/** Commands about the server rather than its data: INFO, TIME, WAIT and others. */
 
 import { integerOf } from "../../../storage/integer.ts";
 import { textOf } from "../../execution/arguments.ts";
@@ -7,7 +7,10 @@ import { defineCommands } from "../../execution/command-definition.ts";
 import type { RedisContext } from "../../execution/context.ts";
 import { infoText } from "./info.ts";
 
-/** How many copies beside the owner's a write has that was answered, where fewest have it. */
+/**
+ * The lowest replica count of any partition. An acknowledged write is on at least that many nodes besides the
+ * owner.
+ */
 function backupsOf({ ring }: RedisContext): number {
   const counts = ring?.table.rows.map((row) => row.backups.length) ?? [];
   return counts.length === 0 ? 0 : counts.reduce((least, count) => Math.min(least, count));
@@ -30,11 +33,11 @@ function debug(call: Call): void {
     call.end();
     return;
   }
-  // Redis stands still meanwhile; here only this connection waits.
+  // Redis blocks the whole server; here only this connection waits.
   context.runtime.after(seconds * 1000, () => call.ok());
 }
 
-/** Like a Redis that has never saved, a node that knows of no sync reports its start. */
+/** Like a Redis that has never saved, a node with no known disk sync reports its start time. */
 function lastSavedMs({ door, runtime, statistics }: RedisContext): number {
   const disk = door.storageState()?.disk;
   if (disk === undefined || disk.lagMs === null || disk.hasFailed) return statistics.startedWallMs;
@@ -84,7 +87,7 @@ export const serverCommands = defineCommands("server", {
     tips: "nondeterministic_output",
     handle: (call) => call.integer(Math.floor(lastSavedMs(call.context) / 1000)),
   },
-  /** A write is acknowledged only once its backups have it: there is nothing to wait for. */
+  /** A write is acknowledged only after its replicas have it, so there is nothing to wait for. */
   wait: {
     summary: "Replies at once with the replica count: acknowledged writes are already replicated",
     group: "generic",

@@ -1,4 +1,7 @@
-/** The keys of one slot: partitions hold many slots and keep no list per slot, so all of the partition's keys are looked at. */
+/**
+ * Finds the keys of one slot. A partition holds many slots and has no per-slot index, so all of its keys are
+ * scanned.
+ */
 
 import { RingcacheError } from "../../../base/errors.ts";
 import { runOf } from "../../../cache/keyspace/operation.ts";
@@ -8,7 +11,7 @@ import { cursorEnd } from "../../../storage/key-index.ts";
 import type { Span } from "../../../storage/span.ts";
 import type { Call } from "../../execution/call.ts";
 
-/** Entries per turn of the owner. */
+/** Entries that the owner scans per tick. */
 const pageEntries = 1_000;
 
 export interface ScannedKeys {
@@ -18,7 +21,10 @@ export interface ScannedKeys {
 
 const nothing: ScannedKeys = { count: 0, keys: [] };
 
-/** Looks for up to `max` keys; `keep`: they are wanted themselves, not only their number. A key may be missed or come twice while it is written. */
+/**
+ * Counts up to `max` keys, and also returns them if `keep` is true. A key that is written during the scan may
+ * be missed or returned twice.
+ */
 export function keysInSlot(
   { context, database }: Call,
   slot: number,
@@ -48,7 +54,7 @@ export function keysInSlot(
         if (keep) keys.push(Buffer.from(key));
       }
       if (count >= max || next >= cursorEnd) done(undefined, { count, keys });
-      // In another turn: a partition that is here answers at once.
+      // Yield to the event loop, because a local partition replies synchronously.
       else context.runtime.soon(() => page(next));
     });
   };

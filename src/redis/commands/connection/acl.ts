@@ -1,4 +1,4 @@
-/** ACL: who may do what. Users are those of `--users`, so no command changes them. */
+/** The read-only ACL commands. Users come from `--users`, so no command changes them. */
 
 import type { Role } from "../../../users/role.ts";
 import { everybody, type User } from "../../../users/user.ts";
@@ -32,7 +32,7 @@ export const aclCommands = defineCommands("server", {
     categories: "slow",
     handle: (call) => call.text(call.session.user!.name),
   },
-  /** In the words of Redis, as far as it has them; without passwords. */
+  /** Uses Redis's ACL rule syntax where it has an equivalent. Passwords are omitted. */
   "acl|list": {
     summary: "Describes each user's permissions, one per line",
     since: "6.0.0",

@@ -12,7 +12,6 @@ import { typeOf, types, unknownType } from "./client.ts";
 
 type Condition = (session: Session) => boolean;
 
-/** Connections that are looked at in one piece. */
 const atOnce = 256;
 
 function kill(call: Call): void {
@@ -44,7 +43,7 @@ function kill(call: Call): void {
   killEach(call, conditions, isOwnSpared, (count) => call.integer(count));
 }
 
-/** Undefined: there is no such option. A string: an error's text. */
+/** Returns undefined for an unknown option, and an error message for an invalid value. */
 function conditionOf(call: Call, option: string, value: Buffer): Condition | string | undefined {
   const text = textOf(value);
   switch (option) {
@@ -95,7 +94,7 @@ function killEach(
       if (session.isClosed || (session === own && isOwnSpared)) continue;
       if (!conditions.every((applies) => applies(session))) continue;
       count++;
-      // Its client is to read the reply to this.
+      // The client that sent CLIENT KILL must still receive the reply.
       if (session === own) own.endAfterReply();
       else session.destroy();
     }

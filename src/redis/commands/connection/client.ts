@@ -1,4 +1,4 @@
-/** CLIENT: what is known of connections, and how this one is to be treated. */
+/** The CLIENT subcommands that inspect connections and configure the current one. */
 
 import { formatEnd } from "../../../net/addresses.ts";
 import { switchOf, textOf } from "../../execution/arguments.ts";
@@ -9,12 +9,15 @@ import { hubOf } from "../pubsub/hub.ts";
 import { watchedBy } from "../transactions/transactions.ts";
 
 const nameLengthMax = 1_024;
-/** Clients that CLIENT LIST describes in one piece. */
+/** Clients that CLIENT LIST describes per chunk. */
 const shownAtOnce = 32;
 
 export const types: ReadonlySet<string> = new Set(["normal", "master", "slave", "replica", "pubsub"]);
 
-/** Printable ASCII without spaces. It is kept for as long as the connection, so it has a bound, too. */
+/**
+ * A name is printable ASCII without spaces. Its length is limited because it is kept for the life of the
+ * connection.
+ */
 export function isClientName(text: string): boolean {
   return text.length <= nameLengthMax && /^[!-~]*$/.test(text);
 }
@@ -260,12 +263,12 @@ export const clientCommands = defineCommands("connection", {
       const mode = textOf(call.args[2]!).toLowerCase();
       if (mode === "on") {
         session.replies = "on";
-        // This request's own reply is the first that is wanted again.
+        // Replies resume with this command's own reply.
         call.muted = false;
         call.ok();
       } else if (mode === "off" || mode === "skip") {
         if (mode === "off") session.replies = "off";
-        // What is off stays off.
+        // SKIP has no effect while replies are off.
         else if (session.replies !== "off") session.replies = "skip";
         call.end();
       } else call.error("ERR syntax error");

@@ -1,4 +1,4 @@
-/** Commands about the connection itself, CLIENT's apart. */
+/** Connection commands other than CLIENT: PING, AUTH, HELLO, SELECT and so on. */
 
 import { RingcacheError } from "../../../base/errors.ts";
 import { clientAddress } from "../../../net/addresses.ts";
@@ -14,7 +14,10 @@ import { isClientName, wrongName } from "./client.ts";
 const wrongPassword = "WRONGPASS invalid username-password pair or user is disabled.";
 const defaultName = Buffer.from(everybody.name);
 
-/** Calls `then` once the connection is the user's; else the call is answered with why not. Without users, the default one has any password. */
+/**
+ * Authenticates the connection and calls `then`, or replies with an error. If no users are configured, the
+ * default user accepts any password.
+ */
 function signIn(call: Call, name: Buffer, password: Buffer, then: () => void): void {
   const { session, context } = call;
   const { users } = context;
@@ -41,7 +44,7 @@ function signIn(call: Call, name: Buffer, password: Buffer, then: () => void): v
   );
 }
 
-/** HELLO [protocol [AUTH user password] [SETNAME name]]: nothing is changed unless all of it is right. */
+/** HELLO [protocol [AUTH user password] [SETNAME name]]: changes nothing unless all arguments are valid. */
 function hello(call: Call): void {
   const { args, session } = call;
   let protocol = session.protocol;
@@ -166,7 +169,7 @@ export const connectionCommands = defineCommands("connection", {
     runsSubscribed: true,
     handle(call) {
       call.session.reset();
-      // Replies are wanted again, from this one on.
+      // Replies resume with this command's own reply.
       call.muted = false;
       call.simple("RESET");
     },

@@ -1,6 +1,8 @@
 /**
- * CLIENT TRACKING: clients that keep what they have read are told when it changes, wherever in the cluster that happens. The door watches all changes while any of its clients wants to
- * know of some. It remembers which keys each has read, and forgets a key once it has told of it. After a gap in what it hears every client is told to forget everything.
+ * Implements CLIENT TRACKING: clients that cache values receive an invalidation when a key changes anywhere
+ * in the cluster. The server watches all key changes while at least one client has tracking on. It remembers
+ * which keys each client has read, and stops tracking a key once it has invalidated it. After a gap in the
+ * change stream, every client receives a full invalidation.
  */
 
 import { messageOf } from "../../../base/errors.ts";
@@ -11,31 +13,30 @@ import type { RedisContext } from "../../execution/context.ts";
 import type { KeyTracking, Queued, Session, Tracking } from "../../execution/session.ts";
 import { keyPositions } from "../../registry/key-positions.ts";
 
-/** What a key takes beside its name, and each client that has read it: about so much. */
+/** Approximate memory overhead of a tracked key (excluding its name) and of each client that has read it. */
 const keyBytes = 224;
 const readerBytes = 24;
 /** Beyond this, or a quarter of `--max-buffers`, the oldest tracked keys are invalidated. */
 const trackedBytesMax = 64 * 1024 * 1024;
-/** Of keys whose readers aren't told yet. */
+/** The memory limit for invalidations that have not been sent yet. */
 const untoldBytesMax = 8 * 1024 * 1024;
-/** One request's keys are remembered one by one up to so many. */
+/** Keys are tracked individually only for requests with at most this many arguments. */
 const keysAtOnceMax = 1_024;
-/** Clients that are told in one piece: a fraction of a millisecond. */
+/** A chunk of this size takes a fraction of a millisecond. */
 const tellsAtOnce = 64;
-/** In one message. */
 const keysToldAtOnce = 256;
 const channel = Buffer.from("__redis__:invalidate");
 const invalidate = Buffer.from("invalidate");
 
-/** What clients are still to be told. */
+/** An invalidation that has not been sent to all of its clients yet. */
 interface News {
-  /** Undefined: that they are to forget everything. */
+  /** Undefined invalidates all keys. */
   readonly keys: readonly string[] | undefined;
   readonly clients: Iterator<Session>;
   readonly sizeBytes: number;
 }
 
-/** Which clients want to know of keys that begin like this. */
+/** Maps each BCAST prefix to the clients that track it. */
 class TrackedPrefixes {
   readonly #clients = new Map<string, Set<Session>>();
   /** How many prefixes there are of each length. */
@@ -45,7 +46,7 @@ class TrackedPrefixes {
     return this.#clients.size;
   }
 
-  /** Instead of those that the client has. */
+  /** Replaces the client's prefixes. */
   set(client: Session, prefixes: readonly string[]): void {
     for (const prefix of client.tracking?.prefixes ?? []) this.#remove(client, prefix);
     for (const prefix of prefixes) {
@@ -55,7 +56,7 @@ class TrackedPrefixes {
     }
   }
 
-  /** By prefix. */
+  /** Yields the set of clients for each prefix that matches `key`. */
   *of(key: string): Generator<ReadonlySet<Session>> {
     for (const length of this.#lengths.keys()) {
       const clients = length <= key.length ? this.#clients.get(key.slice(0, length)) : undefined;
@@ -79,17 +80,20 @@ class TrackedPrefixes {
 
 export class TrackedKeys implements KeyTracking {
   readonly #context: RedisContext;
-  /** By key, one character for each byte, the ids of the clients that have read it. */
+  /** Maps each key (as latin1) to the IDs of the clients that have read it. */
   readonly #readers = new Map<string, Set<number>>();
-  /** Clients that have read more than is remembered: they are to forget everything at the next change of whatever. */
+  /**
+   * Clients with reads that could not be tracked. They receive a full invalidation at the next change of any
+   * key.
+   */
   readonly #forgetful = new Set<Session>();
   readonly #clients = new Set<Session>();
   readonly #prefixes = new TrackedPrefixes();
-  /** The same for a client each time: it may ask again and again. */
+  /** One cleanup function per client, so that repeated CLIENT TRACKING calls don't accumulate them. */
   readonly #forgets = new WeakMap<Session, () => void>();
   #sizeBytes = 0;
   #news: News[] = [];
-  /** Keys that have changed in this turn, for those who want to know by prefix: they are told of several at once, as by Redis. */
+  /** Keys changed in this tick, for BCAST clients. As in Redis, several are sent in one message. */
   #changedKeys: string[] = [];
   #untoldBytes = 0;
   #isTelling = false;
@@ -145,7 +149,7 @@ export class TrackedKeys implements KeyTracking {
       if (seen <= keysAtOnceMax) this.#sees(session, tracking, one);
       else if (!tracking.isBroadcast) this.#forgetful.add(session);
     }
-    // What CLIENT CACHING has said of a transaction is about all that is in it.
+    // CLIENT CACHING before MULTI applies to the whole transaction.
     if (name !== "multi") tracking.caching = undefined;
   }
 
@@ -189,17 +193,17 @@ export class TrackedKeys implements KeyTracking {
     let isFirst = true;
     try {
       for (let change = await watcher.next(); change !== undefined; change = await watcher.next()) {
-        // Nobody has read anything yet.
+        // The first event marks the start of the watch, when no client has read anything yet.
         if (!isFirst) this.#heard(change.kind, change.name);
         isFirst = false;
         begun();
-        // Meanwhile the owners keep what changes, up to their bound.
+        // Backpressure: while this waits, the owners buffer changes up to their limit.
         if (this.#untoldBytes > untoldBytesMax) await new Promise<void>((told) => (this.#allTold = told));
       }
     } catch (error) {
       const { log } = this.#context;
       log.warn({ event: "tracking-ended", error: messageOf(error) }, "client tracking was interrupted");
-      // They mustn't rest on what they keep, and may ask again.
+      // Clients can no longer trust their caches. They may enable tracking again.
       this.#forgetAll();
       for (const client of [...this.#clients]) this.untrack(client);
     }
@@ -215,7 +219,7 @@ export class TrackedKeys implements KeyTracking {
       this.#announce(undefined, [...this.#forgetful].values());
       this.#forgetful.clear();
     }
-    // As in Redis, tracking goes by name, whatever the database.
+    // As in Redis, keys are tracked by name, regardless of the database.
     const name = clientKey(Buffer.from(stored, "latin1")).toString("latin1");
     this.#changed(name);
     if (this.#prefixes.size === 0) return;
@@ -258,7 +262,7 @@ export class TrackedKeys implements KeyTracking {
     this.#readers.clear();
     this.#forgetful.clear();
     this.#sizeBytes = 0;
-    // That says all that they haven't been told yet.
+    // A full invalidation supersedes all pending ones.
     this.#news = [];
     this.#changedKeys = [];
     this.#untoldBytes = 0;
@@ -299,7 +303,7 @@ export class TrackedKeys implements KeyTracking {
     this.#goOnTelling();
   };
 
-  /** `keys` undefined: it is to forget everything. */
+  /** If `keys` is undefined, all keys are invalidated. */
   #tell(client: Session, keys: readonly string[] | undefined): void {
     const { tracking } = client;
     if (tracking === undefined) return;
@@ -315,7 +319,7 @@ export class TrackedKeys implements KeyTracking {
       tracking.isBroken = true;
       return;
     }
-    // Who speaks RESP2 hears of nothing but its subscriptions.
+    // A RESP2 connection can receive invalidations only while it is subscribed.
     if (target.protocol === 2 && target.subscriptions === 0) return;
     target.push((out) => {
       out.push(target.protocol === 3 ? 2 : 3);

@@ -1,4 +1,4 @@
-/** CLIENT TRACKING and what goes with it: see `tracking.ts` beside. */
+/** CLIENT TRACKING and related subcommands. `tracked-keys.ts` sends the invalidations. */
 
 import { messageOf, RingcacheError } from "../../../base/errors.ts";
 import { switchOf, textOf } from "../../execution/arguments.ts";
@@ -18,12 +18,12 @@ interface Options {
 
 const prefixesMax = 256;
 const prefixBytesMax = 1_024;
-/** What one takes beside its bytes. */
+/** The memory overhead of a prefix, excluding its own bytes. */
 const prefixBytes = 200;
 const argsMax = 2 * prefixesMax + 16;
 const anew = "before disabling tracking for this client, and then re-enabling it with a different mode.";
 
-/** The options, or why they are refused, in the order in which Redis looks. */
+/** Returns the options or an error message. Checks are made in the same order as in Redis. */
 function optionsOf({ args, context }: Call): Options | string {
   const options: Options = {
     redirect: 0,
@@ -57,7 +57,7 @@ function optionsOf({ args, context }: Call): Options | string {
   return options;
 }
 
-/** Why these options don't go together, or with what is on already. */
+/** Returns an error message if the options conflict with each other or with the current tracking mode. */
 function conflictOf(
   { isBroadcast, isOptIn, isOptOut, prefixes }: Options,
   now: Tracking | undefined,
@@ -74,13 +74,13 @@ function conflictOf(
   return overlapOf(prefixes, new Set(now?.prefixes));
 }
 
-/** Each client's prefixes are compared when it gives them, so that a change is told to it once. */
+/** Rejects overlapping prefixes, so that a client receives only one invalidation per change. */
 function overlapOf(given: readonly string[], existing: ReadonlySet<string>): string | undefined {
-  // In this order one that begins like others comes right before one of them.
+  // In sorted order, a prefix of other strings comes immediately before one of them.
   const sorted = [...given, ...[...existing].filter((one) => !given.includes(one))].sort();
   if (sorted.length > prefixesMax) return `ERR a client can have at most ${prefixesMax} prefixes`;
   if (!sorted.some((one, i) => sorted[i + 1]?.startsWith(one))) return undefined;
-  // Which ones Redis would name.
+  // Find the same pair that Redis would report.
   for (const [i, one] of given.entries()) {
     const overlaps = (other: string): boolean => other.startsWith(one) || one.startsWith(other);
     for (const other of existing) {

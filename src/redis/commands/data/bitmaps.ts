@@ -63,7 +63,7 @@ const oneBit: Planner = ([, key, at, bit]) => {
   );
 };
 
-/** `args`: the type, the offset and, of a write, the amount. */
+/** `args` holds the type, the offset and, for a write, the amount. */
 function accessOf(
   action: number,
   overflow: number,

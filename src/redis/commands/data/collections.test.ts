@@ -1,4 +1,4 @@
-/** What replies about collections count against limits, and the order of sets of integers. */
+/** Tests which parts of a collection count against reply limits, and the order of integer sets. */
 import type { Redis } from "ioredis";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { MemoryCluster } from "../../../../tests/support/memory-cluster.ts";

@@ -1,4 +1,4 @@
-/** What commands on hashes, sets, sorted sets and lists have in common: how they read arguments and write members. */
+/** Argument parsing and reply writing shared by the hash, set, sorted set and list commands. */
 import { inRedisOrder } from "../../../cache/keyspace/integer-sets.ts";
 import { noBytes } from "../../../cache/keyspace/limits.ts";
 import { Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
@@ -13,15 +13,18 @@ import { type Plan, type Planner, planOfOne } from "../../execution/reply-plan.t
 import { doubleText, longPattern, notAnInteger, syntaxError, wordOf } from "../../resp/numbers.ts";
 import type { ReplyWriter } from "../../resp/writer.ts";
 
-/** Members that a page of a scan has: more than anybody can mean. */
+/** The cap on a scan's COUNT, higher than any realistic page size. */
 const scanCountMax = 100_000;
 
 const cursorMax = 2 ** 32;
 
-/** What a reply says of each member; `texts`: both, and a score as text also to clients that know numbers. */
+/**
+ * Which parts of each member a reply contains. `texts` is like `both`, but writes scores as strings even in
+ * RESP3.
+ */
 export type Part = "name" | "value" | "both" | "texts";
 
-/** Writes the members in a result, behind a header of that kind. */
+/** Writes a header of the given kind, followed by the result's members. */
 export function writeMembers(
   out: ReplyWriter,
   result: Result,
@@ -32,7 +35,7 @@ export function writeMembers(
 ): void {
   const span = result as Span;
   const count = countOf(type, span);
-  // In RESP2 pairs lie one behind the other.
+  // RESP2 flattens pairs into one array.
   const isNested = header === "nested" || (header === "pairs" && out.protocol === 3);
   if (header === "map") out.map(count);
   else if (header === "set") out.set(count);
@@ -55,7 +58,7 @@ export function writeMember(out: ReplyWriter, members: Members, type: Type, part
   else out.bulkOf(members.bytes, members.valueFrom, members.end);
 }
 
-/** All members. */
+/** A command that reads all members. */
 export function all(
   type: Type,
   part?: Part,
@@ -80,12 +83,12 @@ export function size(type: Type): Planner {
   return ([, key]) => planOfOne(operation(Code.countMembers, [key!], { flags: type }));
 }
 
-/** Names of members follow the key. */
+/** A command that removes the members named after the key. */
 export function remove(type: Type): Planner {
   return ([, key, ...values]) => planOfOne(operation(Code.removeMembers, [key!], { flags: type, values }));
 }
 
-/** Whether there is one member. */
+/** A command that tests for one member. */
 export function has(type: Type): Planner {
   return ([, key, name]) =>
     planOfOne(operation(Code.hasMembers, [key!], { flags: type, values: [name!] }), (out, result) =>
@@ -96,7 +99,10 @@ export function has(type: Type): Planner {
 export const notInRange =
   "ERR value is out of range, value must between -9223372036854775807 and 9223372036854775807";
 
-/** One member by chance; or, with a count, several, with what `word` asks for. */
+/**
+ * A command that returns one random member, or several if a count is given. `word` is the option that adds
+ * their values or scores.
+ */
 export function random(type: Type, word?: string): Planner {
   return (args, _nowMs, _ring, runtime) => {
     const [, key, given, option] = args;
@@ -128,7 +134,7 @@ export function writeFirstName(out: ReplyWriter, span: Span, type: Type): void {
   else out.null();
 }
 
-/** Goes through the members, page by page. */
+/** HSCAN, SSCAN and ZSCAN. */
 export function scan(type: Type): Planner {
   return (args) => {
     const text = args[2]!.toString("latin1");
@@ -136,7 +142,7 @@ export function scan(type: Type): Planner {
     const key = args[1]!;
     const options = scanOptions(args, type);
     if (typeof options === "string") {
-      // The key is looked at first.
+      // As in Redis, the key is checked before the options.
       return planOfOne(operation(Code.countMembers, [key], { flags: type }), (out, result) => {
         if (result === 0) writePage(out, "0", new Span(), type);
         else out.error(options);

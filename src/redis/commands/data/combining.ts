@@ -16,18 +16,21 @@ import { combined, inputsOf, intersectionSize, type Operands } from "./chunked/c
 import { storePages } from "./chunked/replacement.ts";
 import { writeMember } from "./collections.ts";
 
-/** What a request asks for. */
+/** A parsed request. */
 export interface Combining extends Operands {
-  /** The key that is to have what comes out; absent: the reply has it. */
+  /** The destination key. If absent, the result is returned in the reply. */
   readonly to?: Buffer;
-  /** Of a text that follows the keys and is wrong: they are looked at first. */
+  /**
+   * The error for an invalid argument after the keys. It is reported only after the keys' types have been
+   * checked.
+   */
   readonly refusal?: string;
-  /** The reply is the size of the intersection, up to this. */
+  /** If set, the reply is the size of the intersection, capped at this value. */
   readonly countMax?: number;
   readonly withScores?: boolean;
 }
 
-/** An error's text if it can't be told what the keys are. */
+/** Parses a request. Returns an error message if the keys can't be determined. */
 export type Read = (args: readonly Buffer[]) => Combining | string;
 
 export function combining(read: Read): { readonly plan: Planner; readonly across: Handler } {
@@ -38,7 +41,7 @@ export function combining(read: Read): { readonly plan: Planner; readonly across
       const { keys, to, weights = [] } = asked;
       const all = to === undefined ? keys : [to, ...keys];
       if (all.some((key) => ring.partitionFor(key) !== ring.partitionFor(all[0]!))) return undefined;
-      // What is refused changes nothing.
+      // An invalid request only reads, so that it changes nothing.
       const code = to === undefined || asked.refusal !== undefined ? Code.combineSets : Code.storeCombined;
       const names = code === Code.combineSets ? keys : all;
       const combine = operation(code, names, { flags: flagsOf(asked), numbers: weights });

@@ -1,4 +1,4 @@
-/** DUMP and RESTORE. What DUMP answers is in this project's own form, which no Redis reads. */
+/** DUMP and RESTORE. The payload is in ringcache's own format, which Redis can't read. */
 
 import { Code, ofKey, operation } from "../../../cache/keyspace/operation.ts";
 import { replaces } from "../../../cache/operations/types/keys.ts";
@@ -12,7 +12,10 @@ import { restores } from "./chunked/restore.ts";
 
 const frequencyMax = 255n;
 
-/** RESTORE key ttl bytes [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]. The last two say how Redis is to evict it, and change nothing here. */
+/**
+ * RESTORE key ttl bytes [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]. The last two options are
+ * hints for Redis's eviction and have no effect here.
+ */
 const restore: Planner = (args, nowMs) => {
   let flags = 0;
   let isFromNow = true;

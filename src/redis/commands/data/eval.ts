@@ -27,7 +27,7 @@ const crossSlot = "CROSSSLOT Keys in request don't hash to the same slot";
 const shortArgumentBytesMax = 8 * 1024;
 /** More keys are hashed in chunks, while they are locked. */
 const ownerKeysMax = 4_096;
-/** A script with more probably calls a command for each. */
+/** A script with more arguments probably calls a command for each of them. */
 const manyArguments = 256;
 
 interface Variant {
@@ -39,7 +39,7 @@ export function evaluating(variant: Variant): Pick<CommandDefinition, "plan" | "
   return {
     plan(args, _nowMs, _ring, _runtime, session) {
       const request = resolve(session!, args, variant);
-      // An earlier command of the transaction may load it.
+      // An earlier command of the transaction may load the script.
       if (request === noScript && typeof luaOf(session!.context) !== "string") return undefined;
       return isEvaluation(request) ? ownerPlan(session!, request) : request;
     },
@@ -76,7 +76,7 @@ function isEvaluation(request: Evaluation | Plan | string): request is Evaluatio
   return typeof request === "object" && "script" in request;
 }
 
-/** A Lua script to run, the plan of a native one, or an error's text. */
+/** Returns a Lua script to run, the plan of a native script, or an error message. */
 function resolve(
   { context, isClusterAware }: Session,
   request: readonly Buffer[],
@@ -109,7 +109,7 @@ function resolve(
   return { script, keys, args, isReadOnly: flags.includes("no-writes") };
 }
 
-/** The stored keys after a SELECT of that argument, which changes nothing if it fails. */
+/** The stored keys after a SELECT of `argument`. They are unchanged if that SELECT would fail. */
 function inDatabase(keys: readonly Buffer[], argument: Buffer | undefined): readonly Buffer[] {
   const database = argument && parseDatabase(argument);
   return typeof database === "number" ? keys.map((key) => storedKey(database, clientKey(key))) : keys;

@@ -1,4 +1,7 @@
-/** HGETDEL, HGETEX and HSETEX at their limits, and all commands of feature level 4 before it. */
+/**
+ * Tests HGETDEL, HGETEX and HSETEX at their limits, and the refusal of all level 4 commands at lower feature
+ * levels.
+ */
 import { expect, onTestFinished, test } from "vitest";
 import { MemoryCluster } from "../../../../tests/support/memory-cluster.ts";
 import { thisRelease } from "../../../config/release.ts";

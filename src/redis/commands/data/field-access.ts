@@ -26,7 +26,7 @@ const fieldsMax = 2 ** 31 - 1;
 /** The options of HGETEX or HSETEX, in any order. */
 class Options {
   fields: readonly Buffer[] | undefined;
-  /** As of `cache/keyspace/expiry.ts`; 0 for PERSIST or KEEPTTL. */
+  /** Encoded as in `cache/keyspace/expiry.ts`; 0 for PERSIST or KEEPTTL. */
   expiry: number | undefined;
   condition = 0;
   readonly #command: "hgetex" | "hsetex";
@@ -38,7 +38,7 @@ class Options {
     this.#args = args;
   }
 
-  /** Returns an error's text, if any. */
+  /** Returns an error message if the options are invalid. */
   parse(nowMs: number): string | undefined {
     const isSet = this.#command === "hsetex";
     const timeless = isSet ? "KEEPTTL" : "PERSIST";

@@ -1,4 +1,4 @@
-/** HEXPIRE and its kin: fields of hashes that expire, as in Redis 7.4. */
+/** HEXPIRE and related commands: expiry of hash fields, as in Redis 7.4. */
 
 import { Code, operation } from "../../../cache/keyspace/operation.ts";
 import { persists } from "../../../cache/operations/types/field-expiry.ts";
@@ -11,7 +11,7 @@ import { keyAt } from "../../registry/command-metadata.ts";
 import { expiryOf, notAnInteger, wordOf } from "../../resp/numbers.ts";
 import { variadic } from "./chunked/chunked.ts";
 
-/** What Redis takes: about the year 4199. */
+/** The latest expiry that Redis accepts: about the year 4199. */
 const expiresAtMsMax = 2n ** 46n - 1n;
 
 const conditions: Readonly<Record<string, number>> = {
@@ -21,7 +21,7 @@ const conditions: Readonly<Record<string, number>> = {
   LT: ExpireFlag.ifSooner,
 };
 
-/** The fields of `FIELDS count field [field ...]`, from `at` on; or an error's text. */
+/** Parses `FIELDS count field [field ...]` at index `at`. Returns the fields or an error message. */
 export function fieldsAt(
   args: readonly Buffer[],
   at: number,
@@ -41,7 +41,7 @@ export function fieldsAt(
 
 export type TimeForm = readonly [unitMs: 1 | 1_000, isFromNow: boolean];
 
-/** As of `cache/keyspace/expiry.ts`; or an error's text. */
+/** Returns the expiry, encoded as in `cache/keyspace/expiry.ts`, or an error message. */
 export function fieldExpiryOf(
   command: string,
   given: Buffer,
@@ -83,7 +83,7 @@ const persist: Planner = (args) => {
   return planOfOne(operation(Code.hashExpire, [args[1]!], given));
 };
 
-/** `unitMs`: what is left, or the time, is said in units of so much, rounded up. */
+/** Replies with the remaining TTLs or, if `isTime`, the expiry times, in units of `unitMs`, rounded up. */
 function expiry(isTime: boolean, unitMs: 1 | 1_000): Planner {
   return (args) => {
     const fields = fieldsAt(args, 2);

@@ -13,7 +13,7 @@ import { hashColumn } from "./chunked/hash-columns.ts";
 import { samples } from "./chunked/selections.ts";
 import { all, has, random, remove, scan, size } from "./collections.ts";
 
-/** Fields with their values follow the key. */
+/** The key is followed by field-value pairs. */
 function set(command: "hset" | "hmset"): Planner {
   return (args) => {
     if (args.length % 2 === 1) return `ERR wrong number of arguments for '${command}' command`;

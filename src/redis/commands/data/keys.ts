@@ -1,4 +1,4 @@
-/** Commands on keys, whatever their values. */
+/** Commands on keys of any type. */
 
 import { Code, type Operation, ofKey, operation } from "../../../cache/keyspace/operation.ts";
 import type { Result, Word } from "../../../cache/keyspace/result.ts";
@@ -69,7 +69,10 @@ function expire(command: string, unitMs: 1 | 1_000, isFromNow: boolean): Planner
   };
 }
 
-/** When an expiry that there is comes, or in how long; `of`: how that is said. */
+/**
+ * A command that reports a key's expiry time (`isTime`) or remaining TTL. `of` converts milliseconds to the
+ * reply's unit.
+ */
 function expiry(isTime: boolean, of: (ms: number) => number): { plan: Planner; decoder: OperationDecoder } {
   const flags = isTime ? asTime : 0;
   const ask = (key: Key): Operation => ({ code: Code.expiry, keys: [key], values: [], numbers: [], flags });
@@ -85,11 +88,11 @@ function expiry(isTime: boolean, of: (ms: number) => number): { plan: Planner; d
 
 const inSeconds = (ms: number): number => Math.floor((ms + 500) / 1_000);
 
-/** Entries record how often they were used, not when. This is Redis's text for that. */
+/** Entries record how often they were used, not when. This is Redis's error for that case. */
 const noIdleTime =
   "ERR An LFU maxmemory policy is selected, idle time not tracked. Please note that when switching between policies at runtime LRU and LFU data will take some time to adjust.";
 
-/** One figure of what is known of the entry under the second argument. */
+/** Replies with field `i` of an entry's metadata. The key is the argument after the subcommand. */
 function inspected(i: number): Planner {
   return ([, , key]) =>
     planOfOne(ofKey(Code.inspect, key!), (out, result) =>
@@ -157,7 +160,7 @@ export const keyCommands = defineCommands("generic", {
     keys: [keyAt(1, "RO")],
     plan: ([, key]) =>
       planOfOne(ofKey(Code.inspect, key!), (out, result) =>
-        // An owner of the release before says nothing of types, as it knows only one.
+        // An owner from an older release that has only strings reports no type.
         out.simple(result === null ? "none" : typeNameOf((result as readonly number[])[3] ?? Type.string)),
       ),
   },

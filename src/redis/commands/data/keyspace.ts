@@ -1,4 +1,4 @@
-/** Commands on all keys: they go through the partitions, wherever these are. */
+/** Commands on the whole keyspace. They visit every partition, local or remote. */
 
 import type { RingcacheError } from "../../../base/errors.ts";
 import { Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
@@ -20,27 +20,32 @@ import { isolated } from "../../execution/isolation.ts";
 import { longPattern, notAnInteger, syntaxError, wordOf } from "../../resp/numbers.ts";
 import { ReplyWriter } from "../../resp/writer.ts";
 
-/** Partitions that are asked at the same time. */
 const partitionsAtOnce = 8;
-/** Entries that a partition looks at in one turn. */
+/** Entries that a partition scans in one tick. */
 const entriesAtOnce = 500;
 /**
- * Above every cursor of a partition: a SCAN's cursor is the partition times this, and the partition's own. At the cluster door the
- * number of {@link Mastership.beginScan}, times {@link scanFactor}, is added: all of it stays below 2^53.
+ * Greater than any cursor within a partition. A SCAN cursor is the partition number times this factor, plus
+ * the cursor within the partition. On the cluster port, the number from {@link Mastership.beginScan} times
+ * {@link scanFactor} is added. The total stays below 2^53.
  */
 const cursorFactor = 2 ** 33;
 const scanFactor = cursorFactor * slotCount;
 /** Entries among which RANDOMKEY chooses. */
 const sampleEntries = 64;
 const scanCountMax = 100_000;
-/** Of the keys that KEYS gives, and of those after which a SCAN ends early. */
+/** The reply sizes above which KEYS fails and a SCAN page ends early. */
 const keysBytesMax = 64 * 1024 * 1024;
 const scanBytesMax = 1024 * 1024;
 
-/** Asks one partition; `next` is called with its results, or the call fails. */
+/**
+ * Executes an operation on one partition and passes the result to `next`. An error fails the call instead.
+ */
 type Ask = (partition: number, what: Operation, next: (result: Result) => void) => void;
 
-/** Asks those partitions, some at a time; `visit` goes on with its partition by `ask`, or calls `done`. */
+/**
+ * Visits the partitions, a few at a time. `visit` sends operations to its partition with `ask`, and calls
+ * `done` when it has finished.
+ */
 function overPartitions(
   call: Call,
   partitions: readonly number[],
@@ -59,7 +64,7 @@ function overPartitions(
     if (failed) return;
     const ended: Ended = (error, [result]) => {
       if (error !== undefined) fail(error);
-      // A piece of its own: a partition that is here answers at once.
+      // Continue in a separate chunk, because a local partition replies synchronously.
       else if (!failed) {
         const own = kept(result!);
         call.work(() => next(own));
@@ -78,7 +83,9 @@ function overPartitions(
   for (let i = 0; i < Math.min(partitionsAtOnce, count); i++) begin();
 }
 
-/** Those that the request is about: all; at the cluster door those for which this node answers. */
+/**
+ * The partitions that the request covers: all of them or, on the cluster port, those that this node serves.
+ */
 function partitionsOf(call: Call, set = setOf(call)): number[] {
   const all = Array.from({ length: partitionCount(call) }, (_, partition) => partition);
   return set === undefined ? all : all.filter((partition) => set[partition] === 1);
@@ -88,7 +95,7 @@ function setOf({ session, context }: Call): PartitionSet | undefined {
   return session.atClusterDoor ? context.mastership?.served : undefined;
 }
 
-/** What is counted or chosen from is nobody else's at the same time. */
+/** For DBSIZE and RANDOMKEY. Excludes recently lost partitions, so that two nodes don't both cover one. */
 function ownPartitionsOf(call: Call): number[] {
   return partitionsOf(call, call.session.atClusterDoor ? call.context.mastership?.own : undefined);
 }
@@ -97,7 +104,10 @@ function partitionCount({ context }: Call): number {
   return context.ring?.table.rows.length ?? 1;
 }
 
-/** Those that the client's user may use. An empty pattern matches only the empty key, but owners take it for none. */
+/**
+ * The keys that the client's user may access. An empty pattern matches only the empty key, but owners treat
+ * it as no pattern, so it is applied here.
+ */
 function visible(
   { session: { user } }: Call,
   found: readonly Span[],
@@ -155,11 +165,11 @@ interface ScanOptions {
   readonly count: number;
   /** See `Type`. Undefined: any. */
   readonly type: number | undefined;
-  /** There can't be such keys. */
+  /** True if no key can have the requested type. */
   readonly nothing: boolean;
 }
 
-/** `hasTypes`: all members know other types than strings. */
+/** `hasTypes`: all members support types other than strings. */
 function scanOptions(args: readonly Buffer[], hasTypes: boolean): ScanOptions | string {
   let pattern: Buffer | undefined;
   let count = 10;
@@ -185,7 +195,7 @@ function scanOptions(args: readonly Buffer[], hasTypes: boolean): ScanOptions | 
   return { pattern, count: Math.min(count, scanCountMax), type, nothing };
 }
 
-/** Goes on through partitions until as many keys have been looked at as were asked for. */
+/** Scans one partition after another until COUNT keys have been examined. */
 function scan(call: Call): void {
   const text = call.args[1]!.toString("latin1");
   const given = /^\d{1,20}$/.test(text) ? Number(text) : Number.NaN;
@@ -232,7 +242,7 @@ function scan(call: Call): void {
         found.push(Buffer.from(key.buffer));
         foundBytes += key.length;
       }
-      // What the pattern has held back was looked at all the same; an empty partition costs a look too, a small one.
+      // Keys that don't match the pattern count as examined. An empty partition also has a small cost.
       looked += next < cursorEnd ? asked : Math.min(entries, asked) + 0.1;
       if (foundBytes > scanBytesMax) looked = options.count;
       call.work(() => (next < cursorEnd ? from(partition, next) : from(partition + 1, 0)));

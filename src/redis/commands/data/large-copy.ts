@@ -1,6 +1,7 @@
 /**
- * Copies a large collection page by page while the cluster has no slot locks, below feature level 3. The pages go to a key that no client asks for, in the partition of the other one,
- * whose place that takes at once when it is whole.
+ * Copies a large collection page by page below feature level 3, where the cluster has no slot locks. The
+ * pages are written to a temporary key in the destination's partition, which atomically replaces the
+ * destination when it is complete.
  */
 
 import type { RingcacheError } from "../../../base/errors.ts";
@@ -16,20 +17,23 @@ import { runTogether } from "../../execution/atomic-batch.ts";
 import type { Call } from "../../execution/call.ts";
 import { pageBytes, pageMembers, pagesOf } from "./chunked/pages.ts";
 
-/** If this node dies, what it has copied is gone after so long. */
+/** If this node dies, the partial copy expires after this time. */
 const unfinishedMs = 60_000;
 const hasChanged = "TRYAGAIN the collection changed while being copied";
 
 export interface LargeSource {
   readonly key: Buffer;
   readonly type: number;
-  /** As `guard` compares it. */
+  /** The source's version, in the form that `guard` compares. */
   readonly versions: readonly number[];
-  /** How long it lives yet, in milliseconds; 0 for ever. */
+  /** The remaining TTL in milliseconds; 0 for no expiry. */
   readonly lifeMs: number;
 }
 
-/** False: there was something under the key. Else an error's text, or what a partition could not do. */
+/**
+ * The outcome is true on success, false if the destination already existed, or else an error message or a
+ * partition's error.
+ */
 export type Copied = (outcome: boolean | string | RingcacheError) => void;
 
 export class LargeCopy {
@@ -39,12 +43,12 @@ export class LargeCopy {
   readonly #isNew: boolean;
   readonly #ended: Copied;
   readonly #unfinished: Buffer;
-  /** Of a list its rank, else as `scanMembers` has it. */
+  /** An index for a list, otherwise a `scanMembers` cursor. */
   #cursor = 0;
   #count = 0;
   #listPage = pageMembers;
 
-  /** `isNew`: only if there is nothing under `to`. */
+  /** `isNew`: copy only if `to` doesn't exist. */
   constructor(call: Call, from: LargeSource, to: Buffer, isNew: boolean, ended: Copied) {
     this.#call = call;
     this.#from = from;
@@ -83,7 +87,7 @@ export class LargeCopy {
     });
   }
 
-  /** Of the collection as it was at first. */
+  /** Reads from the source, and fails the copy if the source has changed since it began. */
   #read(operations: readonly Operation[], then: (results: readonly Result[]) => void): void {
     const { key, versions } = this.#from;
     const isSame = operation(Code.guard, [key], { numbers: [...versions] });
@@ -127,7 +131,7 @@ export class LargeCopy {
       operation(Code.countMembers, [unfinished], { flags: type }),
     ];
     this.#run(asked, ([versions, count]) => {
-      // It can have been evicted, or somebody has found it.
+      // The temporary key may have been evicted, or modified by a client.
       if (count !== this.#count) {
         this.#fail(hasChanged);
         return;
@@ -150,7 +154,7 @@ export class LargeCopy {
   }
 }
 
-/** A key in the same partition. */
+/** A random temporary key in the same partition as `to`. */
 function unfinishedFor({ context: { ring, runtime } }: Call, to: Buffer): Buffer {
   const name = `ringcache:copy:${Math.floor(runtime.random() * 2 ** 48).toString(16)}`;
   for (let i = 0; ; i++) {

@@ -1,4 +1,4 @@
-/** Commands on lists. Those that wait for a member aren't there. */
+/** Commands on lists. Blocking commands are not supported. */
 
 import { Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
 import { Members } from "../../../cache/keyspace/packed.ts";
@@ -28,7 +28,7 @@ const push =
   ([, key, ...values]) =>
     planOfOne(operation(Code.listPush, [key!], { flags, values }));
 
-/** Its own bytes. */
+/** Returns a copy of the first item. */
 function firstOf(found: Span): Buffer | undefined {
   const members = new Members(Type.list, found);
   return members.next() ? Buffer.from(members.bytes.subarray(members.nameFrom, members.nameTo)) : undefined;
@@ -48,13 +48,13 @@ function pop(command: string, flags: number): Planner {
   };
 }
 
-/** In the order in which they were taken. */
+/** Writes the items in the order in which they were popped. */
 function writeTaken(out: ReplyWriter, members: Span | undefined, flags: number): void {
   if (members === undefined) out.nullArray();
   else writeMembers(out, members, Type.list, "name", "array", flags === last);
 }
 
-/** Two ranks follow the key. */
+/** A command whose key is followed by two indexes. */
 const ranks =
   (code: Code, write?: (out: ReplyWriter, result: Result) => void): Planner =>
   ([, key, from, to]) => {
@@ -63,7 +63,7 @@ const ranks =
     return planOfOne(operation(code, [key!], { numbers: numbers as number[] }), write);
   };
 
-/** A rank follows the key, which is looked at first. */
+/** A command whose key is followed by an index. The key is checked before the index is validated. */
 const rank =
   (
     plan: (key: Buffer, rank: number, value?: Buffer) => Plan,
@@ -113,13 +113,13 @@ const find: Planner = (args) => {
 const zeroRank =
   "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the end of the list";
 
-/** Of `LEFT` and `RIGHT`; undefined: it is neither. */
+/** Returns 0 for `LEFT`, `flag` for `RIGHT`, and undefined for anything else. */
 function endOf(argument: Buffer | undefined, flag: number): number | undefined {
   const word = wordOf(argument);
   return word === "LEFT" ? 0 : word === "RIGHT" ? flag : undefined;
 }
 
-/** From where to where; undefined if the words say nothing. */
+/** The flags for the source and destination ends of a move; undefined if the arguments are invalid. */
 function directionOf([name, , , from, to]: readonly Buffer[]): number | undefined {
   if (wordOf(name) === "RPOPLPUSH") return last;
   const [taken, put] = [endOf(from, last), endOf(to, toLast)];
@@ -136,7 +136,10 @@ const move: Planner = (args, _nowMs, ring) => {
 
 type Then = (results: readonly Result[]) => void;
 
-/** To another partition: it is there before it is taken away. Without locks, somebody else may take it meanwhile: then it is taken back, and the next one is moved. */
+/**
+ * Moves an item to another partition by pushing it before removing it from the source. Without locks, another
+ * client may pop it meanwhile; the push is then undone and the next item is moved.
+ */
 function moveApart(call: Call): void {
   const [, from, to] = call.args as [Buffer, Buffer, Buffer];
   const flags = directionOf(call.args)!;

@@ -1,4 +1,7 @@
-/** MGET of keys in several slots, which needn't be read at once: in one message to each node that owns some of them. */
+/**
+ * MGET of keys in several slots. The read need not be atomic, so it takes one message to each node that owns
+ * some of the keys.
+ */
 import { batchOperationsMax } from "../../../cache/keyspace/limits.ts";
 import { Code } from "../../../cache/keyspace/operation.ts";
 import { kept, type Result } from "../../../cache/keyspace/result.ts";
@@ -10,11 +13,11 @@ import { isAtOnce } from "../../execution/by-partition.ts";
 import type { Call, Handler } from "../../execution/call.ts";
 import { writeValue } from "../../execution/write-result.ts";
 
-/** Of all values, and of those that this node owns. */
+/** Limits on the total size of all values, and of the values that this node owns. */
 const valuesBytesMax = 8 * 1024 * 1024;
 const localBytesMax = 1024 * 1024;
 
-/** `piecemeal` carries out what is too much for that, or has to wait. */
+/** `piecemeal` handles a request that exceeds the limits or has to wait. */
 export function mgetOr(piecemeal: Handler): Handler {
   return (call) => {
     const { args, context } = call;
@@ -32,7 +35,7 @@ class Values implements Listener {
   readonly #piecemeal: Handler;
   readonly #results: Result[];
   #sizeBytes = 0;
-  /** The last one is that all have been asked for. */
+  /** Outstanding reads, plus one until all reads have been submitted. */
   #left: number;
   #isVoid = false;
 

@@ -1,4 +1,7 @@
-/** RENAME and COPY: in one partition an operation; from one partition to another the entry is read, written there and, for a RENAME, removed if it is still the same. */
+/**
+ * RENAME and COPY. Within one partition, each is a single operation. Across partitions, the entry is read and
+ * written to the destination, and RENAME then deletes the source if it is unchanged.
+ */
 
 import { fromNow } from "../../../cache/keyspace/expiry.ts";
 import { Code, type Operation, ofKey, operation, setOf } from "../../../cache/keyspace/operation.ts";
@@ -31,7 +34,7 @@ function ofTwo(
   return planOfOne(operation(code, [from!, to!], { flags: flag ? 1 : 0 }));
 }
 
-/** COPY's options, or an error's text. */
+/** Returns COPY's options or an error message. */
 function copyOptions(args: readonly Buffer[]): { replaces: boolean } | string {
   let replaces = false;
   for (let i = 3; i < args.length; i++) {
@@ -47,10 +50,10 @@ function copyOptions(args: readonly Buffer[]): { replaces: boolean } | string {
   return { replaces };
 }
 
-/** How an entry is read, and stored again with all that it has. */
+/** How to read an entry and write it to another key with all of its metadata. */
 interface Way {
   readonly read: readonly Code[];
-  /** Undefined: there was none. */
+  /** Undefined if the source doesn't exist. */
   write(results: readonly Result[], to: Buffer, onlyIfNew: boolean): Operation | undefined;
   wasWritten(result: Result): boolean;
 }
@@ -71,7 +74,7 @@ const wayOfAll: Way = {
   wasWritten: (result) => storedOf(result).stored,
 };
 
-/** While members may be of a release that knows strings only. */
+/** Used while some members may run a release that has only strings. */
 const wayOfStrings: Way = {
   read: [Code.get, Code.expiry],
   write([value, ttlMs], to, onlyIfNew) {

@@ -1,4 +1,7 @@
-/** LMPOP and ZMPOP: count key [key ...] end [COUNT count]. They take members from the first of these collections that is there. */
+/**
+ * LMPOP and ZMPOP: count key [key ...] end [COUNT count]. They pop members from the first of the collections
+ * that exists.
+ */
 import { type Code, type Operation, operation } from "../../../cache/keyspace/operation.ts";
 import { isOverLimit, type Result } from "../../../cache/keyspace/result.ts";
 import { touchedMax } from "../../../cache/operations/types/large.ts";
@@ -13,9 +16,9 @@ import type { ReplyWriter } from "../../resp/writer.ts";
 import { type Chunking, escalating } from "./chunked/chunked.ts";
 
 interface Popping {
-  /** Of an operation on several keys, with the flags of an end and how many are taken. */
+  /** A multi-key operation whose flags select the end and whose number is the count to pop. */
   readonly code: Code;
-  /** By word: from which end, as the operation's flags. */
+  /** Maps each keyword for an end to the operation's flags. */
   readonly ends: Readonly<Record<string, number>>;
   /** Takes over when the operation on one key exceeds a limit. */
   readonly inChunks?: Chunking["execute"];
@@ -50,7 +53,7 @@ export function poppingOfMany(popping: Popping): { readonly plan: Planner; reado
       const plan = planOfOne(takeOf(asked), (out, result) => write(out, asked, result));
       return keys.length > 1 || asked.count > touchedMax ? escalating(plan, ring) : plan;
     },
-    // From several partitions: one collection after the other is looked at.
+    // Across partitions, the collections are tried one after another.
     across: stepwise(function* (call) {
       const asked = read(call.args, popping.ends) as Asked;
       for (const key of asked.keys) {

@@ -36,7 +36,7 @@ const move: Planner = ([, from, to, name], _nowMs, ring) => {
   return planOfOne(operation(Code.setMove, [from!, to!], { values: [name!] }));
 };
 
-/** To another partition: it is there before it is taken away. */
+/** Moves a member to another partition by adding it there before removing it from the source. */
 function moveApart(call: Call): void {
   const [, from, to, name] = call.args as [Buffer, Buffer, Buffer, Buffer];
   const given = { flags: Type.set, values: [name] };
@@ -51,7 +51,7 @@ function moveApart(call: Call): void {
   ask([operation(Code.hasMembers, [from], given), count(from)], ([has, members]) => {
     const isMember = (has as readonly number[])[0] === 1;
     if (members === 0) call.integer(0);
-    // Whether the other key holds a set is looked at first, as in Redis.
+    // As in Redis, the destination's type is checked first.
     else if (!isMember) ask([count(to)], () => call.integer(0));
     else {
       const add = operation(Code.setAdd, [to], { values: [name] });
@@ -68,7 +68,7 @@ const stored =
   (kind: Combination): Read =>
   ([, to, ...keys]) => ({ kind, keys, to: to! });
 
-/** The arguments of SINTERCARD and ZINTERCARD: the keys, and how far is counted. */
+/** Parses the keys and the LIMIT of SINTERCARD and ZINTERCARD. */
 export function cardinality(type: Type, args: readonly Buffer[]): ReturnType<Read> {
   const count = integerOf(args[1]!);
   const isSet = type === Type.set;
@@ -85,12 +85,12 @@ export function cardinality(type: Type, args: readonly Buffer[]): ReturnType<Rea
   const limit = limitOf(args.slice(2 + keys.length));
   if (typeof limit === "string" && isSet) return limit;
   const asked = { kind: Combination.intersection, keys, ...(!isSet && { aggregate: Aggregate.sum }) };
-  // Of sorted sets the keys are looked at first.
+  // ZINTERCARD checks the keys' types before its options.
   if (typeof limit === "string") return { ...asked, refusal: limit };
   return { ...asked, countMax: limit || Number.POSITIVE_INFINITY };
 }
 
-/** 0: none. */
+/** 0 means no limit. */
 function limitOf(options: readonly Buffer[]): number | string {
   let limit = 0;
   for (let i = 0; i < options.length; i += 2) {

@@ -22,14 +22,17 @@ const notNames = "ERR min or max not valid string range item";
 type Limit = readonly [offset: number, count: number];
 const noLimit: Limit = [0, -1];
 
-/** What an operation on a range is given. */
+/** The arguments of a range operation. */
 interface Given {
   readonly flags: number;
   readonly numbers: number[];
   readonly values: Buffer[];
 }
 
-/** The bounds, the lower one first, and how many of the members between them are left out and taken; or an error's text. */
+/**
+ * Encodes the lower and upper bounds, followed by LIMIT's offset and count. Returns an error message if a
+ * bound is invalid.
+ */
 function boundsOf(min: Buffer, max: Buffer, flags: number, limit: Limit = noLimit): Given | string {
   if ((flags & byName) !== 0) {
     const isBound = (bytes: Buffer): boolean => /^([[(]|[-+]$)/s.test(bytes.toString("latin1"));
@@ -47,15 +50,15 @@ function boundsOf(min: Buffer, max: Buffer, flags: number, limit: Limit = noLimi
   return { flags, numbers: [first, last, limit[0], limit[1]], values: [] };
 }
 
-/** NaN if it isn't one; and whether it is left out. */
+/** Parses a score bound. Returns the score (NaN if invalid) and whether the bound is exclusive. */
 function scoreOf(bytes: Buffer): [score: number, isLeftOut: boolean] {
   const isLeftOut = bytes[0] === 0x28;
   const score = isLeftOut ? bytes.subarray(1) : bytes;
-  // As in Redis: nothing is 0.
+  // As in Redis, an empty string is 0.
   return [score.length === 0 ? 0 : floatOf(score), isLeftOut];
 }
 
-/** `kind` and `direction`: what the command says already; -1: its arguments may. `from`: of the first bound. */
+/** `kind` and `direction` are the flags that the command's name implies, or -1 if its options choose them. */
 function range(kind: number, direction: number, isStored = false): Planner {
   return (args) => {
     const from = isStored ? 3 : 2;
@@ -148,7 +151,7 @@ function pop(direction: number): Planner {
     if (args.length > 3) return syntaxError;
     const given = text === undefined ? 1n : integerOf(text);
     if (given === undefined || given < 0n) return "ERR value is out of range, must be positive";
-    // No last rank stands for none.
+    // For a count of 0, use an end rank that selects nothing: -1 would mean the last member.
     const last = given === 0n ? -Number.MAX_SAFE_INTEGER : Number(given) - 1;
     const take = operation(Code.sortedTake, [key!], { flags: direction, numbers: [0, last, ...noLimit] });
     return planOfOne(take, (out, result) => {

@@ -1,4 +1,4 @@
-/** Commands on sorted sets, but for ranges and combinations. */
+/** Commands on sorted sets, except for ranges and combinations. */
 
 import { Code, operation } from "../../../cache/keyspace/operation.ts";
 import { scoreAt, scoreBytes, writeScore } from "../../../cache/keyspace/packed.ts";
@@ -17,7 +17,7 @@ import { random, remove, scan, size } from "./collections.ts";
 
 const decodedNameBytesMax = 1_024;
 
-/** A score in a result, or null. */
+/** Writes the result's score, or null. */
 function writeScoreOf(out: ReplyWriter, result: Result): void {
   if (result === null) out.null();
   else {
@@ -58,7 +58,7 @@ const add: Planner = (args) => {
   return addPairs(args[1]!, pairs, flags);
 };
 
-/** Each score with its name behind it. */
+/** `pairs` holds alternating scores and names. */
 function addPairs(key: Buffer, pairs: readonly Buffer[], flags: number): Plan | string {
   const scores = Buffer.allocUnsafe((pairs.length / 2) * scoreBytes);
   const values: Span[] = [];

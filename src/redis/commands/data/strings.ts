@@ -1,4 +1,4 @@
-/** Commands on values. */
+/** Commands on strings. */
 
 import type { RingcacheError } from "../../../base/errors.ts";
 import { fromNow } from "../../../cache/keyspace/expiry.ts";
@@ -26,7 +26,7 @@ import {
 } from "../../resp/numbers.ts";
 import { mgetOr } from "./mget.ts";
 
-/** Units of an expiry's options, and whether what is given is a time to live. */
+/** The unit of each expiry option, and whether its argument is a TTL rather than a timestamp. */
 const expiryOptions: Readonly<Record<string, readonly [unitMs: 1 | 1_000, isFromNow: boolean]>> = {
   EX: [1_000, true],
   PX: [1, true],
@@ -34,7 +34,7 @@ const expiryOptions: Readonly<Record<string, readonly [unitMs: 1 | 1_000, isFrom
   PXAT: [1, false],
 };
 
-/** A positive time, or an error's text. */
+/** Parses an expiry, which must be positive. Returns an error message if it is invalid. */
 function positiveExpiry(
   bytes: Buffer,
   [unitMs, isFromNow]: readonly [1 | 1_000, boolean],
@@ -47,7 +47,10 @@ function positiveExpiry(
   return expiresAtMs ?? `ERR invalid expire time in '${command}' command`;
 }
 
-/** An expiry as it was asked for: the last one counts, but they are all of one kind. */
+/**
+ * An unparsed expiry option. The same option may be repeated and the last one wins, but different ones can't
+ * be mixed.
+ */
 interface GivenExpiry {
   readonly word: string;
   readonly bytes: Buffer;
@@ -104,7 +107,7 @@ const getex: Planner = (args, nowMs) => {
   if (expiry === undefined) return planOfOne(ofKey(Code.get, key));
   const expiresAtMs = positiveExpiry(expiry.bytes, expiryOptions[expiry.word]!, "getex", nowMs);
   if (typeof expiresAtMs === "number") return planOfOne(expireAt(expiresAtMs));
-  // The key is looked at first.
+  // As in Redis, the key is checked before the expiry.
   return planOfOne(ofKey(Code.get, key), (out, found) =>
     found === null ? out.null() : out.error(expiresAtMs),
   );
@@ -114,7 +117,7 @@ const add =
   (sign: 1n | -1n): Planner =>
   ([, key, by]) => {
     const small = by === undefined ? 1 : smallIntegerAt(by, 0, by.length);
-    // Nothing is taken from 0: there is no -0.
+    // Subtracting from 0, unlike negating, never yields -0.
     if (!Number.isNaN(small))
       return planOfOne(operation(Code.add, [key!], { numbers: [sign === 1n ? small : 0 - small] }));
     const delta = integerOf(by!);
@@ -123,7 +126,10 @@ const add =
     return planOfOne(operation(Code.add, [key!], deltaOf(sign * delta)));
   };
 
-/** For commands whose arguments are pairs of key and value: one operation on all of them, or on those at some places. */
+/**
+ * For commands whose arguments are key-value pairs: one operation on all pairs, or only on those at the
+ * indexes in `places`.
+ */
 function ofPairs(code: Code, args: readonly Buffer[], places?: readonly number[]): Operation {
   const keys: Buffer[] = [];
   const values: Buffer[] = [];
@@ -151,7 +157,7 @@ const mset: Planner = (args, _nowMs, ring) => {
   };
 };
 
-/** Sets the keys of a request, wherever they are. */
+/** Sets the keys of a request across partitions. */
 function setApart(call: Call, ended: (error: RingcacheError | undefined) => void): void {
   const { args, context } = call;
   const isKnown = (context.ring?.featureLevel ?? setEachLevel) >= setEachLevel;
@@ -167,7 +173,7 @@ const msetnx: Planner = (args) => {
   return isAtOnce(args, 2) ? planOfOne(ofPairs(Code.setAll, args)) : undefined;
 };
 
-/** Keys of several slots: first whether any of them is there, then they are set. */
+/** For keys in several slots: checks that none of them exists, and then sets them. */
 function msetnxApart(call: Call): void {
   const { args } = call;
   const exist = (places: readonly number[]): Operation =>
@@ -412,7 +418,7 @@ export const stringCommands = defineCommands("string", {
     keys: [keyAt(1, "RW access update")],
     plan: ([, key, by]) => {
       if (!Number.isNaN(floatOf(by!))) return planOfOne(operation(Code.addFloat, [key!], { values: [by!] }));
-      // The key is looked at first.
+      // As in Redis, the key's type is checked before the increment.
       return planOfOne(ofKey(Code.length, key!), (out) => out.error(notAFloat));
     },
   },

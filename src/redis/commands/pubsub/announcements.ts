@@ -1,4 +1,7 @@
-/** The subscriber counts that this node tells the others. Its size limit also bounds the copy that each of them keeps. */
+/**
+ * The subscriber counts that this node announces to the others. The size limit also bounds the copy that each
+ * of them keeps.
+ */
 
 const sizeBytesMax = 32 * 1024 * 1024;
 const entryOverheadBytes = 96;

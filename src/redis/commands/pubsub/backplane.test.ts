@@ -39,7 +39,9 @@ interface Node {
 
 class Network {
   readonly nodes: Node[] = [];
-  /** Decides about the bytes on a connection that `from` has opened to `to`, in both directions. */
+  /**
+   * Decides what happens to the bytes, in both directions, on a connection that `from` has opened to `to`.
+   */
   fault: (from: string, to: string) => "none" | "drop" | "reset" = () => "none";
   readonly #store = new MemoryStore(runtime);
   readonly #transport = new MemoryTransport(runtime);

@@ -1,10 +1,12 @@
 /**
- * Connects this node's pub/sub with that of the other nodes. They announce their subscriber counts to each other over the mesh,
- * so a publisher can count the receivers in the cluster and send a message only to the nodes that have some.
+ * Connects this node's pub/sub with that of the other nodes. They announce their subscriber counts to each
+ * other over the mesh, so a publisher can count the receivers in the cluster and send a message only to the
+ * nodes that have some.
  *
- * Below the mesh's feature level, messages use the store's channel instead, if it has one. A node changes over once and for
- * all. It first sends a marker behind its last message on the channel, and waits until the others have seen it: otherwise a
- * message on the links could overtake one on the channel.
+ * Below the mesh's feature level, messages use the coordination store's channel instead, if it has one. A
+ * node switches to the mesh once and never switches back. It first sends a marker after its last message on
+ * the channel, and waits until the others have seen it: otherwise a message on the links could overtake one
+ * on the channel.
  */
 import type { Timer } from "../../../base/runtime.ts";
 import type { IncomingRequest, PeerIdentity } from "../../../peers/messages.ts";
@@ -28,9 +30,9 @@ export interface BackplaneOptions {
   readonly ring: RingView;
   readonly announcements: Announcements;
   readonly matcher: PatternMatcher;
-  /** Another node has published it. Its buffers may be kept. */
+  /** Called with a message that another node published. Its buffers may be kept. */
   received(publication: Publication): void;
-  /** Another node asks, for PUBSUB. */
+  /** Answers another node's PUBSUB query. */
   answer(question: Question): Promise<Counts>;
 }
 
@@ -40,7 +42,7 @@ interface Peer {
   readonly outbox: Outbox;
 }
 
-/** Where a message is wanted. */
+/** The remote receivers of a message, and the outboxes that lead to them. */
 export interface Audience {
   readonly receivers: number;
   readonly outboxes: readonly Outbox[];

@@ -6,7 +6,7 @@
  *     messages: u32 length | encoded publication
  */
 
-/** The first byte of a request. A question, which serves PUBSUB, continues in JSON. */
+/** The first byte of a request. For `question` (a PUBSUB query), the rest is JSON. */
 export const RequestType = { batch: 0, question: 1 } as const;
 
 export const BatchFlag = {

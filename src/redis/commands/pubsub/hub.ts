@@ -1,4 +1,7 @@
-/** The subscribers of one Redis server, and the way of a message to them and to the other nodes. Nothing is stored, as in Redis. */
+/**
+ * Tracks the subscribers of one Redis server, and delivers messages to them and to the other nodes. As in
+ * Redis, messages are not stored.
+ */
 
 import { keptAlive, settledWithin } from "../../../base/runtime.ts";
 import type { RedisContext } from "../../execution/context.ts";
@@ -23,12 +26,12 @@ import {
 } from "./topics.ts";
 
 const namesAtOnce = 256;
-/** About what a subscription takes beside its name. */
+/** Approximate memory overhead of a subscription, excluding its name. */
 const subscriptionBytes = 320;
 
-/** Of one connection. */
+/** The subscriptions of one connection. */
 interface Subscriptions extends Readonly<Record<Kind, Set<string>>> {
-  /** Ends them all. */
+  /** Ends all of these subscriptions. */
   readonly forget: () => void;
 }
 
@@ -49,7 +52,7 @@ class Hub {
   readonly #matcher = new PatternMatcher();
   readonly #deliveries: DeliveryQueue;
   #backplane: Backplane | undefined;
-  /** Of the messages of {@link publishDetached} that wait for the backplane. */
+  /** The total size of the {@link publishDetached} messages that wait for the backplane. */
   #detachedBytes = 0;
 
   constructor(context: RedisContext) {
@@ -58,7 +61,7 @@ class Hub {
     this.notifications = new Notifications(context, this);
   }
 
-  /** Messages that not all subscribers have yet. */
+  /** The number of messages not yet delivered to all subscribers. */
   get waiting(): number {
     return this.#deliveries.length;
   }
@@ -92,10 +95,10 @@ class Hub {
     return known;
   }
 
-  /** Returns the connection's number of subscriptions, as its client is told. */
+  /** Returns the connection's subscription count, as reported in the reply. */
   subscribe(session: Session, name: string, kind: Kind): number {
     const own = this.subscriptionsOf(session);
-    // The same each time: it stays until the connection ends.
+    // Always the same function, because a cleanup stays registered until the connection ends.
     session.cleanups.add(own.forget);
     if (!own[kind].has(name)) session.subscribedBytes += subscriptionBytes + name.length;
     own[kind].add(name);
@@ -106,7 +109,7 @@ class Hub {
     return subscriptionCount(session, own, kind);
   }
 
-  /** As {@link subscribe}. */
+  /** Returns the same count as {@link subscribe}. */
   unsubscribe(session: Session, name: string, kind: Kind): number {
     const own = this.subscriptionsOf(session);
     if (own[kind].delete(name)) session.subscribedBytes -= subscriptionBytes + name.length;
@@ -257,7 +260,7 @@ class Hub {
   }
 }
 
-/** Redis counts channels and patterns together, and those of slots apart. */
+/** Redis counts channels and patterns together, and sharded channels separately. */
 export function subscriptionCount(
   session: Session,
   { channels, patterns, shards }: Subscriptions,

@@ -1,6 +1,6 @@
 /**
- * Keyspace notifications: clients of any node that have subscribed to `__keyspace@DB__:KEY` or `__keyevent@DB__:EVENT` hear what becomes of entries, wherever they are. Each node watches
- * all owners, and tells its own clients.
+ * Keyspace notifications: subscribers to `__keyspace@DB__:KEY` or `__keyevent@DB__:EVENT` on any node receive
+ * the events of keys anywhere in the cluster. Each node watches all owners and notifies its own clients.
  */
 
 import { messageOf } from "../../../base/errors.ts";
@@ -11,7 +11,7 @@ import type { RedisContext } from "../../execution/context.ts";
 import type { Session } from "../../execution/session.ts";
 import type { Publication } from "./topics.ts";
 
-/** The letters of `notify-keyspace-events` that mean something here, with the events that each stands for. */
+/** The supported letters of `notify-keyspace-events`, with the events that each selects. */
 const classes: Readonly<Record<string, RegExp>> = {
   g: /^(del|expire|persist|rename_from|rename_to|move_from|move_to|copy_to|restore)$/,
   $: /^(set|setrange|append|incrby|incrbyfloat|setbit|pfadd)$/,
@@ -22,10 +22,10 @@ const classes: Readonly<Record<string, RegExp>> = {
   x: /^expired$/,
   e: /^evicted$/,
 };
-/** Stands for all of the above, and for those of types that aren't there. */
+/** The expansion of `A`: all of the classes above, plus those of unsupported types. */
 const all = "g$lshzxetd";
 
-/** As CONFIG GET tells it. */
+/** The canonical form that CONFIG GET reports. */
 export function normalized(letters: string): string {
   const given = new Set(letters.replace("A", all));
   const isAll = [...all].every((letter) => given.has(letter));
@@ -33,15 +33,18 @@ export function normalized(letters: string): string {
   return `${kinds}${given.has("K") ? "K" : ""}${given.has("E") ? "E" : ""}`;
 }
 
-/** Meanwhile the owners keep what happens, up to their bound. */
+/**
+ * Reading changes pauses while more messages than this await delivery. The owners then buffer events up to
+ * their limit.
+ */
 const waitingMax = 1_024;
 
 /** This node's subscribers. */
 interface Hub {
-  /** By name, one character for each byte. */
+  /** Keyed by name, as latin1. */
   readonly channels: ReadonlyMap<string, unknown>;
   readonly patterns: ReadonlyMap<string, unknown>;
-  /** Messages that not all of them have yet. */
+  /** The number of messages not yet delivered to all subscribers. */
   readonly waiting: number;
   deliver(publication: Publication): void;
 }
@@ -49,7 +52,7 @@ interface Hub {
 export class Notifications {
   readonly #context: RedisContext;
   readonly #hub: Hub;
-  /** Normalized; empty: nobody is told anything. */
+  /** Normalized; empty if notifications are off. */
   #letters = "";
   #wanted: readonly RegExp[] = [];
   /** Until a client subscribes, the node needn't watch. */
@@ -105,7 +108,7 @@ export class Notifications {
     const watcher = this.#context.door.watchKeys({ prefix: "", events: true });
     this.#watcher = watcher;
     for (let change = await watcher.next(); change !== undefined; change = await watcher.next()) {
-      // Redis tells nobody what they have missed either.
+      // Gaps are not reported to clients: Redis doesn't report missed events either.
       if (change.kind === ChangeKind.gap) begun();
       else if (change.event !== undefined) this.#tell(change.name, change.event);
       while (this.#hub.waiting > waitingMax) {
@@ -137,7 +140,10 @@ const channelPrefixes = Array.from({ length: databaseCount }, (_, database) => (
 }));
 const channelPrefixBytesMax = channelPrefixes.at(-1)!.keyspace.length;
 
-/** Those who may hear the message: what becomes of a key is only for who may use it. */
+/**
+ * The subscribers that may receive the message. A keyspace notification reaches only users with access to its
+ * key.
+ */
 export function hearersOf(
   subscribers: Iterable<Session>,
   channel: Buffer,

@@ -1,8 +1,9 @@
 /**
- * What this node has yet to send to one other node. One batch is in flight at a time, and is retried until it is acknowledged.
- * That keeps the order of messages on any route.
+ * The queue of messages and subscription changes for one other node. One batch is in flight at a time, and is
+ * retried until it is acknowledged. That keeps the order of messages on any route.
  *
- * Callers wait for a receiver that is slow, but not for one that is stalled. Its messages are kept up to a limit.
+ * Callers wait for a receiver that is slow, but not for one that is stalled. Its messages are kept up to a
+ * limit.
  */
 import type { Runtime, Timer } from "../../../base/runtime.ts";
 import { defaultNodeConfig } from "../../../config/config.ts";

@@ -1,6 +1,6 @@
 /**
- * PUBSUB: who subscribes to what. The plain port covers the whole cluster, for which the other nodes are asked. The cluster port
- * covers only this node.
+ * PUBSUB, which reports subscriptions. On the plain port it covers the whole cluster by querying the other
+ * nodes. On the cluster port it covers only this node.
  */
 
 import { patternSizeBytesMax } from "../../../cache/operations/types/glob.ts";
@@ -20,17 +20,17 @@ import {
 } from "./subscribers.ts";
 import { channelBytesMax, longChannel } from "./topics.ts";
 
-/** Channels that nodes are asked about at once. */
+/** Limits on the channel names in one query to a node. */
 const namesAtOnce = 1_024;
 const namesAtOnceBytes = 256 * 1024;
 
 /** Resolves with undefined if the node doesn't answer in time. */
 type AskNode = (question: Question) => Promise<Counts | undefined>;
 
-/** Asks this node and, for a plain client, all others. */
+/** Queries this node and, for a plain client, all others. */
 class Inquiry {
   readonly #call: Call;
-  /** The others, without those that didn't answer. */
+  /** The other nodes, except those that failed to answer an earlier query. */
   #nodes: readonly AskNode[] | undefined;
 
   constructor(call: Call) {

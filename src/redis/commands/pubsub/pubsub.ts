@@ -24,7 +24,7 @@ function changeEach(
   change: (name: string) => number,
 ): void {
   const from = (first: number): void => {
-    // Nothing would end a subscription of a closed connection.
+    // A subscription made after the connection has closed would never be cleaned up.
     if (call.session.isClosed && call.attempt === undefined) return;
     const chunk = names.slice(first, first + namesPerChunk);
     const counts = chunk.map((name) => change(typeof name === "string" ? name : name.toString("latin1")));
@@ -49,14 +49,14 @@ function subscribe(word: string, kind: Kind): Handler {
       call.error(isPattern ? longPattern : longChannel);
       return;
     }
-    // CLIENT REPLY OFF is about replies: confirmations are messages.
+    // CLIENT REPLY OFF doesn't suppress confirmations, which are push messages rather than replies.
     call.muted = false;
     const change = (): void => changeEach(call, word, names, (name) => hub.subscribe(session, name, kind));
     hub.notifications.whenListening(change);
   });
 }
 
-/** Without a name: from all. */
+/** Without arguments, unsubscribes from all topics of this kind. */
 function unsubscribe(word: string, kind: Kind): Handler {
   return (call) => {
     const { session } = call;

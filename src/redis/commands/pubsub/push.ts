@@ -1,4 +1,4 @@
-/** Writes what subscribers receive. */
+/** Writes the push messages that subscribers receive. */
 import { type Session, SharedMessage } from "../../execution/session.ts";
 import type { BufferPool } from "../../resp/buffer-pool.ts";
 import { type Protocol, ReplyWriter } from "../../resp/writer.ts";

@@ -9,7 +9,10 @@ export class RemoteNode {
   readonly shards = new Map<string, number>();
   /** How much of its snapshot has arrived. */
   snapshot: "none" | "partial" | "complete" = "none";
-  /** It has received everything that this node published on the store's channel. */
+  /**
+   * Whether the remote node has received everything that this node published on the coordination store's
+   * channel.
+   */
   hasDrainedChannel = false;
   readonly #matcher: PatternMatcher;
   #isOverflowed = false;
@@ -19,7 +22,7 @@ export class RemoteNode {
     this.#matcher = matcher;
   }
 
-  /** It may have subscriptions that are unknown here. */
+  /** Whether the remote node may have subscriptions that this node doesn't know of. */
   get wantsEverything(): boolean {
     return this.snapshot !== "complete" || this.#isOverflowed;
   }

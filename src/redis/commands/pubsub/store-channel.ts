@@ -1,6 +1,6 @@
 /**
- * Pub/sub over the coordination store's channel, which every node with subscribers receives whole. Releases before feature
- * level 4 know no other way.
+ * Pub/sub over the coordination store's channel, where every node with subscribers receives every message.
+ * Releases before feature level 4 support nothing else.
  */
 import type { Runtime } from "../../../base/runtime.ts";
 import { type Channel, channelMessageBytesMax } from "../../../coordination/coordination.ts";
@@ -20,7 +20,7 @@ export interface StoreChannelListener {
 }
 
 export class StoreChannel {
-  /** Whether this node has published on it. */
+  /** Whether this node has published on the channel. */
   wasUsed = false;
   readonly #ring: RingView;
   readonly #runtime: Runtime;

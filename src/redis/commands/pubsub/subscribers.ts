@@ -1,19 +1,19 @@
-/** The questions that nodes ask each other for PUBSUB, and one node's answers. */
+/** The queries that nodes send each other for PUBSUB, and how a node answers them. */
 
 import type { Scheduler } from "../../../base/scheduler.ts";
 import { globOf, globWork } from "../../../cache/operations/types/glob.ts";
 
-/** Carries the questions while pub/sub uses the store's channel. */
+/** The ring method that carries the queries while pub/sub uses the coordination store's channel. */
 export const countMethod = "redis.subscriptions";
-/** A node that doesn't answer within this is left out. */
+/** A node that doesn't answer within this time is omitted from the result. */
 export const answerMsMax = 500;
-/** Of the names in another node's answer: further ones are left out. */
+/** The limit on the names in an answer to another node. Further names are omitted. */
 export const namesBytesMax = 1024 * 1024;
-/** Names that are looked at in one piece, and how much it may take to hold them against a pattern: a fraction of a millisecond. */
+/** Limits per chunk on the number of names and on pattern matching work: a fraction of a millisecond. */
 const namesAtOnce = 1_024;
 const workMax = 256 * 1024;
 
-/** `shards`: those that belong to a slot. */
+/** `shards`: sharded channels, which belong to a slot. */
 export type Channels = "channels" | "shards";
 
 /** Names are latin-1: a character for each byte. */
@@ -22,12 +22,12 @@ export type Question =
   | { readonly about: "subscribers"; readonly of: Channels; readonly names: readonly string[] }
   | { readonly about: "patterns" };
 
-/** Names, or how many subscribers each channel has that was asked for. */
+/** Topic names, or the subscriber count of each requested channel. */
 export type Counts = readonly (string | number)[];
 
 type Topics = ReadonlyMap<string, ReadonlySet<unknown>>;
 
-/** Looks at many names in pieces. */
+/** Answers a query from this node's topics. Long lists are scanned in chunks. */
 export async function answer(
   topics: Readonly<Record<Channels | "patterns", Topics>>,
   question: Question,
@@ -40,7 +40,7 @@ export async function answer(
   return question.names.map((name) => channels.get(name)?.size ?? 0);
 }
 
-/** One that is given up and made again meanwhile may be named twice. */
+/** A topic that is removed and added again during the scan may be listed twice. */
 function find(topics: Topics, like: string, scheduler: Scheduler, bytesMax: number): Promise<string[]> {
   const pattern = Buffer.from(like, "latin1");
   const matches = globOf(pattern);

@@ -4,7 +4,9 @@
 export const kinds = ["channels", "patterns", "shards"] as const;
 export type Kind = (typeof kinds)[number];
 
-/** Longer names would not be told apart by V8's hashes; see `nameOf` of keys. */
+/**
+ * V8 doesn't hash the content of longer strings, so such names would collide in a Map; see `nameOf` for keys.
+ */
 export const channelBytesMax = 16_000;
 export const longChannel: string = `ERR the channel name is longer than ${channelBytesMax} bytes`;
 

@@ -15,7 +15,10 @@ import { Exec } from "./exec.ts";
 import { WatchedKeys } from "./watched-keys.ts";
 
 const watched = new WeakMap<Session, WatchedKeys>();
-/** By connection, what ends its watching: one, however often it watches, since it stays until the connection ends. */
+/**
+ * The cleanup that unwatches a connection's keys. There is one per connection however often it sends WATCH,
+ * because a cleanup stays registered until the connection ends.
+ */
 const cleanups = new WeakMap<Session, () => void>();
 
 function multi(call: Call): void {
@@ -45,7 +48,8 @@ function watch(call: Call): void {
     call.error("ERR WATCH inside MULTI is not allowed");
     return;
   }
-  // What ends the watching meanwhile takes this away, and what is found out then is of no consequence.
+  // If the keys are unwatched while their versions are being read, this object is removed and the late
+  // results are ignored.
   const known = watched.get(session) ?? new WatchedKeys();
   watched.set(session, known);
   const cleanup = cleanups.get(session) ?? (() => unwatchAll(session));

@@ -1,4 +1,7 @@
-/** Chunked forms of the operations that scan bitmaps. Only BITOP's result is written, in one piece. */
+/**
+ * Chunked forms of the operations that scan bitmaps. Only BITOP writes, and it stores its result in a single
+ * operation.
+ */
 import { Code, type Operation, ofKey, operation, setOf } from "../../../../cache/keyspace/operation.ts";
 import type { Result } from "../../../../cache/keyspace/result.ts";
 import { BitCombination } from "../../../../cache/operations/bitmaps/bit-logic.ts";

@@ -12,7 +12,7 @@ import { type Plan, type Planner, planOf, writeReply } from "../../../execution/
 import { ChunkWriter, checked, type Steps, stepwise } from "../../../execution/steps.ts";
 import { pageBytes, pageMembers } from "./pages.ts";
 
-/** So many dense HyperLogLogs are merged in about 10 ms. */
+/** Merging this many dense HyperLogLogs takes about 10 ms. */
 const keysPerOperationMax = 64;
 
 /** Part of a command definition. */

@@ -8,7 +8,7 @@ import { Span, spanOf } from "../../../../storage/span.ts";
 import type { Steps } from "../../../execution/steps.ts";
 import { pageBytes, pageMembers, pagesOf } from "./pages.ts";
 
-/** Per member, beside its name. */
+/** Memory overhead per member, excluding its name. */
 const overheadBytes = 32;
 const bucketsMax = 2 ** 20;
 const comparedAtOnce = 8_192;

@@ -1,4 +1,7 @@
-/** Reads whole collections, page by page. A page is a run of packed members that one operation can handle. */
+/**
+ * Reads whole collections, page by page. A page is a sequence of packed members that one operation can
+ * handle.
+ */
 import { noBytes } from "../../../../cache/keyspace/limits.ts";
 import { Code, type Operation, operation } from "../../../../cache/keyspace/operation.ts";
 import { Members } from "../../../../cache/keyspace/packed.ts";
@@ -32,7 +35,7 @@ export function* pagesOf(type: number, members: Span): Generator<Span> {
   if (count > 0) yield new Span().of(members.bytes, from, members.to);
 }
 
-/** Chooses how many members to ask for when only the owner knows their sizes. */
+/** Chooses how many members to request when only the owner knows their sizes. */
 export class Pager {
   /** Members requested so far. */
   offset = 0;

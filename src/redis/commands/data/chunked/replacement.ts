@@ -17,7 +17,7 @@ export interface Destination extends Collection {
 /** Under the destination's lock. No page is empty, and each stays valid until `finish`. */
 export interface Replacement {
   add(page: Span): Steps;
-  /** After at least one page. */
+  /** Requires at least one page. */
   finish(): Steps;
 }
 
@@ -70,7 +70,7 @@ function putOfPage({ key, type, expiry = 0 }: Destination, { buffer }: Span): Op
   return putOf(key, buffer, { flags: type << 16, expiry });
 }
 
-/** No pages delete the key. Without a lock, they have to fit in one write. */
+/** Deletes the key if there are no pages. Without a lock, the pages must fit in one write. */
 export function* storePages(call: Call, destination: Destination, pages: Iterable<Span>): Steps {
   const remove = ofKey(Code.delete, destination.key);
   if (call.attempt === undefined) {
