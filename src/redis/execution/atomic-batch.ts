@@ -1,4 +1,4 @@
-/** Operations of one partition, carried out together. */
+/** Executes several operations of one partition as an atomic batch. */
 
 import type { RingcacheError } from "../../base/errors.ts";
 import { type Operation, runOf } from "../../cache/keyspace/operation.ts";
@@ -8,7 +8,8 @@ import type { Call } from "./call.ts";
 export type Ended = (error: RingcacheError | undefined, results: readonly Result[]) => void;
 
 /**
- * All keys are in one partition; `partition`: which, if there are none. With a guard or a limit among the operations there may be fewer results.
+ * All keys must be in one partition. `partition` names it if the operations have no keys. A guard or limit
+ * operation may end the batch early, which yields fewer results than operations.
  */
 export function runTogether(
   call: Call,

@@ -15,7 +15,7 @@ test.each([
     ["MSETNX", ...pairs],
     ["MSETNX", "new", "1", ...pairs],
     ["EXISTS", "new", ...keys, keys[0]!],
-    // Of what is set twice, the last value stays.
+    // If a key is set twice, the last value wins.
     ["MSET", ...pairs, ...again],
     ["MGET", ...keys, "new"],
     ["DEL", ...keys, ...keys],

@@ -1,6 +1,7 @@
 /**
- * Requests on many keys that need not happen at once, such as a DEL of keys of several slots: one operation in each partition, or one after the
- * other where a partition has many of the keys. A turn deals with some of the keys, so a hundred thousand of them hold nobody up.
+ * Executes multi-key requests that need not be atomic, such as a DEL across slots. Each partition gets one
+ * operation, or several in sequence if it has many of the keys. Only some of the keys are processed per tick,
+ * so even a hundred thousand don't block other clients.
  */
 
 import type { RingcacheError } from "../../base/errors.ts";
@@ -11,24 +12,24 @@ import { slotOf } from "../../ring/partition-map/slots.ts";
 import { keyBytesMax } from "../resp/limits.ts";
 import type { Call } from "./call.ts";
 
-/** Of one operation: about a millisecond's work, here and at the partition's owner. */
+/** Keys per operation: about a millisecond of work, both here and at the partition's owner. */
 const keysMax = 512;
-/** Of all operations under way. Other clients' requests queue behind them on the peer links. */
+/** The limit for all operations in flight. Other clients' requests queue behind them on the peer links. */
 const underWayKeysMax = 2_048;
 const sizeBytesMax = 1024 * 1024;
-/** Of all operations under way; one alone may have more. */
+/** The limit for all operations in flight. A single operation may exceed it. */
 const underWayBytesMax = 16 * 1024 * 1024;
-/** A request with fewer keys takes no time that is worth sharing. */
+/** A request with at most this many keys is fast enough to bypass the scheduler. */
 const fewKeys = 256;
 
-/** The request's keys in one partition, as places among its arguments. */
+/** The request's keys in one partition, as indexes into its arguments. */
 interface Share {
   readonly places: number[];
-  /** How many of them were dealt with. */
+  /** How many of the keys have been sent. */
   done: number;
 }
 
-/** Makes the operation on some of the keys, whose places among the arguments are given. */
+/** Creates the operation for the keys at the given argument indexes. */
 export type MakeOperation = (places: readonly number[]) => Operation;
 
 export class ByPartition {
@@ -38,7 +39,10 @@ export class ByPartition {
   readonly #make: MakeOperation;
   readonly #ended: (error: RingcacheError | undefined, results: readonly Result[]) => void;
   readonly #shares = new Map<number, Share>();
-  /** Those of which something may be carried out now: what a partition is asked keeps its order. */
+  /**
+   * Partitions whose next operation may be sent. Each has at most one in flight, which preserves the order of
+   * its keys.
+   */
   readonly #ready: Share[] = [];
   readonly #results: Result[] = [];
   #underWayKeys = 0;
@@ -47,8 +51,9 @@ export class ByPartition {
   #error: RingcacheError | undefined;
 
   /**
-   * The keys are every `step`th argument from the second on; their values, if there are any, lie between them. `ended`: with the operations'
-   * results, in any order. If one fails no more are begun, but others may have been carried out.
+   * The keys are every `step`th argument after the command name, each followed by its value if `step` is 2.
+   * `ended` receives the operations' results in any order. After a failure no further operations start, but
+   * others may already have executed.
    */
   constructor(
     call: Call,
@@ -72,7 +77,7 @@ export class ByPartition {
     else this.#call.work(work);
   }
 
-  /** Finds the partitions of the keys from that place on, some at a time. */
+  /** Groups the keys from index `from` onward by partition, in chunks. */
   #sort(from: number): void {
     const { ring } = this.#call.context;
     const end = Math.min(from + 4 * keysMax * this.#step, this.#args.length);
@@ -92,10 +97,10 @@ export class ByPartition {
     else this.#goOn();
   }
 
-  /** Begins as many operations as may be under way, and ends once nothing is left. */
+  /** Starts as many operations as the in-flight limits allow, and ends the request when none are left. */
   #goOn(): void {
     if (this.#isWorking) return;
-    // What a client that has gone wanted to have written is written all the same.
+    // Only reads are abandoned: the writes of a disconnected client are still completed.
     if (this.#call.isAbandoned) this.#ready.length = 0;
     if (this.#ready.length === 0) {
       if (this.#underWayKeys === 0) this.#ended(this.#error, this.#results);
@@ -138,7 +143,10 @@ export class ByPartition {
   }
 }
 
-/** Whether all keys of the request, every `step`th argument from the second on, are in one slot, and few enough to be dealt with at once. */
+/**
+ * Whether the request's keys (every `step`th argument after the command name) are all in one slot and few
+ * enough for a single operation.
+ */
 export function isAtOnce(args: readonly Buffer[], step: 1 | 2 = 1): boolean {
   if (args.length > runOperationsMax * step) return false;
   const slot = slotOf(args[1]!);

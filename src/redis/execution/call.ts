@@ -1,4 +1,7 @@
-/** One request of a connection, until its reply is written: what a handler gets. */
+/**
+ * The object that a command handler receives. It represents one request of a connection until its reply is
+ * written.
+ */
 
 import type { RingcacheError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
@@ -16,26 +19,27 @@ import type { Queued, Session } from "./session.ts";
 import { logSlow, slowThresholdMs } from "./slow-commands.ts";
 import { writeFailure, writeResult } from "./write-result.ts";
 
-/** As long as nothing else is said, a small reply. */
+/** The initial size of a call's own reply buffer, which assumes a small reply. */
 const ownSizeBytes = 256;
 const noArgs: readonly Buffer[] = [];
 
 /**
- * Carries one request out. It takes what it needs of `call.args` before it waits for anything, writes one whole reply to
- * `call.out` in one go, then calls `call.end()`, now or in a later turn, exactly once; `call.ok()` and the like do both.
+ * Executes one request. A handler takes what it needs from `call.args` before it waits for anything, and
+ * writes one complete reply to `call.out` without pausing. It then calls `call.end()` exactly once, in this
+ * tick or a later one. Helpers such as `call.ok()` both write the reply and end the call.
  */
 export type Handler = (call: Call) => void;
 
 /** By full name in lower case: `get`, `client|id`. */
 export type Handlers = Readonly<Record<string, Handler>>;
 
-/** Whoever carries calls out. */
+/** The connection that executes a call. */
 export interface Caller {
-  /** Has the command's handler begin. */
+  /** Starts the command's handler. */
   handle(call: Call): void;
-  /** Its reply is written. */
+  /** Called when the call's reply has been written. */
   callEnded(call: Call): void;
-  /** It waits for {@link Call.resume}, or holds much that waits for other replies. */
+  /** Called when a call waits for {@link Call.resume}, or buffers a lot of data behind earlier replies. */
   callWaits(): void;
 }
 
@@ -53,42 +57,45 @@ export interface Attempt {
 export class Call {
   readonly session: Session;
   readonly caller: Caller;
-  /** What was asked for, the command's name first; views that stay as they are until the call has ended. */
+  /**
+   * The request's arguments, starting with the command name. They are views that remain valid until the call
+   * has ended.
+   */
   args: readonly Buffer[] = noArgs;
-  /** The keys in {@link args} already have its prefix. */
+  /** The keys in {@link args} already have this database's prefix. */
   database = 0;
-  /** Undefined for a request that is answered before it has led to a command. */
+  /** Undefined for a request that is answered before its command has been resolved. */
   spec: CommandSpec | undefined;
-  /** When its execution began, on the monotonic clock. */
+  /** When execution began, on the monotonic clock. */
   startedMs = 0;
-  /** For an operation whose result is the reply. */
+  /** The callback for an operation whose result is the reply. */
   readonly onResult: Done;
-  /** The connection's own: no earlier request is unanswered. */
+  /** Whether the reply goes straight to the connection's output, because no earlier request is unanswered. */
   direct = false;
   ended = true;
-  /** Nobody is to see the reply. */
+  /** Whether the reply is discarded (CLIENT REPLY). */
   muted = false;
-  /** About how many bytes it holds while it waits. */
+  /** Approximate memory that the call holds while it waits. */
   sizeBytes = 0;
-  /** The hashes of its keys, if another request with one of them has to wait for it. */
+  /** The hashes of the call's keys, if later requests for those keys must wait for it. */
   pendingKeys: readonly number[] | undefined;
-  /** It may touch its keys again in a later tick, even if they are on this node. */
+  /** Whether the call may access its keys again in a later tick, even if they are on this node. */
   isMultiStep = false;
-  /** Undefined: it holds no locks. */
+  /** Undefined if the call holds no locks. */
   attempt: Attempt | undefined;
-  /** It stands for several requests. */
+  /** Set if the call represents several requests. */
   group: ReplyGroup | undefined;
-  /** For {@link group}, again and again. */
+  /** The instance that is reused for {@link group}. */
   #group: ReplyGroup | undefined;
   #own: ReplyWriter | undefined;
   /** See {@link hold}. */
   #heldBytes = 0;
-  /** Of which it is a part. */
+  /** The call of which this one is a {@link part}. */
   #whole: Call | undefined;
-  /** Takes the reply instead of the connection. */
+  /** If set, the reply is written here instead of to the connection. */
   #buffer: ReplyWriter | undefined;
   #partEnded: (() => void) | undefined;
-  /** Waits for {@link resume}. */
+  /** The continuation that waits for {@link resume}. */
   #paused: (() => void) | undefined;
 
   constructor(session: Session, caller: Caller) {
@@ -111,12 +118,12 @@ export class Call {
     return this.session.isClusterAware;
   }
 
-  /** Of its reply, what isn't in the connection's output. */
+  /** Reply bytes that are not in the connection's output yet. */
   get waitingBytes(): number {
     return (this.#own?.size ?? 0) + (this.group?.waitingBytes ?? 0) + this.#heldBytes;
   }
 
-  /** So many bytes more, or fewer, wait until they can be written. */
+  /** Accounts for bytes that are held until they can be written. A negative size releases them. */
   hold(sizeBytes: number): void {
     if (this.#whole !== undefined) {
       this.#whole.hold(sizeBytes);
@@ -126,12 +133,15 @@ export class Call {
     if (sizeBytes >= unreportedBytesMax) this.caller.callWaits();
   }
 
-  /** Where the reply goes. To be asked for anew after every wait: it changes as earlier requests are answered. */
+  /**
+   * The writer for the reply. Read this property again after every wait, because it changes as earlier
+   * requests are answered.
+   */
   get out(): ReplyWriter {
     if (this.#buffer !== undefined) return this.#buffer;
     const { session } = this;
     const out = this.direct ? session.out : (this.#whole?.out ?? this.#ownOut());
-    // The client is gone: replies to what it has asked still come.
+    // Results still arrive after the client has disconnected, so discard what was written.
     if (session.isClosed) out.reset();
     return out;
   }
@@ -142,7 +152,7 @@ export class Call {
     return this.#own;
   }
 
-  /** The reply is written. */
+  /** Completes the call after its reply has been written. */
   end(): void {
     invariant(!this.ended, "a call was completed twice");
     this.ended = true;
@@ -165,8 +175,8 @@ export class Call {
   }
 
   /**
-   * For a reply that is written in parts: calls `then` once there is room for the next, now or in a later turn. What nobody will see is
-   * dropped.
+   * Backpressure for a reply that is written in parts: calls `then`, now or in a later tick, once there is
+   * room for the next part. Output for a muted call or a closed connection is dropped.
    */
   whenRoom(then: () => void): void {
     if (this.#buffer !== undefined) {
@@ -189,7 +199,7 @@ export class Call {
     }
   }
 
-  /** Carries a piece of the request out when it is its turn. */
+  /** Runs one chunk of the request through the scheduler. */
   work(piece: () => void): void {
     const { session, context } = this;
     context.scheduler.run(session, piece, (thrown) => {
@@ -198,7 +208,10 @@ export class Call {
     });
   }
 
-  /** The client is gone, and the call neither writes nor holds locks: it need not end. */
+  /**
+   * Whether the call need not finish: the client has disconnected, and the call neither writes nor holds
+   * locks.
+   */
   get isAbandoned(): boolean {
     return this.session.isClosed && this.attempt === undefined && this.spec?.flags.has("readonly") === true;
   }
@@ -208,7 +221,7 @@ export class Call {
     (this.attempt?.transaction ?? this.context.door).execute(request, done);
   }
 
-  /** For the connection: there is room. */
+  /** Called by the connection when its output has room again. */
   resume(): void {
     const then = this.#paused;
     this.#paused = undefined;
@@ -251,13 +264,16 @@ export class Call {
     this.end();
   }
 
-  /** What the cache layer could not do. */
+  /** Replies with an error from the cache layer. */
   fail(error: RingcacheError): void {
     writeFailure(this, error);
     this.end();
   }
 
-  /** A call for a part of this one's work. Its reply goes to `buffer`, or where this one's does. */
+  /**
+   * Creates a child call for part of this call's work. Its reply goes to `buffer`, or else to this call's
+   * output.
+   */
   part(
     ended: () => void,
     buffer: ReplyWriter | undefined = this.#buffer,
@@ -305,22 +321,22 @@ export class Call {
     }
   }
 
-  /** It is to stand for several requests. */
+  /** Makes the call represent several requests. */
   startGroup(): ReplyGroup {
     this.#group ??= new ReplyGroup(this);
     this.group = this.#group.begin();
     return this.group;
   }
 
-  /** For the connection: the client is gone, and nobody will read what is written. */
+  /** Called by the connection when the client has disconnected. Discards buffered replies. */
   drop(): void {
     this.#own?.reset();
     this.group?.drop();
-    // The rest of its transaction is still due.
+    // The rest of the transaction must still be executed.
     if (this.spec?.name === "exec") this.resume();
   }
 
-  /** For the connection: lets go of what it held. */
+  /** Called by the connection to release everything that the call holds. */
   forget(): void {
     this.args = noArgs;
     this.spec = undefined;
@@ -333,7 +349,10 @@ export class Call {
     if (this.#own !== undefined && this.#own.size > 0) this.#own.reset();
   }
 
-  /** For the connection: what was written while earlier requests were unanswered; then it is forgotten. */
+  /**
+   * Called by the connection. Moves the reply that was buffered behind earlier requests to `into`, or
+   * discards it.
+   */
   takeOwn(into: ReplyWriter | undefined): void {
     if (this.#own === undefined || this.#own.size === 0) return;
     if (into === undefined) this.#own.reset();

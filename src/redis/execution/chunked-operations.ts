@@ -1,6 +1,7 @@
 /**
- * Operations that need not happen at once, in pieces: no node works long on one, no more than some megabytes of results are on their way, and
- * the next waits until the client has taken what the last has given.
+ * Executes operations that need not be atomic in chunks. No node spends long on one chunk, only a few
+ * megabytes of results are in flight, and the next round waits until the client has read the results of the
+ * previous one.
  */
 
 import type { RingcacheError } from "../../base/errors.ts";
@@ -20,19 +21,23 @@ const mib = 1024 * 1024;
  * wider rounds are promoted to the old generation, where garbage accumulates beyond the node's memory budget.
  */
 const operationsMax = 4_096;
-/** So many are dealt with at once: about a millisecond's work. */
+/** About a millisecond of work. */
 const operationsAtOnce = 1_024;
-/** A request with fewer takes no time that is worth sharing. */
+/** A request with at most this many operations is fast enough to bypass the scheduler. */
 const fewOperations = 256;
-/** Of what a round sends, and of results that wait for those before them. One operation may have more. */
+/**
+ * Limits on the bytes that a round sends, and on results buffered behind earlier ones. A single operation may
+ * exceed them.
+ */
 const requestBytesMax = 4 * mib;
 const resultBytesMax = 8 * mib;
-/** What an operation may cost its node beside what it is given; see `costOf`. */
+/** The cost of an operation to its node, excluding its keys and values; see `costOf`. */
 const operationBytes = 256;
 
 /**
- * Carries the operations out: atomically if all their keys are in one slot, else in pieces, each in a partition. Calls `each` with every operation's
- * result, in order, valid during the call; then `ended`, early if something fails: other operations may have been carried out all the same.
+ * Executes the operations: atomically if all their keys are in one slot, otherwise in per-partition chunks.
+ * Calls `each` with every result in order; a result is valid only during that call. Then calls `ended`. After
+ * a failure `ended` is called early, and other operations may still have executed.
  */
 export function eachResult(
   call: Call,
@@ -64,11 +69,13 @@ export function eachResult(
 
 export interface Together {
   readonly operations: readonly Operation[];
-  /** These are the first, and there are more than can happen at once. */
+  /**
+   * True if there are too many operations for one atomic batch. `operations` then holds only the first ones.
+   */
   readonly isCut: boolean;
 }
 
-/** Undefined if their keys are in several partitions. */
+/** Returns undefined if the operations' keys are in several partitions. */
 export function ofOnePartition({ context: { ring } }: Call, operations: OperationList): Together | undefined {
   const first: Operation[] = [];
   let keyBytes = 0;
@@ -85,7 +92,7 @@ export function ofOnePartition({ context: { ring } }: Call, operations: Operatio
   return { operations: first, isCut: first.length > runOperationsMax };
 }
 
-/** Only what is in one slot is promised to happen at once. */
+/** Atomicity is guaranteed only within one slot. */
 export function isOneSlot(operations: readonly Operation[]): boolean {
   const slots = new Set<number>();
   for (const { keys } of operations) for (const key of keys) slots.add(slotOfKey(key));
@@ -96,7 +103,7 @@ function slotOfKey({ bytes, from, to }: Key): number {
   return slotOf(bytes, from, to);
 }
 
-/** As {@link eachResult}, for results that are small. */
+/** Like {@link eachResult}, but collects the results, which must be small. */
 export function runEach(call: Call, operations: OperationList, ended: Ended): void {
   const all: Result[] = [];
   eachResult(
@@ -107,7 +114,7 @@ export function runEach(call: Call, operations: OperationList, ended: Ended): vo
   );
 }
 
-/** Operations of one partition that are carried out together, and the places of their results. */
+/** Operations of one partition that are sent as one batch, and the indexes of their results. */
 interface Group {
   readonly operations: Operation[];
   readonly places: number[];
@@ -118,18 +125,21 @@ class ChunkedOperations {
   readonly #operations: OperationList;
   readonly #each: (result: Result) => void;
   readonly #ended: (error: RingcacheError | undefined) => void;
-  /** The first one without a result that was given. */
+  /** The index of the first operation whose result has not been delivered. */
   #from = 0;
-  /** How many operations the round looks at. */
+  /** How many operations the round covers. */
   #width = operationsMax;
-  /** From that operation on; undefined: not carried out yet. */
+  /** Results from {@link #from} onward; undefined for operations that have not executed yet. */
   #results: (Result | undefined)[] = [];
   #heldBytes = 0;
-  /** Of this round: by partition; the next operation to look at; what those before it are given. */
+  /**
+   * The state of the current round: its operations by partition, the next index to collect, and the request
+   * bytes collected so far.
+   */
   readonly #groups = new Map<number, Group>();
   #next = 0;
   #givenBytes = 0;
-  /** Groups without an answer. */
+  /** Groups that are still in flight. */
   #left = 0;
   #error: RingcacheError | undefined;
 
@@ -160,7 +170,7 @@ class ChunkedOperations {
     else this.#call.work(work);
   }
 
-  /** Finds what the round carries out, some operations at a time. */
+  /** Collects the round's operations, in chunks. */
   #collect(): void {
     const last = Math.min(this.#from + this.#width, this.#operations.length);
     const end = Math.min(this.#next + operationsAtOnce, last);
@@ -174,7 +184,7 @@ class ChunkedOperations {
     else this.#ask();
   }
 
-  /** False: that would be too much for this round. */
+  /** Returns false if the operation doesn't fit in this round. */
   #add(i: number): boolean {
     const one = this.#operations.at(i)!;
     this.#givenBytes += givenBytes(one);
@@ -185,7 +195,7 @@ class ChunkedOperations {
       group = { operations: [], places: [] };
       this.#groups.set(partition, group);
     }
-    // What is to be done in one partition keeps its order: more of it has to wait for the next round.
+    // To preserve the order within a partition, its further operations wait for the next round.
     if (group.places.length === operationsAtOnce) return false;
     group.operations.push(one);
     group.places.push(i - this.#from);
@@ -197,13 +207,13 @@ class ChunkedOperations {
     this.#groups.clear();
     this.#left = groups.length;
     const shareBytes = Math.max(resultBytesMax - this.#heldBytes, 0) / groups.length;
-    // The only operation of a round is carried out whatever its result takes.
+    // If a round has only one operation, it executes however large its result is.
     const isOne = groups.length === 1 && groups[0]!.places.length === 1;
     for (const group of groups)
       this.#inTime(() => this.#askFor(group, isOne ? Number.POSITIVE_INFINITY : shareBytes));
   }
 
-  /** Has the group's operations carried out, as many as fit. */
+  /** Executes as many of the group's operations as fit in `shareBytes`. */
   #askFor({ operations, places }: Group, shareBytes: number): void {
     const limited = shareBytes !== Number.POSITIVE_INFINITY;
     if (limited)
@@ -215,7 +225,7 @@ class ChunkedOperations {
       if (!mayNarrow) this.#error ??= error;
       const skipped = limited ? 1 : 0;
       for (let n = skipped; n < results.length; n++) {
-        // Beyond this turn only what is copied stays as it is.
+        // A result must be copied to remain valid after this tick.
         const result = kept(results[n]!);
         this.#hold(sizeOf(result));
         this.#results[places[n - skipped]!] = result;
@@ -224,7 +234,10 @@ class ChunkedOperations {
     });
   }
 
-  /** Gives the results before the first that is missing, some at a time, then goes on. `given`: how many were. */
+  /**
+   * Delivers results in chunks up to the first missing one, and then ends the round. `given` is the number
+   * delivered so far.
+   */
   #give(given: number): void {
     if (this.#error !== undefined) {
       this.#hold(-this.#heldBytes);
@@ -247,22 +260,25 @@ class ChunkedOperations {
   #endRound(given: number): void {
     this.#from += given;
     this.#results = this.#results.slice(given);
-    // What didn't fit is asked for with less beside it.
+    // An operation whose result didn't fit is retried in a smaller round.
     if (given === 0) this.#width = Math.max(this.#width >> 2, 1);
     else this.#width = Math.min(given * 4, operationsMax);
-    // What a client that has gone wanted to have written is written all the same.
+    // Only reads are abandoned: the writes of a disconnected client are still completed.
     if (this.#call.isAbandoned) return;
     this.#call.whenRoom(() => this.next());
   }
 
-  /** So many bytes more wait here. */
+  /** Accounts for buffered result bytes. */
   #hold(sizeBytes: number): void {
     this.#heldBytes += sizeBytes;
     this.#call.hold(sizeBytes);
   }
 }
 
-/** What follows need not all be carried out: only as much, from the first on, as writes and answers no more than so many bytes. */
+/**
+ * An operation that cuts the batch short: the operations after it execute in order only while their writes
+ * and results fit in `sizeBytes`.
+ */
 function limitOf(sizeBytes: number): Operation {
   return operation(Code.limit, [], { numbers: [sizeBytes] });
 }

@@ -4,7 +4,10 @@ import { mastersOf } from "../cluster/cluster-map.ts";
 import { keyBytesMax } from "../resp/limits.ts";
 import type { RedisContext } from "./context.ts";
 
-/** Undefined: this node answers. Requests of partitions that are on their way wait for them. */
+/**
+ * Returns undefined if this node serves the request. A request for a partition that is being moved waits for
+ * it.
+ */
 export function clusterRefusal(
   { ring, mastership }: RedisContext,
   keys: readonly Buffer[],
@@ -27,7 +30,7 @@ export function clusterRefusal(
   return `MOVED ${slot} ${unbracketed(master.redisCluster)}`;
 }
 
-/** Redis writes an IPv6 address without brackets, and clients compare it with what CLUSTER SLOTS said. */
+/** Redis writes an IPv6 address without brackets, and clients compare it with the one in CLUSTER SLOTS. */
 function unbracketed(address: string): string {
   return address.replace(/^\[(.*)\]:/, "$1:");
 }

@@ -27,11 +27,14 @@ export interface FastDecoder {
   readonly repeats?: true;
 }
 
-/** The same for a command whose operation or reply has another shape. It allocates the operation, but no arguments or plan. */
+/**
+ * A fast decoder for a command whose operation or reply has another shape. It allocates the operation, but no
+ * arguments or plan.
+ */
 export interface OperationDecoder {
   /** Undefined for other forms. The operation must be quick, or take time in proportion to its reply. */
   readonly operation: (key: Key, request: RawRequest) => Operation | undefined;
-  /** Writes a result that is no failure. Default: the result is the reply. */
+  /** Writes a successful result. By default, the result itself is the reply. */
   readonly reply?: (out: ReplyWriter, result: Result) => void;
 }
 
@@ -40,7 +43,7 @@ export interface CommandDefinition extends CommandMetadata {
   readonly plan?: Planner;
   /** Executes a request for which `plan` returns undefined, because it spans partitions or is large. It runs under slot locks. */
   readonly across?: Handler;
-  /** Of `across`. Default: `strict`. `perKey`: outside a transaction it takes no locks. */
+  /** The isolation of `across`. Default: `strict`. With `perKey`, it takes no locks outside a transaction. */
   readonly isolation?: Isolation | "perKey";
   /** Executes a request on its own. Default: its plan. A container of subcommands has neither. */
   readonly handle?: Handler | undefined;

@@ -1,4 +1,4 @@
-/** What all connections of one door share. */
+/** State shared by all connections of one Redis server. */
 
 import type { Runtime } from "../../base/runtime.ts";
 import type { Scheduler } from "../../base/scheduler.ts";
@@ -19,41 +19,44 @@ export interface RedisContext {
   readonly door: CacheService;
   /** Undefined until the node has joined. */
   readonly ring: RingView | undefined;
-  /** For a request that reads many keys in one turn; undefined if there is none (yet). */
+  /** A batch for requests that read many keys in one tick; undefined while none is available. */
   readonly reads: Batch | undefined;
   readonly log: Log;
   readonly runtime: Runtime;
-  /** For requests that take long. */
+  /** Runs long requests in chunks. */
   readonly scheduler: Scheduler;
   readonly limits: RedisLimits;
   readonly budget: BufferBudget;
   readonly commands: CommandTable;
-  /** For replies. */
+  /** The pool of reply buffers. */
   readonly buffers: BufferPool;
-  /** Where clients of Redis Cluster are served; undefined: nowhere. */
+  /** The port for Redis Cluster clients; undefined if it is disabled. */
   readonly clusterPort: number | undefined;
   /** `--redis-cluster auto`: a connection becomes cluster-aware with its first cluster command. */
   readonly detectsClusterClients: boolean;
   /** Undefined until the node has joined. */
   readonly mastership: Mastership | undefined;
-  /** Undefined: there are none, and everybody may do everything. */
+  /** Undefined if no users are configured, in which case every client has full access. */
   readonly users: Users | undefined;
-  /** The changes of entries that subscribed clients hear of, in Redis's letters; see `redis/commands/pubsub/notifications.ts`. */
+  /**
+   * The enabled keyspace notifications, as `notify-keyspace-events` letters; see
+   * `redis/commands/pubsub/notifications.ts`.
+   */
   readonly notify: string;
-  /** Where this door listens, `host:port`, as a client sees it. */
+  /** The host and port on which this server listens, as a client sees them. */
   readonly host: string;
   readonly port: number;
-  /** By id. */
+  /** Keyed by client ID. */
   readonly sessions: ReadonlyMap<number, Session>;
-  /** What clients have read that are told when it changes. */
+  /** The keys read by clients that use CLIENT TRACKING. */
   readonly tracked: KeyTracking;
   readonly statistics: Statistics;
   readonly counts: CommandCounts;
-  /** Commands that are for tests only, DEBUG SLEEP, are there. */
+  /** Enables test-only commands (DEBUG SLEEP). */
   readonly debug: boolean;
 }
 
-/** Of the door at which a connection came in. */
+/** The port on which a connection was accepted. */
 export function portOf({ port, clusterPort }: RedisContext, atClusterDoor: boolean): number {
   return atClusterDoor ? clusterPort! : port;
 }
@@ -68,6 +71,6 @@ export interface Statistics {
   commands: number;
   bytesIn: number;
   bytesOut: number;
-  /** Wrong passwords. */
+  /** Login attempts with a wrong password. */
   authFailures: number;
 }

@@ -1,4 +1,7 @@
-/** What the differential test against Redis can't see: the other APIs, users, pushes, disks and upgrades. */
+/**
+ * Tests of databases that the differential test against Redis can't cover: the other APIs, users, pushes,
+ * disks and upgrades.
+ */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

@@ -17,7 +17,7 @@ export function hasDatabases({ ring }: RedisContext): boolean {
   return ring === undefined || ring.featureLevel >= databasesLevel;
 }
 
-/** An error's text if the request names an unavailable database, or if an earlier one did. */
+/** Returns an error message if the request names an unavailable database, or if an earlier one did. */
 export function databaseRefusal(
   session: Session,
   spec: CommandSpec,
@@ -38,7 +38,7 @@ export function databaseRefusal(
   return name === "select" && typeof named[0] === "string" ? named[0] : undefined;
 }
 
-/** Records whether the client may now assume another database than its connection has. */
+/** Records whether the client may now believe that it uses a different database than its connection does. */
 export function noteSelection(
   session: Session,
   { name }: CommandSpec,
@@ -66,7 +66,10 @@ function databasesOf(name: string, args: readonly Buffer[]): readonly Buffer[] |
   }
 }
 
-/** What a client needs to connect (ioredis asks for INFO) and to leave; and to end a transaction, which the refusal has aborted. */
+/**
+ * The commands allowed after a failed SELECT: those needed to connect (ioredis sends INFO), to disconnect,
+ * and to end a transaction that the refusal has aborted.
+ */
 function runsMisplaced({ transaction }: Session, { name, needsNoAuth }: CommandSpec): boolean {
   if (name === "exec" || name === "discard") return transaction !== undefined;
   return name === "select" || name === "info" || needsNoAuth || name.startsWith("client|");

@@ -1,4 +1,7 @@
-/** From a request to its command, and what stands in its way, in Redis's order of checks and Redis's words. */
+/**
+ * Resolves a request to its command and runs the admission checks, in Redis's order and with Redis's error
+ * messages.
+ */
 import { everybody } from "../../users/user.ts";
 import type { CommandCounts } from "../registry/command-counts.ts";
 import type { CommandSpec, CommandTable } from "../registry/command-table.ts";
@@ -10,12 +13,12 @@ import { databaseRefusal, hasDatabases } from "./database.ts";
 import { permissionRefusal } from "./permission.ts";
 import type { Session } from "./session.ts";
 
-/** Of a request that isn't long. */
+/** A request with more arguments counts as long. */
 export const argumentsMax = 64;
-/** Of a name or an argument in an error. */
+/** The maximum length of a name or argument that is quoted in an error. */
 const quotedMax = 128;
 
-/** The command, or the subcommand of one that has some; or an error's text in latin1. `counts`: where it is counted that one was refused. */
+/** Returns the command or subcommand, or an error message in latin1. Rejections are recorded in `counts`. */
 export function commandOf(
   commands: CommandTable,
   args: readonly Buffer[],
@@ -52,8 +55,8 @@ export function isAdmitted(session: Session, parser: RequestParser): boolean {
 }
 
 /**
- * Closes the connection if a browser sends this: a web page could make one send requests here, with commands in their bodies. Redis, too,
- * closes such a session.
+ * Closes the connection if the command name shows that this is an HTTP request, as Redis does. This prevents
+ * cross-protocol attacks, in which a web page makes a browser send commands in a request body.
  */
 export function endsHttp(session: Session, name: Buffer): boolean {
   const isOfHttp =
@@ -83,14 +86,14 @@ function unknownCommand(args: readonly Buffer[]): string {
   return `ERR unknown command '${quoted(args[0]!, quotedMax)}', with args beginning with: ${list}`;
 }
 
-/** As C prints a string: up to a zero byte. */
+/** Stops at the first NUL byte, as Redis's C formatting does. */
 function quoted(bytes: Buffer, max: number): string {
   const text = bytes.toString("latin1", 0, max);
   const zero = text.indexOf("\0");
   return zero === -1 ? text : text.slice(0, zero);
 }
 
-/** Why the connection may not have this carried out now: an error's text, or undefined. */
+/** Returns an error message, and counts the rejection, if the connection may not execute this request now. */
 export function refusal(session: Session, spec: CommandSpec, args: readonly Buffer[]): string | undefined {
   const reason = reasonAgainst(session, spec, args);
   if (reason !== undefined) session.context.counts.of(spec.name).rejected++;

@@ -2,7 +2,7 @@
 import type { CommandDefinition } from "./command-definition.ts";
 import type { Planner } from "./reply-plan.ts";
 
-/** It aborts a transaction, as the unknown command does on older nodes. */
+/** This error aborts a transaction, as the unknown-command error does on older nodes. */
 export const upgradeIncomplete =
   "ERR UPGRADE_INCOMPLETE the cluster may have nodes of an older release that doesn't support this command: see `ringcache upgrade`";
 

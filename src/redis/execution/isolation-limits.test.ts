@@ -1,4 +1,6 @@
-/** Where slot locks meet other APIs, slow clients, size and memory limits, and older releases. */
+/**
+ * Tests how slot locks interact with other APIs, slow clients, size and memory limits, and older releases.
+ */
 import { once } from "node:events";
 import { connect } from "node:net";
 import { expect, onTestFinished, test, vi } from "vitest";
@@ -18,7 +20,7 @@ import { silentLog as log } from "../../telemetry/log.ts";
 const mib = 1024 ** 2;
 
 async function start(config: Partial<NodeConfig> = {}, size = 2): Promise<MemoryCluster> {
-  // No lock ends by itself during a test.
+  // Long enough that no lock expires during a test.
   const cluster = await MemoryCluster.start(
     { partitions: 8, leaseMs: 600_000, requestDeadlineMs: 60_000, ...config },
     size,

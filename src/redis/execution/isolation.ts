@@ -34,7 +34,7 @@ export type Isolation = "strict" | "resumable" | "bulk";
 
 export interface Isolated {
   readonly isolation: Isolation;
-  /** Their keys are locked, and so are those of `watched`. */
+  /** The keys of these requests are locked, and so are the `watched` keys. */
   readonly requests: readonly Pick<Queued, "spec" | "args">[];
   readonly watched?: Iterable<Buffer>;
   readonly handler: Handler;
@@ -50,7 +50,7 @@ export function isolated(handler: Handler, isolation: Isolation = "strict"): Han
   return (call) => isolate(call, { isolation, requests: [{ spec: call.spec!, args: call.args }], handler });
 }
 
-/** Within a transaction, the handler joins that. */
+/** If the call is already in a transaction, the handler joins it. */
 export function isolate(call: Call, work: Isolated): void {
   const transactions = transactionsOf(call.context);
   if (call.attempt !== undefined || transactions === undefined) {
@@ -117,7 +117,7 @@ function* keysOf({ requests, watched = [] }: Isolated): Generator<Buffer> {
 
 const replyTooLarge = `the reply of a transaction is limited to ${replyBytesMax} bytes`;
 
-/** What aborts a transaction in which a command has this limit error as its reply. */
+/** Converts a command's limit error reply into the error that aborts its transaction. */
 export function limitFailure(reply: string): RingcacheError {
   return new RingcacheError("OPERATION_TOO_LARGE", reply.replace(limitPrefix, "").replace(/^ERR /, ""));
 }

@@ -1,14 +1,17 @@
-/** The operations of a request, each made when it is needed: a request may name a hundred thousand keys. */
+/** The operations of a request, created lazily because a request may name a hundred thousand keys. */
 import type { Operation } from "../../cache/keyspace/operation.ts";
 
-/** An array is one. */
+/** An array satisfies this interface. */
 export interface OperationList {
   readonly length: number;
-  /** The same operation each time, though it may be another object. Undefined: there aren't so many. */
+  /**
+   * Returns an equal operation on each call, though not necessarily the same object. Undefined if `i` is out
+   * of range.
+   */
   at(i: number): Operation | undefined;
 }
 
-/** One for each key from the second argument on; with `step` 2 each has a value behind it. */
+/** One operation for each key after the command name. If `step` is 2, each key is followed by a value. */
 export function forEachKey(
   args: readonly Buffer[],
   make: (key: Buffer, value: Buffer) => Operation,
@@ -20,11 +23,11 @@ export function forEachKey(
   return { length, at };
 }
 
-/** One list after the other. */
+/** Concatenates the lists. */
 export function joined(lists: readonly OperationList[]): OperationList {
   let length = 0;
   for (const list of lists) length += list.length;
-  // They are asked for in their order, nearly always.
+  // Remember the position, because access is nearly always sequential.
   let [list, first] = [0, 0];
   const at = (i: number): Operation | undefined => {
     if (i < first) [list, first] = [0, 0];

@@ -1,4 +1,4 @@
-/** What a user may have carried out, in Redis's words. */
+/** Checks a user's permissions for a request, with Redis's error messages. */
 import type { User } from "../../users/user.ts";
 import type { CommandSpec } from "../registry/command-table.ts";
 import { keyPositions } from "../registry/key-positions.ts";
@@ -7,10 +7,12 @@ export const otherKeys = "NOPERM this user has no permissions to access one of t
 const otherChannels = "NOPERM this user has no permissions to access one of the channels used as arguments";
 
 const tooMany = "ERR too many keys or channels in one request for a restricted user";
-/** Of all names of a request; see `User.work`. It takes some milliseconds. */
+/**
+ * The limit on pattern matching for all keys or channels of a request, a few milliseconds; see `User.work`.
+ */
 const workMax = 1024 * 1024;
 
-/** Why the user may not have this carried out: an error's text, or undefined. */
+/** Returns an error message if the user may not execute this request. */
 export function permissionRefusal(
   user: User,
   spec: CommandSpec,
@@ -27,7 +29,7 @@ export function permissionRefusal(
   return mayHear(user, spec, args) ? undefined : otherChannels;
 }
 
-/** `positions` undefined: the number of keys isn't valid. */
+/** `positions` is undefined if the request's key count is invalid. */
 function keysRefusal(
   user: User,
   positions: readonly number[] | undefined,

@@ -9,7 +9,7 @@ const firstSizeBytes = 256;
 export class ReplyBuffer<Deferred> extends ReplyWriter {
   /** The first error about a limit that Redis doesn't have. */
   limitError: string | undefined;
-  /** What precedes the writer's own content. */
+  /** The parts of the reply that precede the writer's own content. */
   readonly segments: (ReplyWriter | Deferred)[] = [];
   readonly #pool: BufferPool;
   #segmentBytes = 0;

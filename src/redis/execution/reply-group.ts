@@ -1,6 +1,6 @@
 /**
- * Requests of one connection that follow each other, of which at least one has to wait: one call for all of them. Each reply is
- * written as soon as all before it are.
+ * Represents consecutive requests of one connection, at least one of which has to wait, as a single call.
+ * Each reply is written as soon as all earlier ones have been.
  */
 
 import type { RingcacheError } from "../../base/errors.ts";
@@ -14,41 +14,41 @@ import type { Call } from "./call.ts";
 import { logSlow, slowThresholdMs } from "./slow-commands.ts";
 import { type Reply, writeFailure } from "./write-result.ts";
 
-/** In place of a slot: the request was carried out in its turn, and only its reply waits. */
+/** Stored instead of a slot if the request has already executed and only its reply waits. */
 const carriedOut = -1;
-/** Of the pooled buffer in which small values wait for earlier replies. */
+/** The size of the pooled buffer in which small values wait for earlier replies. */
 const stashBytes = 8 * 1024;
 
 export class ReplyGroup implements Listener {
   readonly #call: Call;
-  /** More requests may join. */
+  /** Whether more requests may join. */
   #isOpen = false;
-  /** How many there are, and how many of them are written. */
+  /** The number of requests, and the number of replies written. */
   #count = 0;
   #written = 0;
-  /** By number: what came before its turn. */
+  /** By request number: results that arrived before those of earlier requests. */
   readonly #early: (Result | undefined)[] = [];
-  /** The same for failures, whose result is null. */
+  /** Errors that arrived early. Their entry in {@link #early} is null. */
   #errors: Map<number, RingcacheError> | undefined;
-  /** Of those. */
+  /** The total size of the early results. */
   waitingBytes = 0;
   #stash: Buffer | undefined;
   #stashedBytes = 0;
-  /** By number: the slot of its key, or {@link carriedOut}. */
+  /** By request number: the slot of the key, or {@link carriedOut}. */
   readonly #slots: number[] = [];
-  /** By number, until it is written. */
+  /** By request number, until the reply is written. */
   readonly #replies: (Reply | undefined)[] = [];
-  /** By number, for the slow log. Reused. */
+  /** By request number, for the slow log. The spans are reused. */
   readonly #keys: Span[] = [];
-  /** The request that the others have waited for last. */
+  /** The last request that the others had to wait for. */
   #slowest = 0;
   #slowestCommand = "";
-  /** About how many bytes its requests have. */
+  /** The approximate size of the group's requests. */
   requestBytes = 0;
-  /** Some of them write, and aren't carried out in their turn. */
+  /** Whether the group has writes that did not execute immediately. */
   hasWrites = false;
 
-  /** It may be used again when all are written, after {@link begin}. */
+  /** Once all replies are written, the group can be reused by calling {@link begin}. */
   constructor(call: Call) {
     this.#call = call;
   }
@@ -64,17 +64,17 @@ export class ReplyGroup implements Listener {
     return this;
   }
 
-  /** Nobody will read the replies. */
+  /** Discards buffered results after the client has disconnected. */
   drop(): void {
     for (let i = this.#written; i < this.#count; i++) this.#early[i] &&= null;
   }
 
-  /** How many requests it has. */
+  /** The number of requests. */
   get size(): number {
     return this.#count;
   }
 
-  /** No more will join. */
+  /** Declares that no more requests will join. */
   close(): void {
     this.#call.startedMs = this.#call.context.runtime.monotonicMs();
     this.#isOpen = false;
@@ -82,8 +82,8 @@ export class ReplyGroup implements Listener {
   }
 
   /**
-   * The number of the next one, which must be told later, or in this turn. `slot`: of the key, if it isn't
-   * carried out in this turn.
+   * Adds a request and returns its number, under which its result must be reported in this tick or later.
+   * `slot` is the key's slot if the request doesn't execute in this tick.
    */
   add(reply: Reply, slot: number = carriedOut, isWrite = false): number {
     this.#slots[this.#count] = slot;
@@ -93,13 +93,13 @@ export class ReplyGroup implements Listener {
     return this.#count++;
   }
 
-  /** Where to note the key of the request that was added last. */
+  /** The span in which to record the key of the most recently added request. */
   get lastKey(): Span {
     while (this.#keys.length < this.#count) this.#keys.push(new Span());
     return this.#keys[this.#count - 1]!;
   }
 
-  /** Whether the key may be among those that wait to be carried out. */
+  /** Whether a request that has not executed yet may use this key. */
   isAbout(key: Buffer): boolean {
     const slot = slotOf(key);
     for (let i = this.#written; i < this.#count; i++) if (this.#slots[i] === slot) return true;
@@ -127,9 +127,9 @@ export class ReplyGroup implements Listener {
     return new Span().of(this.#stash, at, this.#stashedBytes);
   }
 
-  /** The reply whose turn it is. */
+  /** Writes the next reply in request order. */
   #write(result: Result, stays: boolean): void {
-    // Of what nobody will read there is no result any more.
+    // The results for a closed connection have been discarded.
     if (!this.#call.session.isClosed) this.#replies[this.#written]!.write(this.#call, result, stays);
   }
 
@@ -143,7 +143,7 @@ export class ReplyGroup implements Listener {
     this.#advance();
   }
 
-  /** One more is written: so are those that were only waiting for it. */
+  /** After a reply is written, also writes the buffered ones that were waiting for it. */
   #advance(): void {
     this.#slowest = this.#written;
     this.#slowestCommand = this.#replies[this.#written]!.command;
@@ -162,7 +162,7 @@ export class ReplyGroup implements Listener {
     this.#endIfWritten();
   }
 
-  /** Its reply is written: what it was asked with is kept no longer. */
+  /** Counts the errors of the reply just written, and releases its request. */
   #ended(): void {
     const { out, context } = this.#call;
     if (out.errors > 0) context.counts.takeErrors(out, this.#replies[this.#written]!.command);

@@ -1,4 +1,4 @@
-/** Writes the replies of requests from the results of their operations, as these come. */
+/** Writes the replies of requests as the results of their operations arrive. */
 
 import type { RingcacheError } from "../../base/errors.ts";
 import { kept, type Result } from "../../cache/keyspace/result.ts";
@@ -12,11 +12,14 @@ type Form = "one" | "array" | "items";
 
 export class PlanWriter {
   readonly #call: Call;
-  /** A string is an error's text. */
+  /** A string is an error message. */
   readonly #plans: readonly (Plan | string)[];
   readonly #form: Form;
   #hasBegun = false;
-  /** Whose reply is next, how many of its results have come, and those of them that wait for the others. */
+  /**
+   * The index of the plan whose reply is next, how many of its results have arrived, and those buffered until
+   * the rest arrive.
+   */
   #at = 0;
   #count = 0;
   #results: Result[] = [];
@@ -40,7 +43,10 @@ export class PlanWriter {
     if (this.#count === operations.length) this.#finish();
   }
 
-  /** There are no more; `error`: because of it. What is written already can't be taken back: the error stands in place of the rest. */
+  /**
+   * Ends the reply, early if there is an `error`. Output already written can't be taken back, so the error
+   * replaces each remaining item.
+   */
   end(error: RingcacheError | undefined): void {
     if (error !== undefined && !this.#hasBegun && this.#form !== "items") {
       this.#call.fail(error);
@@ -71,7 +77,7 @@ export class PlanWriter {
     this.#skip();
   }
 
-  /** Replies that need no results. */
+  /** Writes the error replies that come next, which need no results. */
   #skip(): void {
     for (let plan = this.#plans[this.#at]; typeof plan === "string"; plan = this.#plans[++this.#at]) {
       this.#call.out.error(plan);

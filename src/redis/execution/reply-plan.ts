@@ -1,6 +1,7 @@
 /**
- * What a request comes down to, apart from its connection: operations, each on keys of one partition, and a reply made of their results. So
- * a request can be carried out by itself or, between MULTI and EXEC, together with others.
+ * A plan describes a request independently of its connection: a list of operations, each on keys of one
+ * partition, and how to build the reply from their results. This lets a request execute on its own or,
+ * between MULTI and EXEC, together with others.
  */
 
 import type { Runtime } from "../../base/runtime.ts";
@@ -18,20 +19,24 @@ import { type Target, writeResult, writeWhole } from "./write-result.ts";
 
 export interface Plan {
   readonly operations: OperationList;
-  /** Writes one whole reply. `values`: it is an array of all results, written as they come; what isn't a string counts as missing. */
+  /**
+   * Writes one complete reply. With `values`, the reply is an array of all results, written as they arrive,
+   * in which keys of other types than string count as missing.
+   */
   readonly reply: ((out: ReplyWriter, results: readonly Result[]) => void) | "values";
   /**
    * Its one operation may exceed a limit, depending on the data. It has then changed nothing, and the command's `across`
    * handler takes over. Later requests for its keys wait for it.
    */
   readonly mayEscalate?: true;
-  /** What else comes of it, once the reply is written. Of one with the reply `values` nothing. */
+  /** A side effect that runs after the reply is written. It receives no results if the reply is `values`. */
   readonly after?: (call: Call, results: readonly Result[]) => void;
 }
 
 /**
- * The plan of a request, or an error's text; undefined if it needs several partitions one after the other, and so has none. `nowMs`:
- * milliseconds since 1970. `session` is absent for a script's commands at the owner.
+ * Returns a request's plan or an error message. Returns undefined if the request has no plan because it needs
+ * several steps or partitions in sequence. `nowMs` is in milliseconds since 1970. `session` is absent for a
+ * script's commands at the owner.
  */
 export type Planner = (
   args: readonly Buffer[],
@@ -41,7 +46,7 @@ export type Planner = (
   session?: Session,
 ) => Plan | string | undefined;
 
-/** Until the node has joined, nothing can be carried out. */
+/** A placeholder until the node has joined, before which no operation can execute. */
 const noRing = { partitionFor: () => 0, featureLevel: thisRelease.level };
 
 export function planOf(
@@ -98,7 +103,10 @@ function writeFirst(out: ReplyWriter, results: readonly Result[]): void {
   writeResult(out, results[0]!);
 }
 
-/** The plan of one operation; `reply` writes what it results in, if that isn't the reply itself. That it failed is. */
+/**
+ * A plan with one operation. `reply` writes a successful result; by default the result itself is the reply. A
+ * failure is always written as an error.
+ */
 export function planOfOne(operation: Operation, reply?: (out: ReplyWriter, result: Result) => void): Plan {
   if (reply === undefined) return { operations: [operation], reply: writeFirst };
   const write: Plan["reply"] = (out, [result]) =>

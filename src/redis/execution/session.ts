@@ -1,4 +1,4 @@
-/** A client's connection as commands see it: what it has been told, what the client has shown, and how to reach the client. */
+/** A client connection as commands see it: its settings, its authenticated user, and how to send to it. */
 
 import { everybody, type User } from "../../users/user.ts";
 import type { CommandSpec } from "../registry/command-table.ts";
@@ -14,40 +14,49 @@ export interface Queued {
   readonly database?: number;
 }
 
-/** What one client wants. */
+/** One client's CLIENT TRACKING options. */
 export interface Tracking {
-  /** Told of all keys that begin like one of them, read or not. One character for each byte. */
+  /**
+   * BCAST prefixes, as latin1. The client gets invalidations for all matching keys, whether or not it has
+   * read them.
+   */
   readonly prefixes: readonly string[];
-  /** About what those take. */
+  /** The approximate memory used by the prefixes. */
   readonly prefixBytes: number;
   readonly isBroadcast: boolean;
-  /** `optin`: only what CLIENT CACHING YES announces is remembered; `optout`: all but what CLIENT CACHING NO does. */
+  /**
+   * `optin` tracks only reads that follow CLIENT CACHING YES. `optout` tracks all except those that follow
+   * CLIENT CACHING NO.
+   */
   readonly mode: "all" | "optin" | "optout";
-  /** What this client changes itself isn't told to it. */
+  /** The client gets no invalidations for its own writes. */
   readonly noLoop: boolean;
-  /** The client that is told instead; 0: this one. */
+  /** The ID of the client that receives the invalidations; 0 for this client. */
   readonly redirect: number;
-  /** What CLIENT CACHING has said of the next command. */
+  /** The CLIENT CACHING setting for the next command. */
   caching: "yes" | "no" | undefined;
-  /** The other client is gone. */
+  /** Whether the redirect target has disconnected. */
   isBroken: boolean;
 }
 
-/** What the clients of a door have read. */
+/** Tracks the keys that a server's clients have read. */
 export interface KeyTracking {
-  /** How many clients are told of changes. */
+  /** How many clients have tracking on. */
   readonly clients: number;
-  /** Resolves when the client is told of all that changes from then on. Throws what `Door.watchKeys` throws. */
+  /**
+   * Resolves once the client will be notified of every later change. Throws the errors of
+   * `CacheService.watchKeys`.
+   */
   track(session: Session, tracking: Tracking): Promise<void>;
   untrack(session: Session): void;
-  /** To be called before a request of such a client is carried out. */
+  /** Must be called before each request of a tracking client executes. */
   sees(session: Session, request: Queued): void;
 }
 
-/** What was sent between MULTI and EXEC. */
+/** The commands queued between MULTI and EXEC. */
 export interface Transaction {
   readonly queued: Queued[];
-  /** Of what is queued. */
+  /** The total size of the queued commands. */
   sizeBytes: number;
   /** A command was refused: EXEC answers EXECABORT. */
   aborted: boolean;
@@ -55,10 +64,10 @@ export interface Transaction {
   database?: number;
 }
 
-/** A published message as it is sent. However many clients wait for it, it is there once. */
+/** An encoded pub/sub message, stored once however many clients are waiting for it. */
 export class SharedMessage {
   readonly bytes: Buffer;
-  /** Clients that it is being sent to. */
+  /** The number of clients that it is being sent to. */
   holders = 0;
 
   constructor(bytes: Buffer) {
@@ -66,10 +75,10 @@ export class SharedMessage {
   }
 }
 
-/** Room for the replies of most turns. */
+/** Large enough for the replies of most ticks. */
 const outSizeBytesMin = 4 * 1024;
 
-/** Of a connection that has just come in. */
+/** The user of a new connection. */
 function firstUser({ users }: RedisContext): User | undefined {
   return users === undefined ? everybody : undefined;
 }
@@ -84,19 +93,22 @@ export abstract class Session {
   abstract readonly connectedMs: number;
   abstract readonly activeMs: number;
   abstract readonly isClosed: boolean;
-  /** Bytes of requests that are here and not dealt with, and of replies that the kernel hasn't taken. */
+  /** Request bytes received but not yet processed, and reply bytes not yet accepted by the kernel. */
   abstract readonly receivedBytes: number;
   abstract readonly unsentBytes: number;
   readonly context: RedisContext;
-  /** What is to be sent with the next write. */
+  /** The output for the next socket write. */
   readonly out: ReplyWriter;
-  /** Undefined: it has yet to authenticate. */
+  /** Undefined until the client has authenticated. */
   user: User | undefined;
-  /** It came in where clients of Redis Cluster are served: SCAN, DBSIZE and the like cover this node only. */
+  /**
+   * Whether the client connected to the cluster port, where SCAN, DBSIZE and similar commands cover only this
+   * node.
+   */
   readonly atClusterDoor: boolean;
-  /** It gets MOVED and CROSSSLOT instead of having its requests forwarded. */
+  /** Whether the client gets MOVED and CROSSSLOT instead of having its requests forwarded. */
   isClusterAware: boolean;
-  /** It has sent a command that only cluster clients send, such as CLUSTER SLOTS. */
+  /** Whether the client has sent a command that only cluster clients send, such as CLUSTER SLOTS. */
   hasSentClusterCommand = false;
   name = "";
   libraryName = "";
@@ -106,19 +118,22 @@ export abstract class Session {
   database = 0;
   /** A SELECT has failed, so commands are refused: see `database.ts`. */
   isMisplaced = false;
-  /** Between MULTI and EXEC. */
+  /** Set between MULTI and EXEC. */
   transaction: Transaction | undefined;
-  /** Channels and patterns. */
+  /** The number of subscribed channels and patterns. */
   subscriptions = 0;
-  /** About how many bytes those take, and watched keys. */
+  /** The approximate memory used by subscriptions and by watched keys. */
   subscribedBytes = 0;
   watchedBytes = 0;
-  /** It is told when what it has read changes; undefined: it isn't. */
+  /** Undefined unless CLIENT TRACKING is on. */
   tracking: Tracking | undefined;
   /** `skip`: the next request gets no reply. */
   replies: "on" | "off" | "skip" = "on";
   lastCommand = "";
-  /** What holds something of this connection, a subscription or a watched key, lets it go: on RESET and when it closes. */
+  /**
+   * Callbacks that release state held for this connection, such as subscriptions and watched keys. They run
+   * on RESET and on close.
+   */
   readonly cleanups = new Set<() => void>();
 
   constructor(context: RedisContext, atClusterDoor: boolean) {
@@ -133,13 +148,16 @@ export abstract class Session {
     return this.user !== undefined;
   }
 
-  /** From now on it is that user's, or nobody's. What another one has subscribed to, tracks or watches isn't for them. */
+  /**
+   * Sets or clears the connection's user. A different user doesn't inherit the previous one's subscriptions,
+   * tracking or watched keys.
+   */
   signIn(user: User | undefined): void {
     if (this.user !== undefined && this.user.name !== user?.name) this.letGo();
     this.user = user;
   }
 
-  /** Ends its subscriptions, and forgets what it tracks and watches. */
+  /** Ends the connection's subscriptions, tracking and WATCH. */
   protected letGo(): void {
     this.runCleanups();
     this.subscriptions = 0;
@@ -153,18 +171,23 @@ export abstract class Session {
     this.out.protocol = protocol;
   }
 
-  /** Sends something that wasn't asked for, after the replies to what was asked up to now. */
+  /** Sends a push message after the replies to all requests so far. */
   abstract push(write: (out: ReplyWriter) => void): void;
-  /** As {@link push}, of something that many clients are sent. */
+  /** Like {@link push}, for a message that is sent to many clients. */
   abstract pushShared(message: SharedMessage): void;
-  /** After the replies to what was asked up to now, this one's included, the connection is closed. */
+  /** Closes the connection after the replies to all requests so far, including the current one. */
   abstract endAfterReply(): void;
-  /** Answers with an error after what was asked up to now, and ends the connection. */
+  /** Sends an error after the replies to all requests so far, and closes the connection. */
   abstract dismiss(error: string): void;
-  /** It held the most when all held too much: it gives everything back in this turn, and tells the client why if that reads its replies. */
+  /**
+   * Called on the largest connection when the buffer budget is exceeded. It releases all its memory in this
+   * tick, and sends the reason if the client is reading its replies.
+   */
   abstract closeForMemory(): void;
   abstract destroy(): void;
-  /** A defect met in serving this client: the others aren't to pay for it. */
+  /**
+   * Handles an internal error that occurred while serving this client, so that other clients are unaffected.
+   */
   abstract fail(thrown: unknown): void;
 
   /** Requests are executed and answered as they come, with nothing to queue, track or mute. */
@@ -172,7 +195,7 @@ export abstract class Session {
     return this.tracking === undefined && this.transaction === undefined && this.replies === "on";
   }
 
-  /** False: the transaction is too large, and is forgotten. */
+  /** Returns false, and discards the queued commands, if the transaction is too large. */
   protected queue(transaction: Transaction, request: Queued, sizeBytes: number): boolean {
     transaction.sizeBytes += sizeBytes;
     const fits = transaction.sizeBytes <= this.context.limits.requestBytesMax;
@@ -181,7 +204,7 @@ export abstract class Session {
     return fits;
   }
 
-  /** As after connecting, for RESET; only what the library said of itself stays. */
+  /** Restores the initial state, for RESET. Only the library name and version are kept. */
   reset(): void {
     this.isClusterAware = this.atClusterDoor;
     this.hasSentClusterCommand = false;

@@ -1,12 +1,12 @@
-/** Replies of many parts. */
+/** Writes long replies in chunks. */
 import type { Call } from "./call.ts";
 
 /** A fraction of a millisecond's work. */
 const partsAtOnce = 256;
 
 /**
- * Writes what each part comes to, a few parts at a time and only as the client takes them; then calls `then`, or ends the call. Stops early if the
- * connection is closed.
+ * Calls `write` for each part, in chunks and only as fast as the client reads. Then calls `then`, which by
+ * default ends the call. Stops early if the connection is closed.
  */
 export function writeEach<T>(
   call: Call,
@@ -15,7 +15,8 @@ export function writeEach<T>(
   then: () => void = () => call.end(),
 ): void {
   const from = (first: number): void => {
-    // What a part has begun, such as a subscription, nothing would end.
+    // State that a part creates after the connection has closed, such as a subscription, would never be
+    // cleaned up.
     if (call.session.isClosed && call.attempt === undefined) return;
     const end = Math.min(first + partsAtOnce, parts.length);
     for (let i = first; i < end; i++) write(parts[i]!);

@@ -1,4 +1,4 @@
-/** Writes what operations result in as replies. */
+/** Writes the results of operations as replies. */
 
 import { messageOf, type RingcacheError } from "../../base/errors.ts";
 import { isWrongType, ok, type Result } from "../../cache/keyspace/result.ts";
@@ -7,7 +7,10 @@ import { errorText } from "../resp/error-text.ts";
 import type { ReplyWriter } from "../resp/writer.ts";
 import type { RedisContext } from "./context.ts";
 
-/** An operation's result as a whole reply. `stays`: its bytes are as they are until the reply is sent. */
+/**
+ * Writes an operation's result as a complete reply. `stays`: the result's bytes remain unchanged until the
+ * reply is sent.
+ */
 export function writeResult(out: ReplyWriter, result: Result, stays = false): void {
   // The most common ones first.
   if (result === ok) out.ok();
@@ -24,22 +27,22 @@ export function writeResult(out: ReplyWriter, result: Result, stays = false): vo
   else if ("word" in result) out.simple(result.word);
 }
 
-/** One of the values of an MGET: what isn't a string counts as missing. */
+/** Writes one value of an MGET. A key of another type than string counts as missing. */
 export function writeValue(out: ReplyWriter, result: Result): void {
   writeResult(out, isWrongType(result) ? null : result);
 }
 
-/** Where a reply goes that is more than an operation's result. */
+/** The destination of a reply that is built from a result, with a log for internal errors. */
 export interface Target {
   readonly out: ReplyWriter;
   readonly context: Pick<RedisContext, "log">;
 }
 
-/** Makes a whole reply of an operation's result. */
+/** Builds a complete reply from an operation's result. */
 export interface Reply {
   /** The command's name. */
   readonly command: string;
-  /** `stays`: as of {@link writeResult}. */
+  /** `stays`: see {@link writeResult}. */
   write(to: Target, result: Result, stays?: boolean): void;
 }
 
@@ -56,7 +59,10 @@ export class PlainReply implements Reply {
   }
 }
 
-/** Writes a whole reply. After a defect an error stands in its place: nobody is to wait for it, and for all that come after it, in vain. */
+/**
+ * Writes a complete reply. If `write` throws, an error reply replaces its output, so that the client doesn't
+ * wait forever for this reply and all later ones.
+ */
 export function writeWhole({ out, context }: Target, write: (out: ReplyWriter) => void): void {
   const { size } = out;
   try {
@@ -71,13 +77,12 @@ export function writeWhole({ out, context }: Target, write: (out: ReplyWriter) =
   }
 }
 
-/** To whom a reply goes. */
 interface Recipient {
   readonly out: ReplyWriter;
   readonly isClusterAware: boolean;
 }
 
-/** What the cache layer could not do, as a whole reply. */
+/** Writes an error from the cache layer as a complete reply. */
 export function writeFailure({ out, isClusterAware }: Recipient, error: RingcacheError): void {
   out.error(errorText(error, isClusterAware));
 }
