@@ -37,7 +37,7 @@ function arrayMetatable(lua: Lua, readOnly: ReadOnlyTables): { mark(): void; isM
   };
 }
 
-/** `settings` returns those of the running script. */
+/** `settings` returns the settings of the running script. */
 export function cjsonLibrary(lua: Lua, readOnly: ReadOnlyTables, settings: () => JsonSettings): Library {
   const arrays = arrayMetatable(lua, readOnly);
   const integer =

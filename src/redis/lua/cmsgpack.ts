@@ -58,7 +58,7 @@ function encode(lua: Lua, out: StringBuilder, index: number, depth: number): voi
   } else out.add(byte(Tag.nil));
 }
 
-/** Encodes the table on top. `depth`: of its items. */
+/** Encodes the table on top of the stack. `depth` is the nesting depth of its items. */
 function encodeTable(lua: Lua, out: StringBuilder, depth: number): void {
   const { count, last } = lua.shape();
   const [short, long] = count === last ? [Tag.fixArray, Tag.array16] : [Tag.fixMap, Tag.map16];

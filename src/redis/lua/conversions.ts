@@ -20,7 +20,7 @@ export function errorReply(text: string): Buffer {
   return Buffer.from(`-${oneLine(text)}\r\n`, "latin1");
 }
 
-/** The whole stack as a command, or an error's text. */
+/** Returns the stack from `first` onward as a command, or an error message. */
 export function commandArguments(lua: Lua, first: number): Buffer[] | string {
   const last = lua.top;
   if (last < first) return "ERR Please specify at least one argument for this redis lib call";
@@ -190,7 +190,7 @@ function writeText(out: ReplyWriter, header: string, text: string): void {
   else out.raw(Buffer.from(`${header}${text}\r\n`, "latin1"));
 }
 
-/** Of the table on top. */
+/** Reads a string field of the table on top of the stack. */
 export function stringField(lua: Lua, name: string): string | undefined {
   const value = lua.getField(name) === LuaType.string ? lua.string(-1) : undefined;
   lua.pop();

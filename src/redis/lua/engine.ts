@@ -23,7 +23,7 @@ export class Engine {
     this.#options = options;
   }
 
-  /** Returns an error's text if the script doesn't compile. */
+  /** Returns an error message if the script doesn't compile. */
   check(sha: string, source: Span): string | undefined {
     let compiled: number | string = 0;
     const failure = this.#limited(compileStepsMax, undefined, (interpreter) => {

@@ -42,7 +42,10 @@ export function widenIntegers(lua: Lua): void {
   }
 }
 
-/** Replaces such arguments with their text, and their conversions with `%s`. */
+/**
+ * Replaces integer arguments that are negative or exceed 32 bits with their text, and their conversions with
+ * `%s`.
+ */
 function formatLargeIntegers(lua: Lua): void {
   let index = 1;
   const rewrite = (

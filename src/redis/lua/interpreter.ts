@@ -53,7 +53,7 @@ export class Interpreter {
     this.#globals = freezeGlobals(lua, readOnly);
   }
 
-  /** A reference to the function, or an error's text. */
+  /** Returns a reference to the compiled function, or an error message. */
   compile(sha: string, source: Span): number | string {
     const { lua } = this;
     const known = this.#compiled.get(sha);

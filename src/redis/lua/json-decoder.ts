@@ -103,7 +103,7 @@ export class JsonDecoder {
     return this.#token;
   }
 
-  /** The most common numbers. Undefined: the token is another one. */
+  /** A fast path for plain integers, the most common numbers. Returns undefined for any other token. */
   #integer(): string | undefined {
     const start = this.#offset;
     let [at, value] = [start, 0];
@@ -154,7 +154,7 @@ export class JsonDecoder {
     return "T_STRING";
   }
 
-  /** Returns the byte that ends it. */
+  /** Returns the byte that ends the plain text. */
   #skipPlainText(): number {
     let at = this.#offset;
     let byte = this.#byteAt(at);

@@ -5,7 +5,7 @@ import type { JsonSettings } from "./json-settings.ts";
 import type { Lua } from "./lua.ts";
 import { StringBuilder } from "./string-builder.ts";
 
-/** By byte; undefined: it stands for itself. */
+/** The escape sequence for each byte; undefined if it needs none. */
 const escapes: readonly (string | undefined)[] = Array.from({ length: 256 }, (_, byte) => {
   const character = String.fromCharCode(byte);
   const escaped = { "/": "\\/", "\x7f": "\\u007f" }[character] ?? JSON.stringify(character).slice(1, -1);
@@ -17,7 +17,7 @@ function plainDecimal(value: number, precision: number): string | undefined {
   const magnitude = Math.abs(value);
   if (Object.is(value, 0)) return "0";
   if (!(magnitude >= 1e-4 && magnitude < 10 ** precision)) return undefined;
-  // They differ on exact ties, which only numbers with few binary places can be.
+  // C and JavaScript round exact ties differently, and only numbers with few binary places can be ties.
   if (Number.isInteger(value * 2 ** 20)) {
     const exact = String(value);
     return Number.isInteger(value) || exact.length <= precision ? exact : undefined;

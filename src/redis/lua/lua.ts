@@ -198,8 +198,8 @@ export class Lua extends Instance {
   }
 
   /**
-   * Of the table on top. `last` is the highest key, or NaN unless all keys are positive integers. With `stopsEarly`, it then
-   * doesn't finish counting.
+   * Counts the pairs of the table on top. `last` is the highest key, or NaN unless all keys are positive
+   * integers. With `stopsEarly`, counting stops at the first other key.
    */
   shape(stopsEarly = false): { count: number; last: number } {
     let [count, last] = [0, 0];

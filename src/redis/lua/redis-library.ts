@@ -17,7 +17,7 @@ import { type CallStyle, Need, type Run } from "./run.ts";
 const commandSteps = 600;
 const hashSteps = 500;
 const logSteps = 2_000;
-/** Of one run. Further lines and characters are dropped. */
+/** Log limits for one execution of a script. Further lines and characters are dropped. */
 const logLinesMax = 1_000;
 const logCharsMax = 1_024;
 const wrongArguments = "ERR wrong number or type of arguments";
@@ -43,7 +43,7 @@ const styles = {
 /** The running script. */
 export interface Current {
   readonly run: Run;
-  /** Of its own thread, as opposed to its coroutines. */
+  /** The `lua_State` of the script's own thread, as opposed to its coroutines. */
   readonly state: number;
 }
 
@@ -140,7 +140,7 @@ function unwrapError(lua: Lua): void {
   lua.push(text);
 }
 
-/** By the address of `redis.call` and `redis.pcall`. */
+/** Call styles, keyed by the addresses of `redis.call` and `redis.pcall`. */
 function protectedStyles(lua: Lua): ReadonlyMap<number, CallStyle> {
   const byAddress = new Map<number, CallStyle>();
   lua.pushCopy(globalsIndex);

@@ -6,9 +6,9 @@ import type { JsonSettings } from "./json-settings.ts";
 /** What a script needs of a command. */
 export const Need = {
   reply: 0,
-  /** It discards the reply, but an error would stop it. */
+  /** The script discards the reply, but an error would stop it. */
   success: 1,
-  /** It discards errors too. */
+  /** The script discards both the reply and any error. */
   effect: 2,
   /** `redis.acl_check_cmd`: the command is not executed. */
   permission: 3,
@@ -44,7 +44,7 @@ export interface Thread {
   readonly reference: number;
 }
 
-/** How a script asked for a command, which decides how it gets the reply. */
+/** How a script called a command, which decides how it gets the reply. */
 export interface CallStyle {
   /** An error reply is a Lua error, as for `redis.call`. */
   readonly raises: boolean;
@@ -61,11 +61,11 @@ export class Run {
   loggedLines = 0;
   /** The host had no reply. If the thread couldn't yield, an error unwinds it, which the script must not catch. */
   isSuspended = false;
-  /** Of the pending call. */
+  /** The style of the pending call. */
   style: CallStyle | undefined;
-  /** Set while it can be resumed. `tables` are references to KEYS and ARGV. */
+  /** Set while the script can be resumed. `tables` are references to KEYS and ARGV. */
   yielded: { readonly interpreter: symbol; readonly thread: Thread; readonly tables: number[] } | undefined;
-  /** Used by the last start or resumption. */
+  /** Steps used by the last start or resumption. */
   steps = 0;
 
   constructor(invocation: Invocation, host: ScriptHost) {
