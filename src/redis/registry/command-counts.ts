@@ -1,4 +1,4 @@
-/** How often each command was carried out at a door, how long that took and how often it failed: for INFO. */
+/** Per-command call counts, durations and failures of one Redis server, for INFO. */
 import type { Runtime } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { ReplyWriter } from "../resp/writer.ts";
@@ -6,25 +6,28 @@ import { Refusals } from "./refusals.ts";
 
 const errorCodesMax = 128;
 
-/** After so many calls of a command, which are all timed, one in so many is: to look at the clock at each would slow them down. */
+/**
+ * The first calls of a command, up to this number, are all timed, and then one in this many. Reading the
+ * clock for every call would slow commands down.
+ */
 const timedEvery = 16;
-/** A rate is that of at least so long. */
+/** The shortest interval over which a rate is measured. */
 const rateMsMin = 1_000;
 
 export class CommandCount {
   calls = 0;
-  /** Refused before they were carried out. */
+  /** Calls refused before execution. */
   rejected = 0;
   failed = 0;
   timedCalls = 0;
   timedMs = 0;
 
-  /** Microseconds of this node's main thread, by the calls that were timed. */
+  /** Average microseconds on this node's main thread, estimated from the timed calls. */
   get usPerCall(): number {
     return this.timedCalls === 0 ? 0 : (this.timedMs * 1_000) / this.timedCalls;
   }
 
-  /** Several calls that took so long together. */
+  /** Records `calls` calls that took `tookMs` in total. */
   add(calls: number, tookMs: number): void {
     this.calls += calls;
     this.timedCalls += calls;
@@ -44,7 +47,7 @@ export class CommandCounts {
   readonly runtime: Runtime;
   readonly refusals: Refusals;
   #errorCount = 0;
-  /** How many commands there had been at a moment, from which {@link rate} counts. */
+  /** The last sample of the command count, from which {@link rate} is computed. */
   #last: { readonly atMs: number; readonly commands: number };
   #rate = 0;
 
@@ -63,7 +66,7 @@ export class CommandCounts {
     return count;
   }
 
-  /** The same handlers, by full name; what they carry out is counted. */
+  /** Wraps the handlers, which are keyed by full name, so that their calls are counted. */
   counting<Call>(handlers: Readonly<Record<string, (call: Call) => void>>): typeof handlers {
     return Object.fromEntries(
       Object.entries(handlers).map(([name, handler]) => [name, this.#counting(handler, this.of(name))]),
@@ -85,17 +88,20 @@ export class CommandCounts {
     };
   }
 
-  /** By name: those that were called, or would have been. */
+  /** The names and counts of commands that were called or rejected at least once. */
   get used(): readonly (readonly [string, CommandCount])[] {
     return [...this.#commands].filter(([, { calls, rejected }]) => calls + rejected > 0);
   }
 
-  /** Error replies. */
+  /** The total number of error replies. */
   get errorCount(): number {
     return this.#errorCount;
   }
 
-  /** Counts the errors that were written since this was last done, as those of that command if there is one. */
+  /**
+   * Counts the errors written to `out` since the last call, and attributes them to the command `name` if it
+   * is given.
+   */
   takeErrors(out: ReplyWriter, name: string | undefined): void {
     const { errors, lastError } = out;
     const errorCode = lastError.split(" ", 1)[0]!;
@@ -109,7 +115,7 @@ export class CommandCounts {
     if (name !== undefined) this.of(name).failed++;
   }
 
-  /** Commands a second, lately. `commands`: how many there have been. */
+  /** The recent rate in commands per second. `commands` is the total so far. */
   rate(commands: number): number {
     const nowMs = this.runtime.monotonicMs();
     const passedMs = nowMs - this.#last.atMs;
@@ -126,10 +132,10 @@ export class CommandCounts {
   }
 }
 
-/** Counts requests that are carried out together, and took about as long each. */
+/** Counts the requests of a batch, and divides the batch's duration evenly among them. */
 export class BatchCounts {
   readonly #counts: CommandCounts;
-  /** How often a command was called, one after the other of the same name. */
+  /** Call counts, with one entry for each sequence of consecutive calls to the same command. */
   #runs: { readonly name: string; calls: number }[] = [];
   #count = 0;
   #startedMs = 0;
@@ -144,7 +150,7 @@ export class BatchCounts {
     return this.#startedMs;
   }
 
-  /** `out` has its reply, if that is there. */
+  /** `out` contains the request's reply if it has been written already. */
   add(name: string, out: ReplyWriter): void {
     const last = this.#runs.at(-1);
     if (last?.name === name) last.calls++;

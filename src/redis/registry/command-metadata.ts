@@ -24,18 +24,18 @@ export interface CommandMetadata {
   readonly categories: string;
   readonly tips?: string;
   readonly keys?: readonly KeySpec[];
-  /** Which arguments are channels that the user must be allowed. */
+  /** Which arguments are channels for which the user needs permission. */
   readonly channels?: "first" | "all" | "patterns";
   /**
-   * It waits for all earlier requests of its connection, and later ones wait for it: it touches data without naming keys,
-   * takes several steps across partitions, or changes the connection's state.
+   * The command waits for all earlier requests of its connection, and later ones wait for it: it touches data
+   * without naming keys, takes several steps across partitions, or changes the connection's state.
    */
   readonly runsAlone?: true;
-  /** It executes immediately between MULTI and EXEC. */
+  /** The command executes immediately between MULTI and EXEC. */
   readonly runsInMulti?: true;
-  /** It is allowed while a RESP2 connection is subscribed. */
+  /** The command is allowed while a RESP2 connection is subscribed. */
   readonly runsSubscribed?: true;
-  /** It reads or changes keys that it doesn't name, so the user must have access to all keys. */
+  /** The command reads or changes keys that it doesn't name, so the user must have access to all keys. */
   readonly needsAllKeys?: true;
 }
 

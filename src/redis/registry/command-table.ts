@@ -3,18 +3,23 @@ import type { Role } from "../../users/role.ts";
 import type { CommandMetadata, KeySpec } from "./command-metadata.ts";
 
 /**
- * How a request stands to the others of its connection that have no answer yet. `free`: it touches no data. `keys`: it
- * waits for those that have one of its keys and may not have been carried out. `alone`: it waits for all, all wait for it.
+ * How a request is ordered relative to the unanswered requests of its connection.
+ * - `free`: it touches no data and doesn't wait.
+ * - `keys`: it waits for requests that share one of its keys and may not have executed yet.
+ * - `alone`: it waits for all earlier requests, and all later ones wait for it.
  */
 export type Order = "free" | "keys" | "alone";
 
 export interface CommandSpec {
   /** In lower case, with the container: `client|id`. */
   readonly name: string;
-  /** How many arguments, the name's included; negative: at least as many. */
+  /** The number of arguments, including the name; negative: at least that many. */
   readonly arity: number;
   readonly flags: ReadonlySet<string>;
-  /** Positions of the keys; `firstKey` 0: none, or they move. A negative `lastKey` counts from the end. */
+  /**
+   * Positions of the keys. `firstKey` is 0 if there are none or their positions vary. A negative `lastKey`
+   * counts from the end.
+   */
   readonly firstKey: number;
   readonly lastKey: number;
   readonly keyStep: number;
@@ -25,29 +30,29 @@ export interface CommandSpec {
   readonly since: string;
   readonly summary: string;
   readonly syntax: string;
-  /** Else it is only a container of subcommands. */
+  /** False for a command that is only a container of subcommands. */
   readonly isServed: boolean;
   readonly subcommands: readonly CommandSpec[];
-  /** Where its channels are, if they belong to slots as keys do. */
+  /** The positions of the command's sharded channels, which belong to slots as keys do. */
   readonly channelSpec: KeySpec | undefined;
-  /** Some of its arguments may be keys. */
+  /** Whether some of the arguments may be keys. */
   readonly hasKeys: boolean;
-  /** It reads or writes all keys, as SCAN and FLUSHDB do. */
+  /** Whether the command reads or writes all keys, as SCAN and FLUSHDB do. */
   readonly coversKeyspace: boolean;
   readonly order: Order;
-  /** Where its key is, if it has exactly one; else 0. */
+  /** The position of the key if the command has exactly one, otherwise 0. */
   readonly onlyKey: number;
-  /** Runs at once between MULTI and EXEC too. */
+  /** Executes immediately between MULTI and EXEC instead of being queued. */
   readonly runsInMulti: boolean;
-  /** What its user must be. */
+  /** The role that the user needs. */
   readonly role: Role;
-  /** It is about entries, or tells of some, that it doesn't name: for users who may use all keys. */
+  /** The command affects or reveals keys that it doesn't name, so the user must have access to all keys. */
   readonly needsAllKeys: boolean;
-  /** Which of its arguments are channels that its user must be allowed. */
+  /** Which arguments are channels for which the user needs permission. */
   readonly hears: "none" | "first" | "all" | "patterns";
   /** Allowed before AUTH. */
   readonly needsNoAuth: boolean;
-  /** Allowed while a connection of RESP2 is subscribed. */
+  /** Allowed while a RESP2 connection is subscribed. */
   readonly runsSubscribed: boolean;
 }
 
@@ -57,7 +62,7 @@ type Declared = CommandMetadata & { readonly handle?: unknown };
 export class CommandTable {
   /** Without subcommands, sorted by name. */
   readonly commands: readonly CommandSpec[];
-  /** By the hash of the name; names of the same hash follow each other. */
+  /** Keyed by the hash of the name. Colliding names share a list. */
   readonly #byHash = new Map<number, CommandSpec[]>();
   readonly #byName = new Map<string, CommandSpec>();
 
@@ -71,7 +76,7 @@ export class CommandTable {
     }
   }
 
-  /** The command of that name, whatever its case; not its subcommand. */
+  /** Finds a top-level command by name, ignoring case. */
   find(name: Uint8Array): CommandSpec | undefined {
     const candidates = this.#byHash.get(hashOf(name));
     return candidates?.find((spec) => sameName(spec.name, name));
@@ -97,7 +102,7 @@ function lower(byte: number): number {
 function sameName(name: string, bytes: Uint8Array): boolean {
   if (name.length !== bytes.length) return false;
   for (let i = 0; i < bytes.length; i++) if (name.charCodeAt(i) !== lower(bytes[i]!)) return false;
-  // The full name of a subcommand isn't a command's.
+  // A subcommand's full name is not a valid command name.
   return !name.includes("|");
 }
 
@@ -155,7 +160,10 @@ function specOf(name: string, declared: Declared): MutableSpec {
   };
 }
 
-/** A script may write whatever its command is called, and so may the subscribers of a channel. */
+/**
+ * Scripting and publishing need the write role: a script may write whichever command runs it, and a message
+ * may cause its subscribers to write.
+ */
 function roleFor({ flags, categories, keys, channels }: CommandMetadata): Role {
   const isIn = (category: string): boolean => listed(categories).includes(category);
   if (isIn("admin") || (isIn("keyspace") && keys === undefined && isIn("dangerous"))) return "admin";

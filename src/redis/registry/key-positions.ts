@@ -4,20 +4,20 @@ import { smallIntegerAt } from "../../storage/integer.ts";
 import type { KeySpec } from "./command-metadata.ts";
 import type { CommandSpec } from "./command-table.ts";
 
-/** Positions in `args` of the keys, in the order of the specifications; undefined if a number of keys isn't valid. */
+/** The positions of the keys in `args`, in key spec order; undefined if a key count is invalid. */
 export function keyPositions(spec: CommandSpec, args: readonly Buffer[]): number[] | undefined {
   let positions: number[] | undefined;
   for (const keySpec of spec.keySpecs) {
     if (keySpec.flags.includes("not_key")) continue;
     const found = positionsOf(keySpec, args);
     if (found === undefined) return undefined;
-    // Nearly always there is one specification.
+    // Nearly all commands have a single key spec.
     positions = positions === undefined ? found : positions.concat(found);
   }
   return positions ?? [];
 }
 
-/** The same for one specification. */
+/** Like {@link keyPositions}, for one key spec. */
 export function positionsOf(
   { index, kind, numbers }: KeySpec,
   args: readonly Buffer[],

@@ -52,7 +52,7 @@ export class Refusals {
     this.#log = log;
   }
 
-  /** Takes any error reply. `name`: of its command, if that was executed. */
+  /** Accepts any error reply. `name` is its command, if that was executed. */
   note(error: string, name = ""): void {
     for (const [kind, pattern] of patterns) {
       const reason = pattern.exec(error)?.[1];

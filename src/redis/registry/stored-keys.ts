@@ -8,7 +8,7 @@ import { keyPositions } from "./key-positions.ts";
 
 export const longKey = "ERR the key is longer than 64 KiB";
 
-/** The database that an argument names, or an error's text. */
+/** Returns the database that an argument names, or an error message. */
 export function parseDatabase(argument: Buffer): number | string {
   const number = integerOf(argument);
   if (number === undefined) return notAnInteger;
@@ -20,14 +20,14 @@ export function copyDatabases(args: readonly Buffer[]): Buffer[] {
   return args.filter((_, i) => i > 3 && wordOf(args[i - 1]) === "DB");
 }
 
-/** Why one of the client's keys can't be stored: an error's text, or undefined. */
+/** Returns an error message if one of the client's keys can't be stored. */
 export function keysRefusal(
   spec: CommandSpec,
   args: readonly Buffer[],
   mayBeEmpty = true,
 ): string | undefined {
   if (spec.onlyKey > 0) return keyRefusal(args[spec.onlyKey]!, mayBeEmpty);
-  // The handler says what is wrong with a number of keys.
+  // An invalid key count is reported by the handler.
   for (const i of keyPositions(spec, args) ?? []) {
     const refused = keyRefusal(args[i]!, mayBeEmpty);
     if (refused !== undefined) return refused;

@@ -1,2 +1,2 @@
-/** Of Redis: what clients look at to know which commands there are. */
+/** The Redis version reported to clients, which use it to decide which commands are available. */
 export const redisVersion = "7.4.0";
