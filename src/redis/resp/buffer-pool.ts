@@ -1,22 +1,23 @@
 /**
- * Buffers for replies that are used again. A writer holds one only while there is something in it, so an idle connection holds none.
+ * A pool of reusable reply buffers. A writer holds a buffer only while it has data, so an idle connection
+ * holds none.
  */
 
 import { freeBuffer } from "../../storage/free-buffer.ts";
 
-/** Of the smallest class; each further one has twice the size of the one before. */
+/** The smallest size class. Each further class doubles the size. */
 const sizeBytesMin = 256;
 /** Larger buffers aren't kept. */
 const keptSizeBytesMax = 256 * 1024;
-/** Of all buffers that wait to be used again. */
+/** The total size of the free buffers in the pool. */
 const keptBytesMax = 4 * 1024 * 1024;
 
 export class BufferPool {
-  /** By class. */
+  /** Indexed by size class. */
   readonly #free: Buffer[][] = [];
   #freeBytes = 0;
 
-  /** A buffer with room for at least `sizeBytes`; what is in it is arbitrary. */
+  /** Returns an uninitialized buffer of at least `sizeBytes`. */
   take(sizeBytes: number): Buffer {
     if (sizeBytes > keptSizeBytesMax) return Buffer.allocUnsafeSlow(sizeBytes);
     const sizeClass = classOf(sizeBytes);
@@ -26,7 +27,7 @@ export class BufferPool {
     return free;
   }
 
-  /** Takes back what {@link take} gave. Nobody may read it any more. */
+  /** Returns a buffer from {@link take} to the pool. It must not be used afterwards. */
   give(buffer: Buffer): void {
     if (buffer.length > keptSizeBytesMax || this.#freeBytes + buffer.length > keptBytesMax) {
       freeBuffer(buffer);

@@ -1,4 +1,6 @@
-/** What the door needs of a client's connection, and of what accepts connections. The simulator has its own. */
+/**
+ * The socket and listener interfaces that the Redis server needs. The simulator has its own implementations.
+ */
 import { Server } from "node:net";
 import { Server as TlsServer } from "node:tls";
 import type { PortServer } from "../../net/listening.ts";
@@ -16,7 +18,7 @@ export interface ClientSocket extends Output {
   readonly localAddress?: string | undefined;
   readonly localPort?: number | undefined;
   on(name: "data", listener: (chunk: Buffer) => void): unknown;
-  /** `end`: the client sends no more. */
+  /** `end`: the client has finished sending. */
   on(name: "end" | "close", listener: () => void): unknown;
   isPaused(): boolean;
   pause(): unknown;
@@ -25,10 +27,10 @@ export interface ClientSocket extends Output {
   destroy(): unknown;
 }
 
-/** Makes what accepts the connections of one port. */
+/** Creates the listener for one port. */
 export type CreateServer = (accept: (socket: ClientSocket) => void) => PortServer;
 
-/** A client that has sent its last request still gets its replies: so a connection may be half open. */
+/** Connections may be half-open, so that a client that has finished sending still gets its replies. */
 const tcpOptions = { allowHalfOpen: true, noDelay: true, keepAlive: true, keepAliveInitialDelay: 60_000 };
 
 export const tcpServer: CreateServer = (accept) =>

@@ -1,14 +1,14 @@
-/** The errors of the cache layer in the words of a Redis client's author: the code says what a client may do. */
+/** Translates the cache layer's errors into Redis errors, whose prefix tells a client how it may react. */
 import type { RingcacheError } from "../../base/errors.ts";
 import { isExemptFull } from "../../cache/protocol/refusals.ts";
 
-/** `inCluster`: for a client that knows the errors of Redis Cluster, and tries again after them. */
+/** `inCluster`: the client understands Redis Cluster's errors and retries after them. */
 export function errorText(error: RingcacheError, inCluster: boolean): string {
   const { code, message, outcome } = error;
   if (isExemptFull(error)) return `OOM command not allowed when ${message}.${uncertainty(outcome)}`;
   if (code === "MEMORY_FULL")
     return `OOM command not allowed when used memory > 'maxmemory'.${uncertainty(outcome)}`;
-  // As Redis answers when it can't write what it is to keep.
+  // Redis uses MISCONF when it can't persist to disk.
   if (code === "DISK_FULL") {
     return `MISCONF ${message}. Commands that may add data are disabled; reads and deletes still work.${uncertainty(outcome)}`;
   }

@@ -1,51 +1,57 @@
-/** The bounds of the Redis door. */
+/** The limits of the Redis server. */
 import { valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
 
 export interface RedisLimits {
-  /** Connections at one time. A further one takes the place of one that has sent nothing yet, or is told so and closed, as by Redis. */
+  /**
+   * Concurrent connections. A new one beyond the limit replaces one that has sent nothing yet, or else gets
+   * an error and is closed, as in Redis.
+   */
   readonly clientsMax: number;
-  /** A longer bulk string breaks the protocol, as with Redis's `proto-max-bulk-len`. */
+  /** A longer bulk string is a protocol error, as with Redis's `proto-max-bulk-len`. */
   readonly protocolBulkBytesMax: number;
-  /** A longer bulk string is read to its end, without being kept, and its request is refused. */
+  /** A longer bulk string is read and discarded, and its request is refused. */
   readonly bulkBytesMax: number;
-  /** A request of more arguments breaks the protocol. */
+  /** A request with more arguments is a protocol error. */
   readonly argumentsMax: number;
-  /** A request that is larger in all is read to its end, without being kept, and refused. */
+  /** A request with a larger total size is read, discarded and refused. */
   readonly requestBytesMax: number;
-  /** A longer line (an inline request, or a length) breaks the protocol. */
+  /** A longer line (an inline request or a length header) is a protocol error. */
   readonly lineBytesMax: number;
-  /** Nothing more is read from a connection that has so many requests unanswered, until there are fewer. */
+  /** Reading from a connection pauses while it has this many unanswered requests. */
   readonly unansweredMax: number;
-  /** The same for the bytes of those requests. */
+  /** Reading also pauses while the unanswered requests total this many bytes. */
   readonly unansweredBytesMax: number;
-  /** No further request is carried out while so many bytes of replies are unsent. */
+  /** Execution pauses while this many reply bytes are unsent. */
   readonly unsentBytesMax: number;
-  /** Beyond this many unsent bytes a connection is closed: a single reply, or published messages, can make them. */
+  /**
+   * A connection with more unsent bytes is closed. A single large reply, or published messages, can reach
+   * this limit.
+   */
   readonly outputBytesMax: number;
-  /** How many bytes of published messages may be unsent; as `client-output-buffer-limit pubsub`. */
+  /** The limit on unsent pub/sub messages, like `client-output-buffer-limit pubsub`. */
   readonly pubsubOutputBytesMax: number;
-  /** From a request's first byte to its last. */
+  /** The time allowed from a request's first byte to its last. */
   readonly requestTimeoutMs: number;
-  /** How long a request that has begun may stay without a further byte. */
+  /** The longest pause allowed between the bytes of an incomplete request. */
   readonly requestStalledMs: number;
   /** How long a client may take to authenticate where a password is set. */
   readonly authenticationTimeoutMs: number;
-  /** How often the three time-outs above are looked at. */
+  /** How often the three timeouts above are checked. */
   readonly timeoutCheckMs: number;
-  /** How long an operation may wait that is under way when the door closes. */
+  /** How long operations in flight may take to finish when the server closes. */
   readonly closeTimeoutMs: number;
-  /** A connection without anything under way stays open so long after the door was told to close. */
+  /** How long an idle connection stays open after the server has begun to close. */
   readonly closeGraceMs: number;
-  /** How long a connection whose protocol was broken may take to read the last reply. */
+  /** How long a client may take to read the last reply after a protocol error. */
   readonly lingerMs: number;
 }
 
 const mib = 1024 * 1024;
 
-/** What an argument takes beside its own bytes while its request is carried out, or waits for that: about so much. */
+/** Approximate memory overhead of an argument while its request is queued or executing. */
 export const argumentBytes = 256;
 
-/** Keys that are looked at in one turn have about so many bytes at most: to find their slots takes some milliseconds. */
+/** The approximate limit on key bytes hashed in one tick. Computing their slots takes a few milliseconds. */
 export const keyBytesMax: number = 2 * mib;
 
 export const defaultRedisLimits: RedisLimits = {

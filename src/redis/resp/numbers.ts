@@ -1,4 +1,4 @@
-/** Numbers as Redis reads them from arguments. */
+/** Parses numeric arguments by Redis's rules. */
 
 import { fromNow } from "../../cache/keyspace/expiry.ts";
 import { patternSizeBytesMax } from "../../cache/operations/types/glob.ts";
@@ -17,7 +17,7 @@ export const notAFloat = "ERR value is not a valid float";
 export const syntaxError = "ERR syntax error";
 export const longPattern = `ERR the pattern is longer than ${patternSizeBytesMax} bytes`;
 
-/** As long as Redis takes them. */
+/** The longest float that Redis accepts. */
 const floatLengthMax = 5 * 1024;
 const float = /^[+-]?(\d+(\.\d*)?|\.\d+)(e[+-]?\d+)?$|^[+-]?inf(inity)?$/i;
 
@@ -25,7 +25,7 @@ const dot = 0x2e;
 /** `A` */
 const letterMin = 0x41;
 
-/** A decimal number, which may be infinite; NaN: it isn't one. */
+/** Parses a decimal number, which may be infinite. Returns NaN if it is invalid. */
 export function floatOf(bytes: Buffer): number {
   const small = smallFloatAt(bytes, 0, bytes.length);
   if (!Number.isNaN(small) || bytes.length > floatLengthMax) return small;
@@ -35,7 +35,10 @@ export function floatOf(bytes: Buffer): number {
   return text.startsWith("-") ? Number.NEGATIVE_INFINITY : Number.POSITIVE_INFINITY;
 }
 
-/** The same of one without an exponent and with few digits, as most have: it is exact, as both are that are divided. NaN: it is none of those. */
+/**
+ * A fast path for the common case of few digits and no exponent. The result is correctly rounded, because
+ * both operands of the division are exact. Returns NaN for any other input.
+ */
 export function smallFloatAt(bytes: Buffer, from: number, to: number): number {
   if (to - from > digitsMax + 2) return Number.NaN;
   const isNegative = bytes[from] === minus;
@@ -56,7 +59,7 @@ export function smallFloatAt(bytes: Buffer, from: number, to: number): number {
   return isNegative ? -value : value;
 }
 
-/** An integer of 64 bits as a number; beyond 2^53 nearly the same. */
+/** Parses a 64-bit integer as a number, which is approximate beyond 2^53. */
 export function numberOf(bytes: Buffer): number | undefined {
   const small = smallIntegerAt(bytes, 0, bytes.length);
   if (!Number.isNaN(small)) return small;
@@ -64,16 +67,17 @@ export function numberOf(bytes: Buffer): number | undefined {
   return number === undefined ? undefined : Number(number);
 }
 
-/** What an option is called, in capitals. */
+/** An option's keyword in upper case; empty if the argument can't be one. */
 export function wordOf(bytes: Buffer | undefined): string {
-  // Most that aren't options are numbers.
+  // Most other arguments are numbers, which are ruled out by their first byte.
   const isWord = bytes !== undefined && bytes.length <= 32 && bytes[0]! >= letterMin;
   return isWord ? bytes.toString("latin1").toUpperCase() : "";
 }
 
 /**
- * When an entry expires, as of `cache/keyspace/expiry.ts`, never 0; undefined if that is beyond what Redis takes. `isFromNow`: what is given is a
- * time to live. One that is over already is the first millisecond of 1970.
+ * Returns an expiry encoded as in `cache/keyspace/expiry.ts`, never 0, or undefined if it is outside the
+ * range that Redis accepts. `isFromNow`: `amount` is a TTL rather than a timestamp. An amount of zero or less
+ * becomes the first millisecond of 1970.
  */
 export function expiryOf(
   amount: bigint,
@@ -88,7 +92,7 @@ export function expiryOf(
   return ms + BigInt(Math.floor(nowMs)) > integerMax ? undefined : fromNow(Number(ms));
 }
 
-/** As Redis writes a score. */
+/** Formats a score as Redis does. */
 export function doubleText(value: number): string {
   if (Number.isFinite(value)) return String(value);
   return Number.isNaN(value) ? "nan" : value > 0 ? "inf" : "-inf";

@@ -10,7 +10,7 @@ interface Setting {
   readonly authenticated?: boolean;
 }
 
-/** What the parser makes of the bytes: requests as lists of latin1 strings, `refused`, or an error. */
+/** A parser result: a request as a list of latin1 strings, `refused`, or an error. */
 type Seen = readonly string[] | "refused" | { readonly error: string };
 
 function parse(
@@ -40,7 +40,7 @@ function parse(
     }
     if (parser.error !== "") break;
   }
-  // What was kept is as it was: nothing has been written over it.
+  // The arguments of earlier requests must not have been overwritten.
   for (const { args, text } of kept) expect(args.map((arg) => arg.toString("latin1"))).toEqual(text);
   return seen;
 }

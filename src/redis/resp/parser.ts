@@ -1,7 +1,8 @@
 /**
- * Requests from the bytes of a connection, however they are cut into chunks. Arguments are views of the chunk that brought
- * them, or of what a request was put together in from several; neither is written to by the parser, so a view may be kept as
- * long as the chunk is. The grammar is that of the RESP specification:
+ * Parses requests from a connection's bytes, however they are split into chunks. Arguments are views of the
+ * received chunk, or of the buffer in which a request was assembled from several chunks. The parser
+ * overwrites neither, so a view stays valid as long as the chunk does. The grammar is that of the RESP
+ * specification:
  *
  *     request = "*" count CRLF { "$" length CRLF payload CRLF } | inline-command LF
  */
@@ -13,8 +14,9 @@ import { arrayHeader, bulkHeader, type Header, wrongMarker } from "./request-hea
 import { splitLine } from "./split-line.ts";
 
 /**
- * What {@link RequestParser.next} found. `refused`: a whole request that is too large, without its arguments. `more`: nothing yet, but there is
- * more to look at: bytes that ask for nothing can't make a call take long.
+ * The result of {@link RequestParser.next}. `refused`: a complete request that is too large, whose arguments
+ * were discarded. `more`: an empty request was skipped and more input may follow; returning here keeps a
+ * flood of empty requests from making one call slow.
  */
 export const Parsed = { nothing: 0, request: 1, refused: 2, broken: 3, more: 4 } as const;
 export type Parsed = (typeof Parsed)[keyof typeof Parsed];
@@ -30,32 +32,38 @@ type ParserLimits = Pick<
 const cr = 0x0d;
 const lf = 0x0a;
 const noBytes = Buffer.alloc(0);
-/** Room for a large argument is made as it comes in, not as it is announced: at first for this much. */
+/**
+ * Memory for a large argument is allocated as its bytes arrive, rather than from its declared length. This is
+ * the initial allocation.
+ */
 const announcedBytesMax = 1024 * 1024;
 /** Smaller buffers come from Node's pool, which costs much less. */
 const pooledBytesMax = 2 * 1024;
-/** Redis's bounds for those who have yet to authenticate. */
+/** Redis's limits for unauthenticated clients. */
 const unauthenticatedArguments = 10;
 const unauthenticatedBulkBytes = 16 * 1024;
-/** What the lines with the lengths may take beside that. */
+/** The allowance for the header lines of an unauthenticated request. */
 const lineBytes = 256;
-/** More than this many places of arguments are given up after the request. */
+/** An offset array for more arguments than this is released after its request. */
 const keptArguments = 1024;
 
 const shortArgumentBytesMin = "$1\r\na\r\n".length;
 
-/** A length that is not whole yet, isn't one, is longer than a line may be, or is negative. */
+/**
+ * Special results of parsing a length: it is incomplete, not a number, longer than the line limit, or
+ * negative.
+ */
 const incomplete = -1;
 const invalid = -2;
 const tooLong = -3;
 const negative = -4;
 
 export class RequestParser {
-  /** While false, Redis's smaller bounds hold. */
+  /** While false, Redis's lower limits for unauthenticated clients apply. */
   authenticated = true;
-  /** What the client is told when the protocol is broken. */
+  /** The message for the client after a protocol error. */
   error = "";
-  /** What the client is told when a request was refused. */
+  /** The message for the client after a request was refused. */
   refusal = "";
   /** How many arguments the request has, its name included. */
   argc = 0;
@@ -63,31 +71,34 @@ export class RequestParser {
   readonly #hasRoomFor: (sizeBytes: number) => boolean;
   readonly #budgetBytes: number;
   #buffer: Buffer = noBytes;
-  /** The buffer has room behind its end and is this parser's own. */
+  /** Whether the parser allocated the buffer, and so may append to it. */
   #own = false;
-  /** The bytes that are there and not yet parsed. */
+  /** The range of bytes received but not yet parsed. */
   #at = 0;
   #end = 0;
-  /** Where the request under way, or the last one, begins. */
+  /** The offset of the current or last request. */
   #from = 0;
-  /** Requests that were found. */
+  /** The number of requests parsed. */
   #count = 0;
-  /** Arguments still to come of a multibulk request; 0: none is under way. */
+  /** The remaining arguments of the current multibulk request; 0 between requests. */
   #left = 0;
-  /** The length of the argument under way; -1: not yet known. */
+  /** The length of the current argument; -1 if not yet known. */
   #bulk = -1;
-  /** Up to here the line under way holds no end. */
+  /** The current line has been searched for its terminator up to this offset. */
   #scanned = 0;
-  /** The request under way is too large: nothing of it is kept. */
+  /** The current request is too large, and is being discarded. */
   #refused = false;
-  /** Bytes of it that are still to come and to be dropped. */
+  /** Bytes of the refused request that have yet to arrive and be discarded. */
   #skip = 0;
   #broken = false;
-  /** Begin and end of each argument in the buffer. */
+  /** The start and end offsets of each argument in the buffer. */
   #places = new Int32Array(32);
   #inline: Buffer[] | undefined;
 
-  /** `hasRoomFor`: asked before an argument of some size is received. `budgetBytes`: the most room there can ever be. */
+  /**
+   * `hasRoomFor` is called before a large argument is received. `budgetBytes` is the total buffer budget,
+   * which no request can exceed.
+   */
   constructor(
     limits: ParserLimits,
     hasRoomFor: (sizeBytes: number) => boolean = () => true,
@@ -98,27 +109,29 @@ export class RequestParser {
     this.#hasRoomFor = hasRoomFor;
   }
 
-  /** Drops everything, and finds nothing more. */
+  /** Discards all input and stops parsing permanently. */
   giveUp(): void {
     this.#break("");
   }
 
-  /** Lets go of the memory in which the last requests came; to be called once they are dealt with, and nothing is {@link heldBytes}. */
+  /**
+   * Releases the input buffer. Call it once the last requests have been processed and {@link heldBytes} is 0.
+   */
   rest(): void {
     this.#adopt(noBytes, 0, 0);
   }
 
-  /** How many bytes of requests it holds that are not parsed, or not wholly there. */
+  /** Buffered bytes that are unparsed or belong to an incomplete request. */
   get heldBytes(): number {
     return this.#end - (this.#left > 0 ? this.#from : this.#at);
   }
 
-  /** The number of the request of which something is here, but not everything; 0: there is none. */
+  /** The sequence number of the partly received request; 0 if there is none. */
   get unfinished(): number {
     return this.#left > 0 || this.#skip > 0 || this.#at < this.#end ? this.#count + 1 : 0;
   }
 
-  /** What was fed since the last {@link next} can only be a part of an argument that isn't whole yet. */
+  /** Whether all input since the last {@link next} belongs to an argument that is still incomplete. */
   get isWithinArgument(): boolean {
     return this.#skip > 0 || (this.#left > 0 && this.#bulk >= 0 && this.#at + this.#bulk + 2 > this.#end);
   }
@@ -128,12 +141,12 @@ export class RequestParser {
     return this.#from;
   }
 
-  /** The bytes of the last request. */
+  /** The size of the last request. */
   get requestBytes(): number {
     return this.#at - this.#from;
   }
 
-  /** Argument `i` of the last request; valid for as long as it is kept. */
+  /** Argument `i` of the last request. The view stays valid for as long as the caller keeps it. */
   arg(i: number): Buffer {
     if (this.#inline !== undefined) return this.#inline[i]!;
     return this.#buffer.subarray(this.#places[2 * i], this.#places[2 * i + 1]);
@@ -146,12 +159,12 @@ export class RequestParser {
     return args;
   }
 
-  /** Whether the last request was inline: then there is no {@link buffer} with its arguments. */
+  /** Whether the last request was inline, in which case its arguments are not in {@link buffer}. */
   get isInline(): boolean {
     return this.#inline !== undefined;
   }
 
-  /** Where the arguments of the last request lie, each {@link from} one place {@link to} another. */
+  /** The buffer with the last request's arguments. {@link from} and {@link to} give their offsets. */
   get buffer(): Buffer {
     return this.#buffer;
   }
@@ -164,7 +177,7 @@ export class RequestParser {
     return this.#places[2 * i + 1]!;
   }
 
-  /** Takes the next bytes; nobody may write to them any more. */
+  /** Adds received bytes. The caller must not modify them afterwards. */
   feed(chunk: Buffer): void {
     if (this.#broken) return;
     const count = chunk.length;
@@ -194,18 +207,18 @@ export class RequestParser {
     this.#end += chunk.length;
   }
 
-  /** Moves what is unfinished to a buffer with room for as many bytes more, and for what is announced. */
+  /** Moves the incomplete request to a buffer with room for `more` bytes and for the declared argument. */
   #enlarge(more: number, keep: number): void {
     const held = this.#end - keep;
     const announced = this.#left > 0 && this.#bulk > 0 ? this.#at - keep + this.#bulk + 2 : 0;
     const grown = Math.max(2 * held, announcedBytesMax);
-    // Doubled when it is enlarged again: else a request of many chunks would be copied as many times.
+    // Double the size on repeated growth, or a request would be copied once for each of its chunks.
     const room = this.#own ? held : 0;
     const sizeBytes = Math.max(held + more + room, Math.min(announced, grown));
     const larger =
       sizeBytes < pooledBytesMax ? Buffer.allocUnsafe(sizeBytes) : Buffer.allocUnsafeSlow(sizeBytes);
     larger.set(this.#buffer.subarray(keep, this.#end));
-    // No request has been found in it, so nobody has a view of it.
+    // No request has been parsed from the old buffer, so there are no views of it.
     if (this.#own && keep === 0) freeBuffer(this.#buffer);
     if (keep > 0 && this.#left > 0) {
       for (let i = 0; i < 2 * this.argc; i++) this.#places[i]! -= keep;
@@ -218,7 +231,7 @@ export class RequestParser {
     this.#end = held;
   }
 
-  /** Looks for the next whole request in what was fed. After `broken` there are no more. */
+  /** Parses the next complete request. After `broken`, no further requests are returned. */
   next(): Parsed {
     let found: Parsed | undefined;
     // Each step consumes one token of the grammar, and returns undefined if the request continues.
@@ -295,7 +308,9 @@ export class RequestParser {
     return this.#refused ? Parsed.refused : Parsed.request;
   }
 
-  /** Consumes a header line and returns its number. Undefined if the line is incomplete, or breaks the protocol. */
+  /**
+   * Consumes a header line and returns its number. Undefined if the line is incomplete or a protocol error.
+   */
   #header(header: Header, max: number): number | undefined {
     const marker = this.#buffer[this.#at]!;
     let value = this.#length(marker === cr ? this.#at : this.#at + 1);
@@ -332,7 +347,7 @@ export class RequestParser {
     this.#at = end + 2;
   }
 
-  /** Keeps nothing of the request up to `end`, which may be beyond what is there. */
+  /** Discards the request up to `end`, which may be beyond the bytes received so far. */
   #drop(end: number): void {
     this.argc = 0;
     this.#skip = Math.max(end - this.#end, 0);
@@ -341,15 +356,15 @@ export class RequestParser {
   }
 
   /**
-   * The number from `from` to the end of its line, behind which `#scanned` is then, or one of the negative numbers
-   * above.
+   * Parses the number from `from` to the end of its line, and moves `#scanned` past the line. Otherwise
+   * returns one of the negative constants above.
    */
   #length(from: number): number {
     const buffer = this.#buffer;
     const end = this.#end;
     let at = from;
     let value = 0;
-    // Up to nine digits and no leading zero: nearly always.
+    // Fast path for nearly all lengths: up to nine digits without a leading zero.
     const first = at < end ? buffer[at]! - 0x30 : -1;
     if (first >= 0 && first <= 9) {
       for (let digit = first; digit >= 0 && digit <= 9 && at - from < 10; ) {

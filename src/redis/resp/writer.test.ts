@@ -166,7 +166,7 @@ test("a large value that stays as it is isn't copied: it is sent and undone with
   expect(out.size).toBe(0);
   const whole = `$-1\r\n+OK\r\n${replies.join("")}`;
   expect(Buffer.concat(other.parts).toString()).toBe(whole);
-  // Also in the middle of a value: what is written then leaves the value alone.
+  // After truncating in the middle of a shared value, later writes must not modify the value.
   for (const size of [whole.length - 1, whole.length - 1_000, 100_000, 8]) {
     other.truncate(size);
     other.ok();

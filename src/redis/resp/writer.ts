@@ -1,6 +1,7 @@
 /**
- * Writes replies of RESP2 and RESP3 into a buffer that grows, and beyond some size into one after the other. What only RESP3 has is written to a client of RESP2 as Redis
- * does it. Source: the Redis serialization protocol specification.
+ * Encodes RESP2 and RESP3 replies into a growing buffer, or into a chain of buffers once they are large. For
+ * RESP2 clients, RESP3 types are converted as in Redis. Source: the Redis serialization protocol
+ * specification.
  */
 import { freeBuffer } from "../../storage/free-buffer.ts";
 import { copyBytes } from "../../storage/span.ts";
@@ -9,13 +10,13 @@ import { doubleText } from "./numbers.ts";
 
 export type Protocol = 2 | 3;
 
-/** Where replies go; a `Writable` is one. */
+/** The destination of replies, such as a `Writable`. */
 export interface Output {
-  /** Bytes that it was given and hasn't passed on. */
+  /** Bytes that were written but not flushed yet. */
   readonly writableLength: number;
-  /** Of TLS. */
+  /** True for TLS. */
   readonly encrypted?: boolean;
-  /** The bytes must stay as they are until `written` is called, or nothing is left. */
+  /** The bytes must not change until `written` is called or `writableLength` is 0. */
   write(bytes: Uint8Array, written?: (error?: Error | null) => void): unknown;
   cork(): void;
   uncork(): void;
@@ -32,36 +33,42 @@ const null3 = Buffer.from("_\r\n");
 /** Decimal lengths and small integers are written digit by digit; beyond this they go through a string. */
 const fastIntegerMax = 999_999_999;
 
-/** So little is sent without waiting for its end. */
+/** Output up to this size is written without a completion callback. */
 const quietSizeBytesMax = 16 * 1024;
-/** A buffer with so much in it is followed by another: to move a large reply to ever larger buffers takes too long. */
+/**
+ * A buffer with this much data is followed by a new one instead of growing, because repeatedly copying a
+ * large reply is too slow.
+ */
 const filledSizeBytesMin = 128 * 1024;
 const noBuffer: Buffer = Buffer.alloc(0);
 
-/** A value that stays as it is, and is as large as that, is sent from where it lies. */
+/** An immutable value of at least this size is sent without being copied. */
 const sharedSizeBytesMin = 32 * 1024;
 
 interface Filled {
   readonly buffer: Buffer;
   readonly size: number;
-  /** Of the pool; or of the value in it, which nobody else has; or somebody else's, who lets it be as it is. */
+  /**
+   * Who owns the buffer. `pool`: the buffer pool. `value`: this writer alone, which frees it. `others`: other
+   * code, which leaves it unchanged.
+   */
   readonly source: "pool" | "value" | "others";
 }
 
 export class ReplyWriter {
-  /** What the client speaks; changed by HELLO. */
+  /** The client's protocol version, which HELLO changes. */
   protocol: Protocol;
-  /** How many errors were written that nobody has counted, and the text of the last. */
+  /** The number of errors written but not yet counted, and the text of the last one. */
   errors = 0;
   lastError = "";
   readonly #pool: BufferPool;
-  /** Of the first buffer. */
+  /** The minimum size of the first buffer. */
   readonly #sizeBytesMin: number;
-  /** What comes before {@link #buffer}. */
+  /** The completed buffers that precede {@link #buffer}. */
   #filled: Filled[] = [];
   #filledBytes = 0;
   #buffer = noBuffer;
-  /** Of what is in {@link #buffer}. */
+  /** The bytes used in {@link #buffer}. */
   #size = 0;
 
   constructor(pool: BufferPool, protocol: Protocol, sizeBytesMin: number) {
@@ -75,7 +82,7 @@ export class ReplyWriter {
     return this.#filledBytes + this.#size;
   }
 
-  /** What was written, one view after the other; valid until the next call. */
+  /** The output as a list of views, valid until the next call. */
   get parts(): readonly Buffer[] {
     const last = this.#buffer.subarray(0, this.#size);
     return [...this.#filled.map(({ buffer, size }) => buffer.subarray(0, size)), last];
@@ -96,7 +103,7 @@ export class ReplyWriter {
     return this.#buffer;
   }
 
-  /** Forgets what was written. */
+  /** Discards the output. */
   reset(): void {
     if (this.#buffer !== noBuffer) this.#pool.give(this.#buffer);
     for (const filled of this.#filled) this.#free(filled);
@@ -104,8 +111,8 @@ export class ReplyWriter {
   }
 
   /**
-   * Hands what was written to `stream` in one write. Calls `written` later if the stream has had to keep much of it, and has sent that.
-   * The buffer is used again once the stream has nothing left to send.
+   * Passes the output to `stream` in one write. Calls `written` once it has been sent, except for a small
+   * write to an idle stream without TLS. A buffer is reused only when the stream has finished with it.
    */
   sendTo(stream: Output, written: () => void): void {
     const buffer = this.#buffer;
@@ -117,9 +124,10 @@ export class ReplyWriter {
     }
     this.#forget();
     const bytes = buffer.subarray(0, size);
-    // TLS never takes it at once.
+    // A TLS write never completes synchronously.
     if (size <= quietSizeBytesMax && stream.writableLength === 0 && stream.encrypted !== true) {
-      // Nearly always the kernel takes it at once. To be told of that would cost more than a new buffer now and then.
+      // The kernel nearly always accepts this synchronously. A callback would cost more than occasionally
+      // allocating a new buffer.
       stream.write(bytes);
       if (stream.writableLength === 0) pool.give(buffer);
       return;
@@ -159,7 +167,7 @@ export class ReplyWriter {
     this.#size = 0;
   }
 
-  /** Undoes what was written since `size` was that. */
+  /** Discards the output after the first `size` bytes. */
   truncate(size: number): void {
     let last: Filled | undefined;
     while (size < this.#filledBytes) {
@@ -173,7 +181,7 @@ export class ReplyWriter {
     if (!isPooled) this.#buffer.set(last.buffer.subarray(0, this.#size));
   }
 
-  /** Adds what `other` has written; that one forgets it. */
+  /** Moves the output of `other` to the end of this writer. */
   take(other: ReplyWriter): void {
     if (other.errors > 0) this.#noteErrors(other.errors, other.lastError);
     other.errors = 0;
@@ -192,12 +200,12 @@ export class ReplyWriter {
     this.raw(okReply);
   }
 
-  /** A simple string: no CR or LF in it. */
+  /** A simple string, which must not contain CR or LF. */
   simple(text: string): void {
     this.#line(0x2b, text);
   }
 
-  /** `text` begins with its code, as in `ERR syntax error`. What would end the line is replaced by spaces, as Redis does. */
+  /** `text` begins with its code, as in `ERR syntax error`. CR and LF are replaced by spaces, as in Redis. */
   error(text: string): void {
     this.#noteErrors(1, text);
     const oneLine = text.replace(/[\r\n]/g, " ");
@@ -208,7 +216,7 @@ export class ReplyWriter {
     this.#endLine();
   }
 
-  /** As {@link error}, of an error that quotes what the client sent: one character for each byte. */
+  /** Like {@link error}, but encodes as latin1, for errors that quote the client's bytes. */
   errorLatin1(text: string): void {
     this.#noteErrors(1, text);
     this.#line(0x2d, text.replace(/[\r\n]/g, " "));
@@ -240,12 +248,12 @@ export class ReplyWriter {
     this.#size = at + size + 2;
   }
 
-  /** As {@link bulkOf}, of bytes that stay as they are until they are sent. */
+  /** Like {@link bulkOf}, but a large value isn't copied. The bytes must not change until they are sent. */
   sharedBulk(bytes: Buffer): void {
     this.#uncopiedBulk(bytes, "others");
   }
 
-  /** The same, of bytes that nobody else needs: their memory is free once they are sent. */
+  /** Like {@link sharedBulk}, but takes ownership of the bytes and frees them once they are sent. */
   ownBulk(bytes: Buffer): void {
     this.#uncopiedBulk(bytes, "value");
   }
@@ -276,7 +284,7 @@ export class ReplyWriter {
     this.raw(this.protocol === 3 ? null3 : nullBulk);
   }
 
-  /** RESP2: the null array, as of an EXEC that was aborted. */
+  /** RESP2: the null array, as in the reply to an aborted EXEC. */
   nullArray(): void {
     this.raw(this.protocol === 3 ? null3 : nullArray);
   }
@@ -296,7 +304,7 @@ export class ReplyWriter {
     this.#header(this.protocol === 3 ? 0x7e : 0x2a, count);
   }
 
-  /** What the client didn't ask for. RESP2: an array. */
+  /** An out-of-band push message. RESP2: an array. */
   push(count: number): void {
     this.#header(this.protocol === 3 ? 0x3e : 0x2a, count);
   }
@@ -314,7 +322,7 @@ export class ReplyWriter {
     else this.integer(value ? 1 : 0);
   }
 
-  /** Text that is meant for people, with a format of three letters. RESP2: a bulk string. */
+  /** Human-readable text with a three-letter format. RESP2: a bulk string. */
   verbatim(text: string, format: "txt" | "mkd" = "txt"): void {
     if (this.protocol === 2) {
       this.text(text);
@@ -328,7 +336,7 @@ export class ReplyWriter {
     this.#endLine();
   }
 
-  /** Bytes of a reply that is encoded already. */
+  /** Appends a reply that is already encoded. */
   raw(bytes: Buffer): void {
     this.#reserve(bytes.length);
     copyBytes(bytes, 0, bytes.length, this.#buffer, this.#size);
@@ -342,7 +350,7 @@ export class ReplyWriter {
     } else this.#line(type, String(value));
   }
 
-  /** `type`, the digits, the end of the line; 13 bytes at most must be reserved. */
+  /** Writes `type`, the digits and CRLF. The caller must have reserved room for them, at most 13 bytes. */
   #number(type: number, value: number): void {
     const buffer = this.#buffer;
     let at = this.#size;
@@ -393,7 +401,7 @@ export class ReplyWriter {
       this.#buffer = this.#pool.take(Math.max(count, 2 * filledSizeBytesMin));
       return;
     }
-    // Between shared values there is little.
+    // The output between shared values is usually small.
     const sizeBytesMin = this.#filledBytes > 0 ? 0 : this.#sizeBytesMin;
     const larger = this.#pool.take(Math.max(needed, this.#buffer.length * 2, sizeBytesMin));
     if (this.#buffer !== noBuffer) {
@@ -403,7 +411,7 @@ export class ReplyWriter {
     this.#buffer = larger;
   }
 
-  /** What comes next goes into another buffer. */
+  /** Completes the current buffer, so that further output goes into a new one. */
   #fill(): void {
     if (this.#size > 0) {
       this.#filled.push({ buffer: this.#buffer, size: this.#size, source: "pool" });
