@@ -6,7 +6,7 @@ import type { CommandDefinitions } from "../execution/command-definition.ts";
 
 export interface Analysis {
   readonly usesDeclaredKeys: boolean;
-  /** It also has no loop, and no command whose need for locks depends on the stored data. */
+  /** The script also has no loop, and no command whose need for locks depends on the stored data. */
   readonly isShort: boolean;
   readonly mayAdd: boolean;
 }

@@ -35,7 +35,10 @@ import type { Evaluation } from "./evaluation.ts";
 const Flag = { readOnly: 1, resp3: 2, mayEscalate: 4, underLock: 8 } as const;
 /** A script that can't escalate has no loop, but may pass large values around. */
 const shortScriptSteps = 8 * stepsMax;
-/** A script that reaches a limit after so many commands is probably a loop of commands, which needs no thread. */
+/**
+ * A script that reaches a limit after this many commands is probably a loop of commands, which needs no
+ * thread.
+ */
 const manyCommands = 500;
 /** The scripts of one request share a budget, but each gets enough for a few commands. */
 const stepsMin = 100_000;
@@ -48,14 +51,14 @@ const outputBytesMax = 24 * 1024 * 1024;
 const needsLocks = `${limitPrefix}the script does not fit in one operation`;
 const tooMuchWork = `${limitPrefix}the script does too much for one operation`;
 
-/** Of a script that has escalated: whether it did so because of how many commands it calls, or how much data they involve. */
+/** Whether a script escalated because of how many commands it calls, or how much data they involve. */
 export function isLongRunning(result: Result): boolean {
   return isFailure(result) && result.failure !== needsLocks && !isOverScriptLimit(result);
 }
 
 /**
- * Its result is the script's reply in RESP, or a limit failure. `context`: a request batch, from which it can't escalate;
- * a request of its own; or a transaction that holds locks.
+ * The operation that runs a script. Its result is the script's reply in RESP, or a limit failure. `context`
+ * is a request batch, from which it can't escalate; a request of its own; or a transaction that holds locks.
  */
 export function scriptOperation(
   { script, keys, args, isReadOnly }: Evaluation,

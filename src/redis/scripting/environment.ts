@@ -18,7 +18,7 @@ export class Environment {
     this.definitions = definitions;
   }
 
-  /** The command that a script calls, or an error's text. */
+  /** Returns the command that a script calls, or an error message. */
   commandOf(args: readonly Buffer[], isReadOnly: boolean): CommandSpec | string {
     const spec = commandOf(this.context.commands, args);
     if (typeof spec === "string") {

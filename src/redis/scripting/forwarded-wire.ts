@@ -6,7 +6,10 @@ import type { Evaluation } from "./evaluation.ts";
 import { pack, unpack } from "./runners/packed-items.ts";
 import type { Script } from "./script-cache.ts";
 
-/** Its result is the script's reply in RESP. None: the script has had no effect, because it was a probe or the node is stopping. */
+/**
+ * The method returns the script's reply in RESP. It returns nothing if the script had no effect, because it
+ * was a probe or the node is stopping.
+ */
 export const forwardMethod = "redis.run-script";
 
 export interface ForwardedClient {

@@ -13,7 +13,7 @@ import { decodeForwarded, forwardMethod } from "./forwarded-wire.ts";
 import { ThreadRunner } from "./runners/thread-runner.ts";
 
 const config = { partitions: 16 };
-/** So many that a script which escalates is forwarded. */
+/** Enough arguments that a script which escalates is forwarded. */
 const args = Array.from({ length: 300 }, (_, i) => `${i}`);
 /** DBSIZE can't run in one operation at the owner. */
 const escalate = `redis.call("dbsize")`;

@@ -11,12 +11,12 @@ let cluster: MemoryCluster;
 let redis: Redis;
 let scripts = 0;
 
-/** It needs a thread, which the node doesn't know yet. */
+/** A new script that needs a thread, which the node doesn't know yet. */
 function countInThread(key: string): string {
   return `return select(2, pcall(function() return redis.call("incr", ${key}) end)) --${scripts++}`;
 }
 
-/** With more than an undo log holds. */
+/** Writes more data than an undo log holds. */
 async function fill(write: (name: string) => Promise<unknown>): Promise<void> {
   for (let i = 0; i < keys.length; i += 50) await Promise.all(keys.slice(i, i + 50).map(write));
 }

@@ -8,7 +8,7 @@ import { thisRelease } from "../../config/release.ts";
 
 const fields = Object.fromEntries(Array.from({ length: 2_000 }, (_, i) => [`field${i}`, `${i}`]));
 const keys = Array.from({ length: 1_500 }, (_, i) => `{a}old${i}`);
-/** The renames straddle the pages. It ends at the memory limit. */
+/** The renames straddle the pages. The script ends at the memory limit. */
 const script = `
   redis.call("set", "{a}new", 0) redis.call("set", "{a}target", 0) redis.call("rename", "{a}hash", "{a}moved")
   for i = 0, 1499 do
@@ -53,7 +53,7 @@ async function expectUnchanged(client: Redis): Promise<void> {
 beforeAll(async () => {
   cluster = await MemoryCluster.start({ partitions: 4 }, 2);
   redis = cluster.client();
-  // From now on it starts in a thread, so that it is rolled back only once.
+  // After this the script starts in a thread, so that it is rolled back only once.
   await fill(redis);
   await redis.eval(script, 0).catch(() => {});
 });

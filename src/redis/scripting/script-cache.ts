@@ -47,7 +47,10 @@ export class ScriptCache {
     return this.#loaded.get(sha) ?? this.#evaluated.get(sha);
   }
 
-  /** A string is an error's text. A `peer` has compiled the script already, so the engine needn't be loaded. */
+  /**
+   * Returns the script or an error message. A `peer` has compiled the script already, so the engine needn't
+   * be loaded.
+   */
   add(sha: string, text: Buffer, origin: "eval" | "load" | "peer"): Script | string {
     const known = this.get(sha);
     if (known !== undefined && origin === "eval") return known;

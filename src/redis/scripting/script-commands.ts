@@ -23,7 +23,7 @@ import { type Environment, isPublish, timeReply } from "./environment.ts";
 import type { Evaluation } from "./evaluation.ts";
 import type { ScriptTimeout } from "./timeout.ts";
 
-/** Commands of one wave that take several steps. Each may hold a large value. */
+/** The limit on multi-step commands in one wave, each of which may hold a large value. */
 const handlersMax = 16;
 /** Messages are kept until the script commits. */
 const publishedBytesMax = 64 * 1024 * 1024;
@@ -32,20 +32,20 @@ const messageOverheadBytes = 500;
 export interface BatchResult {
   /** Why the script must be rolled back: a limit error, or the failure of its transaction. */
   failure: string | undefined;
-  /** A command has failed after the script went on in the belief that it succeeds. */
+  /** A command has failed after the script continued on the assumption that it would succeed. */
   isMispredicted: boolean;
-  /** To the last command, if the script waits for it. */
+  /** The reply to the last command, if the script waits for it. */
   reply: Buffer | undefined;
 }
 
 /** An admitted command. */
 interface Step {
   readonly command: ScriptCommand;
-  /** Undefined: it may use any key. */
+  /** Undefined if the command may use any key. */
   readonly slots: readonly number[] | undefined;
-  /** A plan joins those of its neighbours. */
+  /** Adjacent plans are executed together. */
   readonly work: Plan | Handler;
-  /** It may take data from one partition to another. */
+  /** Whether the command may move data from one partition to another. */
   readonly mayMove?: boolean;
 }
 
@@ -177,7 +177,7 @@ export class ScriptCommands {
     return plan;
   }
 
-  /** The command, or an error's text. */
+  /** Returns the command or an error message. */
   #admit(args: readonly Buffer[]): CommandSpec | string {
     const spec = this.#environment.commandOf(args, this.#evaluation.isReadOnly);
     if (typeof spec === "string") return spec;
@@ -208,7 +208,10 @@ export class ScriptCommands {
   }
 }
 
-/** The longest run of steps that can be sent together. Plans keep their order, whereas a handler needs its slots to itself. */
+/**
+ * The longest sequence of steps that can be sent together. Plans keep their order, whereas a handler needs
+ * its slots to itself.
+ */
 function waveAt(steps: readonly Step[], from: number): Step[] {
   const planned = new Set<number>();
   const handled = new Set<number>();

@@ -13,7 +13,7 @@ import { shaOf } from "./script-cache.ts";
 
 const overLimit = /^ERR OPERATION_TOO_LARGE the script exceeded/;
 const increment = `local n = (redis.call("get", KEYS[1]) or 0) + 1 redis.call("set", KEYS[1], n) return n`;
-/** Of the release script that aiocache sends. */
+/** The SHA-1 of the release script that aiocache sends. */
 const nativeSha = "ae3671744a5dbb24ea37ef607b8b10ac7856d43e";
 const upTo = (length: number): number[] => Array.from({ length }, (_, i) => i + 1);
 
@@ -29,7 +29,7 @@ beforeAll(async () => {
 beforeEach(() => redis.flushall());
 afterAll(() => cluster.close());
 
-/** A node of its own, whose server has these options. */
+/** Starts a separate node whose Redis server has these options. */
 async function startWith(options: Partial<RedisOptions>, password?: string) {
   const own = await MemoryCluster.start({ partitions: 16 }, 1);
   const door = own.nodes[0]!;

@@ -10,7 +10,7 @@ export interface Shebang {
   readonly flags: readonly string[] | undefined;
 }
 
-/** A string is an error's text. */
+/** A returned string is an error message. */
 export function parseShebang(text: Buffer): Shebang | string {
   if (text.toString("latin1", 0, 2) !== "#!") return { source: text, flags: undefined };
   const end = text.indexOf("\n");

@@ -33,7 +33,7 @@ beforeAll(async () => {
 afterEach(() => void vi.restoreAllMocks());
 afterAll(() => cluster.close());
 
-/** All nodes' clocks stand still, `skewMs` apart. */
+/** Freezes the clocks of all nodes, `skewMs` apart. */
 function freezeClocks(skewMs: number): void {
   const { time } = Environment.prototype;
   const frozenMs = Date.now();

@@ -157,7 +157,7 @@ test("a script's timeout doesn't run while it waits for memory that another one 
   const large = `local s = ("x"):rep(1e3):rep(2e4) return #s`;
   const lengths = await Promise.all([1, 2].map(() => patient.client().eval(large, 0)));
   expect(lengths).toEqual([2e7, 2e7]);
-  // For each script's thread, and for its memory.
+  // Each script pauses once for its thread and once for its memory.
   expect(pauses.mock.calls.filter(([isPaused]) => isPaused).length).toBe(4);
 
   const sim = new Simulation(1);

@@ -6,23 +6,29 @@
 import type { Runtime, Timer } from "../../base/runtime.ts";
 
 const commandMs = 3;
-/** In timeouts. */
+/** The longest extension, as a multiple of the timeout. */
 const extensionMax = 10;
-/** Per millisecond of the timeout: 40,000 by default. A script with more gets no extension at all. */
+/**
+ * The command limit per millisecond of the timeout, which makes 40,000 commands by default. A script with
+ * more gets no extension at all.
+ */
 const commandsPerMs = 10;
-/** Per timeout or request deadline, whichever is shorter. */
+/** The number of checks per timeout or request deadline, whichever is shorter. */
 const checks = 5;
 /** A series of scripts that each take this long can keep other clients waiting beyond their deadline. */
 const slowMs = 50;
 
 export interface TimeoutListener {
   timedOut(): void;
-  /** Called at each check that finds it still running, and not stuck on a command. Also at the end of a slow script. */
+  /**
+   * Called at each check that finds the script still running and not stuck on a command, and at the end of a
+   * slow script.
+   */
   isSlow(): void;
 }
 
 export class ScriptTimeout {
-  /** How many the script has called. */
+  /** The number of commands that the script has called. */
   commands = 0;
   readonly #runtime: Runtime;
   readonly #timeoutMs: number;
@@ -33,7 +39,7 @@ export class ScriptTimeout {
   /** Undefined: no command is in flight. */
   #sentAtMs: number | undefined;
   #longestWaitMs = 0;
-  /** Undefined: it isn't paused. */
+  /** Undefined unless the timeout is paused. */
   #pausedAtMs: number | undefined;
 
   constructor(runtime: Runtime, timeoutMs: number, requestDeadlineMs: number, listener: TimeoutListener) {
@@ -45,7 +51,7 @@ export class ScriptTimeout {
     this.#timer = runtime.after(this.#intervalMs, this.#check);
   }
 
-  /** Without pauses. */
+  /** Excludes pauses. */
   get elapsedMs(): number {
     return (this.#pausedAtMs ?? this.#runtime.monotonicMs()) - this.#startMs;
   }

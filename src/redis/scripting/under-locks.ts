@@ -20,8 +20,9 @@ import { type BatchResult, ScriptCommands } from "./script-commands.ts";
 import { ScriptTimeout, type TimeoutListener } from "./timeout.ts";
 
 /**
- * How long a long script waits for a slot, plus the time that it has run. That outlasts a transaction that waits for the
- * script in turn, and of two scripts that wait for each other, the one that has done less gives way.
+ * A long script waits this long for a slot, plus the time that it has run. That outlasts a transaction that
+ * is itself waiting for the script. Of two scripts that wait for each other, the one that has done less gives
+ * up first.
  */
 const lockWaitMs = 400;
 /** A script that ends sooner in a thread starts on the main thread again next time. */
@@ -180,7 +181,10 @@ class ScriptAttempt implements CoroutineListener, TimeoutListener {
     return Math.ceil(Math.min(lockWaitMs + elapsedMs, Math.max(leftMs, 1)));
   };
 
-  /** `position`: of the batch's first command. The rerun waits for each command from there, and a second one for all. */
+  /**
+   * `position` is the index of the batch's first command. The rerun waits for each command from there on, and
+   * a second rerun waits for all commands.
+   */
   #mispredicted(position: number): void {
     const findings = this.#findings;
     findings.checkedFrom = findings.checkedFrom === Number.POSITIVE_INFINITY ? position : 0;

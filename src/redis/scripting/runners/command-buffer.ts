@@ -12,9 +12,12 @@ export const discardedReply: Buffer = Buffer.from(":0\r\n");
 
 /** Which commands the script waits for, only to see whether they fail. */
 export interface Checks {
-  /** All from this position on. */
+  /** The script waits for all commands from this position on. */
   readonly checkedFrom: number;
-  /** False: a rerun may be impossible, so all but deletions, which don't fail because of the data. */
+  /**
+   * If false, a rerun may be impossible, so the script waits for all commands except deletions, which can't
+   * fail because of the data.
+   */
   readonly isSpeculative: boolean;
 }
 

@@ -5,7 +5,7 @@ import type { Checks } from "./command-buffer.ts";
 
 export interface RunnerOptions {
   readonly invocation: Invocation;
-  /** Of the script's reply. */
+  /** The protocol of the script's reply. */
   readonly protocol: Protocol;
   readonly checks: Checks;
 }
@@ -15,9 +15,9 @@ export interface RunnerListener {
   suspended(commands: readonly ScriptCommand[]): void;
   /** The script has returned or raised an error. Its reply counts once these commands have been executed. */
   finished(commands: readonly ScriptCommand[], reply: Buffer): void;
-  /** It has exceeded a limit. */
+  /** The script has exceeded a limit. */
   failed(error: string): void;
-  /** It starts or stops waiting for a thread, or for memory, that other scripts are using. */
+  /** The script starts or stops waiting for a thread, or for memory, that other scripts are using. */
   queued(isQueued: boolean): void;
   log(level: number, message: string): void;
 }
@@ -25,6 +25,6 @@ export interface RunnerListener {
 export interface Runner {
   start(): void;
   resume(reply: Buffer): void;
-  /** Frees it in any state. The listener is not called afterwards. */
+  /** Frees the runner in any state. The listener is not called afterwards. */
   stop(): void;
 }

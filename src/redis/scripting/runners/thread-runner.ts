@@ -14,12 +14,12 @@ export class ThreadRunner implements Runner, ThreadListener {
   readonly #pool: ThreadPool;
   readonly #options: RunnerOptions;
   readonly #listener: RunnerListener;
-  /** `stopping`: the thread has been told to stop, and hasn't yet. */
+  /** `stopping`: a stop has been requested, but the script is still running. */
   #state: "new" | "started" | "stopping" | "ended" = "new";
   #thread: Thread | undefined;
   #needsMemory = false;
   #shortTimer: Timer | undefined;
-  /** `requested`: it still has its permit of `threads`. */
+  /** `requested`: the runner still holds its permit from `threads`. */
   #longPermit: "none" | "requested" | "granted" = "none";
 
   constructor(pool: ThreadPool, options: RunnerOptions, listener: RunnerListener) {
@@ -102,7 +102,7 @@ export class ThreadRunner implements Runner, ThreadListener {
     this.#thread!.send(new ArrayBuffer(0));
   };
 
-  /** The thread, if it got one, runs no script now. */
+  /** Called once the runner's thread, if it has one, is no longer running the script. */
   #end(): void {
     const thread = this.#thread;
     this.#state = "ended";

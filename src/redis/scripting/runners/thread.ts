@@ -17,7 +17,7 @@ export interface ThreadListener {
 }
 
 export class Thread {
-  /** Undefined while it is idle. */
+  /** Undefined while the thread is idle. */
   listener: ThreadListener | undefined;
   isTerminated = false;
   readonly #signal = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT));
