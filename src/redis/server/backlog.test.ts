@@ -1,4 +1,4 @@
-/** What clients hold together, against the budget of their node. */
+/** Tests the memory that all clients hold against their node's buffer budget. */
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { afterEach, beforeEach, expect, test } from "vitest";

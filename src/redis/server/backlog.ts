@@ -1,4 +1,7 @@
-/** What a node holds for one client of the Redis door: its requests, its transaction, the replies and messages that it hasn't read. */
+/**
+ * Accounts for the memory that a node holds for one Redis client: its requests, its transaction, and its
+ * unread replies and messages.
+ */
 import { type BufferHolder, unreportedBytesMax } from "../../net/buffer-budget.ts";
 import type { Session, SharedMessage } from "../execution/session.ts";
 import type { ClientSocket } from "../resp/client-socket.ts";
@@ -9,7 +12,7 @@ type Client = Session & { readonly socket: ClientSocket };
 export class Backlog implements BufferHolder {
   readonly #session: Client;
   readonly #calls: CallQueue;
-  /** In their order. */
+  /** The shared messages being sent, in order. */
   readonly #messages: SharedMessage[] = [];
 
   constructor(session: Client, calls: CallQueue) {
@@ -32,12 +35,12 @@ export class Backlog implements BufferHolder {
     return bytesRead + bytesWritten - writableLength;
   }
 
-  /** Tells the client why if it reads its replies. */
+  /** Sends the reason to the client if it is reading its replies. */
   closeForMemory(): void {
     this.#session.closeForMemory();
   }
 
-  /** It has more unsent than one client may have. */
+  /** Disconnects a client that has exceeded its output buffer limit. */
   overflow(): void {
     const { context, id: client, unsentBytes: unsent } = this.#session;
     context.log.warn(
@@ -47,12 +50,12 @@ export class Backlog implements BufferHolder {
     this.#session.destroy();
   }
 
-  /** To be called once a turn. */
+  /** Reports a large backlog to the buffer budget. Call it once per tick. */
   look(): void {
     if (this.heldBytes > unreportedBytesMax) this.#session.context.budget.grown(this);
   }
 
-  /** Sends it without a copy, behind what was written to the socket before. */
+  /** Sends the message without copying it, after earlier writes to the socket. */
   send(message: SharedMessage, written: () => void): void {
     message.holders++;
     this.#messages.push(message);

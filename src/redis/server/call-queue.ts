@@ -1,4 +1,7 @@
-/** The requests of a connection from when they are carried out until their replies, in their order, are in its output. */
+/**
+ * Holds a connection's requests from the start of their execution until their replies are in its output, in
+ * request order.
+ */
 
 import { mayUseUndeclaredKeys } from "../commands/data/eval.ts";
 import { Call, type Caller } from "../execution/call.ts";
@@ -8,31 +11,37 @@ import type { CommandSpec } from "../registry/command-table.ts";
 import type { ReplyWriter } from "../resp/writer.ts";
 import { PendingKeys } from "./pending-keys.ts";
 
-/** Calls that are kept for the requests to come. */
+/** The number of finished calls kept for reuse. */
 const spareMax = 32;
-/** A request of more arguments waits for all before it, and all wait for it: that takes no time for each of its keys. */
+/**
+ * A request with more arguments runs alone on its connection, which avoids the cost of tracking each of its
+ * keys.
+ */
 const argumentsMax = 1_000;
-/** So many places at the front may be empty before they are given up. */
+/** The array is compacted once this many entries at its front are unused. */
 const emptyMax = 1_024;
 
 export class CallQueue {
-  /** About how many bytes the requests in it have. */
+  /** The approximate size of the queued requests. */
   sizeBytes = 0;
-  /** Of replies that wait for those before them, as {@link measure} has found, and with those that came in the turn of their requests. */
+  /**
+   * Reply bytes buffered behind earlier replies: the last result of {@link measure}, plus the replies of
+   * calls queued since.
+   */
   waitingBytes = 0;
   readonly #session: Session;
   readonly #caller: Caller;
   readonly #out: ReplyWriter;
-  /** In the order of their requests, from `#head` on; the first has not ended. */
+  /** In request order, from `#head` onward. The first call has not ended. */
   #calls: Call[] = [];
   #head = 0;
   readonly #spare: Call[] = [];
-  /** The one that is in its first turn: not in the queue yet. */
+  /** The call between {@link begin} and {@link leave}, which is not in the queue yet. */
   #current: Call | undefined;
-  /** What wasn't asked for and came in that turn. */
+  /** Push messages that arrived while {@link #current} was set. */
   #pushes: ((out: ReplyWriter) => void)[] = [];
   readonly #pending = new PendingKeys();
-  /** Everything waits until this one has ended. */
+  /** A call that runs alone. All later requests wait until it has ended. */
   #alone: Call | undefined;
   /** The requests of closed groups, beyond the first of each. */
   #grouped = 0;
@@ -56,17 +65,17 @@ export class CallQueue {
     return this.length === 1 && this.#calls[this.#head]!.group !== undefined;
   }
 
-  /** A request in a batch could overtake one that is in the queue. */
+  /** Whether a batched request could overtake one that is in the queue. */
   get hasPendingKeys(): boolean {
     return this.#pending.hasSingles;
   }
 
-  /** Nothing was asked that has no reply yet. */
+  /** Whether every request has been answered. */
   get isIdle(): boolean {
     return this.length === 0 && this.#current === undefined;
   }
 
-  /** Nothing may be carried out for now. */
+  /** Whether further requests must wait for a call that runs alone. */
   get isBlocked(): boolean {
     return this.#alone !== undefined;
   }
@@ -77,7 +86,7 @@ export class CallQueue {
     return isAlone(this.#session, spec, args) || this.#pending.has(spec, args);
   }
 
-  /** For the next request, which is carried out now; {@link leave} follows in the same turn. */
+  /** Returns the call for a request that is about to execute. {@link leave} must follow in the same tick. */
   begin(muted: boolean): Call {
     const call = this.#spare.pop() ?? new Call(this.#session, this.#caller);
     call.ended = false;
@@ -88,7 +97,8 @@ export class CallQueue {
   }
 
   /**
-   * The request's first turn is over: either it has its reply, or it takes its place in the queue. `sizeBytes`: the request's.
+   * Called when the handler has returned. The call either has its reply in the output already, or is added to
+   * the queue. `sizeBytes` is the size of the request.
    */
   leave(call: Call, sizeBytes: number): void {
     this.#current = undefined;
@@ -116,21 +126,21 @@ export class CallQueue {
     this.#calls.push(call);
   }
 
-  /** The call, which was just begun, becomes that of a group of requests. */
+  /** Makes a call that has just begun represent a group of requests. */
   group(call: Call): ReplyGroup {
     const group = call.startGroup();
     this.leave(call, 0);
     return group;
   }
 
-  /** No more requests join the group, which is the last that was begun. */
+  /** Closes the most recently started group to further requests. */
   closeGroup(group: ReplyGroup): void {
     this.#grouped += group.size - 1;
     this.sizeBytes += group.requestBytes;
     group.close();
   }
 
-  /** What wasn't asked for goes behind the replies to what was asked before. */
+  /** Queues a push message behind the replies to earlier requests. */
   push(write: (out: ReplyWriter) => void): void {
     if (this.#current !== undefined) {
       this.#pushes.push(write);
@@ -149,7 +159,7 @@ export class CallQueue {
     this.#calls.push(call);
   }
 
-  /** Returns how many bytes of replies wait for those before them. */
+  /** Recomputes and returns the reply bytes that are buffered behind earlier replies. */
   measure(): number {
     let sum = 0;
     for (let i = this.#head; i < this.#calls.length; i++) sum += this.#calls[i]!.waitingBytes;
@@ -157,13 +167,16 @@ export class CallQueue {
     return sum;
   }
 
-  /** The client is gone: what was written for it is of no use. */
+  /** Discards all output after the client has disconnected. */
   drop(): void {
     this.#out.reset();
     for (let i = this.#head; i < this.#calls.length; i++) this.#calls[i]!.drop();
   }
 
-  /** A call's reply is written; true if it wasn't in its first turn, so that there may be something to send or go on with. */
+  /**
+   * Called when a call's reply has been written. Returns true if the queue has advanced, so that there may be
+   * output to send or requests to resume.
+   */
   ended(call: Call): boolean {
     if (call === this.#current) return false;
     if (call === this.#alone) this.#alone = undefined;
@@ -173,7 +186,7 @@ export class CallQueue {
     return true;
   }
 
-  /** Takes the calls that have ended from the front. */
+  /** Removes the finished calls at the front, and moves their replies to the output. */
   #advance(): void {
     for (let call = this.#calls[this.#head]; call?.ended === true; call = this.#calls[this.#head]) {
       this.#head++;
@@ -190,14 +203,16 @@ export class CallQueue {
     }
   }
 
-  /** Its reply is the next to be sent: what there is of it goes first. */
+  /** Lets the first call write directly to the output, after moving its buffered part there. */
   #goDirect(call: Call): void {
     if (call.muted || call.direct) return;
     call.takeOwn(this.#out);
     call.direct = true;
   }
 
-  /** The client has taken most of what was written: the first reply, if it waits for that, goes on. */
+  /**
+   * Called when the client has read most of the output. Resumes the first call if it was waiting for room.
+   */
   resume(): void {
     const first = this.#calls[this.#head];
     if (first?.direct === true) first.resume();

@@ -18,7 +18,7 @@ function member(id: string, redisCluster: string, dead: Member["dead"] = ""): Me
   };
 }
 
-/** Partitions of these owners, in order. */
+/** A partition map with these owners, in partition order. */
 function tableOf(owners: readonly string[], members: readonly Member[]): Table {
   const empty = emptyTable(owners.length);
   const rows = owners.map((owner, i): Row => ({ ...empty.rows[i]!, owner, term: 1, since: 1 }));
@@ -29,7 +29,7 @@ const here = member("a", "10.0.0.1:6379");
 const there = member("b", "[fd00::1]:6380");
 const settled = tableOf(["a", "b", "a", "a"], [here, there]);
 
-/** Keys of which `a`, this node, owns the first and `b` the second. */
+/** This node, `a`, owns the first key, and `b` owns the second. */
 const mine = keyOf(0);
 const theirs = keyOf(1);
 
@@ -42,9 +42,9 @@ function keyOf(partition: number, but = ""): string {
 
 interface Asked {
   readonly table?: Table;
-  /** The plain door instead of the other one. */
+  /** Connect to the plain port instead of the cluster port. */
   readonly plain?: boolean;
-  /** There is no door for clusters. */
+  /** Start the server without a cluster port. */
   readonly alone?: boolean;
 }
 
@@ -55,7 +55,7 @@ afterEach(async () => {
   await Promise.all(opened.doors.splice(0).map((door) => door.close()));
 });
 
-/** Sends the lines one after the other on one connection; all that comes back until the connection ends. */
+/** Sends the lines on one connection, and returns everything received until it closes. */
 async function ask(
   lines: readonly string[],
   { table = settled, plain = false, alone = false }: Asked = {},
@@ -248,7 +248,7 @@ describe("the port for clients of Redis Cluster", () => {
     for (;;) {
       const first = await start({ cluster: { host: "127.0.0.1", port: 0 } });
       const port = first.cluster!.port - 10_000;
-      // Somebody else may have this one.
+      // Another process may be using this port.
       const second = await start({ port, cluster: { host: "127.0.0.1" } }).catch(() => undefined);
       if (second === undefined) continue;
       expect(second.cluster!.port).not.toBe(first.cluster!.port);

@@ -36,7 +36,7 @@ async function start(options: Partial<RedisOptions> = {}): Promise<RedisServer> 
   return started;
 }
 
-/** Collects what comes, as latin1. */
+/** A raw client that collects what it receives as latin1. */
 class Client {
   readonly socket: Socket;
   text = "";
@@ -65,7 +65,7 @@ class Client {
     while (!holds(this.text)) await new Promise<void>((resolve) => (this.#changed = resolve));
   }
 
-  /** What has come once it is at least as long as what is expected. */
+  /** Waits for as many bytes as `expected` has, and compares them with it. */
   async receive(expected: string): Promise<void> {
     await this.until((text) => text.length >= expected.length || this.ended);
     expect(this.text).toBe(expected);
@@ -82,7 +82,10 @@ async function client(options: Partial<RedisOptions> = {}): Promise<Client> {
   return new Client((await start(options)).port);
 }
 
-/** Another client is answered again and again: whatever could go on in this process meanwhile has. */
+/**
+ * Makes several round trips on another connection, so that all work that is able to proceed in this process
+ * has done so.
+ */
 async function roundTrips(port: number): Promise<void> {
   const other = new Client(port);
   for (let i = 0; i < 10; i++) {
@@ -98,7 +101,7 @@ function request(...args: string[]): string {
 
 const bulk = (text: string): string => `$${text.length}\r\n${text}\r\n`;
 
-/** A session of one connection: what is sent, and all that comes back. */
+/** A conversation on one connection: each request and its expected reply. */
 const session: readonly (readonly [sent: string, reply: string])[] = [
   ["PING\r\n", "+PONG\r\n"],
   [request("PING", "a b"), bulk("a b")],
@@ -183,7 +186,10 @@ describe("a session", () => {
   });
 });
 
-/** On whose clock every look at it takes 10 µs, so that a share of a turn is the same amount of work on any machine. */
+/**
+ * A runtime whose clock advances 10 µs on every read, so that a time slice is the same amount of work on any
+ * machine.
+ */
 function slowRuntime(): Runtime {
   let nowMs = 0;
   return { ...systemRuntime, monotonicMs: () => (nowMs += 0.01) };
@@ -228,7 +234,8 @@ describe("while operations wait", () => {
     one.send(`${request("SET", "order", "1")}${request("GET", "order")}${request("SET", "other", "2")}`);
     // The write of another key doesn't wait.
     await door.untilHeld(2);
-    // Whatever comes behind it on another connection is begun, so the GET would have been.
+    // A later request on another connection has started, so the GET would have started too if it weren't
+    // waiting.
     const other = new Client(one.socket.remotePort!);
     other.send(request("GET", "order"));
     await door.untilHeld(3);
@@ -292,7 +299,7 @@ describe("while operations wait", () => {
     const closing = started.close().then(() => {
       closed = true;
     });
-    // Whoever waits for nothing is let go first.
+    // Idle connections are closed first.
     await idle.untilEnd();
     expect(closed).toBe(false);
     door.release();
@@ -311,7 +318,7 @@ describe("bounds", () => {
     const before = door.executed;
     const count = 500;
     one.send(request("GET", "large").repeat(count));
-    // As many as the buffers between the two take, which is far from all.
+    // Requests execute only until the socket buffers are full, which is far fewer than were sent.
     let seen: number;
     do {
       seen = door.executed;

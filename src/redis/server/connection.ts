@@ -1,7 +1,8 @@
 /**
- * One connection: its requests in, its replies out in the order of the requests, though some end later than others. What
- * ends in its own turn, with nothing unanswered before it, is written straight into the connection's output; the rest
- * takes its place in a queue. Memory is bounded: with too much unanswered or unsent, nothing more is executed.
+ * One client connection. It reads requests and writes their replies in request order, although they may
+ * finish out of order. A request that finishes synchronously, with none unanswered before it, writes straight
+ * to the connection's output; all others are queued. Memory is bounded: execution pauses while too many
+ * requests are unanswered or too much output is unsent.
  */
 
 import { messageOf } from "../../base/errors.ts";
@@ -25,9 +26,12 @@ import { Intake, readSizeBytesMax } from "./intake.ts";
 import { type RequestBatch, type Requester, Taken } from "./request-batch.ts";
 import { Pace, type Ticks, type TickTask } from "./ticks.ts";
 
-/** The requests of one client get so much time in a turn: few bytes can ask for much work, such as an APPEND to a large value. */
+/**
+ * The time slice of one client per tick. A small request can cause a lot of work, such as an APPEND to a
+ * large value.
+ */
 const turnMs = 1;
-/** What a paused connection still reads while its client reads replies. */
+/** How far a paused connection reads ahead while its client keeps reading replies. */
 const aheadBytesMax = 1024 * 1024;
 const heldBytesMax = 16 * 1024;
 
@@ -35,7 +39,7 @@ export interface ConnectionOptions {
   readonly turns: Ticks;
   readonly handlers: Handlers;
   readonly atClusterDoor: boolean;
-  /** It has sent its last reply, though its socket may stay open for the client to read that. */
+  /** Called when the last reply has been sent. The socket may stay open so that the client can read it. */
   readonly ended: () => void;
 }
 
@@ -54,19 +58,22 @@ export class Connection extends Session implements Requester, Caller, TickTask {
   readonly #ended: () => void;
   readonly #calls: CallQueue;
   readonly #backlog: Backlog;
-  /** While {@link RequestBatch} are carried out: to which the next of them belong. */
+  /** While a {@link RequestBatch} executes, the group to which this connection's next requests belong. */
   group: ReplyGroup | undefined;
-  /** Goes on if that waited for the client to read: in a turn of its own, as this may be called in the one that has written. */
+  /**
+   * Resumes work that waited for the client to read. It is scheduled rather than run, because this may be
+   * called from within the write.
+   */
   readonly #written = (): void => {
     if (this.#paused || this.unanswered > 0) this.#pace.schedule();
   };
   /** A request that waits for earlier ones. `sent`: its arguments with the client's keys. */
   #held: (Queued & { readonly sent: readonly Buffer[] }) | undefined;
-  /** When this turn began, all earlier requests were answered and sent. */
+  /** Whether all earlier requests had been answered and sent when this tick began. */
   #wasIdle = false;
   #processing = false;
   #paused = false;
-  /** What was read ahead has gone to the parser, for the next turn. */
+  /** Read-ahead input has been passed to the parser, for the next tick. */
   #hasNewInput = false;
   #ending = false;
   #inputEnded = false;
@@ -99,7 +106,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     socket.on("close", () => this.#cleanUp());
   }
 
-  /** Requests without an answer. */
+  /** The number of unanswered calls. */
   get unanswered(): number {
     return this.#calls.length;
   }
@@ -112,13 +119,13 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     return this.out.size + this.socket.writableLength;
   }
 
-  /** Something was asked and isn't answered, or an answer isn't sent. */
+  /** Whether a request is unanswered or a reply is unsent. */
   get isBusy(): boolean {
     const hasUnread = (this.#paused || this.#hasNewInput) && !this.#ending;
     return this.unanswered > 0 || this.#hasUndone() || hasUnread || this.unsentBytes > 0;
   }
 
-  /** Requests were found that aren't carried out. */
+  /** Whether there are parsed requests that have not been executed. */
   #hasUndone(): boolean {
     return this.#held !== undefined || this.intake.hasUndone;
   }
@@ -136,7 +143,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
   dismiss(error: string): void {
     this.replies = "on";
     this.transaction = undefined;
-    // Nothing more is carried out for it, nor is it told anything else.
+    // No further requests are executed, and no further push messages are sent.
     this.#held = undefined;
     this.intake.giveUp();
     this.letGo();
@@ -168,7 +175,8 @@ export class Connection extends Session implements Requester, Caller, TickTask {
 
   #received(count: number): void {
     this.context.statistics.bytesIn += count;
-    // What else there is waits until this is dealt with. A part of a large argument only has to be kept.
+    // After a full read, further input waits until this input is processed. Part of a large argument needs no
+    // processing, only buffering.
     if (this.#paused) {
       this.#backlog.look();
       this.#readAhead();
@@ -180,7 +188,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     const { intake, context } = this;
     this.#wasIdle = this.#calls.length === 0 && this.out.size === 0;
     if (this.#processing || this.#ending || !this.isPlain || !this.mayBatch) return false;
-    // The router keeps it behind the earlier requests on its key.
+    // The held request may join the batch, because the router keeps it behind earlier requests on its key.
     if (this.#held !== undefined && common.plan(this, this.#held.sent) !== Taken.yes) return false;
     this.#held = undefined;
     // Outside a batch, each of these would wait a round trip for the one before it on its key.
@@ -225,7 +233,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     return hasRoom && !this.intake.hasReturned && !this.#calls.hasPendingKeys;
   }
 
-  /** Goes on with what was received, as far as the bounds allow. */
+  /** Processes received requests as far as the limits allow. */
   #continue(): void {
     if (this.#processing || this.isClosed) return;
     this.#processing = true;
@@ -270,13 +278,13 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     return calls.length === 0 || calls.waitingBytes < limits.unsentBytesMax;
   }
 
-  /** Whether another request may be carried out; sends what is ready if there is much of it. */
+  /** Whether another request may execute. Flushes the output if it has reached its limit. */
   #mayGoOn(): boolean {
     const { limits } = this.context;
     if (!this.#hasRoom()) return false;
     if (this.unsentBytes < limits.unsentBytesMax) return true;
     this.flush();
-    // A client that reads as fast as this node writes would keep it from everybody else: the next turn goes on.
+    // Continue in the next tick, or a client that reads as fast as this node writes would starve the others.
     if (this.unsentBytes < limits.unsentBytesMax) this.#pace.schedule();
     return false;
   }
@@ -319,7 +327,8 @@ export class Connection extends Session implements Requester, Caller, TickTask {
   }
 
   #admit(spec: CommandSpec, sent: readonly Buffer[]): void {
-    // Nobody would get the reply, which may be far larger than the request.
+    // Skip the reads of a disconnected client: the reply can't be delivered, and may be far larger than the
+    // request.
     if (this.socket.hasLeft === true && this.transaction === undefined && isReadOnly(spec)) return;
     const database = this.transaction?.database ?? this.database;
     const args = storedArgs(spec, sent, database);
@@ -375,7 +384,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
   }
 
   callEnded(call: Call): void {
-    // What waits for it may go on, together with what else has come in this turn.
+    // Requests that wait for this call resume together with the other input of this tick.
     if (this.isClosed) return;
     if (this.#calls.ended(call) || call.waitingBytes >= unreportedBytesMax) this.#pace.schedule();
   }
@@ -384,7 +393,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     if (!this.isClosed) this.#pace.schedule();
   }
 
-  /** Its share is used up: it goes on when there is time. */
+  /** The connection has used up its time slice, so it continues at low priority. */
   #fallBehind(): void {
     this.#pause();
     this.#pace.fallBehind(this.context.runtime.monotonicMs());
@@ -396,7 +405,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     this.#hasNewInput = false;
     if (this.isClosed) return;
     if (this.unanswered > 0) this.#calls.measure();
-    // Nearly always a batch has carried everything out.
+    // Nearly always, a batch has already executed all requests.
     const mayRest = !this.#paused && !this.#ending && !this.#inputEnded && this.#held === undefined;
     if (hasMore) this.#fallBehind();
     else if (!mayRest || !this.intake.isEmpty) {
@@ -425,7 +434,7 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     if (this.unsentBytes > this.context.limits.outputBytesMax) this.#backlog.overflow();
   }
 
-  /** Sends the end and drops what still comes, so that the client can read its last reply. */
+  /** Half-closes the socket and discards further input, so that the client can read its last reply. */
   #end(): void {
     if (this.#linger !== undefined) return;
     this.endAfterReply();

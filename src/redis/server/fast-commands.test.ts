@@ -20,7 +20,7 @@ test("every decoder replies as its planner does, for local and routed keys", asy
   const clock = vi.spyOn(systemRuntime, "wallMs").mockReturnValue(systemRuntime.wallMs());
   onTestFinished(() => clock.mockRestore());
   const [decoded, planned] = [cluster.client(), cluster.client()];
-  // Decoders apply to database 0 only.
+  // A `FastDecoder` applies only to database 0. An `OperationDecoder` is used in every database.
   await planned.select(1);
   const agree = fc.asyncProperty(fc.array(request, { minLength: 60, maxLength: 60 }), async (requests) => {
     const [actual, expected] = await Promise.all(

@@ -42,7 +42,7 @@ export class FastCommand {
     this.step = 1 + this.values + Number(this.hasAmount);
   }
 
-  /** The number of the request's operation; NaN unless the request has the decoded form. */
+  /** The numeric argument of the request's operation; NaN unless the request has the decoded form. */
   numberOf(parser: RequestParser): number {
     const { argc, buffer } = parser;
     if (this.takesTtl && argc === 5) {

@@ -1,6 +1,7 @@
 /**
- * What a connection's client has sent, from the bytes to the requests. All that came in a turn is dealt with at its end, together with
- * what other connections got; what was taken there and is given back comes first then.
+ * A connection's input, from received bytes to parsed requests. The input of a tick is processed at its end,
+ * in a batch with that of other connections. Requests that the batch takes and then returns are processed
+ * before any newer ones.
  */
 
 import type { BufferBudget } from "../../net/buffer-budget.ts";
@@ -8,33 +9,33 @@ import type { ClientSocket } from "../resp/client-socket.ts";
 import { argumentBytes, type RedisLimits } from "../resp/limits.ts";
 import { Parsed, RequestParser } from "../resp/parser.ts";
 
-/** So many arguments are made at once: about half a millisecond's work. */
+/** Creating this many argument buffers takes about half a millisecond. */
 const argumentsAtOnce = 4_096;
-/** The most that Node reads at once: after so much there may be more in this very turn. */
+/** The most that Node reads at once. After a read of this size, more may follow in the same tick. */
 export const readSizeBytesMax: number = 64 * 1024;
-/** What a buffer takes beside its bytes. */
+/** The memory overhead of a buffer, excluding its content. */
 const chunkBytes = 512;
 const noArgs: readonly Buffer[] = [];
 
 export class Intake {
-  /** Of the request that {@link next} has found. */
+  /** The arguments of the request that {@link next} has found. */
   args: readonly Buffer[] = noArgs;
-  /** What it takes in memory. */
+  /** The memory used by that request. */
   requestBytes = 0;
-  /** What still comes is not to be read. */
+  /** If true, further input is discarded. */
   isOver = false;
-  /** So many bytes were received. */
+  /** Called with the number of bytes received. */
   onReceived: (count: number) => void = () => {};
   readonly #parser: RequestParser;
-  /** What the parser has found, and isn't dealt with yet. */
+  /** A parser result that has not been consumed yet. */
   #found: Parsed = Parsed.nothing;
-  /** Requests that a batch has given back, the next one last. */
+  /** Requests that a batch has returned, as a stack with the next one on top. */
   #back: (readonly Buffer[])[] = [];
-  /** Those of the batch that is running, in their order. */
+  /** Requests returned by the batch that is running, in request order. */
   #returned: (readonly Buffer[])[] = [];
-  /** Of a request with very many, those arguments that are made. */
+  /** The argument buffers created so far for a very long request. */
   #made: Buffer[] = [];
-  /** Chunks that wait for the parser: see {@link pause}. Undefined: it gets them at once. */
+  /** Chunks read ahead during a {@link pause}. Undefined while chunks go straight to the parser. */
   #ahead: Buffer[] | undefined;
   #aheadBytes = 0;
 
@@ -51,17 +52,17 @@ export class Intake {
     this.#parser.authenticated = authenticated;
   }
 
-  /** What the client is told when {@link next} has found that the protocol is broken. */
+  /** The message for the client after {@link next} has found a protocol error. */
   get error(): string {
     return this.#parser.error;
   }
 
-  /** What the client is told when {@link next} has found a request that was refused. */
+  /** The message for the client after {@link next} has found a refused request. */
   get refusal(): string {
     return this.#parser.refusal;
   }
 
-  /** Drops what has come and what will. */
+  /** Discards all current and future input. */
   giveUp(): void {
     this.#back = [];
     this.#returned = [];
@@ -72,7 +73,7 @@ export class Intake {
     this.#parser.giveUp();
   }
 
-  /** Bytes of requests that are here and not dealt with. */
+  /** Request bytes received but not yet processed. */
   get heldBytes(): number {
     return this.#parser.heldBytes + this.#aheadBytes;
   }
@@ -82,17 +83,17 @@ export class Intake {
     return this.#ahead === undefined ? this.#parser.unfinished : 0;
   }
 
-  /** Requests were found that aren't dealt with. */
+  /** Whether there are parsed requests that have not been processed. */
   get hasUndone(): boolean {
     return this.#back.length > 0 || this.#found !== Parsed.nothing;
   }
 
-  /** Nothing of what was received is left. */
+  /** Whether all input passed to the parser has been processed. */
   get isEmpty(): boolean {
     return !this.hasUndone && this.#parser.heldBytes === 0;
   }
 
-  /** To be called when it {@link isEmpty}: an idle connection keeps nothing of what it was sent. */
+  /** Releases the input buffers, so that an idle connection holds none. Call it only if {@link isEmpty}. */
   rest(): void {
     this.args = noArgs;
     this.#parser.rest();
@@ -103,7 +104,10 @@ export class Intake {
     return this.#returned.length > 0;
   }
 
-  /** The next request, if a batch has given it back. It comes before what {@link peek} finds, and is to be {@link taken} or left. */
+  /**
+   * The next request, if a batch has returned it. It precedes the result of {@link peek}. Call {@link taken}
+   * to consume it.
+   */
   get back(): readonly Buffer[] | undefined {
     return this.#back.at(-1);
   }
@@ -118,7 +122,7 @@ export class Intake {
     this.onReceived(chunk.length);
   }
 
-  /** Of what has arrived since {@link pause}. */
+  /** The size of the chunks read ahead since {@link pause}. */
   get aheadBytes(): number {
     return this.#aheadBytes;
   }
@@ -147,7 +151,7 @@ export class Intake {
     return this.#parser.isWithinArgument;
   }
 
-  /** Finds the next request: its arguments are in {@link args} then. No call takes long: see {@link Parsed}. */
+  /** Parses the next request into {@link args}. Each call takes bounded time: see {@link Parsed}. */
   next(): Parsed {
     if (this.#back.length > 0) {
       this.args = this.#back.pop()!;
@@ -167,7 +171,7 @@ export class Intake {
     return found;
   }
 
-  /** Whether all of them are in {@link args} now. */
+  /** Creates the next chunk of argument buffers. Returns true once all are in {@link args}. */
   #makeArguments(): boolean {
     const { argc } = this.#parser;
     const end = Math.min(this.#made.length + argumentsAtOnce, argc);
@@ -178,7 +182,10 @@ export class Intake {
     return true;
   }
 
-  /** The parser, with the next whole request, which is to be {@link taken} or left; undefined if there is none. */
+  /**
+   * Returns the parser positioned at the next complete request, or undefined if there is none. Call
+   * {@link taken} to consume the request.
+   */
   peek(): RequestParser | undefined {
     if (this.#found === Parsed.nothing) this.#found = this.#parser.next();
     if (this.#found === Parsed.more) this.#found = Parsed.nothing;
@@ -194,7 +201,7 @@ export class Intake {
     this.#returned.push(args);
   }
 
-  /** What it has given back comes first. */
+  /** Puts the requests that the batch has returned ahead of all other input. */
   batchEnded(): void {
     while (this.#returned.length > 0) this.#back.push(this.#returned.pop()!);
   }

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { askRedis, startRedisNode } from "../../../tests/support/redis-node.ts";
 
-/** Several times what a turn deals with, and what a reply may have in one buffer. */
+/** Several times more than one tick processes, and than one reply buffer holds. */
 const count = 20_000;
 const names = Array.from({ length: count }, (_, i) => `c${i}`);
 

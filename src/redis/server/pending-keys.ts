@@ -1,7 +1,8 @@
 /**
- * The keys of a connection's requests that were sent to another node or wait for their partition: a later request with one
- * of them might overtake it there, which matters unless both only read. What its owner has carried out already, and what only waits for backups,
- * isn't among them.
+ * Prevents pipelined requests on the same key from being reordered. It tracks the keys of a connection's
+ * requests that were sent to another node or wait for their partition. A later request for such a key could
+ * overtake the earlier one, which matters unless both only read. Requests that the owner has already
+ * executed, and that only wait for replicas, are not tracked.
  */
 import type { Call } from "../execution/call.ts";
 import type { ReplyGroup } from "../execution/reply-group.ts";
@@ -9,20 +10,20 @@ import type { CommandSpec } from "../registry/command-table.ts";
 import { keyPositions } from "../registry/key-positions.ts";
 
 export class PendingKeys {
-  /** How many requests have a key of that hash; keys that share one wait for each other, which only takes time. */
+  /** The number of requests per key hash. A collision only causes an unnecessary wait. */
   readonly #counts = new Map<number, number>();
-  /** Of those, the ones that may write. */
+  /** The same counts for only the requests that may write. */
   readonly #writes = new Map<number, number>();
 
-  /** They know their keys themselves, by slots, so that nothing is done for each. */
+  /** Groups track their own keys, by slot, which avoids work here for each request. */
   readonly #groups: ReplyGroup[] = [];
 
-  /** Some requests outside of groups have keys. The router doesn't keep those in order. */
+  /** Whether requests outside of groups have pending keys. The router doesn't keep those in order. */
   get hasSingles(): boolean {
     return this.#counts.size > 0;
   }
 
-  /** To be called in the turn in which the call was begun. */
+  /** Must be called in the tick in which the call began. */
   add(call: Call): void {
     if (call.group !== undefined) {
       this.#groups.push(call.group);
@@ -53,7 +54,7 @@ export class PendingKeys {
     groups.pop();
   }
 
-  /** Whether the request has to wait for one of them. */
+  /** Whether the request has to wait for a pending one. */
   has(spec: CommandSpec, args: readonly Buffer[]): boolean {
     const counts = isRead(spec) ? this.#writes : this.#counts;
     const groups = isRead(spec) ? this.#groups.filter(({ hasWrites }) => hasWrites) : this.#groups;

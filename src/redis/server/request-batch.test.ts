@@ -1,4 +1,4 @@
-/** The most common requests at the door of a real node, where they are carried out together. */
+/** Tests batched execution of common requests on a real node's Redis server. */
 import { expect, test } from "vitest";
 import { askRedis as ask, startRedisNode as start } from "../../../tests/support/redis-node.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";

@@ -1,7 +1,8 @@
 /**
- * The common requests of all connections that have sent some in this turn: those that come down to one operation on one key, MGET and MSET. They are prepared
- * together, as a {@link Batch}, and replies are written where they lie. A request that needs more is given back to its connection, with all that
- * came after it there. Commands with a fast decoder allocate nothing for their arguments.
+ * Executes the common requests that all connections have sent in this tick: single-key requests that are one
+ * operation, MGET and MSET. They are prepared together as a {@link Batch}, and replies are written directly
+ * from storage. A request that needs more is returned to its connection, along with all later ones from that
+ * connection. Commands with a fast decoder allocate nothing for their arguments.
  */
 
 import type { RingcacheError } from "../../base/errors.ts";
@@ -29,28 +30,31 @@ import { BatchTimer } from "./batch-timer.ts";
 import { FastCommand, fastCommandOf, OperationCommand } from "./fast-commands.ts";
 import type { Intake } from "./intake.ts";
 
-/** What became of a request that was offered. */
+/** Whether the batch accepted an offered request. */
 export const Taken = { yes: 0, no: 1, full: 2 } as const;
 export type Taken = (typeof Taken)[keyof typeof Taken];
 
-/** Of the values that one request reads here. */
+/** The limit on the values that one request reads within the batch. */
 const valuesBytesMax = 1024 * 1024;
-/** Of the replies that are written before any is sent. With more, who asks for large values waits for a turn of its own. */
+/**
+ * The limit on replies written before any is sent. Beyond it, a connection that reads large values waits for
+ * its own time slice.
+ */
 const repliesBytesMax = 1024 * 1024;
 const largeReplyBytesMin = 16 * 1024;
-/** Of planned requests, each of which may take long, one connection's get so much time in a turn. */
+/** The time per tick for one connection's planned requests, each of which may be slow. */
 const plannedMs = 1;
 
-/** A connection whose requests they are. */
+/** A connection that contributes requests to the batch. */
 export interface Requester extends Session {
   readonly intake: Intake;
-  /** What is carried out now may be answered now. */
+  /** Whether a request that executes now can write its reply immediately. */
   readonly isDirect: boolean;
-  /** Its next requests may join a batch, although earlier ones may be unanswered. */
+  /** Whether the next requests may join a batch, even if earlier ones are unanswered. */
   readonly mayBatch: boolean;
-  /** To which its next requests of this turn belong. */
+  /** The group to which the connection's next requests of this tick belong. */
   readonly group: ReplyGroup | undefined;
-  /** For a request that has to wait, and all that follow it in this turn. */
+  /** Starts a group for a request that has to wait, and for all that follow it in this tick. */
   startGroup(): ReplyGroup;
   closeGroup(): void;
 }
@@ -58,7 +62,7 @@ export interface Requester extends Session {
 const plainReply: Reply = new PlainReply("");
 const nobody: readonly Requester[] = [];
 
-/** A request that comes down to one operation. */
+/** A request whose plan is a single operation. */
 class Planned implements Reply {
   readonly command: string;
   readonly args: readonly Buffer[];
@@ -75,7 +79,7 @@ class Planned implements Reply {
   }
 }
 
-/** Writes at once: nothing that was asked before is unanswered. */
+/** Writes the reply immediately. Used when no earlier request is unanswered. */
 class DirectReply implements Listener {
   connection!: Requester;
   reply: Reply = plainReply;
@@ -89,7 +93,7 @@ class DirectReply implements Listener {
   }
 }
 
-/** The same for one of the values of an MGET. */
+/** Immediately writes one value of an MGET. */
 class DirectValue extends DirectReply {
   override done(_number: number, result: Result): void {
     writeValue(this.connection.out, result);
@@ -116,7 +120,7 @@ class ManyStored implements Listener {
     this.done();
   }
 
-  /** Calls `then` when all are, in this turn if they are already. */
+  /** Calls `then` once all values are stored, synchronously if they already are. */
   whenAll(then: (error: RingcacheError | undefined) => void): void {
     if (this.#left === 0) then(this.#error);
     else this.#then = then;
@@ -135,7 +139,7 @@ export class RequestBatch {
   readonly #direct = new DirectReply();
   readonly #value = new DirectValue();
   #count = 0;
-  /** Whose planned requests are being carried out, and until when they may be, on the monotonic clock. */
+  /** The connection whose planned requests are executing, and its deadline on the monotonic clock. */
   #paced: Requester | undefined;
   #pacedUntilMs = 0;
   readonly #connections: Requester[] = [];
@@ -146,7 +150,7 @@ export class RequestBatch {
   readonly #inputs: Buffer[] = new Array<Buffer>(batchOperationsMax).fill(noBytes);
   readonly #requestAt = new Int32Array(batchOperationsMax);
   readonly #sizeBytes = new Int32Array(batchOperationsMax);
-  /** The number of its first operation, and of the one behind its last. */
+  /** For each request, the index of its first operation and the index after its last. */
   readonly #first = new Int32Array(batchOperationsMax);
   readonly #end = new Int32Array(batchOperationsMax);
 
@@ -161,7 +165,7 @@ export class RequestBatch {
     return this.#count === 0;
   }
 
-  /** Takes the request that the parser has found, if it is of those. */
+  /** Adds the parser's current request if it can be batched. */
   take(connection: Requester, parser: RequestParser): Taken {
     const { argc } = parser;
     if (parser.isInline || argc < 2 || argc > argumentsMax) return Taken.no;
@@ -206,7 +210,7 @@ export class RequestBatch {
     return this.#add(connection, command, this.#batch.count - 1, parser.requestBytes, parser);
   }
 
-  /** Its operations are the last in the batch, from `first` on. */
+  /** Records a request whose operations are the last in the batch, starting at `first`. */
   #add(
     connection: Requester,
     request: FastCommand | OperationCommand | Planned,
@@ -225,7 +229,7 @@ export class RequestBatch {
     return Taken.yes;
   }
 
-  /** Takes a request, the command's name first, if it comes down to one operation on one key. */
+  /** Adds a request if its plan is one operation on one key. `args` starts with the command name. */
   plan(connection: Requester, args: readonly Buffer[]): Taken {
     const { context } = connection;
     if (!knowsAllOperations(connection)) return Taken.no;
@@ -243,7 +247,7 @@ export class RequestBatch {
     return this.#add(connection, new Planned(spec, args, plan), this.#batch.count - 1, sizeBytes);
   }
 
-  /** Carries out what was taken. Returns whose turn is over: they ask for more than is sent at once. */
+  /** Executes the batch. Returns the connections that have used up their share of time or reply bytes. */
   run(): readonly Requester[] {
     let late = nobody;
     const batch = this.#batch;
@@ -260,7 +264,8 @@ export class RequestBatch {
         const isPlanned = request instanceof Planned;
         const isFull = repliesBytes >= repliesBytesMax;
         const isLate = isPlanned ? this.#isOver(connection) : isFull && this.#isLarge(i);
-        // The size of other replies is unknown, so they go alone, where other bounds apply.
+        // The size of other replies is unknown, so those requests execute outside the batch, where other
+        // limits apply.
         const mayGoOn = !isLate && (!isFull || request instanceof FastCommand) && this.#isTurnOf(connection);
         if (mayGoOn && this.#carryOut(i, connection)) {
           if (connection.group !== undefined) connection.group.requestBytes += this.#sizeBytes[i]!;
@@ -281,7 +286,7 @@ export class RequestBatch {
       const connection = this.#connections[i]!;
       this.#requests[i] = undefined;
       this.#inputs[i] = noBytes;
-      // Its replies are not sent yet.
+      // The batch's replies have not been sent yet, so closing the connection withholds them.
       if (!isValid) connection.destroy();
       connection.intake.batchEnded();
       connection.closeGroup();
@@ -291,7 +296,7 @@ export class RequestBatch {
     return late;
   }
 
-  /** Whether the connection's planned requests have taken all the time that they get. */
+  /** Whether the connection's planned requests have used up their time. */
   #isOver(connection: Requester): boolean {
     const nowMs = connection.context.runtime.monotonicMs();
     if (connection === this.#paced) return nowMs >= this.#pacedUntilMs;
@@ -314,7 +319,7 @@ export class RequestBatch {
     return !intake.hasReturned && group.waitingBytes < valuesBytesMax;
   }
 
-  /** False: nothing was done, and it has to go the usual way. */
+  /** Returns false if the request had no effect and must be dispatched individually. */
   #carryOut(i: number, connection: Requester): boolean {
     if (connection.isClusterAware && !this.#isServed(i, connection)) return false;
     const fast = this.#requests[i];
@@ -340,7 +345,10 @@ export class RequestBatch {
     return true;
   }
 
-  /** Whether a node of Redis Cluster carries it out: it is the master of its keys, which are all of one slot. */
+  /**
+   * Whether Redis Cluster's rules let this node execute the request: its keys are in one slot, and this node
+   * is that slot's master.
+   */
   #isServed(i: number, { context: { mastership } }: Requester): boolean {
     const first = this.#first[i]!;
     const slot = this.#batch.slotOf(first);
@@ -348,7 +356,9 @@ export class RequestBatch {
     return this.#batch.isOneSlot(first, this.#end[i]!);
   }
 
-  /** Has another node carry it out. A client that knows of owners is told of them instead. */
+  /**
+   * Routes the request to its owner. Returns false for a cluster-aware client, which is redirected instead.
+   */
   #route(i: number, first: number, connection: Requester): boolean {
     const operation = this.#batch.operation(first);
     const keyBytes = operation.keys[0]!.length;
@@ -384,7 +394,7 @@ export class RequestBatch {
     const first = this.#first[i]!;
     const end = this.#end[i]!;
     if (!batch.mayWriteEach(first, end)) return false;
-    // All or none: what there is no memory for is refused before the first is stored.
+    // MSET is all or nothing, so check the memory for every value before storing the first.
     for (let n = first; n < end; n++) if (!batch.mayAdd(n)) return false;
     const stored = new ManyStored(end - first);
     for (let n = first; n < end; n++) batch.submit(n, stored, 0, true);
@@ -404,7 +414,10 @@ export class RequestBatch {
     return request instanceof FastCommand ? request.reply : request;
   }
 
-  /** It and all that follow it take the usual way, or join the next batch. */
+  /**
+   * Returns the request to its connection. It and all later ones are dispatched individually or join the next
+   * batch.
+   */
   #giveBack(i: number, { intake, context }: Requester): void {
     context.statistics.commands--;
     intake.giveBack(this.#argsOf(i));
@@ -417,7 +430,7 @@ export class RequestBatch {
   }
 }
 
-/** The group for its next reply; undefined if that can be written at once. */
+/** The group for the connection's next reply; undefined if the reply can be written immediately. */
 function groupOf(connection: Requester): ReplyGroup | undefined {
   return connection.group ?? (connection.isDirect ? undefined : connection.startGroup());
 }
@@ -426,7 +439,7 @@ function knowsAllOperations({ context }: Requester): boolean {
   return (context.ring?.featureLevel ?? 0) >= operationsLevelMax;
 }
 
-/** Until all members know its operation, the router refuses it. */
+/** The router refuses a command's operation until all members support it. */
 function isEnabled({ level }: FastCommand, { context }: Requester): boolean {
   return level === 0 || (context.ring?.featureLevel ?? 0) >= level;
 }

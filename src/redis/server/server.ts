@@ -1,4 +1,6 @@
-/** The Redis front door: listens, makes a connection of each client, and closes without cutting anyone off. */
+/**
+ * The Redis server: listens on its ports, creates a `Connection` for each client, and shuts down gracefully.
+ */
 
 import type { Runtime } from "../../base/runtime.ts";
 import { Scheduler } from "../../base/scheduler.ts";
@@ -37,33 +39,36 @@ export interface RedisOptions {
   readonly ring: () => RingView | undefined;
   readonly log: Log;
   readonly runtime: Runtime;
-  /** Where clients of Redis Cluster are served; not given: nowhere. `always` and `auto`: on the main port. */
+  /** The address for Redis Cluster clients. Default: disabled. `always` and `auto` use the main port. */
   readonly cluster?: ClusterAddress | "always" | "auto";
-  /** Those who may sign in; not given: there are none. */
+  /** The users who may authenticate. Default: none are configured. */
   readonly users?: Users | undefined;
-  /** Without users everybody is served who reaches the door; absent: only who comes from this machine. */
+  /**
+   * If there are no users, also serves remote clients without authentication. Default: only local clients are
+   * served.
+   */
   readonly isInsecure?: boolean;
   readonly limits?: Partial<RedisLimits>;
-  /** What all doors of a node may hold together; absent: one of this door's own. */
+  /** The buffer budget shared by all of a node's servers. Default: a separate budget for this server. */
   readonly budget?: BufferBudget;
-  /** Absent: of TCP. */
+  /** Default: plain TCP. */
   readonly createServer?: CreateServer;
-  /** As `notify-keyspace-events` of Redis; absent: empty. */
+  /** Like Redis's `notify-keyspace-events`. Default: empty. */
   readonly notify?: string;
   readonly disableLua?: boolean;
-  /** Absent: {@link defaultScriptTimeoutMs} for the default request deadline. */
+  /** Default: {@link defaultScriptTimeoutMs} for the default request deadline. */
   readonly scriptTimeoutMs?: number;
-  /** DEBUG SLEEP is there; for tests. */
+  /** Enables DEBUG SLEEP, for tests. */
   readonly debug?: boolean;
 }
 
 export interface ClusterAddress {
   readonly host: string;
-  /** Not given: {@link clusterPortOffset} above the other port; any free one where that isn't to be had. */
+  /** Default: the main port plus {@link clusterPortOffset}, or any free port if that is unavailable. */
   readonly port?: number;
 }
 
-/** The same for every door. */
+/** Shared by all servers. */
 const commands = new CommandTable(commandDefinitions);
 const allHandlers: Handlers = Object.fromEntries(
   Object.entries(commandDefinitions).flatMap(([name, { handle }]) => (handle ? [[name, handle]] : [])),
@@ -72,25 +77,25 @@ const allHandlers: Handlers = Object.fromEntries(
 const denied =
   "DENIED no users or password are configured, so only local clients are served: set --users or --redis-password, or --insecure to allow unauthenticated access";
 
-/** What Redis adds for the port on which the nodes of a cluster talk. */
+/** The same offset that Redis uses for its cluster bus port. */
 const clusterPortOffset = 10_000;
 
 export interface RedisServer {
   readonly host: string;
-  /** The actual port, also when 0 was asked for. */
+  /** The bound port, even if 0 was requested. */
   readonly port: number;
   readonly kind: "redis";
   /** How many connections were refused because there were too many. */
   readonly refused: number;
-  /** How many wrong passwords came. */
+  /** Login attempts with a wrong password. */
   readonly authFailures: number;
   /** Unsupported or oversized requests, by kind. */
   readonly refusals: Readonly<Record<string, number>>;
-  /** Where clients of Redis Cluster are served; undefined: nowhere. */
+  /** The address for Redis Cluster clients; undefined if it is disabled. */
   readonly cluster: { readonly host: string; readonly port: number } | undefined;
   /**
-   * Stops accepting, answers what is under way (for at most `closeTimeoutMs`), then closes every connection. The door
-   * must go on executing until this has resolved.
+   * Stops accepting connections, answers the requests in flight (for at most `closeTimeoutMs`), and then
+   * closes every connection. The cache service must keep executing requests until this has resolved.
    */
   close(): Promise<void>;
 }
@@ -149,7 +154,7 @@ class ServerContext implements RedisContext {
   readonly #front: ClientListener<Connection>;
   #lastId = 0;
   #overdue: TimeoutWatch | undefined;
-  /** Once the node has joined. */
+  /** Created once the node has joined. */
   #common: RequestBatch | undefined;
   #reads: Batch | undefined;
   readonly #turns: Ticks;
@@ -189,7 +194,7 @@ class ServerContext implements RedisContext {
       runtime,
       log,
       receivedBytes: ({ socket }) => socket.bytesRead,
-      // As with Redis, a client that has sent something may stay for as long as it likes.
+      // As in Redis, a client that has sent anything is never closed for being idle.
       isIdle: () => false,
       isBusy: (connection) => connection.isBusy,
       refuse: (connection) => this.#refuse(connection),
@@ -232,7 +237,7 @@ class ServerContext implements RedisContext {
         await this.drain();
         throw error;
       }
-      // Whoever asks for the map at the other port is told of it.
+      // Any port will do, because clients can learn it from the slot map on the main port.
       this.clusterPort = await this.#listen(host, 0, true);
     }
   }
@@ -262,7 +267,7 @@ class ServerContext implements RedisContext {
     if (this.#isProtected && !isLocal) connection.dismiss(denied);
   }
 
-  /** A user has other rights from now on, or another password. */
+  /** Disconnects the clients of users whose permissions or password have changed. */
   #dismissChanged(): void {
     for (const session of this.sessions.values()) {
       const { user } = session;

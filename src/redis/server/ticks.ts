@@ -1,20 +1,27 @@
 /**
- * Gives connections their turns. What came in one turn of the event loop is dealt with at its end, for all connections together. Whoever has
- * asked for more than a share of that goes on in turns with others like it, so clients that ask for little wait for none of them.
+ * Schedules connections fairly. The input of one event loop tick is processed at its end, for all connections
+ * together. A connection that exceeds its share continues at low priority, round-robin with other heavy
+ * clients, so that light clients don't wait for them.
  */
 import type { Runtime } from "../../base/runtime.ts";
 import type { Scheduler } from "../../base/scheduler.ts";
 import type { RequestBatch } from "./request-batch.ts";
 
-/** So many full batches of its requests are carried out in a connection's turn. */
+/** The most full batches of one connection's requests per time slice. */
 const batchesMax = 2;
-/** Replies are sent to one connection after the other, and their memory comes back between turns: with so much sent, the others get the next one. */
+/**
+ * Replies are sent to one connection after another, and their memory is freed only between ticks. After this
+ * many bytes, the remaining connections wait for the next tick.
+ */
 const sentBytesMax = 16 * 1024 * 1024;
 
 export interface TickTask {
-  /** Gives `common` what they take of its next requests; whether they have no room for more. */
+  /** Adds as many of the next requests to the batch as it accepts. Returns true if the batch is full. */
   offer(common: RequestBatch): boolean;
-  /** Carries out what else there is, then sends everything in one write. `nowMs`: on the monotonic clock; `hasMore`: its share is used up. */
+  /**
+   * Executes the remaining requests, and then sends all replies in one write. `nowMs` is monotonic time.
+   * `hasMore`: the connection has used up its share.
+   */
   turn(nowMs: number, hasMore: boolean): void;
   fail(thrown: unknown): void;
 }
@@ -24,11 +31,11 @@ export class Ticks {
   readonly #scheduler: Scheduler;
   /** Undefined until the node has joined. */
   readonly #common: () => RequestBatch | undefined;
-  /** By all connections. */
+  /** The total bytes sent by all connections. */
   readonly #sentBytes: () => number;
   #due: TickTask[] = [];
   #later: TickTask[] = [];
-  /** {@link #take} is to come. */
+  /** Whether {@link #take} is scheduled. */
   #isAsked = false;
 
   constructor(
@@ -43,13 +50,13 @@ export class Ticks {
     this.#sentBytes = sentBytes;
   }
 
-  /** Its turn comes once the input of this turn of the event loop has been read. */
+  /** Serves the connection once the input of this tick has been read. */
   schedule(connection: TickTask): void {
     this.#due.push(connection);
     this.#ask();
   }
 
-  /** Its turn comes when there is time for it. */
+  /** Serves the connection at low priority, when the scheduler has time. */
   scheduleLater(connection: TickTask): void {
     this.#later.push(connection);
     this.#ask();
@@ -69,7 +76,10 @@ export class Ticks {
     this.#passOn();
   };
 
-  /** Leaves to the scheduler who is to be served later, again and again while this turn has time for it. */
+  /**
+   * Passes the low-priority connections to the scheduler, which serves them repeatedly while this tick has
+   * time left.
+   */
   #passOn(): void {
     if (this.#later.length === 0) return;
     const later = this.#later;
@@ -102,7 +112,10 @@ export class Ticks {
     }
   }
 
-  /** Has those of their requests that are among the most common carried out together. Returns who has more of them than its share. */
+  /**
+   * Executes the connections' batchable requests together. Returns the connections that have more than their
+   * share.
+   */
   #carryOut(connections: readonly TickTask[]): ReadonlySet<object> | undefined {
     const common = this.#common();
     if (common === undefined) return undefined;
@@ -122,7 +135,7 @@ export class Ticks {
     return behind;
   }
 
-  /** A defect that one client meets is no other's. */
+  /** An internal error closes only the connection that caused it. */
   #offer(connection: TickTask, common: RequestBatch): boolean {
     try {
       return connection.offer(common);
@@ -133,14 +146,14 @@ export class Ticks {
   }
 }
 
-/** For so long after a connection has asked for more than its share, its turns come after those of others. */
+/** How long a connection keeps low priority after exceeding its share. */
 const greedyMs = 100;
 
-/** When the turns of one connection come. */
+/** Decides when one connection is served. */
 export class Pace {
   readonly #turns: Ticks;
   readonly #connection: TickTask;
-  /** A turn is to come. */
+  /** Whether the connection is already scheduled. */
   #isDue = false;
   #isGreedy = false;
   /** On the monotonic clock. */
@@ -151,7 +164,7 @@ export class Pace {
     this.#connection = connection;
   }
 
-  /** There is something to carry out, or to send. */
+  /** Called when there are requests to execute or output to send. */
   schedule(): void {
     if (this.#isDue) return;
     this.#isDue = true;
@@ -159,14 +172,14 @@ export class Pace {
     else this.#turns.schedule(this.#connection);
   }
 
-  /** A turn wasn't enough. */
+  /** Lowers the priority of a connection that needed more than its time slice. */
   fallBehind(nowMs: number): void {
     this.#isGreedy = true;
     this.#greedyUntilMs = nowMs + greedyMs;
     this.schedule();
   }
 
-  /** A turn has come. */
+  /** Called when the connection's time slice begins. */
   begin(nowMs: number): void {
     this.#isDue = false;
     if (nowMs >= this.#greedyUntilMs) this.#isGreedy = false;

@@ -21,7 +21,10 @@ afterEach(async () => {
   await Promise.all(closings);
 });
 
-/** A second connection tells when the first one's bytes have been read: the server reads in the order of arrival. */
+/**
+ * A round trip on a second connection shows that the first one's bytes have been read, because the server
+ * reads in arrival order.
+ */
 async function connect(password = ""): Promise<{ client: RespConnection; passed: () => Promise<void> }> {
   const started = await startRedis({
     ...{ host: "127.0.0.1", port: 0, door, ring: () => undefined, log: silentLog, runtime },

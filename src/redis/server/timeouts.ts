@@ -1,6 +1,6 @@
 /**
- * Closes connections whose client doesn't finish what it has begun: a request, or its authentication. One look at every
- * connection now and then costs a request nothing.
+ * Closes connections whose client takes too long to finish a request or to authenticate. A periodic check of
+ * all connections avoids any cost per request.
  */
 import type { Timer } from "../../base/runtime.ts";
 import type { RedisContext } from "../execution/context.ts";
@@ -9,9 +9,9 @@ import type { Connection } from "./connection.ts";
 interface Progress {
   /** The unfinished request, as `RequestParser.unfinished` numbers it. */
   request: number;
-  /** Received on this connection, ever. */
+  /** The total bytes received on this connection. */
   bytes: number;
-  /** How long the request has been unfinished, and how long nothing more of it has come. */
+  /** How long the request has been incomplete, and how long no further bytes have arrived. */
   unfinishedMs: number;
   stalledMs: number;
   unauthenticatedMs: number;
@@ -46,7 +46,8 @@ export class TimeoutWatch {
     if (intake.isOver) return;
     const { limits } = this.#context;
     const progress = this.#progressOf(connection);
-    // Looks are counted rather than time: a process that stood still has not read what came meanwhile.
+    // Count checks instead of elapsed time, because a process that was paused has not read what arrived
+    // meanwhile.
     const passedMs = limits.timeoutCheckMs;
     progress.unauthenticatedMs = connection.authenticated ? 0 : progress.unauthenticatedMs + passedMs;
     // A paused connection waits for this node, not for its client.
