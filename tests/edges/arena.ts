@@ -1,6 +1,7 @@
 /**
- * A cluster under attack: three nodes with little memory, clients beside the hostile ones that want no more than their answers, and the
- * judgement: no process ends, nobody is taken for dead, nothing is lost, nobody waits long, and no node outgrows its memory.
+ * The harness for tests with hostile clients: three nodes with little memory, plus well-behaved bystander
+ * clients. It checks that no process exits, no node is declared dead, no data is lost, no bystander waits
+ * long, and no node exceeds its memory bound.
  */
 import { fileURLToPath } from "node:url";
 import { expect } from "vitest";
@@ -9,12 +10,12 @@ import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, type LogLine, type NodeProcess, Program, settled } from "../support/node-process.ts";
 
 const maxMemoryMb = 256;
-/** The default for so little. */
+/** The default for this memory limit. */
 const maxBuffersMb = 64;
-/** What `docs/memory.md` says that a container needs. */
+/** The container size that `docs/memory.md` recommends. */
 const rssMbMax = 1.1 * maxMemoryMb + maxBuffersMb + 200;
 const ids = ["node-1", "node-2", "node-3"];
-/** One of these says that a node was harmed. */
+/** Log events that show that a node was harmed. */
 const harms = new Set([
   "node-died",
   "fenced",
@@ -42,7 +43,7 @@ export class Arena {
   readonly #cluster: Cluster;
   readonly #bystanders: Program;
 
-  /** `launcher`: what each node's command line begins with. */
+  /** `launcher` is a prefix for each node's command line. */
   static async open(args: readonly string[] = [], launcher: readonly string[] = []): Promise<Arena> {
     const nats = await startNatsServer();
     const cluster = new Cluster(nats.url, [
@@ -82,7 +83,7 @@ export class Arena {
     return redisPortOf(node);
   }
 
-  /** Runs the attack; fails if it harmed anybody. */
+  /** Runs the attack, and fails if it harmed a node or a bystander. */
   async withstands(title: string, attack: () => Promise<void>): Promise<void> {
     const logged = this.nodes.map((node) => node.log.length);
     await this.#ask("begin");

@@ -5,10 +5,10 @@ import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, type NodeProcess, settled } from "../support/node-process.ts";
 import { encode, RespConnection } from "../support/redis-resp.ts";
 
-/** More than one message between nodes. */
+/** Enough keys to need more than one message between nodes. */
 const keys = Array.from({ length: 400 }, (_, i) => `{at once}${i}`);
 const fillerBytes = 500;
-/** So many are acknowledged before the owner dies in the next one. */
+/** This many writes are acknowledged before the owner is killed during the next one. */
 const versionsMin = 4;
 
 let nats: NatsServer;

@@ -1,7 +1,7 @@
 /**
- * Clients that do no harm, in a process of their own, so that what they wait for is the cluster and not the hostile clients' process.
- * They know what every key must hold. Arguments: `httpPort:redisPort` of each node. Commands on stdin: `begin`, `end`; each is answered
- * by one line of JSON.
+ * Well-behaved clients that verify the value of every key. They run in a separate process, so that their
+ * latency reflects the cluster and not the hostile clients' process. Arguments: `httpPort:redisPort` of each
+ * node. Commands on stdin: `begin` and `end`, each answered by one line of JSON.
  */
 import { Agent, request } from "node:http";
 import { connect } from "node:net";
@@ -10,7 +10,7 @@ import { createInterface } from "node:readline";
 const entries = 3_000;
 const valueBytes = 1_000;
 const thinkMs = 5;
-/** Requests under way at once when everything is read back. */
+/** Concurrent requests when all entries are read back. */
 const lanes = 12;
 
 const doors = process.argv.slice(2).map((ports) => {
@@ -23,7 +23,7 @@ let operations = 0;
 let longestMs = 0;
 let errors = [];
 
-/** One command at a time on one connection, which is made anew when it was lost. */
+/** Sends one command at a time on one connection, and reconnects if that is lost. */
 function RedisClient(port) {
   let socket;
   let waiting;
@@ -94,7 +94,10 @@ async function timed(what, operate) {
 
 const isRight = (answer, right) => (right ? undefined : `answered ${answer.slice(0, 150)}`);
 
-/** One client of each door and protocol: reads what is there, and writes what it reads back. */
+/**
+ * One client per node and protocol. It reads the preloaded entries and writes its own key, which a Redis
+ * client also reads back.
+ */
 async function client(door, number, protocol) {
   for (let i = number; ; i++) {
     const key = i % entries;
@@ -126,7 +129,7 @@ async function client(door, number, protocol) {
   }
 }
 
-/** What isn't there as it was stored, asked for at every door. */
+/** Reads all entries, spread over the nodes, and returns those that are missing or changed. */
 async function missing() {
   const lost = [];
   let next = 0;

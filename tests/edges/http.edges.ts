@@ -1,4 +1,4 @@
-/** What clients of the HTTP door may send and leave unread. */
+/** Hostile HTTP clients: expensive request bodies and unread responses. */
 import { connect } from "node:net";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { Arena } from "./arena.ts";
@@ -17,7 +17,7 @@ function pause(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
 
-/** The first line of the answer. */
+/** Resolves with the response's status line. */
 function post(port: number, path: string, body: Buffer): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = connect({ port, host: "127.0.0.1" });
@@ -29,7 +29,7 @@ function post(port: number, path: string, body: Buffer): Promise<string> {
     socket.on("close", () =>
       answer === "" ? reject(new Error("no answer")) : resolve(answer.split("\r\n")[0]!),
     );
-    // It may be refused before it has sent everything.
+    // The request may be refused before its body has been sent completely.
     socket.on("error", () => {});
     socket.write(head);
     socket.write(body);

@@ -1,4 +1,4 @@
-/** What the operating system and whoever reads the log may do to a node. */
+/** Tests a node that runs out of operating system resources. */
 import { connect, type Socket } from "node:net";
 import { afterEach, expect, test } from "vitest";
 import { Arena } from "./arena.ts";

@@ -1,4 +1,4 @@
-/** What clients of the Redis protocol may send and leave unread. */
+/** Hostile Redis clients: expensive requests and unread replies. */
 import { connect, type Socket } from "node:net";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { NodeProcess } from "../support/node-process.ts";
@@ -29,7 +29,7 @@ async function clients(
   }
 }
 
-/** Sends, and reads nothing until `held` has resolved. */
+/** Sends the requests on `count` connections that never read, and closes them once `held` has resolved. */
 async function deaf(count: number, requests: Buffer, held: Promise<unknown>): Promise<void> {
   const sockets = await Promise.all(
     Array.from(
@@ -42,7 +42,7 @@ async function deaf(count: number, requests: Buffer, held: Promise<unknown>): Pr
     ),
   );
   for (const socket of sockets) {
-    // It may be closed for what it doesn't read.
+    // The server may close the connection because of its unread replies.
     socket.on("error", () => {});
     socket.pause();
     socket.write(requests);
@@ -59,7 +59,7 @@ function isError(reply: Buffer): boolean {
   return reply[0] === 0x2d;
 }
 
-/** One that the node that is asked doesn't own, if `isLocal` is false. */
+/** Finds a key that `node` owns or, if `isLocal` is false, doesn't own. */
 async function keyAt(node: NodeProcess, isLocal: boolean, name: string): Promise<string> {
   for (let i = 0; ; i++) {
     const { body } = await node.http.request("GET", `/owner?key=${name}${i}`);
@@ -83,7 +83,7 @@ test.each([true, false])(
           for (let i = 0; i < 20; i++) expect((await client.reply()).length).toBe(200_000 + 11);
         }
       });
-      // One that takes everything at once must not have the node to itself.
+      // A client that reads at full speed must not monopolize the node.
       const greedy = connect({ port, host: "127.0.0.1" });
       greedy.write(Buffer.concat(Array.from({ length: 10 }, () => requests)));
       let left = 2_000 * (200_000 + 11);
@@ -180,7 +180,7 @@ test("commands with very many arguments get their reply", async () => {
     for (const tag of ["", "{one slot}"]) {
       const keys = Array.from({ length: count }, (_, i) => `many:${tag}${i}`);
       await clients(1, async (client) => {
-        // Arguments of a function have a bound, too.
+        // Takes an array, because a JavaScript call can't have this many arguments.
         const ask = async (name: string, args: readonly string[]): Promise<string> => {
           await client.send(encode([name, ...args]));
           return (await client.reply()).toString("latin1");
@@ -232,7 +232,7 @@ test("thousands of long names that differ at their ends hold nobody up", async (
         await client.send(encode([command, ...keys]));
         expect(isError(await client.reply())).toBe(false);
       }
-      // Ends the watching, and with it what the node keeps for this client.
+      // EXEC ends the WATCH, which frees the memory that the node holds for this client.
       await client.command("MULTI");
       await client.command("PING");
       expect((await client.command("EXEC")).toString()).toBe("*1\r\n+PONG\r\n");

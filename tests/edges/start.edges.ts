@@ -1,4 +1,4 @@
-/** Nodes that come and don't stay: refused by the cluster, or told to stop in the middle of their start. */
+/** Tests nodes whose startup is aborted, because the cluster refuses them or they receive SIGTERM. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { Cluster } from "../support/node-process.ts";
 import { Arena } from "./arena.ts";
