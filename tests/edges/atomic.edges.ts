@@ -28,7 +28,7 @@ function redisPortOf(node: NodeProcess): number {
   return Number(/:(\d+)$/.exec(String(node.events("serving")[0]!.redis))![1]);
 }
 
-test("an MSET within a slot, or a transaction, is there whole or not at all if its owner dies in the middle of it", async () => {
+test("an MSET or transaction within one slot is applied completely or not at all if its owner dies during it", async () => {
   const nodes = await Promise.all(["node-1", "node-2", "node-3"].map((id) => cluster.start(id)));
   await settled(nodes);
   const { body } = await nodes[0]!.http.request("GET", `/owner?key=${encodeURIComponent(keys[0]!)}`);

@@ -41,7 +41,7 @@ test.each([
   ["nested lists", "["],
   ["nested objects", '{"a":'],
   ["fields", '"a":1,'],
-])("a body of JSON that is costly to build (%s) holds nobody up", async (title, piece) => {
+])("a JSON body that is expensive to parse (%s) doesn't delay other clients", async (title, piece) => {
   await arena.withstands(`25 MB of JSON: ${title}`, async () => {
     const bomb = Buffer.alloc(25 * mib, piece);
     const body = Buffer.concat([Buffer.from('{"key":"bomb","value":"v","more":['), bomb]);
@@ -50,7 +50,7 @@ test.each([
   });
 });
 
-test("clients that don't read large answers take only the memory that there is for them", async () => {
+test("HTTP clients that don't read large responses stay within the buffer budget", async () => {
   const [node] = arena.nodes;
   await arena.withstands("80 HTTP clients that don't read 16 MiB", async () => {
     const body = Buffer.from(JSON.stringify({ key: "large", value: "l".repeat(16 * mib) }));

@@ -14,7 +14,7 @@ function pause(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }
 
-test("a node whose file descriptors are all taken by idle connections goes on", async () => {
+test("a node keeps serving when idle connections exhaust its file descriptors", async () => {
   const opened = await Arena.open([], ["sh", "-c", 'ulimit -n 600; exec "$@"', "sh"]);
   arena = opened;
   const [node] = opened.nodes;

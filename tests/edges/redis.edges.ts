@@ -68,7 +68,7 @@ async function keyAt(node: NodeProcess, isLocal: boolean, name: string): Promise
 }
 
 test.each([true, false])(
-  "clients that pipeline large values harm nobody, read or unread (at their owner: %s)",
+  "pipelined GETs of large values don't harm other clients, whether or not the replies are read (at the owner: %s)",
   async (isLocal) => {
     await arena.withstands(`pipelined GETs of 200 KB, ${isLocal ? "" : "not "}at their owner`, async () => {
       const key = await keyAt(arena.nodes[0]!, isLocal, "large");
@@ -95,7 +95,7 @@ test.each([true, false])(
   },
 );
 
-test("an MGET of more than a node holds is answered with an error or in full, and no node dies of it", async () => {
+test("an MGET larger than a node's memory is answered in full or with an error, and crashes no node", async () => {
   const [node] = arena.nodes;
   await arena.withstands("MGET of a 16 MiB value, 60 times", async () => {
     for (const isLocal of [false, true]) {
@@ -120,24 +120,21 @@ test("an MGET of more than a node holds is answered with an error or in full, an
 test.each([
   [80, 16],
   [300, 0.9],
-])(
-  "%i clients that don't read a value of %f MiB take only the memory that there is for them",
-  async (count, sizeMib) => {
-    const [node] = arena.nodes;
-    await arena.withstands(`${count} clients that don't read ${sizeMib} MiB`, async () => {
-      for (const isLocal of [true, false]) {
-        const key = await keyAt(node!, isLocal, "unread");
-        await clients(1, async (client) => {
-          await client.command("SET", key, Buffer.alloc(sizeMib * mib, "h"));
-          await deaf(count, encode(["GET", key]), pause(2_000));
-          await client.command("DEL", key);
-        });
-      }
-    });
-  },
-);
+])("%i clients that don't read a value of %f MiB stay within the buffer budget", async (count, sizeMib) => {
+  const [node] = arena.nodes;
+  await arena.withstands(`${count} clients that don't read ${sizeMib} MiB`, async () => {
+    for (const isLocal of [true, false]) {
+      const key = await keyAt(node!, isLocal, "unread");
+      await clients(1, async (client) => {
+        await client.command("SET", key, Buffer.alloc(sizeMib * mib, "h"));
+        await deaf(count, encode(["GET", key]), pause(2_000));
+        await client.command("DEL", key);
+      });
+    }
+  });
+});
 
-test("clients that want to be told of very much don't hold anybody up", async () => {
+test("CLIENT TRACKING of very many keys and prefixes doesn't delay other clients", async () => {
   await arena.withstands("CLIENT TRACKING", async () => {
     const prefixes = Array.from({ length: 256 }, (_, i) => ["PREFIX", "p".repeat(i) + String(i)]).flat();
     const keys = Array.from({ length: 30_000 }, (_, i) => `tracked:${i}`);
@@ -158,7 +155,7 @@ test("clients that want to be told of very much don't hold anybody up", async ()
   });
 });
 
-test("patterns that are made to take long don't hold anybody up", async () => {
+test("pathological glob patterns don't delay other clients", async () => {
   await arena.withstands("KEYS with hostile patterns", async () => {
     await clients(1, async (client) => {
       await client.command("SET", "a".repeat(60_000), "v");
@@ -202,7 +199,7 @@ test("commands with very many arguments get their reply", async () => {
   });
 });
 
-test("collection commands with 100,000 members hold nobody up", async () => {
+test("collection commands with 100,000 members don't delay other clients", async () => {
   const names = Array.from({ length: 100_000 }, (_, i) => `member:${i}`);
   const requests = [
     ["SADD", "wide:set", ...names],
@@ -221,7 +218,7 @@ test("collection commands with 100,000 members hold nobody up", async () => {
   );
 });
 
-test("thousands of long names that differ at their ends hold nobody up", async () => {
+test("thousands of long names that differ only at the end don't delay other clients", async () => {
   // V8 hashes a string of 16,384 characters or more by its length alone.
   const names = (size: number): string[] =>
     Array.from({ length: 2_000 }, (_, i) => String(i).padStart(size, "long name "));
@@ -243,7 +240,7 @@ test("thousands of long names that differ at their ends hold nobody up", async (
   });
 });
 
-test("what clients have queued and don't read stays within the memory for it", async () => {
+test("queued transactions and unread messages stay within the buffer budget", async () => {
   await arena.withstands("120 MB queued in MULTI by ten clients each", async () => {
     const set = encode(["SET", "queued", Buffer.alloc(10 * mib, "q")]);
     const queue = Buffer.concat([encode(["MULTI"]), ...Array.from({ length: 12 }, () => set)]);

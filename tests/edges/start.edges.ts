@@ -13,7 +13,7 @@ beforeAll(async () => {
 });
 afterAll(() => arena.close());
 
-test("newcomers that are refused, or told to stop at any moment of their start, disturb nobody", async () => {
+test("new nodes that are refused, or stopped at any point during startup, don't disturb the cluster", async () => {
   const cluster = new Cluster(arena.nats.url);
   await arena.withstands("starts that come to nothing", async () => {
     const refused = cluster.spawn("node-4", { args: ["--partitions", "32"] });

@@ -7,7 +7,7 @@ const keys = Array.from({ length: count }, (_, i) => `key:${i}`);
 test.each([
   ["many partitions", 16],
   ["one partition", 1],
-])("requests on more keys than a turn deals with are answered in full: %s", async (_, partitions) => {
+])("requests with more keys than one tick processes are answered in full: %s", async (_, partitions) => {
   const { port } = await startRedisNode({ partitions });
   const pairs = keys.flatMap((key) => [key, "first"]);
   const again = keys.flatMap((key) => [key, "last"]);

@@ -169,7 +169,7 @@ test.each([[[]], [["BCAST", "PREFIX", "k"]]])("tracking %j invalidates keys by t
   expect(await heard).toBe("key");
 });
 
-test("data folders and backups keep every database, and what was flushed stays gone", async () => {
+test("data folders and backups keep every database, and a flushed database stays empty", async () => {
   const folder = await mkdtemp(join(tmpdir(), "ringcache-databases-"));
   cleanups.push(() => rm(folder, { recursive: true }));
   const [data, file] = [{ dir: join(folder, "data") }, join(folder, "backup")];

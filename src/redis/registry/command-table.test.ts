@@ -7,13 +7,13 @@ import { keyPositions } from "./key-positions.ts";
 const table = new CommandTable(commandDefinitions);
 const bytes = (words: string): Buffer[] => words.split(" ").map((word) => Buffer.from(word));
 
-test("a subcommand without its container is a mistake", () => {
+test("defining a subcommand without its container throws", () => {
   expect(() => new CommandTable({ "client|id": commandDefinitions["client|id"]! })).toThrow(
     "has no container",
   );
 });
 
-test("a name is found in any case, and only as a whole", () => {
+test("command lookup ignores case and matches only whole names", () => {
   expect(["get", "GET", "gEt"].map((name) => table.find(Buffer.from(name))?.name)).toEqual([
     "get",
     "get",
@@ -40,13 +40,13 @@ test.each([
   ["EVAL script 2 a b arg", [3, 4]],
   ["EVAL script 0 arg", []],
   ["PING", []],
-])("the keys of %s", (words, positions) => {
+])("finds the key positions of %s", (words, positions) => {
   const args = bytes(words);
   const spec = commandOf(table, args);
   expect(typeof spec === "string" ? spec : keyPositions(spec, args)).toEqual(positions);
 });
 
-test("a number of keys that can't be is left to the handler", () => {
+test("an invalid key count yields no key positions, so that the handler reports it", () => {
   for (const count of ["3", "-1", "x", "01", "99999999999"]) {
     const args = bytes(`EVAL script ${count} a b`);
     const spec = commandOf(table, args);

@@ -149,19 +149,19 @@ const cases: readonly (readonly [name: string, text: string, seen: readonly Seen
 
 const named = cases.map(([name, text, seen, setting]) => ({ name, text, seen, setting }));
 
-describe("whole", () => {
+describe("parsing input in one chunk", () => {
   test.each(named)("$name", ({ text, seen, setting }) => {
     expect(parse([bytesOf(text)], setting)).toEqual(seen);
   });
 });
 
-describe("byte by byte", () => {
+describe("parsing input byte by byte", () => {
   test.each(named)("$name", ({ text, seen, setting }) => {
     expect(parse(everyByte(bytesOf(text)), setting)).toEqual(seen);
   });
 });
 
-describe("in two parts, cut at every byte", () => {
+describe("parsing input in two chunks, split at every offset", () => {
   const short = named.filter(({ text }) => text.length < 500);
   test.each(short)("$name", ({ text, seen, setting }) => {
     const bytes = bytesOf(text);
@@ -171,12 +171,12 @@ describe("in two parts, cut at every byte", () => {
   });
 });
 
-test("what isn't whole yet is nothing", () => {
+test("an incomplete request yields no result", () => {
   const text = encode(["SET", "key", "value"]);
   for (let size = 0; size < text.length; size++) expect(parse([bytesOf(text.slice(0, size))])).toEqual([]);
 });
 
-test("any requests in any chunks", () => {
+test("random requests are parsed correctly however they are split into chunks", () => {
   const latin1 = fc.uint8Array({ maxLength: 90 }).map((bytes) => Buffer.from(bytes).toString("latin1"));
   const args = fc.array(latin1, { minLength: 1, maxLength: 8 });
   const cuts = fc.array(fc.integer({ min: 1, max: 200 }), { minLength: 1, maxLength: 40 });
@@ -194,7 +194,7 @@ test("any requests in any chunks", () => {
   );
 });
 
-test("a large value is put together without being copied over and over", () => {
+test("a large value is assembled without repeated copying", () => {
   const parser = new RequestParser(defaultRedisLimits);
   const value = Buffer.alloc(8 * 1024 * 1024, "v");
   parser.feed(bytesOf(`*3\r\n$3\r\nSET\r\n$1\r\na\r\n$${value.length}\r\n`));
@@ -208,7 +208,7 @@ test("a large value is put together without being copied over and over", () => {
   expect(parser.heldBytes).toBe(0);
 });
 
-test("nothing is kept of a value that is too large", () => {
+test("an oversized value is discarded without being buffered", () => {
   const parser = new RequestParser(defaultRedisLimits);
   const chunk = Buffer.alloc(1024 * 1024, "v");
   parser.feed(bytesOf(`*2\r\n$4\r\nECHO\r\n$${100 * chunk.length}\r\n`));

@@ -36,7 +36,7 @@ const cases: readonly (readonly [name: string, write: Write, resp2: string, resp
   ["bytes as they are", (out) => out.raw(Buffer.from(":1\r\n")), ":1\r\n"],
 ];
 
-describe.each([2, 3] as const)("RESP%i", (protocol) => {
+describe.each([2, 3] as const)("encoding in RESP%i", (protocol) => {
   test.each(cases.map(([name, write, resp2, resp3]) => ({ name, write, resp2, resp3 })))(
     "$name",
     ({ write, resp2, resp3 }) => {
@@ -60,11 +60,11 @@ test.each([
   -10,
   2n ** 63n - 1n,
   -(2n ** 63n),
-])("the integer %i", (value) => {
+])("encodes the integer %i", (value) => {
   expect(written((out) => out.integer(value), 2)).toBe(`:${value}\r\n`);
 });
 
-test("what is sent stays as it is until Node says that it is written; then its buffer is used again", () => {
+test("a sent buffer stays unchanged until its write completes, and is then reused", () => {
   const sent: { bytes: Buffer; written: () => void }[] = [];
   const write = (bytes: Buffer, _: BufferEncoding, written: () => void): void => {
     sent.push({ bytes, written });
@@ -88,7 +88,7 @@ test("what is sent stays as it is until Node says that it is written; then its b
   expect(sent[1]!.bytes.toString()).toBe(`$20000\r\n${texts[1]}\r\n`);
 });
 
-test("the buffer of a small reply is used again if the stream takes it at once, and else left to the stream", () => {
+test("a small reply's buffer is reused only if the stream accepts it synchronously", () => {
   const sent: Buffer[] = [];
   let isFull = false;
   const write = (bytes: Buffer, _: BufferEncoding, written: () => void): void => {
@@ -111,7 +111,7 @@ test("the buffer of a small reply is used again if the stream takes it at once, 
   expect(out.parts[0]!.buffer).not.toBe(sent[2]!.buffer);
 });
 
-test("what was undone isn't there", () => {
+test("truncate discards the output after the given size", () => {
   const out = new ReplyWriter(new BufferPool(), 2, 16);
   out.ok();
   const { size } = out;
@@ -121,7 +121,7 @@ test("what was undone isn't there", () => {
   expect(Buffer.concat(out.parts).toString()).toBe("+OK\r\n$-1\r\n");
 });
 
-test("a large reply is written into one buffer after the other, and sent and undone as one", () => {
+test("a large reply spans several buffers, and is truncated and sent correctly", () => {
   const sent: Buffer[] = [];
   const stream = new Writable({
     writev: (chunks, written) => {
@@ -145,7 +145,7 @@ test("a large reply is written into one buffer after the other, and sent and und
   expect(Buffer.concat(sent).equals(expected)).toBe(true);
 });
 
-test("a large value that stays as it is isn't copied: it is sent and undone with what is around it, and moved to another writer", () => {
+test("a large shared value isn't copied, and can be moved to another writer, truncated and sent with the surrounding output", () => {
   const sent: Buffer[] = [];
   const stream = new Writable({
     writev: (chunks, written) => {
@@ -178,7 +178,7 @@ test("a large value that stays as it is isn't copied: it is sent and undone with
   expect(values.map((value) => new Set(value).size)).toEqual(values.map(() => 1));
 });
 
-test("a value that nobody else has is freed once it is sent, or dropped, and not before", () => {
+test("a value owned by the writer is freed once it is sent or discarded, and not before", () => {
   const pending: (() => void)[] = [];
   const stream = new Writable({
     writev: (_, written) => void pending.push(written),

@@ -29,7 +29,7 @@ beforeEach(() => redis.flushall());
 afterEach(() => void vi.restoreAllMocks());
 afterAll(() => cluster.close());
 
-test("after deleting many large values, which it still does in batches", async () => {
+test("a script that needs a thread succeeds after deleting many large values, and still batches the deletions", async () => {
   await fill((key) => redis.set(key, value));
   const requests = vi.spyOn(Transaction.prototype, "execute");
   const flush = `for _, key in ipairs(redis.call("keys", "k*")) do redis.call("del", key) end`;
@@ -38,7 +38,7 @@ test("after deleting many large values, which it still does in batches", async (
   expect(await redis.keys("*")).toEqual(["n"]);
 });
 
-test("after deleting one large collection at its owner", async () => {
+test("a script that needs a thread succeeds after deleting one large collection at its owner", async () => {
   await fill((field) => redis.hset("hash", field, value));
   expect(await redis.eval(`redis.call("del", KEYS[1]) ${countInThread(`"n"`)}`, 1, "hash")).toBe(1);
   expect(await redis.keys("*")).toEqual(["n"]);
@@ -54,18 +54,21 @@ test("a script that changes a few fields of a large collection stays at its owne
 test.each([
   { name: "a flush", command: ["flushdb"] },
   { name: "a large deletion", command: ["del", ...keys] },
-])("after $name earlier in its transaction", async ({ command: [name, ...args] }) => {
-  await (args.length === 0 ? redis.set("k0", 1) : fill((key) => redis.set(key, value)));
-  const transaction = redis
-    .multi()
-    .incr("before")
-    .call(name!, args)
-    .eval(countInThread(`"n"`), 0)
-    .incr("after");
-  const replies = await transaction.exec();
-  expect(replies!.map(([, reply]) => reply)).toEqual([1, args.length || "OK", 1, 1]);
-  expect(await redis.mget("k0", "n", "after")).toEqual([null, "1", "1"]);
-});
+])(
+  "a script that needs a thread succeeds after $name earlier in its transaction",
+  async ({ command: [name, ...args] }) => {
+    await (args.length === 0 ? redis.set("k0", 1) : fill((key) => redis.set(key, value)));
+    const transaction = redis
+      .multi()
+      .incr("before")
+      .call(name!, args)
+      .eval(countInThread(`"n"`), 0)
+      .incr("after");
+    const replies = await transaction.exec();
+    expect(replies!.map(([, reply]) => reply)).toEqual([1, args.length || "OK", 1, 1]);
+    expect(await redis.mget("k0", "n", "after")).toEqual([null, "1", "1"]);
+  },
+);
 
 test("after a flush, a script stops at the command that fails", async () => {
   await redis.set("old", 1);

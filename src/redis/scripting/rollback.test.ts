@@ -61,7 +61,7 @@ beforeEach(() => fill(redis));
 afterEach(() => void vi.restoreAllMocks());
 afterAll(() => cluster.close());
 
-test("the pages restore everything", async () => {
+test("a rollback in several pages restores every key", async () => {
   const pages = watchPages(cluster);
   await expect(redis.eval(script, 0)).rejects.toThrow(/exceeded its memory limit$/);
   expect(pages).toEqual([Compensated.partly, Compensated.partly, Compensated.partly, Compensated.whole]);

@@ -203,17 +203,20 @@ test.each([
   { commandMs: 0.5, endsAtMs: 20_800 },
   { commandMs: 2, endsAtMs: 44_000 },
   { commandMs: 15, endsAtMs: 5_000 },
-])("with a command every $commandMs ms, 4 s end after $endsAtMs ms", async ({ commandMs, endsAtMs }) => {
-  const sim = new Simulation(1);
-  const { runtime } = sim.node("node");
-  let elapsedMs = 0;
-  const timeout: ScriptTimeout = new ScriptTimeout(runtime, 4_000, 5_000, {
-    isSlow: () => {},
-    timedOut: () => {
-      elapsedMs = timeout.elapsedMs;
-    },
-  });
-  Object.defineProperty(timeout, "commands", { get: () => Math.floor(timeout.elapsedMs / commandMs) });
-  await sim.run(60_000);
-  expect(Math.abs(elapsedMs - endsAtMs)).toBeLessThanOrEqual(800);
-});
+])(
+  "with a command every $commandMs ms, a 4 s timeout expires after $endsAtMs ms",
+  async ({ commandMs, endsAtMs }) => {
+    const sim = new Simulation(1);
+    const { runtime } = sim.node("node");
+    let elapsedMs = 0;
+    const timeout: ScriptTimeout = new ScriptTimeout(runtime, 4_000, 5_000, {
+      isSlow: () => {},
+      timedOut: () => {
+        elapsedMs = timeout.elapsedMs;
+      },
+    });
+    Object.defineProperty(timeout, "commands", { get: () => Math.floor(timeout.elapsedMs / commandMs) });
+    await sim.run(60_000);
+    expect(Math.abs(elapsedMs - endsAtMs)).toBeLessThanOrEqual(800);
+  },
+);

@@ -59,7 +59,7 @@ class Client {
   }
 }
 
-test("of clients that queue much in MULTI the largest are closed and told so, and others go on", async () => {
+test("when MULTI queues exceed the buffer budget, the largest clients are closed with an error and the others continue", async () => {
   const value = "v".repeat(mib);
   const clients = Array.from({ length: 5 }, () => new Client());
   for (const client of clients) client.send("MULTI");
@@ -80,7 +80,7 @@ test("of clients that queue much in MULTI the largest are closed and told so, an
   await left!.replied("+OK\r\n+QUEUED");
 });
 
-test("a value is refused before it comes when there is no room for it", async () => {
+test("a value that exceeds the free buffer memory is refused before it is received", async () => {
   const queue = { heldBytes: 31 * mib };
   budget.grown(queue);
   const client = new Client();
@@ -91,7 +91,7 @@ test("a value is refused before it comes when there is no room for it", async ()
   budget.gone(queue);
 });
 
-test("a message to many clients that don't read is there once", async () => {
+test("a message for many subscribers that don't read is stored only once", async () => {
   const subscribers = Array.from({ length: 50 }, () => new Client());
   for (const subscriber of subscribers) {
     subscriber.send("SUBSCRIBE", "news");
@@ -114,7 +114,7 @@ test("a message to many clients that don't read is there once", async () => {
   await until(() => received > 25 * 900_000, "everything is received");
 });
 
-test("a message reaches clients of both protocols after the replies that they are owed", async () => {
+test("a shared message reaches RESP2 and RESP3 subscribers after their pending replies", async () => {
   const [old, modern] = [new Client(), new Client()];
   old.send("SUBSCRIBE", "news");
   modern.send("HELLO", "3");
@@ -128,7 +128,7 @@ test("a message reaches clients of both protocols after the replies that they ar
   await once(modern.socket, "close");
 });
 
-test("what clients subscribe to counts, and is forgotten with them", async () => {
+test("subscriptions count against the buffer budget, and are released on disconnect", async () => {
   const names = Array.from({ length: 50_000 }, (_, i) => `${i}`);
   const subscriber = new Client();
   subscriber.send("SUBSCRIBE", ...names);
@@ -137,7 +137,7 @@ test("what clients subscribe to counts, and is forgotten with them", async () =>
   await until(() => budget.heldBytes < mib, "nothing is held");
 });
 
-test("a request is refused for its number of arguments before they come", async () => {
+test("a request with too many arguments for the buffer budget is refused before they are received", async () => {
   const client = new Client();
   client.socket.write(`*200000\r\n$6\r\nEXISTS\r\n${"$1\r\nk\r\n".repeat(199_999)}`);
   client.send("PING");
@@ -145,7 +145,7 @@ test("a request is refused for its number of arguments before they come", async 
   expect(client.text).toMatch(/^-ERR the request needs more than .* --max-buffers; split it/);
 });
 
-test("a request whose values can never fit together is not told to try again", async () => {
+test("the error for a request larger than the whole buffer budget doesn't suggest a retry", async () => {
   const client = new Client();
   const value = "v".repeat(12 * mib);
   client.send("MSET", "a", value, "b", value, "c", value);
@@ -154,7 +154,7 @@ test("a request whose values can never fit together is not told to try again", a
   expect(client.text).toMatch(/^-ERR the request needs more than .* --max-buffers; split it/);
 });
 
-test("replies that wait for an earlier one are few, however many were asked for", async () => {
+test("replies buffered behind a slow request are bounded, however long the pipeline", async () => {
   const client = new Client();
   client.send("SET", "k", "v".repeat(100_000));
   await client.replied("+OK");
@@ -174,7 +174,7 @@ test("replies that wait for an earlier one are few, however many were asked for"
   expect(held).toBeLessThan(8 * mib);
 });
 
-test("what a client says of itself has a bound", async () => {
+test("the length of a client name and the number of COMMAND DOCS names are limited", async () => {
   const client = new Client();
   client.send("CLIENT", "SETNAME", "n".repeat(mib));
   await client.replied("-ERR Client names cannot");
@@ -182,7 +182,7 @@ test("what a client says of itself has a bound", async () => {
   await client.replied("-ERR more than 1000 names");
 });
 
-test("of clients that ask for much at once and don't read it few are served in one turn, as memory comes back between turns", async () => {
+test("only a few clients with large unread replies are served per tick, because memory is freed between ticks", async () => {
   const writer = new Client();
   writer.send("SET", "k", "v".repeat(8 * mib));
   await writer.replied("+OK");

@@ -85,16 +85,16 @@ async function ask(
 const moved = `-MOVED ${slotOf(Buffer.from(theirs))} fd00::1:6380\r\n`;
 const bulk = (text: string): string => `$${text.length}\r\n${text}\r\n`;
 
-describe("the plain door", () => {
+describe("the plain port", () => {
   test.each([
     ...["CLUSTER SLOTS", "CLUSTER SHARDS", "CLUSTER NODES", "CLUSTER INFO", "CLUSTER MYID", "INFO"],
     ...["READONLY", "READWRITE", "ASKING", "HELLO 3", "CLIENT SETNAME ioredis-cluster(refresher)"],
-  ])("serves every key, whoever owns it, also after %s", async (line) => {
+  ])("serves keys of any owner, even after %s", async (line) => {
     const text = await ask([line, `SET ${theirs} 1`, `GET ${theirs}`], { plain: true });
     expect(text).toMatch(/\+OK\r\n\$1\r\n1\r\n$/);
   });
 
-  test("speaks of a cluster only where there is a door for one", async () => {
+  test("refuses cluster commands if there is no cluster port", async () => {
     const disabled = "-ERR This instance has cluster support disabled\r\n";
     const lines = ["CLUSTER SLOTS", "CLUSTER INFO", "READONLY", `GET ${theirs}`];
     expect(await ask(lines, { alone: true })).toBe(`${disabled.repeat(3)}$-1\r\n`);
@@ -115,32 +115,32 @@ describe("the plain door", () => {
     expect(await ask(lines)).toContain("myself,master");
   });
 
-  test("is no node of a cluster", async () => {
+  test("reports cluster_enabled:0, unlike the cluster port", async () => {
     expect(await ask(["INFO cluster"], { plain: true })).toContain("cluster_enabled:0");
     expect(await ask(["INFO cluster"])).toContain("cluster_enabled:1");
   });
 });
 
-describe("the cluster door", () => {
+describe("the cluster port", () => {
   const crossed = "-CROSSSLOT Keys in request don't hash to the same slot\r\n";
 
-  test("answers as a node of Redis Cluster", async () => {
+  test("replies with MOVED and CROSSSLOT like a Redis Cluster node", async () => {
     const lines = [`SET ${mine} 1`, `GET ${mine}`, `SET ${theirs} 1 EX 5`, `MGET ${mine} ${theirs}`];
     expect(await ask([...lines, `DEL {${theirs}}1 {${theirs}}2`, "PING"])).toBe(
       `+OK\r\n${bulk("1")}${moved}${crossed}${moved}+PONG\r\n`,
     );
   });
 
-  test("goes on doing so after RESET", async () => {
+  test("still redirects after RESET", async () => {
     expect(await ask(["RESET", `GET ${theirs}`])).toBe(`+RESET\r\n${moved}`);
   });
 
-  test("refuses a transaction over several slots, though all are its own", async () => {
+  test("refuses a transaction across slots, even if this node owns them all", async () => {
     const lines = ["MULTI", `GET ${mine}`, `GET ${keyOf(0, mine)}`, "EXEC", "EXEC"];
     expect(await ask(lines)).toBe(`+OK\r\n+QUEUED\r\n+QUEUED\r\n${crossed}-ERR EXEC without MULTI\r\n`);
   });
 
-  test("sends to who is to own a key as soon as that is planned, and back while it isn't", async () => {
+  test("treats the incoming owner as the master as soon as a move is planned", async () => {
     const towards = (incoming: string): Table => ({
       ...settled,
       rows: settled.rows.map((row) => ({ ...row, incoming })),
@@ -149,7 +149,7 @@ describe("the cluster door", () => {
     expect(await ask([`GET ${theirs}`], { table: towards("a") })).toBe("$-1\r\n");
   });
 
-  test("has another member answer where the owner has no such door, has died, or isn't known yet", async () => {
+  test("makes another member the master if the owner has no cluster port, is dead or is not assigned yet", async () => {
     for (const owner of [member("b", ""), member("b", "10.0.0.2:1", "gone"), undefined]) {
       const table = tableOf(["a", owner?.id ?? "", "a", "a"], owner === undefined ? [here] : [here, owner]);
       expect(await ask([`GET ${theirs}`], { table })).toBe("$-1\r\n");
@@ -157,16 +157,16 @@ describe("the cluster door", () => {
     }
   });
 
-  test("knows of slots that nobody answers for", async () => {
+  test("replies with CLUSTERDOWN for a slot without a master", async () => {
     const table = tableOf(["c", "c", "c", "c"], [member("c", "")]);
     expect(await ask([`GET ${theirs}`], { table })).toBe("-CLUSTERDOWN Hash slot not served\r\n");
   });
 });
 
-describe("the layout", () => {
+describe("the cluster topology", () => {
   const [a, b] = [nodeIdOf("a"), nodeIdOf("b")];
 
-  test("CLUSTER SLOTS", async () => {
+  test("is reported by CLUSTER SLOTS", async () => {
     const node = (host: string, port: number, id: string): string =>
       `*4\r\n${bulk(host)}:${port}\r\n${bulk(id)}*0\r\n`;
     const [nodeA, nodeB] = [node("10.0.0.1", 6379, a), node("fd00::1", 6380, b)];
@@ -175,14 +175,14 @@ describe("the layout", () => {
     );
   });
 
-  test("CLUSTER NODES", async () => {
+  test("is reported by CLUSTER NODES", async () => {
     const text =
       `${a} 10.0.0.1:6379@16379 myself,master - 0 0 7 connected 0-4095 8192-16383\n` +
       `${b} fd00::1:6380@16380 master - 0 0 7 connected 4096-8191\n`;
     expect(await ask(["CLUSTER NODES"])).toBe(bulk(text));
   });
 
-  test("CLUSTER SHARDS and INFO", async () => {
+  test("is reported by CLUSTER SHARDS and CLUSTER INFO", async () => {
     const shards = await ask(["CLUSTER SHARDS"]);
     expect(shards).toContain(`${bulk("slots")}*4\r\n:0\r\n:4095\r\n:8192\r\n:16383\r\n${bulk("nodes")}`);
     expect(shards).toContain(`${bulk("slots")}*2\r\n:4096\r\n:8191\r\n${bulk("nodes")}`);
@@ -193,7 +193,7 @@ describe("the layout", () => {
     );
   });
 
-  test("is without a node that leaves as soon as its slots are another's", async () => {
+  test("omits a leaving node as soon as its slots are reassigned", async () => {
     const leaving = { ...there, leaving: true };
     const row = settled.rows[1]!;
     const before = { ...settled, members: [here, leaving] };
@@ -204,7 +204,7 @@ describe("the layout", () => {
     }
   });
 
-  test("is the same at both doors", async () => {
+  test("is the same on the plain port and the cluster port", async () => {
     for (const line of ["CLUSTER SLOTS", "CLUSTER SHARDS", "CLUSTER NODES"]) {
       expect(await ask([line], { plain: true })).toBe(await ask([line]));
     }
@@ -216,14 +216,14 @@ describe("the layout", () => {
     expect(covered).toEqual([0, 3276, 3277, 6553, 6554, 9830, 9831, 13107, 13108, 16383]);
   });
 
-  test("wrong slots", async () => {
+  test("commands reject an invalid slot or key count", async () => {
     expect(await ask(["CLUSTER COUNTKEYSINSLOT 16384", "CLUSTER GETKEYSINSLOT 0 -1"])).toBe(
       "-ERR Invalid slot\r\n-ERR Invalid slot or number of keys\r\n",
     );
   });
 });
 
-describe("the port for clients of Redis Cluster", () => {
+describe("binding the cluster port", () => {
   const options = {
     ...{ host: "127.0.0.1", port: 0, door: new StoreDoor(systemRuntime, "a"), ring: () => undefined },
     ...{ log: silentLog, runtime: systemRuntime },
@@ -234,7 +234,7 @@ describe("the port for clients of Redis Cluster", () => {
     return door;
   };
 
-  test("is refused if it is named and taken, and then the other one is free again", async () => {
+  test("fails if the configured port is in use, and releases the main port", async () => {
     const first = await start({ cluster: { host: "127.0.0.1", port: 0 } });
     const { port } = first.cluster!;
     const second = await start({});
@@ -244,7 +244,7 @@ describe("the port for clients of Redis Cluster", () => {
     expect((await start({ port: second.port })).cluster).toBeUndefined();
   });
 
-  test("is 10,000 above the other, and any free one if that is taken", async () => {
+  test("defaults to the main port plus 10,000, or to any free port if that is in use", async () => {
     for (;;) {
       const first = await start({ cluster: { host: "127.0.0.1", port: 0 } });
       const port = first.cluster!.port - 10_000;

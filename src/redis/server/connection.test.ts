@@ -154,8 +154,8 @@ const session: readonly (readonly [sent: string, reply: string])[] = [
 const sent = session.map(([text]) => text).join("");
 const received = session.map(([, reply]) => reply).join("");
 
-describe("a session", () => {
-  test("request by request", async () => {
+describe("a sequence of requests gets the expected replies", () => {
+  test("when sent one request at a time", async () => {
     const one = await client();
     for (const [text, reply] of session) {
       one.send(text);
@@ -164,13 +164,13 @@ describe("a session", () => {
     await one.untilEnd();
   });
 
-  test("at once", async () => {
+  test("when sent in one write", async () => {
     const one = await client();
     one.send(sent);
     expect(await one.untilEnd()).toBe(received);
   });
 
-  test("byte by byte", async () => {
+  test("when sent byte by byte", async () => {
     const one = await client();
     for (const byte of sent) {
       one.send(byte);
@@ -179,7 +179,7 @@ describe("a session", () => {
     expect(await one.untilEnd()).toBe(received);
   });
 
-  test("with its sending side closed at once", async () => {
+  test("when the client half-closes right after sending", async () => {
     const one = await client();
     one.socket.end(Buffer.from(sent, "latin1"));
     expect(await one.untilEnd()).toBe(received);
@@ -200,7 +200,7 @@ test.each([
   ["lines of blanks", " \n"],
   ["requests for nothing", "*0\r\n"],
   ["small requests", "*1\r\n$4\r\nPING\r\n"],
-])("others are answered while a client has sent 100,000 %s", async (_, piece) => {
+])("other clients are served while one has sent 100,000 %s", async (_, piece) => {
   const { port } = await start({ runtime: slowRuntime() });
   const [one, other] = [new Client(port), new Client(port)];
   other.send("PING\r\n");
@@ -244,7 +244,7 @@ describe("while operations wait", () => {
     await one.receive(`+OK\r\n${bulk("1")}+OK\r\n`);
   });
 
-  test("one that reads doesn't wait for another that reads, and one that writes does", async () => {
+  test("a read doesn't wait for another read of the same key, but a write does", async () => {
     const one = await client();
     door.hold();
     one.send(`${request("GET", "read")}${request("GET", "read")}${request("SET", "read", "1")}`);
@@ -257,7 +257,7 @@ describe("while operations wait", () => {
     await one.receive("$-1\r\n$-1\r\n+OK\r\n");
   });
 
-  test("their keys and values stay what they were, whatever comes in meanwhile", async () => {
+  test("their keys and values are not overwritten by later input", async () => {
     const one = await client();
     door.hold();
     const count = 200;
@@ -273,7 +273,7 @@ describe("while operations wait", () => {
     }
   });
 
-  test("no more are begun than the limit and one batch allow", async () => {
+  test("no more requests start than the limit plus one batch", async () => {
     const { port } = await start({ limits: { unansweredMax: 5 } });
     const one = new Client(port);
     door.hold();
@@ -287,7 +287,7 @@ describe("while operations wait", () => {
     expect(door.executed - heldBefore).toBe(600);
   });
 
-  test("the door closes only when they are answered", async () => {
+  test("the server closes only after they are answered", async () => {
     const started = await start({ limits: { closeGraceMs: 1, closeTimeoutMs: 60_000 } });
     const [one, idle] = [new Client(started.port), new Client(started.port)];
     idle.send("PING\r\n");
@@ -308,8 +308,8 @@ describe("while operations wait", () => {
   });
 });
 
-describe("bounds", () => {
-  test("replies to a client that doesn't read are not made without end", async () => {
+describe("connection limits", () => {
+  test("execution pauses for a client that doesn't read its replies", async () => {
     const started = await start({ limits: { unsentBytesMax: 100_000 } });
     const one = new Client(started.port);
     one.send(request("SET", "large", "x".repeat(1_000_000)));
@@ -336,7 +336,7 @@ describe("bounds", () => {
     expect(size).toBe(whole);
   });
 
-  test("a client may send 20 MB of requests before it reads as many of replies", async () => {
+  test("a client may send 20 MB of requests before it reads any of the 20 MB of replies", async () => {
     const one = await client();
     const values = Array.from({ length: 2_000 }, (_, i) => String(i).padEnd(10_000, "x"));
     one.socket.pause();
@@ -360,7 +360,7 @@ describe("bounds", () => {
     expect((await one.untilEnd()).length).toBe(4_000 * bulk(value).length);
   });
 
-  test("clients", async () => {
+  test("a client beyond the connection limit is refused, and the existing one is unaffected", async () => {
     const started = await start({ limits: { clientsMax: 1 } });
     const one = new Client(started.port);
     one.send("PING\r\n");
@@ -371,7 +371,7 @@ describe("bounds", () => {
     await one.receive("+PONG\r\n");
   });
 
-  test("a client that has sent nothing makes room for another", async () => {
+  test("at the connection limit, a new client replaces one that has sent nothing", async () => {
     const started = await start({ limits: { clientsMax: 1 } });
     const silent = new Client(started.port);
     await once(silent.socket, "connect");
@@ -381,7 +381,7 @@ describe("bounds", () => {
     expect(await silent.untilEnd()).toBe("-ERR max number of clients reached\r\n");
   });
 
-  test("a value beyond 16 MiB is refused, and the connection goes on", async () => {
+  test("a value over 16 MiB is refused, and the connection stays usable", async () => {
     const one = await client();
     one.send(request("SET", "huge", "x".repeat(16 * 1024 * 1024 + 1)));
     one.send("PING\r\n");
@@ -391,7 +391,7 @@ describe("bounds", () => {
     );
   });
 
-  test("one of 16 MiB isn't", async () => {
+  test("a value of exactly 16 MiB is accepted", async () => {
     const one = await client();
     const value = "y".repeat(16 * 1024 * 1024);
     one.send(`${request("SET", "huge", value)}${request("GET", "huge")}`);
@@ -402,7 +402,7 @@ describe("bounds", () => {
 test.each([
   "POST / HTTP/1.1\r\n\r\nSET smuggled 1\r\n",
   "GET x y\r\nhost: 127.0.0.1\r\n\r\nSET smuggled 1\r\n",
-])("what a browser sends is cut off before its body: %j", async (text) => {
+])("an HTTP request is disconnected before commands in its body execute: %j", async (text) => {
   const one = await client();
   one.send(text);
   await one.untilEnd();
@@ -411,7 +411,7 @@ test.each([
   await other.receive("$-1\r\n");
 });
 
-test("a connection is gone after QUIT, even if its client keeps it open", async () => {
+test("a connection is unregistered after QUIT, even if its client keeps it open", async () => {
   const { port } = await start({ limits: { lingerMs: 60_000 } });
   const [one, other] = [new Client(port), new Client(port)];
   one.send("CLIENT ID\r\nQUIT\r\n");
@@ -420,7 +420,7 @@ test("a connection is gone after QUIT, even if its client keeps it open", async 
   await other.receive(`${bulk("")}-ERR The client ID you want redirect to does not exist\r\n`);
 });
 
-test("CLIENT REPLY OFF, SKIP and ON", async () => {
+test("CLIENT REPLY OFF and SKIP suppress replies, and ON restores them", async () => {
   const one = await client();
   const skip = request("CLIENT", "REPLY", "SKIP");
   one.send(`${skip}${request("SET", "quiet", "1")}${request("GET", "quiet")}${skip}nope\r\nPING\r\n`);
@@ -431,7 +431,7 @@ test("CLIENT REPLY OFF, SKIP and ON", async () => {
   await one.receive("+OK\r\n+PONG\r\n");
 });
 
-test("a reply that isn't wanted is left out when it comes later, too", async () => {
+test("CLIENT REPLY SKIP also suppresses a delayed reply", async () => {
   const one = await client();
   door.hold();
   one.send(`${request("CLIENT", "REPLY", "SKIP")}${request("GET", "a")}${request("GET", "b")}PING\r\n`);
@@ -440,13 +440,13 @@ test("a reply that isn't wanted is left out when it comes later, too", async () 
   await one.receive("$-1\r\n+PONG\r\n");
 });
 
-describe("a password", () => {
+describe("with a password", () => {
   const password = "secret";
   const users = () => new Users([defaultUser(password)], systemRuntime, silentLog);
   const needed = "-NOAUTH Authentication required.\r\n";
   const wrong = "-WRONGPASS invalid username-password pair or user is disabled.\r\n";
 
-  test("is asked for before anything else", async () => {
+  test("commands are refused until AUTH succeeds", async () => {
     const one = await client({ users: users() });
     one.send(`${request("GET", "a")}PING\r\n${request("AUTH", "wrong")}${request("AUTH", "user", password)}`);
     await one.receive(`${needed}${needed}${wrong}${wrong}`);
@@ -458,7 +458,7 @@ describe("a password", () => {
     expect(await one.untilEnd()).toBe("+OK\r\n+PONG\r\n+OK\r\n");
   });
 
-  test("is taken with HELLO, which changes nothing without it", async () => {
+  test("HELLO can authenticate, and changes nothing without valid credentials", async () => {
     const one = await client({ users: users() });
     one.send(request("HELLO", "3"));
     await one.until((text) => text.endsWith("\r\n"));
@@ -479,14 +479,14 @@ describe("a password", () => {
     await one.receive("_\r\n");
   });
 
-  test("keeps requests small until it is given", async () => {
+  test("requests have a lower size limit before authentication", async () => {
     const one = await client({ users: users() });
     one.send("*11\r\n");
     expect(await one.untilEnd()).toBe("-ERR Protocol error: unauthenticated multibulk length\r\n");
   });
 });
 
-test("a failure of the cache layer, in the words of Redis", async () => {
+test("errors of the cache layer are translated into Redis errors", async () => {
   const { RingcacheError } = await import("../../base/errors.ts");
   const door = new StoreDoor(systemRuntime);
   const one = await client({ door });
@@ -508,12 +508,12 @@ test("a failure of the cache layer, in the words of Redis", async () => {
   );
 });
 
-test("a port that is taken is refused", async () => {
+test("starting on a port that is in use fails with PORT_UNUSABLE", async () => {
   const { port } = await start();
   await expect(start({ port })).rejects.toMatchObject({ code: "PORT_UNUSABLE" });
 });
 
-test("a client that goes while its requests wait leaves nothing behind", async () => {
+test("a client that disconnects while its requests wait is cleaned up", async () => {
   const started = await start();
   const one = new Client(started.port);
   door.hold();

@@ -173,7 +173,7 @@ test("reads are skipped once their replies can't be delivered", async () => {
   expect(node.storageState().databases[0]?.keys ?? 0).toBe(0);
 });
 
-test("CLIENT KILL discards what a departed client has left", async () => {
+test("CLIENT KILL discards the remaining requests of a disconnected client", async () => {
   const { node } = holdable;
   const server = await serve({ door: node, ring: () => node.ring });
   const [socket, admin] = [await open(server.port), new Redis(server.port, "127.0.0.1")];
@@ -188,7 +188,7 @@ test("CLIENT KILL discards what a departed client has left", async () => {
   expect(node.storageState().databases[0]!.keys).toBe(1);
 });
 
-test("a server that closes first executes what a departed client has left", async () => {
+test("a closing server first executes the remaining requests of a disconnected client", async () => {
   const server = await serve({ limits: { closeTimeoutMs: 60_000 } });
   const socket = await open(server.port);
   const prefix = `run${++runs}:`;

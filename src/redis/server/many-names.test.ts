@@ -5,7 +5,7 @@ import { askRedis, startRedisNode } from "../../../tests/support/redis-node.ts";
 const count = 20_000;
 const names = Array.from({ length: count }, (_, i) => `c${i}`);
 
-test("commands with more names than a turn deals with get their whole reply", async () => {
+test("commands with more names than one tick processes get a complete reply", async () => {
   const { port } = await startRedisNode();
   const ask = (...args: string[]): string[] => args;
   const lines = await askRedis(port, [
@@ -28,7 +28,7 @@ test("commands with more names than a turn deals with get their whole reply", as
   expect(rest).toHaveLength(2 + 3 * count + 2 + 2 * count);
 });
 
-test("what is longer than anything that it could stand for is refused without a look at all of it", async () => {
+test("oversized keys, scripts, ID lists and hashes are rejected by their length alone", async () => {
   const { port } = await startRedisNode();
   const replies = await askRedis(port, [
     ["CLUSTER", "KEYSLOT", "k".repeat(65_537)],

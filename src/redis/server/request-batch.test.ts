@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { askRedis as ask, startRedisNode as start } from "../../../tests/support/redis-node.ts";
 import { slotOf } from "../../ring/partition-map/slots.ts";
 
-test("an MSET for which there is no memory stores nothing, and one that is answered with OK stores everything", async () => {
+test("an MSET that fails with OOM stores nothing, and one that replies OK stores everything", async () => {
   const { port } = await start({ backups: 0, maxMemoryBytes: 8 * 1024 * 1024, eviction: "none" });
   const value = "v".repeat(1_000);
   const keysOf = (n: number): string[] => Array.from({ length: 20 }, (_, i) => `k:${n}:${i}`);
@@ -24,7 +24,7 @@ test("an MSET for which there is no memory stores nothing, and one that is answe
   expect(exists).toEqual(replies.map((reply) => (reply === "+OK" ? ":20" : ":0")));
 });
 
-test("at the cluster door keys of two slots are refused, alone or among other requests", async () => {
+test("the cluster port refuses MGET and MSET across slots within a pipeline", async () => {
   const { cluster } = await start({ advertiseRedisCluster: "127.0.0.1:1" });
   const [one, other] = ["a", "b"];
   expect(slotOf(Buffer.from(one!))).not.toBe(slotOf(Buffer.from(other!)));
@@ -37,7 +37,7 @@ test("at the cluster door keys of two slots are refused, alone or among other re
   }
 });
 
-test("a field or a member without a name is one, wherever its bytes lie", async () => {
+test("an empty field or member name is the same name at any offset in the input", async () => {
   const { port } = await start();
   const set = ["HSET", "h", "", "v"];
   const requests = [
@@ -53,7 +53,7 @@ test("a field or a member without a name is one, wherever its bytes lie", async 
   expect(await ask(port, requests)).toEqual(replies);
 });
 
-test("requests that wait and requests that don't are answered in their order", async () => {
+test("a pipeline of batched and unbatched requests is answered in order", async () => {
   const { port } = await start();
   const requests: string[][] = [];
   const expected: string[] = [];

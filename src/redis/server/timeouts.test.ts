@@ -42,13 +42,13 @@ async function connect(password = ""): Promise<{ client: RespConnection; passed:
 const set = encode(["SET", "slow", "x".repeat(100)]);
 const late = "-ERR timed out reading the request\r\n";
 
-describe("a request that has begun", () => {
+describe("a partly received request", () => {
   test.each([
     ["in its length", Buffer.from("*3\r\n$3\r")],
     ["in its value", set.subarray(0, -50)],
     ["in an inline line", Buffer.from("GET slo")],
     ["in a value that is too large", Buffer.from("*3\r\n$3\r\nSET\r\n$1\r\na\r\n$100000000\r\nxxx")],
-  ])("and stands still %s ends the connection", async (_, begun) => {
+  ])("that stalls %s closes the connection", async (_, begun) => {
     const { client, passed } = await connect();
     await client.send(begun);
     await passed();
@@ -56,7 +56,7 @@ describe("a request that has begun", () => {
     expect((await client.rest()).toString()).toMatch(new RegExp(`${late}$`));
   });
 
-  test("may be slow, until its time is over", async () => {
+  test("may arrive slowly until the request timeout", async () => {
     const { client, passed } = await connect();
     const stepMs = requestStalledMs / 2;
     for (let ms = 0; ms < requestTimeoutMs - timeoutCheckMs; ms += stepMs) {
@@ -69,7 +69,7 @@ describe("a request that has begun", () => {
     expect((await client.rest()).toString()).toBe(late);
   });
 
-  test("and ends in time is answered, and so are those that follow it slowly", async () => {
+  test("that completes in time is answered, and so are slow requests after it", async () => {
     const { client, passed } = await connect();
     for (let i = 0; i < 8; i++) {
       await client.send(set.subarray(0, 40));
@@ -84,14 +84,14 @@ describe("a request that has begun", () => {
   });
 });
 
-test("an idle connection stays", async () => {
+test("an idle connection is not closed", async () => {
   const { client } = await connect();
   expect((await client.command("PING")).toString()).toBe("+PONG\r\n");
   await runtime.advance(3_600_000);
   expect((await client.command("PING")).toString()).toBe("+PONG\r\n");
 });
 
-test("who doesn't authenticate in time is told so and closed; who does may stay", async () => {
+test("a client that doesn't authenticate in time is closed with an error, and an authenticated one stays connected", async () => {
   const { client } = await connect("secret");
   const { client: member } = await connect("secret");
   expect((await member.command("AUTH", "secret")).toString()).toBe("+OK\r\n");

@@ -28,7 +28,7 @@ async function subscribe(client: Redis): Promise<string[]> {
   return events;
 }
 
-test("settings reach all nodes, also one that joins later, until they are reset", async () => {
+test("CONFIG SET applies to all nodes, including one that joins later, until the settings are reset", async () => {
   const cluster = await start();
   const values = {
     "notify-keyspace-events": ["", "Exg", "gxE"],
@@ -59,7 +59,7 @@ test("concurrent changes of different settings are all kept", async () => {
   expect([await get(b, "loglevel"), await get(a, "slowlog-max-len")]).toEqual(["debug", "7"]);
 });
 
-test("subscribers on all nodes get the events of writes right behind the command, as Spring Session needs", async () => {
+test("subscribers on all nodes get keyspace events for writes pipelined right after CONFIG SET, as Spring Session needs", async () => {
   const cluster = await start();
   const heard = await Promise.all([0, 1, 2].map((i) => subscribe(cluster.client(i))));
   const client = cluster.client(0);
@@ -79,7 +79,7 @@ test("subscribers on all nodes get the events of writes right behind the command
   }
 });
 
-test("the slow log of another node follows its settings", async () => {
+test("slow log settings made on one node apply to another node", async () => {
   const cluster = await start(2);
   const [admin, other] = [cluster.client(0), cluster.client(1)];
   await set(admin, "slowlog-log-slower-than", "0", "slowlog-max-len", "200");
@@ -118,7 +118,7 @@ test("maxmemory applies to one node, which evicts down to it and announces it", 
   }, patience);
 });
 
-test("one bad pair changes nothing, and its error says why", async () => {
+test("CONFIG SET with one invalid pair changes nothing, and the error says why", async () => {
   const client = (await start(1)).client();
   const before = await client.config("GET", "*");
   const errors: [pair: string[], error: string][] = [
@@ -142,7 +142,7 @@ test("one bad pair changes nothing, and its error says why", async () => {
   expect(await client.config("GET", "*")).toEqual(before);
 });
 
-test("a fixed setting may be set to the value that it has", async () => {
+test("an immutable setting can be set to its current value", async () => {
   const client = (await start(1)).client();
   expect(await set(client, "maxmemory-policy", "ALLKEYS-LFU", "loglevel", "debug")).toBe("OK");
   expect(await get(client, "loglevel")).toBe("debug");
@@ -150,7 +150,7 @@ test("a fixed setting may be set to the value that it has", async () => {
   expect(await set(client, "requirepass", "")).toContain("--redis-password");
 });
 
-test("it works in a transaction, and is refused in a script", async () => {
+test("CONFIG SET works in a transaction and is refused in a script", async () => {
   const client = (await start()).client();
   const replies = await client.multi().set("a", 1).config("SET", "loglevel", "debug").set("b", 1).exec();
   expect(replies!.map(([, reply]) => reply)).toEqual(["OK", "OK", "OK"]);

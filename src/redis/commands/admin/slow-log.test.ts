@@ -50,7 +50,7 @@ test.each([1, 3])(
   },
 );
 
-test("the log is bounded and includes other interfaces", async () => {
+test("the slow log is bounded and includes operations from other APIs", async () => {
   const { node, client, entries } = await start(0, 1);
   await client.ping();
   for (let i = 0; i < 200; i++)

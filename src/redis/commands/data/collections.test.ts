@@ -54,7 +54,7 @@ describe("collections of 20 MB", () => {
     [["HRANDFIELD", "values", 101, "WITHVALUES"], 202],
     [["SRANDMEMBER", "set", 101], 101],
     [["ZRANDMEMBER", "zset", 101], 101],
-  ])("%j counts only its sample", async ([request, length]) => {
+  ])("%j counts only its sample against the reply limit", async ([request, length]) => {
     for (const reply of await repliesTo(request)) expect((reply as string[]).length).toBe(length);
   });
 
@@ -70,7 +70,7 @@ describe("collections of 20 MB", () => {
     expect(await repliesTo(request)).toEqual([reply, reply, reply]);
   });
 
-  test("HSCAN NOVALUES, SINTERCARD and SPOP count only what they return", async () => {
+  test("HSCAN NOVALUES, SINTERCARD and SPOP count only their reply against the limit", async () => {
     const client = clients[1]!;
     const pages = await client.hscanStream("values", { noValues: true }).toArray();
     expect(pages.flat().sort()).toEqual([...names].sort());

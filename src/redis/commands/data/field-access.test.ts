@@ -48,7 +48,7 @@ test("a hash that is too large for field TTLs stays unchanged, but its fields ca
   expect(await client.hkeys("hash")).toEqual(["large"]);
 });
 
-test("they work in transactions across slots, and in scripts", async () => {
+test("HGETDEL, HGETEX and HSETEX work in transactions across slots, and in scripts", async () => {
   const client = (await start(3)).client();
   const replies = await client
     .multi()

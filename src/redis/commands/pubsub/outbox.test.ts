@@ -88,7 +88,7 @@ test("a publisher waits for a slow receiver, which loses nothing", async () => {
   ]);
 });
 
-test("nobody waits for a stalled receiver, and only 32 MiB are kept for it", async () => {
+test("callers don't wait for a stalled receiver, and only 32 MiB are queued for it", async () => {
   const link = new Link();
   const resumed = vi.fn();
   link.outbox.whenAnnounced(resumed);
@@ -100,7 +100,7 @@ test("nobody waits for a stalled receiver, and only 32 MiB are kept for it", asy
   expect(link.batches.flatMap(({ messages }) => messages)).toHaveLength(32);
 });
 
-test("a stalled receiver that is heard from gets one more chance", async () => {
+test("a request from a stalled receiver clears the stall only once per batch", async () => {
   const { outbox, runtime } = new Link();
   const states: boolean[] = [];
   for (let i = 0; i < 2; i++) {

@@ -188,7 +188,7 @@ test("the new value survives a handover that begins in the middle, and its repli
   await expectNoLeftovers(client, [first, third], [from, to]);
 });
 
-test("eviction takes nothing of a half-built result", async () => {
+test("no part of a half-built result is evicted", async () => {
   const cluster = await start({ maxMemoryBytes: 8 * 1024 * 1024 });
   const [from, to] = await prepare(cluster, "set");
   const paused = pauseBefore(cluster.nodes[0]!, Code.swap);
@@ -228,7 +228,7 @@ test("a script sees each result that it stores, and an expiry in the past delete
   await expectNoLeftovers(client, cluster.nodes, [from]);
 });
 
-test("a result that exceeds the exempt share is refused", async () => {
+test("a result that exceeds the memory limit for eviction-exempt keys is refused", async () => {
   const cluster = await start({ maxMemoryBytes: 8 * 1024 * 1024, noEvict: ["kept*"] });
   const client = cluster.client(0);
   await client.sadd("source", ...namesOf("x".repeat(500), 3_000));
