@@ -1,4 +1,7 @@
-/** The built program: what it needs a process for. `npm test` builds it first. What its commands do: `run.test.ts`. */
+/**
+ * Tests that need the built program in its own process; `npm test` builds it first. `run.test.ts` tests the
+ * commands.
+ */
 import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, readFileSync } from "node:fs";
@@ -19,7 +22,7 @@ interface Ended {
   readonly stderr: string;
 }
 
-/** The environment of whoever runs the tests must not reach the program. */
+/** Keeps the developer's own RINGCACHE_ variables away from the program. */
 function cleanEnv(): NodeJS.ProcessEnv {
   return Object.fromEntries(Object.entries(process.env).filter(([name]) => !name.startsWith("RINGCACHE_")));
 }
@@ -31,7 +34,7 @@ async function run(
 ): Promise<Ended> {
   const child = spawn(process.execPath, [program, ...args], { env: { ...cleanEnv(), ...env } });
   const output = { stdout: "", stderr: "" };
-  // One character for each byte where a value isn't text.
+  // latin1 maps each byte to one character, which preserves binary values.
   child.stdout.setEncoding(args.includes("--raw") ? "latin1" : "utf8").on("data", (text: string) => {
     output.stdout += text;
   });

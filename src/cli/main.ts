@@ -1,7 +1,7 @@
 #!/usr/bin/env node
 /**
- * The program `ringcache`. It listens for signals before anything else is loaded: process 1 of a container isn't ended by
- * those that it doesn't listen for.
+ * The entry point of `ringcache`. It installs signal handlers before loading anything else, because process 1
+ * of a container ignores signals that it has no handler for.
  */
 import module from "node:module";
 import { constants } from "node:os";
@@ -10,7 +10,8 @@ import { holdReloadSignals } from "./node/reload-signals.ts";
 const signals = ["SIGINT", "SIGTERM"] as const;
 
 function end(name: (typeof signals)[number]): void {
-  // Whoever else listens says what the signal does. This listener stays all the same: a signal that has come, and isn't told yet, is lost with the last one.
+  // If another listener exists, it handles the signal. This one stays installed, because removing the last
+  // listener drops a signal that has arrived but hasn't been dispatched yet.
   if (process.listenerCount(name) > 1) return;
   process.off(name, end);
   process.kill(process.pid, name);
@@ -19,8 +20,8 @@ function end(name: (typeof signals)[number]): void {
 
 for (const name of signals) process.on(name, end);
 const releaseReloadSignals = holdReloadSignals();
-// What was compiled is kept for the next start, in the system's folder for such files. Node has it since 22.8.
+// Caches compiled code in the system's temporary folder for the next start. Available since Node 22.8.
 (module as { enableCompileCache?: () => unknown }).enableCompileCache?.();
 const { run } = await import("./run.ts");
-// Everything has been written by the end; what might still keep the process alive is closed or of no use.
+// All output has been written by now, and no handle that could keep the process alive is still needed.
 process.exit(await run(process.argv.slice(2), process, undefined, releaseReloadSignals));

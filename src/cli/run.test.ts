@@ -1,4 +1,4 @@
-/** What the commands do, in this process; `main.test.ts` has what needs one of its own. */
+/** Runs the commands in the test process. Tests that need a separate process are in `main.test.ts`. */
 import { spawnSync } from "node:child_process";
 import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
@@ -34,7 +34,7 @@ describe("without a cluster", () => {
       run([], { ...terminal, env } as unknown as Terminal, (line) => void lines.push(line));
     expect(await started({})).toBe(0);
     expect(String(stdout.read())).toContain("ringcache dev");
-    // As a container with a terminal is started. What is wrong here is found before NATS is looked for.
+    // Like a container with a TTY. The invalid name is rejected before any connection to NATS.
     expect(await started({ RINGCACHE_NODE: "a b" })).toBe(1);
     expect(lines.join("")).toContain('not "a b"');
   });

@@ -1,4 +1,6 @@
-/** From the command line to an exit code: 0 done, 1 could not be done, 2 wrong command line. */
+/**
+ * Parses the command line, runs the command and returns its exit code: 0 success, 1 failure, 2 usage error.
+ */
 import { messageOf } from "../base/errors.ts";
 import { systemRuntime } from "../base/runtime.ts";
 import { thisRelease } from "../config/release.ts";
@@ -16,12 +18,12 @@ import { LogSink } from "./terminal/log-sink.ts";
 import type { Terminal } from "./terminal/terminal.ts";
 
 function writerTo(stream: NodeJS.WriteStream): (text: string | Buffer) => Promise<void> {
-  // A reader that went away, as in `ringcache get k | head -1`, is no error.
+  // A closed pipe, as in `ringcache get k | head -1`, is not an error.
   stream.on("error", () => {});
   return (text) => new Promise((resolve) => stream.write(text, () => resolve()));
 }
 
-/** Why it couldn't be done. Whoever reads it may have stopped: the process ends all the same. */
+/** Writes to stderr without blocking, so that the process exits even if the reader has stalled. */
 function complainOf(line: string): void {
   new LogSink(2, systemRuntime).write(line);
 }
@@ -38,7 +40,7 @@ async function withPassword(user: string, terminal: Terminal): Promise<string> {
   return `${user}:${await askPassword(terminal, `Password for ${user}: `)}`;
 }
 
-/** Each command is loaded when it is asked for: `get` needs neither a coordination store nor the logger. */
+/** Commands are imported on demand: `get` needs neither a coordination store nor the logger. */
 async function load(line: CommandLine, terminal: Terminal): Promise<() => Promise<number>> {
   const { command, operands, values, flags } = line;
   const files = optionFiles(line, terminal.env);
@@ -111,7 +113,10 @@ Start a node of a real cluster, coordinated through a folder, PostgreSQL or NATS
 \`ringcache --help\` lists all commands and options.
 `;
 
-/** Somebody has typed the name and nothing else. What a container or a supervisor starts has options, at least in its environment, or no terminal. */
+/**
+ * Whether a person typed just `ringcache`. Under a container or supervisor, there are flags or variables, or
+ * no terminal.
+ */
 function isNewcomer(args: readonly string[], { env, stdin, stdout }: Terminal): boolean {
   const isSet = Object.keys(env).some((name) => name.startsWith("RINGCACHE_"));
   return args.length === 0 && stdin.isTTY === true && stdout.isTTY === true && !isSet;

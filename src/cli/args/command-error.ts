@@ -1,6 +1,6 @@
-/** Ends a command: the sentence goes to stderr, the process exits with `exitCode`. */
+/** Fails a command: the message is written to stderr and the process exits with `exitCode`. */
 export class CommandError extends Error {
-  /** 2: the command line is wrong. 1: it was understood, but could not be carried out. */
+  /** 2 for a usage error, 1 if a valid command failed. */
   readonly exitCode: 1 | 2;
 
   constructor(message: string, exitCode: 1 | 2, options: { cause?: unknown } = {}) {

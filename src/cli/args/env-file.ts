@@ -16,7 +16,7 @@ const statement =
 export interface EnvFileReading {
   /** The variables that Node has missed or misread. */
   readonly corrections: Readonly<Record<string, string>>;
-  /** They name lines, but show no values. */
+  /** Warnings give line numbers, but never values. */
   readonly warnings: readonly string[];
 }
 
@@ -57,7 +57,10 @@ function parseValue(value: string): string {
   return (parseEnv(`A=${value.trim()}\n`) as Environment).A ?? "";
 }
 
-/** Empty if the statement has none. `name` is undefined for a line that is no assignment. `rest` follows a quoted value. */
+/**
+ * Describes what is wrong with a statement, or returns "". `name` is undefined for a line that isn't an
+ * assignment. `rest` is the text after a quoted value.
+ */
 function problemOf(whole: string, name: string | undefined, value: string, rest: string): string {
   if (name === undefined) {
     const mentioned = /^[^#;]*?(RINGCACHE_[A-Z_]+)/.exec(whole)?.[1];

@@ -1,4 +1,6 @@
-/** The environment, with what its variables have put into files: `RINGCACHE_NATS_FILE` names the file that holds `RINGCACHE_NATS`. */
+/**
+ * Resolves `_FILE` variables: `RINGCACHE_NATS_FILE` names a file that holds the value of `RINGCACHE_NATS`.
+ */
 import { readFileSync, statSync } from "node:fs";
 import * as v from "valibot";
 import { messageOf } from "../../base/errors.ts";
@@ -23,7 +25,10 @@ export function withCleanNames(env: Environment): Environment {
   return all;
 }
 
-/** A file is read when its variable is asked for: one that the command doesn't take needn't be there. That throws a {@link CommandError}. */
+/**
+ * Files are read lazily, so one that the command doesn't use need not exist. Accessing a variable may
+ * therefore throw a {@link CommandError}.
+ */
 export function withFiles(given: Environment): Environment {
   const env = withCleanNames(given);
   const all = { ...env };
@@ -32,14 +37,14 @@ export function withFiles(given: Environment): Environment {
     if (variable === undefined) continue;
     const path = cleanVariable(env[`${variable}_FILE`], file);
     if (path === "") continue;
-    // What takes a file's name has been given it.
+    // An option that takes a file gets the path itself, not the content.
     const get = (): string => (kind === file ? path : valueIn(path, variable, kind, env[variable]));
     Object.defineProperty(all, variable, { get });
   }
   return all;
 }
 
-/** Paths, by the option whose value they hold. */
+/** For each option, the path of the file that holds its value. */
 export type OptionFiles = Partial<Record<OptionName, string>>;
 
 /** The files from which the command took options, except pipes, which can't be read again. */
@@ -56,7 +61,7 @@ export function optionFiles({ command, flags }: CommandLine, given: Environment)
 
 export type SecretName = "nats" | "coordination" | "redis-password" | "user";
 
-/** The option's value, as a start with this file would read it. Throws an error that doesn't quote the content. */
+/** Parses an option's value from file content, exactly as at startup. Errors never quote the content. */
 export function secretIn(name: SecretName, path: string, content: Buffer): string {
   const { kind } = options[name];
   const result = v.safeParse(kind.schema, cleanVariable(textOf(path, content, kind), kind));

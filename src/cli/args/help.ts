@@ -1,15 +1,15 @@
-/** The help texts, made from the tables in `options.ts`. */
+/** Generates the help texts from the definitions in `options.ts`. */
 import { type CommandName, commands, type Option, type OptionName, optionNames, options } from "./options.ts";
 
 const widthMax = 100;
 
-/** Those of `start` that most people need. */
+/** The most commonly used options of `start`. */
 const common: readonly OptionName[] = [
   ...(["node", "coordination", "nats", "http", "redis", "platform", "partitions"] as const),
   ...(["backups", "max-memory", "data", "users"] as const),
 ];
 
-/** Without its full stop. */
+/** Omits the closing punctuation. */
 export function firstSentence(text: string): string {
   return /^.*?[.:](?= |$)/.exec(text)?.[0].slice(0, -1) ?? text;
 }
@@ -76,7 +76,7 @@ function optionLines(command: CommandName): string[] {
   ];
 }
 
-/** Two columns, the second wrapped; a long first one stands on a line of its own. */
+/** Formats two columns and wraps the second. An overlong first cell gets its own line. */
 function columns(rows: readonly (readonly [string, string])[]): string[] {
   const left =
     Math.min(

@@ -1,6 +1,6 @@
 /**
- * Every command and every option, in one table: the parser, the help, `docs/options.md` and the validation are made
- * from it. A flag beats its environment variable, which beats the default.
+ * Defines every command and option. The parser, validation, help and `docs/options.md` are all derived from
+ * these definitions. A flag overrides its environment variable, which overrides the default.
  */
 import { atticPolicies, backupsMax, defaultNodeConfig, evictionPolicies } from "../../config/config.ts";
 import { domainSyntax, inboxPrefixSyntax } from "../../coordination/names.ts";
@@ -44,7 +44,7 @@ import {
 
 const ofNats = { kind: file, default: "", commands: ["start", "dashboard", "recover"] } as const;
 
-/** They are read anew for each connection. */
+/** These files are read again for each connection. */
 const natsFileOptions = {
   "nats-creds": option({
     ...ofNats,
@@ -75,9 +75,9 @@ const natsFileOptions = {
 
 const node: readonly CommandName[] = ["start"];
 const nodes: readonly CommandName[] = ["start", "dev"];
-/** They join a cluster through a coordination store. */
+/** Commands that join a cluster through a coordination store. */
 const joining: readonly CommandName[] = [...node, "dashboard"];
-/** They run an HTTP server. */
+/** Commands that run an HTTP server. */
 const serving: readonly CommandName[] = [...nodes, "dashboard"];
 const migrating: readonly CommandName[] = ["import", "export"];
 const client: readonly CommandName[] = [
@@ -97,10 +97,10 @@ const client: readonly CommandName[] = [
   "owner",
 ];
 
-/** They have something to say when they are done. */
+/** Commands that print a result. */
 const answering: readonly CommandName[] = [...client, "inspect", "user", "cert"];
 
-/** For the doors of a node, and for a command that calls one. */
+/** For a node's HTTP and Redis servers, and for the commands that connect to them. */
 const tlsOptions = {
   "tls-cert": option({
     kind: file,
@@ -329,15 +329,17 @@ export type CommandName = keyof typeof commands;
 
 export interface Option<T> {
   readonly kind: Kind<T>;
-  /** As it would be typed; empty: there is none, or the description says how it is found. */
+  /**
+   * In command line syntax. Empty if there is no default, or if it is computed as the description explains.
+   */
   readonly default: string;
-  /** Where a command's default is another one. */
+  /** Per-command overrides of the default. */
   readonly defaultIn?: Partial<Record<CommandName, string>>;
-  /** The environment variable; absent for what makes sense for a single call only. */
+  /** The environment variable. Absent for options that only make sense for a single invocation. */
   readonly env?: string;
   readonly commands: readonly CommandName[];
   readonly description: string;
-  /** Exit code for a value that breaks the bound; 2 unless said otherwise. */
+  /** Exit code for an invalid value. Default: 2. */
   readonly refusedWith?: 1 | 2;
 }
 
@@ -352,7 +354,7 @@ export const options = {
     env: "RINGCACHE_NODE",
     commands: joining,
     description: "Unique node identifier. `dashboard` generates one unless it is given on the command line.",
-    // The command line is well formed; it is the platform that can't have such a member.
+    // Not a usage error: the command line is well formed, but a cluster can't have a member with that name.
     refusedWith: 1,
   }),
   role: option({

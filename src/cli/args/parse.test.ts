@@ -353,7 +353,7 @@ describe("secrets", () => {
   const secret = "hunter2";
   const secretOptions = optionNames.filter((name) => (options[name].kind as { isSecret?: boolean }).isSecret);
   const commandOf = (name: OptionName): string => options[name].commands[0]!;
-  /** What a value may look like that has a password in it and is refused, or leaves a part of it elsewhere. */
+  /** Values with a password that are rejected, or of which a part ends up elsewhere. */
   const values = [
     `nats://user:${secret}`,
     `nats://user:${secret}@`,
@@ -366,7 +366,7 @@ describe("secrets", () => {
     secret.repeat(100),
   ];
 
-  /** All that an error tells, in any of its causes. */
+  /** The full text of the parse error, including its causes. */
   function told(args: readonly string[], env: Environment = {}): string {
     try {
       parse(args, env);

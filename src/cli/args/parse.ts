@@ -1,4 +1,4 @@
-/** From the words of the command line and the environment to validated values. */
+/** Parses the command line and the environment into validated option values. */
 import * as v from "valibot";
 import { nearest } from "../../config/options.ts";
 import { CommandError } from "./command-error.ts";
@@ -19,11 +19,11 @@ export interface CommandLine {
   readonly values: Values;
   /** The options that were on the command line. */
   readonly flags: ReadonlySet<OptionName>;
-  /** What the list of processes should show in place of the command line; undefined: that holds no password. */
+  /** A redacted process title to show in `ps`. Undefined if the command line contains no secret. */
   readonly title: string | undefined;
 }
 
-/** What is asked for instead of running a command. */
+/** The requested action: run a command, print help, or print the version. */
 export type Request =
   | ({ readonly kind: "run" } & CommandLine)
   | { readonly kind: "help"; readonly command: CommandName | undefined }
@@ -31,7 +31,7 @@ export type Request =
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
-/** `env`: see {@link withFiles}. Throws a {@link CommandError} of one sentence. */
+/** `env` comes from {@link withFiles}. Throws a {@link CommandError} with a one-sentence message. */
 export function parse(args: readonly string[], env: Environment): Request {
   const { words, given, help, version } = split(args);
   const asksHelp = words[0] === "help";
@@ -125,7 +125,7 @@ function optionNamed(flag: string): OptionName {
   if (Object.hasOwn(options, flag)) return flag as OptionName;
   const near = nearest(flag, ["help", "version", ...optionNames]);
   const advice = near === undefined ? "`ringcache --help` lists the options" : `did you mean --${near}?`;
-  // Without a space or an equals sign the value is in it.
+  // If the user left out the space or equals sign, the flag includes its value, which may be a secret.
   const hasValue = !/^[a-z-]{1,32}$/i.test(flag) || /^(redis-password|user)/.test(flag);
   throw new CommandError(
     `Unknown option${hasValue ? "" : ` --${flag}`}; ${advice}`.replace(/[^?]$/, "$&."),
@@ -169,7 +169,7 @@ function resolve(command: CommandName, given: ReadonlyMap<OptionName, string>, e
     }
   }
   const values = Object.fromEntries(optionNames.map((name) => [name, readOption(name, command, given, env)]));
-  // Each entry was made by the schema of its own option.
+  // The cast is safe, because each value was validated by its option's schema.
   const checked = values as unknown as Values;
   if (checked.lease < 2 * checked.heartbeat) {
     throw new CommandError(
@@ -257,7 +257,10 @@ function readOption(
   );
 }
 
-/** What was typed, in quotes after `before`. Empty if it may be a secret: with an @ it may be a URL that got to the wrong place. */
+/**
+ * Returns `before` followed by the quoted input, or "" if the input may be secret. Text with an @ may be a
+ * misplaced URL with credentials.
+ */
 function shown(text: string, mayShow: boolean, before = ""): string {
   if (!mayShow || text.includes("@")) return "";
   return before + JSON.stringify(text.length > 80 ? `${text.slice(0, 80)}…` : text);

@@ -1,4 +1,4 @@
-/** The kinds of value that an option can take: how each is written, read and bounded. */
+/** The value types of options: their syntax, parsing and bounds. */
 import { isIPv6 } from "node:net";
 import * as v from "valibot";
 import {
@@ -18,13 +18,13 @@ import { isPattern, patternsMax } from "../../users/user.ts";
 import { isUserName } from "../../users/user-lines.ts";
 
 export interface Kind<T> {
-  /** Stands for the value in the help; empty for a switch, which takes none. */
+  /** Represents the value in the help. Empty for a boolean flag, which takes no value. */
   readonly placeholder: string;
   readonly unit: string;
   /** Completes the sentence "the option must be …". */
   readonly bound: string;
   readonly schema: v.GenericSchema<string, T>;
-  /** A value may be or contain a password: none is ever shown. */
+  /** The value may contain a password, so it is never printed. */
   readonly isSecret?: boolean;
   /** The flag may be given several times: the schema gets its values, one per line. Otherwise the last one wins. */
   readonly isRepeatable?: boolean;
@@ -51,7 +51,7 @@ export function matching({ pattern, bound }: Syntax): Kind<string> {
   return { placeholder: "NAME", unit: "", bound, schema: v.pipe(v.string(), v.regex(pattern)) };
 }
 
-/** A name that is safe inside a bucket's or a key's name; `extra` are the punctuation marks allowed. */
+/** A name that is safe to use in a bucket name or key. `extra` lists the allowed punctuation. */
 export function name(extra: string, words: string): Kind<string> {
   return {
     placeholder: "NAME",
@@ -83,7 +83,7 @@ export function whole(min: number, max: number): Kind<number> {
   };
 }
 
-/** Seconds, with a fraction if need be; the server bounds the other end by the range of dates. */
+/** Seconds, possibly fractional. The server enforces the upper bound, which is the range of valid dates. */
 export const seconds: Kind<number> = {
   placeholder: "SECONDS",
   unit: "s",
@@ -91,7 +91,7 @@ export const seconds: Kind<number> = {
   schema: v.pipe(v.string(), v.transform(parseSeconds), v.finite(), v.minValue(0)),
 };
 
-/** Milliseconds from `500ms`, `1.5s` or `1m`. A number without a unit is refused: it would be read two ways. */
+/** Parses `500ms`, `1.5s` or `1m` into milliseconds. A number without a unit is rejected as ambiguous. */
 export function duration(min: string, max: string): Kind<number> {
   return {
     placeholder: "DURATION",
@@ -106,7 +106,9 @@ export function duration(min: string, max: string): Kind<number> {
   };
 }
 
-/** Bytes from `512mb`, `2gb` or, of what the machine or its container has, `50%`. */
+/**
+ * Parses `512mb`, `2gb` or `50%` into bytes. A percentage refers to the memory of the machine or container.
+ */
 export const memory: Kind<number> = {
   placeholder: "SIZE",
   unit: "mb, gb or %",
@@ -181,7 +183,7 @@ export const redisCluster: Kind<Address | "off" | "never" | "always" | "auto" | 
   schema: v.union([address.schema, oneOf("off", "never", "always", "auto", "").schema]),
 };
 
-/** Classes of events, as Redis has them in `notify-keyspace-events`. */
+/** Event classes, as in Redis's `notify-keyspace-events`. */
 export const eventLetters: Kind<string> = {
   placeholder: "LETTERS",
   unit: "",
@@ -189,7 +191,7 @@ export const eventLetters: Kind<string> = {
   schema: v.pipe(v.string(), v.regex(/^[KEg$lshzxetdAmn]*$/)),
 };
 
-/** Anything, kept out of what is printed. */
+/** An arbitrary string that is never printed. */
 export const secret: Kind<string> = {
   placeholder: "TEXT",
   unit: "",
@@ -215,7 +217,7 @@ function isHost(text: string): boolean {
   return /^[A-Za-z0-9]([A-Za-z0-9._-]{0,251}[A-Za-z0-9])?$/.test(text) || isIPv6(text);
 }
 
-/** A folder, which is made if it isn't there; empty: none. */
+/** A folder, created if missing. Empty if not set. */
 export const folder: Kind<string> = {
   placeholder: "DIR",
   unit: "",
@@ -226,10 +228,10 @@ export const folder: Kind<string> = {
   ),
 };
 
-/** A file that there is; empty: none. */
+/** An existing file. Empty if not set. */
 export const file: Kind<string> = { ...folder, placeholder: "FILE", bound: "the path of a file" };
 
-/** Those of keys or channels that a user may use. */
+/** The key or channel patterns that a user may access. */
 export const patterns: Kind<readonly string[]> = {
   placeholder: "PATTERNS",
   unit: "",
@@ -241,7 +243,7 @@ export const patterns: Kind<readonly string[]> = {
   ),
 };
 
-/** A host without a port; empty: it is chosen. */
+/** A host without a port. If empty, it is detected automatically. */
 export const optionalHost: Kind<string> = {
   placeholder: "HOST",
   unit: "",
@@ -253,7 +255,7 @@ export const optionalHost: Kind<string> = {
   ),
 };
 
-/** Who calls, and perhaps the password. */
+/** A user name with an optional password. */
 export const credentials: Kind<string> = {
   placeholder: "NAME[:PASSWORD]",
   unit: "",
@@ -286,7 +288,7 @@ export const storeAddress: Kind<string> = {
   isSecret: true,
 };
 
-/** One NATS server or several, with commas between them. */
+/** A comma-separated list of NATS servers. */
 export const natsServers: Kind<string> = {
   placeholder: "URL",
   unit: "",
@@ -298,14 +300,14 @@ export const natsServers: Kind<string> = {
   isSecret: true,
 };
 
-/** The host that a NATS server's address names; undefined if it isn't such an address. */
+/** The host of a NATS server address, or undefined if the address is invalid. */
 function natsHost(server: string): string | undefined {
   const match = /^(?:(?:nats|tls):\/\/)?([^/\s]+)\/?$/.exec(withHost(server.trim()));
   if (match === null || !URL.canParse(`http://${match[1]}`)) return undefined;
   return new URL(`http://${match[1]}`).hostname.replace(/^\[(.*)\]$/, "$1");
 }
 
-/** The address of a node's HTTP door; `localhost:8080`, `:8080` and `8080` are understood too. */
+/** The URL of a node's HTTP server. Also accepts `localhost:8080`, `:8080` and `8080`. */
 export const httpUrl: Kind<string> = {
   placeholder: "URL",
   unit: "",
@@ -320,13 +322,13 @@ export const httpUrl: Kind<string> = {
   isSecret: true,
 };
 
-/** A valid URL as it may be shown: without user, password and query. */
+/** Strips the credentials and query from a valid URL, so that it is safe to print. */
 export function shownUrl(url: string): string {
   const { protocol, host, pathname } = new URL(url);
   return `${protocol}//${host}${pathname}`.replace(/\/+$/, "");
 }
 
-/** An empty text is undefined. */
+/** Parses the empty string as undefined. */
 export function optional<T>(kind: Kind<T>): Kind<T | undefined> {
   const empty = v.pipe(
     v.literal(""),

@@ -1,4 +1,7 @@
-/** Which state of a key wins. `tests/integration/recovery-runbooks.test.ts` restores the attics of real nodes. */
+/**
+ * Tests which state of a key wins a merge. `tests/integration/recovery-runbooks.test.ts` restores the attics
+ * of real nodes.
+ */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -63,7 +66,7 @@ async function liveValues(...keys: string[]) {
   return values;
 }
 
-/** One partition over time. */
+/** Models the write history of one partition. */
 class History {
   readonly #space = new Keyspace(new PartitionStore({ seed: { low: 1, high: 2 } }));
   lineage: string;
@@ -87,7 +90,7 @@ class History {
     return this;
   }
 
-  /** As a restart from disk does. */
+  /** Starts a new replication ID, as a restart from disk does. */
   resume(lineage: string): this {
     this.ancestors = [this.position, ...this.ancestors];
     this.lineage = lineage;

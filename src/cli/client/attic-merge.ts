@@ -1,4 +1,7 @@
-/** Restores the copies in attic files: reads the live partition, plans the writes, and sends them in batches. */
+/**
+ * Restores the replicas saved in attic files: reads the live partition, plans the writes, and sends them in
+ * batches.
+ */
 import type { Runtime } from "../../base/runtime.ts";
 import {
   type AtticEntry,
@@ -66,7 +69,7 @@ export class AtticMerge {
     return begin.partitions;
   }
 
-  /** False if the plan became outdated. What it wrote until then is valid. */
+  /** Returns false if the plan became outdated. The writes made until then remain valid. */
   async #attempt(partition: number, saved: SavedPartition, entries: readonly AtticEntry[]): Promise<boolean> {
     const snapshot = await readPartition(partition, this.#reading);
     try {
@@ -133,7 +136,10 @@ export class AtticMerge {
   }
 }
 
-/** Includes live partitions for which the copy has no key, because it may show that theirs were deleted. */
+/**
+ * Includes live partitions for which the saved replica has no keys, because it may prove that their keys were
+ * deleted.
+ */
 function byLivePartition(
   { attic, partition }: SavedPartition,
   entries: readonly AtticEntry[],

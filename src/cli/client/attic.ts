@@ -20,7 +20,7 @@ export interface Attic {
   readonly files: readonly AtticFile[];
 }
 
-/** A data folder stands for its attic. Undefined if `path` is not a folder. */
+/** For a data folder, lists its attic. Returns undefined if `path` is not a folder. */
 export async function listAttic(path: string): Promise<Attic | undefined> {
   if (path === pipe || !(await isFolder(path))) return undefined;
   const folder = (await isFolder(join(path, atticFolder))) ? join(path, atticFolder) : path;
@@ -46,7 +46,7 @@ export async function listAttic(path: string): Promise<Attic | undefined> {
   return { folder, files: files.sort((a, b) => b.modifiedAtMs - a.modifiedAtMs) };
 }
 
-/** Before 0.4.0, only its name shows that a node wrote a backup to its attic. */
+/** An attic file written before 0.4.0 can be recognized only by its name. */
 export function isAtticFile(path: string): boolean {
   return /^(partition-\d+-[0-9a-f]+|damaged(-[0-9a-f]+)?)\.bak$/.test(basename(path));
 }

@@ -1,4 +1,4 @@
-/** Where backups are written to and read from: files, pipes and devices, or, as `-`, the standard output and input. */
+/** Backup targets and sources: files, pipes, devices, or `-` for standard output and input. */
 import { fstatSync, type Stats } from "node:fs";
 import { open, stat } from "node:fs/promises";
 import { isatty } from "node:tty";
@@ -13,9 +13,9 @@ export const pipe = "-";
 export interface Target {
   readonly isStdout: boolean;
   readonly file: Pick<DiskFile, "write" | "sync">;
-  /** It is whole: only now a file gets its name, in place of one that has it. */
+  /** Completes the backup. Only now does a file get its final name, replacing any existing file. */
   done(): Promise<void>;
-  /** Nothing is left of it. */
+  /** Discards the incomplete file. */
   abandon(): Promise<void>;
 }
 
@@ -62,11 +62,11 @@ function stdoutTarget(stdout: NodeJS.WriteStream): Target {
 }
 
 export interface Source {
-  /** For messages. */
+  /** The name to show in messages. */
   readonly name: string;
-  /** 0: not known. */
+  /** 0 if unknown. */
   readonly sizeBytes: number;
-  /** To be read in order. */
+  /** Must be read sequentially. */
   readonly file: Pick<DiskFile, "read">;
 }
 

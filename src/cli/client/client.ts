@@ -1,4 +1,4 @@
-/** One request to a node's HTTP door, for the commands that ask a running cluster. */
+/** The HTTP client of the commands that talk to a running cluster. */
 import { request as httpRequest, type IncomingHttpHeaders, type IncomingMessage } from "node:http";
 import { request as httpsRequest } from "node:https";
 import { messageOf } from "../../base/errors.ts";
@@ -10,7 +10,7 @@ import { printable } from "../terminal/printable.ts";
 import type { Terminal } from "../terminal/terminal.ts";
 import { callTls } from "./tls.ts";
 
-/** Where a command writes; resolved when the text has been handed over. */
+/** A command's stdout and stderr. Each promise resolves once the text has been written. */
 export interface Output {
   out(text: string | Buffer): Promise<void>;
   err(text: string): Promise<void>;
@@ -23,7 +23,7 @@ export interface ClientContext extends Output {
   readonly runtime: Runtime;
 }
 
-/** What a command has done or found out: in words or, with `--output json`, as a line for programs. */
+/** Prints a command's result as text or, with `--output json`, as one line of JSON. */
 export function answer({ out, values }: ClientContext, data: object, words: string): Promise<void> {
   return out(values.json ? `${JSON.stringify(data)}\n` : words);
 }
@@ -33,9 +33,9 @@ export interface HttpReply {
   readonly body: Readonly<Record<string, unknown>>;
 }
 
-/** Nobody answers at that address, or not in time. */
+/** The connection failed or the request timed out. */
 export class UnreachableError extends CommandError {
-  /** Somebody may be about to answer. */
+  /** If true, the node may still be processing the request. */
   readonly timedOut: boolean;
 
   constructor(message: string, timedOut: boolean, options: { cause?: unknown } = {}) {
@@ -45,7 +45,7 @@ export class UnreachableError extends CommandError {
 }
 
 export interface AskOptions {
-  /** Statuses beside 200 that are answers. */
+  /** Status codes besides 200 that are not errors. */
   readonly accepted?: readonly number[];
   /** Default: `--url`. */
   readonly url?: string;
@@ -61,12 +61,12 @@ export interface RawAnswer {
 
 type Asking = Pick<ClientContext, "values" | "runtime">;
 
-/** Larger than any answer of a node. */
+/** Larger than any response from a node. */
 const answerSizeBytesMax = 128 * 1024 * 1024;
 
 /**
- * Sends the request and reads the answer, which is JSON, within the time-out altogether. Any other status, silence, or
- * something that is no node is a {@link CommandError} with exit code 1.
+ * Sends a request and parses the JSON response; the timeout covers both. Throws a {@link CommandError} with
+ * exit code 1 for an unexpected status, a missing response, or a server that isn't a ringcache node.
  */
 export async function ask(
   context: Asking,
@@ -78,7 +78,7 @@ export async function ask(
   return jsonAnswer(context, status, body, options);
 }
 
-/** What a node said in JSON. Throws as {@link ask}. */
+/** Parses a node's JSON response. Throws like {@link ask}. */
 export function jsonAnswer(
   { values }: Pick<Asking, "values">,
   status: number,
@@ -96,7 +96,10 @@ export function jsonAnswer(
   return { status, body };
 }
 
-/** Sends any bytes and returns any bytes. Throws a {@link CommandError} if no answer comes. */
+/**
+ * Sends a request with a raw body and returns the raw response. Throws a {@link CommandError} if none
+ * arrives.
+ */
 export async function exchange(
   { values, runtime }: Asking,
   method: string,
@@ -105,7 +108,7 @@ export async function exchange(
   { url = values.url, timeoutMs = values.timeout }: AskOptions = {},
 ): Promise<RawAnswer> {
   let timedOut = false;
-  // Not `fetch`: it would take a key such as `..` for a way up.
+  // Not `fetch`, which normalizes the path and would treat the key `..` as the parent segment.
   const isSecure = url.startsWith("https:");
   const request = isSecure ? httpsRequest : httpRequest;
   const { pathname } = new URL(url);
@@ -138,7 +141,7 @@ export async function exchange(
   }
 }
 
-/** For those who have named no address, and may have started `ringcache dev`. */
+/** A hint for users who didn't set --url and may be running `ringcache dev`. */
 function adviceFor(url: string): string {
   return url === options.url.default
     ? " Specify a node with --url; the first node of `ringcache dev` is at http://localhost:8081."
@@ -166,7 +169,7 @@ function refusal(status: number, body: HttpReply["body"]): string {
 
 function parseObject(text: string): HttpReply["body"] | undefined {
   try {
-    // Whoever answers may not be a node: no command shows its strings as they are.
+    // The server may not be a real node, so every string is escaped before a command can print it.
     const value: unknown = JSON.parse(text, (_, part: unknown) =>
       typeof part === "string" ? printable(part) : part,
     );
@@ -176,7 +179,7 @@ function parseObject(text: string): HttpReply["body"] | undefined {
   }
 }
 
-/** fetch says only "fetch failed"; what happened is in the cause, or in the causes of all addresses tried. */
+/** Explains a connection error by its code, unwrapping its `cause` if it has one. */
 function reasonOf(error: unknown, isSecure: boolean): string {
   const cause = error instanceof Error && error.cause !== undefined ? error.cause : error;
   const { code } = cause as { code?: unknown };
@@ -195,7 +198,7 @@ function reasonOf(error: unknown, isSecure: boolean): string {
 
 const unsigned = "its certificate is not signed by a trusted CA; check --tls-ca";
 
-/** How Node's and OpenSSL's names for them end, and what they are to whoever made the call. */
+/** Suffixes of Node and OpenSSL error codes, with an explanation for the user. */
 const tlsFaults: readonly (readonly [ending: string, fault: string])[] = [
   ["DEPTH_ZERO_SELF_SIGNED_CERT", unsigned],
   ["SELF_SIGNED_CERT_IN_CHAIN", unsigned],

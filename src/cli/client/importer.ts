@@ -12,7 +12,10 @@ import type { RetryPolicy } from "./retry-policy.ts";
 /** A staging key can be lost to eviction, expiry or a failover. */
 const stagingAttemptsMax = 3;
 
-/** The time by the clock of a saved partition's expiry times. It is read again for each retry. */
+/**
+ * Returns the current time on the clock that a saved partition's expiry times refer to. Called again for each
+ * retry.
+ */
 export type Clock = () => number;
 
 export function clockOf(runtime: Runtime, clockOffsetMs: number): Clock {
@@ -56,7 +59,7 @@ export class Importer {
     return this.#post(() => ["merge", encodeMerge({ ...request, nowMs: nowMs() })]);
   }
 
-  /** See `importBatch`. Undefined while the outcome is open. */
+  /** See `importBatch`. Returns undefined if no batch reported a final outcome. */
   async #send(
     collection: SplitCollection,
     id: string,

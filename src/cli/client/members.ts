@@ -1,20 +1,26 @@
-/** Asks the cluster for reports through whichever member answers: the one that was named, or those it has told of. */
+/** Fetches cluster reports, failing over from the node at --url to the other members that it has listed. */
 import { mergeWarnings } from "../../cache/reports/cluster-warnings.ts";
 import type { Samples, StatusReport } from "../../cache/reports/report.ts";
 import { CommandError } from "../args/command-error.ts";
 import { shownUrl } from "../args/values.ts";
 import { ask, type ClientContext, UnreachableError } from "./client.ts";
 
-/** How long one of several members may take, so that the next one is asked in time. */
+/** Timeout per member when there are several, so that time remains to try the next one. */
 const answerMsMax = 2_000;
-/** How many silent members are asked in one go. */
+/** The maximum number of members tried in one call. */
 const triesMax = 8;
 
 export class Members {
   readonly #context: Pick<ClientContext, "values" | "runtime">;
-  /** Whom to ask, in this order: who answered last, those that the members tell of, who was silent when asked last. */
+  /**
+   * URLs in the order to try them: the member that last responded, other known members, then those that
+   * failed.
+   */
   #candidates: string[];
-  /** What the first one said: at an address of before something else may answer by now. */
+  /**
+   * The cluster name from the first response. A remembered address may since have been reused by another
+   * cluster.
+   */
   #platform: string | undefined;
 
   constructor(context: Pick<ClientContext, "values" | "runtime">) {
@@ -22,14 +28,15 @@ export class Members {
     this.#candidates = [context.values.url];
   }
 
-  /** Who answered last, or is asked first. */
+  /** The member to try first, normally the one that last responded. */
   get url(): string {
     return this.#candidates[0]!;
   }
 
   /**
-   * What `GET /status` answers at the member that answered last, or, if it is silent, at another one; within `leftMs`.
-   * Throws an {@link UnreachableError} if nobody answers, and a {@link CommandError} if it is no node that does.
+   * Fetches `GET /status` within `leftMs` from the member that last responded, or else from another one.
+   * Throws an {@link UnreachableError} if no member responds, or a {@link CommandError} if the server isn't a
+   * node.
    */
   async status(leftMs: number): Promise<StatusReport> {
     const { runtime } = this.#context;
@@ -46,7 +53,7 @@ export class Members {
       } catch (error) {
         if (!(error instanceof CommandError)) throw error;
         first ??= error;
-        // Next time those are asked first that weren't now.
+        // Move it to the end, so that the next call starts with members that haven't been tried.
         this.#candidates = [...this.#candidates.filter((other) => other !== url), url];
       }
     }
@@ -71,7 +78,7 @@ export class Members {
     return report;
   }
 
-  /** The status with the warnings of all nodes, and the samples; within twice `leftMs`. */
+  /** Fetches the status, all nodes' warnings and the samples. Takes at most twice `leftMs`. */
   async look(leftMs: number): Promise<{ report: StatusReport; samples: Samples }> {
     const report = await this.status(leftMs);
     const [samples, collected] = await Promise.all([this.samples(leftMs), this.#warnings(leftMs)]);
@@ -90,11 +97,11 @@ export class Members {
     }
   }
 
-  /** What all nodes measure of themselves, as the member knows it that answered last; empty if it can't tell. */
+  /** Fetches all nodes' metric samples from the member that last responded. Empty if the request fails. */
   async samples(timeoutMs: number): Promise<Samples> {
     try {
       const { body } = await ask(this.#context, "GET", "/cluster", { url: this.url, timeoutMs });
-      // Without a prototype, whose fields would pass for samples of nodes with their names.
+      // No prototype, so that a node id such as `constructor` doesn't find an inherited property.
       return Object.assign(Object.create(null), body.samples) as Samples;
     } catch (error) {
       if (error instanceof CommandError) return {};
@@ -102,9 +109,11 @@ export class Members {
     }
   }
 
-  /** Who was asked at first is never forgotten: it may be back. */
+  /**
+   * Updates the candidates from a report. The original --url is always kept, because that node may come back.
+   */
   #learn(url: string, { members }: StatusReport): void {
-    // All nodes of a cluster speak TLS, or none does.
+    // Either all nodes of a cluster use TLS or none does.
     const { protocol } = new URL(url);
     const living = members
       .filter(({ dead, http }) => dead === "" && http !== "")

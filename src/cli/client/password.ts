@@ -1,4 +1,4 @@
-/** A password as it is typed, which nobody else is to see, or as a program gives it. */
+/** Reads a password from a terminal, without echo, or from a pipe. */
 
 import { readFileSync } from "node:fs";
 import { toUtf8 } from "../../input/text-file.ts";
@@ -11,7 +11,10 @@ const enter = new Set(["\r", "\n", "\x04"]);
 const interrupt = "\x03";
 const erase = new Set(["\x7f", "\b"]);
 
-/** The first line of the standard input; on a terminal it is asked for, twice if it is `isNew`. Throws a {@link CommandError}. */
+/**
+ * Reads the first line of standard input. On a terminal, prompts for the password, twice if `isNew`. Throws a
+ * {@link CommandError}.
+ */
 export async function askPassword(terminal: Terminal, question: string, isNew = false): Promise<Buffer> {
   if (!terminal.stdin.isTTY) return await firstLine(terminal.stdin);
   const password = await typed(terminal, question);
@@ -27,7 +30,7 @@ async function firstLine(stdin: NodeJS.ReadStream): Promise<Buffer> {
   for await (const chunk of stdin as AsyncIterable<Buffer>) {
     received = Buffer.concat([received, chunk]);
     text = toUtf8(received);
-    // Too long is too long, however much follows.
+    // Stop reading once the password is certain to be too long.
     if (text.includes("\n") || text.length > passwordBytesMax + 2) break;
   }
   const end = text.indexOf("\n");
@@ -35,7 +38,7 @@ async function firstLine(stdin: NodeJS.ReadStream): Promise<Buffer> {
   return line.at(-1) === 0x0d ? line.subarray(0, -1) : line;
 }
 
-/** Without an echo. */
+/** Prompts for a line without echoing it. */
 function typed({ stdin, stderr }: Terminal, question: string): Promise<string> {
   return new Promise((resolve, reject) => {
     let password = "";
@@ -60,7 +63,7 @@ function typed({ stdin, stderr }: Terminal, question: string): Promise<string> {
         password = erase.has(character) ? [...password].slice(0, -1).join("") : password + character;
       }
     };
-    // First: who types at once isn't to see it either.
+    // Turn echo off before prompting, so that input typed immediately is hidden too.
     stdin.setRawMode(true);
     stdin.on("data", take);
     stdin.resume();

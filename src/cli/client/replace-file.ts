@@ -15,7 +15,7 @@ export interface Replacement {
   write(content: Uint8Array | string): Promise<void>;
   /** Syncs the new content and puts it in place. */
   commit(): Promise<void>;
-  /** Discards the new content. Also to be called after a failed `write` or `commit`. */
+  /** Discards the new content. Must also be called after a failed `write` or `commit`. */
   abort(): Promise<void>;
 }
 

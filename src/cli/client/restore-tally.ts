@@ -1,4 +1,4 @@
-/** What a restore has done, in numbers and in words. */
+/** Counts the outcomes of a restore and formats its summary. */
 import type { Imported } from "../../cache/import.ts";
 import { clientKey } from "../../storage/databases.ts";
 import { printable } from "../terminal/printable.ts";
@@ -9,7 +9,7 @@ const nameLengthMax = 100;
 export interface RestoreCounts extends Imported {
   /** Keys of an attic that were deleted later. */
   superseded: number;
-  /** Live keys that a newer attic copy shows to be deleted or expired. */
+  /** Live keys that a newer replica in the attic shows to be deleted or expired. */
   removed: number;
   /** Keys that differ between an attic and the cluster, with neither known to be newer. */
   conflicts: number;

@@ -21,7 +21,7 @@ export interface SavedPartition extends ExportedAbout {
 /** Receives the partitions of a file, in order. */
 export interface UnitSink {
   add(unit: RestoreUnit, of: SavedPartition): void;
-  /** Not called for a partition in which the file breaks off. */
+  /** Not called if the file is truncated within the partition. */
   end(of: SavedPartition): void;
 }
 
@@ -38,8 +38,9 @@ export function firstOccurrences(runtime: Runtime): KeyFilter {
 }
 
 /**
- * A collection is emitted only once the file shows that it has no more parts, so a truncated one never is. `filter`
- * doesn't apply to attic copies that record their ancestry, which decides instead.
+ * A collection is emitted only once the file shows that it has no more parts, so a truncated one never is.
+ * `filter` doesn't apply to attic replicas that record their ancestry, because the ancestry decides which
+ * state wins.
  */
 export function unitVisitor(filter: KeyFilter, sink: UnitSink): BackupVisitor {
   let saved: SavedPartition;

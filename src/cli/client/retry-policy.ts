@@ -1,4 +1,4 @@
-/** Asks again, of whichever member answers, for as long as what went wrong may pass: long work outlives restarts of nodes. */
+/** Retries transient failures on any member that responds, so that long commands survive node restarts. */
 import { messageOf } from "../../base/errors.ts";
 import { sleep } from "../../base/runtime.ts";
 import { CommandError } from "../args/command-error.ts";
@@ -8,7 +8,7 @@ import { Members } from "./members.ts";
 const pauseMsMin = 50;
 const pauseMsMax = 1_000;
 
-/** It may go well the next time. */
+/** A failure that may not recur on a retry. */
 export class TransientError extends CommandError {}
 
 type Asking = Pick<ClientContext, "values" | "runtime">;
@@ -23,7 +23,10 @@ export class RetryPolicy {
     this.#members = new Members(context);
   }
 
-  /** What `step` gives, with the address of a member; tried again until `--timeout` is over, unless nobody has ever answered. */
+  /**
+   * Calls `step` with a member's URL and retries until `--timeout` expires. Connection errors are retried
+   * only if a node has responded before.
+   */
   async until<T>(step: (url: string) => Promise<T>): Promise<T> {
     const { runtime, values } = this.#context;
     const endMs = runtime.monotonicMs() + values.timeout;
@@ -36,13 +39,13 @@ export class RetryPolicy {
           error instanceof TransientError || (error instanceof UnreachableError && this.#hasAnswered);
         if (!mayPass || leftMs <= 0) throw error;
         await sleep(runtime, Math.min(pauseMs, leftMs));
-        // Somebody else may answer.
+        // Fail over to another member.
         if (error instanceof UnreachableError) await this.#members.status(leftMs).catch(() => undefined);
       }
     }
   }
 
-  /** The body of the answer, 200. Throws a {@link TransientError} if the node says that it can't just now. */
+  /** Sends a POST and returns the body of a 200 response. Throws a {@link TransientError} for a 503. */
   async ask(url: string, path: string, body?: Buffer): Promise<Buffer> {
     const answer = await exchange(this.#context, "POST", path, body, { url });
     this.#hasAnswered = true;

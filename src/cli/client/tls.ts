@@ -1,4 +1,7 @@
-/** TLS as the command line asks for it: at a node's doors, between nodes, and for the calls to them. */
+/**
+ * Builds TLS settings from the options: for a node's HTTP and Redis servers, for peer links, and for client
+ * commands.
+ */
 import { readFile } from "node:fs/promises";
 import type { RequestOptions } from "node:https";
 import { messageOf } from "../../base/errors.ts";
@@ -11,13 +14,13 @@ import type { Log } from "../../telemetry/log.ts";
 import { CommandError } from "../args/command-error.ts";
 import type { Values } from "../args/options.ts";
 
-/** What the connections of a node are protected with. */
+/** The TLS settings of a node's servers and peer links. */
 export interface NodeTls extends Links {
-  /** Undefined: the doors speak plain HTTP and Redis. */
+  /** Undefined if the HTTP and Redis servers don't use TLS. */
   readonly door: ServerTls | undefined;
 }
 
-/** Throws OPTION_INVALID for files that are no good. */
+/** Throws OPTION_INVALID for invalid files. */
 export async function openTls(
   values: Values,
   peerTls: PeerTls,
@@ -30,7 +33,7 @@ export async function openTls(
   return { door, ...links };
 }
 
-/** Undefined: the doors speak plain HTTP and Redis. Throws OPTION_INVALID for files that are no good. */
+/** Returns undefined if the HTTP and Redis servers don't use TLS. Throws OPTION_INVALID for invalid files. */
 export async function openDoorTls(
   values: Values,
   runtime: Runtime,
@@ -42,7 +45,7 @@ export async function openDoorTls(
   return { certificates, clientAuth };
 }
 
-/** What the address of a door begins with. */
+/** The URL prefix of a server, such as `https://`. */
 export function schemeOf(door: "http" | "redis", values: Values): string {
   const isSecure = values["tls-cert"] !== "";
   return `${door}${isSecure ? "s" : ""}://`;

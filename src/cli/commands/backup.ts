@@ -9,7 +9,7 @@ import { RetryPolicy } from "../client/retry-policy.ts";
 import { formatDuration, Progress } from "../terminal/progress.ts";
 import { formatBytes } from "../terminal/status-view.ts";
 
-/** `ringcache backup FILE|-`: all entries of the cluster. */
+/** `ringcache backup FILE|-`: saves all entries of the cluster. */
 export async function backup(context: ClientContext): Promise<number> {
   const [path = ""] = context.operands;
   const target = await openTarget(path, context);
@@ -44,7 +44,7 @@ interface Saved {
   readonly sizeBytes: number;
 }
 
-/** One partition after the other: the next is asked for when this one is written. */
+/** Saves one partition at a time: the next is requested only after the current one is written. */
 async function save(context: ClientContext, writer: BackupWriter, progress: Progress): Promise<Saved> {
   const { runtime } = context;
   const reading = { runtime, retries: new RetryPolicy(context), memory: new StoreMemory() };

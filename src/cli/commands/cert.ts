@@ -1,6 +1,6 @@
 /**
- * `ringcache cert [NAME...]`: certificates for development, by the machine's own openssl. Node.js makes the keys, as it can't sign
- * certificates.
+ * `ringcache cert [NAME...]`: creates development certificates. Node.js generates the keys but can't sign
+ * certificates, so the system's openssl does that.
  */
 import { execFile } from "node:child_process";
 import { generateKeyPairSync, randomBytes } from "node:crypto";
@@ -16,7 +16,7 @@ import { replaceFile } from "../client/replace-file.ts";
 const certificateMode = 0o644;
 const localNames = ["localhost", "127.0.0.1", "::1"];
 const authorityDays = 3_650;
-/** The most that browsers accept. */
+/** The longest validity that browsers accept. */
 const daysMax = 398;
 const namePattern = /^(\*\.)?[A-Za-z0-9_]([A-Za-z0-9._-]{0,251}[A-Za-z0-9_])?$/;
 
@@ -49,7 +49,10 @@ This CA is for development only: anyone with ${join(values.dir, "ca-key.pem")} c
   return 0;
 }
 
-/** For all of `names`, called as the first of them. The authority of the folder signs it, and is made first if there is none. */
+/**
+ * Creates a certificate for all `names`, named after the first. It is signed by the folder's CA, which is
+ * created if missing.
+ */
 export async function makeCertificate(dir: string, names: readonly string[]): Promise<MadeCertificate> {
   const wrong = names.find((name) => isIP(name) === 0 && !namePattern.test(name));
   if (wrong !== undefined) {

@@ -1,4 +1,6 @@
-/** `ringcache completion SHELL`: what has a shell complete commands and options, made from their tables. */
+/**
+ * `ringcache completion SHELL`: generates a shell completion script from the command and option definitions.
+ */
 
 import { CommandError } from "../args/command-error.ts";
 import { firstSentence } from "../args/help.ts";
@@ -7,7 +9,6 @@ import type { ClientContext } from "../client/client.ts";
 
 const names = Object.keys(commands) as CommandName[];
 
-/** Those of a command, as they are typed. */
 function flagsOf(command: CommandName): string[] {
   const own = optionNames.filter((name) => (options[name] as Option<unknown>).commands.includes(command));
   return [...own, "help"].map((name) => `--${name}`);
@@ -41,7 +42,7 @@ function fish(): string {
   return `${lines.join("\n")}\n`;
 }
 
-/** zsh takes bash's as it is. */
+/** zsh runs the bash script through bashcompinit. */
 const scripts: Readonly<Record<string, () => string>> = {
   bash,
   zsh: () => `autoload -U +X compinit && compinit\nautoload -U +X bashcompinit && bashcompinit\n${bash()}`,

@@ -11,7 +11,7 @@ export function dashboard(
   runtime: Runtime,
   isNamed: boolean,
 ): Promise<number> {
-  // RINGCACHE_NODE doesn't count: where it is set, it names a node of the cluster.
+  // RINGCACHE_NODE is ignored, because where it is set, it names an existing node of the cluster.
   const node = isNamed ? values.node : `dashboard-${generateNodeId().slice(-40)}`;
   const cluster = `the cluster "${values.platform}"`;
   return start({ ...values, node, role: "client" }, files, runtime, {

@@ -33,12 +33,12 @@ import { LogSink } from "../terminal/log-sink.ts";
 
 const closingMs = 10_000;
 
-/** How long the nodes may take to find each other before the addresses are printed all the same. */
+/** How long to wait for the cluster to form before printing the addresses anyway. */
 const settleMs = 10_000;
 
 type Close = () => Promise<void>;
 
-/** What has been opened so far. The doors are closed first: what is under way in them needs the nodes. */
+/** The resources opened so far. Servers are closed first, because their in-flight requests need the nodes. */
 interface Opened {
   readonly doors: Close[];
   readonly nodes: Close[];
@@ -102,7 +102,7 @@ async function startNodes(
   const tls = await openDoorTls(values, runtime, log);
   if (tls !== undefined) reloads.push(tls.certificates);
   const clientsMax = clientsPerDoor(values.nodes * (values.redis === undefined ? 1 : 2));
-  // All ports first: with one of them taken, no node should have started.
+  // Bind all ports first, so that no node starts if one of them is in use.
   for (let i = 0; i < values.nodes; i++) {
     const slots = slotsOf(`node-${i + 1}`);
     const { host, port } = values.http;
@@ -173,7 +173,7 @@ async function startNodes(
     const { slots, budget, port, redis } = doorsOfNode;
     const nodeLog = log.child({ node: slots.http.nodeId });
     const coordination = store.connect(nodeLog);
-    // Nothing to hand over to: all nodes end together.
+    // No handover, because all nodes stop together.
     opened.nodes.push(async () => {
       await doorsOfNode.node?.close();
       await coordination.close();
@@ -217,10 +217,10 @@ async function startNodes(
     values,
     doors.map(({ slots }) => slots.http.nodeId),
   );
-  // A new node that came first would found another cluster.
+  // Start the nodes that have data first: a new node would otherwise create a different cluster.
   for (const isReturning of [true, false]) {
     const group = doors.filter(({ slots }) => returning.has(slots.http.nodeId) === isReturning);
-    // Every start has ended, well or not, before anything is closed again.
+    // Wait for every start to succeed or fail before anything is closed.
     const failed = (await Promise.allSettled(group.map(start))).find(
       (result) => result.status === "rejected",
     );
@@ -235,12 +235,12 @@ async function startNodes(
   }));
 }
 
-/** Empty if there is no such door. */
+/** A server's `host:port` for local clients. Empty if the server is off. */
 function reachedHere(door: Address | undefined): string {
   return door === undefined ? "" : formatAddress({ host: door.host || "localhost", port: door.port });
 }
 
-/** The doors of one node, opened before it; and the node. */
+/** A node and its servers, which are opened before it starts. */
 interface Doors {
   readonly slots: ServiceSlots;
   readonly budget: BufferBudget;
@@ -250,7 +250,7 @@ interface Doors {
   readonly closings: Close[];
 }
 
-/** One node leaves, and the others go on. */
+/** Drains and stops one node while the others keep running. */
 async function leave({ node, closings }: Doors, log: Log): Promise<void> {
   if (node === undefined || node.ring.state !== "open") return;
   log.info({ event: "stopping", by: "drain" }, "leaving the ring");
@@ -260,7 +260,7 @@ async function leave({ node, closings }: Doors, log: Log): Promise<void> {
   log.info({ event: "stopped" }, "stopped");
 }
 
-/** Where a node is reached; `redis` `host:port`, empty if it has no such door. */
+/** A node's addresses. `redis` is `host:port`, or empty if the Redis server is off. */
 interface Reached {
   readonly url: string;
   readonly redis: string;
@@ -277,7 +277,10 @@ From an application on this machine:
 `;
 }
 
-/** The walk-through of a running cluster, with addresses that can be pasted. `ca`: whom to trust if its doors speak TLS. */
+/**
+ * The getting-started text, with commands that can be pasted. `ca` is the CA bundle to trust if the servers
+ * use TLS.
+ */
 function whatToTry(nodes: readonly Reached[], ca: string, joining: string): string {
   const urls = nodes.map(({ url }) => url);
   const [first = ""] = urls;

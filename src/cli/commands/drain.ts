@@ -7,24 +7,26 @@ import { Members } from "../client/members.ts";
 import { formatDuration, Progress } from "../terminal/progress.ts";
 
 const pollMs = 200;
-/** How long members are looked for that say how far it is. */
+/** Timeout for getting a status report from any member. */
 const lookMsMax = 10_000;
-/** How long one request waits for the end; the node closes what waits for two minutes. */
+/**
+ * Timeout of one long poll for the end of the drain. The node closes a request that waits for two minutes.
+ */
 const waitMsMax = 60_000;
-/** How long the node's last word is waited for once it has left: it was sent before. */
+/** How long to wait for the node's final response once it has left. The node sends it before leaving. */
 const lastWordMs = 1_000;
 
-/** What the node says when it is asked to leave. */
+/** The response to `POST /drain`. */
 interface Accepted {
   readonly node: string;
   readonly partitions: number;
   readonly backups: number;
 }
 
-/** The node's last word: whether it had handed everything over; `unknown`: it ended without one. */
+/** Whether the node reported a complete handover. `unknown` if it exited without a final response. */
 type LastWord = "drained" | "cut-short" | "unknown";
 
-/** `ringcache drain`: exit code 0 once the node has left with nothing left to hand over. */
+/** `ringcache drain`: exits with code 0 once the node has handed everything over and left. */
 export async function drain(context: ClientContext): Promise<number> {
   const release = keepAlive();
   const operation = new Drain(context);
@@ -42,7 +44,7 @@ class Drain {
   readonly #progress: Progress;
   readonly #fromMs: number;
   #node = "";
-  /** How much there was to hand over, and how much there was when it was looked at last. */
+  /** The number of partitions and replicas to hand over, at the start and at the last poll. */
   #total = 0;
   #left = 0;
   #over = false;
@@ -61,7 +63,7 @@ class Drain {
 
   async run(): Promise<number> {
     const { values, runtime } = this.#context;
-    // Before it is asked: it may be gone by the time that its answer has been read.
+    // Get the member list first: the node may be gone by the time its drain response has been read.
     const first = await this.#members.status(values.timeout);
     const isAlone = first.members.filter(({ dead, leaving }) => dead === "" && !leaving).length <= 1;
     const { body } = await ask(this.#context, "POST", "/drain", { accepted: [202] });
@@ -103,7 +105,7 @@ class Drain {
     this.#progress.clear();
   }
 
-  /** Throws unless it had handed everything over. */
+  /** Throws unless the node handed everything over. */
   #check(said: LastWord): void {
     if (said === "drained" || (said === "unknown" && this.#left === 0)) return;
     throw new CommandError(
@@ -114,14 +116,14 @@ class Drain {
     );
   }
 
-  /** Resolves when it is no member any more, or nobody answers any more. */
+  /** Resolves when the node is no longer a member, or no member responds. */
   async #untilItHasLeft(peer: string | undefined): Promise<void> {
     const { values, runtime } = this.#context;
     this.#left = this.#total;
     for (;;) {
       const report = await this.#look();
       const self = report && memberOf(report, this.#node);
-      // One that is there again at another address is a new process, and one that is dead hands nothing over.
+      // A different peer address means a new process, and a dead node hands nothing over.
       if (self === undefined || self.peer !== peer || self.dead !== "") return;
       this.#left = self.partitions + self.backups;
       const done = Math.max(this.#total - this.#left, 0);
@@ -137,7 +139,7 @@ class Drain {
     }
   }
 
-  /** Undefined: nobody answers any more. */
+  /** Returns undefined if no member responds. */
   async #look(): Promise<StatusReport | undefined> {
     try {
       return await this.#members.status(lookMsMax);

@@ -2,7 +2,7 @@ import { CommandError } from "../args/command-error.ts";
 import { type ClientContext, exchange, jsonAnswer } from "../client/client.ts";
 import { printable } from "../terminal/printable.ts";
 
-/** `ringcache get KEY [--raw]`; in JSON, bytes that are no text show as U+FFFD. */
+/** `ringcache get KEY [--raw]`. In JSON output, invalid UTF-8 becomes U+FFFD. */
 export async function get(context: ClientContext): Promise<number> {
   const [key = ""] = context.operands;
   const { status, headers, body } = await exchange(context, "GET", `/entries/${encodeURIComponent(key)}`);

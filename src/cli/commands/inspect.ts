@@ -9,11 +9,11 @@ import { printable } from "../terminal/printable.ts";
 import { Progress } from "../terminal/progress.ts";
 import { formatBytes } from "../terminal/status-view.ts";
 
-/** What a backup holds. */
+/** A summary of a backup file. */
 interface Contents {
   readonly about: BackupAbout;
   readonly sizeBytes: number;
-  /** Of each partition, in their order. */
+  /** The entry count of each partition, in partition order. */
   readonly entries: readonly number[];
   readonly total: number;
 }

@@ -7,9 +7,12 @@ import { missingCopies } from "../client/missing-copies.ts";
 import { formatDuration, Progress } from "../terminal/progress.ts";
 
 const pollMs = 200;
-/** How long members are looked for at least that say how far it is. */
+/** Minimum timeout for getting a status report from any member. */
 const lookMsMin = 2_000;
-/** How often in a row nothing may be left to do before it counts: a new table takes a moment to reach every node. */
+/**
+ * Consecutive polls that must show no pending work, because a new partition map takes a moment to reach every
+ * node.
+ */
 const settledLooks = 3;
 
 /** `ringcache rebalance`: exit code 0 once nothing moves and every replica that can be placed is in sync. */
@@ -59,7 +62,7 @@ function whole(report: StatusReport): string {
   return `Balanced${report.backups === 0 ? ", without replicas" : " and fully replicated"}: ${placed}.`;
 }
 
-/** What is left to do, in words. */
+/** Describes the remaining work. */
 function work(report: StatusReport): string {
   const parts = [
     [report.moving_partitions, "moving"],

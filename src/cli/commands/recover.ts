@@ -3,8 +3,9 @@ import type { StatusReport } from "../../cache/reports/report.ts";
 import { answer, ask, type ClientContext } from "../client/client.ts";
 
 /**
- * `ringcache recover [--accept-loss] [NODE...]`: says for whom partitions wait, or that those nodes never come back. Exit code 0 if no partition waits, or once
- * those nodes aren't waited for any more.
+ * `ringcache recover [--accept-loss] [NODE...]`: lists the dead nodes that partitions are waiting for, or
+ * declares them permanently lost. Exits with code 0 if no partition is waiting, or once the nodes have been
+ * abandoned.
  */
 export async function recover(context: ClientContext): Promise<number> {
   const { operands, values } = context;
@@ -36,7 +37,7 @@ export async function recover(context: ClientContext): Promise<number> {
   return lost.length > 0 ? 0 : 1;
 }
 
-/** Asks whoever sits at a terminal; a script has said all that there is to say. */
+/** Asks for confirmation on a terminal. In a script, the flag alone is enough. */
 async function isMeant(
   { terminal: { stdin, stderr } }: ClientContext,
   state: string,

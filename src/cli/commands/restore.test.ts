@@ -1,4 +1,7 @@
-/** Folders and interruptions. `tests/integration/restore.test.ts` covers types and sizes on a cluster. */
+/**
+ * Tests restoring folders, and interrupted restores. `tests/integration/restore.test.ts` covers types and
+ * sizes on a cluster.
+ */
 import { mkdir, mkdtemp, rm, stat, truncate, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

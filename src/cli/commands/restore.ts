@@ -22,10 +22,13 @@ import { printable } from "../terminal/printable.ts";
 import { formatDuration, Progress } from "../terminal/progress.ts";
 import { formatBytes } from "../terminal/status-view.ts";
 
-/** Units of a backup in flight. Reading pauses while others are queued. */
+/** The maximum number of restore units in flight. Reading pauses while others are queued. */
 const underWayMax = 4;
 
-/** `ringcache restore FILE|FOLDER|-`: exit code 0 once every entry is restored, has expired, or has given way to a live key. */
+/**
+ * `ringcache restore FILE|FOLDER|-`: exits with code 0 once every entry is restored, has expired, or was
+ * skipped in favour of a live key.
+ */
 export async function restore(context: ClientContext): Promise<number> {
   const { operands, runtime, values } = context;
   if (values.replace && values["keep-existing"])
@@ -90,9 +93,9 @@ class Restore {
   readonly #progress: Progress;
   readonly #waiting: (() => Promise<void>)[] = [];
   #underWay = 0;
-  /** The attic copy that is being read. It is merged once it is whole. */
+  /** The attic replica that is being read. It is merged once it is complete. */
   #copy: { readonly saved: SavedPartition; readonly entries: AtticEntry[] } | undefined;
-  /** Copies are merged one at a time, because each needs memory for its live partition. */
+  /** Replicas are merged one at a time, because each needs memory for its live partition. */
   #merged: Promise<void> = Promise.resolve();
   #readBytes = 0;
   #sizeBytes = 0;
@@ -127,7 +130,7 @@ class Restore {
     }
     await this.#until(() => this.#underWay === 0 && this.#waiting.length === 0);
     this.#progress.clear();
-    // First: the reader got no more after it.
+    // A task's failure takes precedence: it stops the reading, which makes the file look truncated.
     if (this.#failure !== undefined) throw this.#failure;
     if (damage !== undefined) throw damage;
   }
@@ -153,7 +156,7 @@ class Restore {
     });
   }
 
-  /** More of the file, once the nodes have taken most of what there was. */
+  /** Reads more of the file, with backpressure: waits until no task is queued. */
   async #read({ file }: Source, bytes: Buffer, at: number): Promise<number> {
     await this.#until(() => this.#waiting.length === 0 && (this.#copy === undefined || this.#underWay === 0));
     if (this.#failure !== undefined) return 0;

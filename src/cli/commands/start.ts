@@ -31,14 +31,17 @@ import { storeOptionsOf } from "../node/store-options.ts";
 import { openUsers } from "../node/users-file.ts";
 import { LogSink } from "../terminal/log-sink.ts";
 
-/** What has asked the node to stop, and with which code it ends then: EX_IOERR of `sysexits.h`. */
+/** Reasons for stopping, and the exit code after a disk failure (EX_IOERR in `sysexits.h`). */
 const diskFailed = "disk";
 const drainAsked = "drain";
 const diskFailedCode = 74;
-/** Beyond the drain itself: writes to a store that is gone run into their time-outs, HTTP answers what is under way. */
+/**
+ * Shutdown time on top of the drain: lets writes to an unreachable coordination store time out, and in-flight
+ * HTTP requests finish.
+ */
 const closingMs = 30_000;
 
-/** What another command that runs a node does differently. */
+/** Customizes `start` for another command that runs a node. */
 export interface Variation {
   /** Stops when its terminal is closed. */
   readonly isInteractive?: boolean;
@@ -103,7 +106,7 @@ export async function start(
   return isDiskFailure ? diskFailedCode : 0;
 }
 
-/** PM2's `wait_ready` waits for this message; without such a parent there is no channel. */
+/** PM2's `wait_ready` waits for this message. Without such a supervisor, there is no IPC channel. */
 function tellSupervisor(): void {
   if (process.connected) process.send?.("ready");
 }
@@ -111,17 +114,17 @@ function tellSupervisor(): void {
 interface Running {
   readonly config: NodeConfig;
   readonly redis: RedisServer | undefined;
-  /** For the log. */
+  /** Log fields that identify the coordination store. */
   readonly store: { readonly coordination: string; readonly nats?: string };
   /** See {@link CacheNode.whenReady}. */
   readonly ready: Promise<void>;
   /** CONFIG SET may change it. */
   memoryLimitBytes(): number;
-  /** `isForGood`: what its disk has is handed over, too. */
+  /** With `isForGood`, the node leaves permanently and also hands over the data that it holds on disk. */
   stop(isForGood: boolean): Promise<void>;
 }
 
-/** Whatever was opened is closed again if a later step fails. */
+/** If a step fails, closes everything that earlier steps opened. */
 async function startNode(
   values: Values,
   context: FileContext & { readonly logControl: LogControl },
@@ -223,7 +226,7 @@ async function startNode(
       ready: joined.whenReady(),
       memoryLimitBytes: () => joined.runtimeConfig.memoryLimitBytes,
       async stop(isForGood) {
-        // The doors stay open while the node drains: what still comes in is carried out at the new owners.
+        // The servers stay open while the node drains, and forward requests to the new owners.
         await (isForGood ? joined.evacuate() : joined.drain());
         await Promise.all([http.close(), redis?.close()]);
         await joined.leave();

@@ -1,4 +1,7 @@
-/** `ringcache status --watch`: the same, refreshed in place, for as long as any member answers and longer. */
+/**
+ * `ringcache status --watch`: a full-screen status view that refreshes in place and keeps retrying if no
+ * member responds.
+ */
 import { keepAlive, sleep } from "../../base/runtime.ts";
 import { CommandError } from "../args/command-error.ts";
 import { shownUrl } from "../args/values.ts";
@@ -10,21 +13,21 @@ import { type Choice, type Key, Screen } from "../terminal/screen.ts";
 import { asJson, isComplete, type Shown, type View, viewOf } from "../terminal/status-view.ts";
 
 const everyMs = 1_000;
-/** How long members are looked for before the screen says that none answers. */
+/** How long to try members before showing that none responds. */
 const lookMsMax = 4_000;
 
 const keysOfNodes = "l load  m memory  p latency  n name  h hottest keys  ↑ ↓ Enter one node  q quit";
 const keysOfNode = "Esc back  q quit";
 
 export interface Notice {
-  /** For how long nobody has answered; 0: somebody does. */
+  /** Time since the last response, or 0 if the last poll succeeded. */
   readonly silentMs: number;
-  /** Who answers, and who was asked for it. */
+  /** The URL of the responding member, and the URL that the user gave. */
   readonly url: string;
   readonly askedUrl: string;
 }
 
-/** What is above the table when something is to be said about who answers. */
+/** The top line, which shows which member the data comes from, or that it is stale. */
 export function noticeLine({ silentMs, url, askedUrl }: Notice): string {
   if (silentMs > 0) return `NO RESPONSE since ${formatDuration(silentMs)}; showing stale data; retrying`;
   return url === askedUrl
@@ -33,8 +36,8 @@ export function noticeLine({ silentMs, url, askedUrl }: Notice): string {
 }
 
 /**
- * At most `height` lines: the facts, the less important ones only if there is room, and as much of the table as fits, with the row `at` in it. That one is marked;
- * -1: none is.
+ * Lays out at most `height` lines: the summary, whose optional lines are dropped if space is short, and as
+ * much of the table as fits. Row `at` is kept visible and highlighted; -1 highlights none.
  */
 export function screenLines(
   header: readonly string[],
@@ -65,10 +68,10 @@ export class StatusWatch {
   #shown: Shown;
   #answeredMs: number;
   #silent = false;
-  /** The row of the table that is marked; -1: none. */
+  /** The index of the selected row, or -1. */
   #at = -1;
   #choice: Choice | undefined;
-  /** The node that is shown alone. */
+  /** The node whose detail view is open. */
   #node: string | undefined;
   #quit: () => void = () => {};
   #screen: Screen | undefined;
@@ -81,7 +84,7 @@ export class StatusWatch {
     this.#answeredMs = context.runtime.monotonicMs();
   }
 
-  /** Resolves when it is told to quit, with the exit code of the last report. */
+  /** Resolves when the user quits, with the exit code for the last report. */
   async run(): Promise<number> {
     const quit = new Promise<void>((resolve) => {
       this.#quit = resolve;
@@ -140,7 +143,7 @@ export class StatusWatch {
     this.#draw();
   }
 
-  /** A line that fills the last column would be wrapped, or lose its end. */
+  /** Leaves the last column free, because a line that reaches it would wrap or be cut off. */
   get #columns(): number {
     return Math.max((this.#screen?.columns ?? 80) - 1, 20);
   }
@@ -164,7 +167,7 @@ export class StatusWatch {
   }
 }
 
-/** `--watch --output json`: a line a second. Ends with the signal or the pipe that ends the process. */
+/** `--watch --output json`: prints one line per second until a signal arrives or the pipe closes. */
 export async function watchLines(context: ClientContext, members: Members, first: Shown): Promise<number> {
   const release = keepAlive();
   let open = true;

@@ -279,7 +279,7 @@ test.each([
 ])("%s seconds are %s", (seconds, text) => expect(formatSeconds(seconds)).toBe(text));
 
 test("upgrade: who is of which release, and what is next", () => {
-  // A node of the first releases says nothing of itself.
+  // Nodes of the first releases report neither their release nor their feature level.
   const old = { ...member, id: "node-1" };
   const [two, three] = ["node-2", "node-3"].map((id) => ({ ...old, id, release: "0.2.0", feature_level: 2 }));
   const told = (members: StatusReport["members"], feature_level: number): string =>

@@ -5,7 +5,10 @@ import { hasColours, isTerminal } from "../terminal/progress.ts";
 import { asJson, formatStatus, isComplete } from "../terminal/status-view.ts";
 import { StatusWatch, watchLines } from "./status-watch.ts";
 
-/** `ringcache status [--watch]` and `ringcache top`: exit code 1 if partitions have no owner or too few copies. */
+/**
+ * `ringcache status [--watch]` and `ringcache top`: exits with code 1 if any partition is unowned or
+ * under-replicated.
+ */
 export async function status(context: ClientContext): Promise<number> {
   const { values, terminal } = context;
   const { stdout, env } = terminal;
@@ -20,7 +23,7 @@ export async function status(context: ClientContext): Promise<number> {
   if (values.watch) {
     return values.json ? watchLines(context, members, shown) : new StatusWatch(context, members, shown).run();
   }
-  // What is read by a program, or cut off by no terminal's edge, is whole.
+  // Lines are truncated only on a terminal of known width.
   const columns = isTerminal(stdout, env) ? stdout.columns || undefined : undefined;
   await answer(context, asJson(shown), formatStatus(shown, { colours: hasColours(stdout, env), columns }));
   return isComplete(shown.report) ? 0 : 1;

@@ -18,7 +18,7 @@ export async function upgrade(context: ClientContext): Promise<number> {
   return 0;
 }
 
-/** Who is of which release, and what is next. */
+/** Lists the nodes by release and suggests the next step. */
 export function formatUpgrade(report: StatusReport): string {
   const { members, clients = [], feature_level: used = firstReleases.level } = report;
   const idsOf = new Map<string, string[]>();

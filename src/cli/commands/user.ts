@@ -35,7 +35,8 @@ async function add(context: ClientContext, path: string, name: string, role: Rol
   const line = userLine(name, { role, keys, channels }, await hashOf(password));
   const text = await readUsers(path).catch(orNothing);
   const others = linesWithout(text, name);
-  // Tells of a mistake that was there before, so that no node is given it anew.
+  // Validate the whole file, so that an existing error is reported instead of written back for nodes to
+  // reload.
   usersOf([...others, line].join("\n"));
   await writeUsers(path, `${[...others, line].join("\n")}\n`);
   const words = `Saved user ${name} (role ${role}). Nodes reload the file within seconds.\n`;
@@ -60,7 +61,7 @@ async function remove(context: ClientContext, path: string, name: string): Promi
   return 0;
 }
 
-/** In JSON one line each as well. */
+/** Prints one line per user, in JSON too. */
 async function list(context: ClientContext, path: string): Promise<number> {
   for (const { name, rights } of usersOf(await readUsers(path))) {
     const patterns = [
@@ -78,7 +79,7 @@ function linesWithout(text: string, name: string): string[] {
   return lines.filter((line) => line.trim().split(/\s+/)[0] !== name);
 }
 
-/** The first user makes the file. */
+/** Treats a missing file as empty, so that adding the first user creates it. */
 function orNothing(error: CommandError): string {
   if ((error.cause as NodeJS.ErrnoException).code === "ENOENT") return "";
   throw error;

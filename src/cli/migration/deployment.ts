@@ -170,7 +170,7 @@ export class Deployment {
     }
   }
 
-  /** From INFO, where SELECT can't tell. */
+  /** Lists the databases from INFO, for servers that can't be probed with SELECT. */
   async #listedDatabases(select: "selected" | "denied"): Promise<number[]> {
     const names = (await this.#each((primary) => primary.info())).flatMap((info) => [...info.keys()]);
     const listed = names.filter((name) => /^db\d+$/.test(name)).map((name) => Number(name.slice(2)));

@@ -1,4 +1,4 @@
-/** Reads keys in pieces of bounded size, with read-only commands. */
+/** Reads keys in chunks of bounded size, with read-only commands. */
 import type { Runtime } from "../../base/runtime.ts";
 import { expiresAtMsMax } from "../../cache/keyspace/limits.ts";
 import { ignoreRefusal, isRefusal } from "./connection.ts";

@@ -1,6 +1,6 @@
 /**
- * Finds entries that lose something in Redis. The Redis port shows them as plain strings, so this reads their flags
- * from the stream that backups use, one piece at a time.
+ * Finds entries that lose metadata when exported to Redis. The Redis port shows them as plain strings, so
+ * this reads their flags from the stream that backups use, one chunk at a time.
  */
 import { decodePiece } from "../../cache/exports/chunk.ts";
 import { Entry } from "../../cache/keyspace/entry.ts";

@@ -29,7 +29,7 @@ interface Pass {
 
 /** Several pages are in flight, so that the source, the target and this process work at the same time. */
 const workers = 3;
-/** Of the keys that one worker handles concurrently. */
+/** Bounds the total size of the keys that one worker handles concurrently. */
 const groupBytesMax = 2 * 1024 * 1024;
 const attemptsMax = 3;
 

@@ -1,4 +1,7 @@
-/** What kind of server a connection leads to. Managed services omit fields of INFO and deny commands, so each fact has several sources. */
+/**
+ * Detects a server's mode and replication role. Managed services omit fields of INFO and deny commands, so
+ * each fact has several sources.
+ */
 import { CommandError } from "../args/command-error.ts";
 import { type Connection, ignoreRefusal, isRefusal } from "./connection.ts";
 

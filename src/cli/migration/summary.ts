@@ -1,4 +1,7 @@
-/** What a migration did. Its size is bounded: it counts every key, but names only the first of each reason. */
+/**
+ * The report of a migration. Its size is bounded: it counts every key, but names only the first ones for each
+ * reason.
+ */
 import { isUtf8 } from "node:buffer";
 import { printable } from "../terminal/printable.ts";
 import { formatDuration } from "../terminal/progress.ts";
@@ -33,7 +36,7 @@ export class Summary {
     verified: 0,
     mismatched: 0,
   };
-  /** Problems of the whole run, a sentence each. */
+  /** Errors that concern the whole migration, one sentence each. */
   readonly errors: string[] = [];
   readonly #problems = new Map<string, Problem>();
   readonly #isDryRun: boolean;

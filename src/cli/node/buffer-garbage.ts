@@ -17,7 +17,7 @@ const pollForMs = 2_000;
 
 export interface Collector {
   residentBytes(): number;
-  /** Of all buffers, live or discarded. The entries' memory is not included. */
+  /** The total size of all buffers, live or discarded, excluding entry memory. */
   bufferBytes(): number;
   start(): void;
 }
@@ -26,19 +26,19 @@ export class BufferGarbage {
   readonly #runtime: Runtime;
   readonly #collector: Collector;
   readonly #sizeBytesMax: () => number;
-  /** The least that buffers have taken since a collection was last started here. */
+  /** The lowest buffer usage since this class last started a collection. */
   #lowBytes = Number.POSITIVE_INFINITY;
   #pollUntilMs = 0;
   #isPolling = false;
 
-  /** `sizeBytesMax`: what the resident memory is to stay below. */
+  /** `sizeBytesMax` returns the limit for resident memory. */
   constructor(runtime: Runtime, collector: Collector, sizeBytesMax: () => number) {
     this.#runtime = runtime;
     this.#collector = collector;
     this.#sizeBytesMax = sizeBytesMax;
   }
 
-  /** Call it after every collection of any kind: that is the sign that the node is busy. */
+  /** Call this after every collection of any kind, which indicates that the node is busy. */
   collected(): void {
     this.#pollUntilMs = this.#runtime.monotonicMs() + pollForMs;
     if (!this.#isPolling) this.#poll();

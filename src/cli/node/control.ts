@@ -1,4 +1,7 @@
-/** What may be asked of a node that the command line starts. */
+/**
+ * Implements the admin operations (drain, rebalance, forget, upgrade) for a node started from the command
+ * line.
+ */
 
 import { RingcacheError } from "../../base/errors.ts";
 import type { CacheNode } from "../../cache/node.ts";
@@ -8,7 +11,10 @@ import { memberOf } from "../../ring/partition-map/partition-map.ts";
 import { requireUpgraded } from "../../ring/partition-map/upgrade.ts";
 import type { Values } from "../args/options.ts";
 
-/** `node`: undefined until it has joined. `leave` is called when somebody may and does ask for it, perhaps again. */
+/**
+ * `node` returns undefined until the node has joined. `leave` is called for each authorized drain request, so
+ * possibly more than once.
+ */
 export function nodeControl(
   values: Values,
   node: () => CacheNode | undefined,

@@ -1,4 +1,4 @@
-/** From the options of the command line to where a node keeps its entries. */
+/** Builds a node's persistence settings from the command line options. */
 import { join, resolve } from "node:path";
 import { messageOf } from "../../base/errors.ts";
 import type { DataOptions } from "../../cache/persistence/persistence.ts";
@@ -10,8 +10,8 @@ import { CommandError } from "../args/command-error.ts";
 import type { Values } from "../args/options.ts";
 
 /**
- * Undefined: in memory only. `subfolder`: this node's own, if several share the folder; `stop`: called if the disk fails, unless the node is to go on without;
- * `loading`: see {@link DataOptions}.
+ * Returns undefined without --data. `subfolder` is this node's own folder if several nodes share --data.
+ * `stop` is called if the disk fails, unless --disk-error is go-on. For `loading`, see {@link DataOptions}.
  */
 export function dataOf(
   values: Values,
@@ -42,7 +42,10 @@ function diskOf(values: Values, subfolder: string): NodeDisk {
   return new NodeDisk(join(resolve(values.data), subfolder));
 }
 
-/** Those of `ringcache dev`'s nodes whose folders remember a cluster. Throws if they are too few to serve all its data. */
+/**
+ * The `ringcache dev` nodes that have a saved partition map. Throws if they are too few to serve all of the
+ * cluster's data.
+ */
 export async function returningNodes(values: Values, nodes: readonly string[]): Promise<Set<string>> {
   const returning = new Set<string>();
   if (values.data === "") return returning;
@@ -57,7 +60,7 @@ export async function returningNodes(values: Values, nodes: readonly string[]): 
   const started = new Set(nodes);
   const members = livingMembers(newest);
   const missing = members.filter(({ id }) => !started.has(id)).map(({ id }) => id);
-  // The map is restored by most of its members, or by half of them with the oldest.
+  // Restoring the map takes a majority of its members, or exactly half including the oldest.
   const surplus = members.length - 2 * missing.length;
   const hasQuorum = surplus > 0 || (surplus === 0 && started.has(members[0]?.id ?? ""));
   if (missing.length === 0 || (hasQuorum && newest.rows.every((row) => isHeldBy(row, started))))

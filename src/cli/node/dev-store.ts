@@ -16,7 +16,7 @@ export interface DevStore {
   /** Undefined if the store is in memory. */
   readonly path: string | undefined;
   connect(log: Log): Coordination;
-  /** To be called after all nodes have closed. */
+  /** Call this after all nodes have closed. */
   close(): void;
 }
 

@@ -10,7 +10,7 @@ const megabyte = 1024 * 1024;
 const v8Version = Number.parseInt(process.versions.v8, 10);
 /** A later V8 may not have the options, and would print an error. */
 const testedV8Max = 14;
-/** That of Node.js 24. Before, a semi-space stopped growing at 16 MB. */
+/** The V8 version of Node.js 24. In earlier versions, a semi-space stops growing at 16 MB. */
 const largeSemiSpaceV8Min = 13;
 /** Somewhat less than 16 MB, because of page headers. */
 const semiSpaceBytesMax = 14 * megabyte;
@@ -57,8 +57,8 @@ export function limitGarbage(
 }
 
 /**
- * Requests with many arguments grow the young generation to about 150 MB. Its maximum is fixed when the process starts,
- * but its growth factor is not. The returned function is to be called after each collection.
+ * Requests with many arguments grow the young generation to about 150 MB. Its maximum is fixed when the
+ * process starts, but its growth factor is not. Call the returned function after each collection.
  */
 function youngLimiter(): () => void {
   let mayGrow = true;
@@ -71,7 +71,7 @@ function youngLimiter(): () => void {
   };
 }
 
-/** The user's own options win. */
+/** A V8 option is set only on tested V8 versions, and never overrides the user's own. */
 function maySet(option: RegExp): boolean {
   const given = [...process.execArgv, process.env.NODE_OPTIONS ?? ""];
   return v8Version <= testedV8Max && !given.some((text) => option.test(text));

@@ -1,4 +1,4 @@
-/** What the commands that keep running share: signals, defects, and an end that can't hang. */
+/** Process lifecycle for long-running commands: stop signals, uncaught exceptions and a shutdown timeout. */
 import { messageOf } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -7,13 +7,22 @@ import type { Log } from "../../telemetry/log.ts";
 const sameSignalMs = 250;
 
 export interface StopRequest {
-  /** What asked first: the first SIGINT, SIGTERM or SIGQUIT, or {@link ask}. */
+  /**
+   * Resolves with the source of the first stop request: SIGINT, SIGTERM, SIGQUIT, or the argument of
+   * {@link ask}.
+   */
   readonly asked: Promise<string>;
-  /** Asks to stop, as the first signal does. The first signal that follows changes nothing: a supervisor sends it. */
+  /**
+   * Requests a graceful stop. The next signal still counts as the first and doesn't force an exit, because a
+   * supervisor sends one anyway.
+   */
   ask(by: string): void;
 }
 
-/** From here on the first signal asks to stop and a second one ends the process at once, with exit code 1. */
+/**
+ * Installs signal handlers: the first signal requests a graceful stop, and a second one exits immediately
+ * with code 1.
+ */
 export function listenForStop(runtime: Runtime, log: Log): StopRequest {
   let firstMs: number | undefined;
   let ask = (_by: string): void => {};
@@ -34,9 +43,12 @@ export function listenForStop(runtime: Runtime, log: Log): StopRequest {
   return { asked, ask };
 }
 
-/** A defect ends the process: its state can't be trusted any more, and the other nodes take over. */
+/**
+ * Exits on an uncaught exception, because the process's state can no longer be trusted. The other nodes take
+ * over.
+ */
 export function exitOnDefect(log: Log): void {
-  // Anything can be thrown, and whatever fails in here ends the process without a line.
+  // Any value can be thrown, and an error in this handler would end the process without a log line.
   process.on("uncaughtException", (err: unknown) => {
     log.error({ event: "defect", err }, `exiting after an internal error: ${messageOf(err)}`);
     process.exit(1);

@@ -1,4 +1,6 @@
-/** What is seen of a node while it reads its disk: a bar on a terminal, and the reason why it isn't ready. */
+/**
+ * Reports progress while a node loads its data from disk: as a bar on a terminal, and in NOT_READY errors.
+ */
 
 import { type Runtime, sleep } from "../../base/runtime.ts";
 import { describeLoading, type LoadProgress } from "../../cache/persistence/loading.ts";
@@ -19,7 +21,9 @@ export function explainLoading(doors: ServiceSlots, look: Look): void {
   });
 }
 
-/** Nothing if there is no terminal. `log`: where lines go to the same terminal. */
+/**
+ * Does nothing without a terminal. `log` writes to the same terminal, so the bar is cleared before each line.
+ */
 export async function showLoading(look: Look, log: LogSink, runtime: Runtime): Promise<void> {
   const { stderr, env } = process;
   if (!isTerminal(stderr, env) || look()?.totalBytes === 0) return;

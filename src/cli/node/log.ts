@@ -8,14 +8,14 @@ export interface LogOptions {
   readonly level: LogThreshold;
   /** `auto`: human if stdout is a terminal, else json. */
   readonly format: "auto" | "human" | "json";
-  /** Takes the lines. */
+  /** Receives the formatted lines. */
   readonly outlet: Pick<LogSink, "write" | "recovered" | "defects">;
 }
 
-/** `child(fields)` makes one that adds fields to every line. */
+/** `child(fields)` creates a logger that adds those fields to every line. */
 export interface RootLog extends Log {
   child(fields: object): Log;
-  /** Also for its children. */
+  /** Changes the level of this logger and its children. */
   readonly control: LogControl;
 }
 
@@ -31,7 +31,7 @@ export async function createLog({ level, format, outlet }: LogOptions): Promise<
       onChild: (child) => void children.push(child),
       base: null,
       timestamp: pino.stdTimeFunctions.isoTime,
-      // Whatever name a caller gives the error, it is written with type, message and stack.
+      // Under either field name, an error is logged with its type, message and stack.
       serializers: { err: pino.stdSerializers.err, error: pino.stdSerializers.err },
       hooks: {
         logMethod(args, method) {
@@ -40,7 +40,8 @@ export async function createLog({ level, format, outlet }: LogOptions): Promise<
         },
       },
       formatters: { level: (label: string) => ({ level: label }) },
-      // pino-pretty spreads what is under pino's error key over many lines; under a key that isn't used it stays on one.
+      // pino-pretty prints the value of pino's error key on several lines. Naming an unused key keeps errors
+      // on one line.
       ...(human && { errorKey: "thrown" }),
     },
     { write: (line: string) => outlet.write(formatted(line)) },
@@ -53,7 +54,7 @@ export async function createLog({ level, format, outlet }: LogOptions): Promise<
   return Object.assign(log, { control: { initial: level, set } });
 }
 
-/** Not pino-pretty's own stream: what was logged before an exit would be lost in it. */
+/** Avoids pino-pretty's own stream, which would lose lines logged just before an exit. */
 async function prettyLines(colorize: boolean): Promise<(line: string) => string> {
   const { prettyFactory } = await import("pino-pretty");
   return prettyFactory({

@@ -1,4 +1,4 @@
-/** From the options of the command line to the configuration of one node. */
+/** Builds a node's configuration from the command line options. */
 
 import { descriptorsMax } from "../../base/machine.ts";
 import type { NodeConfig } from "../../config/config.ts";
@@ -7,7 +7,10 @@ import { type Address, formatAddress } from "../../net/addresses.ts";
 import { type Hosts, isSpecific } from "../../ring/advertise.ts";
 import type { Values } from "../args/options.ts";
 
-/** `http` and `redisCluster` are where the doors really listen, with the ports that were found; `hosts` have been chosen. */
+/**
+ * `http` and `redisCluster` are the addresses that the servers have bound, with their actual ports. The hosts
+ * are already resolved.
+ */
 export function nodeConfig(
   values: Values,
   http: Address,
@@ -42,26 +45,29 @@ export function nodeConfig(
   };
 }
 
-/** `host:port` of a door, as others reach it. */
+/** The `host:port` at which others can reach a server. */
 export function reachedAt({ host, port }: Address, advertiseHost: string): string {
   return formatAddress({ host: isSpecific(host) ? host : advertiseHost, port });
 }
 
-/** Descriptors for the coordination store, the links between nodes, files, strangers, and clients that are being refused: at least so many, and a quarter of all. */
+/**
+ * File descriptors reserved for the coordination store, peer links, files, unauthenticated peers and clients
+ * being rejected. The reserve is a quarter of the limit or this minimum, but never more than half.
+ */
 const reservedMin = 256;
 
-/** How many clients each of `doors` front doors of this process may have at one time. */
+/** The connection limit for each of the process's HTTP and Redis servers, given how many there are. */
 export function clientsPerDoor(doors: number, descriptors: number = descriptorsMax()): number {
   const reserved = Math.max(descriptors / 4, Math.min(reservedMin, descriptors / 2));
   return Math.max(Math.floor((descriptors - reserved) / doors), 1);
 }
 
-/** The bounds of the HTTP door that follow from how long an operation may wait, and from how many clients it may have. */
+/** Derives the HTTP server's limits from the request deadline and the connection limit. */
 export function httpLimits(requestDeadlineMs: number, clientsMax: number): Partial<HttpLimits> {
   return {
     connectionsMax: Math.min(defaultHttpLimits.connectionsMax, clientsMax),
     inactivityMs: Math.max(defaultHttpLimits.inactivityMs, 2 * requestDeadlineMs),
-    // Whatever was accepted before the door closes is answered.
+    // Long enough to answer every request accepted before the server closes.
     closeTimeoutMs: requestDeadlineMs + defaultHttpLimits.closeTimeoutMs,
   };
 }

@@ -1,9 +1,9 @@
-/** Says once, at the start, whom the doors of this process refuse. */
+/** Warns once at startup if protected mode makes a server refuse remote clients. */
 import { isExposed } from "../../net/addresses.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { Values } from "../args/options.ts";
 
-/** Whether the doors need not tell where a client comes from. */
+/** Whether protected mode is off, so that the servers accept clients from any address. */
 export function isOpen(values: Values): boolean {
   return values.insecure || values["tls-client-auth"] === "require";
 }

@@ -1,4 +1,4 @@
-/** The Redis door of a node that the command line starts. */
+/** Starts the Redis server of a node that runs from the command line. */
 
 import type { Runtime } from "../../base/runtime.ts";
 import type { Address } from "../../net/addresses.ts";
@@ -20,7 +20,10 @@ export interface SharedResources {
   readonly users: Users | undefined;
 }
 
-/** Undefined if none is wanted. `ring`: undefined until the node has joined. `nth`: of several nodes, each a port above the one before. */
+/**
+ * Returns undefined if --redis is off. `ring` returns undefined until the node has joined. `nth` is the port
+ * offset when one process runs several nodes.
+ */
 export async function openRedis(
   values: Values,
   runtime: Runtime,
@@ -32,7 +35,7 @@ export async function openRedis(
 ): Promise<RedisServer | undefined> {
   const { redis, "redis-cluster": cluster } = values;
   if (redis === undefined) return undefined;
-  // A node without this door starts sooner without its commands.
+  // Imported on demand, so that a node without a Redis server starts faster.
   const [{ startRedis }, { tlsServer }] = await Promise.all([
     import("../../redis/server/server.ts"),
     import("../../redis/resp/client-socket.ts"),
@@ -63,7 +66,7 @@ export async function openRedis(
     ...((cluster === "always" || cluster === "auto") && { cluster }),
     limits: {
       clientsMax: Math.min(defaultRedisLimits.clientsMax, clientsMax),
-      // Whatever was accepted before the door closes is answered.
+      // Long enough to answer every command accepted before the server closes.
       closeTimeoutMs:
         Math.max(values["request-deadline"], scriptTimeoutMs) + defaultRedisLimits.closeTimeoutMs,
     },

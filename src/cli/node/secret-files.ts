@@ -1,4 +1,4 @@
-/** Secrets that a node took from the files of `RINGCACHE_*_FILE`, and follows while it runs. */
+/** Reloads the secrets in `RINGCACHE_*_FILE` files while a node runs. */
 import type { Runtime } from "../../base/runtime.ts";
 import { parseStoreAddress, type StoreAddress } from "../../coordination/address.ts";
 import { LiveFiles } from "../../net/tls/live-files.ts";

@@ -18,8 +18,9 @@ import type { Watcher } from "../../cache/watches/watcher.ts";
 import { Via } from "../../telemetry/metrics/operations.ts";
 
 /**
- * What a front door is given before its node exists: the port is taken first, so that an unusable one is refused
- * before the cluster has been disturbed. Until {@link fill}, everything is NOT_READY. What is carried out counts as of `via`.
+ * A placeholder service for an HTTP or Redis server that starts before its node. Ports are bound first, so
+ * that an unusable port fails the start before the node disturbs the cluster by joining. Requests fail with
+ * NOT_READY until {@link fill} is called. Operations are attributed to `via`.
  */
 export class ServiceSlot implements CacheService {
   readonly nodeId: string;
@@ -28,7 +29,7 @@ export class ServiceSlot implements CacheService {
   readonly #via: Via;
   #door: CacheService | undefined;
   #scriptSetup: ScriptSetup | undefined;
-  /** What the node is doing until it joins; undefined: nothing that takes long. */
+  /** Describes the node's current startup step. Returns undefined if no long step is running. */
   #doing: () => string | undefined = () => undefined;
   readonly #awaited: () => string;
 
@@ -44,7 +45,7 @@ export class ServiceSlot implements CacheService {
     if (this.#scriptSetup !== undefined) door.serveScripts?.(this.#scriptSetup);
   }
 
-  /** Says from now on what the node is doing until {@link fill}. */
+  /** Sets the source of the startup description that NOT_READY errors give until {@link fill} is called. */
   explain(doing: () => string | undefined): void {
     this.#doing = doing;
   }
@@ -163,7 +164,7 @@ export class ServiceSlot implements CacheService {
   }
 }
 
-/** What a node's front doors are given. */
+/** The placeholder services for a node's HTTP and Redis servers. */
 export interface ServiceSlots {
   readonly http: ServiceSlot;
   readonly redis: ServiceSlot;

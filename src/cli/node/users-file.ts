@@ -10,7 +10,10 @@ import { CommandError } from "../args/command-error.ts";
 import { replaceFile } from "../client/replace-file.ts";
 import type { FileContext } from "./secret-files.ts";
 
-/** Undefined: the path is empty. A later change of the file is in force within seconds. Throws OPTION_INVALID. */
+/**
+ * Returns undefined if the path is empty. Changes to the file take effect within seconds. Throws
+ * OPTION_INVALID.
+ */
 export async function openUsers(
   path: string,
   { reloads, runtime, log }: FileContext,
@@ -33,7 +36,7 @@ export async function readUsers(path: string): Promise<string> {
   }
 }
 
-/** Replaces the file as a whole: a node that reads it sees the old one or the new one. */
+/** Replaces the file atomically, so that a node reads either the old content or the new. */
 export async function writeUsers(path: string, text: string): Promise<void> {
   try {
     await replaceFile(path, text);

@@ -1,32 +1,33 @@
 /**
- * Writes lines to stdout or stderr without ever waiting for whoever reads them. A write to a pipe or a terminal whose reader has stopped
- * would block this process: on the event loop at once, on libuv's threads at its exit. So those are written to in non-blocking mode, and
- * what isn't taken waits here, up to a bound. Writing to a file can take long but ends: libuv's threads do it.
+ * Writes lines to stdout or stderr without ever blocking on the reader. A write to a pipe or terminal whose
+ * reader has stalled would hang the process: immediately on the event loop, or at exit on libuv's thread
+ * pool. Pipes and terminals are therefore written in non-blocking mode, with a bounded queue for the backlog.
+ * Writes to a file may be slow but always finish, so they use the thread pool.
  */
 import { constants, fstatSync, openSync, write, writeSync } from "node:fs";
 import type { Runtime } from "../../base/runtime.ts";
 import { SurvivedDefects } from "../../telemetry/log.ts";
 
-/** Of lines that wait. Beyond it the oldest are dropped: the last ones say why a process ended. */
+/** Beyond this, the oldest queued lines are dropped, because the newest explain why a process ended. */
 const queuedBytesMax = 256 * 1024;
-/** Of one write, but for a longer line. */
+/** The size limit of one write, unless a single line is longer. */
 const batchBytesMax = 16 * 1024;
 const retryAfterMs = 50;
-/** How long the end of the process may take to write the last lines to a reader that is slow. */
+/** How long an exit may be delayed to flush the remaining lines to a slow reader. */
 const lastWordsMs = 500;
 const lastWordsRetryMs = 5;
 
 interface Batch {
   readonly lines: number;
   readonly bytes: Buffer;
-  /** How many of them are written. */
+  /** The number of bytes written so far. */
   written: number;
 }
 
 export class LogSink {
-  /** Called when lines are written again after others were dropped, with how many those were. */
+  /** Called with the number of dropped lines once the output has caught up again. */
   recovered: (lines: number) => void = () => {};
-  /** Called before a line is written: on a terminal something may be in its way. */
+  /** Called before each line, for example to clear a progress bar from the terminal. */
   before: () => void = () => {};
   readonly #runtime: Runtime;
   readonly #fd: number;
@@ -35,14 +36,14 @@ export class LogSink {
   #queue: Buffer[] = [];
   #queuedBytes = 0;
   #batch: Batch | undefined;
-  /** A write is under way, or will be tried again. */
+  /** A write is in progress, or a retry is scheduled. */
   #isBusy = false;
-  /** The last line that was begun has no end. */
+  /** The last write failed partway, so the output may end in the middle of a line. */
   #isCut = false;
-  /** Those that the log was told of. */
+  /** The internal errors that have been reported to the log. */
   readonly defects = new SurvivedDefects();
   #dropped = 0;
-  /** Of those dropped, how many {@link recovered} was told. */
+  /** The number of dropped lines already reported to {@link recovered}. */
   #told = 0;
 
   constructor(fd: 1 | 2, runtime: Runtime) {
@@ -53,7 +54,7 @@ export class LogSink {
     process.on("exit", () => this.#writeLastWords());
   }
 
-  /** How many lines were not written, and never will be. */
+  /** The total number of dropped lines. */
   get dropped(): number {
     return this.#dropped;
   }
@@ -129,17 +130,17 @@ export class LogSink {
     this.recovered(lines);
   }
 
-  /** The disk is full, or nobody can read any more. The next line is tried again. */
+  /** Drops a batch because the disk is full or the reader is gone. Later lines are still attempted. */
   #giveUp(batch: Batch): void {
     this.#batch = undefined;
     this.#isCut ||= batch.written > 0;
     this.#dropped += batch.lines;
   }
 
-  /** As the process ends: nothing of the event loop runs any more. */
+  /** Flushes synchronously at exit, when the event loop no longer runs. */
   #writeLastWords(): void {
     const untilMs = this.#runtime.monotonicMs() + lastWordsMs;
-    // What one of libuv's threads is writing comes first, and the process waits for it.
+    // Let the write on libuv's thread pool go first. The process waits for it anyway, so it isn't repeated.
     if (this.#blocks && this.#isBusy) {
       this.#batch = undefined;
       pause(lastWordsRetryMs);
@@ -172,7 +173,8 @@ function pause(ms: number): void {
 function openFor(fd: 1 | 2): { readonly fd: number; readonly blocks: boolean } {
   if (fstatSync(fd).isFile()) return { fd, blocks: true };
   try {
-    // Opened anew, as the mode would hold for every process that shares the terminal or the pipe.
+    // Reopen the file: changing the mode of the inherited descriptor would affect every process that shares
+    // the terminal or pipe.
     const flags = constants.O_WRONLY | constants.O_NONBLOCK | constants.O_NOCTTY;
     return { fd: openSync(`/proc/self/fd/${fd}`, flags), blocks: false };
   } catch {

@@ -1,4 +1,4 @@
-/** What `ringcache top` shows of one node. */
+/** The detail view of one node in `ringcache top`. */
 import type { NodeSample } from "../../cache/reports/report.ts";
 import { formatDuration } from "./progress.ts";
 import {
@@ -20,7 +20,7 @@ import {
 
 const briefly: ReadonlySet<string> = new Set(["node", "load", "memory"]);
 
-/** With the keys of its own that are asked for most. */
+/** Includes the node's hottest keys. */
 export function viewOfNode({ report, samples }: Shown, id: string, { columns }: ViewOptions): View {
   const cut = cutterTo(columns);
   const member = report.members.find((one) => one.id === id);

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { formatDuration, Progress, type ProgressStream } from "./progress.ts";
 
-/** A stream that keeps what was written, and a clock that is set. */
+/** A stream that records its output, with a manual clock. */
 class Screen implements ProgressStream {
   readonly isTTY: boolean;
   readonly columns = 60;

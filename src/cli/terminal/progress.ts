@@ -1,10 +1,10 @@
 /**
- * How far long work is: one line that is refreshed in place on a terminal, else a line now and then. Colours only on a
- * terminal, and not if the environment has NO_COLOR.
+ * A progress indicator: one line refreshed in place on a terminal, or periodic lines elsewhere. It uses
+ * colours only on a terminal, and not if NO_COLOR is set.
  */
 import type { Runtime } from "../../base/runtime.ts";
 
-/** What is written to; `process.stderr` fits. */
+/** The output stream, such as `process.stderr`. */
 export interface ProgressStream {
   readonly isTTY?: boolean | undefined;
   readonly columns?: number | undefined;
@@ -19,12 +19,12 @@ export interface ProgressOptions {
   readonly everyMs?: number;
 }
 
-/** Of work that consists of steps. */
+/** The current progress of a task. */
 export interface Step {
   readonly done: number;
-  /** 0: not known. */
+  /** 0 if unknown. */
   readonly total: number;
-  /** What is counted, and what else there is to say: follows the numbers. */
+  /** The unit and any further details, shown after the numbers. */
   readonly text: string;
 }
 
@@ -55,10 +55,10 @@ export class Progress {
     this.#everyMs = this.#inPlace ? inPlaceMs : everyMs;
   }
 
-  /** Shows how far it is, unless that was done just now. */
+  /** Updates the progress. Output is throttled. */
   step(step: Step): void {
     const nowMs = this.#runtime.monotonicMs();
-    // Other work than before: what that took says nothing about this.
+    // A new task has begun, so restart the rate estimate.
     if (this.#fromMs === undefined || step.total !== this.#total || step.done < this.#done) {
       this.#fromMs = nowMs;
       this.#doneAtFrom = step.done;
@@ -81,20 +81,20 @@ export class Progress {
     this.#stream.write(`${clearLine}${painted}`);
   }
 
-  /** A line that stays; what is refreshed in place goes on below it. */
+  /** Prints a permanent line. The progress line continues below it. */
   say(line: string): void {
     this.clear();
     this.#stream.write(`${line}\n`);
   }
 
-  /** The last line, which stays. */
+  /** Prints the final progress as a permanent line. */
   end(step: Step): void {
     const elapsedMs = this.#runtime.monotonicMs() - (this.#fromMs ?? this.#runtime.monotonicMs());
     const { bar, facts } = this.#describe(step, elapsedMs);
     this.say(`${bar}${facts}`);
   }
 
-  /** Takes the line away that is refreshed in place: the work has ended, or something else is to be written. */
+  /** Erases the progress line, when the work has ended or before other output. */
   clear(): void {
     if (this.#shown !== "") this.#stream.write(clearLine);
     this.#shown = "";

@@ -1,10 +1,13 @@
-/** The whole terminal, for something that is refreshed in place; it is given back as it was, however that ends. */
+/**
+ * A full-screen terminal view that is refreshed in place. The terminal's state is restored however the view
+ * ends.
+ */
 import type { Terminal } from "./terminal.ts";
 
-/** Keys that are understood; others are passed over. */
+/** The actions that keys are bound to. Other keys are ignored. */
 export type Key = "quit" | "up" | "down" | "page-up" | "page-down" | "top" | "open" | "back" | Choice;
 
-/** What is shown, and in which order. */
+/** The sort order of the nodes, or `keys` to list the hottest keys instead. */
 export type Choice = "load" | "memory" | "latency" | "name" | "keys";
 
 const enter = "\x1b[?1049h\x1b[?25l";
@@ -41,9 +44,12 @@ const keys: Readonly<Record<string, Key>> = {
   "\x1bOD": "back",
 };
 
-/** Several arrive at once where a key is held. What isn't known is passed over, character by character. */
+/**
+ * Decodes a chunk of input, which has several keystrokes if a key is held down. Unknown input is skipped one
+ * character at a time.
+ */
 export function keysIn(typed: string): Key[] {
-  // Escape alone: all other keys that begin with it send more at once.
+  // A lone ESC is the Escape key, because escape sequences arrive in one chunk.
   if (typed === "\x1b") return ["back"];
   const pressed: Key[] = [];
   for (let at = 0; at < typed.length; ) {
@@ -89,7 +95,7 @@ export class Screen {
   }
 
   get columns(): number {
-    // A pseudo terminal whose size nobody has set has none.
+    // A pseudo-terminal reports 0 if its size was never set.
     return this.#terminal.stdout.columns || 80;
   }
 
@@ -103,7 +109,7 @@ export class Screen {
     const text = lines
       .slice(0, this.rows)
       .map((line) => line + restOfLine)
-      // Node's raw mode, too, leaves it to the terminal to make a line feed a new line.
+      // No carriage return is needed: even in Node's raw mode, the terminal translates LF to CRLF.
       .join("\n");
     this.#terminal.stdout.write(`${home}${text}${restOfScreen}`);
   }

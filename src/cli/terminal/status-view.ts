@@ -1,37 +1,40 @@
-/** What `ringcache status` shows, as lines of text: pure functions of what the nodes have answered. */
+/** Renders `ringcache status` as lines of text, with pure functions of the nodes' reports. */
 
 import type { NodeSample, Samples, StatusReport } from "../../cache/reports/report.ts";
 import { firstReleases } from "../../config/release.ts";
 import { printable } from "./printable.ts";
 import type { Choice } from "./screen.ts";
 
-/** The answers that are shown together. */
+/** The data behind one rendering of the status. */
 export interface Shown {
-  /** Its warnings are those of all nodes. */
+  /** Includes the warnings of all nodes. */
   readonly report: StatusReport;
-  /** By node; empty if nobody could tell. */
+  /** By node id. Empty if the samples couldn't be fetched. */
   readonly samples: Samples;
 }
 
 export interface ViewOptions {
   readonly colours: boolean;
-  /** Columns of the terminal: what doesn't fit is left out. Undefined: everything is shown. */
+  /** The terminal width; content that doesn't fit is omitted. Undefined for no limit. */
   readonly columns?: number | undefined;
   /** Leaves warnings whole, for the terminal to wrap. */
   readonly wrapsWarnings?: boolean;
-  /** `keys`: the hottest of them instead of the nodes. Undefined: nodes in the order of their joining. */
+  /**
+   * `keys` lists the hottest keys instead of the nodes. If undefined, nodes are listed in the order in which
+   * they joined.
+   */
   readonly choice?: Choice | undefined;
 }
 
 /** The lines above the table of nodes, and the table. */
 export interface View {
   readonly facts: readonly string[];
-  /** Those of them that matter most, where there is little room. */
+  /** The most important summary lines, which are kept on a short screen. */
   readonly brief: readonly string[];
   readonly head: string;
-  /** One per node; those with something to say about them first. */
+  /** One per node. Dead and leaving nodes come first. */
   readonly rows: readonly string[];
-  /** Whom the rows are about; empty if it isn't a node each. */
+  /** The node id of each row. Empty if the rows aren't nodes. */
   readonly nodes: readonly string[];
 }
 
@@ -83,13 +86,13 @@ export function factLine([name, value]: Fact): string {
   return `${name.padEnd(16)}${value}`;
 }
 
-/** Undefined: nothing is cut off. */
+/** Returns a function that truncates lines to `columns`, or leaves them whole if that is undefined. */
 export function cutterTo(columns: number | undefined): (line: string) => string {
   return (line) =>
     columns === undefined || line.length <= columns ? line : `${line.slice(0, columns - 1)}…`;
 }
 
-/** For `--output json`: what the nodes say, and whether that is well. */
+/** For `--output json`: the report, the samples and a `healthy` flag. */
 export function asJson({ report, samples }: Shown): object {
   return { ...report, healthy: isHealthy(report), samples };
 }
@@ -147,7 +150,7 @@ function largest(values: readonly number[]): number {
   return values.reduce((most, value) => Math.max(most, value), 0);
 }
 
-/** Of all nodes that have answered. */
+/** Load and memory totals of the nodes that have reported. */
 function ratesOf(samples: readonly NodeSample[]): [string, string][] {
   if (samples.length === 0) return [];
   const sum = (pick: (sample: NodeSample) => number | null): number =>
@@ -163,13 +166,13 @@ function ratesOf(samples: readonly NodeSample[]): [string, string][] {
   ];
 }
 
-/** Who is of which `ringcache upgrade` says. */
+/** Lists only the distinct releases. `ringcache upgrade` shows each node's. */
 function formatReleases({ members, feature_level: level = firstReleases.level }: StatusReport): string {
   const releases = new Set(members.map(({ release }) => release ?? firstReleases.release));
   return `${[...releases].sort().join(" and ")}, feature level ${level}`;
 }
 
-/** Nothing if there are none. */
+/** The summary line for clients, omitted if there are none. */
 function clientsOf({ clients = [] }: StatusReport): [string, string][] {
   if (clients.length === 0) return [];
   const names = clients.slice(0, clientsShownMax).map(({ id }) => id);
@@ -177,14 +180,14 @@ function clientsOf({ clients = [] }: StatusReport): [string, string][] {
   return [["clients", `${clients.length}: ${names.join(", ")}${more > 0 ? ` and ${more} more` : ""}`]];
 }
 
-/** The partitions with the fewest copies first: they are what one looks for. */
+/** The partitions with the fewest copies come first, because operators look for those. */
 function formatCopies({ backups, copies }: StatusReport): string {
   const groups = Object.entries(copies).sort(([a], [b]) => Number(a) - Number(b));
   if (groups.length === 0) return "none";
   return groups.map(([number, count]) => `${number} of ${backups + 1}: ${partitions(count)}`).join(", ");
 }
 
-/** Nothing if no node has one. */
+/** The summary line for persisted copies, omitted if no node has a disk. */
 function onDisksOf({ on_disks: onDisks = {}, backups }: StatusReport): [string, string][] {
   const groups = Object.entries(onDisks).sort(([a], [b]) => Number(a) - Number(b));
   if (groups.length === 0) return [];
@@ -202,7 +205,7 @@ function partitions(count: number): string {
 
 interface Column {
   readonly title: string;
-  /** Left out first where there is little room; 0: never. */
+  /** On a narrow terminal, the column with the highest value is dropped first. 0 is never dropped. */
   readonly spare: number;
   readonly right?: boolean;
   cell(member: Member, sample: NodeSample | undefined): string;
@@ -225,7 +228,7 @@ const columnsOfTable: readonly Column[] = [
   { title: "", spare: 0, cell: stateOf },
 ];
 
-/** Whoever has most comes first. */
+/** Sort keys. The node with the highest value comes first. */
 const orders: Readonly<Record<Exclude<Choice, "keys">, (sample: NodeSample | undefined) => number>> = {
   load: (sample) => sample?.operations_per_second ?? 0,
   memory: (sample) => sample?.memory_bytes ?? 0,
@@ -233,7 +236,7 @@ const orders: Readonly<Record<Exclude<Choice, "keys">, (sample: NodeSample | und
   name: () => 0,
 };
 
-/** Of all nodes in `samples`. Each tells of its own. */
+/** Merges the hot keys that each node in `samples` reports. */
 export function hottestKeys(samples: Samples): string[] {
   const all = Object.entries(samples).flatMap(([node, { hot_keys: keys = [] }]) =>
     keys.map(({ key, operations_per_second: rate }) => ({ node, rate, key })),
@@ -280,7 +283,7 @@ export function stateOf({ leaving, dead }: Member): string {
 
 const fine = 3;
 
-/** Where there are many, those that something is the matter with come first. */
+/** Sorts unhealthy nodes first, so that they stay visible in a long list. */
 function rankOf({ leaving, dead }: Member): number {
   if (dead !== "") return dead === "silent" ? 0 : 1;
   return leaving ? 2 : fine;
@@ -303,7 +306,7 @@ export function formatSeconds(seconds: number | null | undefined): string {
 
 const units = ["B", "kB", "MB", "GB", "TB"] as const;
 
-/** In units of 1,024, as options write them. */
+/** Uses multiples of 1,024, as size options do. */
 export function formatBytes(bytes: number): string {
   let amount = bytes;
   let unit = 0;
@@ -314,7 +317,7 @@ export function formatBytes(bytes: number): string {
   return `${unit > 0 && amount < 10 ? amount.toFixed(1) : Math.round(amount)} ${units[unit]}`;
 }
 
-/** What it uses, and what is free. */
+/** Used and free disk space. */
 export function formatDisk({ disk }: Partial<NodeSample> = {}): string {
   if (disk === undefined) return unknown;
   const free = disk.free_bytes === null ? "" : `, ${formatBytes(disk.free_bytes)} free`;
