@@ -1,4 +1,7 @@
-/** In a process of its own: fake timers also count what other test files have left running. */
+/**
+ * Runs in its own process, because fake timers would also count timers that other test files have left
+ * running.
+ */
 import { expect, onTestFinished, test, vi } from "vitest";
 import { createTestCache } from "../src/testing.ts";
 

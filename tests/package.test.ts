@@ -1,4 +1,4 @@
-/** What is published, as npm would pack it. */
+/** Checks the contents of the published package, as `npm pack` reports them. */
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -14,7 +14,7 @@ test("the package has at most 10 MB, and no source maps, pictures or mutants in 
   expect(packed.unpackedSize).toBeLessThan(10_000_000);
   const paths = packed.files.map(({ path }) => path);
   expect(paths).toContain("dist/index.js");
-  // The icon of the dashboard is a part of it.
+  // The dashboard needs its icon.
   expect(paths.filter((path) => /\.(png|jpe?g|gif|webp|svg)$/.test(path))).toEqual([
     "dist/dashboard/page/icon.svg",
   ]);

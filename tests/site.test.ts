@@ -1,16 +1,19 @@
-/** The documentation without the builder of its site, `npm run docs`, which fails for dead links too but isn't installed for tests. */
+/**
+ * Checks the documentation's menu and links. The site builder (`npm run docs`) also detects dead links, but
+ * isn't installed for tests.
+ */
 import { existsSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { anchorOf, files, root, siteLink, targetOf, textOf } from "../site/pages.ts";
 
-/** Without blocks of code. */
+/** The text of each page, without code blocks. */
 const prose = new Map(files.map((file) => [file, textOf(file).replace(/^ *```.*?^ *```$/gms, "")]));
 
 function anchorsIn(file: string): string[] {
   const count = new Map<string, number>();
   return [...(prose.get(file) ?? "").matchAll(/^#+ (.*)$/gm)].map(([, heading]) => {
-    // A link in it counts as its text.
+    // A link in a heading contributes only its text.
     const anchor = anchorOf(heading!.replace(/\[([^\]]*)\]\([^)]*\)/g, "$1"));
     const before = count.get(anchor) ?? 0;
     count.set(anchor, before + 1);
