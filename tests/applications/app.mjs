@@ -1,6 +1,6 @@
 /**
- * An HTTP application that is bound to its process. Its argument is JSON: options of `createCache`, `port`, and
- * `shutdown`, the name of its own way to stop.
+ * An HTTP application that calls `bindToProcess`. Its argument is JSON with the options of `createCache`,
+ * `port`, and `shutdown`, which selects the application's own signal handler.
  */
 import { createServer } from "node:http";
 import { createCache } from "ringcache";

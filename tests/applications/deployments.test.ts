@@ -140,7 +140,7 @@ test("a Nitro server that has had no request takes over the entries of the one i
   await old.program.exited;
   expect(await next.ask("")).toEqual(values);
 
-  // An instance that starts during an outage does without the cache.
+  // An instance that starts during an outage serves without the cache.
   await next.program.kill();
   await nats.kill();
   expect(await (await start()).ask("")).toHaveLength(50);

@@ -1,4 +1,4 @@
-/** The rule of `src/library/load-model.test.ts`, for processes that run at the same time. */
+/** Checks the rule of `src/library/load-model.test.ts` across concurrent processes. */
 import { expect, onTestFinished, test } from "vitest";
 import { Program } from "../support/node-process.ts";
 import { fileOf, ownNats } from "./application.ts";
