@@ -41,7 +41,7 @@ async function json<T>(path: string, base = url): Promise<T> {
   return (await (await fetch(new URL(path, base))).json()) as T;
 }
 
-/** The page is closed with the test, and must not have complained. */
+/** Opens a page. When the test ends, closes it and checks that it logged no errors. */
 async function visit(address = url, options = {}): Promise<Watched> {
   const watched = await openPage(browser, address, options);
   watched.page.on("dialog", (dialog) => dialog.accept());
@@ -57,7 +57,7 @@ async function press(page: Page, name: string): Promise<void> {
   await page.locator("#keys .notice", { hasNotText: "Loading" }).waitFor({ state: "attached" });
 }
 
-/** Resolves with the listed keys and their marks. */
+/** Resolves with the listed keys and their state labels. */
 async function search(page: Page, text: string, state = "any"): Promise<string[]> {
   await page.getByLabel("Key or pattern").fill(text);
   await page.getByLabel("Entries").selectOption(state);
@@ -190,7 +190,7 @@ test("hits, near-cache hits, stale reads and loads per namespace equal a known l
   await expect.poll(() => totals(page, "prices")).toEqual(["0", "0", "3", "0", "3"]);
   for (let i = 0; i < 12; i++)
     await expect.poll(() => totals(page, `rare-${i}`)).toEqual(["0", "0", "0", "3", "0"]);
-  // The dashboards that earlier tests killed are named until they are declared dead.
+  // The dashboards that earlier tests killed are listed as unreachable until they are declared dead.
   await expect.poll(() => page.locator("#namespaces .notice").allTextContents()).toEqual([]);
   await watched.screenshot("applications", true);
   await client.run(async (cache) => {
@@ -203,7 +203,7 @@ test("hits, near-cache hits, stale reads and loads per namespace equal a known l
   const reads = Number(/reads: (\d+)/.exec(client.stdout)![1]);
   await expect.poll(() => totals(page, "flags")).toEqual([String(reads + 1), "1", "0", "0", "0"]);
   expect(client.stdout).toContain('ringcache_namespace_near_hits_total{namespace="flags"} 1\n');
-  // Until its lease expires, a stalled process is named. Then it has left the cluster.
+  // A stalled process is listed as unreachable until its lease expires and it leaves the cluster.
   plain.signal("SIGSTOP");
   await expect.poll(() => totals(page, "products")).toEqual(["1,980", sum, "0", "30", "20"]);
   await plain.kill();

@@ -1,4 +1,7 @@
-/** The dashboard in a real Chromium, on real processes and a real nats-server: what it shows while nodes come, die and take it along. */
+/**
+ * Tests the dashboard in Chromium, with real processes and nats-server, while nodes join and die, including
+ * the one that served the page.
+ */
 import type { Browser, Page } from "playwright-core";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { createCache } from "../../src/index.ts";
@@ -21,10 +24,10 @@ async function start(id: string): Promise<void> {
   nodes.set(id, await cluster.start(id));
 }
 
-/** A little of everything through every node, so that there is something to plot. */
+/** Sends light traffic through every node, so that there is something to plot. */
 function work(): void {
   for (const one of serving()) {
-    // It may be joining still.
+    // The node may still be joining.
     if (one.events("serving").length === 0) continue;
     const key = `key ${Math.floor(Math.random() * 300)}`;
     for (const end of [one.http.get(key), one.http.set(key, "v".repeat(400))]) end.catch(() => {});
@@ -50,7 +53,7 @@ afterAll(async () => {
 });
 
 const shows = {
-  /** A badge in the picture that isn't crossed out. */
+  /** The node has a badge in the ring diagram that isn't crossed out. */
   badge: (id: string) => `document.querySelector('.badge[data-node="${id}"]:not(.dead)') !== null`,
   /** Partitions on the ring in that node's colour. */
   arcs: (id: string) => `!!document.querySelector('.owners [data-node="${id}"] path')?.getAttribute("d")`,
@@ -59,7 +62,7 @@ const shows = {
   healthy: `document.querySelector("#health.good") !== null`,
 };
 
-/** Pixels of the first plot that have about the colour of the node with this number. */
+/** An expression that counts the pixels of the first plot that roughly match the colour of node `number`. */
 function pixelsOf(number: number): string {
   return `(() => {
     const canvas = document.querySelector("#charts canvas");
@@ -114,7 +117,7 @@ test("looks a key up: where it is, and how long it lives", async () => {
   expect(await fact("Replicas on")).toMatch(/node-\d/);
   expect(await fact("TTL")).toMatch(/^(9|10) min$/);
   expect(await page.locator("pre").textContent()).toBe("Alice");
-  // It is shown on the ring.
+  // The key's partition is highlighted on the ring.
   await page.locator(".middle", { hasText: `partition ${owned.partition}` }).waitFor();
   expect(await page.locator(".cursor").getAttribute("d")).not.toBe("");
   await page.getByRole("textbox", { name: "Key" }).fill("nobody has it");
@@ -170,7 +173,7 @@ test("goes on through another node when the one that served it is killed, and sa
   const gone = whenHolds(page, `!(${shows.badge("node-1")}) && ${shows.event("node-1 died")}`);
   await node("node-1").kill();
   await Promise.all([through, gone]);
-  // It is alive: samples come in, and keys are looked up through the new node.
+  // The page is still live: samples arrive, and keys are looked up through the new node.
   const second = "document.querySelector('#nodes td[data-name=Up]').textContent";
   const before = await page.evaluate<string>(second);
   await whenHolds(page, `${second} !== ${JSON.stringify(before)}`);
@@ -178,7 +181,7 @@ test("goes on through another node when the one that served it is killed, and sa
   await page.getByRole("button", { name: "Search" }).click();
   await page.locator("dl", { hasText: "Partition" }).waitFor();
   await watched.screenshot("without-its-node");
-  // The browser itself writes down what it could not reach; nothing else went wrong.
+  // The browser logs failed connections itself. There must be no other errors.
   const own = watched.complaints.filter((text) => !/^Failed to load resource: net::ERR_/.test(text));
   expect(own).toEqual([]);
 });

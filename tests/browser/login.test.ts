@@ -1,4 +1,4 @@
-/** The dashboard of nodes that have users, in a real Chromium. */
+/** Tests signing in to the dashboard, in Chromium. */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -55,17 +55,17 @@ test("it asks for name and password, shows the cluster to who has them, through 
   await signIn("ann", "s3cret");
   await page.locator("#connection", { hasText: "Live" }).waitFor();
   await page.locator('.badge[data-node="node-2"]').waitFor();
-  // No script of the page has it.
+  // Scripts can't read the session cookie.
   expect(await page.evaluate("document.cookie")).toBe("");
   const [cookie] = await context.cookies();
   expect(cookie).toMatchObject({ name: "ringcache", httpOnly: true, sameSite: "Strict" });
-  // Every node takes it, so one may stand behind a load balancer with the others.
+  // Every node accepts the cookie, so the nodes can be behind a load balancer.
   await page.goto(urls[1]!);
   await page.locator("#connection", { hasText: "Live" }).waitFor();
   await page.getByRole("button", { name: "Sign out ann" }).click();
   await page.getByRole("heading", { name: "Sign in" }).waitFor();
   expect(await context.cookies()).toEqual([]);
-  // What the browser says of its own accord about the wrong password.
+  // The browser itself logs the 401 for the wrong password.
   expect(complaints).toEqual([expect.stringContaining("401")]);
   await context.close();
 });

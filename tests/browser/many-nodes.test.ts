@@ -14,7 +14,7 @@ import { launchBrowser, openPage, type Watched, whenHolds } from "../support/bro
 import { eventually } from "../support/node-process.ts";
 
 const count = 50;
-/** More than have room for a number each. */
+/** Too many for the diagram to label each one. */
 const partitions = 128;
 
 const nodes = new Map<string, CacheNode>();
@@ -24,7 +24,7 @@ let watched: Watched;
 let url: string;
 let load: NodeJS.Timeout;
 
-/** All of them share this process, and so a network within it: fifty nodes have 2,450 connections. */
+/** All nodes run in this process on an in-memory network, because fifty nodes need 2,450 connections. */
 async function startAll(): Promise<void> {
   const store = new MemoryStore(runtime);
   const transport = new MemoryTransport(runtime);
@@ -36,7 +36,7 @@ async function startAll(): Promise<void> {
       peerHost: "127.0.0.1",
       advertiseHost: "127.0.0.1",
     };
-    // Without backups: fifty nodes that copy are a test of something else.
+    // No replicas, because replication among fifty nodes isn't what is being tested.
     const config = { ...defaultNodeConfig, ...own, backups: 0, heartbeatMs: 8_000, leaseMs: 120_000 };
     const coordination = new MemoryCoordination(store);
     nodes.set(node, await CacheNode.start({ config, coordination, runtime, transport, log: silentLog }));
@@ -45,7 +45,7 @@ async function startAll(): Promise<void> {
   await Promise.all(ids.map(start));
 }
 
-/** Something for the plots: each node works at a pace of its own. */
+/** Gives each node a different request rate, for the plots. */
 function work(): void {
   for (const [id, node] of nodes) {
     for (let i = 0; i < 1 + (Number(id.slice(-2)) % 7); i++) {
@@ -63,7 +63,7 @@ beforeAll(async () => {
     members.every((member) => member.partitions >= Math.floor(partitions / count)) &&
     unsettled_partitions === 0;
   await eventually(async () => door.status(), isWhole, "every node has its share", 240_000);
-  // The build puts the page's libraries beside it.
+  // Imported from dist, because the build copies the page's libraries there.
   const built = new URL("../../dist/dashboard/pages.js", import.meta.url).href;
   const { dashboardPages }: typeof import("../../src/dashboard/pages.ts") = await import(built);
   http = await startHttp({
@@ -92,7 +92,7 @@ test("shows all of them, each told apart, and what is sent for it is small", asy
   expect(text.length).toBeLessThan(100_000);
   expect(await page.locator(".badge").count()).toBe(count);
   expect(await page.locator("#nodes tbody tr").count()).toBe(count);
-  // Every partition is in the picture of its owner: so many pieces, of so many partitions side by side.
+  // Each owner has one arc for every range of adjacent partitions that it owns.
   const { table } = JSON.parse(text) as ClusterReport;
   const drawn = await page.evaluate<Record<string, number>>(`Object.fromEntries(
     [...document.querySelectorAll(".owners [data-node]")].map((group) =>
@@ -103,7 +103,7 @@ test("shows all of them, each told apart, and what is sent for it is small", asy
     if (table.owners[p - 1] !== owner) pieces[id] = (pieces[id] ?? 0) + 1;
   });
   expect(drawn).toEqual(pieces);
-  // Hue and pattern together are no other node's, nor is the number.
+  // Each node has a unique combination of hue and pattern, and a unique number.
   const looks = await page.evaluate<string[]>(`[...document.querySelectorAll(".badge")].map((badge) =>
     badge.querySelector(".body").getAttribute("class") + badge.querySelector(".body-pattern").getAttribute("fill"))`);
   expect(new Set(looks).size).toBe(count);
@@ -119,7 +119,7 @@ test("draws only what changes, answers whoever uses it, and follows a node that 
     await page.locator(`.badge[data-node="${id}"]`).hover();
     await whenHolds(page, `document.querySelector(".middle").textContent.startsWith("${id}")`);
   }
-  // The picture is a few hundred elements, and samples alone draw no partition anew.
+  // The diagram has a few hundred elements, and new samples alone don't redraw partitions.
   const elements = "document.querySelectorAll('#ring *').length";
   expect(await page.evaluate<number>(elements)).toBeLessThan(2_000);
   await page.evaluate(`(async () => {

@@ -1,4 +1,4 @@
-/** The dashboard for everybody: by keyboard alone, in light and dark, on a phone. */
+/** Tests the dashboard's accessibility: keyboard use, light and dark themes, and phone screens. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -50,7 +50,7 @@ test("everything is reached and used by keyboard, and says what it is", async ()
   for (let i = 0; i < 15; i++) {
     await page.keyboard.press("Tab");
     stops.push(await focused());
-    // Whoever uses the keyboard sees where they are.
+    // The focus indicator is visible.
     expect(await page.evaluate("document.activeElement.matches(':focus-visible')")).toBe(true);
   }
   expect(stops.map((stop) => stop.replace(/(node-\d|partition \d+).*/, "$1"))).toEqual([
@@ -70,7 +70,7 @@ test("everything is reached and used by keyboard, and says what it is", async ()
     "button: node-3",
     "a: The dashboard of node-3",
   ]);
-  // From partition to partition.
+  // Arrow keys move between partitions.
   await page.locator("[role=slider]").focus();
   await page.keyboard.press("ArrowRight");
   await page.keyboard.press("ArrowRight");
@@ -80,7 +80,7 @@ test("everything is reached and used by keyboard, and says what it is", async ()
   await page.keyboard.press("End");
   await expect.poll(focused).toMatch(/^slider: partition 63, slots 16128 to 16383/);
   await whenHolds(page, `document.querySelector(".middle").textContent.includes("partition 63")`);
-  // From node to node; Enter keeps one, Escape lets it go.
+  // Arrow keys move between nodes. Enter selects one, and Escape clears the selection.
   await page.keyboard.press("Tab");
   await page.keyboard.press("ArrowRight");
   await expect.poll(focused).toContain("button: node-2: ");
@@ -95,7 +95,7 @@ test("everything is reached and used by keyboard, and says what it is", async ()
   await page.keyboard.press("Escape");
   await page.keyboard.press("Tab");
   await whenHolds(page, `document.querySelectorAll(".faded").length === 0`);
-  // The focus is in the box now.
+  // The focus is now in the search box.
   await page.keyboard.type("user:1");
   await page.keyboard.press("Enter");
   await page.locator("dl", { hasText: "10778" }).waitFor();
@@ -174,7 +174,7 @@ test("tabs in the background hold no connection, so that any number may be open;
   const hidden =
     "Object.defineProperty(document, 'hidden', { get: () => window.isHidden, configurable: true })";
   await context.addInitScript(`window.isHidden = true; ${hidden}`);
-  // A browser has six connections to one address.
+  // More tabs than the browser's limit of six connections per origin.
   const pages = [];
   for (let i = 0; i < 8; i++) {
     const page = await context.newPage();
@@ -204,7 +204,7 @@ test("a phone shows everything without scrolling sideways", async () => {
     expect(box!.x).toBeGreaterThanOrEqual(0);
     expect(box!.x + box!.width).toBeLessThanOrEqual(390);
   }
-  // Each value has its name beside it where there is no head of a table.
+  // The column headings are hidden, so each value is labelled.
   expect(await page.locator("#nodes thead").isVisible()).toBe(false);
   const name = await page.evaluate(
     `getComputedStyle(document.querySelector('td[data-name="p99"]'), "::before").content`,
