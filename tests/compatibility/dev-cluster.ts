@@ -1,4 +1,4 @@
-/** The command line of this checkout or of a release, for the duration of one test. */
+/** Runs the CLI of this checkout or of a release for the duration of one test. */
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { Redis } from "ioredis";
@@ -9,7 +9,7 @@ export const checkout: string = fileURLToPath(new URL("../..", import.meta.url))
 
 export interface DevCluster {
   readonly program: Program;
-  /** Of the first node. */
+  /** The HTTP URL of the first node. */
   readonly url: string;
   readonly redisPorts: readonly number[];
 }

@@ -1,4 +1,4 @@
-/** The values of `--redis-cluster` in 0.1.0. */
+/** Checks that the `--redis-cluster` values of 0.1.0 still work. */
 import type { Redis } from "ioredis";
 import { expect, test } from "vitest";
 import { checkout, connect, type DevCluster, startDev } from "./dev-cluster.ts";

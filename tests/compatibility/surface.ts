@@ -96,7 +96,7 @@ const requests: readonly [path: string, init?: RequestInit][] = [
   ["/ready"],
   ["/cluster"],
 ];
-/** What these contain depends on timing. */
+/** Fields whose content depends on timing. */
 const volatile = /\.(events|hot_keys)$/;
 
 async function fieldsOf({ url }: DevCluster): Promise<string[]> {
