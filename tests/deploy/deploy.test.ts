@@ -1,4 +1,7 @@
-/** That the files in `deploy` can be read, name what there is, and set options that a node takes; none of them is run here. */
+/**
+ * Checks that the files in `deploy` parse, refer to existing files and metrics, and set valid options.
+ * Nothing is deployed.
+ */
 import { spawnSync } from "node:child_process";
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -23,7 +26,7 @@ const root = fileURLToPath(new URL("../..", import.meta.url));
 const read = (path: string): string => readFileSync(join(root, path), "utf8");
 const rules = read("deploy/prometheus/ringcache.rules.yml");
 
-/** The metrics that a text names and that no node exposes. */
+/** The metrics that `text` refers to but no node exposes. */
 function unknownMetrics(text: string): string[] {
   const known = new Set<string>(Object.keys(processMetrics));
   for (const { name, type } of metrics) {
@@ -36,7 +39,7 @@ function unknownMetrics(text: string): string[] {
   return named.filter((name) => !known.has(name));
 }
 
-/** Throws if the values aren't such that `ringcache start` takes them; what they come to. */
+/** Parses the environment as `ringcache start` would and returns the values. Throws if any is invalid. */
 function startWith(environment: Readonly<Record<string, string>>) {
   const request = parse(["start"], environment);
   if (request.kind !== "run") throw new Error("not a command to run");
@@ -64,7 +67,7 @@ describe("metrics are named that there are", () => {
   test("by the dashboard: all, so that none can only be asked for by hand", () => {
     const queries = promqlOf(read("deploy/grafana/ringcache.json")).join("\n");
     const missing = metrics.filter(({ name }) => !queries.includes(name)).map(({ name }) => name);
-    // What the dashboard chooses its cluster by, and what `Nodes up` says already.
+    // These only select the cluster, or duplicate the `Nodes up` panel.
     expect(missing).toEqual([
       "ringcache_node_info",
       "ringcache_cluster_members",
@@ -141,7 +144,7 @@ test("compose.yaml: three nodes with options that they take, time to drain, and 
   };
   expect(scraped.rule_files).toEqual(["ringcache.rules.yml"]);
   const [job] = scraped.scrape_configs;
-  // The rules ask for the job by this name.
+  // The alerting rules select the job by this name.
   expect(job!.job_name).toBe("ringcache");
   expect(job!.static_configs[0]!.targets).toEqual(nodes.map(([name]) => `${name}:8080`));
   expect(promtool(["check", "config", join(root, "deploy/prometheus/prometheus.yml")]).code).toBe(0);
@@ -233,7 +236,7 @@ interface SecurityContext {
   readonly seccompProfile?: { readonly type: string };
 }
 
-/** What the level `restricted` of the Pod Security Standards forbids of a pod without containers that only start it. */
+/** Lists the pod's violations of the `restricted` Pod Security Standard. Init containers aren't checked. */
 function forbidden(pod: {
   readonly [field: string]: unknown;
   readonly securityContext: SecurityContext;
@@ -336,7 +339,7 @@ describe("the Helm chart", () => {
     readonly spec: { readonly template: { readonly spec: Parameters<typeof forbidden>[0] } };
   }
   const byName = ({ kind, metadata }: Rendered): string => `${kind} ${metadata.name}`;
-  /** Their order has no meaning unless an option refers to one. */
+  /** The order of variables matters only if an option refers to one. */
   const sortVariables = (key: unknown, value: unknown): unknown =>
     key === "env" ? (value as Container["env"]).sort((a, b) => (a.name < b.name ? -1 : 1)) : value;
   const documentsOf = (text: string): Rendered[] =>
@@ -360,7 +363,7 @@ describe("the Helm chart", () => {
 
   test("renders large numbers in full, allows drains without backups, and can leave the zone out", (context) => {
     needsPrograms(context, "helm");
-    // Only a values file makes floats of numbers; --set doesn't.
+    // Helm parses numbers as floats only in a values file, not in --set.
     const input = JSON.stringify({
       maxMemory: 2 ** 30,
       memory: 2 ** 31,
