@@ -28,7 +28,7 @@ function application(options: object, kind: "cache" | "ring" = "cache"): Promise
 }
 
 test("three processes lose no acknowledged write and see no error when the coordinator gets SIGKILL under load", async () => {
-  // Only proof of the crash can end such a lease in time.
+  // The lease is so long that only crash detection can trigger the failover in time.
   const args = ["--lease", "60s", "--request-deadline", "30s"];
   const nodes = await Promise.all(["a", "b", "c"].map((id) => cluster.start(id, { args })));
   await settled(nodes);

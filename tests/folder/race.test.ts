@@ -62,7 +62,7 @@ test.each([
       }
       await sleep(random.integer(0, 40));
     }
-    // The paused ones block nobody.
+    // Paused processes must not block a new one.
     const last = start();
     await last.until(() => last.stdout || undefined, "a newcomer wins", 120_000);
     const exits = await killAll();
@@ -73,7 +73,7 @@ test.each([
     const byRevision = new Map(wins.map((win) => [win.revision, win]));
     expect(byRevision.size).toBe(wins.length);
     expect(new Set(wins.map(({ generation }) => generation)).size).toBe(1);
-    // A process can be killed between its write and its line.
+    // A revision may be missing, because a process can be killed after its write but before printing it.
     const isChained = ({ expected, before, revision, value }: Win): boolean =>
       revision === expected + 1 &&
       value.startsWith(`${revision} `) &&
