@@ -35,7 +35,9 @@ export function bin(command: string, project: string = tools): string {
   return join(project, "node_modules", ".bin", command);
 }
 
-/** They have their own lock file because they would double the time of every `npm ci` and git install. */
+/**
+ * The tools have their own lock file because they would double the time of every `npm ci` and git install.
+ */
 export async function installTools(): Promise<void> {
   cpSync(new URL("tools", import.meta.url), tools, { recursive: true });
   await run(tools, "npm", ["install", ...npmFlags]);
