@@ -1,4 +1,4 @@
-/** `ringcache backup`, `restore` and `inspect` on whole clusters, which keep nothing on disks themselves. */
+/** Tests `ringcache backup`, `restore` and `inspect` on clusters without persistence. */
 import { execFileSync } from "node:child_process";
 import { mkdtemp, readdir, readFile, rm, stat, truncate, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -12,7 +12,7 @@ vi.setConfig({ testTimeout: 120_000 });
 const programs: Program[] = [];
 let folder: string;
 let file: string;
-/** A cluster of three nodes, by its nodes. */
+/** A client for each of the source cluster's three nodes. */
 let from: HttpClient[];
 
 beforeAll(async () => {
@@ -49,7 +49,7 @@ async function run(...args: string[]): Promise<Ended> {
   const program = new Program(args);
   programs.push(program);
   const { code } = await program.exited;
-  // Whole lines say how far it is.
+  // Ignore progress lines.
   const stderr = program.stderr.split("\n").filter((line) => !/^\[|^\d+ \d/.test(line));
   return { code, stdout: program.stdout, stderr: stderr.join("\n") };
 }
@@ -66,7 +66,8 @@ test("what is saved while it is written comes back elsewhere: each partition as 
   await two.set("long", "lived", 1_000);
   const bytes = Buffer.from(Array.from({ length: 300_000 }, (_, i) => i % 256));
   await fetch(`${urlOf(one)}/entries/%00%FF`, { method: "PUT", body: bytes });
-  // Of each pair the second is written after the first: in no moment it is ahead, or two behind.
+  // The second key of each pair is written after the first, so a consistent snapshot has it equal or one
+  // behind.
   let isOver = false;
   const writers = Array.from({ length: 16 }, async (_, pair) => {
     for (let i = 0; !isOver; i++) {

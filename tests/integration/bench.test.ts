@@ -1,4 +1,4 @@
-/** That benchmarks run and say what they promise to say, by the two that take seconds; what they measure is not judged here. */
+/** Runs the two benchmarks that take only seconds and checks their output format, not their results. */
 import { spawn } from "node:child_process";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -30,7 +30,7 @@ test.each([
 ])("%s prints one line of JSON per comparison", async (name, targets) => {
   const { code, stdout, stderr } = await bench(name, "--json", "--rounds", "1", "--seconds", "0.1");
   expect(code, stderr).toBe(0);
-  // How far it is goes where the figures don't, without control characters where there is no terminal.
+  // Progress goes to stderr, without control characters if that isn't a terminal.
   expect(stderr).toMatch(/^\[[#.]{24}\] \d+\/\d+ .+\n/);
   expect(stderr).not.toContain("\x1b");
   const lines = stdout

@@ -1,6 +1,6 @@
 /**
- * An embedded cluster whose links break all the time, over real TCP, while nodes join and leave. A write whose answer
- * was lost on the way is sent again and carried out once, so that no client sees more of it than a wait.
+ * An embedded cluster whose TCP peer links keep breaking while nodes join and leave. A write whose response
+ * is lost is retried and executed only once, so clients see nothing but a delay.
  */
 import { expect, test } from "vitest";
 import { systemRuntime as runtime, sleep } from "../../src/base/runtime.ts";
@@ -13,11 +13,11 @@ import type { ByteStream, StreamHandlers, Transport } from "../../src/peers/tran
 import { silentLog } from "../../src/telemetry/log.ts";
 import { ask } from "../support/ask.ts";
 
-/** The test goes on until all of this has happened, however long this machine takes for it. */
+/** The test runs until it reaches all of these counts, however slow the machine is. */
 const wanted = { broken: 30, joins: 8, leaves: 6, operations: 10_000 };
 const clients = 16;
 const keysPerClient = 200;
-/** Chance that a link breaks instead of delivering what has arrived. */
+/** The probability that a link breaks instead of delivering a received chunk. */
 const breakChance = 0.002;
 
 class BreakingTransport implements Transport {
@@ -91,7 +91,7 @@ test("links that break, joins and leaves: nothing is lost, done twice or failed"
       else if (result !== (expected.get(key) ?? null)) {
         failures.push(`${key}: read ${JSON.stringify(result)}, expected ${expected.get(key)}`);
       }
-      // What this node owns is answered in the same turn: let the others have theirs.
+      // Operations on local keys complete in the same tick, so yield to the event loop now and then.
       if (n % 50 === 0) await new Promise((resolve) => setImmediate(resolve));
     }
   }

@@ -1,4 +1,6 @@
-/** An application that is bundled with the library in it. The bundle runs where there are no packages, as in a small image. */
+/**
+ * Bundles the library into an application, and runs the bundle without node_modules, as in a minimal image.
+ */
 import { execFile } from "node:child_process";
 import { cpSync, mkdirSync, mkdtempSync, realpathSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
@@ -44,7 +46,7 @@ beforeAll(() => {
 });
 afterAll(() => rmSync(folder, { recursive: true, force: true }));
 
-/** The paths of what each makes. */
+/** Each function builds the bundles and returns their paths. */
 const bundlers: Readonly<Record<string, (folder: string) => Promise<Readonly<Record<Format, string>>>>> = {
   esbuild: async (folder) => {
     const files = filesIn(folder);
@@ -70,7 +72,7 @@ const bundlers: Readonly<Record<string, (folder: string) => Promise<Readonly<Rec
     const bundle = await rollup({
       input: source,
       external: [/^node:/, "@opentelemetry/api"],
-      // As its plugin node-resolve does it.
+      // Resolves the package as Rollup's node-resolve plugin would.
       plugins: {
         name: "resolve",
         resolveId: (id) => (id === "ringcache" ? createRequire(source).resolve(id) : null),

@@ -1,4 +1,7 @@
-/** Processes that use a real cluster without being members of it: they come and go, and nothing moves for them. */
+/**
+ * Tests the client role: processes that use a real cluster without being members, so no data moves when they
+ * join or leave.
+ */
 import { afterAll, afterEach, beforeAll, expect, test, vi } from "vitest";
 import { type Cache, type CreateCacheOptions, createCache } from "../../src/index.ts";
 import { LibraryProcess } from "../support/library-process.ts";
@@ -6,7 +9,7 @@ import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, eventually, type NodeProcess, Program, settled } from "../support/node-process.ts";
 import { RespConnection } from "../support/redis-resp.ts";
 
-// Many processes come and go here; on a busy machine each takes its time.
+// These tests start many processes, which is slow on a busy machine.
 vi.setConfig({ testTimeout: 120_000 });
 
 const leaseMs = 1_500;
@@ -110,7 +113,7 @@ test("what a killed client was loading is loaded by another at once, not after a
   await killed.do("hold", "held");
   const other = await client<string>();
   const answer = other.getOrSet("held", () => "new");
-  // The nodes have to have met it, as they do in its first moments.
+  // The nodes must have been in contact with the client, which happens shortly after it starts.
   await new Promise((resolve) => setTimeout(resolve, 1_000));
   await killed.kill();
   // The deadline is half of the client's lease.
@@ -138,7 +141,7 @@ test("operations of a client go on while nodes die and come and NATS is away", a
   nodes[2] = await cluster.start("node-4");
   await settled(nodes, 60_000);
   await nats.kill();
-  // Members go on by each other's grants, and the client needs nobody's.
+  // Members keep serving under their peer leases, and a client needs none.
   const before = written.get("work 0 0");
   await new Promise((resolve) => setTimeout(resolve, 3 * leaseMs));
   expect(written.get("work 0 0")).not.toBe(before);

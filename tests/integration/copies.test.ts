@@ -1,4 +1,4 @@
-/** Where copies lie and what a user sees of them, with real nodes: zones, `/stats`, `ringcache status`. */
+/** Tests replica placement across zones on real nodes, and how `/stats` and `ringcache status` report it. */
 import { afterEach, beforeEach, expect, test } from "vitest";
 import type { StatusReport } from "../../src/cache/reports/report.ts";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
@@ -19,7 +19,7 @@ afterEach(async () => {
 const start = (id: string, zone: string): Promise<NodeProcess> =>
   cluster.start(id, { args: ["--zone", zone] });
 
-/** Everything is where it is to be. */
+/** Waits until all partitions and replicas are in place. */
 async function atRest(nodes: readonly NodeProcess[]): Promise<StatusReport> {
   await settled(nodes);
   return eventually(
@@ -34,7 +34,7 @@ test("copies lie in another zone, and only there", async () => {
   expect((await atRest([one])).copies).toEqual({ 1: 64 });
   for (let i = 0; i < 200; i++) expect((await one.http.set(`key:${i}`, "v")).status).toBe(200);
 
-  // A second node in the same zone takes half of the partitions, and no copy.
+  // A second node in the same zone takes half of the partitions, but no replicas.
   const two = await start("node-2", "a");
   const together = await eventually(
     () => atRest([one, two]),
@@ -56,12 +56,12 @@ test("copies lie in another zone, and only there", async () => {
   expect(spread.backups).toBe(1);
   const own = Object.fromEntries(spread.members.map(({ id, partitions }) => [id, partitions]));
   const held = Object.fromEntries(spread.members.map(({ id, backups }) => [id, backups]));
-  // What lies in one zone is copied to the other.
+  // Each zone's partitions are replicated in the other zone.
   expect(held["node-3"]).toBe(own["node-1"]! + own["node-2"]!);
   expect(held["node-1"]! + held["node-2"]!).toBe(own["node-3"]);
 
   const sum = (numbers: readonly number[]): number => numbers.reduce((total, number) => total + number, 0);
-  // A node may tell of a table a moment before it does what that says.
+  // A node may report a partition map shortly before it has applied it.
   const stats = await eventually(
     () => Promise.all(nodes.map((node) => node.stats())),
     (all) => sum(all.map(({ backup_entries }) => backup_entries)) === 200,

@@ -1,4 +1,4 @@
-/** Real nodes that may open few files, and clients that open more connections than that. */
+/** Real nodes with a low file descriptor limit, and clients that open more connections than that. */
 import { connect, type Socket } from "node:net";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
@@ -28,7 +28,7 @@ interface Idle {
   text: string;
 }
 
-/** Connections that say nothing. */
+/** Opens connections that send nothing. */
 async function idleConnections(port: number, count: number): Promise<Idle[]> {
   const opened = Array.from({ length: count }, () => {
     const idle: Idle = { socket: connect(port, "127.0.0.1"), text: "" };
@@ -54,7 +54,7 @@ function ping(port: number): Promise<string> {
   });
 }
 
-/** The peer port closes strangers without a word. */
+/** The peer port closes unauthenticated connections without a reply. */
 test.each([
   ["http", /^HTTP\/1\.1 503 [\s\S]*Connection: close[\s\S]*"OVERLOADED"/],
   ["redis", /^-ERR max number of clients reached\r\n$/],
@@ -70,7 +70,7 @@ test.each([
     const port = { http: one.httpPort, redis: redisPort, peer: portOf(self!.peer) }[door];
     const idle = await idleConnections(port, flood);
     try {
-      // A new connection at each door, and operations that need the other node.
+      // Open a new connection to each server, and run operations that need the other node.
       one.http.close();
       expect(await ping(redisPort)).toBe("+PONG\r\n");
       for (let i = 0; i < 50; i++) {

@@ -1,4 +1,4 @@
-/** What the documentation shows is compiled and run as it stands there, and so are the examples. */
+/** Compiles and runs the code blocks of the documentation as written, and runs the examples. */
 import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
@@ -10,7 +10,7 @@ import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, settled } from "../support/node-process.ts";
 
 const root = dirname(dirname(dirname(fileURLToPath(import.meta.url))));
-// Within the package, so that its name leads to what is built.
+// Inside the package, so that importing `ringcache` resolves to the build.
 const folder = join(root, ".artefacts", "documentation");
 const pages = ["README.md", "docs/library.md", "docs/recipes.md"];
 
@@ -53,12 +53,12 @@ test.each(["NATS", "a folder"])(
   (store) => {
     const coordination = store === "NATS" ? nats.url : join(folder, ".ringcache");
     for (const { name, text } of blocks) {
-      // Each cluster has a platform of its own.
+      // Give each block its own cluster name.
       const own = `coordination: ${JSON.stringify(coordination)}, platform: ${JSON.stringify(name)}, `;
       const here = text
         .replace(/(coordination|platform): "[^"]*"(, )?/g, "")
         .replace(/(createCache(?:<\w+>)?|joinRing)\(\{ ?/g, `$1({ ${own}`);
-      // One that shows an embedded cluster needs none.
+      // A block with an embedded cluster needs no changes.
       writeFileSync(join(folder, `${name}.ts`), text.includes("new Embedded()") ? text : here);
     }
     runBlocks(blocks);

@@ -6,7 +6,7 @@ import { startNatsServer } from "../support/nats-server.ts";
 import { Cluster, eventually, type NodeProcess, Program, settled } from "../support/node-process.ts";
 import { PseudoTerminal } from "../support/pseudo-terminal.ts";
 
-// Many processes come and go here; on a busy machine each takes its time.
+// These tests start many processes, which is slow on a busy machine.
 vi.setConfig({ testTimeout: 120_000 });
 
 let nats: NatsServer;
@@ -44,7 +44,7 @@ describe("a cluster of three", () => {
       const answer = await fetch(`${urlOf(nodes[0]!)}/drain`, { method: "POST", headers: { [header]: "x" } });
       expect(answer.status).toBe(403);
       const { error } = (await answer.json()) as { error: { code: string } };
-      // What a proxy passes on isn't from this machine, so a node without users does nothing for it.
+      // A proxied request counts as remote, so a node without users refuses it.
       expect(error.code).toBe(header === "Origin" ? "FORBIDDEN" : "PROTECTED");
     }
     expect((await fetch(`${urlOf(nodes[0]!)}/drain`)).status).toBe(405);
@@ -118,7 +118,7 @@ describe("a cluster of three", () => {
     await terminal.exited;
     const [before = "", after = ""] = terminal.stdout.split("node-5 has left: ");
     expect(before).toMatch(/\d+\/\d+ partitions and replicas handed over/);
-    // After the line that tells the terminal's name everything is in one line.
+    // After the line with the terminal's name, all progress is on a single line.
     expect(before.slice(before.indexOf("tty=")).trimEnd().split("\n")).toHaveLength(2);
     expect(before.endsWith("\r\x1b[K")).toBe(true);
     expect(after).toMatch(/^\d+ partitions and replicas handed over in .*\.\r+\nexit=0/);
@@ -166,13 +166,13 @@ describe("who may", () => {
 
   test("rebalance that runs out of time: one sentence that says what is missing, exit code 1", async () => {
     const stuck = new Cluster(nats.url, ["-platform", "stuck", "--lease", "5m"]);
-    // The first one coordinates. With the third it takes the fourth one in, though the second is stopped.
+    // `a` is the coordinator. Together with `witness`, it can admit `c` while `b` is paused.
     const a = await stuck.start("a");
     const b = await stuck.start("b");
     const witness = await stuck.start("witness");
     await settled([a, b, witness]);
     b.signal("SIGSTOP");
-    // The fourth one is to get partitions and copies from the one that is stopped.
+    // `c` needs partitions and replicas from the paused node.
     const c = await stuck.spawn("c").serving();
     await eventually(
       () => c.status(),
@@ -258,7 +258,7 @@ test("NATS is away: nothing can be handed over, and drain says so at its time-ou
       /ringcache: node-2 has not left within 2\.0 s: \d+ partitions and replicas left to hand over\. The drain continues in the background\.\n$/,
     );
     server.resume();
-    // It was cut off by its own time-out; it ends all the same.
+    // The node's --drain-timeout has expired, but it still exits by itself.
     expect((await two!.exited).signal).toBeNull();
   } finally {
     server.resume();
@@ -272,7 +272,7 @@ test("a node that is killed while it drains: exit code 1", async () => {
   try {
     const [one, two] = await Promise.all(["node-1", "node-2"].map((node) => cluster.start(node)));
     await settled([one!, two!]);
-    // It is stopped before it can hand anything over: who would take it is stopped first.
+    // Pause the receiving node first, so that nothing can be handed over.
     one!.signal("SIGSTOP");
     const draining = cluster.add(new Program(["drain", "--url", urlOf(two!)]));
     await two!.logged("stopping");

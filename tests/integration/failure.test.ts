@@ -1,6 +1,6 @@
 /**
- * What happens when something fails for real and there are no backups: processes are killed or stopped, NATS goes away and
- * comes back. With backups, see tests/chaos.
+ * Real failures in a cluster without replicas: killed or paused processes, and a NATS outage. For clusters
+ * with replicas, see tests/chaos.
  */
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
@@ -11,7 +11,7 @@ const keys = Array.from({ length: 120 }, (_, i) => `key:${i}`);
 let nats: NatsServer;
 let cluster: Cluster;
 let nodes: NodeProcess[];
-/** Which node carried the set out. */
+/** For each key, the node that executed its set. */
 let owners: Map<string, string>;
 
 beforeEach(async () => {
@@ -35,7 +35,10 @@ async function coordinator(): Promise<NodeProcess> {
   return nodes.find((node) => node.id === coordinator)!;
 }
 
-/** Every key through every one of `via`: those that `lost` owned are gone, all others are as they were set. */
+/**
+ * Reads every key through each node of `via`. The keys that `lost` owned must be gone, and all others
+ * unchanged.
+ */
 async function expectOnlyLost(via: readonly NodeProcess[], lost: string | undefined): Promise<void> {
   for (const node of via) {
     const answers = await Promise.all(keys.map((key) => node.http.get(key)));
@@ -62,7 +65,8 @@ async function killAndExpectTakeover(victim: NodeProcess): Promise<void> {
 
   const killedAtMs = performance.now();
   await victim.kill();
-  // Asked at once, through a node that may not have noticed yet: it waits, and is carried out at the new owner.
+  // Read immediately, through a node that may not have noticed the crash. The request waits and is executed
+  // by the new owner.
   const asked = await survivors[0]!.http.get(victimsKey);
   const firstAnswerMs = performance.now() - killedAtMs;
   const byNode = await settled(survivors);
@@ -73,7 +77,7 @@ async function killAndExpectTakeover(victim: NodeProcess): Promise<void> {
   expect(asked.status).toBe(404);
   expect(spread(byNode)).toBeLessThanOrEqual(1);
   await expectOnlyLost(survivors, victim.id);
-  // Loud: who died and why, what was lost, and a counter of it.
+  // The dead node and the lost partitions must be logged, and the loss counted.
   const died = survivors.flatMap((node) => node.events("node-died"));
   expect(died.map(({ member }) => member)).toContain(victim.id);
   for (const node of survivors) {
@@ -94,7 +98,7 @@ test("kill -9 of a node", async () => {
 
 test("kill -9 of the coordinator", async () => {
   const coordinating = await coordinator();
-  // What it knows is asked of a survivor.
+  // Move the coordinator to the end, so that `nodes[0]` is a survivor.
   nodes.sort((a, b) => Number(a === coordinating) - Number(b === coordinating));
   await killAndExpectTakeover(coordinating);
   const now = await eventually(
@@ -117,7 +121,7 @@ test("a killed node comes back under its id", async () => {
 test("NATS is away for five seconds", async () => {
   const { epoch } = await nodes[0]!.status();
   await nats.kill();
-  // The leases still hold for a while: the data path goes on.
+  // The leases remain valid for a while, so requests are still served.
   for (const node of nodes) {
     expect((await node.http.get("key:0")).status).toBe(200);
     await eventually(
@@ -133,7 +137,7 @@ test("NATS is away for five seconds", async () => {
   expect(answers.filter(({ status }) => status !== 200)).toEqual([]);
   console.log(`failure: NATS back: all serve after ${Math.round(performance.now() - backAtMs)} ms`);
   await settled(nodes);
-  // A full lease later still nobody has been declared dead.
+  // A full lease later, still no node has been declared dead.
   await new Promise((resolve) => setTimeout(resolve, 4_000));
   for (const node of nodes) {
     const status = await node.status();
@@ -141,7 +145,7 @@ test("NATS is away for five seconds", async () => {
     for (const event of ["node-died", "fenced", "partitions-lost"]) expect(node.events(event)).toEqual([]);
   }
   await expectOnlyLost(nodes, undefined);
-  // And it can still be changed: a node joins.
+  // Membership changes still work: a node can join.
   const fourth = await cluster.start("node-4");
   expect(spread(await settled([...nodes, fourth]))).toBeLessThanOrEqual(1);
   await expectOnlyLost([fourth], undefined);
@@ -163,7 +167,7 @@ test("a node stands still for longer than its lease, then goes on", async () => 
     expect((await others[0]!.http.set(key, "newer")).status).toBe(200);
     owners.set(key, others[0]!.id);
   }
-  // Requests that lie in its sockets when it wakes must not be answered from what it held.
+  // Requests waiting in its sockets when it resumes must not be answered from its stale data.
   const asked = itsKeys.slice(0, 20).map((key) => stopped.http.get(key));
   await new Promise((resolve) => setTimeout(resolve, 100));
   stopped.signal("SIGCONT");

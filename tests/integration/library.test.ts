@@ -1,4 +1,4 @@
-/** The library as applications use it: the built package, in processes of their own and embedded in one. */
+/** Tests the built library as applications use it, in separate processes and embedded in one. */
 import { execFile } from "node:child_process";
 import { cpSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -11,7 +11,7 @@ import { LibraryProcess } from "../support/library-process.ts";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, eventually, spread } from "../support/node-process.ts";
 
-/** What is built, not what it is built from. */
+/** Imports from dist rather than src. */
 function built<T>(file: string): Promise<T> {
   return import(/* @vite-ignore */ new URL(`../../dist/${file}`, import.meta.url).href) as Promise<T>;
 }
@@ -117,7 +117,7 @@ describe("an embedded cluster", () => {
     await dates.set("day", day);
     expect(await dates.get("day")).toEqual(day);
     expect(await c.has("day")).toBe(true);
-    // What one serializer wrote is not for another: its error comes out as it is.
+    // A value written with another serializer can't be decoded. The decoder's error is the cause.
     await expect(a.get("bytes")).rejects.toMatchObject({
       code: "VALUE_UNDECODABLE",
       cause: expect.any(SyntaxError),
@@ -172,7 +172,7 @@ describe("an embedded cluster", () => {
     a.on("owned", () => owned.push(a.ownedPartitions().length));
     const b = await open("b");
     await a.waitForNodes(2);
-    // Each of them looks at its own copy of the table.
+    // Each node has its own view of the partition map.
     await Promise.all([a.waitForPartitions(), b.waitForPartitions()]);
     expect(a.stats()).toMatchObject({ num_partitions: 16, num_nodes: 2, is_rebalancing: false });
     expect(a.stats().partitions_by_node).toEqual({ a: 8, b: 8 });
@@ -207,7 +207,7 @@ describe("a ring in three processes", () => {
         await process.do("waitForNodes", running.length);
         await process.do("waitForPartitions");
         type Stats = { owned_partitions: number; partitions_by_node: Record<string, number> };
-        // The table is settled; its owners' hooks may still run.
+        // The partition map is stable, but the owners' hooks may still be running.
         return eventually(
           () => process.do<Stats>("stats"),
           (now) => Object.values(now.partitions_by_node).includes(now.owned_partitions),
@@ -218,7 +218,7 @@ describe("a ring in three processes", () => {
     return stats[0]!.partitions_by_node;
   }
 
-  /** Goes through what the hooks wrote down; who holds each partition in the end. */
+  /** Checks the order of the logged hook calls, and returns each partition's final state and holder. */
   function checkHooks(): Map<number, string> {
     const states = new Map<number, string>();
     const before: Record<string, string> = {
@@ -229,7 +229,7 @@ describe("a ring in three processes", () => {
     };
     for (const line of readFileSync(hooksFile, "utf8").trim().split("\n")) {
       const [what, node, partitions, owned] = JSON.parse(line) as [string, string, number[], number[]];
-      // Neither before onOwn has finished nor from onRelease on does the node say that it owns them.
+      // A node must not report owning a partition before onOwn has finished or once onRelease has started.
       expect([line, owned]).toEqual([line, []]);
       for (const partition of partitions) {
         const wanted = before[what] === "free" ? "free" : `${before[what]} ${node}`;
@@ -282,7 +282,7 @@ describe("a ring in three processes", () => {
       outcome: "unknown",
     });
 
-    // This process joins too: bytes travel as they are.
+    // Join from this process too, to check that binary payloads arrive unchanged.
     const here = await joinRing({
       nats: nats.url,
       platform: "library-ring",
@@ -306,7 +306,7 @@ describe("a ring in three processes", () => {
     expect(spread(await isSettled(running))).toBeLessThanOrEqual(1);
     running.push(await child("ring", "ring-4", { hooksFile, hookMs: 60 }));
     expect(spread(await isSettled(running))).toBe(0);
-    // While everything moves, every key is served by somebody who owns it.
+    // While partitions move, every call reaches a node that owns the key.
     const leaving = running.shift()!;
     const closed = leaving.do("close");
     for (let i = 0; i < 40; i++) {
@@ -319,7 +319,7 @@ describe("a ring in three processes", () => {
     const holders = [...checkHooks().values()];
     expect(holders.length).toBe(16);
     expect(holders.filter((state) => !state.startsWith("own ends"))).toEqual([]);
-    // One after the other, until nobody is left.
+    // Close the nodes one at a time.
     for (; running.length > 0; running = running.slice(1)) await running[0]!.do("close");
     expect([...checkHooks().values()].filter((state) => state !== "free")).toEqual([]);
   });

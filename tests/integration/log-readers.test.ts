@@ -1,4 +1,4 @@
-/** Real nodes whose log nobody takes: the disk is full, the reader of the pipe has stopped, or is gone. */
+/** Real nodes whose log can't be written: the disk is full, or the pipe's reader has stalled or exited. */
 import { execFileSync } from "node:child_process";
 import { closeSync, constants, mkdtempSync, openSync, readSync, rmSync } from "node:fs";
 import { connect } from "node:net";
@@ -11,7 +11,7 @@ import { Cluster, eventually, type LogLine, type NodeProcess, Program } from "..
 
 let nats: NatsServer;
 let cluster: Cluster;
-/** Logs as it should. */
+/** A node whose log works normally. */
 let witness: NodeProcess;
 let folder: string;
 
@@ -53,7 +53,7 @@ async function startInto(file: string, id: string, ...args: string[]): Promise<M
   return { node, http, redisPort };
 }
 
-/** Makes the node log `count` lines: one for each HTTP request at its Redis door. */
+/** Makes the node log `count` lines by sending that many HTTP requests to its Redis port. */
 async function makeLines({ redisPort }: Muted, count: number): Promise<void> {
   for (let made = 0; made < count; made += 100) {
     const closed = Array.from({ length: 100 }, () => {
@@ -97,7 +97,7 @@ function pipe(name: string): { path: string; fd: number } {
   return { path, fd: openSync(path, constants.O_RDONLY | constants.O_NONBLOCK) };
 }
 
-/** More than a pipe and the node together keep. */
+/** More than the pipe and the node's queue can buffer together. */
 const manyLines = 3_000;
 
 test("a full disk: the node serves, counts the lines that it drops, and stops as it should", async () => {
@@ -141,7 +141,7 @@ test("a reader that stops: nothing waits for it, and when it reads again it is t
     "the node tells how many lines it dropped",
   );
   expect(lines().find(({ event }) => event === "log-dropped")).toMatchObject({ lines: missed });
-  // Stops again, and reads only once the process is about to end.
+  // The reader stalls again, and resumes only when the process is about to exit.
   await makeLines(muted, 600);
   muted.node.signal("SIGTERM");
   const exited = muted.node.exited.then(({ code }) => code);

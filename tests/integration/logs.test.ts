@@ -1,4 +1,4 @@
-/** What real nodes log: lines that the table knows, and none per request. */
+/** Checks that real nodes log only the events defined in `logEvents`, and nothing per request. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { type LogEvent, type LogEventEntry, logEvents } from "../../src/telemetry/log-events.ts";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
@@ -11,7 +11,7 @@ let nodes: NodeProcess[];
 beforeAll(async () => {
   nats = await startNatsServer();
   cluster = new Cluster(nats.url, ["-platform", "logs", "--redis", "127.0.0.1:0", "--log-level", "debug"]);
-  // It is to see the others join.
+  // Started first, so that it logs the others joining.
   const first = await cluster.start("node-1");
   nodes = [first, ...(await Promise.all(["node-2", "node-3"].map((node) => cluster.start(node))))];
   await settled(nodes);
@@ -45,7 +45,7 @@ test("nothing is logged per request, at no level", async () => {
     await http.get(`absent${i}`);
   }
   const after = nodes.map((node) => node.log.length);
-  // A heartbeat may tell something meanwhile; 900 requests may not.
+  // Heartbeats may log a few lines meanwhile, but the 900 requests must not.
   expect(after.reduce((sum, count, i) => sum + count - before[i]!, 0)).toBeLessThan(10);
 });
 
@@ -68,7 +68,7 @@ test("a death and a leave: every line is of the table, on every node", async () 
   for (const node of nodes) {
     expect(node.log.length).toBeGreaterThan(0);
     node.log.forEach(expectKnown);
-    // Every line of its output is one of these.
+    // stdout contains nothing but log lines.
     expect(node.stdout.trimEnd().split("\n")).toHaveLength(node.log.length);
   }
   expect(one.log.map(({ event }) => event)).toEqual(expect.arrayContaining(["serving", "member-joined"]));

@@ -1,6 +1,6 @@
 /**
- * The promise of `--max-memory` on real nodes: far more is stored than there is room for, while nodes come and go, and nobody sees an
- * error; what nodes take is measured from outside, as their RSS.
+ * Tests `--max-memory` on real nodes: clients write far more than fits while nodes join and leave, and must
+ * see no errors. Memory is measured externally, as RSS.
  */
 import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
@@ -16,7 +16,7 @@ import { Cluster, eventually, type NodeProcess, settled } from "../support/node-
 import { nodeBinary } from "../support/node-versions.ts";
 
 const mebibyte = 1024 * 1024;
-/** Of the limit: how far the store may be beyond it, by its own account. */
+/** The factor by which a node's reported entry memory may exceed the limit. */
 const tolerance = 1.1;
 /** Compiled code and allocator fragmentation add 3 to 7 MB of RSS after the warm-up. */
 const runtimeBytes = 10 * mebibyte;
@@ -24,7 +24,10 @@ const warmUpRequests = 3_000;
 const lanes = 16;
 const valueBytes = 40_000;
 const value = "v".repeat(valueBytes);
-/** V8 gives young objects up to three times 16 MiB when it likes: here little, so that it can be told from what the store takes. */
+/**
+ * V8 may grow the young generation to three times 16 MiB. It is kept small here, so that it doesn't mask the
+ * store's usage.
+ */
 const collector = new URL("../support/collect-garbage.mjs", import.meta.url).href;
 const launcher = ["env", `NODE_OPTIONS=--max-semi-space-size=2 --import=${collector}`];
 
@@ -44,7 +47,7 @@ function start(id: string, megabytes: number, ...args: string[]): Promise<NodePr
   return cluster.spawn(id, { launcher, args: ["--max-memory", `${megabytes}mb`, ...args] }).serving();
 }
 
-/** Every partition where it belongs, with its copies. */
+/** Waits until all partitions and replicas are in place. */
 async function whole(nodes: readonly NodeProcess[]): Promise<void> {
   await settled(nodes);
   await eventually(
@@ -55,7 +58,7 @@ async function whole(nodes: readonly NodeProcess[]): Promise<void> {
   );
 }
 
-/** The most that each node takes: its RSS, and by its own account. */
+/** Tracks each node's peak RSS and peak reported entry memory. */
 class Watch {
   readonly rss = new Map<NodeProcess, number>();
   readonly store = new Map<NodeProcess, number>();
@@ -71,7 +74,7 @@ class Watch {
     this.#nodes.add(node);
   }
 
-  /** It is about to end. */
+  /** Call this before the node exits. */
   forget(node: NodeProcess): void {
     this.#nodes.delete(node);
   }
@@ -83,7 +86,7 @@ class Watch {
 
   async #look(): Promise<void> {
     for (const node of [...this.#nodes]) {
-      // Forgotten while another one was asked: its process may be gone.
+      // The node may have been removed, and have exited, while another one was being polled.
       if (!this.#nodes.has(node)) continue;
       this.rss.set(node, Math.max(this.rss.get(node) ?? 0, rssOf(node)));
       const stats = await node.stats().catch(() => undefined);
@@ -92,7 +95,7 @@ class Watch {
   }
 }
 
-/** RSS of each node, all garbage collected. */
+/** Each node's RSS after a full garbage collection. */
 async function collected(nodes: readonly NodeProcess[]): Promise<Map<NodeProcess, number>> {
   const rss = new Map<NodeProcess, number>();
   for (const node of nodes) {
@@ -104,7 +107,7 @@ async function collected(nodes: readonly NodeProcess[]): Promise<Map<NodeProcess
   return rss;
 }
 
-/** By how much the figures are higher than those before. */
+/** Each node's increase over `before`. */
 function growth(
   figures: ReadonlyMap<NodeProcess, number>,
   before: ReadonlyMap<NodeProcess, number>,
@@ -112,7 +115,7 @@ function growth(
   return new Map([...figures].map(([node, bytes]) => [node, bytes - (before.get(node) ?? 0)]));
 }
 
-/** The work of a cache on next to nothing, so that nodes have all that they need besides their stores. */
+/** Runs a load on a few keys, so that the nodes allocate everything they need apart from entry memory. */
 async function warmUp(nodes: readonly NodeProcess[]): Promise<void> {
   const load = new CacheLoad(nodes, { keyCount: 100, lanes, renewEvery: 2 }).run();
   await load.pass(warmUpRequests);
@@ -124,7 +127,7 @@ function megabytes(figures: ReadonlyMap<NodeProcess, number>): Record<string, nu
   return Object.fromEntries([...figures].map(([{ id }, bytes]) => [id, Math.round(bytes / 1e5) / 10]));
 }
 
-/** Owners and backups hold as many entries, of which there are some. */
+/** Waits until owners and replicas hold the same non-zero number of entries, and returns it. */
 async function copiesMatch(nodes: readonly NodeProcess[]): Promise<number> {
   const [owned] = await eventually(
     async () => {
@@ -139,7 +142,10 @@ async function copiesMatch(nodes: readonly NodeProcess[]): Promise<number> {
   return owned;
 }
 
-/** While entries come from elsewhere a node may have a little more, as `tolerance` says. */
+/**
+ * Waits until the node is within its limit. While receiving entries from peers, it may exceed it by up to
+ * `tolerance`.
+ */
 async function keepsTo(node: NodeProcess, limitMebibytes: number): Promise<void> {
   await eventually(
     () => node.stats(),
@@ -148,7 +154,7 @@ async function keepsTo(node: NodeProcess, limitMebibytes: number): Promise<void>
   );
 }
 
-/** Stores the value under so many keys that begin like this, through all nodes. */
+/** Writes `count` keys with the prefix, through all nodes. */
 async function fill(
   nodes: readonly NodeProcess[],
   prefix: string,
@@ -236,7 +242,7 @@ test("a node with less memory than the others keeps to it", async () => {
   console.log(`memory: one of 16 MiB: ${JSON.stringify({ store: megabytes(watch.store), entries })}`);
   expect(watch.store.get(small)).toBeLessThan(tolerance * 16 * mebibyte);
   await keepsTo(small, 16);
-  // It is made use of, and so are the others.
+  // The small node's memory is well used, and so is that of the others.
   expect(stats[0]!.memory_bytes).toBeGreaterThan(0.8 * 16 * mebibyte);
   for (const { memory_bytes } of stats.slice(1)) expect(memory_bytes).toBeGreaterThan(0.8 * 48 * mebibyte);
 });
@@ -247,7 +253,7 @@ test("with --eviction none a full node refuses writes by 507, and takes them aga
   await whole(nodes);
   const stored: string[] = [];
   const refused = new Set<string>();
-  // Until each node has refused both as the owner and through its door what the other one owns.
+  // Continue until each node has rejected both a key that it owns and one that it forwarded.
   for (let i = 0; refused.size < 4; i++) {
     const door = nodes[i % 2]!;
     const key = `key:${i}`;
@@ -276,7 +282,7 @@ test("with --eviction none a full node refuses writes by 507, and takes them aga
     expect(memory_bytes).toBeLessThan(tolerance * 8 * mebibyte);
     expect(total_evicted).toBe(0);
   }
-  // Not one of those that were acknowledged is missing, and all can still be read and deleted.
+  // No acknowledged write is missing, and reads and deletes still work.
   for (const [i, key] of stored.entries()) {
     expect((await nodes[i % 2]!.http.get(key)).body).toMatchObject({ found: true, value });
   }
@@ -293,7 +299,7 @@ test("with --eviction none a full node refuses writes by 507, and takes them aga
 
 test("what has expired goes at once on all its copies, on a simulated clock", async () => {
   const ttlMs = 4_000;
-  /** The sweeper's slack of 250 ms, its interval of 50 ms, and the way to the replica. */
+  /** The sweeper's slack of 250 ms, its interval of 50 ms, and the replication delay. */
   const lagMsMax = 350;
   const sim = new Simulation(1);
   const simulated = new SimulatedCluster(sim, {
@@ -304,7 +310,7 @@ test("what has expired goes at once on all its copies, on a simulated clock", as
   await sim.run(5_000);
   const copies = (): number =>
     nodes.map(({ cache }) => cache!.stats()).reduce((sum, one) => sum + one.entries + one.backup_entries, 0);
-  // Each round ends at another phase of the sweeps.
+  // Each round ends at a different point in the sweep cycle.
   for (const round of [1, 2, 3, 4, 5]) {
     const fromMs = sim.nowMs;
     for (let i = 0; i < 100; i++)
@@ -325,7 +331,7 @@ test("the memory of what has expired is used again", async () => {
   await whole(nodes);
   const ofAll = (): Promise<StatsReport[]> => Promise.all(nodes.map((node) => node.stats()));
   await warmUp(nodes);
-  // What warmed them up stays.
+  // The warm-up entries remain, so they are the baseline.
   const before = await ofAll();
   const rounds: { rss: number }[] = [];
   for (const round of [1, 2, 3]) {
@@ -339,13 +345,13 @@ test("the memory of what has expired is used again", async () => {
     rounds.push({ rss });
     await copiesMatch(nodes);
     for (const { total_evicted } of left) expect(total_evicted).toBe(0);
-    // Each of the two had all entries.
+    // Each of the two nodes held every entry, as owner or replica.
     for (const [i, { memory_bytes }] of (await ofAll()).entries())
       expect(memory_bytes - before[i]!.memory_bytes).toBeLessThan(0.1 * count * valueBytes);
   }
   const rss = rounds.map((round) => Math.round(round.rss / 1e5) / 10);
   console.log(`memory: ttl: ${JSON.stringify({ rss })}`);
-  // Were none of it used again, it would be twice as much as this.
+  // Without reuse, the growth would be twice this bound.
   expect(rounds[2]!.rss - rounds[0]!.rss).toBeLessThan(count * valueBytes);
 });
 
@@ -356,11 +362,11 @@ test("partitions that go elsewhere leave no memory behind", async () => {
   const before = await Promise.all(nodes.map((node) => node.stats()));
   const all = [...nodes, await start("node-3", 48)];
   await whole(all);
-  // What a node gives up goes when the new owner serves, which the table is a moment ahead of.
+  // The old owner frees a partition once the new owner serves it, which is shortly after the map changes.
   expect(await copiesMatch(all)).toBe(500);
   const after = await Promise.all(all.map((node) => node.stats()));
   for (const [i, { memory_bytes }] of before.entries()) {
-    // A third of what each had, give or take a partition.
+    // Each node gives up a third of its data, give or take a partition.
     expect(after[i]!.memory_bytes).toBeLessThan(0.75 * memory_bytes);
     expect(after[i]!.memory_bytes).toBeGreaterThan(0.58 * memory_bytes);
   }

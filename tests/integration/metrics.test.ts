@@ -1,4 +1,4 @@
-/** What `GET /metrics` shows of real nodes, and what a real Prometheus makes of it. */
+/** Tests `GET /metrics` on real nodes, and the alerting rules in a real Prometheus. */
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
@@ -41,7 +41,7 @@ async function scrape({ httpPort }: NodeProcess): Promise<string> {
   return await response.text();
 }
 
-/** By name and labels, as they are written. */
+/** Sample values, keyed by the name and labels as they appear in the text. */
 function samplesOf(text: string): ReadonlyMap<string, number> {
   const lines = text.split("\n").filter((line) => line !== "" && !line.startsWith("#"));
   return new Map(
@@ -60,7 +60,7 @@ test("the text passes promtool, and has every metric of the tables and no other"
   const names = [...text.matchAll(/^# TYPE (\S+)/gm)].map(([, name]) => name!);
   const own = names.filter((name) => !Object.hasOwn(processMetrics, name));
   expect(own.sort()).toEqual(metrics.map(({ name }) => name).sort());
-  // Not every system has all of them.
+  // Some process metrics aren't available on every system.
   const ofProcess = names.filter((name) => !own.includes(name));
   expect(ofProcess).toContain("ringcache_log_dropped_total");
   expect(ofProcess).toContain("ringcache_connections_refused_total");
@@ -93,7 +93,8 @@ test("operations count as those of their door, and neither keys nor clients make
   const hits =
     after.get("ringcache_hits_total")! + samplesOf(await scrape(other)).get("ringcache_hits_total")!;
   expect(hits).toBe(150);
-  // Kinds of garbage collection appear when they first happen.
+  // Only ringcache's own series are compared, because each kind of garbage collection adds one when it first
+  // occurs.
   const added = [...after.keys()].filter((name) => name.startsWith("ringcache_") && !before.has(name));
   expect(added).toEqual([]);
 });
@@ -122,7 +123,7 @@ test("Prometheus fires what is right when a node is killed without backups, and 
     ([up]) => up?.value === 3,
     "all three are scraped",
   );
-  // What the alerts look at is there, and every rule can be evaluated.
+  // The metrics that the alerts use exist, and every rule can be evaluated.
   await eventually(
     () => started.rules(),
     (rules) => rules.length > 10 && rules.every(({ health }) => health === "ok"),
@@ -139,14 +140,15 @@ test("Prometheus fires what is right when a node is killed without backups, and 
     "the rules have looked at several scrapes",
   );
   expect((await started.alerts()).filter(({ state }) => state === "firing")).toEqual([]);
-  // The dashboard's queries are answered, nearly all of them with something: others are about what is amiss, disks or TLS.
+  // Every dashboard query returns data, except those about faults, disks, namespaces or TLS.
   const queries = promqlOf(readFileSync(dashboardFile, "utf8"));
   const answers = await Promise.all(queries.map((query) => started.query(query)));
   const empty = queries.filter((_, i) => answers[i]!.length === 0);
   expect(empty.filter((query) => !/ > \d+$|_disk|_namespace_|_certificate_/.test(query))).toEqual([]);
 
   await nodes[2]!.kill();
-  // That the node is down waits for as long as a restart takes. Prometheus looks at each node at a time of its own.
+  // RingcacheNodeDown stays pending for long enough to allow a restart. Prometheus scrapes each node at a
+  // different time.
   const fired = await eventually(
     () => started.alerts(),
     (alerts) =>
@@ -174,7 +176,7 @@ test("Prometheus fires what is right when a node is killed without backups, and 
 test("the alerting rules fire when they are to", () => {
   const tests = fileURLToPath(new URL("../deploy/ringcache.rules.test.yml", import.meta.url));
   expect(promtool(["test", "rules", tests])).toMatchObject({ code: 0 });
-  // Each of them, in some case.
+  // Every alert must have a test case.
   const cases = readFileSync(tests, "utf8");
   const alerts = [...readFileSync(rulesFile, "utf8").matchAll(/- alert: (\S+)/g)].map(([, name]) => name!);
   expect(alerts.filter((name) => !cases.includes(`alertname="${name}"`))).toEqual([]);

@@ -1,4 +1,7 @@
-/** What NATS refuses ends a start at once, in one sentence that says what to change; what may pass has a deadline. */
+/**
+ * A permanent NATS error aborts startup immediately, with one sentence that says what to change. Transient
+ * errors are retried until the start timeout.
+ */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { tmpdir } from "node:os";
@@ -13,10 +16,10 @@ import { freePort, type NatsServer, startNatsServer } from "../support/nats-serv
 import { Cluster, eventually, type NodeProcess, Program, settled } from "../support/node-process.ts";
 import { certificate, privateKey } from "../support/tls-certificate.ts";
 
-/** Well below the deadline of a start, and above what a dozen processes take to begin on two busy cores. */
+/** Well below the start timeout, but enough for a dozen processes to start on two busy cores. */
 const atOnceMs = 30_000;
 
-// Several processes start in each test, and each start may take its time on a busy machine.
+// Each test starts several processes, which is slow on a busy machine.
 vi.setConfig({ testTimeout: 3 * atOnceMs });
 
 let cluster: Cluster;
@@ -52,7 +55,7 @@ afterAll(async () => {
   await nats.stop();
 });
 
-/** What docs/nats.md says that a node needs. */
+/** The permissions block from docs/nats.md. */
 function documentedPermissions(): string {
   const page = readFileSync(new URL("../../docs/nats.md", import.meta.url), "utf8");
   return /^permissions \{[^`]*^\}/m.exec(page)![0];
@@ -62,7 +65,7 @@ function urlOf(user: string, server = nats): string {
   return `nats://${user}:p@127.0.0.1:${server.port}`;
 }
 
-/** The one sentence of a node that must not start. */
+/** Starts a node that must fail, and returns its one-line error. */
 async function sentenceOf(platform: string, url: string, ...launcher: string[]): Promise<string> {
   const node = cluster.spawn("node-1", { nats: url, args: ["-platform", platform], launcher });
   const late = setTimeout(() => node.signal("SIGKILL"), atOnceMs);
@@ -73,7 +76,7 @@ async function sentenceOf(platform: string, url: string, ...launcher: string[]):
   return node.stderr;
 }
 
-/** What a cache inside this process says that must not join, by platform. */
+/** For each cluster name, creates an in-process cache that must be refused, and returns its error message. */
 async function refusals(
   platforms: readonly string[],
   url: (platform: string) => string,
@@ -154,7 +157,7 @@ test("a stream of the bucket's name with other settings is refused, and each dif
     const closed: StreamConfig = { ...config, sealed };
     if (sealed) await manager.streams.update(name, closed);
   }
-  // Another stream takes what is written to the bucket.
+  // Another stream already captures the bucket's subjects.
   await manager.streams.add({ name: "everything", subjects: ["$KV.overlap-members.>"] });
   await connection.close();
   const said = await refusals([...Object.keys(odd), "overlap"], () => urlOf("free"));
@@ -171,7 +174,7 @@ test.each([
   ["max_connections: 1", "raise `max_connections`"],
 ])("a server with %s is refused with the setting to change", async (config, remedy) => {
   const small = await startNatsServer({ config });
-  // The server may still count the connection by which the test saw that it is there.
+  // The server may still count the connection of the test's readiness check.
   const other = await connect({ servers: small.url, waitOnFirstConnect: true, reconnectTimeWait: 100 });
   try {
     expect(await refusals(["small"], () => small.url)).toEqual({ small: expect.stringContaining(remedy) });
@@ -247,7 +250,7 @@ test("a running node that NATS takes nothing from says so until it is over", asy
     const { warnings } = await eventually(() => node.status(), isRefusing, "the node says that NATS refuses");
     expect(warnings).toEqual([expect.stringContaining('publish to "$KV.cache-platform-')]);
     await node.logged("store-refuses");
-    // Without a new connection it goes on hearing what it has asked for before.
+    // The connection is unchanged, so the node's existing watches keep working.
     const metrics = await (await fetch(`http://127.0.0.1:${node.httpPort}/metrics`)).text();
     expect(metrics).toContain("ringcache_coordination_storing 0");
     // Older servers lose an account's JetStream with a second reload.
@@ -305,7 +308,7 @@ test("a start of the library that fails leaves nothing open that keeps the proce
   const silent = createServer();
   await new Promise<void>((resolve) => silent.listen(0, "127.0.0.1", resolve));
   const { port } = silent.address() as AddressInfo;
-  // It has the one consumer that there may be.
+  // This cache uses up the account's only consumer.
   const first = await createCache({ node: "first", platform: "left", nats: urlOf("one_consumer") });
   const unanswered = { nats: urlOf("one_consumer"), startTimeoutMs: 2_000 };
   const cases = [

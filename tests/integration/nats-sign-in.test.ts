@@ -1,4 +1,7 @@
-/** The ways to sign in to a real nats-server, each by files: what such a server wants is what the command line and the library take. */
+/**
+ * Tests each file-based way to authenticate to a real nats-server, from both the command line and the
+ * library.
+ */
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -26,7 +29,10 @@ function fileWith(name: string, content: string | Uint8Array): string {
   return file;
 }
 
-/** A server that is configured like that takes a node of the command line and one of the library, and nobody without those files. */
+/**
+ * Checks that a server with this configuration accepts a CLI node and a library node that have the files, and
+ * rejects a node without them.
+ */
 async function takes(
   config: string,
   files: Readonly<Record<string, string>>,

@@ -38,7 +38,7 @@ describe.concurrent("another NATS", () => {
       expect((await waiting.logged("restore-waits")).msg).toContain(`${staying.id} still answers at`);
       const values = await changeAll(staying);
 
-      // It waits on after the other has stopped, even if it is restarted itself.
+      // The moved node keeps waiting after the other has stopped, even across its own restart.
       await staying.terminate();
       const isAwaited = ({ msg }: { msg: string }) => msg.includes(`${staying.id} ran on another store`);
       await waiting.logged("restore-waits", 15_000, isAwaited);

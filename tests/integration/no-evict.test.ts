@@ -48,7 +48,7 @@ async function whole(nodes: readonly NodeProcess[]): Promise<void> {
   );
 }
 
-/** Six times a node's memory. */
+/** Writes six times a node's memory limit. */
 async function burst(redis: Redis): Promise<void> {
   const keys = keysOf("page:", 6_300);
   for (let i = 0; i < keys.length; i += 10)

@@ -1,4 +1,4 @@
-/** Two nodes as workers of one `node:cluster`, whose servers share their ports unless they say otherwise. */
+/** Two nodes as workers of one `node:cluster`, where servers share their ports by default. */
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
 import type { StatusReport } from "../../src/cache/reports/report.ts";
@@ -39,7 +39,7 @@ test("each worker has ports of its own, and is reached at them", async () => {
   ];
   expect(new Set(addresses).size).toBe(6);
   for (const [i, client] of clients.entries()) {
-    // New connections, which a shared port would give to one worker and the other in turn.
+    // Use new connections, which a shared port would distribute round-robin between the workers.
     for (let asked = 0; asked < 4; asked++) {
       expect((await client.request("GET", "/stats", undefined, { connection: "close" })).body).toMatchObject({
         node_id: serving[i]!.node,

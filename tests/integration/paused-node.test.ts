@@ -23,7 +23,8 @@ test("writes to a node that wakes up fenced succeed exactly once", async () => {
 
   paused.signal("SIGSTOP");
   await settled(others);
-  // Already in its sockets, so that it routes them before it learns that it was declared dead.
+  // Queue the commands in the paused node's sockets, so that it routes them before learning that it was
+  // declared dead.
   await increment();
   paused.signal("SIGCONT");
   expect(await replies()).toEqual(new Set([":2\r\n"]));

@@ -1,4 +1,7 @@
-/** Links between real nodes: who is refused and with what sentence, and how a cluster goes over to other secrets and to certificates while it serves. */
+/**
+ * Tests peer link security on real nodes: which nodes are rejected and with what message, and switching a
+ * running cluster to a new secret or to certificates.
+ */
 import { randomBytes } from "node:crypto";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -42,7 +45,7 @@ async function certified(by: TestAuthority, id: string, peerTls = "certificate")
   return ["--tls-cert", cert, "--tls-key", key, "--tls-ca", ca, "--peer-tls", peerTls];
 }
 
-/** What a node that isn't taken in says last. */
+/** The one-line error with which a rejected node exits. */
 async function refusalOf(node: NodeProcess): Promise<string> {
   expect((await node.exited).code).toBe(1);
   const lines = node.stderr.trim().split("\n");
@@ -50,7 +53,7 @@ async function refusalOf(node: NodeProcess): Promise<string> {
   return lines[0]!.replace(/127\.0\.0\.1:\d+/g, "ADDRESS");
 }
 
-/** Reads and writes at every node until it is told to end; any error fails the test. */
+/** Reads and writes on every node until the returned function is called. Any error fails the test. */
 function load(nodes: readonly NodeProcess[]): () => Promise<void> {
   let isOver = false;
   const loops = nodes.map(async ({ http }, n) => {

@@ -1,4 +1,6 @@
-/** Clusters that keep their entries on disks, killed and stopped as a whole: what was acknowledged is there again. */
+/**
+ * Clusters with persistence must keep every acknowledged write when all their nodes are killed or stopped.
+ */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -24,7 +26,7 @@ afterEach(async () => {
   await rm(folder, { recursive: true, force: true });
 });
 
-/** Few, so that it takes little to settle them. */
+/** Few partitions, so that the cluster stabilizes quickly. */
 const partitions = 16;
 
 function startOne(id: string, ...more: string[]): Promise<NodeProcess> {
@@ -38,7 +40,10 @@ async function startTwo(...more: string[]): Promise<[NodeProcess, NodeProcess]> 
   return nodes;
 }
 
-/** Writes until the node is gone; resolves with what was acknowledged. `told`: of each that was. */
+/**
+ * Writes until the node is gone, and resolves with the acknowledged entries. Calls `told` after each
+ * acknowledgement.
+ */
 async function write(node: NodeProcess, from: string, told: () => void): Promise<Map<string, string>> {
   const acknowledged = new Map<string, string>();
   for (let i = 0; ; i++) {
@@ -49,14 +54,14 @@ async function write(node: NodeProcess, from: string, told: () => void): Promise
       acknowledged.set(key, value);
       told();
     } catch {
-      // It may be stored or not.
+      // The outcome of this write is unknown.
       acknowledged.delete(key);
       return acknowledged;
     }
   }
 }
 
-/** Kills all nodes while clients write; resolves with what was acknowledged. */
+/** Kills all nodes while clients write, and resolves with the acknowledged entries. */
 async function killUnderLoad(nodes: readonly NodeProcess[]): Promise<Map<string, string>> {
   let writers: Promise<Map<string, string>>[] = [];
   let left = 500;
@@ -78,7 +83,7 @@ async function fill(node: NodeProcess, count: number): Promise<Map<string, strin
   return entries;
 }
 
-/** Undefined: it isn't there. */
+/** Returns undefined if the key doesn't exist. */
 async function valueAt(node: NodeProcess, key: string): Promise<unknown> {
   return ((await node.http.get(key)).body as { value?: unknown }).value;
 }
@@ -100,7 +105,7 @@ test("a cluster has what was acknowledged after all nodes were killed, stopped o
   await nodes[0].http.set("changed", "before");
   await nodes[0].http.set("deleted", "before");
   await nodes[0].terminate();
-  // The disk of the first doesn't have this.
+  // These writes are missing from the first node's disk.
   await nodes[1].http.set("changed", "after");
   await nodes[1].http.delete("deleted");
   await nodes[1].terminate();
@@ -121,11 +126,11 @@ test("a node that is restarted is sent what has changed, not all that it had", a
   await settled(nodes);
   const value = "v".repeat(50_000);
   await Promise.all(Array.from({ length: 200 }, (_, i) => nodes[0]!.http.set(`large:${i}`, value)));
-  // After these each disk knows that the large ones are everywhere.
+  // These later writes record on each disk that the large values are committed.
   const entries = await fill(nodes[0]!, 200);
   for (let i = 0; i < 200; i++) entries.set(`large:${i}`, value);
   await expectReports(nodes);
-  // Whoever coordinates has to hear from it that it will be back.
+  // Stop a node other than the coordinator, which must learn from it that it will return.
   const { coordinator } = await nodes[0]!.status();
   const stopped = nodes.find(({ id }) => id !== coordinator)!;
   await stopped.terminate();
@@ -139,7 +144,7 @@ test("a node that is restarted is sent what has changed, not all that it had", a
   entries.delete("large:1");
   await expectAll(back, entries);
   expect(await valueAt(back, "large:1")).toBeUndefined();
-  // It has a third of the partitions as their owner, and copies of another third.
+  // The node owns a third of the partitions and holds replicas of another third.
   expect(sampleOf(await metricsOf(back), "ringcache_copy_received_bytes_total")).toBeLessThan(2_000_000);
   const texts = await Promise.all(others.map(metricsOf));
   const rejoins = (by: string): number =>
@@ -147,7 +152,10 @@ test("a node that is restarted is sent what has changed, not all that it had", a
   expect([rejoins("delta") > 3, rejoins("fill")]).toEqual([true, 0]);
 });
 
-/** Each node tells what its disk has and how far it is, and on how many disks each partition is. */
+/**
+ * Checks that status and metrics report disk usage and progress, and the number of disks that hold each
+ * partition.
+ */
 async function expectReports(nodes: readonly NodeProcess[]): Promise<void> {
   const status = await nodes[1]!.status();
   expect([status.on_disks, status.on_one_disk_partitions]).toEqual([{ 2: partitions }, 0]);
@@ -195,7 +203,9 @@ test("without copies a drained node hands over what its disk has, and one that i
   await expectBar(found);
 });
 
-/** A start on a terminal shows how far it is with reading the disk, and nothing of that stays. */
+/**
+ * Checks that a start on a terminal shows a progress bar while loading from disk, and erases it afterwards.
+ */
 async function expectBar(entries: number): Promise<void> {
   const args = [
     "-node",
@@ -211,7 +221,7 @@ async function expectBar(entries: number): Promise<void> {
   const terminal = cluster.add(new PseudoTerminal([...args, ...data], 100, 24));
   await terminal.shows(/serving on http/);
   const clearLine = "\r\x1b[K";
-  // It may be drawn more than once, with lines of the log in between.
+  // The bar may be drawn several times, with log lines in between.
   const parts = terminal.stdout.split(clearLine).map(stripVTControlCharacters);
   const isBar = (part: string): boolean =>
     /^\[[#.]{24}\] \d\/1 MB read from the disk, \d+ entries/.test(part);
@@ -224,7 +234,9 @@ async function metricsOf(node: NodeProcess): Promise<string> {
   return await response.text();
 }
 
-/** Of the only sample of that name, or of the one with these labels. */
+/**
+ * The value of the sample with this name, which must include the labels if the metric has several samples.
+ */
 function sampleOf(text: string, name: string): number {
   const line = text.split("\n").find((one) => one.startsWith(`${name} `) || one.startsWith(`${name}{`));
   return Number(line?.slice(line.lastIndexOf(" ")));

@@ -1,4 +1,4 @@
-/** Whom a node without users serves. Its clients are on two machines: network namespaces. */
+/** Tests which clients a node without users serves. Network namespaces simulate two machines. */
 import { once } from "node:events";
 import { connect } from "node:net";
 import { connect as connectSecurely } from "node:tls";
@@ -19,7 +19,7 @@ afterAll(async () => {
   network?.remove();
 });
 
-/** On the node's machine. */
+/** Runs a command in the node's network namespace. */
 function run(...args: string[]): Program {
   const program = new Program(args, undefined, network!.launcher("node"));
   programs.push(program);
@@ -32,7 +32,7 @@ async function serving(...args: string[]): Promise<Program> {
   return node;
 }
 
-/** What the Redis door says to `PING`, until it closes or has said a line. */
+/** The Redis server's first reply to a `PING` from the other machine. */
 function ping(port: number): Promise<string> {
   return new Promise((resolve, reject) => {
     const socket = connect({ port, host: network!.address("node") }, () => socket.write("PING\r\n"));
@@ -54,7 +54,8 @@ test("its own machine, by a loopback address; others hear which option opens the
   const set = (host: string): Program => run("set", "key", "value", "--url", `http://${host}:8081`);
   const own = set("localhost");
   expect([await own.exited, own.stderr]).toEqual([{ code: 0, signal: null }, ""]);
-  // Where a container's port is passed on, everybody may come from there.
+  // The machine's own external address is refused too: with container port forwarding, any client may appear
+  // to come from it.
   const other = set(network!.address("node"));
   expect([(await other.exited).code, other.stderr]).toEqual([1, expect.stringContaining("(PROTECTED)")]);
   for (const path of ["/get?key=key", "/entries/key", "/status", "/metrics", "/events", "/"]) {

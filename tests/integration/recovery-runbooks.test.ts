@@ -50,7 +50,7 @@ describe.concurrent("the attic", () => {
     for (const id of order) {
       expect(await restoreAttic(deployment, id, nodes[0]!)).toMatchObject({ code: 0 });
       expect(readdirSync(deployment.path(`${id}/attic`))).toEqual([]);
-      // What was restored is remembered on the disks.
+      // The record of what has been restored must survive a restart.
       if (id !== order[0]) continue;
       await stopAll(nodes);
       nodes = await deployment.start();
@@ -85,7 +85,7 @@ describe.concurrent("the attic", () => {
   test("a late disk's newer values replace those of the stale disk that the cluster resumed from", async (context) => {
     const deployment = await deploy(context, ["node-1"], ["--recovery-wait", "2s", "--partitions", "16"]);
     const { nats, nodes, putBack, save, spawn } = deployment;
-    // From a later disk, node-1 would know of node-2, and might wait for it.
+    // Snapshot the disk now: with a later state, node-1 would know of node-2 and might wait for it.
     save("node-1");
     const second = await spawn("node-2").serving();
     await settled([nodes[0]!, second], 60_000);

@@ -1,4 +1,4 @@
-/** What keeps a node from starting is said in one sentence, and the cluster that runs doesn't notice. */
+/** A failed start prints a one-line error and doesn't disturb the running cluster. */
 import { connect, createServer } from "node:net";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { freePort, type NatsServer, startNatsServer } from "../support/nats-server.ts";
@@ -22,7 +22,7 @@ afterAll(async () => {
   await nats.stop();
 });
 
-// The running cluster serves on through every refusal, under the very same table.
+// After each failed start, the running cluster must still serve, with an unchanged partition map.
 afterEach(async () => {
   const key = `key:${++sets}`;
   expect((await nodes[0]!.http.set(key, "v")).status).toBe(200);
@@ -35,7 +35,7 @@ afterEach(async () => {
   }
 });
 
-/** Starts a node that is to be refused; returns its error message. */
+/** Starts a node that must fail, and returns its error message. */
 async function refused(node: string, args: readonly string[], code = 1, url = nats.url): Promise<string> {
   const process = cluster.spawn(node, { args, nats: url });
   await expect.poll(() => process.isRunning).toBe(false);
@@ -97,7 +97,7 @@ test("a peer port that is in use", async () => {
   const sentence = await refused("node-3", ["--peer-port", `127.0.0.1:${port}`]);
   expect(sentence).toContain(port);
   expect(sentence).toContain("The peer port can't listen");
-  // And whoever listens there still does.
+  // The node that has the port is still listening.
   await new Promise<void>((resolve, reject) => {
     const socket = connect(Number(port), "127.0.0.1", () => {
       socket.destroy();

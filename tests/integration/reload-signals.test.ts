@@ -46,7 +46,7 @@ test("a node without any files survives SIGHUP and SIGUSR2, and hands over on SI
 });
 
 test("SIGHUP is harmless throughout startup, from the program's first line", async () => {
-  // Sends it every millisecond, once the program has begun to listen for SIGTERM.
+  // Sends SIGHUP every millisecond, once the program has begun to listen for SIGTERM.
   const preload = `data:text/javascript,setInterval(() => process.listenerCount("SIGTERM") > 0 && process.kill(process.pid, "SIGHUP"), 1).unref()`;
   const launcher = ["sh", "-c", 'node=$1; shift; exec "$node" --import "$0" "$@"', preload];
   const node = await cluster.spawn("a", { launcher }).serving();

@@ -24,7 +24,10 @@ const readers: Record<string, (redis: Redis, key: string) => Promise<unknown>> =
   list: (redis, key) => redis.lrange(key, 0, -1),
   string: (redis, key) => redis.get(key),
 };
-/** Members and bytes of each: packed, fragmented, staged, and staged with members larger than a batch. */
+/**
+ * Member count and member size of collections that are packed, fragmented, staged, and staged with members
+ * larger than a batch.
+ */
 const sizes = [
   [3, 10],
   [1_000, 20],

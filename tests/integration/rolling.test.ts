@@ -1,4 +1,4 @@
-/** Restarts of one node after the other by supervisors that kill after a short time, and by which `/ready` paces them. */
+/** Rolling restarts paced by `/ready`, under a supervisor that kills nodes after a short grace period. */
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, eventually, type NodeProcess, settled } from "../support/node-process.ts";
@@ -37,12 +37,12 @@ test("nodes that are killed while they drain lose nothing if each is stopped whe
       await node.logged("stopping");
       await node.kill();
       nodes[i] = await cluster.start(node.id);
-      // It serves long before it is ready, and says what it waits for.
+      // The node serves long before it is ready. Until then, `/ready` says what it is waiting for.
       await ready(nodes[i]!);
       expect(nodes[i]!.events("ready")).toHaveLength(1);
     }
     expect(await missing(nodes[0]!)).toEqual([]);
-    // A death of another node is no reason to send this one's clients away.
+    // Another node's death must not make this node unready, which would divert its clients.
     await nodes[2]!.kill();
     const answers = [];
     for (let i = 0; i < 50; i++) answers.push((await nodes[0]!.http.request("GET", "/ready")).status);
@@ -61,7 +61,7 @@ test("a node that can't get its share is ready after --ready-timeout, and says w
     const two = await cluster.start("two");
     const witness = await cluster.start("witness");
     await settled([one, two, witness]);
-    // It is to give partitions and copies to the next one, and is taken for alive.
+    // The next node needs partitions and replicas from this one, which still counts as alive.
     two.signal("SIGSTOP");
     const three = await cluster.start("three");
     const { status, body } = await three.http.request("GET", "/ready");

@@ -1,4 +1,7 @@
-/** A real node with passwords in its options, and everything that it and its surroundings tell about it. */
+/**
+ * Checks that the passwords in a real node's options don't leak into its output, its reports or the process
+ * list.
+ */
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";

@@ -1,4 +1,7 @@
-/** Who signs out of the dashboard at one node has done so at all, whatever becomes of nodes and NATS. */
+/**
+ * Signing out of the dashboard on one node revokes the token on all nodes, despite membership changes and
+ * NATS outages.
+ */
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";

@@ -1,6 +1,6 @@
 /**
- * Clients and nodes that read large replies slowly, on every supported version of Node.js: a node must neither end nor mix anything up
- * while the kernel takes only a part of what it writes.
+ * Clients and peers that read large replies slowly, on every supported Node.js version. Partial socket writes
+ * must neither crash a node nor corrupt its output.
  */
 import { connect } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -13,7 +13,7 @@ import { redisPort } from "../support/redis-subject.ts";
 
 const clients = 8;
 const kib = 1024;
-/** How many bytes of replies each client asks for at once; at least two replies. */
+/** The total size of the replies that each client pipelines. It always requests at least two. */
 const pipelinedBytes = 3 * 1024 * kib;
 
 let nats: NatsServer;
@@ -33,7 +33,7 @@ test.each([20, 22, 24, 26])(
       await settled(nodes);
       const asked = nodes[0]!;
       for (const size of [16 * kib, 200 * kib, kib * kib]) await Promise.all(await startReads(asked, size));
-      // The node that is asked stands still again and again while replies of the other one are on their way to it.
+      // Repeatedly pause the forwarding node while the other node's replies are in transit to it.
       const reads = Promise.all(await startReads(asked, 4 * kib * kib));
       await stopUntil(reads, asked);
       for (const node of nodes) expect(node.isRunning).toBe(true);
@@ -44,7 +44,7 @@ test.each([20, 22, 24, 26])(
   300_000,
 );
 
-/** Stops the node for moments, at least once, until `done` settles; settles as that does. */
+/** Pauses the node briefly, at least once, until `done` settles. Rejects if `done` does. */
 async function stopUntil(done: Promise<unknown>, node: NodeProcess): Promise<void> {
   let isDone = false;
   const end = (): void => {
@@ -60,7 +60,7 @@ async function stopUntil(done: Promise<unknown>, node: NodeProcess): Promise<voi
   await done;
 }
 
-/** Stores a value for each client under a key of its own, so that both nodes own some of them, and then has all clients read. */
+/** Stores one key per client, so that both nodes own some, and then starts all clients' reads. */
 async function startReads(node: NodeProcess, size: number): Promise<Promise<void>[]> {
   const port = redisPort(node);
   const writer = await RespConnection.connect(port);
@@ -76,7 +76,7 @@ async function startReads(node: NodeProcess, size: number): Promise<Promise<void
   return starts.map((start) => start());
 }
 
-/** Sends the request `count` times at once, and then pauses after each piece that it reads. */
+/** Pipelines the request `count` times, and pauses after each chunk that it reads. */
 function readSlowly(port: number, request: Buffer, reply: Buffer, count: number): Promise<void> {
   return new Promise((resolve, reject) => {
     const socket = connect(port, "127.0.0.1");

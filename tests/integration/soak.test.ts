@@ -1,24 +1,27 @@
 /**
- * The promise under load: nodes join and leave by SIGTERM all the time, clients on every node go on writing, reading
- * and deleting, and at the end not one acknowledged write is missing and not one client has seen an error.
+ * Nodes keep joining and leaving by SIGTERM while clients on every node write, read and delete. No
+ * acknowledged write may be lost, and no client may see an error.
  */
 import { expect, test } from "vitest";
 import { LoadClient } from "../support/load-client.ts";
 import { type NodeProcess, settled, spread } from "../support/node-process.ts";
 import { shareCluster } from "../support/shared-cluster.ts";
 
-/** Joins and leaves, two at a time each fourth time; more of them, as in `SOAK_STEPS=100`, take longer. */
+/**
+ * The number of membership changes; some steps combine a join and a leave. Set `SOAK_STEPS=100` for a longer
+ * run.
+ */
 const steps = Number(process.env.SOAK_STEPS || 6);
 const nodesMin = 3;
 const nodesMax = 5;
-/** Per node, pinned to it. */
+/** Clients pinned to each node. */
 const clientsPerNode = 2;
-/** On the node that always stays. */
+/** Additional clients on the node that never leaves. */
 const stayingClients = 2;
 
 const shared = shareCluster();
 
-/** What nodes and clients do meanwhile. `running[0]` always stays. */
+/** Drives the membership changes and the clients. `running[0]` never leaves. */
 class Soak {
   readonly running: NodeProcess[];
   readonly clients: LoadClient[] = [];
@@ -39,7 +42,7 @@ class Soak {
     for (const node of running) addClients(node, clientsPerNode);
   }
 
-  /** One step: a node joins, a node leaves, or both at once, so that moves are planned anew while they go on. */
+  /** A node joins, a node leaves, or both at once, which forces replanning while partitions are moving. */
   async step(): Promise<void> {
     if (this.running.length >= nodesMax) this.#growing = false;
     if (this.running.length <= nodesMin) this.#growing = true;
@@ -57,19 +60,20 @@ class Soak {
     const node = await shared.cluster.start(this.#idle.shift()!);
     this.running.push(node);
     this.joins++;
-    // Clients move over to the newcomer, so that every node is somebody's front door.
+    // Move some clients to the new node, so that every node receives requests.
     const movable = this.clients.slice(stayingClients);
     for (const client of movable.filter((_, i) => i % this.running.length === 0)) await client.moveTo(node);
   }
 
   async #leave(): Promise<void> {
-    // The coordinator rather than another: its office changes hands while its partitions do.
+    // Prefer the coordinator, so that a leader election coincides with the handover of its partitions.
     const { coordinator } = await this.running[0]!.status();
     const coordinatorAt = this.running.findIndex((node) => node.id === coordinator);
     const at = Math.max(coordinatorAt, 1);
     if (at === coordinatorAt) this.coordinatorsLeft++;
     const [node] = this.running.splice(at, 1);
-    // Some of its clients are told before, as by a load balancer. The others find out by its answers.
+    // Some clients are moved beforehand, as a load balancer would do. The others find out from the node's
+    // responses.
     const told = this.clients.filter((client, i) => client.node === node && i % 2 === 0);
     for (const client of told) await client.moveTo(this.#another());
     await node!.terminate();
@@ -81,7 +85,7 @@ class Soak {
 test("nodes join and leave under load, and nothing is lost", {
   timeout: 120_000 + steps * 10_000,
 }, async () => {
-  // The first coordinates: it is to be one that leaves.
+  // The first node to start becomes the coordinator, so it must be one that can leave.
   const others = [await shared.cluster.start("node-2"), await shared.cluster.start("node-3")];
   const first = await shared.cluster.start("node-1");
   const soak = new Soak([first, ...others]);
@@ -94,7 +98,7 @@ test("nodes join and leave under load, and nothing is lost", {
   const byNode = await settled(running);
   const epochs = (await first.status()).epoch - startEpoch;
   const lost: string[] = [];
-  // One node after the other: all at once is a storm that a busy machine doesn't answer in time.
+  // Read back through one node at a time, because a busy machine would time out under all reads at once.
   for (const node of running)
     lost.push(...(await Promise.all(clients.map((client) => client.readBack(node)))).flat());
 

@@ -1,11 +1,17 @@
-/** A node that is told to stop while it starts ends at once, whatever it waits for, and hinders no other. */
+/**
+ * A node that gets SIGTERM during startup exits promptly, whatever it is waiting for, and blocks no other
+ * node.
+ */
 import { createServer } from "node:net";
 import { expect, test, vi } from "vitest";
 import { startNatsServer } from "../support/nats-server.ts";
 import type { NodeProcess } from "../support/node-process.ts";
 import { shareCluster } from "../support/shared-cluster.ts";
 
-/** A start is given a minute: who waits for that is killed first, which shows in its exit. */
+/**
+ * Well below the start timeout of one minute: a node that waits for that is killed first, which its exit
+ * status reveals.
+ */
 const promptMs = 15_000;
 vi.setConfig({ testTimeout: 120_000 });
 

@@ -4,7 +4,7 @@ import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { Cluster, eventually, type NodeProcess, Program, settled } from "../support/node-process.ts";
 import { PseudoTerminal } from "../support/pseudo-terminal.ts";
 
-// Many processes come and go here; on a busy machine each takes its time.
+// These tests start many processes, which is slow on a busy machine.
 vi.setConfig({ testTimeout: 120_000 });
 
 let nats: NatsServer;
@@ -26,7 +26,7 @@ async function status(...args: string[]): Promise<{ code: number | null; stdout:
 async function startThree(platform: string, ...args: string[]): Promise<NodeProcess[]> {
   cluster = new Cluster(nats.url, ["-platform", platform, ...args]);
   const nodes: NodeProcess[] = [];
-  // One after the other: the first one coordinates.
+  // Started in order, so that node-1 is the coordinator.
   for (const node of ["node-1", "node-2", "node-3"]) nodes.push(await cluster.start(node));
   await settled(nodes);
   return nodes;
@@ -91,7 +91,7 @@ describe("a healthy cluster", () => {
     await one.kill();
     const moved = await terminal.shows(/doesn't answer/);
     expect(moved).toContain(`as ${urlOf(one)} doesn't answer`);
-    // Copies are rebuilt on the two that are left.
+    // Replicas are rebuilt on the two remaining nodes.
     await terminal.shows(
       /copies +2 of 2: 64 partitions\s[\s\S]*state|healthy[\s\S]*copies +2 of 2: 64 partitions/,
     );
@@ -115,9 +115,9 @@ describe("a healthy cluster", () => {
     await terminal.shows(/NO RESPONSE/);
     terminal.type("\x03");
     await terminal.exited;
-    // Nobody answered when it was left.
+    // No node was responding when the user quit.
     expect(terminal.stdout).toContain("exit=1");
-    // The screen of before, the cursor, and a terminal that shows what is typed.
+    // The previous screen, the cursor and echo are restored.
     expect(terminal.stdout).toContain("\x1b[?25h\x1b[?1049l");
     const modes = terminal.stdout.slice(terminal.stdout.indexOf("exit="));
     expect(modes).toMatch(/ icanon /);
@@ -132,7 +132,7 @@ test("partitions with too few copies, or without an owner: exit code 1, also wit
     NodeProcess,
   ];
   try {
-    // The copies of the one that dies can only go to the one that is stopped, and nobody knows yet whether that is dead.
+    // The killed node's replicas can only be rebuilt on the paused node, which hasn't been declared dead yet.
     three.signal("SIGSTOP");
     await two.kill();
     await eventually(

@@ -1,4 +1,4 @@
-/** NATS comes back without its data: the cluster writes its table back and carries on. */
+/** When NATS loses its data, the cluster writes its partition map back and keeps running. */
 import { jetstream, type StreamAPI } from "@nats-io/jetstream";
 import { connect } from "@nats-io/transport-node";
 import { afterEach, beforeEach, expect, test } from "vitest";
@@ -16,7 +16,7 @@ let server: NatsServer;
 let rings: Ring[];
 let events: string[];
 
-/** Notes the events that a node logs. */
+/** A log that records a node's warning and error events. */
 function recording(node: string): Log {
   const note = (fields: object): void => {
     if ("event" in fields) events.push(`${node} ${fields.event}`);
@@ -136,7 +136,7 @@ test("a node that starts on the empty store before the cluster is back is taken 
   expect(rings.flatMap((ring) => ring.ownedPartitions()).sort((a, b) => a - b)).toEqual(
     Array.from({ length: partitions }, (_, partition) => partition),
   );
-  // Each has a link to each of the others, and those of before are still the ones that they were.
+  // Every node can reach every other, and the original members keep their incarnations.
   for (const ring of rings) {
     for (const answer of await ring.broadcast("nothing"))
       expect(answer).toMatchObject({ ok: false, error: { code: "METHOD_UNKNOWN" } });

@@ -1,4 +1,7 @@
-/** Strangers on a node's peer port: whatever they send or don't, they get nothing and nobody else notices. */
+/**
+ * Unauthenticated connections to the peer port get no reply and don't disturb the cluster, whatever they
+ * send.
+ */
 import { createSecretKey } from "node:crypto";
 import { connect } from "node:net";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -17,7 +20,7 @@ beforeAll(async () => {
   cluster = new Cluster(nats.url);
   nodes = await Promise.all(["node-1", "node-2"].map((id) => cluster.start(id)));
   await settled(nodes);
-  // From here on nothing but a stranger could bring about a new table.
+  // Once the cluster is stable, only these connections could cause a new partition map.
   const { members } = await eventually(
     () => nodes[0]!.status(),
     ({ copies, moving_partitions }) => copies[2] === 64 && moving_partitions === 0,
@@ -56,13 +59,15 @@ function visit(bytes: Uint8Array | undefined, options: { end?: boolean } = {}): 
       if (options.end === true) socket.end();
     });
     socket.on("data", (chunk) => chunks.push(chunk));
-    // A reset is an end like any other here.
+    // A reset counts as a normal close here.
     socket.on("error", () => {});
     socket.on("close", () => resolve({ answer: Buffer.concat(chunks), tookMs: performance.now() - startMs }));
   });
 }
 
-/** The links between the nodes and the cluster itself are as before: routed operations work, at the same epoch. */
+/**
+ * Checks that peer links and the cluster are unaffected: routed operations work, and the epoch is unchanged.
+ */
 async function expectUndisturbed(epoch: number): Promise<void> {
   for (let i = 0; i < 20; i++) {
     expect((await nodes[i % 2]!.http.set(`key:${i}`, "v")).status).toBe(200);

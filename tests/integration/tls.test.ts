@@ -1,4 +1,6 @@
-/** Doors that speak TLS: the clients that people use, certificates that change, and clients that need one. */
+/**
+ * Tests the HTTP and Redis servers over TLS: popular clients, certificate reloads and client certificates.
+ */
 import { execFile } from "node:child_process";
 import { X509Certificate } from "node:crypto";
 import { copyFile, mkdir, writeFile } from "node:fs/promises";
@@ -21,7 +23,7 @@ const run = promisify(execFile);
 const program = new URL("../../dist/cli/main.js", import.meta.url).pathname;
 
 let authority: TestAuthority;
-/** Where the nodes read theirs from. */
+/** The certificate files that the nodes read. */
 let files: CertificatePaths;
 let trusted: { readonly ca: Buffer };
 let subject: RedisNodes;
@@ -136,7 +138,7 @@ test("a node goes by any name, as its certificate shows whose that is", async ()
 test("a client that ends its side at once gets the answer to what it has sent", async () => {
   const [node] = subject.nodes;
   const ask = async (port: number, request: string): Promise<string> => {
-    // The types don't know that it takes this one.
+    // The type definitions lack `allowHalfOpen`, so the options aren't passed as a literal.
     const options = { port, host: "127.0.0.1", allowHalfOpen: true, ...trusted };
     const socket = connect(options);
     socket.end(request);
@@ -148,7 +150,7 @@ test("a client that ends its side at once gets the answer to what it has sent", 
   );
 });
 
-/** Opened at once and told nothing. */
+/** The serial number of the certificate that a new connection is given. */
 async function certificateAt(port: number): Promise<string> {
   const socket = connect({ port, host: "127.0.0.1", ...trusted });
   await new Promise((resolve) => socket.once("secureConnect", resolve));
@@ -160,7 +162,7 @@ async function certificateAt(port: number): Promise<string> {
 const serialOf = async (made: CertificatePaths): Promise<string> =>
   new X509Certificate((await contentsOf(made)).cert).serialNumber;
 
-/** Asks over connections that stay, and over a new one each time, until it is told to end. */
+/** Sends requests over both persistent and new connections, until the returned function is called. */
 function load({ httpPort }: NodeProcess, redisPort: number): () => Promise<number> {
   let isOver = false;
   let count = 0;

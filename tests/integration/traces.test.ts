@@ -1,4 +1,4 @@
-/** Traces over real processes: with the real SDK loaded before the program, and without any. */
+/** Tests tracing across real processes, with the OpenTelemetry SDK preloaded and without it. */
 import { existsSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -29,7 +29,7 @@ afterAll(async () => {
   rmSync(directory, { recursive: true, force: true });
 });
 
-/** What the program is started by so that Node loads a module of `tests/support` first. */
+/** A launcher that makes Node preload a module from `tests/support`. */
 function importing(module: string, env: string): readonly string[] {
   const url = new URL(`../support/${module}`, import.meta.url).href;
   return ["env", `NODE_OPTIONS=--import=${url}`, env];
@@ -42,7 +42,7 @@ async function twoNodes(cluster: Cluster, launcher: readonly string[]): Promise<
   return nodes as [NodeProcess, NodeProcess];
 }
 
-/** A key that a node owns, as the other one says. */
+/** Finds a key that `owner` owns, according to the node `asked`. */
 async function keyOf(asked: NodeProcess, owner: string): Promise<string> {
   for (let i = 0; ; i++) {
     const { body } = await asked.http.request("GET", `/owner?key=k${i}`);
@@ -104,7 +104,7 @@ test("where nobody has set OpenTelemetry up, ringcache imports nothing of it, an
     expect((await one.http.get(key)).body).toMatchObject({ value: "v" });
     const imports = readFileSync(importsFile, "utf8").split("\n");
     const own = imports.filter((line) => /\/dist\/.*\.js$/.test(line));
-    // The log is one: it has what is imported for certain.
+    // Check that the import log works: built-in modules are certain to be imported.
     expect(own.some((line) => line.startsWith("node:"))).toBe(true);
     expect(own.filter((line) => line.includes("opentelemetry"))).toEqual([]);
   } finally {

@@ -104,7 +104,7 @@ test("HTTP and Redis know the same users, also who is added, changed or removed 
 });
 
 test("who guesses at both doors is slowed down and logged, and writes nothing into the log or the terminal", async () => {
-  // A line of its own, and the title of the terminal.
+  // These names include a forged log line and an escape sequence that sets the terminal's title.
   const names = ["root", '\n{"event":"fake"}\n', "\x1b]0;owned\x07", "hunter2"];
   const startMs = performance.now();
   const lines = node.stdout.length;
@@ -141,7 +141,7 @@ test("who guesses at both doors is slowed down and logged, and writes nothing in
       Number(new RegExp(`ringcache_auth_failures_total{door="${door}"} (\\d+)`).exec(metrics)?.[1]),
     ).toBeGreaterThan(3);
   }
-  // Others don't wait for that.
+  // Clients at other addresses aren't throttled.
   expect((await ask("/stats", "root:root's")).status).toBe(200);
 });
 

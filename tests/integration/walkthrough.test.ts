@@ -7,7 +7,7 @@ import { beforeAllWith } from "../support/requirements.ts";
 
 let nats: NatsServer;
 let cluster: Cluster;
-/** By the port that the walk-through gives it. */
+/** Maps each port in the walk-through to the free port used instead. */
 const ports = new Map<number, number>();
 const nodes: NodeProcess[] = [];
 
@@ -123,7 +123,7 @@ describe("the README's three-process walk-through", () => {
         "the entry expires",
       );
     }
-    // It isn't found from its time on; a sweep comes by, removes it and counts.
+    // An expired entry is invisible immediately, but is counted only when a sweep removes it.
     await eventually(
       async () => {
         const stats = await Promise.all(nodes.map((node) => node.stats()));
@@ -160,7 +160,7 @@ describe("testing rebalancing", () => {
     await settled([one, two]);
     for (const [i, key] of keys.entries()) {
       const body = { key, value: `value of ${key}` };
-      // Some by curl; a process for each of them takes longer than all the rest.
+      // Only some keys use curl, because a process per key would take longer than the rest of the test.
       if (i < 10) shell(`curl -X POST http://localhost:8081/set -d '${JSON.stringify(body)}'`);
       else await one.http.set(key, body.value);
     }

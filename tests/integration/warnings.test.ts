@@ -1,4 +1,4 @@
-/** The warnings of one node, as `ringcache status` shows them through another. */
+/** Checks that `ringcache status` shows each node's warnings, whichever node it queries. */
 import { execFileSync } from "node:child_process";
 import { once } from "node:events";
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
