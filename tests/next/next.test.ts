@@ -25,7 +25,7 @@ let env: NodeJS.ProcessEnv;
 const running = new Set<ChildProcess>();
 
 interface Server {
-  /** What the app answers there: for a page, the text in it. */
+  /** The response body at `path`. For a page, only its `made=` marker. */
   get(path: string): Promise<string>;
   revalidate(what: object): Promise<void>;
   stop(): Promise<void>;
@@ -33,7 +33,7 @@ interface Server {
 
 /** Requests to the origin, by tag. */
 const loads = new Map<string, number>();
-/** What happens before the origin answers the first request for a tag. */
+/** Hooks that run before the origin answers the first request for a tag. */
 const duringLoad = new Map<string, () => Promise<void>>();
 const originServer = createServer(async (request, response) => {
   const tag = request.url!.slice(1);
@@ -173,7 +173,7 @@ test("two servers share pages and data, hear of what is revalidated, and keep da
   const deployment = deploy("first");
   const [one, other] = await Promise.all([serve(deployment), serve(deployment)]);
   const both = async (path: string): Promise<string[]> => [await one.get(path), await other.get(path)];
-  /** Both give the same, which isn't `before`. */
+  /** Whether both servers return the same response, and it differs from `before`. */
   const hasNew = async (path: string, before?: string): Promise<boolean> => {
     const [first, second] = await both(path);
     return first === second && first !== before;
@@ -200,7 +200,7 @@ test("two servers share pages and data, hear of what is revalidated, and keep da
   await one.stop();
   const third = await serve(deploy("second"));
   expect(await third.get("/data")).toBe(before[1]);
-  // A page names files of its build.
+  // Pages aren't shared across builds, because they refer to their build's files.
   expect(await third.get("/page")).not.toBe(before[2]);
   expect(await other.get("/page")).toBe(before[2]);
   await Promise.all([other.stop(), third.stop()]);

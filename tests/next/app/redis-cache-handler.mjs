@@ -1,4 +1,4 @@
-// The caches of a package for Redis: what a page or a request has made lies behind the Redis door.
+// A third-party cache handler for Redis, which stores pages and data through ringcache's Redis port.
 import { CacheHandler } from "@fortedigital/nextjs-cache-handler";
 import createRedisHandler from "@fortedigital/nextjs-cache-handler/redis-strings";
 import { createClient } from "@redis/client";
