@@ -1,4 +1,7 @@
-/** apicache, which speaks to Redis through node-redis 3 and keeps whole responses in hashes: two servers, each at a node of its own. */
+/**
+ * Tests apicache, which uses node-redis 3 and stores whole responses in hashes. Two servers each connect to a
+ * different node.
+ */
 import { createRequire } from "node:module";
 import type { AddressInfo } from "node:net";
 import express, { type RequestHandler } from "express";
@@ -6,7 +9,7 @@ import { Redis } from "ioredis";
 import { afterAll, afterEach, beforeAll, expect, test, vi } from "vitest";
 import { type RedisSubject, startRedisSubject } from "../support/redis-subject.ts";
 
-/** They have no types. */
+/** These packages have no type definitions. */
 interface ApiCache {
   options(given: { readonly redisClient: OldClient }): ApiCache;
   newInstance(): ApiCache;
@@ -55,7 +58,7 @@ test("apicache answers from what another server has kept", async () => {
   const client = new Redis(subject.ports[2]);
   closings.push(() => client.disconnect());
   expect(await (await fetch(one)).json()).toEqual({ made: 1 });
-  // It stores the response when that has gone out.
+  // apicache stores the response only after sending it.
   await vi.waitFor(async () => expect(await client.ttl("/made")).toBeGreaterThan(50), 10_000);
   for (const url of [two, one, two]) expect(await (await fetch(url)).json()).toEqual({ made: 1 });
   expect(await client.type("/made")).toBe("hash");

@@ -1,4 +1,7 @@
-/** Caches and storages that people keep in Redis, unchanged and with their defaults, each at two nodes at once. */
+/**
+ * Tests popular Redis-backed cache and storage packages, unmodified and with their defaults, each through two
+ * nodes at once.
+ */
 import KeyvRedis, { createKeyv, Keyv } from "@keyv/redis";
 import { createCache as createDedupe } from "async-cache-dedupe";
 import { BentoCache, bentostore } from "bentocache";
@@ -28,7 +31,7 @@ afterEach(async () => {
 
 const url = (door: 0 | 1 | 2): string => `redis://127.0.0.1:${subject.ports[door]}`;
 
-/** What somebody else sees. */
+/** A plain client, for inspecting what a package has stored. */
 function plain(door: 0 | 1 | 2): Redis {
   const redis = new Redis(subject.ports[door]);
   ends.push(() => redis.disconnect());
@@ -126,7 +129,8 @@ test("bentocache: driver and bus", async () => {
   const [first, second] = [bento(0), bento(1)];
   await first.set({ key: "k", value: "one" });
   expect(await second.get({ key: "k" })).toBe("one");
-  // Its own copy in memory is only given up when the other one's message comes over the bus; when it listens isn't told.
+  // `second` drops its L1 entry only on a bus message from `first`. There is no signal that it has
+  // subscribed, so keep writing.
   let version = 0;
   const renewed = async () => {
     await first.set({ key: "k", value: `version ${++version}` });

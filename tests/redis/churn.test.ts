@@ -1,4 +1,7 @@
-/** The same random commands while nodes join and leave: clients of a node that stays see nothing of it. */
+/**
+ * Runs the differential test's random commands while nodes join and leave. Clients of a node that stays must
+ * not notice.
+ */
 import fc from "fast-check";
 import { Redis } from "ioredis";
 import { createCluster, DisconnectsClientError, SocketClosedUnexpectedlyError } from "redis";
@@ -21,7 +24,10 @@ afterAll(async () => {
   await Promise.all([redis?.stop(), subject?.end()]);
 });
 
-/** node-redis gives up what is under way to a node as soon as another one says that it has left, whoever serves; applications repeat it. */
+/**
+ * Retries as an application would. With any server, node-redis aborts its in-flight commands to a node as
+ * soon as another node reports that it has left.
+ */
 async function repeated<T>(run: () => Promise<T>): Promise<T> {
   for (;;) {
     try {
@@ -45,7 +51,7 @@ test("clients of Redis Cluster see every key once while nodes join and leave", a
   await nodeRedis.connect();
   const keys = Array.from({ length: 300 }, (_, i) => `seen:${i}`);
   await Promise.all(keys.map((key) => ioredis.set(key, key)));
-  /** Reading and writing tell the client of nodes that are new to it. */
+  /** Reads and writes all keys, which makes the clients discover new nodes. */
   const use = async (): Promise<void> => {
     expect(await Promise.all(keys.map((key) => ioredis.get(key)))).toEqual(keys);
     expect(await Promise.all(keys.map((key) => repeated(() => nodeRedis.set(key, key))))).toEqual(
@@ -66,7 +72,10 @@ test("clients of Redis Cluster see every key once while nodes join and leave", a
   const seen = (): Promise<string[]> => repeated(scan);
   const all = [...keys].sort();
   const nodeCount = subject.clusterPorts.length;
-  /** A client walks node after node: it can miss, or meet twice, what moves from one to another meanwhile. */
+  /**
+   * Keeps the clients busy during `change`. A client scans one node at a time, so it may miss or repeat keys
+   * that move meanwhile.
+   */
   const meanwhile = async <T>(change: Promise<T>): Promise<T> => {
     let isOver = false;
     const changing = change.finally(() => {
@@ -102,7 +111,7 @@ test("clients of Redis Cluster see every key once while nodes join and leave", a
 });
 
 const joinsMin = Number(process.env.REDIS_JOINS || 3);
-/** Rounds of random commands, so that each manner of `manners` has its turn twice. */
+/** Enough rounds of random commands to use each entry of `manners` twice. */
 const playedMin = 6;
 
 test("replies are the same while nodes join and leave", { timeout: 240_000 }, async () => {
@@ -110,7 +119,10 @@ test("replies are the same while nodes join and leave", { timeout: 240_000 }, as
   let isOver = false;
   let joins = 0;
   let played = 0;
-  /** Node after node joins, gets its share, and the one that has been there longest leaves; until enough was played meanwhile. */
+  /**
+   * Repeatedly adds a node, waits for the rebalance and removes the oldest one except `first`, until enough
+   * rounds have run.
+   */
   const changes = async (): Promise<void> => {
     const members = [...others];
     while (joins < joinsMin || played < playedMin) {
@@ -130,7 +142,8 @@ test("replies are the same while nodes join and leave", { timeout: 240_000 }, as
     while (!isOver) {
       const manner = manners[played++ % manners.length]!;
       const protocol = played % 2 === 0 ? 2 : 3;
-      // What fails while nodes come and go need not fail again, so nothing is shrunk: the first failure is the one.
+      // A failure during membership changes may not be reproducible, so report the first one without
+      // shrinking.
       const sequence = manner === "steps" ? sequenceOfTwo : sequenceOfOne;
       await fc.assert(
         fc.asyncProperty(sequence, (steps) => play(steps, sides, protocol, manner)),

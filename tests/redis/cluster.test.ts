@@ -1,4 +1,4 @@
-/** The door for clients of Redis Cluster. The same of a real cluster. */
+/** Tests the Redis Cluster port. The same expectations hold for a real Redis Cluster. */
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { Redis } from "ioredis";
@@ -26,7 +26,7 @@ const tree = async (node: number, ...args: readonly Argument[]): Promise<Node> =
   decode(await connections[node]!.command(...args))!.node;
 const slot = (key: string): number => slotOf(Buffer.from(key));
 
-/** From a key to the node that serves it: the one that doesn't send elsewhere, and where all others send. */
+/** The index of the node that serves the key. Checks that all other nodes redirect to it. */
 async function ownerOf(key: string): Promise<number> {
   const replies = await Promise.all(connections.map((_, i) => text(i, "GET", key)));
   const owner = replies.indexOf("$-1\r\n");
@@ -107,7 +107,7 @@ test("what comes at once is answered as what comes one by one", async () => {
   const requests: [string[], string][] = [
     [["SET", one!, "1"], "+OK\r\n"],
     [["GET", other!], moved],
-    // Both are this node's.
+    // This node owns both keys.
     [["MGET", one!, two!], crossing],
     [["MSET", one!, "2", two!, "2"], crossing],
     [["INCR", one!], ":2\r\n"],

@@ -1,4 +1,4 @@
-/** Hashes, lists and sorted sets of many members on real nodes, one of which dies. */
+/** Tests large hashes, lists and sorted sets on real nodes, including a node's crash. */
 import { Redis } from "ioredis";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { RespConnection } from "../support/redis-resp.ts";
@@ -6,7 +6,7 @@ import { type RedisNodes, startRedisNodes } from "../support/redis-subject.ts";
 
 const membersCount = 10_000;
 const atOnce = 1_000;
-/** Of several partitions, so that each node owns some. */
+/** Hash tags in several partitions, so that each node owns some. */
 const tags = ["a", "b", "c", "d", "e", "f"];
 
 let subject: RedisNodes;

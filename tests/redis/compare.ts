@@ -1,7 +1,13 @@
-/** When two replies to one command count as the same, and where they are known to differ and why. */
+/**
+ * Decides whether the replies of Redis and ringcache to a command are equivalent, and lists the known
+ * differences.
+ */
 import { type Argument, decode, type Node, shown } from "../support/redis-resp.ts";
 
-/** A reply that is known to be another one here, and why. What follows it isn't compared: the two may hold other things by then. */
+/**
+ * A known difference from Redis, with its reason. Later replies aren't compared, because the two data sets
+ * may have diverged.
+ */
 interface Difference {
   readonly why: string;
   /** `command`: name and arguments in upper case. */
@@ -10,7 +16,7 @@ interface Difference {
 
 const says = (node: Node, start: string): boolean => isError(node) && node.text!.startsWith(start);
 
-/** All of them; `docs/redis.md` says each. */
+/** Each of these is documented in `docs/redis.md`. */
 const differences: readonly Difference[] = [
   {
     why: "WATCH compares what a key holds: one that wasn't there, came and went counts as unchanged",
@@ -53,7 +59,7 @@ const differences: readonly Difference[] = [
   },
 ];
 
-/** How long the two servers may be apart in carrying out one step: a loaded machine's worst. */
+/** The longest time between the two servers' execution of one step, on a heavily loaded machine. */
 const apartMsMax = 10_000;
 
 type Rule =
@@ -72,7 +78,7 @@ type Rule =
   | "expired";
 
 const rules: Readonly<Record<string, Rule>> = {
-  // Counted from when the server carried it out.
+  // Depend on when the server executed the command.
   TTL: "time",
   PTTL: "time",
   EXPIRETIME: "time",
@@ -91,20 +97,23 @@ const rules: Readonly<Record<string, Rule>> = {
   SUNION: "integers",
   SDIFF: "integers",
   SPOP: "set",
-  // A step through the keyspace: its size is no promise, only that a whole walk meets every key.
+  // Page sizes may differ. SCAN guarantees only that a full iteration returns every key.
   SCAN: "scan",
-  // Any key.
+  // Random results.
   RANDOMKEY: "form",
   HRANDFIELD: "form",
   SRANDMEMBER: "form",
   ZRANDMEMBER: "form",
-  // What an implementation needs for an entry is its own.
+  // Memory usage is implementation-specific.
   MEMORY: "form",
-  // Ids, versions.
+  // Connection ids and versions differ.
   HELLO: "form",
 };
 
-/** Whether Redis may hold by this what has expired already: it keeps what is set with an expiry in the past until it comes across it. */
+/**
+ * Whether the command may leave an expired key in Redis, which keeps a key set with a past expiry until it
+ * next encounters it.
+ */
 function mayExpireAtOnce(args: readonly Argument[]): boolean {
   const words = args.map((arg) => String(arg).toUpperCase());
   return words[0] === "SET" && words.some((word) => word === "EXAT" || word === "PXAT");
@@ -112,13 +121,13 @@ function mayExpireAtOnce(args: readonly Argument[]): boolean {
 
 function ruleOf(args: readonly Argument[], hasExpired: boolean): Rule {
   const name = String(args[0]).toUpperCase();
-  // Redis counts what has expired but was not come across yet.
+  // Redis counts expired keys that it hasn't removed yet.
   if (name === "DBSIZE" && hasExpired) return "count";
-  // It measures that, too.
+  // It also reports their memory usage.
   if (name === "MEMORY" && hasExpired) return "expired";
   const sub = String(args[1] ?? "").toUpperCase();
   if (name === "OBJECT") return sub === "ENCODING" ? "encoding" : "same";
-  // All of them, and how each is described.
+  // Without arguments, COMMAND describes all commands, and the lists differ.
   if (name === "COMMAND") return args.length === 1 ? "form" : "same";
   if (name === "CLIENT") return sub === "ID" ? "form" : "same";
   return rules[name] ?? "same";
@@ -137,7 +146,7 @@ function isAscending({ elements = [] }: Node): boolean {
   return numbers.every((number, i) => number > (numbers[i - 1] ?? Number.NEGATIVE_INFINITY));
 }
 
-/** What comes in twos, in any order. */
+/** The reply's elements as sorted pairs, for comparison regardless of order. */
 function twosOf(node: Node | undefined): string[] {
   const elements = node?.elements ?? [];
   return elements
@@ -166,7 +175,8 @@ function agrees(rule: Rule, a: Node, b: Node): boolean {
     case "pairs":
       return JSON.stringify(twosOf(a)) === JSON.stringify(twosOf(b));
     case "page": {
-      // Here a page has all of a small collection; Redis may have made a table of it.
+      // ringcache returns a small collection in one page. Redis may have converted it to a hash table and
+      // return only a part.
       const all = twosOf(b.elements?.[1]);
       return twosOf(a.elements?.[1]).every((one) => all.includes(one));
     }
@@ -175,7 +185,9 @@ function agrees(rule: Rule, a: Node, b: Node): boolean {
       return (a.elements?.[1]?.elements ?? []).every((one) => all.some(({ text }) => text === one.text));
     }
     case "encoding":
-      // Redis keeps as `raw` what was once changed in place, and as a table what was once larger; here the value alone says. Sets and short lists are such lists since Redis 7.2.
+      // Redis reports `raw` for a string that was modified in place, and keeps the large encoding after a
+      // collection shrinks; in ringcache, the encoding depends only on the value. Small sets and lists are
+      // listpacks only since Redis 7.2.
       return tables.has(a.text ?? "") || (a.text === "embstr" && b.text === "int");
     case "count":
       return Number(a.text) >= Number(b.text);
@@ -184,10 +196,10 @@ function agrees(rule: Rule, a: Node, b: Node): boolean {
   }
 }
 
-/** How a reply compares: as it must, not so, or in a way that is known. */
+/** The result of a comparison: equivalent, a known difference, or an unexpected one. */
 export type Verdict = { is: "same" } | { is: "known"; why: string } | { is: "different"; what: string };
 
-/** Compares the replies of one connection, step by step; it knows which commands an EXEC carries out. */
+/** Compares the replies of one connection step by step, and tracks which commands each EXEC executes. */
 export class Comparison {
   #queued: (readonly Argument[])[] = [];
   #hasExpired = false;
@@ -213,7 +225,7 @@ export class Comparison {
     return judged(args, a, b, expected, actual, this.#hasExpired);
   }
 
-  /** Keeps count of what a transaction has queued; what was, before this command. */
+  /** Tracks the commands queued in a transaction. Returns the queue as it was before this command. */
   #note(name: string, args: readonly Argument[], reply: Node): readonly (readonly Argument[])[] {
     const queued = this.#queued;
     if (name === "MULTI" || name === "EXEC" || name === "DISCARD" || name === "RESET") {

@@ -1,6 +1,6 @@
 /**
- * Random commands, the same to a real redis-server and, through one node, to this cluster: every reply is compared
- * byte by byte, and at the end what both hold. Known differences: `docs/redis.md`.
+ * Sends the same random commands to a real redis-server and, through one node, to a ringcache cluster.
+ * Compares every reply byte by byte, and then the final data. `docs/redis.md` lists the known differences.
  */
 import fc from "fast-check";
 import { afterAll, beforeAll, describe, onTestFinished, test } from "vitest";
@@ -17,10 +17,10 @@ import {
   sequenceOfTwo,
 } from "./random-commands.ts";
 
-/** `REDIS_RUNS`: more, or fewer, of each kind. */
+/** `REDIS_RUNS` overrides the number of sequences in each test. */
 const runs = (usual: number): number => Number(process.env.REDIS_RUNS || usual);
 
-// Without backups many commands take a shorter way.
+// Without replicas, many commands take a shorter code path.
 describe.each([0, 1])("%i backups", (backups) => {
   let redis: RedisServer;
   let subject: RedisSubject;

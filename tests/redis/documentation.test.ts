@@ -1,4 +1,4 @@
-/** `docs/redis.md` says what is tested, at the version that is tested. */
+/** Checks that `docs/redis.md` lists what is tested, with the tested versions. */
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { commandDefinitions } from "../../src/redis/commands/index.ts";

@@ -1,4 +1,6 @@
-/** What only this project has: other doors beside Redis's, and more than one node behind each. */
+/**
+ * Tests what has no counterpart in Redis: the HTTP API on the same data, and several nodes behind each port.
+ */
 import { connect as connectTo } from "node:net";
 import { buffer } from "node:stream/consumers";
 import { Redis } from "ioredis";
@@ -51,7 +53,7 @@ test("what is written through one door is read through the other, at any node", 
   expect((await two.http.get("count")).body).toMatchObject({ value: "1" });
 });
 
-/** Everything that the server answers to a client that ends its own side at once. */
+/** Sends the request, half-closes the connection, and returns the whole response. */
 async function answerAfterEnd(port: number, request: string): Promise<string> {
   const socket = connectTo({ port, host: "127.0.0.1", allowHalfOpen: true });
   socket.end(request);
@@ -73,7 +75,7 @@ test("a hash is one whichever node is asked, and no value to those who know valu
       expect((await http.request("GET", `/entries/${name}`)).status).toBe(409);
     }
     await expect(connect(1).get(name)).rejects.toThrow("WRONGTYPE");
-    // To another partition, with all that it has.
+    // Moving the hash to another partition keeps its fields and TTL.
     await redis.expire(name, 1_000);
     await redis.rename(name, `renamed:${i}`);
     expect(await connect(1).copy(`renamed:${i}`, `copy:${i}`)).toBe(1);
@@ -221,7 +223,7 @@ test("PUBSUB counts the subscribers of all nodes, at the cluster door those of o
   expect(await member.pubsub("NUMSUB", "news", "sports")).toEqual(["news", 1, "sports", 0]);
   expect(await member.pubsub("CHANNELS")).toEqual(["news"]);
   expect(await member.pubsub("NUMPAT")).toBe(2);
-  // One that doesn't answer is left out.
+  // An unresponsive node is left out.
   subject.nodes[1].signal("SIGSTOP");
   try {
     expect(await one.pubsub("NUMSUB", "news")).toEqual(["news", 1]);

@@ -1,4 +1,4 @@
-/** Clients of Go: see `go/main.go`. */
+/** Go clients: see `go/main.go`. */
 import { spawnSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { afterAll, expect, test } from "vitest";

@@ -1,4 +1,7 @@
-/** What a server tells of itself, its clients and their commands: of the cluster's nodes, and the same of a real redis-server. */
+/**
+ * Tests the introspection commands (INFO, CLIENT, COMMAND). The same expectations hold for a real
+ * redis-server.
+ */
 import { Redis } from "ioredis";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { type RedisSubject, startRedisSubject } from "../support/redis-subject.ts";
@@ -40,7 +43,7 @@ async function counted(field: string): Promise<number> {
   return sum;
 }
 
-/** As CLIENT LIST has them: `name=value`. */
+/** The `name=value` fields of the client's line in CLIENT LIST. */
 async function clientLine(client: Redis, asked: Redis = client): Promise<Record<string, string>> {
   const id = await client.client("ID");
   const line = String(await asked.client("LIST", "ID", id));
@@ -101,7 +104,7 @@ describe("CLIENT", () => {
       `127.0.0.1:${(client as unknown as { stream: { localPort: number } }).stream.localPort}`,
     );
     expect(laddr).toBe(`127.0.0.1:${subject.ports[0]}`);
-    // Redis says so since 7.4.
+    // Redis has this field only since 7.4.
     if (subject.kind === "ringcache") expect(watch).toBe("2");
     expect(multi).toBe("-1");
     await client.unwatch();
@@ -122,10 +125,10 @@ describe("CLIENT", () => {
     expect(await asked.client("KILL", "ID", id)).toBe(0);
     const { addr } = await clientLine(other, asked);
     expect(await asked.call("CLIENT", "KILL", addr!)).toBe("OK");
-    // Both have come back as clients with another id.
+    // Both have reconnected with new ids.
     expect(await victim.client("ID")).not.toBe(id);
     expect(await other.client("ID")).not.toBe(otherId);
-    // Its own connection is spared unless it says otherwise.
+    // With SKIPME yes, the default, the caller's own connection is spared.
     expect(await asked.client("KILL", "TYPE", "normal", "SKIPME", "yes")).toBeGreaterThanOrEqual(2);
     expect(await asked.ping()).toBe("PONG");
   });
@@ -151,7 +154,7 @@ test("tools find what they ask for", async () => {
   expect(await client.call("SLOWLOG", "RESET")).toBe("OK");
   expect(await client.call("SLOWLOG", "GET", 0)).toEqual([]);
   expect(await client.call("LATENCY", "HISTORY", "unknown")).toEqual([]);
-  // Some of them lie on the node that is asked.
+  // Enough keys that the queried node owns some.
   for (let i = 0; i < 50; i++) await client.set(`key:${i}`, "value");
   const stats = (await client.call("MEMORY", "STATS")) as unknown[];
   expect(stats[stats.indexOf("total.allocated") + 1]).toBeGreaterThan(0);

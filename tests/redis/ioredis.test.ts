@@ -1,4 +1,7 @@
-/** ioredis 5 and 6 and iovalkey, unchanged and with their defaults: what their users do, through three nodes. */
+/**
+ * Tests typical use of ioredis 5, ioredis 6 and iovalkey, unmodified and with their defaults, through three
+ * nodes.
+ */
 import { Redis } from "ioredis";
 import { Redis as Redis6 } from "ioredis6";
 import { Redis as Valkey } from "iovalkey";
@@ -16,14 +19,14 @@ afterEach(() => {
   for (const client of open.splice(0)) client.disconnect();
 });
 
-// One class in three versions: what is used here has the same types in all.
+// The casts are safe, because the methods used here have the same types in all three.
 const clients = [
   ["ioredis 5", Redis],
   ["ioredis 6", Redis6 as unknown as typeof Redis],
   ["iovalkey", Valkey as unknown as typeof Redis],
 ] as const;
 
-/** An event with what it carried, as a promise; made before what causes it. */
+/** Resolves with the event's arguments. Call it before triggering the event. */
 function once(emitter: Redis, event: string): Promise<unknown[]> {
   return new Promise((resolve) => emitter.once(event, (...args: unknown[]) => resolve(args)));
 }
@@ -134,7 +137,7 @@ describe.each(clients)("%s", (_, Client) => {
     expect(await matched).toEqual(["ne?s", "news", "it works"]);
     expect(await second.unsubscribe("news")).toBe(1);
     expect(await second.unsubscribe()).toBe(0);
-    // Back to where other commands are allowed.
+    // The connection has left subscriber mode.
     expect(await second.get("absent")).toBeNull();
   });
 

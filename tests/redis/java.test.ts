@@ -1,4 +1,4 @@
-/** Clients of Java: see `java/Clients.java`. */
+/** Java clients: see `java/Clients.java`. */
 import { spawnSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { afterAll, expect, test } from "vitest";

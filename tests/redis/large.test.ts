@@ -1,4 +1,7 @@
-/** Requests for more than a node can hold at once: they are answered in pieces or refused, and no node ends or is taken for dead. */
+/**
+ * Requests for more data than a node can buffer are answered in chunks or refused. No node may crash or be
+ * declared dead.
+ */
 import { readFileSync } from "node:fs";
 import { connect } from "node:net";
 import { afterAll, beforeAll, expect, test } from "vitest";
@@ -15,13 +18,13 @@ beforeAll(async () => {
 });
 afterAll(() => subject?.end());
 
-/** The most memory that the process has had. */
+/** The process's peak RSS. */
 function peakBytes({ pid }: NodeProcess): number {
   const [, kilobytes] = /VmHWM:\s+(\d+) kB/.exec(readFileSync(`/proc/${pid}/status`, "utf8"))!;
   return Number(kilobytes) * 1024;
 }
 
-/** All nodes are there, and none was ever missed. */
+/** Checks that all nodes are running with bounded memory, and that none was declared dead or fenced. */
 function expectUnharmed(): void {
   for (const node of subject.nodes) {
     expect(node.isRunning).toBe(true);
@@ -57,7 +60,10 @@ test("what must happen at once and is too large is refused at every node, and do
   expectUnharmed();
 });
 
-/** Sends one request and reads its reply without keeping it: how many bytes come until `expected` are there, or 50 s are over. */
+/**
+ * Sends one request and counts the bytes of its reply without buffering them, until `expected` have arrived
+ * or 50 s have passed.
+ */
 function lengthOf(
   port: number,
   request: Buffer,

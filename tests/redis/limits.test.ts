@@ -1,4 +1,7 @@
-/** Rate limiters, whose scripts the door carries out natively, and sessions; unchanged and with their defaults. */
+/**
+ * Tests rate limiters, whose scripts ringcache implements natively, and session stores. All run unmodified
+ * with their defaults.
+ */
 
 import type { Server } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -48,7 +51,7 @@ async function nodeRedis(door: Door, create = createClient) {
   return client;
 }
 
-/** Listens, and gives the address to ask. */
+/** Starts the application and resolves with its URL. */
 function listening(app: express.Express): Promise<string> {
   return new Promise((resolve) => {
     const server: Server = app.listen(0, "127.0.0.1", () => {
@@ -69,7 +72,7 @@ describe("rate-limiter-flexible", () => {
     ["node-redis 6", (door) => nodeRedis(door)],
     ["node-redis 4", (door) => nodeRedis(door, createClient4 as unknown as typeof createClient)],
   ])("over %s: two nodes count together", async (name, connect) => {
-    // How its documentation has it used with node-redis.
+    // The package's documentation requires this option with node-redis.
     const useRedisPackage = name.startsWith("node-redis");
     const limiter = async (door: Door) =>
       new RateLimiterRedis({
@@ -87,7 +90,7 @@ describe("rate-limiter-flexible", () => {
     expect(two.msBeforeNext).toBeLessThanOrEqual(1_000_000);
     const refused = await first.consume("user").catch((reason: unknown) => reason);
     expect(refused).toBeInstanceOf(RateLimiterRes);
-    // Blocked: for longer than what it would have waited.
+    // The key is now blocked for `blockDuration`, which is longer than the window.
     expect((refused as RateLimiterRes).msBeforeNext).toBeGreaterThan(1_500_000);
     expect((await second.get("user"))?.consumedPoints).toBe(4);
     expect((await first.penalty("other", 2)).consumedPoints).toBe(2);
@@ -145,7 +148,7 @@ describe("@fastify/rate-limit", () => {
     ];
     expect(slower.map(({ statusCode }) => statusCode)).toEqual([200, 429, 429]);
     const waits = slower.map(({ headers }) => Number(headers["x-ratelimit-reset"]));
-    // Twice as long with every request too many.
+    // The wait doubles with each excess request.
     expect(waits[2]! - waits[1]!).toBeGreaterThan(50);
     expect((await second.inject("/peek")).json()).toMatchObject({ isAllowed: false, isExceeded: false });
   });

@@ -1,4 +1,4 @@
-/** Locks of packages that send scripts, by clients of different nodes. */
+/** Tests script-based lock packages, with clients on different nodes. */
 import { Redlock } from "@sesamecare-oss/redlock";
 import { Redis } from "ioredis";
 import { MultiSemaphore, Mutex, Semaphore } from "redis-semaphore";

@@ -1,4 +1,7 @@
-/** Lua scripts give the same bytes as on a real redis-server, at the owner, under locks and in a thread. */
+/**
+ * Lua scripts must reply with the same bytes as on a real redis-server, whether they run on the owner, under
+ * slot locks or in a thread.
+ */
 import { afterAll, expect, onTestFinished, test, vi } from "vitest";
 import { CoroutineRunner } from "../../src/redis/scripting/runners/coroutine-runner.ts";
 import { MemoryCluster } from "../support/memory-cluster.ts";
@@ -34,7 +37,7 @@ test.each([
       const start = vi.spyOn(CoroutineRunner.prototype, "start").mockImplementation(function (
         this: CoroutineRunner,
       ) {
-        // A runner that can't be resumed asks for a thread.
+        // A runner that can't be resumed falls back to a thread.
         this.resume(Buffer.alloc(0));
       });
       onTestFinished(() => start.mockRestore());

@@ -1,4 +1,7 @@
-/** node-redis 6 (RESP3) and 4 (RESP2), unchanged and with their defaults: what their users do, through three nodes. */
+/**
+ * Tests typical use of node-redis 6 (RESP3) and 4 (RESP2), unmodified and with their defaults, through three
+ * nodes.
+ */
 import * as redis from "redis";
 import * as redis4 from "redis4";
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
@@ -17,7 +20,7 @@ afterEach(async () => {
   for (const client of open.splice(0)) if (client.isOpen) await client.disconnect();
 });
 
-// What is used here has the same types in both, but for the pages of `scanIterator`.
+// The methods used here have the same types in both versions, except for what `scanIterator` yields.
 const versions = [
   ["node-redis 6", redis],
   ["node-redis 4", redis4 as unknown as typeof redis],
@@ -168,7 +171,7 @@ describe.each(versions)("%s cluster", (_, { createCluster }) => {
       await connect(subject.clusterPorts[1]),
     ];
     const received = new Promise((resolve) => void listener.subscribe("cluster news", resolve));
-    // Whether the subscription stands by then is not told: published until it is heard.
+    // The subscription may not be active yet, so publish until the message arrives.
     const timer = setInterval(() => void speaker.publish("cluster news", "everywhere"), 50);
     expect(await received).toBe("everywhere");
     clearInterval(timer);

@@ -1,4 +1,7 @@
-/** Keyspace notifications: what clients of one node hear of commands at another is what a real redis-server tells. */
+/**
+ * Keyspace notifications: subscribers on one node must get the same events for commands on another as from a
+ * real redis-server.
+ */
 import { Redis } from "ioredis";
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { type RedisServer, startRedisServer } from "../support/redis-server.ts";
@@ -23,7 +26,7 @@ function connect(port: number): Redis {
   return client;
 }
 
-/** Keys of one slot: between partitions nobody promises an order. */
+/** The keys share a slot, because events aren't ordered across partitions. */
 const lines = [
   ...["SET {t}a 1", "SET {t}a 2 EX 100", "GET {t}a", "GETSET {t}a 3", "APPEND {t}a 4", "SETRANGE {t}a 0 5"],
   ...[
@@ -100,7 +103,10 @@ const lines = [
   ...["ZREMRANGEBYLEX {t}y - +", "RENAME {t}x {t}w", "COPY {t}w {t}v", "SET {t}end 1 PX 30"],
 ];
 
-/** What a subscriber hears until the last key has expired. */
+/**
+ * The events that a subscriber on `port` receives for the commands sent to `at`, until the last key has
+ * expired.
+ */
 async function heard(port: number, at: number, sent = lines): Promise<string[]> {
   const listener = connect(port);
   const events: string[] = [];

@@ -1,13 +1,16 @@
-/** Plays one sequence of commands to a real redis-server and to this cluster and holds the replies against each other. */
+/** Sends the same command sequence to a real redis-server and to ringcache, and compares the replies. */
 import { type Argument, decode, encode, RespConnection } from "../support/redis-resp.ts";
 import { Comparison } from "./compare.ts";
 import type { Step } from "./random-commands.ts";
 
-/** `steps`: each waits for the reply to the last; `whole`: all at once; `bytes`: all at once, a byte at a time. */
+/**
+ * How to send a sequence. `steps` waits for each reply, `whole` pipelines it in one write, and `bytes`
+ * pipelines it one byte at a time.
+ */
 export type Manner = "steps" | "whole" | "bytes";
 
 export interface Sides {
-  /** Ports: of redis-server, of a door of this cluster. */
+  /** The ports of redis-server (`expected`) and of a ringcache node (`actual`). */
   readonly expected: number;
   readonly actual: number;
 }
@@ -27,7 +30,7 @@ async function open(sides: Sides, protocol: 2 | 3): Promise<Pair> {
   return { expected, actual, comparison: new Comparison() };
 }
 
-/** Whether to go on: not after a difference that is known. Throws at one that isn't. */
+/** Returns false after a known difference, which ends the sequence. Throws for an unexpected one. */
 function hold(pair: Pair, args: readonly Argument[], expected: Buffer, actual: Buffer): boolean {
   const verdict = pair.comparison.judge(args, expected, actual);
   if (verdict.is === "different") throw new Error(`the replies differ: ${verdict.what}`);
@@ -45,13 +48,14 @@ async function step(pair: Pair, args: readonly Argument[]): Promise<boolean> {
 async function allAtOnce(pair: Pair, steps: readonly Step[], manner: Manner): Promise<boolean> {
   const bytes = Buffer.concat(steps.map(({ args }) => encode(args)));
   await Promise.all([pair.expected.send(bytes), pair.actual.send(bytes, manner === "bytes")]);
-  // All of them before any is looked at: nothing is still being carried out when the next sequence begins.
+  // Read all replies before comparing any, so that no command is still executing when the next sequence
+  // begins.
   const replies: [Buffer, Buffer][] = [];
   for (const _ of steps) replies.push([await pair.expected.reply(), await pair.actual.reply()]);
   return steps.every(({ args }, i) => hold(pair, args, ...replies[i]!));
 }
 
-/** Every key that SCAN meets from 0 until it says 0 again. */
+/** All keys of a full SCAN iteration. */
 export async function walk(
   connection: RespConnection,
   ...options: readonly Argument[]
@@ -67,7 +71,7 @@ export async function walk(
   throw new Error("SCAN never came to its end");
 }
 
-/** By type, the commands that tell what a key holds. */
+/** For each type, the command that reads a key's whole value. */
 const readings: Readonly<Record<string, readonly string[]>> = {
   string: ["GET"],
   hash: ["HGETALL"],
@@ -76,7 +80,7 @@ const readings: Readonly<Record<string, readonly string[]>> = {
   list: ["LRANGE", "0", "-1"],
 };
 
-/** What both hold at the end: every key, its type, its value and when it expires. */
+/** Compares the final data: every key, with its type, value and expiry time. */
 async function compareContents(sides: Sides, protocol: 2 | 3, database: string): Promise<void> {
   const pair = await open(sides, protocol);
   try {
@@ -104,7 +108,7 @@ async function compareContents(sides: Sides, protocol: 2 | 3, database: string):
   }
 }
 
-/** Begins with an empty store on both sides, and with connections of its own. */
+/** Opens new connections and flushes both sides before it sends the steps. */
 export async function play(
   steps: readonly Step[],
   sides: Sides,

@@ -24,7 +24,7 @@ beforeAll(async () => {
 afterEach(() => clients.close());
 afterAll(() => nats?.stop());
 
-/** The long lease keeps a paused node, or one on a busy machine, a member. */
+/** The long lease keeps a paused or slow node from being declared dead. */
 function newCluster(...args: readonly string[]): Cluster {
   const platform = `pubsub-${++clusters}`;
   return new Cluster(nats.url, ["--redis", "127.0.0.1:0", "--platform", platform, "--lease", "2m", ...args]);
@@ -193,7 +193,7 @@ describe("while the cluster changes", () => {
     const publisher = clients.connect(redisPort(from));
     for (const round of [1, 2]) {
       const joining = [cluster.start(`member-${round}`), cluster.start(`client-${round}`, asClient)] as const;
-      // Each is used as soon as it serves.
+      // Publish through each node as soon as it serves.
       const greet = async (starting: Promise<NodeProcess>): Promise<void> => {
         const node = await starting;
         expect(await clients.connect(redisPort(node)).publish("news", `${node.id}:0`)).toBe(1);
@@ -205,7 +205,7 @@ describe("while the cluster changes", () => {
       const newcomer = await clients.subscribe(redisPort(fresh), `welcome-${round}`);
       expect(await publisher.publish(`welcome-${round}`, "welcome:0")).toBe(1);
       await expectReceived([newcomer], ["welcome:0"]);
-      // Its last messages are still queued when it is told to stop.
+      // The client node's last messages are still queued when it gets SIGTERM.
       const last = numbered(`last-${round}`, 500);
       const leaving = clients.connect(redisPort(client));
       await Promise.all(last.map((message) => leaving.publish("news", message)));

@@ -1,4 +1,4 @@
-/** Packages of Python: see `packages.py`. */
+/** Python packages: see `packages.py`. */
 import { spawnSync } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { afterAll, expect, test } from "vitest";

@@ -1,17 +1,20 @@
-/** Commands at random, as fast-check draws and shrinks them: mostly right, now and then wrong in some way. */
+/** fast-check generators for random Redis commands: mostly valid, occasionally malformed. */
 import fc from "fast-check";
 import type { Argument } from "../support/redis-resp.ts";
 
 /** One step of a sequence. */
 export interface Step {
-  /** 0 is the connection of most steps; 1 another one, for WATCH. */
+  /** Most steps use connection 0. Connection 1 exists to trigger WATCH. */
   readonly connection: 0 | 1;
   readonly args: readonly Argument[];
 }
 
 type Arguments = fc.Arbitrary<Argument[]>;
 
-/** Few, so that commands meet; several slots, `{t}` one; one that is no text. */
+/**
+ * Few keys, so that commands interact. They span several slots, the `{t}` keys share one, and one key is
+ * binary.
+ */
 const keys: Argument[] = [
   "a",
   "b",
@@ -71,9 +74,9 @@ const float = fc.constantFrom(
 );
 const fraction = fc.constantFrom("0.5", "-0.1", "1.125e1", "3000", "3.14159265", "1e-7", "1e-3x");
 const index = fc.constantFrom("0", "1", "-1", "3", "-3", "10", "-100", "100", "x", "9223372036854775807");
-/** Too far for either, or near: what lies between differs, see `differences.ts`. */
+/** Either small, or too large for both servers. In between, their size limits differ; see `docs/redis.md`. */
 const writeOffset = fc.constantFrom("0", "1", "5", "30", "-1", "x", "536870912", "9223372036854775807");
-/** Either long, so that no key expires while a sequence runs, or over at once, or wrong. */
+/** Either long enough that no key expires during a sequence, or already expired, or invalid. */
 const seconds = fc.constantFrom("100", "1000", "100000", "0", "-1", "x", "", "9223372036854775807", "1.5");
 const milliseconds = fc.constantFrom("100000", "999999", "0", "-1", "x", "9223372036854775807");
 const unixSeconds = fc.constantFrom("33177117420", "33177117421", "1", "0", "-1", "x", "9223372036854775807");
@@ -83,7 +86,7 @@ const all = (...parts: fc.Arbitrary<Argument>[]): Arguments => fc.tuple(...parts
 const listOf = (part: fc.Arbitrary<Argument>, minLength = 1): Arguments =>
   fc.array(part, { minLength, maxLength: 4 });
 const joined = (...parts: Arguments[]): Arguments => fc.tuple(...parts).map((lists) => lists.flat());
-/** Some of these, in any order, each at most once: options that go together and options that don't. */
+/** A random subset in random order, which yields both compatible and conflicting options. */
 const someOf = (...parts: Arguments[]): Arguments =>
   fc.shuffledSubarray(parts, { maxLength: Math.min(3, parts.length) }).chain((chosen) => joined(...chosen));
 const none: Arguments = fc.constant<Argument[]>([]);
@@ -124,7 +127,10 @@ const strings: Record<string, Arguments> = {
   INCRBYFLOAT: all(key, fc.oneof(float, fraction)),
 };
 
-/** One is in an entry's own segments. Offsets between 2^27 and 2^32 are left out, because only Redis can write there. */
+/**
+ * One offset is large enough that the entry gets its own segments. Offsets between 2^27 and 2^32 are left
+ * out, because only Redis can write there.
+ */
 const bitOffset = fc.constantFrom(
   "0",
   "1",
@@ -202,11 +208,13 @@ const bitmaps: Record<string, Arguments> = {
   BITFIELD_RO: joined(all(key), fc.oneof(bitFieldRead, joined(bitFieldRead, bitFieldAccess))),
 };
 
-/** Enough for a collection that is no longer one entry, and few enough for one page of a scan. */
+/** Enough members to split a collection into several entries, but few enough for one page of a scan. */
 const manyCount = 400;
 const nameOfMany = (i: number): string => `${"member".repeat(4)}:${i}`;
 const oneOfMany = fc.nat(manyCount).map(nameOfMany);
-/** Now and then all of them, each with something in front or behind. */
+/**
+ * Occasionally replaces the usual arguments with `manyCount` members. `each` adds a member's score or value.
+ */
 const orMany = (usual: Arguments, each: (name: string, i: number) => Argument[]): Arguments =>
   fc.oneof(
     { weight: 9, arbitrary: usual },
@@ -221,9 +229,9 @@ const field = fc.oneof(
   oneOfMany,
 );
 const fieldsWithValues = orMany(pairs(field), (name, i) => [name, String(i)]);
-/** Of a scan: cursor and options. */
+/** The cursor and options of a scan. */
 const scanOptions = joined(
-  // Redis takes a negative one up to 7.0.
+  // No negative cursor, because Redis accepts one up to 7.0.
   word("0", "0", "0", "0", "x"),
   someOf(
     joined(word("MATCH"), all(fc.constantFrom("*", "f", "[fg]", "l*g"))),
@@ -262,7 +270,7 @@ const member = fc.oneof(
 );
 const severalKeys = fc.oneof(listOf(key), listOf(keysOfOneSlot), listOf(keysOfOneSlot));
 const count = fc.constantFrom("0", "1", "2", "100", "-1", "x");
-/** So many keys, and them; now and then another number. */
+/** `numkeys` followed by the keys. Occasionally the count is wrong. */
 const countedKeys = fc
   .tuple(severalKeys, fc.constantFrom(0, 0, 0, 0, 0, 1, -1, -9))
   .map(([keys, off]): Argument[] => [String(keys.length + off), ...keys]);
@@ -300,7 +308,7 @@ const sets: Record<string, Arguments> = {
   SINTERCARD: fc.oneof(countedKeys, joined(countedKeys, limit)),
 };
 
-/** With few digits, and exact as binary numbers: Redis 7.0 writes all 17. */
+/** Short scores that are exact in binary, because Redis 7.0 prints 17 digits. */
 const score = fc.constantFrom("0", "1", "1", "2", "-1.5", "3e2", "inf", "-inf", "0.25", "x", "nan", "");
 const rank = fc.constantFrom("0", "1", "-1", "-2", "5", "-100", "x");
 const scoreBound = fc.constantFrom("0", "(1", "1", "2", "-inf", "+inf", "(inf", "-1.5", "(x", "x");
@@ -478,7 +486,7 @@ const transactions: Record<string, Arguments> = {
   WATCH: listOf(key),
 };
 
-/** Every command here, in upper case. */
+/** The names of all generated commands, in upper case. */
 export const namesAtRandom: readonly string[] = [
   strings,
   bitmaps,
@@ -492,10 +500,11 @@ export const namesAtRandom: readonly string[] = [
   transactions,
 ].flatMap(Object.keys);
 
-/** Wrong in one of the ways in which people are. */
+/** Introduces a typical mistake: a missing, extra or invalid argument. */
 function spoilt(right: readonly Argument[], how: number, at: number): Argument[] {
   const place = right.length === 0 ? 0 : at % right.length;
-  // What moves into a key's place isn't to be empty: older releases refuse the empty key.
+  // An argument that shifts into a key's position must not be empty, because older releases reject the empty
+  // key.
   const args = right.map((arg) => (arg.length === 0 ? "none" : arg));
   if (how === 0) return args.slice(0, -1);
   if (how === 1) return [...args, "extra"];
@@ -517,7 +526,7 @@ function commandsOf(table: Readonly<Record<string, Arguments>>): fc.Arbitrary<Ar
 
 type Commands = fc.Arbitrary<Argument[]>;
 
-/** Of any value, on keys whatever they hold, and on connections. */
+/** Commands that don't depend on a key's type: keyspace, connection and transaction commands. */
 const commonCommands: Commands = fc.oneof(
   { weight: 6, arbitrary: commandsOf(keyspace) },
   { weight: 1, arbitrary: commandsOf(connection) },
@@ -527,7 +536,7 @@ const ofStrings: Commands = fc.oneof(
   { weight: 8, arbitrary: commandsOf(strings) },
   { weight: 10, arbitrary: commonCommands },
 );
-/** Mostly of one type, so that members come together. */
+/** Each generator concentrates on one type, so that collections accumulate members. */
 const ofTypes: readonly Commands[] = [hashes, sets, sortedSets, lists, bitmaps, hyperLogLogs].map((table) =>
   fc.oneof(
     { weight: 16, arbitrary: commandsOf(table) },
@@ -558,14 +567,14 @@ function sequenceOfConnections(one: Commands): fc.Arbitrary<Step[]> {
   });
 }
 
-/** For one connection: it can be sent without waiting for replies. */
+/** A sequence for one connection, which can be pipelined. */
 export const sequenceOfOne: fc.Arbitrary<Step[]> = fc.oneof(...[ofStrings, ...ofTypes].map(sequence));
-/** For two connections, whose steps are taken one after the other. */
+/** A sequence for two connections, whose steps run one at a time. */
 export const sequenceOfTwo: fc.Arbitrary<Step[]> = fc.oneof(
   ...[ofStrings, ...ofTypes].map(sequenceOfConnections),
 );
 
-/** Far away, or over. */
+/** Either far in the future or already past. */
 const fieldExpiry = fc.constantFrom<Argument[]>(
   ["EX", "1000"],
   ["px", "5000000"],
@@ -621,10 +630,13 @@ const inDatabases: readonly Commands[] = [ofStrings, ...ofTypes].map((commands) 
 export const databasesOfOne: fc.Arbitrary<Step[]> = fc.oneof(...inDatabases.map(sequence));
 export const databasesOfTwo: fc.Arbitrary<Step[]> = fc.oneof(...inDatabases.map(sequenceOfConnections));
 
-/** The release before knows no more than strings; it has other idle times, and rounds sums of fractions in another way. */
+/**
+ * The previous release supports only strings, reports different idle times, and rounds INCRBYFLOAT
+ * differently.
+ */
 const ofBothReleases = ofStrings.filter(
   (args) => !args.slice(0, 2).some((word) => /^(IDLETIME|INCRBYFLOAT)$/i.test(String(word))),
 );
-/** The same of what both releases answer alike. */
+/** Sequences of the commands that both releases answer identically. */
 export const stringsOfOne: fc.Arbitrary<Step[]> = sequence(ofBothReleases);
 export const stringsOfTwo: fc.Arbitrary<Step[]> = sequenceOfConnections(ofBothReleases);

@@ -1,6 +1,6 @@
 /**
- * Bytes that go to a real redis-server and to this cluster, whole and a byte at a time: everything that comes back until
- * the connection closes is the same.
+ * Sends the same bytes to a real redis-server and to ringcache, both in one write and one byte at a time.
+ * Everything received until the connection closes must be identical.
  */
 import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
@@ -18,7 +18,7 @@ afterAll(async () => {
   await Promise.all([redis?.stop(), subject?.end()]);
 });
 
-/** What differs by nature: ids, versions, what is left of a lifetime. */
+/** Masks the fields that necessarily differ: version, connection id and mode. */
 function withoutIds(bytes: Buffer): string {
   return bytes
     .toString("latin1")
@@ -42,7 +42,7 @@ async function isTheSame(input: string, end = "QUIT\r\n"): Promise<void> {
     expect(String(await connection.command("FLUSHALL"))).toBe("+OK\r\n");
     connection.close();
   };
-  // Where a byte at a time would take too long, a piece of it says as much.
+  // Large inputs are only sent whole, because one byte at a time would take too long.
   for (const byByte of bytes.length < 5_000 ? [false, true] : [false]) {
     await Promise.all([clear(redis.port), clear(subject.ports[1])]);
     const [expected, actual] = [
@@ -54,7 +54,7 @@ async function isTheSame(input: string, end = "QUIT\r\n"): Promise<void> {
   }
 }
 
-/** Commands as a person would type them, sent as clients send them. */
+/** Encodes space-separated commands as RESP arrays. An underscore stands for a space within an argument. */
 const commands = (...lines: readonly string[]): string =>
   lines
     .map((line) => encode(line.split(" ").map((word) => word.replaceAll("_", " "))).toString("latin1"))
@@ -274,7 +274,7 @@ describe.each([2, 3])("publish and subscribe in RESP%i", (protocol) => {
       );
       replies.push(await listener.reply());
       await speaker.command("PUBLISH", "news", Buffer.from([0, 13, 10, 255]));
-      // One of the channel and one of each pattern, in an order that Redis doesn't promise among patterns.
+      // One message for the channel and one per pattern. Redis doesn't guarantee an order among patterns.
       const messages = [await listener.reply(), await listener.reply(), await listener.reply()];
       replies.push(...messages.sort(Buffer.compare), await listener.command("UNSUBSCRIBE"));
       listener.close();

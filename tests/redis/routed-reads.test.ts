@@ -1,10 +1,10 @@
-/** GETs that go to their owners in one message for all that a node was asked in a turn. */
+/** Tests routed reads: a node batches the GETs of one tick into one message per owner. */
 import { crc32 } from "node:zlib";
 import { Redis } from "ioredis";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { type RedisNodes, startRedisNodes } from "../support/redis-subject.ts";
 
-/** Bytes in short: some are large. */
+/** Summarizes a buffer, because some are large. */
 function shown(reply: unknown): unknown {
   return Buffer.isBuffer(reply) ? `${reply.length} bytes, CRC ${crc32(reply)}` : reply;
 }
@@ -22,7 +22,7 @@ describe.each([0, 1])("%i backups", (backups) => {
     await subject?.end();
   });
 
-  /** What a value is: from nothing to more than goes into one answer. */
+  /** Value sizes, from empty to more than fits in one peer reply. */
   const sizes = [0, 1, 100, 161, 70_000, 700_000];
   const keyOf = (i: number): string => (i % 13 === 0 ? `${i}:${"k".repeat(1_100)}` : `key:${i}`);
 
@@ -41,7 +41,7 @@ describe.each([0, 1])("%i backups", (backups) => {
         wanted.push(null);
       }
       if (i % 11 === 5) {
-        // A read that comes after a write of the same connection sees it; one that came before doesn't.
+        // A read sees the connection's earlier writes, but not its later ones.
         pipeline
           .set(keyOf(i), `new ${i}`)
           .get(keyOf(i))
@@ -94,7 +94,7 @@ describe.each([0, 1])("%i backups", (backups) => {
         pipeline.rpush(list, n).lindex(list, -1).incr(text).get(text).llen(list);
         wanted.push(n, String(n), n, String(n), n);
         if (n % 100 === 0) {
-          // They go another way.
+          // These commands take a different code path.
           pipeline.mget(text, text).rename(list, list).append(text, "");
           wanted.push([String(n), String(n)], "OK", String(n).length);
         }

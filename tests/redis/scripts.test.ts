@@ -1,6 +1,6 @@
 /**
- * The scripts that packages send: what a real redis-server answers when it runs the Lua text, this cluster answers by
- * native code.
+ * Checks that the native implementations of packages' scripts reply as a real redis-server does when it runs
+ * their Lua text.
  */
 import fc from "fast-check";
 import { afterAll, describe, expect, test } from "vitest";
@@ -20,14 +20,14 @@ afterAll(async () => {
   await Promise.all([redis?.stop(), subject?.end()]);
 });
 
-/** What is before the script and between its runs: the states that a key can be in. */
+/** Commands that put the keys into various states before and between script calls. */
 const state = fc.constantFrom(
   ["DEL", "k"],
   ["SET", "k", "5"],
   ["SET", "k", "5", "EX", "1000"],
   ["SET", "k", "text"],
   ["SET", "k", "text", "EX", "1000"],
-  // A Lua number is exact up to here and a bit.
+  // Just below the largest integer that a Lua number represents exactly.
   ["SET", "k", "9007199254740000", "EX", "1000"],
   ["PERSIST", "k"],
   ["SET", "{k}2", "5", "EX", "1000"],
@@ -42,7 +42,7 @@ const state = fc.constantFrom(
 const whole = fc.constantFrom("1", "2", "5", "100000", "400000");
 const time = fc.constantFrom("100000", "400000");
 const flag = fc.constantFrom("true", "false", "0", "1");
-/** What the packages send: nothing that is over while a test runs. */
+/** Arguments like those that the packages send. No TTL is short enough to expire during a test. */
 const token = fc.constantFrom("5", "5", "text", "other");
 const moment = fc.constantFrom("1", "10", "20", "150000");
 const shapes: Readonly<Record<string, fc.Arbitrary<string[]>>> = {
@@ -76,17 +76,20 @@ const shapes: Readonly<Record<string, fc.Arbitrary<string[]>>> = {
   change: fc.tuple(flag, time),
   points: fc.tuple(whole, fc.constantFrom("1000", "2000"), fc.constant("3"), fc.constant("1000")),
 };
-/** And what nobody sends, as many as are used. */
+/** Invalid arguments that no package sends, as many as the scripts read. */
 const odd = fc.array(fc.constantFrom("100000", "0", "-1", "x", "1.5", ""), { minLength: 4, maxLength: 4 });
 
 const apartMsMax = 10_000;
-/** No expiry here is later than 8.64e15 ms since 1970: what is longer to come is as good as for ever. */
+/** ringcache clamps expiry times to 8.64e15 ms since 1970, so all TTLs above this count as equal. */
 const longMs = 8.6e15;
 
-/** Redis 7.0 has no `server`, which is Valkey's name for the same: it runs the text under its own. */
+/** Redis 7.0 lacks `server`, Valkey's alias for `redis`, so the script is rewritten for it. */
 const runnable = (text: string): string => text.replaceAll("server.call", "redis.call");
 
-/** Errors without the hash, which another text has; what is left of a lifetime is compared by `agree`. */
+/**
+ * Compares two replies. Allows remaining TTLs to differ slightly, and ignores the script hash in errors,
+ * which a rewrite changes.
+ */
 function agree(a: Node, b: Node): boolean {
   if (a.type !== b.type || a.elements?.length !== b.elements?.length) return false;
   if (a.elements !== undefined) return a.elements.every((one, i) => agree(one, b.elements![i]!));
@@ -114,7 +117,10 @@ async function compare(
     await RespConnection.connect(redis.port),
     await RespConnection.connect(subject.ports[1]),
   ];
-  /** Whether Redis failed; if `isOdd`, anything will do then. */
+  /**
+   * Sends a command to both servers, compares the replies, and returns whether it failed. With `isOdd`, an
+   * error from either is accepted.
+   */
   const both = async (
     onRedis: readonly string[],
     here: readonly string[],
@@ -123,7 +129,7 @@ async function compare(
     const [a, b] = await Promise.all([expected.command(...onRedis), actual.command(...here)]);
     const [one, other] = [decode(a)!.node, decode(b)!.node];
     const isError = one.type === "-";
-    // What no package sends may be refused for another reason, or at once.
+    // Invalid arguments may be rejected with a different error, or earlier.
     if (agree(one, other) || (isOdd && isError)) return isError;
     if (isOdd && other.type === "-") return true;
     expect({ command: here, reply: b.toString("latin1") }).toEqual({
@@ -145,7 +151,8 @@ async function compare(
           ["EVAL", text, ...given, ...args],
           isOdd,
         );
-        // Lua has done by then what came before the error; this project does all of a script or nothing.
+        // The states may now differ: Redis keeps the writes before the error, but a native script is all or
+        // nothing.
         if (failed) return;
         if (byHash) {
           const own = sha1Of(runnable(text)).toUpperCase();

@@ -1,6 +1,6 @@
 /**
- * What Redis has learned since 7.0, which Debian has: replies that redis-server 7.4.7 and 8.8.0 have given to the same commands, and DUMP and RESTORE over
- * several nodes.
+ * Tests features newer than Debian's Redis 7.0 against replies recorded from redis-server 7.4.7 and 8.8.0.
+ * Also tests DUMP and RESTORE across nodes.
  */
 import { readFileSync } from "node:fs";
 import { afterAll, beforeAll, expect, test } from "vitest";

@@ -11,7 +11,7 @@ import { type RedisServer, startRedisServer } from "../support/redis-server.ts";
 import { type RedisNodes, startRedisNodes } from "../support/redis-subject.ts";
 
 const mib = 1024 * 1024;
-/** Words, and further arguments. */
+/** A space-separated command, optionally with a list of further arguments. */
 type Command = string | readonly [words: string, more: readonly string[]];
 type Client = Redis | Cluster;
 
@@ -20,7 +20,7 @@ let subject: RedisNodes;
 let control: Redis;
 let client: Redis;
 const clients: Client[] = [];
-/** By key: the order between slots is not promised. */
+/** Events by key, because they aren't ordered across slots. */
 const events = { control: new Map<string, string[]>(), subject: new Map<string, string[]>() };
 
 function connect(port: number): Redis {

@@ -1,4 +1,6 @@
-/** Three socket.io servers, each at a node of its own, that act as one through its adapters for Redis. */
+/**
+ * Three socket.io servers, each connected to a different node, act as one through socket.io's Redis adapters.
+ */
 import { once } from "node:events";
 import { createServer, type Server as HttpServer } from "node:http";
 import type { AddressInfo } from "node:net";
@@ -20,7 +22,10 @@ afterEach(async () => {
   for (const close of closings.splice(0).reverse()) await close();
 });
 
-/** An ioredis that subscribes while it connects refuses its own check that the server is ready, and begins anew. */
+/**
+ * Waits until the client is ready. If ioredis subscribes while connecting, its own ready check fails and it
+ * reconnects.
+ */
 async function connect(port: number): Promise<Redis> {
   const client = new Redis(port);
   // A closing adapter unsubscribes without awaiting the replies. QUIT waits for them.
@@ -62,7 +67,7 @@ describe.each(Object.entries(adapters))("%s", (_, adapter) => {
     const clients: Socket[] = [];
     for (const { port } of started) clients.push(await join(port));
 
-    // Who has just started is heard a moment later.
+    // A server that has just started takes a moment to subscribe.
     await vi.waitFor(async () => expect(await servers[0]!.of("/").adapter.serverCount()).toBe(3), 10_000);
     for (const server of servers) {
       const ids = (await server.in("room").fetchSockets()).map(({ id }) => id);

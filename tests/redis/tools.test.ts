@@ -19,7 +19,7 @@ interface Outcome {
   readonly output: string;
 }
 
-/** Runs a program to its end, or until `enough` of its output is there. */
+/** Runs a program until it exits, or until `enough` returns true for its output. */
 function run(
   program: string,
   args: readonly string[],
@@ -44,13 +44,13 @@ function run(
       clearTimeout(timer);
       resolve({ code, output });
     });
-    // It may have ended before it read anything.
+    // The program may exit without reading its input.
     child.stdin.on("error", () => {});
     child.stdin.end(input);
   });
 }
 
-/** What redis-cli prints through the door of one node. */
+/** Runs redis-cli against one node and returns its output. */
 async function cli(door: 0 | 1 | 2, ...args: readonly string[]): Promise<string> {
   const { code, output } = await run("redis-cli", ["-p", String(subject.ports[door]), ...args]);
   if (code !== 0) throw new Error(`redis-cli ${args.join(" ")} ended with ${code}: ${output}`);

@@ -1,4 +1,7 @@
-/** CLIENT TRACKING through three nodes: what a client is told, frame by frame, against a real redis-server; and node-redis's own cache. */
+/**
+ * Tests CLIENT TRACKING on three nodes by comparing every frame with a real redis-server's, and with
+ * node-redis's client-side cache.
+ */
 import { connect, type Socket } from "node:net";
 import { BasicClientSideCache, createClient } from "redis";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
@@ -21,7 +24,7 @@ afterEach(() => {
   for (const client of clients.splice(0)) client.socket.destroy();
 });
 
-/** Keeps everything that it is sent, in its order. */
+/** Records every frame that it receives, in order. */
 class Client {
   readonly socket: Socket;
   readonly frames: Node[] = [];
@@ -52,7 +55,10 @@ function isPush({ type, elements }: Node): boolean {
   return type === ">" || (type === "*" && elements?.[0]?.text === "message");
 }
 
-/** `1 GET key`: client 1 asks. `~ 0 2`: client 0 is told of two changes by then. `ID1`: the id of client 1. */
+/**
+ * Step syntax: `1 GET key` sends a command from client 1. `~ 0 2` waits until client 0 has received two
+ * invalidations in total. `ID1` is the id of client 1.
+ */
 const scenarios: Readonly<Record<string, readonly string[]>> = {
   "what was read is told once, by whomever it is changed": [
     ...["0 HELLO 3", "0 CLIENT TRACKING ON", "1 SET a 1", "1 SET b 1", "0 GET a", "0 MGET b none"],
@@ -173,7 +179,7 @@ const scenarios: Readonly<Record<string, readonly string[]>> = {
   ],
 };
 
-/** What each client was answered, and what it was told. */
+/** Runs the steps, and returns each client's replies and invalidations. */
 async function play(ports: readonly number[], steps: readonly string[]): Promise<unknown> {
   const players = ports.map((port) => new Client(port));
   const ids: string[] = [];
@@ -190,7 +196,7 @@ async function play(ports: readonly number[], steps: readonly string[]): Promise
         ...rest.map((word) => word.replace(/^ID(\d)$/, (_, i) => ids[Number(i)]!)),
       );
   }
-  // What is told without need would come soon, too.
+  // Allow time for unexpected invalidations to arrive.
   await new Promise((resolve) => setTimeout(resolve, 50));
   return players.map(({ frames }) => {
     const isHello = ({ elements }: Node): boolean => elements?.some(({ text }) => text === "server") === true;
@@ -201,7 +207,7 @@ async function play(ports: readonly number[], steps: readonly string[]): Promise
 
 test.each(Object.entries(scenarios))("%s", async (_title, steps) => {
   const flush = ["0 FLUSHALL"];
-  // Two clients at one node, and one that changes things at another.
+  // Two clients on one node, and a writer on another.
   const [here, there] = subject.ports;
   for (const port of [here, real.port]) await play([port], flush);
   const expected = await play([real.port, real.port, real.port], steps);
@@ -217,7 +223,7 @@ test("who has read very many keys at once is told to forget everything when one 
   await writer.ask("SET", "many:1999", "1");
   await until(() => reader.frames.some(isPush), "it is told");
   expect(reader.frames.find(isPush)!.elements!.map(({ text }) => text)).toEqual(["invalidate", undefined]);
-  // From then on it's told of what it reads, as everybody is.
+  // Afterwards, its reads are tracked per key again.
   await reader.ask("GET", "one");
   await writer.ask("SET", "one", "1");
   await until(() => reader.frames.filter(isPush).length === 2, "it is told again");
@@ -235,7 +241,7 @@ test("node-redis keeps what it has read, and forgets it when another node's clie
   const writer = await createClient({ url: url(subject.ports[1]) }).connect();
   try {
     await writer.set("page", "old");
-    // The notice of the write may come behind the first read, and has the client forget that.
+    // The write's invalidation may arrive after the first read and evict that cached value.
     const isKept = async (): Promise<boolean> => {
       expect(await reader.get("page")).toBe("old");
       return cache.stats().hitCount === 1;
