@@ -1,4 +1,4 @@
-/** The clients that people use, over TLS and as a user who may not do everything, against a cluster of three. */
+/** Tests popular Redis clients against three nodes, over TLS and as a restricted user. */
 import { execFile } from "node:child_process";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";

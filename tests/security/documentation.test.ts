@@ -1,4 +1,4 @@
-/** Each door in the tables of docs/security.md names its tests, and they exist. */
+/** Checks that docs/security.md links to existing tests for each network interface. */
 import { existsSync, readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 

@@ -1,4 +1,6 @@
-/** A real node whose doors have users, and which notes every operation that they have it carry out. */
+/**
+ * A real node whose HTTP and Redis servers have users, and which records every operation that they submit.
+ */
 
 import { systemRuntime as runtime } from "../../src/base/runtime.ts";
 import type { Operation, Request } from "../../src/cache/keyspace/operation.ts";
@@ -16,14 +18,14 @@ import { Via } from "../../src/telemetry/metrics/operations.ts";
 import { type Rights, User } from "../../src/users/user.ts";
 import { Users } from "../../src/users/users.ts";
 
-/** Its user's name is its password, too. */
+/** A user whose password is the same as the name. */
 export function userOf(name: string, rights: Rights): User {
   return new User(name, rights, name, async (password) => String(password) === name);
 }
 
 class NotingDoor extends ServiceSlot {
   readonly operations: Operation[] = [];
-  /** The most common requests are prepared together, and aren't noted. */
+  /** If true, the most common commands are batched, and aren't recorded. */
   hasBatch = false;
 
   override execute(request: Request, done: Done, deadlineMs?: number): void {
@@ -40,12 +42,12 @@ export class GuardedNode {
   readonly door: NotingDoor;
   readonly http: HttpApi;
   readonly redis: RedisServer;
-  /** What was asked of the process around the node. */
+  /** The admin operations that were requested, such as `drain`. */
   readonly orders: string[];
   users!: Users;
   readonly #node: CacheNode;
 
-  /** `users` undefined: there are none. */
+  /** If `users` is undefined, the node has no authentication. */
   static async start(
     users: readonly User[] | undefined,
     hasBatch = false,

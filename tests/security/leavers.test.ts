@@ -1,4 +1,7 @@
-/** Users who are users no more, or who sign in as somebody else: nothing reaches them that they may not have now. And requests that are no good, from users with few rights. */
+/**
+ * After a user is removed or a connection authenticates as another user, it must receive nothing under its
+ * old permissions. Also covers malformed commands from restricted users.
+ */
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { RespConnection } from "../support/redis-resp.ts";
 import { GuardedNode, userOf } from "./guarded-node.ts";
@@ -41,7 +44,7 @@ test("who signs in as somebody else hears no more of what the first one could", 
   expect(String(await listener.command("AUTH", "nobody", "nobody"))).toBe("+OK\r\n");
   expect(String(await writer.command("PUBLISH", "news", "secret"))).toBe(":0\r\n");
   await writer.command("SET", "secret", "1");
-  // The reply is the first that comes.
+  // No push message precedes the reply.
   expect(String(await listener.command("PING"))).toBe("+PONG\r\n");
   writer.close();
   listener.close();

@@ -1,4 +1,7 @@
-/** What web pages from elsewhere try with the browser of somebody who reaches a node. */
+/**
+ * Tests the defences against cross-site attacks, in which a foreign web page uses the browser of a user who
+ * can reach a node.
+ */
 import { request } from "node:http";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { GuardedNode, userOf } from "./guarded-node.ts";
@@ -25,7 +28,7 @@ interface Answer {
   readonly text: string;
 }
 
-/** Not `fetch`, which keeps to itself what only a browser may say. */
+/** Not `fetch`, which doesn't let callers set the headers that browsers control. */
 function ask(
   { http: { port } }: GuardedNode,
   method: string,
@@ -39,7 +42,7 @@ function ask(
       const answer = (): void => resolve({ status: res.statusCode!, headers: res.headers, text });
       res.setEncoding("utf8").on("data", (chunk) => {
         text += chunk;
-        // Events never end.
+        // An event stream never ends.
         if (String(res.headers["content-type"]).startsWith("text/event-stream")) {
           answer();
           req.destroy();
@@ -67,7 +70,7 @@ describe("a page of another site", () => {
   test.each<Record<string, string>>([
     { origin: "http://evil.example" },
     { origin: "null" },
-    // Another program of the same machine.
+    // Another program on the same machine.
     { origin: "http://localhost:1" },
     { "sec-fetch-site": "cross-site" },
     { "sec-fetch-site": "same-site" },
@@ -179,9 +182,9 @@ describe("a token", () => {
     expect(events.status).toBe(200);
     expect((await ask(closed, "POST", "/logout", { authorization }, "{}")).text).toBe('{"user":null}');
     expect([await statusWith(token), await statusWith(other)]).toEqual([401, 200]);
-    // It ends.
+    // `text()` resolves only if the stream has ended.
     expect(await events.text()).toContain("event: state");
-    // The same signature, written otherwise.
+    // The same signature in a different base64url encoding.
     const [end, id, signature, name] = token.split(".");
     const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
     const last = alphabet[alphabet.indexOf(signature!.at(-1)!) + 1];

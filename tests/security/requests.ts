@@ -1,7 +1,7 @@
-/** All that can be asked over HTTP. */
+/** A sample request for every HTTP route. */
 import { readFileSync } from "node:fs";
 
-/** Every request of the documentation, with something in place of what it leaves open. */
+/** Every request in docs/http.md, with sample values for its placeholders. */
 export const requests = [
   ...readFileSync(new URL("../../docs/http.md", import.meta.url), "utf8").matchAll(
     /`(GET|POST|PUT|DELETE) (\/[^`]*)`(?=[^|]*\|)/g,

@@ -1,4 +1,4 @@
-/** Users who try everything that there is, at every door: what they may not do isn't done. */
+/** Tries every Redis command and HTTP route with each role, and checks that nothing forbidden is executed. */
 import fc from "fast-check";
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { Code } from "../../src/cache/keyspace/operation.ts";
@@ -90,7 +90,7 @@ describe("every command of the Redis door", () => {
 async function play(name: string, requests: readonly Parameters<typeof encode>[0][]): Promise<void> {
   const connection = await signedIn(name);
   await connection.send(Buffer.concat(requests.map((args) => encode(args))));
-  // QUIT within MULTI ends it, too.
+  // QUIT closes the connection even inside MULTI.
   await connection.send(encode(["QUIT"]));
   await connection.rest();
   connection.close();
@@ -143,7 +143,7 @@ async function ask(
     ...{ method, headers: { authorization }, signal: controller.signal },
     ...(body !== undefined && { body }),
   });
-  // Events never end.
+  // An event stream never ends.
   controller.abort();
   return answer.status;
 }

@@ -1,4 +1,7 @@
-/** Requests that a proxy in front of a node and the node itself could read differently, and paths that lead out of what is served. */
+/**
+ * Tests the defences against HTTP request smuggling, where a proxy and the node parse a request differently,
+ * and against path traversal.
+ */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { systemRuntime } from "../../src/base/runtime.ts";
 import { dashboardPages } from "../../src/dashboard/pages.ts";
@@ -20,7 +23,7 @@ afterAll(() => http.close());
 
 const get = (key: string) => rawRequest(http.port, `GET /get?key=${key} HTTP/1.1\r\nHost: x\r\n\r\n`);
 
-/** What is hidden in the body, as far as somebody else sees it. */
+/** A smuggled request, which a proxy would treat as part of the body. */
 const hidden = "DELETE /delete?key=victim HTTP/1.1\r\nHost: x\r\n\r\n";
 const chunked = `0\r\n\r\n${hidden}`;
 
