@@ -24,7 +24,7 @@ test("the package has at most 10 MB, and no source maps, pictures or mutants in 
   expect(mentions).toEqual([]);
 });
 
-test("an install is at most 30 packages", () => {
+test("installing ringcache pulls in at most 30 packages", () => {
   const lock = JSON.parse(readFileSync(join(root, "package-lock.json"), "utf8")) as {
     packages: Record<string, { dev?: true; devOptional?: true; optional?: true; peer?: true }>;
   };

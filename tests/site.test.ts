@@ -30,7 +30,7 @@ test("every page of the documentation is in the site's menu", () => {
   );
 });
 
-test("every link in the documentation leads to a file and a heading that are there", () => {
+test("every link in the documentation points to an existing file and heading", () => {
   const links = [...prose].flatMap(([file, text]) =>
     [...text.replace(/`[^`\n]*`/g, "code").matchAll(/\]\(([^)\s]+)\)/g)].map((match) => ({
       file,
@@ -47,7 +47,7 @@ test("every link in the documentation leads to a file and a heading that are the
   expect(dead.map(({ file, link }) => `${file}: ${link}`)).toEqual([]);
 });
 
-test("on the site a link leads to the page, or to GitHub for what is no page", () => {
+test("site links point to the page, or to GitHub for files that aren't pages", () => {
   expect(siteLink("docs/http.md", "../README.md#limits", {})).toBe("/#limits");
   expect(siteLink("README.md", "docs/http.md", {})).toBe("/http.md");
   expect(siteLink("docs/http.md", "#ready", {})).toBe("#ready");

@@ -105,7 +105,7 @@ test.each([
   ["RINGCACHE_PASSWORD", "RINGCACHE_REDIS_PASSWORD"],
   ["RINGCACHE_NATS_URL", "RINGCACHE_NATS"],
   ["ringcache_node", "RINGCACHE_NODE"],
-])("the warning about %s suggests %s", (name, near) => {
+])("the warning about the unknown variable %s suggests %s", (name, near) => {
   expect(inputWarnings(valuesOf("start"), { [name]: "x" })).toEqual([
     `${name} is unknown and ignored; did you mean ${near}?`,
   ]);

@@ -64,25 +64,25 @@ test("--version prints the version of the package", async () => {
   expect(await run(["--version"])).toEqual({ code: 0, stdout: `${version}\n`, stderr: "" });
 });
 
-test("dev: no room for the ports, exit code 2", async () => {
+test("dev exits with code 2 if its ports would exceed 65535", async () => {
   const { code, stdout, stderr } = await run(["dev", "--http", ":65535"]);
   expect({ code, stdout }).toEqual({ code: 2, stdout: "" });
   expect(stderr).toBe("ringcache: --http 65535 leaves no room for 3 ports.\n");
 });
 
-test("a large value arrives whole", async () => {
+test("get prints a large value without truncating it", async () => {
   const value = "0123456789".repeat(10_000);
   await run(["set", "large", value], env);
   expect((await run(["get", "large"], env)).stdout).toBe(`${value}\n`);
 });
 
-test("a value of any bytes goes in through the standard input and comes out as it was", async () => {
+test("a binary value round-trips through set from stdin and get --raw", async () => {
   const value = Buffer.from(Array.from({ length: 256 }, (_, byte) => byte));
   expect(await run(["set", "bytes", "-", "--ttl", "60"], env, value)).toMatchObject({ code: 0 });
   expect((await run(["get", "bytes", "--raw"], env)).stdout).toBe(value.toString("latin1"));
 });
 
-test("on a terminal a value can't command it; --raw and a pipe get the bytes", async (context) => {
+test("get escapes control characters on a terminal, but not with --raw or to a pipe", async (context) => {
   needsPrograms(context, "script");
   const value = "\x1b]0;owned\x07\tline\nnext\u009b2J\u202e";
   expect((await run(["set", "evil", value], env)).code).toBe(0);

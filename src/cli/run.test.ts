@@ -26,7 +26,7 @@ describe("without a cluster", () => {
     for (const name of Object.keys(commands)) expect(stdout).toMatch(new RegExp(`^ {2}${name} `, "m"));
   });
 
-  test("on a terminal, and without a word, it says what to try; else it starts a node", async () => {
+  test("without arguments on a terminal, prints a welcome text, unless a RINGCACHE_ variable is set", async () => {
     const stdout = Object.assign(new PassThrough(), { isTTY: true });
     const terminal = { stdin: { isTTY: true }, stdout, stderr: new PassThrough() };
     const lines: string[] = [];
@@ -53,7 +53,7 @@ describe("without a cluster", () => {
     },
   );
 
-  test.each(Object.keys(commands))("%s --help", async (command) => {
+  test.each(Object.keys(commands))("%s --help prints its usage", async (command) => {
     const { code, stdout, stderr } = await ask([command, "--help"]);
     expect({ code, stderr }).toEqual({ code: 0, stderr: "" });
     expect(stdout).toContain(`Usage: ringcache ${command}`);
@@ -65,11 +65,11 @@ describe("without a cluster", () => {
     [["stauts"], 'ringcache: Unknown command "stauts"; did you mean "status"?\n'],
     [["delete", "k"], 'ringcache: Unknown command "delete"; did you mean "del"?\n'],
     [["get"], "ringcache: `ringcache get KEY`: the KEY is missing.\n"],
-  ])("%j: one sentence, exit code 2", async (args, stderr) => {
+  ])("%j prints a one-line error and exits with code 2", async (args, stderr) => {
     expect(await ask(args)).toEqual({ code: 2, stdout: "", stderr });
   });
 
-  test("nobody at the address: one sentence, exit code 1", async () => {
+  test("a refused connection prints a one-line error and exits with code 1", async () => {
     const server = createServer().listen(0, "127.0.0.1");
     await once(server, "listening");
     const { port } = server.address() as { port: number };
@@ -80,7 +80,7 @@ describe("without a cluster", () => {
     expect(await ask(["get", "k"], { RINGCACHE_URL: url })).toEqual({ code: 1, stdout: "", stderr });
   });
 
-  test("somebody who never answers: one sentence, exit code 1", async () => {
+  test("a timeout prints a one-line error and exits with code 1", async () => {
     const server = createServer((socket) => socket.on("error", () => {})).listen(0, "127.0.0.1");
     await once(server, "listening");
     const url = `http://127.0.0.1:${(server.address() as { port: number }).port}`;
@@ -94,7 +94,7 @@ describe("without a cluster", () => {
   });
 });
 
-test("cert makes certificates that one authority signs, for what is named", async () => {
+test("cert creates certificates for the given names, all signed by the same CA", async () => {
   const dir = await mkdtemp(join(tmpdir(), "ringcache-cert-"));
   const made = async (...names: readonly string[]): Promise<X509Certificate> => {
     const { code, stdout } = await ask(["cert", "--dir", dir, ...names]);
@@ -114,7 +114,7 @@ test("cert makes certificates that one authority signs, for what is named", asyn
   await rm(dir, { recursive: true });
 });
 
-test("whoever answers at the address can't command the terminal", async () => {
+test("control characters in a server's responses are escaped", async () => {
   const evil = "\x1b[2J\u009b5m\u202e";
   const member = {
     id: evil,
@@ -148,7 +148,7 @@ test("whoever answers at the address can't command the terminal", async () => {
   }
 });
 
-describe("against an HTTP door", () => {
+describe("against an HTTP server", () => {
   let http: HttpApi;
   let env: Terminal["env"];
 
@@ -174,7 +174,7 @@ describe("against an HTTP door", () => {
     },
   );
 
-  test("--output json: every answer is a line of JSON, and the exit code stays", async () => {
+  test("--output json prints one line of JSON and doesn't change the exit code", async () => {
     const told = async (...args: string[]): Promise<[code: number, answer: unknown]> => {
       const { code, stdout } = await ask(args, { ...env, RINGCACHE_OUTPUT: "json" });
       expect(stdout).toMatch(/^.*\n$/);
@@ -190,13 +190,13 @@ describe("against an HTTP door", () => {
     expect((await ask(["get", "j", "--output", "xml"], env)).stderr).toContain("one of table, json");
   });
 
-  test("a refusal of the node is told with its code", async () => {
+  test("an error response is printed with its code", async () => {
     const { code, stdout, stderr } = await ask(["get", ""], env);
     expect({ code, stdout }).toEqual({ code: 1, stdout: "" });
     expect(stderr).toMatch(/^ringcache: .*\(KEY_MISSING\)\n$/);
   });
 
-  test("owner and status", async () => {
+  test("owner prints the key's owner, and status lists the members", async () => {
     expect(await ask(["owner", "k"], env)).toEqual({ code: 0, stdout: "node-1\n", stderr: "" });
     const { code, stdout } = await ask(["status"], env);
     expect(code).toBe(0);

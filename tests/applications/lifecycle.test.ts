@@ -87,7 +87,7 @@ test("a node:cluster worker reports that it is ready, and can then replace the o
   expect(await (await fetch(`http://127.0.0.1:${port}/count`)).json()).toBe(1_000);
 });
 
-test("an application that starts while the only server restarts leaves it its id and its data", async () => {
+test("an application that starts while the only server restarts doesn't take the server's id or lose its data", async () => {
   const nats = await ownNats();
   const servers = new Cluster(nats.url);
   const data = mkdtempSync(join(tmpdir(), "ringcache-server-"));

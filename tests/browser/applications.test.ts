@@ -88,7 +88,7 @@ afterAll(async () => {
   await nats.stop();
 });
 
-test("the command shows the cluster, takes no partition and no id, and leaves the map unchanged", async () => {
+test("ringcache dashboard shows the cluster without taking partitions or a member id, or changing the map", async () => {
   await expect.poll(() => json("/status")).toMatchObject({ unsettled_partitions: 0 });
   const { epoch } = await json<StatusReport>("/status");
   const second = dashboard();
@@ -108,7 +108,7 @@ test("the command shows the cluster, takes no partition and no id, and leaves th
   expect((await ask(["dashboard", "--help"])).stdout).toMatch(/default\s+127\.0\.0\.1:8090/);
 });
 
-test("without a cluster it says what it waits for, then serves one that starts, and its successor", async () => {
+test("without a cluster, the dashboard says what it waits for, then serves one that starts, and its successor", async () => {
   const hint = /waiting for a member of the cluster \\?"later\\?"\. .* --platform and --coordination/;
   const impatient = dashboard("--platform", "later", "--start-timeout", "1s");
   expect((await impatient.exited).code).toBe(1);
@@ -127,7 +127,7 @@ test("without a cluster it says what it waits for, then serves one that starts, 
   await second.kill();
 });
 
-test("it requires the users file's passwords over TLS, and warns of protected mode without them", async () => {
+test("the dashboard enforces --users over TLS, and warns of protected mode without users", async () => {
   const [authority, folder] = [await TestAuthority.create(), mkdtempSync(join(tmpdir(), "ringcache-users-"))];
   onTestFinished(() => authority.remove().then(() => rmSync(folder, { recursive: true })));
   const [{ cert, key }, hash] = await Promise.all([authority.make(), hashOf(Buffer.from("s3cret"))]);
@@ -209,7 +209,7 @@ test("hits, near-cache hits, stale reads and loads per namespace equal a known l
   await plain.kill();
 });
 
-test("stale and negative entries are found and marked, and stay hidden from callers that don't ask", async () => {
+test("the key browser finds and labels stale and negative entries, which the API hides by default", async () => {
   await client.run(async (cache) => {
     const users = cache.namespace("users");
     await users.set("fresh", "Ann", { ttl: "1h", stale: "1h" });
@@ -241,7 +241,7 @@ test("stale and negative entries are found and marked, and stay hidden from call
   expect(await search(page, "users:*")).toEqual(["users:fresh", "users:oldstale"]);
 });
 
-test("structured values are text, also when compressed, huge or damaged", async () => {
+test("structured values are shown as text, even if compressed, huge or damaged", async () => {
   await client.run(async (cache) => {
     const order: Record<string, unknown> = {
       id: 12345678901234567890n,
@@ -291,7 +291,7 @@ test("structured values are text, also when compressed, huge or damaged", async 
   expect(await shown("damaged")).toMatch(/damaged, or in an unknown format: it ends too early.*c1 ff 0f 41/s);
 });
 
-test("one box looks up a key, even one with wildcards, and lists the keys of a pattern", async () => {
+test("the search box looks up an exact key, even one with wildcards, and lists the keys that match a pattern", async () => {
   await member.run((cache) =>
     cache.setMany(["page[1]", "page1", "page2", `long?${"g".repeat(2_000)}`].map((key) => [key, key.length])),
   );
@@ -350,7 +350,7 @@ test.each([
   await watched.screenshot(`applications-${name}`, true);
 });
 
-test("beside 0.3.0 processes it shows what they can tell and names what is missing, and they keep working", async () => {
+test("with 0.3.0 processes, the dashboard shows what they report, names what is missing, and doesn't break them", async () => {
   const released = join(folderOf(releases[2].commit), "dist", "index.js");
   const platform = "mixed";
   const old = await application({ platform, node: "old", near }, released);

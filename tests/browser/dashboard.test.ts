@@ -79,7 +79,7 @@ function pixelsOf(number: number): string {
   })()`;
 }
 
-test("shows the ring, the nodes with what they measure, and the events; and loads nothing from elsewhere", async () => {
+test("the dashboard shows the ring, node metrics and events, and loads nothing from other origins", async () => {
   expect(await page.locator(".badge").count()).toBe(3);
   expect(await page.locator("#nodes tbody tr").count()).toBe(3);
   expect(await page.locator("#health").textContent()).toBe("All partitions are stored on 2 nodes");
@@ -100,7 +100,7 @@ test("shows the ring, the nodes with what they measure, and the events; and load
   await watched.screenshot("three-nodes");
 });
 
-test("looks a key up: where it is, and how long it lives", async () => {
+test("a key lookup shows the key's location and TTL", async () => {
   const key = "user:ü 1";
   await node("node-2").http.set(key, "Alice", 600);
   await page.getByRole("textbox", { name: "Key" }).fill(key);
@@ -128,7 +128,7 @@ test("looks a key up: where it is, and how long it lives", async () => {
   await page.locator("#key-list tbody tr").nth(19).waitFor();
 });
 
-test("follows a node that joins: picture, plots and events", async () => {
+test("a joining node appears in the ring diagram, the plots and the events", async () => {
   const shown = [shows.badge("node-4"), shows.arcs("node-4"), `${pixelsOf(4)} > 5`].map((what) =>
     whenHolds(page, what),
   );
@@ -152,7 +152,7 @@ test("shows another node's warning in place of the healthy state", async () => {
   await whenHolds(page, shows.healthy);
 });
 
-test("follows a node that is killed: picture and events, and all is well again on its own", async () => {
+test("the ring diagram and the events show a killed node, and then the recovery", async () => {
   const gone = whenHolds(page, `!(${shows.badge("node-2")}) && ${shows.event("node-2 died")}`);
   const promoted = whenHolds(page, shows.event("over from node-2"));
   const silent = whenHolds(page, `!document.querySelector("#nodes").textContent.includes("node-2")`);
@@ -165,7 +165,7 @@ test("follows a node that is killed: picture and events, and all is well again o
   await watched.screenshot("three-again");
 });
 
-test("goes on through another node when the one that served it is killed, and says so", async () => {
+test("the page fails over to another node when the one that served it is killed, and says so", async () => {
   const through = whenHolds(
     page,
     `/Live, through node-[34]: the node that served this page/.test(document.querySelector("#connection").textContent)`,
@@ -186,7 +186,7 @@ test("goes on through another node when the one that served it is killed, and sa
   expect(own).toEqual([]);
 });
 
-test("shows how much the applications' caches find, by namespace, and which keys are the hottest", async () => {
+test("the dashboard shows hit ratios by namespace and the hottest keys", async () => {
   const platform = "shop";
   const door = await cluster.start("door", { args: ["--platform", platform, "--max-memory", "64mb"] });
   const cache = await createCache({ nats: nats.url, platform, node: "web-1", maxMemory: "64mb" });
@@ -207,7 +207,7 @@ test("shows how much the applications' caches find, by namespace, and which keys
   await cache.close();
 });
 
-test("says of a node that it evicts, for as long as it does", async () => {
+test("a node is marked as evicting only while it evicts", async () => {
   const small = await cluster.start("small", { args: ["--platform", "small", "--max-memory", "4mb"] });
   const other = await openPage(browser, `http://127.0.0.1:${small.httpPort}/`);
   const plotted = whenHolds(other.page, shows.plotted("Evictions"));

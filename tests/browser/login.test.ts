@@ -33,7 +33,7 @@ afterAll(async () => {
   rmSync(folder, { recursive: true });
 });
 
-test("it asks for name and password, shows the cluster to who has them, through any node, and forgets them when told to", async () => {
+test("the dashboard requires a sign-in, accepts the session on any node, and ends it at sign-out", async () => {
   const context = await browser.newContext({ viewport: { width: 1440, height: 1100 } });
   const watched = new Watched(await context.newPage());
   const { page, complaints } = watched;

@@ -86,7 +86,7 @@ afterAll(async () => {
   await Promise.all([...nodes.values()].map((node) => node.close()));
 });
 
-test("shows all of them, each told apart, and what is sent for it is small", async () => {
+test("the dashboard shows fifty nodes with distinct badges, from a report of less than 100 kB", async () => {
   const { page } = watched;
   const text = await (await fetch(`${url}/cluster`)).text();
   expect(text.length).toBeLessThan(100_000);
@@ -112,7 +112,7 @@ test("shows all of them, each told apart, and what is sent for it is small", asy
   await watched.screenshot("fifty-nodes", true);
 });
 
-test("draws only what changes, answers whoever uses it, and follows a node that dies", async () => {
+test("with fifty nodes, the dashboard redraws only changes, responds to hovering, and shows a node's death", async () => {
   const { page } = watched;
   await page.locator("#ring").scrollIntoViewIfNeeded();
   for (const id of ["node-07", "node-33"]) {

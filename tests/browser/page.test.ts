@@ -38,7 +38,7 @@ afterAll(async () => {
   await dev.kill();
 });
 
-test("everything is reached and used by keyboard, and says what it is", async () => {
+test("every control has an accessible name and works by keyboard", async () => {
   const { page, complaints } = await openPage(browser, url);
   const focused = (): Promise<string> =>
     page.evaluate<string>(`(() => {
@@ -102,7 +102,7 @@ test("everything is reached and used by keyboard, and says what it is", async ()
   expect(complaints).toEqual([]);
 });
 
-test("nothing but its own files may run or be loaded, and what the browser has it needn't get again", async () => {
+test("the content security policy allows only the dashboard's own files, which revalidate by ETag", async () => {
   const page = await fetch(url);
   const policy = page.headers.get("content-security-policy")!;
   expect(policy).toContain("default-src 'none'; script-src 'self' 'sha256-");
@@ -122,7 +122,7 @@ test("nothing but its own files may run or be loaded, and what the browser has i
   expect((await fetch(url, { method: "POST" })).status).toBe(405);
 });
 
-test("light and dark follow the system, and the choice of who looks, which is remembered", async () => {
+test("the theme follows the system unless the user chooses one, and the choice survives a reload", async () => {
   const { page, complaints } = await openPage(browser, url, { colorScheme: "dark" });
   const ground = (): Promise<string> =>
     page.evaluate<string>("getComputedStyle(document.body).backgroundColor");
@@ -143,7 +143,7 @@ test("light and dark follow the system, and the choice of who looks, which is re
   expect(complaints).toEqual([]);
 });
 
-test("text stands out against its ground in both themes", async () => {
+test("colours meet WCAG contrast ratios in both themes", async () => {
   for (const colorScheme of ["light", "dark"] as const) {
     const watched = await openPage(browser, url, { colorScheme });
     const ratios = await watched.page.evaluate<[string, number][]>(`(() => {
@@ -169,7 +169,7 @@ test("text stands out against its ground in both themes", async () => {
   }
 });
 
-test("tabs in the background hold no connection, so that any number may be open; each is live again once it is seen", async () => {
+test("background tabs hold no connection, and reconnect when they become visible", async () => {
   const context = await browser.newContext();
   const hidden =
     "Object.defineProperty(document, 'hidden', { get: () => window.isHidden, configurable: true })";
@@ -216,7 +216,7 @@ test("a phone shows everything without scrolling sideways", async () => {
   await watched.screenshot("phone", true);
 });
 
-test("of nodes with disks it shows what these have, and who has a partition on one", async () => {
+test("with persistence, the dashboard shows disk usage and which nodes have each partition on disk", async () => {
   const folder = await mkdtemp(join(tmpdir(), "ringcache-dashboard-"));
   const kept = new Program([
     "dev",

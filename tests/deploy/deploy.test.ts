@@ -46,10 +46,10 @@ function startWith(environment: Readonly<Record<string, string>>) {
   return request.values;
 }
 
-describe("metrics are named that there are", () => {
-  test("by the alerting rules", () => expect(unknownMetrics(rules)).toEqual([]));
+describe("metric names", () => {
+  test("the alerting rules use only existing metrics", () => expect(unknownMetrics(rules)).toEqual([]));
 
-  test("by the dashboard, whose queries Prometheus understands", () => {
+  test("the Grafana dashboard uses only existing metrics, in valid PromQL", () => {
     const queries = promqlOf(read("deploy/grafana/ringcache.json"));
     expect(queries.length).toBeGreaterThan(40);
     expect(unknownMetrics(queries.join("\n"))).toEqual([]);
@@ -64,7 +64,7 @@ describe("metrics are named that there are", () => {
     }
   });
 
-  test("by the dashboard: all, so that none can only be asked for by hand", () => {
+  test("the Grafana dashboard covers every metric", () => {
     const queries = promqlOf(read("deploy/grafana/ringcache.json")).join("\n");
     const missing = metrics.filter(({ name }) => !queries.includes(name)).map(({ name }) => name);
     // These only select the cluster, or duplicate the `Nodes up` panel.
@@ -75,13 +75,13 @@ describe("metrics are named that there are", () => {
     ]);
   });
 
-  test("by the operations pages", () => {
+  test("the operations pages mention only existing metrics", () => {
     const pages = ["deployment", "nats", "persistence", "recovery", "backups", "upgrades", "monitoring"];
     expect(unknownMetrics(pages.map((page) => read(`docs/${page}.md`)).join("\n"))).toEqual([]);
   });
 });
 
-test("docs/monitoring.md says what to do about every alert, and about no other", () => {
+test("docs/monitoring.md lists exactly the alerts in the rules file", () => {
   const alerts = [...rules.matchAll(/- alert: (\S+)[\s\S]*?severity: (\S+)/g)].map(([, name, severity]) => [
     name,
     severity,
@@ -90,7 +90,7 @@ test("docs/monitoring.md says what to do about every alert, and about no other",
   expect(rows.map(([, name, severity]) => [name, severity])).toEqual(alerts);
 });
 
-test("the Dockerfile copies what there is, and what the image builds from is let through to it", () => {
+test("the Dockerfile copies only existing paths, and its dockerignore allows exactly those", () => {
   const copied = [...read("deploy/Dockerfile").matchAll(/^COPY (?!--from)(.+) \S+$/gm)].flatMap(
     ([, sources]) => sources!.split(" "),
   );
@@ -116,7 +116,7 @@ interface Compose {
   >;
 }
 
-test("compose.yaml: three nodes with options that they take, time to drain, and files that there are", () => {
+test("compose.yaml has three nodes with valid options, enough time to drain, and existing mounts", () => {
   const { services, volumes: declared } = parseYaml(read("deploy/compose.yaml"), { merge: true }) as Compose;
   const nodes = Object.entries(services).filter(([name]) => name.startsWith("node-"));
   expect(nodes).toHaveLength(3);
@@ -159,7 +159,7 @@ interface Container {
   readonly resources: { limits: { memory: string } };
 }
 
-test("PM2's file: three nodes with options that they take, which are restarted when the one before is ready", async () => {
+test("the PM2 file has three nodes with valid options, and waits for each to be ready before restarting the next", async () => {
   const { default: config } = (await import(join(root, "deploy/ecosystem.config.cjs"))) as {
     default: { apps: Record<string, unknown>[] };
   };
@@ -172,7 +172,7 @@ test("PM2's file: three nodes with options that they take, which are restarted w
   }
 });
 
-test("the Kubernetes manifest: options that a node takes, ready on /ready, time to drain, room for its memory", () => {
+test("the Kubernetes manifest has valid options, a /ready probe, time to drain, and enough memory", () => {
   const documents = parseAllDocuments(read("deploy/kubernetes/ringcache.yaml")).map((document) => {
     expect(document.errors).toEqual([]);
     return document.toJS() as { kind: string; metadata: { name: string }; spec: Record<string, unknown> };
@@ -271,7 +271,7 @@ function forbidden(pod: {
   return Object.keys(rules).filter((rule) => rules[rule]);
 }
 
-test("the Kubernetes manifest passes the Pod Security level restricted, and lets only nodes at the port of nodes", () => {
+test("the Kubernetes manifest meets the restricted Pod Security level, and opens the peer port only to nodes", () => {
   interface Document {
     readonly kind: string;
     readonly spec: { readonly template: { readonly spec: unknown }; readonly ingress: unknown };
@@ -290,7 +290,7 @@ test("the Kubernetes manifest passes the Pod Security level restricted, and lets
   expect(atPeers.map(({ from }) => from)).toEqual([[{ podSelector: { matchLabels: { app: "ringcache" } } }]]);
 });
 
-test("the unit of systemd: options that a node takes, time to drain, and descriptors for its clients", () => {
+test("the systemd unit has valid options, time to drain, and enough file descriptors for its clients", () => {
   const unit = read("deploy/systemd/ringcache.service");
   const settings = new Map([...unit.matchAll(/^(\w+)=(.*)$/gm)].map(([, name, value]) => [name!, value!]));
   const environment = [...unit.matchAll(/^Environment=(\w+)=(.*)$/gm)].map(([, name, value]) => [
@@ -354,14 +354,14 @@ describe("the Helm chart", () => {
     return documentsOf(stdout);
   }
 
-  test("is in order, and makes the Kubernetes manifest unless it is told otherwise", (context) => {
+  test("passes helm lint, and renders the Kubernetes manifest by default", (context) => {
     needsPrograms(context, "helm");
     const linted = spawnSync(programPath("helm"), ["lint", "--strict", chart], { encoding: "utf8" });
     expect([linted.status, linted.stderr]).toEqual([0, ""]);
     expect(render()).toEqual(documentsOf(read("deploy/kubernetes/ringcache.yaml")));
   });
 
-  test("renders large numbers in full, allows drains without backups, and can leave the zone out", (context) => {
+  test("renders large numbers in full, allows drains without replicas, and can leave the zone out", (context) => {
     needsPrograms(context, "helm");
     // Helm parses numbers as floats only in a values file, not in --set.
     const input = JSON.stringify({
@@ -465,7 +465,7 @@ describe("the Helm chart", () => {
       expect(podOf(setting).pod.imagePullSecrets).toEqual([{ name: "a" }]);
   });
 
-  test("sets options that a node takes, whatever is asked of it", (context) => {
+  test("renders valid node options with TLS, a ServiceMonitor and no storage", (context) => {
     needsPrograms(context, "helm");
     const all = render(
       "storage=",

@@ -108,7 +108,7 @@ test("status names the disks of pods that stopped together, and scale-in.sh keep
   expect((await run("ringcache", "status")).stdout).not.toContain("awaited");
 });
 
-test("scale-in.sh stops no pod on bad arguments, or if that has the only copy", async () => {
+test("scale-in.sh stops no pod on bad arguments, or if a pod has the only copy of a partition", async () => {
   const pods = await scaleOut(0, 2, "--backups", "0");
   const refusals = [
     [["1"], 1, "only one copy"],
@@ -127,7 +127,7 @@ test("scale-in.sh stops no pod on bad arguments, or if that has the only copy", 
   expect(pods.map((pod) => pod.isRunning)).toEqual([true, true]);
 });
 
-test("scale-in.sh refuses to remove the only pod of the second zone; drain and rebalance say what it costs", async () => {
+test("scale-in.sh refuses to remove the only pod of the second zone; drain and rebalance report the missing replicas", async () => {
   const pods = [...(await scaleOut(0, 2, "--zone", "a")), ...(await scaleOut(2, 3, "--zone", "b"))];
   for (const key of keys) await entry(key, { method: "PUT", body: key });
   expect(await run(script, "cache", "2")).toEqual(

@@ -146,7 +146,7 @@ test.each([
   process.kill(-watcher.pid!, "SIGSTOP");
 });
 
-test("an application joins `ringcache dev` as that prints, and goes on after dev is restarted", async () => {
+test("an application joins `ringcache dev` with the printed options, and keeps working after dev restarts", async () => {
   const port = await freePort();
   const startDev = async (): Promise<Program> => {
     const dev = cluster.add(

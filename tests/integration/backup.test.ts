@@ -60,7 +60,7 @@ async function textAt(client: HttpClient, key: string): Promise<string | undefin
   return ((await client.get(key)).body as { value?: string }).value;
 }
 
-test("what is saved while it is written comes back elsewhere: each partition as it was at one moment, with times to live and bytes of any kind", async () => {
+test("a backup under write load restores into another cluster, with consistent partitions, TTLs and binary data", async () => {
   const [one, two, three] = from as [HttpClient, HttpClient, HttpClient];
   await Promise.all(Array.from({ length: 3_000 }, (_, i) => one.set(`key:${i}`, `value ${i}`)));
   await two.set("long", "lived", 1_000);
@@ -108,7 +108,7 @@ test("what is saved while it is written comes back elsewhere: each partition as 
   expect(await textAt(to, "key:7")).toBe("value 7");
 });
 
-test("a backup goes through pipes, and is looked into", async () => {
+test("backup, inspect and restore work through pipes", async () => {
   const url = urlOf(from[0]!);
   const piped = async (redirection: string, ...args: string[]): Promise<Ended> => {
     const program = new Program(args, undefined, ["sh", "-c", `exec "$@" ${redirection}`, "sh"]);
@@ -155,7 +155,7 @@ test("a backup to /dev/stdout is not mixed with the summary", async () => {
   expect(program.stdout).toContain("complete and valid");
 });
 
-test("a file that was cut or damaged is named with what it has, and what was restored until then", async () => {
+test("the error for a truncated or damaged backup says how much is readable and how much was restored", async () => {
   const whole = await readFile(file);
   await truncate(file, whole.length / 2);
   const to = urlOf(from[0]!);
@@ -176,7 +176,7 @@ test("a file that was cut or damaged is named with what it has, and what was res
   });
 });
 
-test("a backup that fails leaves no file, and the one before as it was", async () => {
+test("a failed backup leaves no partial file and keeps the previous backup", async () => {
   await writeFile(file, "before");
   const failed = await run("backup", file, "--url", "http://127.0.0.1:1");
   expect(failed).toMatchObject({ code: 1, stderr: expect.stringContaining("the connection is refused") });

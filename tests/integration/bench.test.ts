@@ -47,7 +47,7 @@ test.each([
   expect(lines.map(({ target }) => target).filter((target) => target !== null)).toEqual(targets);
 });
 
-test("lists the benchmarks when none is named, and refuses one that there isn't", async () => {
+test("bench lists the benchmarks when none is named, and rejects an unknown one", async () => {
   const listed = await bench();
   expect(listed.code).toBe(0);
   expect(listed.stdout).toContain("routed-rpc");

@@ -50,7 +50,7 @@ class BreakingTransport implements Transport {
   }
 }
 
-test("links that break, joins and leaves: nothing is lost, done twice or failed", async () => {
+test("no operation is lost, repeated or failed while links break and nodes join and leave", async () => {
   const transport = new BreakingTransport();
   const store = new MemoryStore(runtime);
   const start = (id: string): Promise<CacheNode> =>

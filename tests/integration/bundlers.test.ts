@@ -97,14 +97,11 @@ async function expectToWork(name: string, args: string[]): Promise<void> {
   }
 }
 
-test.each(Object.keys(bundlers))(
-  "what %s bundles, as ESM and as CJS, sets and gets an entry",
-  async (name) => {
-    await expectToWork(name, []);
-  },
-);
+test.each(Object.keys(bundlers))("the %s bundle sets and gets an entry, as ESM and as CJS", async (name) => {
+  await expectToWork(name, []);
+});
 
-test.for(Object.keys(bundlers))("what %s bundles coordinates through PostgreSQL", async (name, context) => {
+test.for(Object.keys(bundlers))("the %s bundle coordinates through PostgreSQL", async (name, context) => {
   needsPrograms(context, "postgres");
   const server = await PostgresServer.start();
   await expectToWork(name, [server.url]).finally(() => server.stop());

@@ -76,7 +76,7 @@ test("a client joins and leaves, and no partition moves", async () => {
   expect(after.members.map(({ id }) => id).sort()).toEqual(["node-1", "node-2", "node-3"]);
 });
 
-test("a client has everything that the library has, and its callers share one load with all others", async () => {
+test("clients support the whole library API, and share single-flight loads with each other", async () => {
   const [one, two] = await Promise.all([client<number>(), client<number>()]);
   const many = Array.from({ length: 200 }, (_, i) => [`many ${i}`, i] as const);
   await one.setMany(many, { tags: ["all"] });
@@ -105,7 +105,7 @@ test("a client has everything that the library has, and its callers share one lo
   expect(keys).toEqual(["count"]);
 });
 
-test("what a killed client was loading is loaded by another at once, not after a lease", async () => {
+test("another client takes over a killed client's load without waiting for its lease", async () => {
   const killed = cluster.add(
     new LibraryProcess({ kind: "cache", options: { ...options(), node: "killed", leaseMs: 60_000 } }),
   );
@@ -125,7 +125,7 @@ test("what a killed client was loading is loaded by another at once, not after a
   );
 });
 
-test("operations of a client go on while nodes die and come and NATS is away", async () => {
+test("a client keeps working while nodes die and join, and while NATS is down", async () => {
   const cache = await client<number>({ requestDeadlineMs: 30_000 });
   const written = new Map<string, number>();
   let isOver = false;
@@ -156,7 +156,7 @@ test("operations of a client go on while nodes die and come and NATS is away", a
   for (const [key, value] of written) expect([key, await cache.get(key)]).toEqual([key, value]);
 });
 
-test("a client waits for the first member and takes the cluster as it is; it begins none", async () => {
+test("a client doesn't create a cluster: it waits for the first member and adopts its partition count", async () => {
   const lonely = { ...options(), platform: "lonely" };
   const refused = createCache({ ...lonely, startTimeoutMs: 1_500 });
   await expect(refused).rejects.toMatchObject({
@@ -181,7 +181,7 @@ test("a client waits for the first member and takes the cluster as it is; it beg
   expect(cache.node.ring.table.rows.length).toBe(16);
 });
 
-test("a node with --role client is a door to the cluster for those beside it", async () => {
+test("a node with --role client serves HTTP and Redis as a sidecar", async () => {
   const door = await cluster.start("door", { args: ["--role", "client", "--redis", "127.0.0.1:0"] });
   expect((await door.http.request("GET", "/ready")).status).toBe(200);
   await door.http.set("by http", "v");

@@ -29,7 +29,7 @@ async function atRest(nodes: readonly NodeProcess[]): Promise<StatusReport> {
   );
 }
 
-test("copies lie in another zone, and only there", async () => {
+test("replicas are placed only outside their owner's zone", async () => {
   const one = await start("node-1", "a");
   expect((await atRest([one])).copies).toEqual({ 1: 64 });
   for (let i = 0; i < 200; i++) expect((await one.http.set(`key:${i}`, "v")).status).toBe(200);

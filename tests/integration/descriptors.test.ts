@@ -60,7 +60,7 @@ test.each([
   ["redis", /^-ERR max number of clients reached\r\n$/],
   ["peer", /^$/],
 ] as const)(
-  "more idle connections at the %s port than the node may open files: others are served, and nobody leaves",
+  "idle connections to the %s port beyond the descriptor limit neither block other clients nor change membership",
   async (door, refusal) => {
     const [one, two] = nodes as [NodeProcess, NodeProcess];
     const { members, epoch } = await one.status();

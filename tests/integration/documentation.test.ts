@@ -117,7 +117,7 @@ async function start(example: string): Promise<string> {
   return new URL(line).origin;
 }
 
-test("the examples run, and end when they are told to", async () => {
+test("the examples serve requests and exit cleanly on SIGTERM", async () => {
   const [web, api] = await Promise.all([start("express"), start("fastify")]);
   const ask = async (url: string, method = "GET"): Promise<Record<string, unknown>> =>
     (await (await fetch(url, { method })).json()) as Record<string, unknown>;

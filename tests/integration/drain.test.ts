@@ -39,7 +39,7 @@ describe("a cluster of three", () => {
   });
   afterAll(() => cluster.end());
 
-  test("who has been forwarded, or is a browser's page, can't have a node leave", async () => {
+  test("POST /drain refuses proxied requests and requests from web pages", async () => {
     for (const header of ["X-Forwarded-For", "Origin", "Forwarded", "X-Real-IP", "Via"]) {
       const answer = await fetch(`${urlOf(nodes[0]!)}/drain`, { method: "POST", headers: { [header]: "x" } });
       expect(answer.status).toBe(403);
@@ -51,7 +51,7 @@ describe("a cluster of three", () => {
     expect((await nodes[0]!.status()).members.some(({ leaving }) => leaving)).toBe(false);
   });
 
-  test("rebalance: waits until everything is settled, through any node", async () => {
+  test("rebalance waits until the cluster is stable, through any node", async () => {
     for (const node of nodes) {
       expect(await ringcache("rebalance", "--url", urlOf(node))).toEqual({
         code: 0,
@@ -61,7 +61,7 @@ describe("a cluster of three", () => {
     }
   });
 
-  test("drain: the node hands everything over, leaves and ends with exit code 0; nobody sees an error", async () => {
+  test("drain hands everything over without client errors, and the node exits with code 0", async () => {
     const [one, two, three] = nodes as [NodeProcess, NodeProcess, NodeProcess];
     const drained = ringcache("drain", "--url", urlOf(two));
     let asked = 0;
@@ -95,7 +95,7 @@ describe("a cluster of three", () => {
     });
   });
 
-  test("a signal of the supervisor that follows a drain ends nothing early", async () => {
+  test("a supervisor's SIGTERM during a drain doesn't cut it short", async () => {
     const four = await cluster.start("node-4");
     await settled([nodes[0]!, nodes[2]!, four]);
     const answer = await fetch(`${urlOf(four)}/drain`, { method: "POST" });
@@ -111,7 +111,7 @@ describe("a cluster of three", () => {
     expect(four.events("killed")).toEqual([]);
   });
 
-  test("in a terminal the progress is one line that is refreshed in place, and taken away", async () => {
+  test("on a terminal, drain shows one progress line and erases it at the end", async () => {
     const five = await cluster.start("node-5");
     await settled([nodes[0]!, nodes[2]!, five]);
     const terminal = cluster.add(new PseudoTerminal(["drain", "--url", urlOf(five)], 100, 30));
@@ -124,7 +124,7 @@ describe("a cluster of three", () => {
     expect(after).toMatch(/^\d+ partitions and replicas handed over in .*\.\r+\nexit=0/);
   });
 
-  test("the last node: its entries are gone, and it says so", async () => {
+  test("draining the last node reports that its entries are gone", async () => {
     const [one, , three] = nodes as [NodeProcess, NodeProcess, NodeProcess];
     expect((await ringcache("drain", "--url", urlOf(three))).code).toBe(0);
     expect(await ringcache("drain", "--url", urlOf(one))).toMatchObject({
@@ -134,13 +134,13 @@ describe("a cluster of three", () => {
   });
 });
 
-describe("who may", () => {
+describe("permissions and timeouts", () => {
   beforeAll(() => {
     cluster = new Cluster(nats.url, ["-platform", "who-may", "--insecure"]);
   });
   afterAll(() => cluster.end());
 
-  test("only this machine by its loopback address, unless --drain-from allows more or nothing", async () => {
+  test("drain is accepted only from loopback, unless --drain-from is anywhere or nowhere", async () => {
     const external = Object.values(networkInterfaces())
       .flatMap((list) => list ?? [])
       .find(({ family, internal }) => family === "IPv4" && !internal);
@@ -164,7 +164,7 @@ describe("who may", () => {
     expect(await open.exited).toEqual({ code: 0, signal: null });
   });
 
-  test("rebalance that runs out of time: one sentence that says what is missing, exit code 1", async () => {
+  test("a rebalance that times out names the remaining work and exits with code 1", async () => {
     const stuck = new Cluster(nats.url, ["-platform", "stuck", "--lease", "5m"]);
     // `a` is the coordinator. Together with `witness`, it can admit `c` while `b` is paused.
     const a = await stuck.start("a");
@@ -188,7 +188,7 @@ describe("who may", () => {
   });
 });
 
-test("recover: partitions of nodes that all died at once, and come back under other ids, begin anew", async () => {
+test("recover --accept-loss restarts partitions empty after all nodes died and were replaced under new ids", async () => {
   cluster = new Cluster(nats.url, ["-platform", "forgetting", "--lease", "1s", "--heartbeat", "200ms"]);
   try {
     const old = await Promise.all(["old-1", "old-2"].map((node) => cluster.start(node)));
@@ -220,7 +220,7 @@ test("recover: partitions of nodes that all died at once, and come back under ot
   }
 });
 
-test("one node of `ringcache dev` leaves, and the others go on", async () => {
+test("one node of `ringcache dev` can be drained while the others keep serving", async () => {
   const dev = new Program(["dev", "--http", "127.0.0.1:0", "--redis", "off"]);
   try {
     const urls = await dev.until(
@@ -245,7 +245,7 @@ test("one node of `ringcache dev` leaves, and the others go on", async () => {
   }
 });
 
-test("NATS is away: nothing can be handed over, and drain says so at its time-out", async () => {
+test("while NATS is unresponsive, drain times out and reports what is left to hand over", async () => {
   const server = await startNatsServer();
   cluster = new Cluster(server.url, ["-platform", "away", "--drain-timeout", "1s"]);
   try {
@@ -267,7 +267,7 @@ test("NATS is away: nothing can be handed over, and drain says so at its time-ou
   }
 });
 
-test("a node that is killed while it drains: exit code 1", async () => {
+test("drain exits with code 1 if the node is killed during the handover", async () => {
   cluster = new Cluster(nats.url, ["-platform", "killed-draining", "--lease", "5m"]);
   try {
     const [one, two] = await Promise.all(["node-1", "node-2"].map((node) => cluster.start(node)));

@@ -91,12 +91,12 @@ async function killAndExpectTakeover(victim: NodeProcess): Promise<void> {
   await expectServing(survivors);
 }
 
-test("kill -9 of a node", async () => {
+test("after kill -9 of a node, the others take over and only its keys are lost", async () => {
   const coordinating = await coordinator();
   await killAndExpectTakeover(nodes.find((node) => node !== coordinating)!);
 });
 
-test("kill -9 of the coordinator", async () => {
+test("after kill -9 of the coordinator, a survivor is elected and only the victim's keys are lost", async () => {
   const coordinating = await coordinator();
   // Move the coordinator to the end, so that `nodes[0]` is a survivor.
   nodes.sort((a, b) => Number(a === coordinating) - Number(b === coordinating));
@@ -118,7 +118,7 @@ test("a killed node comes back under its id", async () => {
   await expectOnlyLost([nodes[0]!, nodes[1]!, back], victim.id);
 });
 
-test("NATS is away for five seconds", async () => {
+test("a five-second NATS outage loses no node and no data", async () => {
   const { epoch } = await nodes[0]!.status();
   await nats.kill();
   // The leases remain valid for a while, so requests are still served.
@@ -151,7 +151,7 @@ test("NATS is away for five seconds", async () => {
   await expectOnlyLost([fourth], undefined);
 });
 
-test("a node stands still for longer than its lease, then goes on", async () => {
+test("a node paused beyond its lease is fenced, serves no stale data, and rejoins", async () => {
   const coordinating = await coordinator();
   const stopped = nodes.find((node) => node !== coordinating)!;
   const others = nodes.filter((node) => node !== stopped);

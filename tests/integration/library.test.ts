@@ -38,7 +38,7 @@ function child(kind: "cache" | "ring", node: string, hooks: { hooksFile?: string
   return cluster.add(new LibraryProcess({ kind, options, ...hooks })).ready();
 }
 
-test("a cache in two processes: what one sets the other gets", async () => {
+test("two processes share a cache and read each other's writes", async () => {
   const [one, two] = await Promise.all([child("cache", "app-1"), child("cache", "app-2")]);
   const users = Array.from({ length: 50 }, (_, i) => ({
     name: `user ${i}`,
@@ -72,7 +72,7 @@ test("a cache in two processes: what one sets the other gets", async () => {
   await two.do("close");
 });
 
-test("the package needs no other one beside it", async () => {
+test("the built package runs without any other package installed", async () => {
   const alone = join(directory, "alone");
   for (const part of ["package.json", "dist"]) {
     cpSync(new URL(`../../${part}`, import.meta.url), join(alone, part), { recursive: true });
@@ -91,7 +91,7 @@ test("the package needs no other one beside it", async () => {
 });
 
 describe("an embedded cluster", () => {
-  test("typed values, serializers, time to live, closing", async () => {
+  test("supports typed values, serializers and TTLs, and hands over on close", async () => {
     const nats = new Embedded();
     const options = { nats, partitions: 16 };
     const open = (node: string): Promise<Cache> => createCache({ ...options, node });
@@ -155,7 +155,7 @@ describe("an embedded cluster", () => {
     await c.close();
   });
 
-  test("a ring's events, its members and its balance", async () => {
+  test("a ring emits membership events and balances its partitions", async () => {
     const nats = new Embedded();
     const open = (node: string): Promise<Ring> => joinRing({ nats, node, partitions: 16 });
     const a = await open("a");
@@ -246,7 +246,7 @@ describe("a ring in three processes", () => {
     await isSettled(processes);
   });
 
-  test("calls by node, by key and to all, and what can go wrong", async () => {
+  test("call, callOwner and broadcast reach the right nodes and report errors", async () => {
     const [one] = processes as [LibraryProcess];
     const payload = { list: [1, "zwei", null], deep: { er: true } };
     expect(await one.do("call", "ring-2", "echo", payload)).toEqual({
@@ -301,7 +301,7 @@ describe("a ring in three processes", () => {
     );
   });
 
-  test("release before own, across joins and leaves", async () => {
+  test("onRelease finishes before the next owner's onOwn starts, across joins and leaves", async () => {
     let running = [...processes];
     expect(spread(await isSettled(running))).toBeLessThanOrEqual(1);
     running.push(await child("ring", "ring-4", { hooksFile, hookMs: 60 }));

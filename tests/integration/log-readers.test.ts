@@ -100,7 +100,7 @@ function pipe(name: string): { path: string; fd: number } {
 /** More than the pipe and the node's queue can buffer together. */
 const manyLines = 3_000;
 
-test("a full disk: the node serves, counts the lines that it drops, and stops as it should", async () => {
+test("with its log on a full disk, a node serves, counts dropped lines, and stops cleanly", async () => {
   const muted = await startInto("/dev/full", "full");
   await makeLines(muted, 100);
   expect(await dropped(muted)).toBeGreaterThanOrEqual(100);
@@ -108,7 +108,7 @@ test("a full disk: the node serves, counts the lines that it drops, and stops as
   await muted.node.terminate();
 });
 
-test("a reader that is gone: the node serves and stops as it should, in both formats", async () => {
+test("after the log's reader has exited, a node serves and stops cleanly, in both log formats", async () => {
   for (const format of ["json", "human"]) {
     const { path, fd } = pipe(`gone-${format}`);
     const muted = await startInto(path, `gone-${format}`, "--log-format", format);
@@ -119,7 +119,7 @@ test("a reader that is gone: the node serves and stops as it should, in both for
   }
 });
 
-test("a reader that stops: nothing waits for it, and when it reads again it is told how many lines it missed", async () => {
+test("a stalled log reader doesn't block the node, which later logs how many lines it dropped", async () => {
   const { path, fd } = pipe("slow");
   const muted = await startInto(path, "slow");
   await makeLines(muted, manyLines);
@@ -158,7 +158,7 @@ test("a reader that stops: nothing waits for it, and when it reads again it is t
   closeSync(fd);
 });
 
-test("a reader that never reads again doesn't keep the process from ending", async () => {
+test("a log reader that never resumes doesn't keep the process from exiting", async () => {
   const { path, fd } = pipe("never");
   const muted = await startInto(path, "never");
   await makeLines(muted, manyLines);
@@ -166,13 +166,13 @@ test("a reader that never reads again doesn't keep the process from ending", asy
   closeSync(fd);
 });
 
-test("a start that is refused ends, though nobody takes its sentence", async () => {
+test("a usage error exits with code 2 even if stderr isn't writable", async () => {
   const launcher = ["sh", "-c", 'exec "$0" "$@" 2> /dev/full'];
   const refused = cluster.add(new Program(["--nope"], undefined, launcher));
   expect(await refused.exited).toEqual({ code: 2, signal: null });
 });
 
-test("none of them was taken for dead", () => {
+test("no node with an unwritable log was declared dead", () => {
   expect(witness.events("node-died")).toEqual([]);
   expect(witness.events("member-joined")).toHaveLength(5);
 });

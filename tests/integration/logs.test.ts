@@ -36,7 +36,7 @@ function expectKnown(line: LogLine): void {
   expect(Object.keys(line).filter((name) => !allowed.includes(name))).toEqual([]);
 }
 
-test("nothing is logged per request, at no level", async () => {
+test("nothing is logged per request, even at debug level", async () => {
   const before = nodes.map((node) => node.log.length);
   for (let i = 0; i < 300; i++) {
     const { http } = nodes[i % 3]!;
@@ -49,7 +49,7 @@ test("nothing is logged per request, at no level", async () => {
   expect(after.reduce((sum, count, i) => sum + count - before[i]!, 0)).toBeLessThan(10);
 });
 
-test("a death and a leave: every line is of the table, on every node", async () => {
+test("through a crash and a graceful leave, every log line matches its event's definition", async () => {
   const [one, two, three] = nodes as [NodeProcess, NodeProcess, NodeProcess];
   await three.kill();
   const died = await Promise.race([one, two].map((node) => node.logged("node-died")));

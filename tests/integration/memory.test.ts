@@ -171,7 +171,7 @@ async function fill(
   await Promise.all(Array.from({ length: lanes }, lane));
 }
 
-test("full nodes keep to their memory, and nobody sees an error, while nodes join, leave and die", async () => {
+test("full nodes stay within --max-memory without client errors while nodes join, leave and die", async () => {
   const limit = 48;
   const nodes = await Promise.all(["node-1", "node-2", "node-3"].map((id) => start(id, limit)));
   const [first, leaving, dying] = nodes as [NodeProcess, NodeProcess, NodeProcess];
@@ -230,7 +230,7 @@ test("full nodes keep to their memory, and nobody sees an error, while nodes joi
   for (const node of staying) expect(node.events("partitions-lost")).toEqual([]);
 });
 
-test("a node with less memory than the others keeps to it", async () => {
+test("a node with a lower memory limit than the others stays within it", async () => {
   const small = await start("node-1", 16);
   const nodes = [small, await start("node-2", 48), await start("node-3", 48)];
   await whole(nodes);
@@ -247,7 +247,7 @@ test("a node with less memory than the others keeps to it", async () => {
   for (const { memory_bytes } of stats.slice(1)) expect(memory_bytes).toBeGreaterThan(0.8 * 48 * mebibyte);
 });
 
-test("with --eviction none a full node refuses writes by 507, and takes them again after deletes", async () => {
+test("with --eviction none, a full node rejects writes with 507 and accepts them again after deletes", async () => {
   const args = ["--eviction", "none"];
   const nodes = [await start("node-1", 8, ...args), await start("node-2", 8, ...args)];
   await whole(nodes);
@@ -297,7 +297,7 @@ test("with --eviction none a full node refuses writes by 507, and takes them aga
   expect(await copiesMatch(nodes)).toBe(stored.length - half + 20);
 });
 
-test("what has expired goes at once on all its copies, on a simulated clock", async () => {
+test("expired entries are freed promptly on owner and replica, on a simulated clock", async () => {
   const ttlMs = 4_000;
   /** The sweeper's slack of 250 ms, its interval of 50 ms, and the replication delay. */
   const lagMsMax = 350;
@@ -324,7 +324,7 @@ test("what has expired goes at once on all its copies, on a simulated clock", as
   }
 });
 
-test("the memory of what has expired is used again", async () => {
+test("the memory of expired entries is reused", async () => {
   const ttl = 4;
   const count = 500;
   const nodes = [await start("node-1", 64), await start("node-2", 64)];
@@ -355,7 +355,7 @@ test("the memory of what has expired is used again", async () => {
   expect(rounds[2]!.rss - rounds[0]!.rss).toBeLessThan(count * valueBytes);
 });
 
-test("partitions that go elsewhere leave no memory behind", async () => {
+test("a node frees the memory of partitions that move away", async () => {
   const nodes = [await start("node-1", 48), await start("node-2", 48)];
   await whole(nodes);
   await fill(nodes, "key", 500);
@@ -373,7 +373,7 @@ test("partitions that go elsewhere leave no memory behind", async () => {
   expect(after.map(({ total_evicted }) => total_evicted)).toEqual([0, 0, 0]);
 });
 
-test("with --eviction none the survivors of a crash keep to their memory, and status says why", async () => {
+test("with --eviction none, the survivors of a crash stay within their limit, and status explains the missing replicas", async () => {
   const startOne = (id: string) => start(id, 8, "--eviction", "none");
   const nodes = await Promise.all(["node-1", "node-2", "node-3"].map(startOne));
   await whole(nodes);

@@ -52,7 +52,7 @@ function samplesOf(text: string): ReadonlyMap<string, number> {
   );
 }
 
-test("the text passes promtool, and has every metric of the tables and no other", async () => {
+test("/metrics passes promtool and exposes exactly the defined metrics", async () => {
   const [node] = await start("check", 2);
   await node!.http.set("k", "v");
   const text = await scrape(node!);
@@ -69,7 +69,7 @@ test("the text passes promtool, and has every metric of the tables and no other"
   expect(ofProcess).toContain("nodejs_eventloop_lag_p99_seconds");
 });
 
-test("operations count as those of their door, and neither keys nor clients make series", async () => {
+test("operations are counted per API, and neither keys nor clients create new series", async () => {
   const nodes = await start("count", 2, "--redis", "127.0.0.1:0");
   const [node, other] = nodes as [NodeProcess, NodeProcess];
   await node.http.set("warm", "up");
@@ -99,7 +99,7 @@ test("operations count as those of their door, and neither keys nor clients make
   expect(added).toEqual([]);
 });
 
-test("a peer that has left has no series any more", async () => {
+test("a peer's series are removed when it leaves", async () => {
   const [node, other] = (await start("peers", 2)) as [NodeProcess, NodeProcess];
   const ofPeers = async (): Promise<string[]> =>
     [...samplesOf(await scrape(node)).keys()].filter((name) => name.includes("peer="));
@@ -109,7 +109,7 @@ test("a peer that has left has no series any more", async () => {
   await eventually(ofPeers, (names) => names.length === 0, "node-2 is forgotten");
 });
 
-test("Prometheus fires what is right when a node is killed without backups, and nothing before", async () => {
+test("Prometheus fires the right alerts when a node without replicas is killed, and none before", async () => {
   expect(promtool(["check", "rules", rulesFile]).code).toBe(0);
   const nodes = await start("alerts", 3, "--backups", "0");
   for (let i = 0; i < 100; i++) await nodes[0]!.http.set(`key:${i}`, "v");
@@ -173,7 +173,7 @@ test("Prometheus fires what is right when a node is killed without backups, and 
   );
 });
 
-test("the alerting rules fire when they are to", () => {
+test("the alerting rules pass their promtool tests", () => {
   const tests = fileURLToPath(new URL("../deploy/ringcache.rules.test.yml", import.meta.url));
   expect(promtool(["test", "rules", tests])).toMatchObject({ code: 0 });
   // Every alert must have a test case.

@@ -96,7 +96,7 @@ async function refusals(
   return Object.fromEntries(await Promise.all(platforms.map(refused)));
 }
 
-test("limits of an account and permissions of a user that prevent a start are named at once", async () => {
+test("account limits and missing permissions fail the start immediately and are named in the error", async () => {
   const expected = {
     one_stream: "raise `max_streams`",
     one_consumer: "raise `max_consumers`",
@@ -116,12 +116,12 @@ test("limits of an account and permissions of a user that prevent a start are na
   for (const [user, words] of Object.entries(expected)) expect(said[user]).toContain(words);
 });
 
-test("an account that asks for a limit of every stream's size gets one", async () => {
+test("a node starts in an account that requires max_bytes on every stream", async () => {
   const node = cluster.spawn("node-1", { nats: urlOf("sized"), args: ["-platform", "sized"] });
   await (await node.serving()).terminate();
 });
 
-test("the permissions that are documented are enough, and none of them is refused", async () => {
+test("the documented NATS permissions are sufficient and cause no permission errors", async () => {
   const options = { nats: urlOf("documented"), args: ["-redis", "127.0.0.1:0"] };
   const [a, b] = await Promise.all(["a", "b"].map((id) => cluster.spawn(id, options).serving()));
   await settled([a!, b!]);
@@ -133,7 +133,7 @@ test("the permissions that are documented are enough, and none of them is refuse
   expect([...a!.events("nats-error"), ...b!.events("nats-error")]).toEqual([]);
 });
 
-test("a stream of the bucket's name with other settings is refused, and each difference named", async () => {
+test("an existing stream with the bucket's name but other settings is refused, and each difference is named", async () => {
   const odd: Record<string, [Partial<StreamConfig>, string]> = {
     age: [{ max_age: 60e9 }, "max_age is 60 s instead of 0"],
     bytes: [{ max_bytes: 100_000 }, "max_bytes is 100000"],
@@ -184,7 +184,7 @@ test.each([
   }
 });
 
-test("a TLS connection that doesn't come about is called that", async () => {
+test("a failed TLS connection to NATS is reported as a TLS error", async () => {
   const folder = mkdtempSync(join(tmpdir(), "ringcache-tls-"));
   const [certificateFile, keyFile] = [join(folder, "certificate.pem"), join(folder, "key.pem")];
   writeFileSync(certificateFile, certificate);
@@ -207,7 +207,7 @@ test("a TLS connection that doesn't come about is called that", async () => {
   }
 });
 
-test("a NATS cluster without a quorum is waited for, and its last error said at the deadline", async () => {
+test("a node waits for a NATS cluster without a quorum, and reports the last error at the timeout", async () => {
   const routes = await Promise.all([freePort(), freePort()]);
   const alone = await startNatsServer({
     config: `server_name: a
@@ -223,7 +223,7 @@ test("a NATS cluster without a quorum is waited for, and its last error said at 
   }
 });
 
-test("a server that is about to stop takes no new node, which says so", async () => {
+test("a start against a NATS server in lame duck mode reports it as unreachable", async () => {
   const leaving = await startNatsServer();
   try {
     process.kill(leaving.pid, "SIGUSR2");
@@ -239,7 +239,7 @@ test("a server that is about to stop takes no new node, which says so", async ()
   }
 });
 
-test("a running node that NATS takes nothing from says so until it is over", async () => {
+test("a running node warns for as long as NATS rejects its writes", async () => {
   const config = (denied: string): string =>
     `accounts { a { jetstream: enabled, users [{ user: u, password: p, permissions { publish { deny: [${denied}] } } }] } }`;
   const server = await startNatsServer({ config: config("") });
@@ -263,7 +263,7 @@ test("a running node that NATS takes nothing from says so until it is over", asy
   }
 });
 
-test("a running node that can't resume its watches says that it hears nothing", async () => {
+test("a running node that can't resume its watches warns that it receives no updates", async () => {
   const config = (denied: string): string =>
     `accounts { a { jetstream: enabled, users [{ user: u, password: p, permissions { publish { deny: [${denied}] } } }] } }`;
   const server = await startNatsServer({ config: config("") });
@@ -288,7 +288,7 @@ test("a running node that can't resume its watches says that it hears nothing", 
   }
 });
 
-test("nodes with other settings than the rest name the difference until it is over", async () => {
+test("nodes warn of mismatched settings until the mismatch is resolved", async () => {
   const start = (id: string, eviction: string): Promise<NodeProcess> =>
     cluster
       .spawn(id, { nats: urlOf("free"), args: ["-platform", "mixed", "--eviction", eviction] })
@@ -304,7 +304,7 @@ test("nodes with other settings than the rest name the difference until it is ov
   await a.terminate();
 });
 
-test("a start of the library that fails leaves nothing open that keeps the process alive", async () => {
+test("a failed library start leaves no handle that keeps the process alive", async () => {
   const silent = createServer();
   await new Promise<void>((resolve) => silent.listen(0, "127.0.0.1", resolve));
   const { port } = silent.address() as AddressInfo;

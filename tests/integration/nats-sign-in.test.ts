@@ -76,13 +76,13 @@ async function takes(
   }
 }
 
-test("an nkey", async () => {
+test("nodes authenticate to NATS with an nkey", async () => {
   const user = createUser();
   const seed = fileWith("user.nk", `${Buffer.from(user.getSeed()).toString()}\n`);
   await takes(`authorization { users: [ { nkey: ${user.getPublicKey()} } ] }`, { nkey: seed });
 });
 
-test("a creds file, of an account of an operator", async () => {
+test("nodes authenticate to NATS in operator mode with a creds file", async () => {
   const [operator, system, account, user] = [
     createOperator(),
     createAccount(),
@@ -113,7 +113,7 @@ test("a creds file, of an account of an operator", async () => {
   await takes(config.join("\n"), { creds });
 });
 
-test("a certificate, of an authority that this machine doesn't know", async () => {
+test("nodes authenticate to NATS with a client certificate from a private CA", async () => {
   const [cert, key] = [fileWith("cert.pem", certificate), fileWith("key.pem", privateKey)];
   const config = `tls { cert_file: "${cert}", key_file: "${key}", ca_file: "${cert}", verify: true }`;
   await takes(config, { ca: cert, cert, key }, "tls");
@@ -124,7 +124,7 @@ test.each([
   [{ creds: "a", nkey: "b" }, /^use either a creds file or an nkey for NATS, not both$/],
   [{ cert: "a" }, /^the NATS client certificate and its private key must be set together$/],
   [{ credentials: "a" } as object, /^natsFiles has no option "credentials"/],
-])("%j is refused in one sentence", async (natsFiles, message) => {
+])("the natsFiles option %j is refused in one sentence", async (natsFiles, message) => {
   await expect(createCache({ natsFiles })).rejects.toMatchObject({
     code: "OPTION_INVALID",
     message: expect.stringMatching(message),

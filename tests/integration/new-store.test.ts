@@ -23,12 +23,12 @@ async function newNats({ onTestFinished }: TestContext) {
   return nats.url;
 }
 
-describe.concurrent("another NATS", () => {
+describe.concurrent("a new NATS server", () => {
   test.for([
     ["older", 0],
     ["younger", 1],
   ] as const)(
-    "the %s of two nodes restarts on it, waits for the other, and no write is lost",
+    "the %s of two nodes restarts on the new server, waits for the other, and no write is lost",
     async ([, i], context) => {
       const { nodes, spawn } = await deploy(context, pair);
       const url = await newNats(context);
@@ -51,7 +51,7 @@ describe.concurrent("another NATS", () => {
     },
   );
 
-  test("a majority that restarts on it waits for the last node, and no write is lost", async (context) => {
+  test("a majority that restarts on the new server waits for the last node, and no write is lost", async (context) => {
     const { nodes, spawn } = await deploy(context, ids, ["--backups", "2"]);
     const url = await newNats(context);
     await Promise.all(nodes.slice(0, 2).map((node) => node.terminate()));
@@ -69,7 +69,7 @@ describe.concurrent("another NATS", () => {
     expect(await valuesAt(moved[0]!)).toEqual(values);
   });
 
-  test("a running node whose address for NATS leads to it waits for the other, and no write is lost", async (context) => {
+  test("a running node that reconnects to the new server waits for the other node, and no write is lost", async (context) => {
     const { nats, nodes, spawn } = await deploy(context, ["node-1"]);
     const url = await newNats(context);
     let target = nats.url;
@@ -103,7 +103,7 @@ describe.concurrent("another NATS", () => {
     expect(await valuesAt(moved)).toEqual(values);
   });
 
-  test("the manual's steps move a cluster to it, with data folders and without", async (context) => {
+  test("the manual's steps move a cluster to the new server, with data folders and without", async (context) => {
     const { nodes, shell, start } = await deploy(context, pair);
     await Promise.all(nodes.map((node) => node.terminate()));
     const withDisks = await start(pair, undefined, await newNats(context));
@@ -122,7 +122,7 @@ describe.concurrent("another NATS", () => {
 });
 
 describe.concurrent("recover --cluster", () => {
-  test("a minority says what it awaits, and starts after the command that it prints", async (context) => {
+  test("a minority names the nodes that it waits for, and starts after the command that it prints", async (context) => {
     const common = ["--backups", "2", "--platform", "shop", "--lease", "1s", "--heartbeat", "250ms"];
     const { nats, nodes, killAll, path, shell, spawn, start } = await deploy(context, ids, common);
     const url = urlOf(nodes[0]!);

@@ -95,7 +95,7 @@ test("sessions written through a sidecar fill their share, and survive bursts an
     await expect.poll(async () => (await node.stats()).memory_bytes).toBeLessThanOrEqual(limitBytes);
 });
 
-test("a restart adds the flag to stored keys, and an entry's own exemption survives the disk and a backup", async () => {
+test("--no-evict applies to stored keys after a restart, and a per-entry exemption survives a restart and a backup", async () => {
   // S3-FIFO would keep loaded entries through a burst even without an exemption.
   const data = ["--data", join(folder, "data"), "--eviction", "lru"];
   const first = await cluster.start("a", { args: data });

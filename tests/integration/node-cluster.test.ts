@@ -10,7 +10,7 @@ const primary = fileURLToPath(new URL("../support/cluster-primary.mjs", import.m
 
 const shared = shareCluster();
 
-test("each worker has ports of its own, and is reached at them", async () => {
+test("each node:cluster worker listens on its own ports", async () => {
   const args = ["2", "--nats", shared.nats.url, "--http", "127.0.0.1:0", "--redis", "127.0.0.1:0"];
   const program = shared.cluster.add(new Program(args, primary));
   const serving = await program.until(

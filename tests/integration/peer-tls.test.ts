@@ -70,7 +70,7 @@ function load(nodes: readonly NodeProcess[]): () => Promise<void> {
   };
 }
 
-test("a node with another secret is refused with one sentence", async () => {
+test("a node with a different secret is rejected with a one-line error", async () => {
   await cluster.start("node-1", { args: ["--secret-file", await secretFile("one", newSecret())] });
   const other = cluster.spawn("node-2", { args: ["--secret-file", await secretFile("other", newSecret())] });
   expect(await refusalOf(other)).toBe(
@@ -80,7 +80,7 @@ test("a node with another secret is refused with one sentence", async () => {
   expect(await refusalOf(wrong)).toMatch(/short must contain one or two lines of 64 hexadecimal digits/);
 });
 
-test("the secret is replaced under load, in three steps, and only the new one lets a node in", async () => {
+test("the peer secret is rotated under load in three steps, after which the old one is rejected", async () => {
   const [old, fresh] = [newSecret(), newSecret()];
   const args = ["--secret-file", await secretFile("shared", old)];
   const nodes = [await cluster.start("node-1", { args }), await cluster.start("node-2", { args })];
@@ -100,7 +100,7 @@ test("the secret is replaced under load, in three steps, and only the new one le
   await end();
 });
 
-test("with certificates everywhere, nobody is let in without one, or with one that isn't its own", async () => {
+test("a cluster with peer certificates rejects a node whose certificate is missing, untrusted or for another name", async () => {
   const nodes = [
     await cluster.start("node-1", { args: await certified(authority, "node-1") }),
     await cluster.start("node-2", { args: await certified(authority, "node-2") }),
@@ -120,7 +120,7 @@ test("with certificates everywhere, nobody is let in without one, or with one th
   await settled(nodes);
 });
 
-test("a cluster goes over from plain links to the secret and to certificates, node by node, and loses nothing", async () => {
+test("rolling restarts from plain links to the secret and then to certificates lose no data", async () => {
   const ids = ["node-1", "node-2", "node-3"];
   const nodes: NodeProcess[] = [];
   for (const id of ids) nodes.push(await cluster.start(id, { args: await certified(authority, id, "off") }));

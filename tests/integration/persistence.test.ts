@@ -93,7 +93,7 @@ async function expectAll(node: NodeProcess, entries: ReadonlyMap<string, string>
   expect(found).toEqual([...entries]);
 }
 
-test("a cluster has what was acknowledged after all nodes were killed, stopped one after the other, or stopped at once", async () => {
+test("acknowledged writes survive when all nodes are killed, stopped one by one, or stopped together", async () => {
   let nodes = await startTwo();
   let acknowledged = await killUnderLoad(nodes);
   nodes = await startTwo("--fsync", "always");
@@ -121,7 +121,7 @@ test("a cluster has what was acknowledged after all nodes were killed, stopped o
   expect(await valueAt(last[1], "deleted")).toBeUndefined();
 });
 
-test("a node that is restarted is sent what has changed, not all that it had", async () => {
+test("a restarted node receives a delta instead of a full replica sync", async () => {
   const nodes = await Promise.all(["node-1", "node-2", "node-3"].map((id) => startOne(id)));
   await settled(nodes);
   const value = "v".repeat(50_000);
@@ -171,7 +171,7 @@ async function expectReports(nodes: readonly NodeProcess[]): Promise<void> {
   expect(sampleOf(text, 'ringcache_cluster_partitions_on_disks{disks="2"}')).toBe(partitions);
 }
 
-test("without copies a drained node hands over what its disk has, and one that is gone for good is waited for until somebody says so", async () => {
+test("without replicas, drain hands over persisted data, and a lost node is awaited until recover --accept-loss", async () => {
   const [first, second] = await startTwo("--backups", "0");
   const entries = await fill(first, 200);
   const drain = cluster.add(new Program(["drain", "--url", `http://127.0.0.1:${second.httpPort}`]));

@@ -154,7 +154,7 @@ test.each<[string, () => string, RegExp]>([
   });
 });
 
-test("a TLS file that is missing or no PEM file is an invalid option", async () => {
+test("a TLS file that is missing or not in PEM format is an invalid option", async () => {
   for (const file of [`${server.folder}/missing.pem`, `${server.folder}/data/PG_VERSION`]) {
     expect(await failure(urlFor("app", `sslrootcert=${file}`))).toMatchObject({
       code: "OPTION_INVALID",
@@ -182,7 +182,7 @@ test("a server before version 13 is refused", () => {
   expect(() => requireVersion(130_000, "there")).not.toThrow();
 });
 
-test("a password that is changed under a running node is named when it has to reconnect", async () => {
+test("a node that reconnects after a password change reports the authentication failure", async () => {
   await server.sql(`CREATE ROLE rotated LOGIN PASSWORD '${password}' IN ROLE app`);
   const coordination = await connectPostgres({ url: urlFor("rotated"), runtime, log, requestTimeoutMs: 500 });
   await server.sql("ALTER ROLE rotated PASSWORD 'new'");
@@ -212,7 +212,7 @@ describe("privileges", () => {
     await use(urlFor("limited"));
   });
 
-  test("the manual shows the same SQL", () => {
+  test("the manual shows the same setup SQL as the error message", () => {
     const page = readFileSync(new URL("../../docs/postgres.md", import.meta.url), "utf8");
     expect(page).toContain(setupSql("ringcache", "app"));
   });

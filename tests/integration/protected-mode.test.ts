@@ -47,7 +47,7 @@ function ping(port: number): Promise<string> {
 const ask = (path: string, port = 8081): Promise<Response> =>
   fetch(`http://${network!.address("node")}:${port}${path}`);
 
-test("its own machine, by a loopback address; others hear which option opens the door", async (context) => {
+test("protected mode serves only loopback clients, and its error mentions --insecure", async (context) => {
   if (why !== undefined) context.skip(why);
   const node = await serving();
   expect(node.stdout.match(/"event":"protected"/g)).toHaveLength(1);
@@ -68,7 +68,7 @@ test("its own machine, by a loopback address; others hear which option opens the
   for (const port of [6381, 16381]) expect(await ping(port)).toMatch(/^-DENIED .*--insecure.*\r\n$/);
 });
 
-test("everybody with --insecure, without a warning; and whoever knows the password of the Redis door", async (context) => {
+test("--insecure admits remote clients without a warning, and --redis-password lets them authenticate", async (context) => {
   if (why !== undefined) context.skip(why);
   const open = await serving("--insecure", "--http", ":8091", "--redis", ":6391");
   expect(open.stdout).not.toContain('"event":"protected"');
@@ -78,7 +78,7 @@ test("everybody with --insecure, without a warning; and whoever knows the passwo
   expect(await ping(6401)).toBe("-NOAUTH Authentication required.\r\n");
 });
 
-test("everybody who brings a certificate, where clients need one", async (context) => {
+test("--tls-client-auth require admits remote clients with a valid certificate", async (context) => {
   if (why !== undefined) context.skip(why);
   const host = network!.address("node");
   const authority = await TestAuthority.create();

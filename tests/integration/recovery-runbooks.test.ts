@@ -136,7 +136,7 @@ describe.concurrent("the attic", () => {
 });
 
 describe.concurrent("disks", () => {
-  test("giving up a lost disk keeps the other keys, and the disk's come back from its attic", async (context) => {
+  test("giving up a lost disk keeps the other keys, and its own keys can be restored from its attic", async (context) => {
     const deployment = await deploy(context, ids, ["--backups", "0"]);
     const { nodes, shell, spawn } = deployment;
     const node = nodes[0]!;
@@ -190,7 +190,7 @@ describe.concurrent("backups", () => {
     expect(await valuesAt(other!)).toEqual(keys);
   });
 
-  test("another --partitions is refused with its cause, and the procedure changes it", async (context) => {
+  test("a different --partitions is refused with an explanation, and the documented procedure changes the count", async (context) => {
     const members = ids.slice(0, 2);
     const { nodes, path, shell, spawn, start } = await deploy(context, members);
     const [backup, restore] = printedCommands("backups.md", "Changing the partition count");

@@ -46,7 +46,7 @@ async function refused(node: string, args: readonly string[], code = 1, url = na
   return process.stderr;
 }
 
-test("no NATS at the URL", async () => {
+test("startup fails if no NATS server is at the URL", async () => {
   const url = `nats://127.0.0.1:${await freePort()}`;
   const sentence = await refused("node-3", [], 1, url);
   expect(sentence).toContain(url);
@@ -54,7 +54,7 @@ test("no NATS at the URL", async () => {
   expect(sentence).toContain("ringcache dev");
 });
 
-test("something that accepts at the URL and says nothing", async () => {
+test("startup fails if the server at the NATS URL accepts the connection but never responds", async () => {
   const server = createServer(() => {});
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   const address = server.address();
@@ -64,7 +64,7 @@ test("something that accepts at the URL and says nothing", async () => {
   expect(sentence).toContain(url);
 });
 
-test("a NATS server without JetStream", async () => {
+test("startup fails on a NATS server without JetStream", async () => {
   const plain = await startNatsServer({ jetstream: false });
   try {
     const sentence = await refused("node-3", [], 1, plain.url);
@@ -74,24 +74,24 @@ test("a NATS server without JetStream", async () => {
   }
 });
 
-test("a live node with the same id", async () => {
+test("startup fails if a live node has the same id", async () => {
   const sentence = await refused("node-1", []);
   expect(sentence).toContain('node "node-1" is already running');
 });
 
-test("another partition count", async () => {
+test("startup fails if the cluster has a different partition count", async () => {
   const sentence = await refused("node-3", ["-partitions", "128"]);
   expect(sentence).toContain("64 partitions");
   expect(sentence).toContain("128");
 });
 
-test("an HTTP port that is in use", async () => {
+test("startup fails if the HTTP port is in use", async () => {
   const sentence = await refused("node-3", ["-http", `127.0.0.1:${nodes[0]!.httpPort}`]);
   expect(sentence).toContain(String(nodes[0]!.httpPort));
   expect(sentence).toContain("in use");
 });
 
-test("a peer port that is in use", async () => {
+test("startup fails if the peer port is in use", async () => {
   const { members } = await nodes[0]!.status();
   const port = members[0]!.peer.split(":").at(-1)!;
   const sentence = await refused("node-3", ["--peer-port", `127.0.0.1:${port}`]);
@@ -107,7 +107,7 @@ test("a peer port that is in use", async () => {
   });
 });
 
-test("names that can't be", async () => {
+test("startup fails for an invalid node or cluster name", async () => {
   for (const name of ["", "a b", "a/b", "é", "a".repeat(65)]) {
     expect(await refused(name, [])).toContain("node");
   }
@@ -116,7 +116,7 @@ test("names that can't be", async () => {
   }
 });
 
-test("options that can't be", async () => {
+test("startup fails with exit code 2 for an invalid option", async () => {
   for (const args of [
     ["-partitions", "0"],
     ["-partitions", "many"],

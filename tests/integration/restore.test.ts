@@ -89,7 +89,7 @@ test("restore keeps or replaces each key whole, with its TTL", async () => {
   expect(await snapshot(redis)).toEqual(saved);
 });
 
-test("restore keeps values that have grown beyond the size limit of one run", async () => {
+test("restore keeps values that have grown beyond the size limit of one atomic batch", async () => {
   const { redis, command } = await start();
   const keys = Array.from({ length: 5 }, (_, i) => `{same}${i}`);
   for (const key of keys) await redis.set(key, "small");

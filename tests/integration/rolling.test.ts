@@ -25,7 +25,7 @@ async function missing(node: NodeProcess): Promise<string[]> {
   return answers.filter(({ status }) => status !== 200).map(({ key }) => key);
 }
 
-test("nodes that are killed while they drain lose nothing if each is stopped when the one before is ready", async () => {
+test("a rolling restart paced by /ready loses nothing, even if nodes are killed while they drain", async () => {
   const cluster = new Cluster(nats.url, ["-platform", "rolling"]);
   try {
     const ids = ["node-1", "node-2", "node-3"];
@@ -54,7 +54,7 @@ test("nodes that are killed while they drain lose nothing if each is stopped whe
   }
 });
 
-test("a node that can't get its share is ready after --ready-timeout, and says why", async () => {
+test("a node that can't get its share of partitions becomes ready after --ready-timeout, and says why", async () => {
   const cluster = new Cluster(nats.url, ["-platform", "unready", "--lease", "5m", "--ready-timeout", "2s"]);
   try {
     const one = await cluster.start("one");

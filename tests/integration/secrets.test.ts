@@ -26,7 +26,7 @@ function expectSilent(node: NodeProcess): void {
   expect(node.stdout + node.stderr).not.toContain(secret);
 }
 
-test("no password in the log, in any report or in the list of processes, also while NATS is away", async () => {
+test("passwords don't appear in the log, reports or the process list, even while NATS is down", async () => {
   const node = await cluster.start("node-1");
   expect(readFileSync(`/proc/${node.pid}/cmdline`, "utf8")).toMatch(
     /^ringcache start --node=node-1 --nats=\*\*\* /,
@@ -43,7 +43,7 @@ test("no password in the log, in any report or in the list of processes, also wh
   expectSilent(node);
 });
 
-test("no password in the sentence of a start that is refused", async () => {
+test("passwords don't appear in startup errors", async () => {
   const refused = [
     cluster.spawn("wrong", { nats: nats.url.replace("//", `//me:${secret}x@`) }),
     cluster.spawn("absent", { nats: `nats://me:${secret}@127.0.0.1:1` }),

@@ -40,7 +40,7 @@ const signIn = async (node: NodeProcess): Promise<string> => {
   return ((await response.json()) as { token: string }).token;
 };
 
-test("a token is refused at every node after /logout, also by one that starts later, and if NATS was away meanwhile", async () => {
+test("/logout revokes a token on every node, including one that starts later, and even if NATS was down", async () => {
   const [one, two] = await Promise.all([cluster.start("node-1"), cluster.start("node-2")]);
   const [token, kept, last] = [await signIn(one), await signIn(one), await signIn(two)];
   for (const node of [one, two]) expect(await statusOf(node, token)).toBe(200);

@@ -23,7 +23,7 @@ beforeAll(async () => {
 afterAll(() => nats?.stop());
 
 test.each([20, 22, 24, 26])(
-  "Node %i: slow readers of pipelined replies of 16 KB to 4 MB get every byte, from the node and through it",
+  "Node %i: slow readers of pipelined replies of 16 KB to 4 MB get every byte, for local and forwarded keys",
   async (major) => {
     const binary = await nodeBinary(major);
     const cluster = new Cluster(nats.url, ["--platform", `node-${major}`, "--redis", "127.0.0.1:0"]);

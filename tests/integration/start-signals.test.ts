@@ -17,7 +17,7 @@ vi.setConfig({ testTimeout: 120_000 });
 
 const shared = shareCluster();
 
-test("while NATS accepts the connection and says nothing", async () => {
+test("SIGTERM ends a start while NATS accepts the connection but never responds", async () => {
   const server = createServer();
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
   const address = server.address();
@@ -29,7 +29,7 @@ test("while NATS accepts the connection and says nothing", async () => {
   server.close();
 });
 
-test("while NATS doesn't answer requests", async () => {
+test("SIGTERM ends a start while NATS doesn't answer requests", async () => {
   const config = `server_name: a
     cluster { name: c, listen: "127.0.0.1:-1", routes: ["nats://127.0.0.1:1", "nats://127.0.0.1:2"] }`;
   const withoutQuorum = await startNatsServer({ config });
@@ -39,7 +39,7 @@ test("while NATS doesn't answer requests", async () => {
   await withoutQuorum.stop();
 });
 
-test("while another process of its id may still live", async () => {
+test("SIGTERM ends a start while another process with the same id may still be alive", async () => {
   const rival = await shared.cluster.start("node-1", { args: ["--lease", "5m"] });
   rival.signal("SIGSTOP");
   const node: NodeProcess = shared.cluster.spawn("node-1");
@@ -49,7 +49,7 @@ test("while another process of its id may still live", async () => {
   await rival.kill();
 });
 
-test("in its first moments, and the next one of its id is a member at once", async () => {
+test("after SIGTERM early in a start, the next node with that id joins without waiting", async () => {
   const first = shared.cluster.spawn("node-1", { args: ["-platform", "early"] });
   first.signal("SIGTERM");
   expect([0, null]).toContain((await first.exited).code);

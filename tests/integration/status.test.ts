@@ -40,7 +40,7 @@ describe("a healthy cluster", () => {
   });
   afterAll(() => cluster.end());
 
-  test("shows what every node does and has; exit code 0", async () => {
+  test("status shows each node's load and memory, and exits with code 0", async () => {
     const [one, two] = nodes as [NodeProcess, NodeProcess];
     await one.http.set("k", "v");
     const report = await eventually(
@@ -63,7 +63,7 @@ describe("a healthy cluster", () => {
     expect(text.stdout).not.toContain("\x1b");
   });
 
-  test("--watch without a terminal is refused, with --json it writes lines", async () => {
+  test("--watch is refused without a terminal, unless --json makes it print lines", async () => {
     const [one] = nodes as [NodeProcess];
     expect(await status("--watch", "--url", urlOf(one))).toEqual({
       code: 2,
@@ -79,7 +79,7 @@ describe("a healthy cluster", () => {
       expect(JSON.parse(line)).toMatchObject({ healthy: true });
   });
 
-  test("--watch: follows, goes on when the asked node dies, fits the window, gives the terminal back", async () => {
+  test("--watch refreshes, fails over when its node dies, fits the window, and restores the terminal", async () => {
     const [one, two, three] = nodes as [NodeProcess, NodeProcess, NodeProcess];
     const terminal = cluster.add(new PseudoTerminal(["status", "--watch", "--url", urlOf(one)], 100, 30));
     expect(await terminal.shows(/state +healthy/)).toContain(`from ${urlOf(one)}`);
@@ -125,7 +125,7 @@ describe("a healthy cluster", () => {
   });
 });
 
-test("partitions with too few copies, or without an owner: exit code 1, also with --json and in --watch", async () => {
+test("status exits with code 1 for under-replicated or unowned partitions, also with --json and --watch", async () => {
   const [one, two, three] = (await startThree("status-unhealthy", "--lease", "5m")) as [
     NodeProcess,
     NodeProcess,

@@ -88,7 +88,7 @@ async function stillWorks(): Promise<void> {
   await until(() => owned() === partitions, "everything is served again");
 }
 
-test("killed and started with an empty store: same members, same owners, and joins and leaves go on", async () => {
+test("after NATS restarts empty, members and owners are unchanged, and nodes can still join and leave", async () => {
   const before = await cluster();
   await server.kill();
   server.wipe();
@@ -97,7 +97,7 @@ test("killed and started with an empty store: same members, same owners, and joi
   await stillWorks();
 });
 
-test("away for longer than every lease, and then without its data", async () => {
+test("the cluster recovers when NATS returns empty after all leases have expired", async () => {
   const before = await cluster();
   await server.kill();
   server.wipe();
@@ -108,7 +108,7 @@ test("away for longer than every lease, and then without its data", async () => 
 });
 
 test.each(["ring", "members"])(
-  "the bucket %s alone is deleted",
+  "the cluster recovers when only the %s bucket is deleted",
   async (name) => {
     const before = await cluster();
     await deleteStream(`KV_loss-${name}`);
@@ -120,7 +120,7 @@ test.each(["ring", "members"])(
   120_000,
 );
 
-test("a node that starts on the empty store before the cluster is back is taken in, and its own platform goes", async () => {
+test("a node that starts on the emptied store before the map is restored abandons its new cluster and joins the old one", async () => {
   const before = await cluster();
   await server.kill();
   server.wipe();
@@ -144,7 +144,7 @@ test("a node that starts on the empty store before the cluster is back is taken 
   expect(incarnations(rings[0]!.table).slice(0, 3)).toEqual(incarnations(before));
 });
 
-test("somebody writes over everything that the cluster has in NATS: all of it is put back", async () => {
+test("the cluster restores all its keys in NATS after they are overwritten with garbage", async () => {
   const before = await cluster();
   const coordination = await connectNats({ url: server.url, runtime: systemRuntime, log: silentLog });
   const kept = {

@@ -98,7 +98,7 @@ function prefixed(length: number, rest: Uint8Array = Buffer.alloc(0)): Buffer {
   return Buffer.concat([prefix, rest]);
 }
 
-test("whoever says nothing gets nothing and is turned away", { timeout: 30_000 }, async () => {
+test("a silent connection to the peer port is closed without a reply", { timeout: 30_000 }, async () => {
   const { epoch } = await nodes[0]!.status();
   const { answer, tookMs } = await visit(undefined);
   expect(answer.length).toBe(0);
@@ -106,7 +106,7 @@ test("whoever says nothing gets nothing and is turned away", { timeout: 30_000 }
   await expectUndisturbed(epoch);
 });
 
-test("what isn't a handshake closes that connection and nothing else", async () => {
+test("an invalid peer handshake closes only that connection", async () => {
   const { epoch } = await nodes[0]!.status();
   const cases: Record<string, Uint8Array> = {
     "an HTTP request": Buffer.from("GET / HTTP/1.1\r\nHost: x\r\n\r\n"),
@@ -129,7 +129,7 @@ test("what isn't a handshake closes that connection and nothing else", async () 
   await expectUndisturbed(epoch);
 });
 
-test("a truncated frame, whether its sender stays or goes", async () => {
+test("a truncated handshake frame gets no reply, whether or not its sender closes the connection", async () => {
   const { epoch } = await nodes[0]!.status();
   const frame = encodeFrame(FrameType.hello, 0, 0, hello);
   const cuts = [1, 3, 4, 5, 9, 10, frame.length - 1];
@@ -141,7 +141,7 @@ test("a truncated frame, whether its sender stays or goes", async () => {
   await expectUndisturbed(epoch);
 });
 
-test("a crowd of strangers doesn't keep the nodes from each other", async () => {
+test("300 unauthenticated connections don't disrupt the peer links", async () => {
   const { epoch } = await nodes[0]!.status();
   const crowd = Array.from({ length: 300 }, (_, i) => visit(i % 2 === 0 ? undefined : Buffer.alloc(3)));
   await expectUndisturbed(epoch);

@@ -90,7 +90,7 @@ test.each([
   await client.disconnect();
 });
 
-test("clients of Redis Cluster find each node over TLS", async () => {
+test("Redis Cluster clients discover every node over TLS", async () => {
   const [port] = subject.clusterPorts;
   const ioredis = new Redis.Cluster([{ host: "127.0.0.1", port }], { redisOptions: { tls: trusted } });
   const nodeRedis = createCluster({
@@ -114,7 +114,7 @@ test("redis-cli and redis-benchmark work over TLS", async () => {
   expect(stdout.match(/requests per second/g)).toHaveLength(2);
 });
 
-test("the commands of ringcache call a node over TLS, and say why they can't", async () => {
+test("CLI commands reach a node over TLS, and explain TLS failures", async () => {
   const url = `https://localhost:${subject.nodes[0].httpPort}`;
   const ask = (...args: readonly string[]): Promise<{ stdout: string }> =>
     run(process.execPath, [program, ...args], { env: { ...process.env, RINGCACHE_URL: url } });
@@ -129,13 +129,13 @@ test("the commands of ringcache call a node over TLS, and say why they can't", a
   await expect(plain).rejects.toThrow("if the node uses TLS, use an https:// URL");
 });
 
-test("a node goes by any name, as its certificate shows whose that is", async () => {
+test("with TLS, a node accepts any Host header, because its certificate proves its identity", async () => {
   const socket = connect({ port: subject.nodes[0].httpPort, host: "127.0.0.1", ...trusted });
   socket.write("GET /stats HTTP/1.1\r\nHost: cache.example.com\r\nConnection: close\r\n\r\n");
   expect((await buffer(socket)).toString("latin1")).toMatch(/^HTTP\/1.1 200 OK\r\n/);
 });
 
-test("a client that ends its side at once gets the answer to what it has sent", async () => {
+test("a TLS client that half-closes after sending still gets its responses", async () => {
   const [node] = subject.nodes;
   const ask = async (port: number, request: string): Promise<string> => {
     // The type definitions lack `allowHalfOpen`, so the options aren't passed as a literal.
@@ -220,7 +220,7 @@ test("certificates are replaced under load without an error, when files change a
   expect(await end()).toBeGreaterThan(100);
 });
 
-describe("a node that wants certificates of its clients", () => {
+describe("client certificates", () => {
   const programs: Program[] = [];
   afterAll(async () => {
     for (const one of programs) await one.kill();
@@ -256,7 +256,7 @@ describe("a node that wants certificates of its clients", () => {
   test.each([
     ["require", { none: false, own: true, foreign: false }],
     ["request", { none: true, own: true, foreign: false }],
-  ])("%s: who comes in", async (clientAuth, expected) => {
+  ])("--tls-client-auth %s admits only the expected clients", async (clientAuth, expected) => {
     const ports = await start(clientAuth);
     const { cert, key } = await contentsOf(await authority.make("client"));
     const strangers = await TestAuthority.create();

@@ -53,7 +53,7 @@ async function keyOf(asked: NodeProcess, owner: string): Promise<string> {
 const traceId = "0af7651916cd43dd8448eb211c80319c";
 const spanId = "b7ad6b7169203331";
 
-test("one trace from the client's request to the owner on another node", async () => {
+test("one trace spans the client's request and its execution by the owner on another node", async () => {
   const cluster = new Cluster(nats.url, ["-platform", "traced"]);
   try {
     const [one] = await twoNodes(cluster, importing("otel-sdk.mjs", `SPANS_FILE=${spansFile}`));
@@ -95,7 +95,7 @@ test("one trace from the client's request to the owner on another node", async (
   }
 });
 
-test("where nobody has set OpenTelemetry up, ringcache imports nothing of it, and works", async () => {
+test("without an OpenTelemetry setup, ringcache works and imports no OpenTelemetry module", async () => {
   const cluster = new Cluster(nats.url, ["-platform", "untraced"]);
   try {
     const [one] = await twoNodes(cluster, importing("import-log.mjs", `IMPORTS_FILE=${importsFile}`));

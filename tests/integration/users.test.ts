@@ -42,7 +42,7 @@ afterAll(async () => {
   rmSync(folder, { recursive: true });
 });
 
-test("the file has hashes only, can be read by its owner only, and is listed without them", async () => {
+test("the users file stores only password hashes and has mode 0600, and `user list` omits the hashes", async () => {
   const text = readFileSync(file, "utf8");
   expect(text).toMatch(/^root admin \$scrypt\$\S+ ~\* &\*\napp write \$scrypt\$\S+ ~app:\*\n$/);
   expect(statSync(file).mode & 0o777).toBe(0o600);
@@ -55,11 +55,11 @@ test.each([
   [["add", "ann"], "\n", /^1 .*The password must be 1 to 512 bytes/],
   [["remove", "nobody"], "", /^1 .*User nobody does not exist/],
   [["sing"], "", /^2 .*takes add, list or remove/],
-])("user %j: one sentence says what is wrong", async (args, password, sentence) => {
+])("user %j fails with a one-line explanation", async (args, password, sentence) => {
   expect(await user(password, ...args)).toMatch(sentence);
 });
 
-test("on a terminal the password is asked for twice, and doesn't show", async () => {
+test("on a terminal, user add prompts for the password twice without echoing it", async () => {
   const terminal = new PseudoTerminal(["user", "add", "typed", "--users", file], 80, 24);
   programs.push(terminal);
   await terminal.shows(/Password for typed: /);
@@ -70,7 +70,7 @@ test("on a terminal the password is asked for twice, and doesn't show", async ()
   expect(terminal.stdout).not.toContain("hunter");
 });
 
-test("HTTP and Redis know the same users, also who is added, changed or removed while the node runs", async () => {
+test("HTTP and Redis share the same users, and follow changes to the file while the node runs", async () => {
   expect((await ask("/get?key=app:1")).status).toBe(401);
   expect((await ask("/get?key=app:1", "app:s3cret")).status).toBe(404);
   expect((await ask("/get?key=other", "app:s3cret")).status).toBe(403);
@@ -103,7 +103,7 @@ test("HTTP and Redis know the same users, also who is added, changed or removed 
   );
 });
 
-test("who guesses at both doors is slowed down and logged, and writes nothing into the log or the terminal", async () => {
+test("failed HTTP and Redis logins are throttled and logged, and can't inject text into the log or terminal", async () => {
   // These names include a forged log line and an escape sequence that sets the terminal's title.
   const names = ["root", '\n{"event":"fake"}\n', "\x1b]0;owned\x07", "hunter2"];
   const startMs = performance.now();
@@ -145,7 +145,7 @@ test("who guesses at both doors is slowed down and logged, and writes nothing in
   expect((await ask("/stats", "root:root's")).status).toBe(200);
 });
 
-test("whoever administers the cluster is named in the log", async () => {
+test("an admin operation is logged with its user and address", async () => {
   const admin = new Redis({ port: 6371, username: "root", password: "root's" });
   await admin.flushall();
   await admin.quit();
@@ -153,7 +153,7 @@ test("whoever administers the cluster is named in the log", async () => {
   expect(JSON.parse(line)).toMatchObject({ user: "root", address: "127.0.0.1" });
 });
 
-test("the command line calls nodes as a user, whose password comes from a file, a variable or the terminal", async () => {
+test("CLI commands authenticate with a password from a file, a variable or a prompt", async () => {
   const secret = join(folder, "secret");
   writeFileSync(secret, "root:root's\n");
   const run = async (env: Record<string, string>, ...args: string[]): Promise<string> => {
@@ -186,7 +186,7 @@ test("the command line calls nodes as a user, whose password comes from a file, 
   expect(terminal.screen).not.toContain("UNAUTHORIZED");
 });
 
-test("a mistake in the file leaves the users as they were, and is logged without its text", async () => {
+test("an invalid users file leaves the users unchanged, and is logged without its content", async () => {
   const text = readFileSync(file, "utf8");
   writeFileSync(file, `${text}ann admin hunter2\n`);
   await node.until(() => node.stdout.includes('"event":"file-refused"') || undefined, "it is logged", 10_000);
@@ -195,7 +195,7 @@ test("a mistake in the file leaves the users as they were, and is logged without
   writeFileSync(file, text);
 });
 
-test("a node doesn't start with users that can't be read, or with a password beside them", async () => {
+test("a node doesn't start with an unreadable users file, or with both --users and --redis-password", async () => {
   const start = async (...args: string[]): Promise<string> => {
     const program = new Program(["dev", ...args]);
     programs.push(program);

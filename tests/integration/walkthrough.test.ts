@@ -53,7 +53,7 @@ describe("the README's three-process walk-through", () => {
 
   const owner = "node-[123]";
 
-  test("every line, in its order", () => {
+  test("the set, get, owner and delete commands work in order", () => {
     const set = shell(`curl -X POST http://localhost:8081/set \\
   -H "Content-Type: application/json" \\
   -d '{"key":"user:1","value":"Alice"}'`) as { node: string };
@@ -80,7 +80,7 @@ describe("the README's three-process walk-through", () => {
     expect(shell("curl http://localhost:8082/get?key=user:1")).toEqual({ found: false, node: set.node });
   });
 
-  test("statistics and health", () => {
+  test("/stats, /health and /ready return the documented fields", () => {
     const stats = shell("curl http://localhost:8081/stats") as { partitions: number[] };
     expect(stats).toMatchObject({
       node_id: "node-1",
@@ -154,7 +154,7 @@ describe("testing rebalancing", () => {
     expect(entries.reduce((sum, count) => sum + count)).toBe(keys.length);
   }
 
-  test("two nodes, a third one joins, one stops", async () => {
+  test("all keys survive when a third node joins and another one stops", async () => {
     const one = await startNode("node-1", 8081);
     const two = await startNode("node-2", 8082);
     await settled([one, two]);

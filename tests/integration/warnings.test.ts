@@ -102,7 +102,7 @@ test("a member that doesn't answer is a warning", async () => {
   await expect.poll(() => status(nodes[0])).toEqual(healthy);
 });
 
-test("through a node that has no GET /warnings, status takes them from the samples", async () => {
+test("if a node has no GET /warnings, status takes the warnings from the samples", async () => {
   const node = await cluster.start("a");
   const report = await node.status();
   const members = ["a", "b", "c"].map((id) => ({ ...report.members[0], id }));
@@ -135,7 +135,7 @@ test("status waits for a slow node for as long as --timeout allows", async () =>
   expect(JSON.parse(stdout)).toMatchObject({ healthy: true, samples: { a: expect.anything() } });
 });
 
-test("the client certificate and the CA for NATS are watched, until their files are replaced", async () => {
+test("status warns of an expiring NATS client certificate or CA until its file is replaced", async () => {
   const server = selfSigned(dir, "server", 5);
   const own = selfSigned(dir, "own", 6);
   writeFileSync(join(dir, "trusted.pem"), readFileSync(own.cert));
@@ -170,7 +170,7 @@ test("the client certificate and the CA for NATS are watched, until their files 
   await expect.poll(() => status(node)).toEqual(attention(ofCa));
 });
 
-test("a secret file that can't be reloaded is a warning until it can", async () => {
+test("status warns of a secret file for as long as it can't be reloaded", async () => {
   const [password, secret] = [join(dir, "password"), join(dir, "secret")];
   const writeFiles = () => {
     writeFileSync(password, "a long password");
@@ -201,7 +201,7 @@ test("a secret file that can't be reloaded is a warning until it can", async () 
   await expect.poll(() => status(node)).toEqual(healthy);
 });
 
-test("the certificates of a PostgreSQL URL are watched, also in PKCS #12", () => {
+test("the expiry of a PostgreSQL URL's certificates is monitored, also in PKCS #12", () => {
   const [ca, own] = [selfSigned(dir, "ca", 3), selfSigned(dir, "own", 4)];
   const pfx = join(dir, "own.p12");
   execFileSync("openssl", [

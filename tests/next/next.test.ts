@@ -167,7 +167,7 @@ describe.each(["next", "ringcache"])("a server with the caches of %s", (name) =>
   });
 });
 
-test("two servers share pages and data, hear of what is revalidated, and keep data over a new deployment", {
+test("two servers share pages, data and revalidations, and data survives a new deployment", {
   timeout: 300_000,
 }, async () => {
   const deployment = deploy("first");
@@ -267,7 +267,7 @@ test.each<[string, (deployment: string, release: string) => NodeJS.ProcessEnv]>(
   await Promise.all([one.stop(), two.stop()]);
 });
 
-test("with @fortedigital/nextjs-cache-handler two servers share data by the Redis doors of two nodes", {
+test("with @fortedigital/nextjs-cache-handler, two servers share data through the Redis ports of two nodes", {
   timeout: 300_000,
 }, async () => {
   const deployment = deploy("redis");

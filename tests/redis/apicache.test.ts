@@ -53,7 +53,7 @@ async function startServer(port: number): Promise<string> {
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}/made`;
 }
 
-test("apicache answers from what another server has kept", async () => {
+test("apicache serves a response that another server has cached", async () => {
   const [one, two] = [await startServer(subject.ports[0]), await startServer(subject.ports[1])];
   const client = new Redis(subject.ports[2]);
   closings.push(() => client.disconnect());

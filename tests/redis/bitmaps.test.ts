@@ -185,7 +185,7 @@ test("corrupt and forged HyperLogLogs get Redis's replies", async () => {
   ]);
 });
 
-test("COMMAND describes them as Redis does", async () => {
+test("COMMAND describes the bitmap and HyperLogLog commands as Redis does", async () => {
   const names = [...((await redis.acl("CAT", "bitmap")) as string[]), "pfadd", "pfcount", "pfmerge"];
   const infoOf = async (client: Redis): Promise<unknown> =>
     JSON.parse(

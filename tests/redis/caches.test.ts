@@ -45,7 +45,7 @@ describe("@keyv/redis", () => {
     return one;
   }
 
-  test("values and lifetimes", async () => {
+  test("values and TTLs are shared between nodes", async () => {
     const [first, second] = [keyv(0, "app"), keyv(1, "app")];
     expect(await first.set("user", { name: "Ada", tags: ["x"] }, 100_000)).toBe(true);
     expect(await second.get("user")).toEqual({ name: "Ada", tags: ["x"] });
@@ -59,7 +59,7 @@ describe("@keyv/redis", () => {
     await expect.poll(() => plain(1).dbsize(), { timeout: 15_000 }).toBe(0);
   });
 
-  test("many at once, which it sends as a transaction over many slots", async () => {
+  test("bulk operations work, although they are transactions across many slots", async () => {
     const [first, second] = [keyv(0, "app"), keyv(2, "app")];
     const entries = Array.from({ length: 50 }, (_, i) => ({ key: `many:${i}`, value: i, ttl: 100_000 }));
     await first.setMany(entries);
@@ -86,7 +86,7 @@ describe("@keyv/redis", () => {
   });
 });
 
-test("cache-manager", async () => {
+test("cache-manager shares entries between nodes", async () => {
   const [first, second] = [0, 1].map((door) => {
     const cache = createCache({ stores: [createKeyv(url(door as 0 | 1))], ttl: 100_000 });
     ends.push(() => cache.disconnect());
@@ -111,7 +111,7 @@ test("cache-manager", async () => {
   expect(await plain(2).dbsize()).toBe(0);
 });
 
-test("bentocache: driver and bus", async () => {
+test("bentocache's Redis driver and bus work across nodes", async () => {
   const bento = (door: 0 | 1 | 2) => {
     const connection = { host: "127.0.0.1", port: subject.ports[door] };
     const cache = new BentoCache({
@@ -155,7 +155,7 @@ test("bentocache: driver and bus", async () => {
   await expect.poll(() => plain(2).keys("bentocache:*"), { timeout: 15_000 }).toEqual([]);
 });
 
-test("unstorage", async () => {
+test("unstorage's Redis driver shares items between nodes", async () => {
   const storage = (door: 0 | 1 | 2) => {
     const one = createStorage({
       driver: unstorageRedis({ base: "un", host: "127.0.0.1", port: subject.ports[door] }),
@@ -183,7 +183,7 @@ test("unstorage", async () => {
   expect(await second.getKeys()).toEqual([]);
 });
 
-test("async-cache-dedupe invalidates by references, which it keeps in sets, at whichever node", async () => {
+test("async-cache-dedupe invalidates by reference across nodes", async () => {
   const compute = vi.fn(async (id: number) => ({ id }));
   const cache = (door: 0 | 1 | 2) => {
     const storage = { type: "redis", options: { client: plain(door), invalidation: true } } as const;
@@ -203,7 +203,7 @@ test("async-cache-dedupe invalidates by references, which it keeps in sets, at w
   expect(compute).toHaveBeenCalledTimes(4);
 });
 
-test("async-cache-dedupe without invalidation", async () => {
+test("async-cache-dedupe shares and clears entries with invalidation off", async () => {
   const compute = vi.fn(async (id: number) => ({ id }));
   const cache = (door: 0 | 1 | 2) =>
     createDedupe({ ttl: 100, storage: { type: "redis", options: { client: plain(door) } } }).define(

@@ -40,7 +40,7 @@ async function repeated<T>(run: () => Promise<T>): Promise<T> {
   }
 }
 
-test("clients of Redis Cluster see every key once while nodes join and leave", async () => {
+test("Redis Cluster clients see every key once while nodes join and leave", async () => {
   const rootNodes = subject.clusterPorts.map((port) => ({ host: "127.0.0.1", port }));
   const ioredis = new Redis.Cluster(rootNodes);
   const nodeRedis = createCluster({
@@ -114,7 +114,7 @@ const joinsMin = Number(process.env.REDIS_JOINS || 3);
 /** Enough rounds of random commands to use each entry of `manners` twice. */
 const playedMin = 6;
 
-test("replies are the same while nodes join and leave", { timeout: 240_000 }, async () => {
+test("replies match Redis while nodes join and leave", { timeout: 240_000 }, async () => {
   const [first, ...others] = subject.nodes;
   let isOver = false;
   let joins = 0;

@@ -35,13 +35,13 @@ async function ownerOf(key: string): Promise<number> {
   return owner;
 }
 
-test("who doesn't own a key says who does", async () => {
+test("a node that doesn't own a key replies with MOVED to its owner", async () => {
   const owners = new Set<number>();
   for (let i = 0; i < 40; i++) owners.add(await ownerOf(`absent:${i}`));
   expect([...owners].sort()).toEqual([0, 1, 2]);
 });
 
-test("keys of different slots go into no command together", async () => {
+test("a command with keys in different slots fails with CROSSSLOT", async () => {
   const owner = await ownerOf("{a}1");
   const crossing = "-CROSSSLOT Keys in request don't hash to the same slot\r\n";
   for (const args of [
@@ -67,7 +67,7 @@ test("a transaction is refused when one of its keys lives elsewhere", async () =
   expect(await text(elsewhere, "EXEC")).toMatch(/^-EXECABORT /);
 });
 
-test("a node speaks of its own keys, so that all nodes together name each once", async () => {
+test("SCAN, KEYS, DBSIZE and FLUSHALL cover only a node's own keys, so all nodes together list each key once", async () => {
   const client = new Redis.Cluster([{ host: "127.0.0.1", port: subject.clusterPorts[0] }]);
   const all = Array.from({ length: 300 }, (_, i) => `own:${i}`);
   await Promise.all(all.map((key) => client.set(key, key)));
@@ -94,7 +94,7 @@ test("a node speaks of its own keys, so that all nodes together name each once",
   expect(await text(2, "FLUSHDB")).toBe("+OK\r\n");
 });
 
-test("what comes at once is answered as what comes one by one", async () => {
+test("pipelined commands get the same replies and redirects as single ones", async () => {
   const owners = new Map<number, string[]>();
   for (let i = 0; i < 40; i++) {
     const owner = await ownerOf(`mixed:${i}`);
@@ -130,7 +130,7 @@ test("what comes at once is answered as what comes one by one", async () => {
   }
 });
 
-test("the map of the cluster names every slot once, and every node", async () => {
+test("CLUSTER SLOTS, SHARDS and NODES list every slot once, and every node", async () => {
   for (const node of [0, 1, 2]) {
     const ranges = (await tree(node, "CLUSTER", "SLOTS")).elements!.map(({ elements }) => ({
       from: Number(elements![0]!.text),
@@ -161,7 +161,7 @@ test("the map of the cluster names every slot once, and every node", async () =>
   expect(await text(0, "CLUSTER", "NOPE")).toBe("-ERR unknown subcommand 'NOPE'. Try CLUSTER HELP.\r\n");
 });
 
-test("a channel of a slot is subscribed to and published to where the slot is", async () => {
+test("SSUBSCRIBE and SPUBLISH redirect to the owner of the channel's slot", async () => {
   const channel = "{x}news";
   const owner = await ownerOf("x");
   const elsewhere = (owner + 1) % 3;
@@ -187,7 +187,7 @@ test("a channel of a slot is subscribed to and published to where the slot is", 
   }
 });
 
-test("clients that know of clusters, and redis-cli -c, follow", async () => {
+test("cluster clients and redis-cli -c follow redirects", async () => {
   const [one, two] = subject.clusterPorts;
   const ioredis = new Redis.Cluster([{ host: "127.0.0.1", port: one }]);
   const nodeRedis = createCluster({ rootNodes: [{ url: `redis://127.0.0.1:${two}` }] });

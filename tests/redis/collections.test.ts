@@ -16,7 +16,7 @@ beforeAll(async () => {
 });
 afterAll(() => subject?.end());
 
-test("a large collection is copied and renamed to wherever the other key is, and takes its place at once", async () => {
+test("COPY and RENAME move a large collection across slots and replace the destination whole", async () => {
   const client = new Redis(subject.ports[0]);
   const from = "{a}from";
   const kinds: readonly (readonly [add: (name: string) => string[], read: (key: string) => string[]])[] = [
@@ -53,7 +53,7 @@ test("a large collection is copied and renamed to wherever the other key is, and
   client.disconnect();
 });
 
-test("whoever takes members from a list to others of other slots at the same time gets each of them once", async () => {
+test("concurrent RPOPLPUSH across slots moves each item exactly once", async () => {
   const clients = await Promise.all([0, 1, 2, 0, 1, 2].map((i) => RespConnection.connect(subject.ports[i]!)));
   const members = Array.from({ length: 200 }, (_, i) => `job:${i}`);
   await clients[0]!.command("RPUSH", "{a}waiting", ...members);
@@ -75,7 +75,7 @@ test("whoever takes members from a list to others of other slots at the same tim
   for (const client of clients) client.close();
 });
 
-test("large collections are whole when a node has died, and leave nothing behind", async () => {
+test("large collections survive a node's crash intact, and leave no keys behind when deleted", async () => {
   const client = await RespConnection.connect(subject.ports[0]);
   const ask = async (...args: string[]): Promise<string> =>
     (await client.command(...args)).toString("latin1");

@@ -21,7 +21,7 @@ import {
 const runs = (usual: number): number => Number(process.env.REDIS_RUNS || usual);
 
 // Without replicas, many commands take a shorter code path.
-describe.each([0, 1])("%i backups", (backups) => {
+describe.each([0, 1])("%i replicas", (backups) => {
   let redis: RedisServer;
   let subject: RedisSubject;
   beforeAll(async () => {
@@ -32,14 +32,17 @@ describe.each([0, 1])("%i backups", (backups) => {
     await Promise.all([redis?.stop(), subject?.end()]);
   });
 
-  test.each<Manner>(["steps", "whole"])("replies are the same in several databases: %s", async (manner) => {
-    const sides = { expected: redis.port, actual: subject.ports[2] };
-    const sequence = manner === "steps" ? databasesOfTwo : databasesOfOne;
-    await fc.assert(
-      fc.asyncProperty(sequence, (steps) => play(steps, sides, 2, manner, databases)),
-      { numRuns: runs(30) },
-    );
-  });
+  test.each<Manner>(["steps", "whole"])(
+    "replies match Redis across several databases: %s",
+    async (manner) => {
+      const sides = { expected: redis.port, actual: subject.ports[2] };
+      const sequence = manner === "steps" ? databasesOfTwo : databasesOfOne;
+      await fc.assert(
+        fc.asyncProperty(sequence, (steps) => play(steps, sides, 2, manner, databases)),
+        { numRuns: runs(30) },
+      );
+    },
+  );
 
   test("replies to HGETDEL, HGETEX and HSETEX are those of Valkey", async (context) => {
     needsPrograms(context, "valkey-server");
@@ -57,7 +60,7 @@ describe.each([0, 1])("%i backups", (backups) => {
       ["steps", 30],
       ["whole", 75],
       ["bytes", 15],
-    ])("replies are the same: %s", async (manner, usual) => {
+    ])("replies match Redis: %s", async (manner, usual) => {
       const sides = { expected: redis.port, actual: subject.ports[protocol === 2 ? 0 : 1] };
       const sequence = manner === "steps" ? sequenceOfTwo : sequenceOfOne;
       await fc.assert(

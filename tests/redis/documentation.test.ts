@@ -5,7 +5,7 @@ import { commandDefinitions } from "../../src/redis/commands/index.ts";
 
 const textOf = (path: string): string => readFileSync(new URL(`../../${path}`, import.meta.url), "utf8");
 
-test("the table names each client and package at its installed version", () => {
+test("docs/redis.md lists each client and package at its installed version", () => {
   const { devDependencies } = JSON.parse(textOf("package.json")) as {
     devDependencies: Record<string, string>;
   };
@@ -20,7 +20,7 @@ test("the table names each client and package at its installed version", () => {
   expect(beside.length).toBe(4);
 });
 
-test("the page names every command of Redis 7.2 that is missing", () => {
+test("docs/redis.md lists every unsupported command of Redis 7.2", () => {
   const all = JSON.parse(textOf("tests/redis/commands-of-7.2.json")) as Record<string, readonly string[]>;
   const rows = Object.entries(all).flatMap(([group, names]) => {
     const missing = names.filter((name) => commandDefinitions[name]?.handle === undefined);

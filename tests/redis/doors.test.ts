@@ -33,7 +33,7 @@ function connect(node: 0 | 1 | 2): Redis {
   return client;
 }
 
-test("what is written through one door is read through the other, at any node", async () => {
+test("HTTP and Redis clients read each other's writes, on any node", async () => {
   const [one, two, three] = subject.nodes;
   for (let i = 0; i < 30; i++) {
     expect((await one.http.set(`http:${i}`, `over HTTP ${i}`)).status).toBe(200);
@@ -60,7 +60,7 @@ async function answerAfterEnd(port: number, request: string): Promise<string> {
   return (await buffer(socket)).toString("latin1");
 }
 
-test("a hash is one whichever node is asked, and no value to those who know values only", async () => {
+test("a hash is readable on every node, and is the wrong type for GET and HTTP", async () => {
   const redis = connect(0);
   const names = Array.from({ length: 12 }, (_, i) => `hash:${i}`);
   for (const [i, name] of names.entries()) {
@@ -87,7 +87,7 @@ test("a hash is one whichever node is asked, and no value to those who know valu
   expect(found.size).toBe(2 * names.length);
 });
 
-test("a client that ends its side after its request gets the answer, whichever node has the key", async () => {
+test("a client that half-closes after its request gets the response, whichever node owns the key", async () => {
   const [{ http }] = subject.nodes;
   const owners = new Set<unknown>();
   const value = "v".repeat(300_000);
@@ -117,7 +117,7 @@ describe("an unavailable database", () => {
     ["SELECT within a transaction", ["MULTI", "SELECT 16"], ["+OK\r\n", outOfRange]],
     ["SWAPDB", ["SWAPDB 0 1"], ["-ERR SWAPDB is not supported\r\n"]],
     ["what isn't a number", ["SELECT x"], ["-ERR value is not an integer or out of range\r\n"]],
-  ])("after %s nothing is carried out, until SELECT 0", async (_, lines, replies) => {
+  ])("after %s, all commands are refused until SELECT 0", async (_, lines, replies) => {
     const redis = connect(1);
     for (let i = 0; i < 20; i++) await redis.set(`other:${i}`, "kept");
     const isOpen = lines[0] === "MULTI";
@@ -152,7 +152,7 @@ describe("an unavailable database", () => {
     }
   });
 
-  test("the cluster port refuses SELECT, MOVE and COPY to one, which abort a transaction", async () => {
+  test("the cluster port refuses SELECT, MOVE and COPY to another database, which abort a transaction", async () => {
     const connection = await RespConnection.connect(subject.clusterPorts[0]);
     const ask = async (line: string): Promise<string> => String(await connection.command(...line.split(" ")));
     for (const line of ["MOVE a 1", "COPY a a DB 1", "COPY a a REPLACE DB 0 DB 2", "SELECT 1"]) {
@@ -167,7 +167,7 @@ describe("an unavailable database", () => {
   test.each([
     ["ioredis 5", Redis],
     ["ioredis 6", Redis6 as unknown as typeof Redis],
-  ])("%s with `db` goes on regardless, and does no harm", async (_, Client) => {
+  ])("%s ignores the failed SELECT of its `db` option, but can't touch database 0", async (_, Client) => {
     await connect(0).set("other", "kept");
     const client = new Client({ port: subject.ports[0], db: 16 });
     open.push(client);
@@ -180,7 +180,7 @@ describe("an unavailable database", () => {
     expect(await client.get("other")).toBe("kept");
   });
 
-  test("selecting one is logged", async () => {
+  test("a failed SELECT is logged", async () => {
     await expect(
       connect(2)
         .on("error", () => {})
@@ -191,7 +191,7 @@ describe("an unavailable database", () => {
       .toContainEqual(expect.objectContaining({ kind: "database" }));
   });
 
-  test("node-redis with one in its URL says so, and doesn't connect", async () => {
+  test("node-redis fails to connect if its URL names the database", async () => {
     const client = createClient({
       url: `redis://127.0.0.1:${subject.ports[0]}/16`,
       socket: { reconnectStrategy: (_, cause) => cause },
@@ -201,7 +201,7 @@ describe("an unavailable database", () => {
   });
 });
 
-test("PUBSUB counts the subscribers of all nodes, at the cluster door those of one", async () => {
+test("PUBSUB counts the subscribers of all nodes, but only local ones on the cluster port", async () => {
   const [one, two, three] = [connect(0), connect(1), connect(2)];
   await two.subscribe("news", "sports");
   await three.subscribe("news");
@@ -232,7 +232,7 @@ test("PUBSUB counts the subscribers of all nodes, at the cluster door those of o
   }
 });
 
-test("rate-limiter-flexible's script for Valkey", async () => {
+test("rate-limiter-flexible's Valkey limiter counts across nodes", async () => {
   const limiter = (node: 0 | 1) => {
     const storeClient = new Valkey(subject.ports[node]);
     open.push(storeClient);
@@ -249,7 +249,7 @@ test("a script loaded at one node runs at another", async () => {
   expect(await connect(1).evalsha(sha, 1, "scripted")).toBe(7);
 });
 
-test("a deep pipeline is answered in its order, however much of it waits", async () => {
+test("a deep pipeline is answered in order, however many of its commands have to wait", async () => {
   const connection = await RespConnection.connect(subject.ports[0]);
   const count = 4_000;
   const requests = Array.from({ length: count }, (_, i) =>
@@ -265,7 +265,7 @@ test("a deep pipeline is answered in its order, however much of it waits", async
   connection.close();
 });
 
-test("a cluster client goes on while nodes join and leave", async () => {
+test("a cluster client keeps working while nodes join and leave", async () => {
   const client = new Redis.Cluster([{ host: "127.0.0.1", port: subject.ports[0] }]);
   open.push(client);
   const written = new Map<string, string>();

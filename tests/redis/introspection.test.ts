@@ -56,14 +56,14 @@ async function clientLine(client: Redis, asked: Redis = client): Promise<Record<
 }
 
 describe("INFO", () => {
-  test("counts keys that were found and that weren't, wherever they lie", async () => {
+  test("counts keyspace hits and misses, whichever node owns the keys", async () => {
     const client = connect();
     for (let i = 0; i < 20; i++) await client.set(`key:${i}`, "value");
     for (let i = 0; i < 30; i++) await client.get(`key:${i}`);
     expect([await counted("keyspace_hits"), await counted("keyspace_misses")]).toEqual([20, 10]);
   });
 
-  test("counts the calls of each command, those that failed and those that were refused", async () => {
+  test("counts total, failed and rejected calls per command", async () => {
     const client = connect();
     const pipeline = client.pipeline();
     for (let i = 0; i < 50; i++) pipeline.set("text", "value").get("text");
@@ -95,7 +95,7 @@ describe("INFO", () => {
 });
 
 describe("CLIENT", () => {
-  test("LIST says where a client is, and what it has subscribed to and watches", async () => {
+  test("LIST shows a client's address, subscriptions and watched keys", async () => {
     const asked = connect();
     const client = connect();
     await client.watch("a", "b");
@@ -116,7 +116,7 @@ describe("CLIENT", () => {
     expect(line).toContain(" sub=2 psub=1 ");
   });
 
-  test("KILL closes the connections to which its options apply", async () => {
+  test("KILL closes the connections that match its filters", async () => {
     const [asked, victim, other] = [connect(), connect(), connect()];
     for (const client of [victim, other]) client.on("error", () => {});
     const id = await victim.client("ID");
@@ -148,7 +148,7 @@ test("every command with subcommands has HELP, which names them", async () => {
   }
 });
 
-test("tools find what they ask for", async () => {
+test("ROLE, SLOWLOG, LATENCY and MEMORY reply as monitoring tools expect", async () => {
   const client = connect();
   expect(await client.call("ROLE")).toEqual(["master", expect.any(Number), []]);
   expect(await client.call("SLOWLOG", "RESET")).toBe("OK");

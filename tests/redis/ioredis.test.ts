@@ -47,7 +47,7 @@ describe.each(clients)("%s", (_, Client) => {
     await first.flushall();
   });
 
-  test("values, counters and lifetimes, written through one node, read through another", async () => {
+  test("values, counters and TTLs written through one node are read through another", async () => {
     expect(await first.set("greeting", "hello")).toBe("OK");
     expect(await second.get("greeting")).toBe("hello");
     expect(await third.get("absent")).toBeNull();
@@ -66,7 +66,7 @@ describe.each(clients)("%s", (_, Client) => {
     expect(await third.exists("greeting")).toBe(0);
   });
 
-  test("what has expired is gone, through every node", async () => {
+  test("an expired key is gone on every node", async () => {
     await first.set("short", "lived", "PX", 80);
     await second.setex("long", 1_000, "lived");
     await expect.poll(() => third.get("short"), { timeout: 15_000 }).toBeNull();
@@ -74,7 +74,7 @@ describe.each(clients)("%s", (_, Client) => {
     expect(await first.get("long")).toBe("lived");
   });
 
-  test("many keys in one command, wherever they live", async () => {
+  test("multi-key commands work across nodes", async () => {
     const entries = Object.fromEntries(Array.from({ length: 200 }, (_, i) => [`many:${i}`, `value ${i}`]));
     expect(await first.mset(entries)).toBe("OK");
     expect(await second.mget(...Object.keys(entries), "absent")).toEqual([...Object.values(entries), null]);
@@ -89,7 +89,7 @@ describe.each(clients)("%s", (_, Client) => {
     expect(await second.dbsize()).toBe(0);
   });
 
-  test("keys and values are bytes", async () => {
+  test("keys and values are binary-safe", async () => {
     const key = Buffer.from([0, 13, 10, 255, 254]);
     const value = Buffer.from(Array.from({ length: 256 }, (_, i) => i));
     await first.set(key, value);
@@ -99,7 +99,7 @@ describe.each(clients)("%s", (_, Client) => {
     expect((await third.getBuffer("large"))?.equals(large)).toBe(true);
   });
 
-  test("a pipeline's replies come in its order, errors in their places", async () => {
+  test("a pipeline's replies and errors arrive in request order", async () => {
     const pipeline = first.pipeline();
     for (let i = 0; i < 500; i++) pipeline.set(`pipe:${i}`, i).get(`pipe:${i}`);
     pipeline.incr("pipe:text");
@@ -111,7 +111,7 @@ describe.each(clients)("%s", (_, Client) => {
     expect(results?.[1_003]).toEqual([null, "x"]);
   });
 
-  test("a transaction is carried out whole, or not at all", async () => {
+  test("a transaction is executed completely or not at all", async () => {
     expect(await first.multi().set("{t}a", "1").incr("{t}a").get("{t}a").exec()).toEqual([
       [null, "OK"],
       [null, 2],
@@ -127,7 +127,7 @@ describe.each(clients)("%s", (_, Client) => {
     expect(await first.get("{t}a")).toBe("changed!");
   });
 
-  test("messages published through one node reach who subscribes at another", async () => {
+  test("a message published on one node reaches subscribers on another", async () => {
     const received = once(second, "message");
     const matched = once(third, "pmessage");
     expect(await second.subscribe("news", "other")).toBe(2);
@@ -141,7 +141,7 @@ describe.each(clients)("%s", (_, Client) => {
     expect(await second.get("absent")).toBeNull();
   });
 
-  test("errors are Redis's", async () => {
+  test("error messages match Redis", async () => {
     await expect(first.call("NOPE", "a")).rejects.toThrow(
       "ERR unknown command 'NOPE', with args beginning with: 'a' ",
     );
@@ -161,7 +161,7 @@ describe.each(clients)("%s Cluster", (_, Client) => {
     return client;
   }
 
-  test("keys go where they live, and are read by a client that started elsewhere", async () => {
+  test("keys are routed to their owners, and are read by a client with a different seed node", async () => {
     const [first, second] = [connect(subject.clusterPorts[0]), connect(subject.clusterPorts[2])];
     const keys = Array.from({ length: 300 }, (_, i) => `cluster:${i}`);
     await Promise.all(keys.map((key) => first.set(key, `of ${key}`, "EX", 100)));
@@ -183,7 +183,7 @@ describe.each(clients)("%s Cluster", (_, Client) => {
     expect(await Promise.all(keys.map((key) => second.del(key)))).toEqual(keys.map(() => 1));
   });
 
-  test("pipelines, transactions and many keys within a slot", async () => {
+  test("pipelines, transactions and multi-key commands work within a slot", async () => {
     const client = connect(subject.clusterPorts[1]);
     await client.mset("{s}1", "a", "{s}2", "b");
     expect(await client.mget("{s}1", "{s}2", "{s}3")).toEqual(["a", "b", null]);
@@ -198,7 +198,7 @@ describe.each(clients)("%s Cluster", (_, Client) => {
     expect(await client.del("{s}1", "{s}2", "{s}n")).toBe(3);
   });
 
-  test("publish and subscribe", async () => {
+  test("a published message reaches a subscriber", async () => {
     const [listener, speaker] = [connect(subject.clusterPorts[0]), connect(subject.clusterPorts[1])];
     const received = once(listener as unknown as Redis, "message");
     expect(await listener.subscribe("cluster news")).toBe(1);

@@ -37,7 +37,7 @@ function expectUnharmed(): void {
 
 const text = (reply: Buffer): string => reply.toString("latin1", 0, 200);
 
-test("what must happen at once and is too large is refused at every node, and does nothing", async () => {
+test("an atomic request that is too large is refused on every node and has no effect", async () => {
   const big = Buffer.alloc(16 * mib, "x");
   const connections = await Promise.all(subject.ports.map((port) => RespConnection.connect(port)));
   const [first] = connections as [RespConnection];
@@ -89,7 +89,7 @@ function lengthOf(
   });
 }
 
-test("MGET within one slot gives more than a frame holds at once, at every node", async () => {
+test("MGET within one slot returns more than fits in one frame, on every node", async () => {
   const keys = Array.from({ length: 24 }, (_, i) => `{one}:${i}`);
   const expected = "*24\r\n".length + 24 * (`$${mib}\r\n`.length + mib + 2);
   const client = await RespConnection.connect(subject.ports[0]);
@@ -102,7 +102,7 @@ test("MGET within one slot gives more than a frame holds at once, at every node"
   expectUnharmed();
 });
 
-test("MGET over many slots gives far more than a node may hold", async () => {
+test("MGET across slots returns far more than a node can buffer", async () => {
   const [port] = subject.ports;
   const client = await RespConnection.connect(port);
   const keys = Array.from({ length: 40 }, (_, i) => `part:${i}`);

@@ -71,7 +71,7 @@ describe("rate-limiter-flexible", () => {
     ["iovalkey", (door) => ioredis(door, Valkey as unknown as typeof Redis)],
     ["node-redis 6", (door) => nodeRedis(door)],
     ["node-redis 4", (door) => nodeRedis(door, createClient4 as unknown as typeof createClient)],
-  ])("over %s: two nodes count together", async (name, connect) => {
+  ])("over %s: two nodes share one limit", async (name, connect) => {
     // The package's documentation requires this option with node-redis.
     const useRedisPackage = name.startsWith("node-redis");
     const limiter = async (door: Door) =>
@@ -101,7 +101,7 @@ describe("rate-limiter-flexible", () => {
     expect(await first.get("other")).toBeNull();
   });
 
-  test("without an end: no script, but a transaction", async () => {
+  test("a limit that never resets works, using a transaction instead of a script", async () => {
     const limiter = (door: Door) =>
       new RateLimiterRedis({ storeClient: ioredis(door), points: 2, duration: 0 });
     const [first, second] = [limiter(0), limiter(2)];
@@ -111,7 +111,7 @@ describe("rate-limiter-flexible", () => {
     expect(await ioredis(1).pttl("rlflx:user")).toBe(-1);
   });
 
-  test("a key that is no number: Redis's error", async () => {
+  test("a non-numeric key gives the same error as in Redis", async () => {
     await ioredis(1).set("rlflx:user", "text");
     const limiter = new RateLimiterRedis({ storeClient: ioredis(0), points: 2, duration: 10 });
     await expect(limiter.consume("user")).rejects.toThrow(/^ERR value is not an integer or out of range/);
@@ -135,7 +135,7 @@ describe("@fastify/rate-limit", () => {
   test.each([
     ["ioredis 5", Redis],
     ["ioredis 6", Redis6 as unknown as typeof Redis],
-  ])("over %s: two servers count together", async (_, Client) => {
+  ])("over %s: two servers share one limit", async (_, Client) => {
     const [first, second] = [await server(0, Client), await server(1, Client)];
     const replies = [await first.inject("/"), await second.inject("/"), await first.inject("/")];
     expect(replies.map(({ statusCode }) => statusCode)).toEqual([200, 200, 429]);
@@ -170,7 +170,7 @@ describe("rate-limit-redis with express-rate-limit", () => {
         return (command, ...args) => client.call(command!, ...args);
       },
     ],
-  ])("over %s: two servers count together", async (_, connect) => {
+  ])("over %s: two servers share one limit", async (_, connect) => {
     const server = async (door: Door) => {
       const store = new LimitStore({ sendCommand: (await connect(door)) as never });
       const app = express();
@@ -192,7 +192,7 @@ describe("rate-limit-redis with express-rate-limit", () => {
   });
 });
 
-test("connect-redis with express-session: a session goes on at another server", async () => {
+test("connect-redis with express-session: a session continues on another server", async () => {
   const server = async (door: Door) => {
     const store = new SessionStore({ client: await nodeRedis(door) });
     const app = express();

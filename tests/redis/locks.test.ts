@@ -19,7 +19,7 @@ afterAll(async () => {
   await subject?.end();
 });
 
-test("Redlock: who wants one of several keys is refused while another holds them all", async () => {
+test("Redlock: a multi-key lock blocks other clients from each of its keys", async () => {
   const [one, other] = clients.map((client) => new Redlock([client], { retryCount: 0 })) as [
     Redlock,
     Redlock,
@@ -32,7 +32,7 @@ test("Redlock: who wants one of several keys is refused while another holds them
   await (await other.acquire(["{r}2"], 60_000)).release();
 });
 
-test("redis-semaphore: a mutex has one holder, a semaphore as many as it says, and each place counts", async () => {
+test("redis-semaphore: a mutex, a semaphore and a multi-permit semaphore enforce their limits", async () => {
   const [one, other] = clients;
   const options = { refreshInterval: 0, lockTimeout: 60_000, acquireAttemptsLimit: 1 };
   const [first, second] = [new Mutex(one, "m", options), new Mutex(other, "m", options)];
@@ -52,7 +52,7 @@ test("redis-semaphore: a mutex has one holder, a semaphore as many as it says, a
   );
 });
 
-test("Redisson: whoever waits for a lock at another node is told when it is free, in a transaction too", async (context) => {
+test("Redisson: an unlock, also in a transaction, notifies a waiter on another node", async (context) => {
   needsPrograms(context, "mvn");
   const wanted = scripts.filter(({ sentBy }) => /^Redisson.*, (un)?lock$/.test(sentBy));
   const texts = await loadTexts(wanted);

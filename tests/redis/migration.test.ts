@@ -526,7 +526,7 @@ test("a copy onto its own source, and a node without a Redis port, are refused",
   }
 });
 
-test("an export through a client node names the library entries that lose something", async (context) => {
+test("an export through a client node names the library entries that lose metadata", async (context) => {
   needsPrograms(context, "nats-server");
   const nats = await startNatsServer();
   onTestFinished(() => nats.stop());

@@ -53,7 +53,7 @@ describe.each(versions)("%s", (_, { createClient }) => {
     await first.flushAll();
   });
 
-  test("values, counters and lifetimes, written through one node, read through another", async () => {
+  test("values, counters and TTLs written through one node are read through another", async () => {
     expect(await first.ping()).toBe("PONG");
     expect(await first.set("greeting", "hello")).toBe("OK");
     expect(await second.get("greeting")).toBe("hello");
@@ -75,13 +75,13 @@ describe.each(versions)("%s", (_, { createClient }) => {
     expect(await second.del(["renamed", "copied", "absent"])).toBe(2);
   });
 
-  test("what has expired is gone, through every node", async () => {
+  test("an expired key is gone on every node", async () => {
     await first.set("short", "lived", { PX: 80 });
     await expect.poll(() => third.get("short"), { timeout: 15_000 }).toBeNull();
     expect(await second.ttl("short")).toBe(-2);
   });
 
-  test("many keys in one command, wherever they live", async () => {
+  test("multi-key commands work across nodes", async () => {
     const entries = Array.from({ length: 200 }, (_, i) => [`many:${i}`, `value ${i}`] as [string, string]);
     expect(await first.mSet(entries)).toBe("OK");
     expect(await second.mGet([...entries.map(([key]) => key), "absent"])).toEqual([
@@ -94,7 +94,7 @@ describe.each(versions)("%s", (_, { createClient }) => {
     expect(await first.unlink(entries.map(([key]) => key))).toBe(200);
   });
 
-  test("commands sent in one turn keep their order", async () => {
+  test("commands sent in one tick keep their order", async () => {
     const replies = await Promise.all(
       Array.from({ length: 500 }, (_, i) => [
         first.set(`turn:${i % 7}`, String(i)),
@@ -104,7 +104,7 @@ describe.each(versions)("%s", (_, { createClient }) => {
     expect(replies.filter((_, i) => i % 2 === 1)).toEqual(Array.from({ length: 500 }, (_, i) => String(i)));
   });
 
-  test("a transaction is carried out whole, or not at all", async () => {
+  test("a transaction is executed completely or not at all", async () => {
     expect(await first.multi().set("{t}a", "1").incr("{t}a").get("{t}a").exec()).toEqual(["OK", 2, "2"]);
     await second.watch("{t}a");
     await third.set("{t}a", "changed");
@@ -114,7 +114,7 @@ describe.each(versions)("%s", (_, { createClient }) => {
     expect(await first.get("{t}a")).toBe("changed!");
   });
 
-  test("messages published through one node reach who subscribes at another", async () => {
+  test("a message published on one node reaches subscribers on another", async () => {
     const heard = new Set<string>();
     const noteOf = (who: string) => (message: string, channel: string) =>
       void heard.add(`${who}: ${channel}: ${message}`);
@@ -127,7 +127,7 @@ describe.each(versions)("%s", (_, { createClient }) => {
     expect(await second.get("absent")).toBeNull();
   });
 
-  test("errors are Redis's", async () => {
+  test("error messages match Redis", async () => {
     await first.set("text", "x");
     await expect(first.incr("text")).rejects.toThrow("ERR value is not an integer or out of range");
     await expect(first.sendCommand(["NOPE"])).rejects.toThrow(/^ERR unknown command 'NOPE'/);
@@ -135,7 +135,7 @@ describe.each(versions)("%s", (_, { createClient }) => {
     await expect(first.select(99_999)).rejects.toThrow(/^ERR .*(DB|database)/);
   });
 
-  test("who is connected can be asked", async () => {
+  test("CLIENT and INFO describe the connection and the server", async () => {
     await first.clientSetName("tester");
     expect(await first.clientGetName()).toBe("tester");
     expect((await first.clientInfo()).name).toBe("tester");
@@ -152,7 +152,7 @@ describe.each(versions)("%s cluster", (_, { createCluster }) => {
     return client;
   }
 
-  test("keys go where they live, and are read by a client that started elsewhere", async () => {
+  test("keys are routed to their owners, and are read by a client with a different seed node", async () => {
     const [first, second] = [await connect(subject.clusterPorts[0]), await connect(subject.clusterPorts[2])];
     const keys = Array.from({ length: 300 }, (_, i) => `cluster:${i}`);
     await Promise.all(keys.map((key) => first.set(key, `of ${key}`, { EX: 100 })));
@@ -165,7 +165,7 @@ describe.each(versions)("%s cluster", (_, { createCluster }) => {
     expect(await Promise.all(keys.map((key) => second.del(key)))).toEqual(keys.map(() => 1));
   });
 
-  test("publish and subscribe", async () => {
+  test("a published message reaches a subscriber", async () => {
     const [listener, speaker] = [
       await connect(subject.clusterPorts[0]),
       await connect(subject.clusterPorts[1]),

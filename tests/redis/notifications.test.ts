@@ -118,7 +118,7 @@ async function heard(port: number, at: number, sent = lines): Promise<string[]> 
   return events;
 }
 
-test("clients of other nodes hear the same events as from Redis, in the same order", async () => {
+test("subscribers on other nodes get the same events as from Redis, in the same order", async () => {
   expect(await connect(subject.ports[0]).config("GET", "notify-keyspace-events")).toEqual([
     "notify-keyspace-events",
     "AKE",
@@ -151,7 +151,7 @@ test("HSETEX, HGETEX and HGETDEL send the events that Redis 8.8 sends", async ()
   ).toEqual(steps.flatMap(([, names]) => names!.match(/\w+/g) ?? []));
 });
 
-test("SMOVE is told as a change of both sets", async () => {
+test("SMOVE sends events for both sets", async () => {
   const sent = ["DEL {t}s {t}r", "SADD {t}s a b", "SMOVE {t}s {t}r b", "SET {t}end 1 PX 30"];
   const expected = await heard(redis.port, redis.port, sent);
   expect((await heard(subject.ports[0], subject.ports[1], sent)).sort()).toEqual(expected.sort());

@@ -60,7 +60,7 @@ const commands = (...lines: readonly string[]): string =>
     .map((line) => encode(line.split(" ").map((word) => word.replaceAll("_", " "))).toString("latin1"))
     .join("");
 
-describe("inline commands", () => {
+describe("inline commands are parsed as in Redis", () => {
   test.each([
     ["simple", "PING\r\nSET a 1\r\nGET a\r\n"],
     ["ended by LF alone", "PING\nGET a\n"],
@@ -96,7 +96,7 @@ test("no command summary is copied from Redis", async () => {
   expect((await summariesOf(subject.ports[1])).filter((summary) => theirs.has(summary))).toEqual([]);
 });
 
-describe("what is no request", () => {
+describe("malformed requests are handled as in Redis", () => {
   test.each([
     ["no bulk", "*1\r\n:3\r\n"],
     ["another type", "*2\r\n$3\r\nGET\r\n+a\r\n"],
@@ -119,7 +119,7 @@ describe("what is no request", () => {
   ])("%s", (_, input) => isTheSame(input, ""));
 });
 
-describe("errors", () => {
+describe("command errors match Redis", () => {
   test.each([
     ["unknown", commands("nope", "NOPE a b", `NOPE ${"x".repeat(200)} y z`, "NOPE _quoted'", "get|set a")],
     ["with line ends in them", encode(["NO\r\nPE", "a\r\nb"]).toString("latin1")],
@@ -132,7 +132,7 @@ describe("errors", () => {
   ])("%s", (_, input) => isTheSame(input));
 });
 
-describe("connections", () => {
+describe("connection and server commands match Redis", () => {
   test.each([
     ["HELLO", commands("HELLO", "HELLO 3", "HELLO 2", "HELLO 3 SETNAME me", "CLIENT GETNAME")],
     ["HELLO, wrong", commands("HELLO 4", "HELLO x", "HELLO 3 AUTH a", "HELLO 3 SETNAME a_b", "GET a")],
@@ -199,7 +199,7 @@ describe("connections", () => {
   ])("%s", (_, input) => isTheSame(input));
 });
 
-describe("transactions", () => {
+describe("transactions match Redis", () => {
   test.each([
     ["plain", commands("MULTI", "SET a 1", "INCR a", "GET a", "EXEC", "GET a")],
     [
@@ -226,7 +226,7 @@ describe("transactions", () => {
   ])("%s", (_, input) => isTheSame(input));
 });
 
-test("who hears what it publishes itself is answered first, and never within the reply of an EXEC, as since Redis 7.2", async () => {
+test("a subscriber's own message follows the reply to its PUBLISH or EXEC, as since Redis 7.2", async () => {
   const lines = ["HELLO 3", "SUBSCRIBE a", "PUBLISH a hi", "MULTI", "PING", "PUBLISH a ho", "PING", "EXEC"];
   const bytes = Buffer.from(`${commands(...lines)}QUIT\r\n`, "latin1");
   const all = await received(subject.ports[0], bytes, false);
@@ -237,7 +237,7 @@ test("who hears what it publishes itself is answered first, and never within the
   );
 });
 
-describe.each([2, 3])("publish and subscribe in RESP%i", (protocol) => {
+describe.each([2, 3])("pub/sub matches Redis in RESP%i", (protocol) => {
   test.each([
     ["nothing", ["UNSUBSCRIBE", "PUNSUBSCRIBE", "UNSUBSCRIBE a b"]],
     ["in and out", ["SUBSCRIBE a b a", "UNSUBSCRIBE a", "UNSUBSCRIBE c", "UNSUBSCRIBE", "GET a"]],
@@ -262,7 +262,7 @@ describe.each([2, 3])("publish and subscribe in RESP%i", (protocol) => {
     ["within a transaction", ["MULTI", "SUBSCRIBE a", "PUBLISH nobody hi", "EXEC", "PING", "UNSUBSCRIBE"]],
   ])("%s", (_, lines) => isTheSame(commands(...(protocol === 3 ? ["HELLO 3"] : []), ...lines)));
 
-  test("a message, and one that matches a pattern too", async () => {
+  test("a message is delivered for its channel and for each matching pattern", async () => {
     const heard = async (port: number): Promise<string> => {
       const listener = await RespConnection.connect(port);
       const speaker = await RespConnection.connect(port);

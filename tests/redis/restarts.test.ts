@@ -50,7 +50,7 @@ test("a large RENAME leaves the old set or the new one when the client's node is
   await expectWhole(survivor, await killDuringRename(subject.nodes[0], survivor));
 });
 
-test("the disk of a killed node has the old set or the new one, and nothing else", async () => {
+test("after a kill during a large RENAME, the disk has the old set or the new one, and no leftovers", async () => {
   const [nats, folder] = [await startNatsServer(), mkdtempSync(join(tmpdir(), "ringcache-rename-"))];
   const cluster = new Cluster(nats.url, ["--redis", "127.0.0.1:0", "--data", folder, "--fsync", "always"]);
   onTestFinished(async () => {

@@ -9,7 +9,7 @@ function shown(reply: unknown): unknown {
   return Buffer.isBuffer(reply) ? `${reply.length} bytes, CRC ${crc32(reply)}` : reply;
 }
 
-describe.each([0, 1])("%i backups", (backups) => {
+describe.each([0, 1])("%i replicas", (backups) => {
   let subject: RedisNodes;
   const clients: Redis[] = [];
 
@@ -26,7 +26,7 @@ describe.each([0, 1])("%i backups", (backups) => {
   const sizes = [0, 1, 100, 161, 70_000, 700_000];
   const keyOf = (i: number): string => (i % 13 === 0 ? `${i}:${"k".repeat(1_100)}` : `key:${i}`);
 
-  test("every key of a pipeline has its own answer, in order, among all other commands", async () => {
+  test("pipelined GETs mixed with other commands get the right replies, in order", async () => {
     const [first, second] = clients as [Redis, Redis];
     const count = 200;
     const values = Array.from({ length: count }, (_, i) => Buffer.alloc(sizes[i % sizes.length]!, `${i};`));
@@ -55,7 +55,7 @@ describe.each([0, 1])("%i backups", (backups) => {
     expect(replies.map(([, reply]) => shown(reply))).toEqual(wanted);
   });
 
-  test("requests that are prepared together have their own replies, in order, wherever their keys are", async () => {
+  test("batched commands get the right replies, in order, whichever nodes own their keys", async () => {
     const client = clients[1]!;
     const requests: [wanted: unknown, command: string, ...args: (string | number)[]][] = [];
     for (let i = 0; i < 100; i++) {
@@ -85,7 +85,7 @@ describe.each([0, 1])("%i backups", (backups) => {
     expect(replies.map(([error, reply]) => error ?? reply)).toEqual(requests.map(([wanted]) => wanted));
   });
 
-  test("whatever is asked of one key in a row happens in that order, at its owner and through others", async () => {
+  test("consecutive commands on one key run in order, on its owner and through other nodes", async () => {
     for (const [i, client] of clients.entries()) {
       const [list, text] = [`{row}list:${i}`, `{row}text:${i}`];
       const pipeline = client.pipeline();
@@ -114,7 +114,7 @@ describe.each([0, 1])("%i backups", (backups) => {
     }
   });
 
-  test("an MGET has every key's value in its place, wherever it is and however large", async () => {
+  test("MGET returns values in key order, whatever their owners and sizes", async () => {
     const count = 200;
     const keys = Array.from({ length: count }, (_, i) => `${keyOf(i)} of many`);
     const values = keys.map((_, i) => Buffer.alloc(sizes[i % sizes.length]!, `${i};`));
@@ -138,7 +138,7 @@ describe.each([0, 1])("%i backups", (backups) => {
     }
   });
 
-  test("a client that only asks for what other nodes own is answered while it goes on asking", async () => {
+  test("a client that keeps sending GETs for remote keys keeps getting replies", async () => {
     const keys = Array.from({ length: 600 }, (_, i) => `many:${i}`);
     await Promise.all(keys.map((key) => clients[0]!.set(key, key)));
     for (const client of clients) {

@@ -187,6 +187,8 @@ describe.each([
   });
 
   describe.each([2, 3] as const)("RESP%i", (protocol) => {
-    test.each(wanted)("$sentBy", (script) => compare(script, texts.get(script.sha1)!, protocol));
+    test.each(wanted)("$sentBy replies as in Redis", (script) =>
+      compare(script, texts.get(script.sha1)!, protocol),
+    );
   });
 });

@@ -26,7 +26,7 @@ test.for([
   connection.close();
 });
 
-test("what one node dumps another restores, and it is the same", async () => {
+test("a value from DUMP on one node is restored unchanged on another", async () => {
   const [one, two] = await Promise.all([0, 1].map((i) => RespConnection.connect(subject.ports[i]!)));
   for (const line of ["SET a text", "HSET b f 1 g 2", "SADD c 1 2 x", "ZADD d 1 x 2 y", "RPUSH e x y x"]) {
     await one!.command(...line.split(" "));
@@ -43,7 +43,7 @@ test("what one node dumps another restores, and it is the same", async () => {
   two!.close();
 });
 
-test("a hash whose fields expire keeps the expiry of its key, wherever it goes", async () => {
+test("COPY and RENAME keep both the key TTL and the field TTLs of a hash", async () => {
   const connection = await RespConnection.connect(subject.ports[0]);
   const ask = async (line: string): Promise<string> => String(await connection.command(...line.split(" ")));
   const numberOf = async (line: string): Promise<number> => Number(/-?\d+\r\n$/.exec(await ask(line))![0]);

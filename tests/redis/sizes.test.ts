@@ -130,19 +130,19 @@ function singleKeyCommands(n: number): Command[] {
   ];
 }
 
-test("commands with 100,000 members", () => expectSame(singleKeyCommands(100_000)));
+test("commands with 100,000 members match Redis", () => expectSame(singleKeyCommands(100_000)));
 
-test.each(["pipeline", "multi"] as const)("large commands in a %s", (mode) =>
+test.each(["pipeline", "multi"] as const)("large commands in a %s match Redis", (mode) =>
   expectSame(singleKeyCommands(6_000), mode),
 );
 
-test("large commands on the cluster port", async () => {
+test("large commands on the cluster port match Redis", async () => {
   const cluster = new Cluster([{ host: "127.0.0.1", port: subject.clusterPorts[0] }]);
   clients.push(cluster);
   await expectSame(singleKeyCommands(6_000), "bare", cluster);
 });
 
-test("large commands in a script", () => {
+test("large commands in a script match Redis", () => {
   const script = `return {
     redis.call('ZADD', KEYS[1], unpack(ARGV)),
     redis.call('SADD', KEYS[2], unpack(ARGV)),
@@ -183,29 +183,35 @@ test("large sets are combined within a slot and across slots", () =>
     ...["ZUNIONSTORE {a}z 2 {a}z {b}2 WEIGHTS 2 -3", "ZRANGE {a}z 0 -1 WITHSCORES"],
   ]));
 
-test.each(["a", "b"])("types, TTLs and rounding of commands on the slots of {a} and {%s}", (tag) =>
-  expectSame(
-    [
-      ...["SET {a}text x", "SADD {a}s 1 2", "SET {_}to x EX 100", "RPUSH {a}l 1 2"],
-      ...["SINTER {_}none {a}text", "SDIFFSTORE {_}to {a}none {a}text", "ZUNION 2 {_}none {a}text WEIGHTS x"],
-      ...[
-        "SMOVE {a}none {_}to 1",
-        "SMOVE {a}s {_}to 9",
-        "LMOVE {a}l {_}to LEFT LEFT",
-        "RPOPLPUSH {a}none {_}to",
-      ],
-      ...["LMPOP 3 {a}none {_}to {a}l LEFT", "ZRANGESTORE {_}to {a}s 0 -1", "RENAMENX {a}s {_}to"],
-      ...["SUNIONSTORE {_}to {a}s", "TTL {_}to", "SMOVE {a}s {_}to 1", "SINTERSTORE {_}to {a}s {a}none"],
-      ...["LMOVE {a}l {_}l LEFT RIGHT", "RPOPLPUSH {a}l {_}l", "COPY {_}l {a}l", "RENAME {a}text {_}l"],
-      ...["ZADD {a}x 1 m 0 n 0 o", "ZADD {_}y 1e16 m inf n", "ZADD {a}z -1e16 m"],
-      "ZUNION 3 {a}x {_}y {a}z WITHSCORES",
-      ...["ZADD {a}n 5 n", "ZINTER 2 {_}y {a}n WEIGHTS 0 1 WITHSCORES"],
-      "ZINTER 2 {_}y {a}n WEIGHTS 0 1 AGGREGATE MIN WITHSCORES",
-    ].map((line) => line.replaceAll("{_}", `{${tag}}`)),
-  ),
+test.each(["a", "b"])(
+  "type errors, TTLs and rounding match Redis for commands on the slots of {a} and {%s}",
+  (tag) =>
+    expectSame(
+      [
+        ...["SET {a}text x", "SADD {a}s 1 2", "SET {_}to x EX 100", "RPUSH {a}l 1 2"],
+        ...[
+          "SINTER {_}none {a}text",
+          "SDIFFSTORE {_}to {a}none {a}text",
+          "ZUNION 2 {_}none {a}text WEIGHTS x",
+        ],
+        ...[
+          "SMOVE {a}none {_}to 1",
+          "SMOVE {a}s {_}to 9",
+          "LMOVE {a}l {_}to LEFT LEFT",
+          "RPOPLPUSH {a}none {_}to",
+        ],
+        ...["LMPOP 3 {a}none {_}to {a}l LEFT", "ZRANGESTORE {_}to {a}s 0 -1", "RENAMENX {a}s {_}to"],
+        ...["SUNIONSTORE {_}to {a}s", "TTL {_}to", "SMOVE {a}s {_}to 1", "SINTERSTORE {_}to {a}s {a}none"],
+        ...["LMOVE {a}l {_}l LEFT RIGHT", "RPOPLPUSH {a}l {_}l", "COPY {_}l {a}l", "RENAME {a}text {_}l"],
+        ...["ZADD {a}x 1 m 0 n 0 o", "ZADD {_}y 1e16 m inf n", "ZADD {a}z -1e16 m"],
+        "ZUNION 3 {a}x {_}y {a}z WITHSCORES",
+        ...["ZADD {a}n 5 n", "ZINTER 2 {_}y {a}n WEIGHTS 0 1 WITHSCORES"],
+        "ZINTER 2 {_}y {a}n WEIGHTS 0 1 AGGREGATE MIN WITHSCORES",
+      ].map((line) => line.replaceAll("{_}", `{${tag}}`)),
+    ),
 );
 
-test("members of several megabytes", () => {
+test("commands on members of several megabytes match Redis", () => {
   const large = (letter: string, sizeMib: number): string => letter.repeat(sizeMib * mib);
   return expectSame([
     ["HSET {a}h", fields(1_000)],

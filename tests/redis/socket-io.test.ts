@@ -56,7 +56,7 @@ async function join(port: number): Promise<Socket> {
 }
 
 describe.each(Object.entries(adapters))("%s", (_, adapter) => {
-  test("servers know of each other's clients, reach them, and ask one another", async () => {
+  test("servers list and message each other's clients, and exchange server-side events", async () => {
     const started = [];
     for (const port of subject.ports) started.push(await startServer(port, adapter));
     const servers = started.map(({ server }) => server);

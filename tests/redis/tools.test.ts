@@ -65,7 +65,7 @@ async function fill(count: number): Promise<void> {
 }
 
 describe("redis-cli", () => {
-  test("one command", async () => {
+  test("runs commands from its arguments and from stdin", async () => {
     expect(await cli(0, "SET", "a", "1", "EX", "1000")).toBe("OK\n");
     expect(await cli(1, "GET", "a")).toBe("1\n");
     expect(await cli(2, "INCR", "a")).toBe("2\n");
@@ -80,14 +80,14 @@ describe("redis-cli", () => {
     );
   });
 
-  test("-3: RESP3", async () => {
+  test("-3 uses RESP3", async () => {
     expect(await cli(0, "-3", "SET", "a", "1")).toBe("OK\n");
     expect(await cli(1, "-3", "--no-raw", "GET", "a")).toBe('"1"\n');
     expect(await cli(2, "-3", "--no-raw", "GET", "absent")).toBe("(nil)\n");
     expect(await cli(2, "-3", "--no-raw", "HELLO")).toMatch(/"proto" => \(integer\) 3/);
   });
 
-  test("-c: whichever node it is given", async () => {
+  test("-c works from any node", async () => {
     for (const [i, port] of subject.clusterPorts.entries()) {
       for (let n = 0; n < 6; n++) {
         const { output } = await run("redis-cli", ["-c", "-p", String(port), "SET", `c:${n}`, `${i}`]);
@@ -113,7 +113,7 @@ describe("redis-cli", () => {
     expect(slot.output).toBe("5474\n");
   });
 
-  test("--scan, with and without a pattern", async () => {
+  test("--scan lists keys, with and without a pattern", async () => {
     await fill(300);
     const keys = (await cli(1, "--scan")).trim().split("\n");
     expect(new Set(keys).size).toBe(300);
@@ -121,7 +121,7 @@ describe("redis-cli", () => {
     expect([...new Set(some)].sort()).toEqual(Array.from({ length: 10 }, (_, i) => `key:12${i}`));
   });
 
-  test("--bigkeys and --memkeys", async () => {
+  test("--bigkeys and --memkeys find the largest key", async () => {
     await fill(100);
     const { output } = await run("redis-cli", ["-p", String(subject.ports[1]), "--bigkeys"]);
     expect(output).toMatch(/Biggest string found .*"key:99"\S* has 100 bytes/);
@@ -130,7 +130,7 @@ describe("redis-cli", () => {
     expect(memory.output).toMatch(/Biggest string found .*"key:\d+"\S* has \d+ bytes/);
   });
 
-  test("--stat", async () => {
+  test("--stat prints its statistics", async () => {
     await fill(5);
     const args = ["-p", String(subject.ports[0]), "--stat", "-i", "0.05"];
     const { output } = await run("redis-cli", args, "", (text) => text.split("\n").length > 5);
@@ -139,14 +139,14 @@ describe("redis-cli", () => {
     expect(output).toMatch(/^\d+\s+\d+(\.\d+)?[BKMG]\s+\d+\s+\d+\s+\d+ \(\+\d+\)\s+\d+/m);
   });
 
-  test("--pipe", async () => {
+  test("--pipe loads commands in bulk", async () => {
     const lines = Array.from({ length: 2_000 }, (_, i) => `SET pipe:${i} ${i}\r\n`).join("");
     const { output } = await run("redis-cli", ["-p", String(subject.ports[1]), "--pipe"], lines);
     expect(output).toContain("errors: 0, replies: 2000");
     expect(await cli(2, "GET", "pipe:1999")).toBe("1999\n");
   });
 
-  test("--latency and INFO", async () => {
+  test("--latency and INFO work", async () => {
     const args = ["-p", String(subject.ports[0]), "--raw", "--latency", "-i", "1"];
     expect((await run("redis-cli", args)).output).toMatch(/^\d+ \d+ [\d.]+ \d+/);
     expect(await cli(0, "INFO")).toMatch(/^loading:0\r$/m);
@@ -154,7 +154,7 @@ describe("redis-cli", () => {
 });
 
 describe("redis-benchmark", () => {
-  test("plain", async () => {
+  test("runs with and without pipelining", async () => {
     for (const pipeline of ["1", "16"]) {
       const args = ["-p", String(subject.ports[0]), "-n", "2000", "-c", "20", "-r", "1000", "-P", pipeline];
       const { code, output } = await run("redis-benchmark", [
@@ -176,7 +176,7 @@ describe("redis-benchmark", () => {
     }
   });
 
-  test("--cluster", async () => {
+  test("--cluster finds all three nodes and runs", async () => {
     const args = ["-p", String(subject.clusterPorts[1]), "--cluster", "-n", "3000", "-c", "12", "-r", "1000"];
     const { code, output } = await run("redis-benchmark", [...args, "-t", "set,get", "-q"]);
     expect(code, output).toBe(0);

@@ -205,7 +205,7 @@ async function play(ports: readonly number[], steps: readonly string[]): Promise
   });
 }
 
-test.each(Object.entries(scenarios))("%s", async (_title, steps) => {
+test.each(Object.entries(scenarios))("tracking matches Redis: %s", async (_title, steps) => {
   const flush = ["0 FLUSHALL"];
   // Two clients on one node, and a writer on another.
   const [here, there] = subject.ports;
@@ -214,7 +214,7 @@ test.each(Object.entries(scenarios))("%s", async (_title, steps) => {
   expect(await play([here, there, here], steps)).toEqual(expected);
 });
 
-test("who has read very many keys at once is told to forget everything when one changes", async () => {
+test("a client that read very many keys in one command gets a full invalidation when one changes", async () => {
   const [here, there] = subject.ports;
   const [reader, writer] = [new Client(here), new Client(there)];
   await reader.ask("HELLO", "3");
@@ -230,7 +230,7 @@ test("who has read very many keys at once is told to forget everything when one 
   expect(reader.frames.findLast(isPush)!.elements![1]!.elements!.map(({ text }) => text)).toEqual(["one"]);
 });
 
-test("node-redis keeps what it has read, and forgets it when another node's client changes it", async () => {
+test("node-redis's client-side cache is invalidated by a write on another node", async () => {
   const cache = new BasicClientSideCache({ ttl: 0, maxEntries: 100 });
   const url = (port: number): string => `redis://127.0.0.1:${port}`;
   const reader = await createClient({

@@ -54,7 +54,7 @@ test.each([
   ["ioredis 5", Redis],
   ["ioredis 6", Redis6 as unknown as typeof Redis],
   ["iovalkey", Valkey as unknown as typeof Redis],
-])("%s", async (name, Client) => {
+])("%s authenticates over TLS and is limited to the user's permissions", async (name, Client) => {
   const client = new Client(ports.redis, "127.0.0.1", { tls: trusted, ...who });
   const key = `shop:${name}`;
   expect(await client.pipeline().set(key, "1").incr(key).get(key).exec()).toEqual([
@@ -70,7 +70,7 @@ test.each([
 test.each([
   ["node-redis 6", createClient],
   ["node-redis 4", createClient4 as unknown as typeof createClient],
-])("%s", async (name, create) => {
+])("%s authenticates over TLS and is limited to the user's keys", async (name, create) => {
   const client = create({
     ...who,
     socket: { port: ports.redis + 1, host: "127.0.0.1", tls: true, ...trusted },
@@ -82,7 +82,7 @@ test.each([
   await client.disconnect();
 });
 
-test("clients of Redis Cluster give every node the name and password", async () => {
+test("Redis Cluster clients authenticate to every node over TLS", async () => {
   const ioredis = new Redis.Cluster([{ host: "127.0.0.1", port: ports.cluster }], {
     redisOptions: { tls: trusted, ...who },
   });
@@ -99,7 +99,7 @@ test("clients of Redis Cluster give every node the name and password", async () 
   ioredis.disconnect();
 });
 
-test("redis-cli", async () => {
+test("redis-cli authenticates over TLS", async () => {
   const args = [
     "-p",
     String(ports.redis),

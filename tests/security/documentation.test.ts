@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 
 const page = new URL("../../docs/security.md", import.meta.url);
 
-test("each cell of the table of doors names a test that there is, or says why there is none", () => {
+test("each cell of the security matrix links to an existing test, or says why there is none", () => {
   const rows = readFileSync(page, "utf8")
     .split("\n")
     .filter((line) => /^\| (HTTP|dashboard|Redis|other nodes|to NATS)\b/.test(line));

@@ -25,7 +25,7 @@ async function signedIn(name: string): Promise<RespConnection> {
   return connection;
 }
 
-test("a request without its arguments gets an error, and nothing else happens", async () => {
+test("a restricted user's command without arguments gets only an arity error", async () => {
   const connection = await signedIn("limited");
   for (const name of ["PUBLISH", "GET", "SET", "SUBSCRIBE", "MGET", "SPUBLISH", "PSUBSCRIBE"]) {
     expect(String(await connection.command(name))).toBe(
@@ -35,7 +35,7 @@ test("a request without its arguments gets an error, and nothing else happens", 
   connection.close();
 });
 
-test("who signs in as somebody else hears no more of what the first one could", async () => {
+test("authenticating as another user ends the previous user's subscriptions and tracking", async () => {
   const writer = await signedIn("admin");
   const listener = await signedIn("spy");
   await listener.command("HELLO", "3");
@@ -50,7 +50,7 @@ test("who signs in as somebody else hears no more of what the first one could", 
   listener.close();
 });
 
-test("what becomes of a key is told to nobody who may not use it", async () => {
+test("keyspace notifications reach only users who may access the key", async () => {
   const [writer, every, some] = await Promise.all(["admin", "spy", "hearer"].map(signedIn));
   for (const listener of [every!, some!]) await listener.command("PSUBSCRIBE", "__key*");
   for (const [channel, text] of [
@@ -64,7 +64,7 @@ test("what becomes of a key is told to nobody who may not use it", async () => {
   for (const connection of [writer, every, some]) connection!.close();
 });
 
-test("who is removed is closed, however much they have asked for", async () => {
+test("a removed user's connections are closed, even while they are busy", async () => {
   const writer = await signedIn("admin");
   const spies = await Promise.all(Array.from({ length: 20 }, () => signedIn("spy")));
   const closed = spies.map(async (connection) => {
@@ -79,7 +79,7 @@ test("who is removed is closed, however much they have asked for", async () => {
   writer.close();
 });
 
-test("the stream of events ends for who is removed, and goes on for others", async () => {
+test("the event stream ends for a removed user, and continues for others", async () => {
   node.users.replace([admin, spy]);
   const open = async (name: string): Promise<{ chunks: string[]; ended: Promise<void> }> => {
     const authorization = `Basic ${Buffer.from(`${name}:${name}`).toString("base64")}`;

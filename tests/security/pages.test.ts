@@ -58,7 +58,7 @@ function ask(
 const writes = requests.filter(({ method }) => method !== "GET");
 
 test.each(["Forwarded", "X-Forwarded-For", "X-Real-IP", "Via"])(
-  "what a proxy on this machine passes on with %s comes from anywhere",
+  "a request from a local proxy with the %s header counts as remote",
   async (name) => {
     const { status, text } = await ask(open, "GET", "/stats", { [name]: "203.0.113.9" });
     expect([status, text]).toEqual([403, expect.stringContaining("PROTECTED")]);
@@ -75,7 +75,7 @@ describe("a page of another site", () => {
     { "sec-fetch-site": "cross-site" },
     { "sec-fetch-site": "same-site" },
     { origin: "http://evil.example", "content-type": "text/plain", "sec-fetch-site": "cross-site" },
-  ])("can't have anything changed: %j", async (headers) => {
+  ])("can't change anything: %j", async (headers) => {
     expect(writes.length).toBeGreaterThan(10);
     const token = (await ask(closed, "POST", "/login", {}, '{"user":"ann","password":"ann"}')).headers[
       "set-cookie"
@@ -96,14 +96,14 @@ describe("a page of another site", () => {
     );
   });
 
-  test("isn't told by any header that it may read", async () => {
+  test("gets no CORS header that would let it read responses", async () => {
     for (const { method, path } of requests) {
       const { headers } = await ask(open, method, path, { origin: "http://evil.example" });
       expect([path, headers["access-control-allow-origin"]]).toEqual([path, undefined]);
     }
   });
 
-  test("whose name leads to the node from one moment to the next gets nothing but what probes need", async () => {
+  test("reaches only the public routes through DNS rebinding", async () => {
     const answered: string[] = [];
     for (const host of [
       "evil.example",
@@ -124,7 +124,7 @@ describe("a page of another site", () => {
 });
 
 test.each(["localhost:8081", "127.0.0.1", "[::1]:8081", "node-1:8080", "app.localhost", "10.0.0.7:80"])(
-  "a page or a program that calls the node %s may use it",
+  "a same-origin request with the host %s is accepted",
   async (host) => {
     const headers = { host, origin: `http://${host}`, "sec-fetch-site": "same-origin" };
     expect((await ask(open, "POST", "/set", headers)).status).toBe(200);
@@ -132,7 +132,7 @@ test.each(["localhost:8081", "127.0.0.1", "[::1]:8081", "node-1:8080", "app.loca
   },
 );
 
-test("a browser is told of every answer that it is what it says to be", async () => {
+test("every response has nosniff, and values are served as application/octet-stream", async () => {
   for (const node of [open, closed]) {
     for (const { method, path } of [
       ...requests,
@@ -157,7 +157,7 @@ describe("a token", () => {
   const statusWith = async (token: string): Promise<number> =>
     (await ask(closed, "GET", "/status", { authorization: `Bearer ${token}` })).status;
 
-  test("is its user's, and nobody else's when a part of it is changed", async () => {
+  test("is rejected if any part of it is changed", async () => {
     const token = await login();
     expect(await statusWith(token)).toBe(200);
     const [end, id, signature, name] = token.split(".");
@@ -175,7 +175,7 @@ describe("a token", () => {
     for (const one of forged) expect([one, await statusWith(one)]).toEqual([one, 401]);
   });
 
-  test("is refused once its user has signed out, also for the events that it had open; others of that user go on", async () => {
+  test("is revoked at sign-out, which ends its event stream but not the user's other tokens", async () => {
     const [token, other] = [await login(), await login()];
     const authorization = `Bearer ${token}`;
     const events = await fetch(`http://127.0.0.1:${closed.http.port}/events`, { headers: { authorization } });

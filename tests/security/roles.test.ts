@@ -38,8 +38,8 @@ const commands = new CommandTable(commandDefinitions).commands
   .flatMap((spec) => [spec, ...spec.subcommands])
   .filter(({ isServed }) => isServed);
 
-describe("every command of the Redis door", () => {
-  test.each(roles)("is refused by name to a user with the role %s if it takes more", async (role) => {
+describe("every Redis command", () => {
+  test.each(roles)("that needs more than the %s role is refused with NOPERM", async (role) => {
     const connection = await signedIn(role);
     const forbidden = commands.filter((spec) => !includes(role, spec.role));
     for (const { name, arity } of forbidden) {
@@ -54,7 +54,7 @@ describe("every command of the Redis door", () => {
     connection.close();
   });
 
-  test("has nothing changed by one who may read, whatever is sent", async () => {
+  test("leaves the data unchanged if the user has the read role", async () => {
     await fc.assert(
       fc.asyncProperty(sequenceOfOne, async (steps) => {
         await play(
@@ -69,7 +69,7 @@ describe("every command of the Redis door", () => {
     expect(node.door.operations.length).toBeGreaterThan(runs);
   });
 
-  test("touches no other keys than the user's", async () => {
+  test("touches only keys that the user may access", async () => {
     await fc.assert(
       fc.asyncProperty(sequenceOfOne, async (steps) => {
         await play(
@@ -96,7 +96,7 @@ async function play(name: string, requests: readonly Parameters<typeof encode>[0
   connection.close();
 }
 
-test("the most common requests, which are prepared together, are refused all the same", async () => {
+test("permissions are also enforced for batched commands", async () => {
   const fast = await GuardedNode.start(users, true);
   try {
     const [admin, reader, limited] = [
@@ -148,7 +148,7 @@ async function ask(
   return answer.status;
 }
 
-describe("every request of the HTTP door", () => {
+describe("every HTTP route", () => {
   test.each<[Role, readonly string[]]>([
     [
       "read",
@@ -169,21 +169,18 @@ describe("every request of the HTTP door", () => {
     ],
     ["write", ["/drain", "/forget", "/rebalance", "/slowlog", "/upgrade"]],
     ["admin", []],
-  ])(
-    "by one with the role %s: refused is what takes more, and nothing of it is done",
-    async (role, paths) => {
-      expect(requests.length).toBeGreaterThan(20);
-      const refused = new Set<string>();
-      for (const request of requests)
-        if ((await ask(role, request)) === 403) refused.add(request.path.split("?")[0]!);
-      expect([...refused].sort()).toEqual(paths);
-      if (role !== "admin") expect(node.orders).toEqual([]);
-      const may = new Set(node.door.operations.map(({ code }) => table[code]!.may));
-      expect([...may].sort()).toEqual(role === "read" ? ["read"] : ["add", "free", "read"]);
-    },
-  );
+  ])("that needs more than the %s role is refused and has no effect", async (role, paths) => {
+    expect(requests.length).toBeGreaterThan(20);
+    const refused = new Set<string>();
+    for (const request of requests)
+      if ((await ask(role, request)) === 403) refused.add(request.path.split("?")[0]!);
+    expect([...refused].sort()).toEqual(paths);
+    if (role !== "admin") expect(node.orders).toEqual([]);
+    const may = new Set(node.door.operations.map(({ code }) => table[code]!.may));
+    expect([...may].sort()).toEqual(role === "read" ? ["read"] : ["add", "free", "read"]);
+  });
 
-  test("by one with other keys: neither entries nor what names keys", async () => {
+  test("hides foreign entries and key names from a user with key patterns", async () => {
     for (const request of requests) await ask("limited", request);
     // /keys scans, and describes only the user's own keys.
     const foreign = node.door.operations.filter(
@@ -194,7 +191,7 @@ describe("every request of the HTTP door", () => {
     expect(await ask("limited", { method: "POST", path: "/set" }, '{"key":"{t}1","value":"x"}')).toBe(200);
   });
 
-  test("by somebody without a password: nothing but what probes need", async () => {
+  test("requires authentication, except the probes and the sign-in routes", async () => {
     const open: string[] = [];
     for (const { method, path } of requests) {
       const answer = await fetch(`http://127.0.0.1:${node.http.port}${path}`, { method });

@@ -38,7 +38,7 @@ test.each([
   ["chunks that aren't the last coding", "Transfer-Encoding: chunked, identity\r\n"],
   ["a header on two lines", `Transfer-Encoding:\r\n chunked\r\nContent-Length: ${chunked.length}\r\n`],
   ["lines that end without a carriage return", `X: y\nContent-Length: ${chunked.length}\r\n`],
-])("%s: refused, and nothing that follows on the connection is carried out", async (_, headers) => {
+])("a request with %s is refused, and nothing after it on the connection is executed", async (_, headers) => {
   await rawRequest(http.port, "PUT /entries/victim HTTP/1.1\r\nHost: x\r\nContent-Length: 1\r\n\r\nv");
   const client = new RawClient(http.port);
   await client.send(`POST /set HTTP/1.1\r\nHost: x\r\n${headers}\r\n${chunked}`);
@@ -59,7 +59,7 @@ test.each([
   "//etc/passwd",
   "/dashboard/page/index.html",
   "/dashboard/main.js%00.html",
-])("%s leads nowhere", async (path) => {
+])("the path %s is not found", async (path) => {
   const { status, body } = await rawRequest(http.port, `GET ${path} HTTP/1.1\r\nHost: x\r\n\r\n`);
   expect([status, JSON.parse(body).error.code]).toEqual([404, "PATH_UNKNOWN"]);
 });

@@ -17,24 +17,24 @@ function valuesOf(env: Environment) {
   return request.values;
 }
 
-test("a variable that ends in _FILE names the file that holds the value, without the end of its line", () => {
+test("a _FILE variable reads the value from a file and strips the trailing newline", () => {
   expect(valuesOf({ RINGCACHE_REDIS_PASSWORD_FILE: secret })["redis-password"]).toBe("hunter2");
   expect(
     valuesOf({ RINGCACHE_REDIS_PASSWORD_FILE: "", RINGCACHE_REDIS_PASSWORD: "x" })["redis-password"],
   ).toBe("x");
 });
 
-test("of an option that takes a file it names just that", () => {
+test("the _FILE variable of an option that takes a file yields the path, not the content", () => {
   expect(valuesOf({ RINGCACHE_USERS_FILE: secret }).users).toBe(secret);
 });
 
-test("a file that can't be read ends the command that needs it, and no other", () => {
+test("an unreadable _FILE fails only the commands that use the option", () => {
   const none = join(folder, "none");
   expect(() => valuesOf({ RINGCACHE_NATS_FILE: none })).toThrow(/^Cannot read RINGCACHE_NATS_FILE: ENOENT/);
   expect(valuesOf({ RINGCACHE_URL_FILE: none }).node).toBe("node-1");
 });
 
-test("what a file holds isn't shown if it is no good", () => {
+test("the error for an invalid _FILE doesn't reveal its content", () => {
   writeFileSync(secret, "nats://user:hunter2@host:port\n");
   let message = "";
   try {

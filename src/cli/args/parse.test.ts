@@ -26,18 +26,18 @@ function refusal(args: string | string[], env: Environment = {}): { message: str
   throw new Error(`"${args}" was accepted`);
 }
 
-describe("spellings", () => {
-  test.each(["-node x", "--node x", "--node=x", "-node=x"])("%s", (args) => {
+describe("syntax", () => {
+  test.each(["-node x", "--node x", "--node=x", "-node=x"])("%s sets the option", (args) => {
     expect(run(args)).toMatchObject({ command: "start", values: { node: "x" } });
   });
 
-  test("the command word may stand before, behind or nowhere", () => {
+  test("the command may precede or follow the options, and defaults to start", () => {
     expect(run("start --node x").command).toBe("start");
     expect(run("--nodes 2 dev")).toMatchObject({ command: "dev", values: { nodes: 2 } });
     expect(run("").command).toBe("start");
   });
 
-  test("the last of two counts", () => {
+  test("the last value of a repeated flag wins", () => {
     expect(run("dev --nodes 3 --nodes 5").values.nodes).toBe(5);
   });
 
@@ -58,19 +58,19 @@ describe("spellings", () => {
     expect(run("get --url=http://h:1/?a=b k").values.url).toBe("http://h:1/?a=b");
   });
 
-  test("negative numbers and what follows -- are arguments", () => {
+  test("negative numbers and everything after -- are operands", () => {
     expect(run("set n -5").operands).toEqual(["n", "-5"]);
     expect(run("get -- --help").operands).toEqual(["--help"]);
     expect(run("set --ttl 1.5 -- -k --v")).toMatchObject({ operands: ["-k", "--v"], values: { ttl: 1.5 } });
   });
 
-  test("an empty argument is an argument", () => {
+  test("an empty string is a valid operand", () => {
     expect(parse(["set", "k", ""], {})).toMatchObject({ operands: ["k", ""] });
   });
 });
 
 describe("environment", () => {
-  test("flag beats environment beats default", () => {
+  test("a flag overrides its variable, which overrides the default", () => {
     const env = { RINGCACHE_NODE: "from-env", RINGCACHE_PARTITIONS: "7" };
     expect(run("--node from-flag", env).values).toMatchObject({
       node: "from-flag",
@@ -79,18 +79,18 @@ describe("environment", () => {
     });
   });
 
-  test("an empty variable is no variable", () => {
+  test("an empty variable counts as unset", () => {
     expect(run("", { RINGCACHE_NODE: "" }).values.node).toBe("node-1");
   });
 
-  test("a wrong variable is named as such", () => {
+  test("the error for an invalid variable names the variable", () => {
     expect(refusal([], { RINGCACHE_PARTITIONS: "many" })).toEqual({
       message: 'RINGCACHE_PARTITIONS must be a whole number from 1 to 16384, not "many".',
       exitCode: 2,
     });
   });
 
-  test("a variable of another command doesn't matter", () => {
+  test("an invalid variable is ignored by commands that don't use it", () => {
     expect(run("get k", { RINGCACHE_PARTITIONS: "many" }).command).toBe("get");
   });
 
@@ -120,7 +120,7 @@ describe("values", () => {
     ["host:8080", { host: "host", port: 8080 }],
     ["127.0.0.1:0", { host: "127.0.0.1", port: 0 }],
     ["[::1]:8080", { host: "::1", port: 8080 }],
-  ])("--http %s", (text, address) => {
+  ])("--http %s is parsed", (text, address) => {
     expect(run(`-http ${text}`).values.http).toEqual(address);
   });
 
@@ -145,7 +145,7 @@ describe("values", () => {
     ["3s", 3_000],
     ["1.5s", 1_500],
     ["1m", 60_000],
-  ])("--request-deadline %s", (text, ms) => {
+  ])("--request-deadline %s is parsed", (text, ms) => {
     expect(run(`--request-deadline ${text}`).values["request-deadline"]).toBe(ms);
   });
 
@@ -162,7 +162,7 @@ describe("values", () => {
     expect(refusal([`--partitions=${text}`]).exitCode).toBe(2);
   });
 
-  test("bounds are inside", () => {
+  test("numeric bounds are inclusive", () => {
     expect(run("--partitions 1").values.partitions).toBe(1);
     expect(run("--partitions 16384").values.partitions).toBe(16_384);
     expect(run("dev --nodes 16").values.nodes).toBe(16);
@@ -181,14 +181,17 @@ describe("values", () => {
     },
   );
 
-  test("a platform has no dot, a node may", () => {
+  test("a node name may contain a dot, but a cluster name may not", () => {
     expect(run("--node a.b").values.node).toBe("a.b");
     expect(refusal("--platform a.b").exitCode).toBe(1);
   });
 
-  test.each(["nats://h:4222", "tls://h", "h:4222", "nats://u:p@h:1,nats://[::1]:2"])("--nats %s", (text) => {
-    expect(run(`--nats ${text}`).values.nats).toBe(text);
-  });
+  test.each(["nats://h:4222", "tls://h", "h:4222", "nats://u:p@h:1,nats://[::1]:2"])(
+    "--nats %s is accepted",
+    (text) => {
+      expect(run(`--nats ${text}`).values.nats).toBe(text);
+    },
+  );
 
   test.each(["", "http://h:1", "nats://", "nats://h:x", "a,,b"])("--nats '%s' is refused", (text) => {
     expect(refusal([`--nats=${text}`]).exitCode).toBe(2);
@@ -198,18 +201,18 @@ describe("values", () => {
     ["http://h:1/", "http://h:1"],
     ["h:1", "http://h:1"],
     [":1", "http://localhost:1"],
-  ])("--url %s", (text, url) => {
+  ])("--url %s is normalized", (text, url) => {
     expect(run(`get k -url ${text}`).values.url).toBe(url);
   });
 
-  test("--ttl", () => {
+  test("--ttl accepts only finite, non-negative durations", () => {
     expect(run("set k v --ttl 60").values.ttl).toBe(60);
     for (const text of ["-1", "x", "Infinity", "1x", "9".repeat(400)]) {
       expect(refusal(["set", "k", "v", `--ttl=${text}`]).exitCode).toBe(2);
     }
   });
 
-  test("a lease lasts two heartbeats", () => {
+  test("--lease must be at least twice --heartbeat", () => {
     expect(run("--heartbeat 1s --lease 2s").values.lease).toBe(2_000);
     expect(refusal("--heartbeat 1s --lease 1999ms").message).toBe(
       "--lease (1999ms) must be at least twice --heartbeat (1000ms).",
@@ -217,7 +220,7 @@ describe("values", () => {
   });
 });
 
-describe("one sentence for what is wrong", () => {
+describe("one-sentence usage errors", () => {
   test.each([
     ["--nod x", "Unknown option --nod; did you mean --node?"],
     ["-hlep", "Unknown option --hlep; did you mean --help?"],
@@ -242,7 +245,7 @@ describe("one sentence for what is wrong", () => {
     expect(refusal(args)).toEqual({ message, exitCode: 2 });
   });
 
-  test("what was typed is cut when it is long", () => {
+  test("long input is truncated in the error message", () => {
     expect(refusal([`--partitions=${"9".repeat(5_000)}`]).message.length).toBeLessThan(200);
     expect(nearest("x".repeat(1_000_000), ["start"])).toBeUndefined();
   });
@@ -257,11 +260,11 @@ describe("help and version", () => {
     ["help get", "get"],
     ["get --url --help", "get"],
     ["set k v extra -help", "set"],
-  ])("%s", (args, command) => {
+  ])("%s requests help", (args, command) => {
     expect(parse(args.split(" "), {})).toEqual({ kind: "help", command });
   });
 
-  test.each(["--version", "-version", "-v", "get --version"])("%s", (args) => {
+  test.each(["--version", "-version", "-v", "get --version"])("%s requests the version", (args) => {
     expect(parse(args.split(" "), {})).toEqual({ kind: "version" });
   });
 });
@@ -271,7 +274,7 @@ describe("the configuration of a node", () => {
   const hosts = { advertiseHost: "10.0.0.7", peerHost: "0.0.0.0" };
   const config = (args: string) => nodeConfig(run(args).values, http, undefined, hosts);
 
-  test("its defaults are defaultNodeConfig, but for the addresses and the share of memory in bytes", () => {
+  test("defaults to defaultNodeConfig, except for the addresses and the memory limit in bytes", () => {
     expect(config("")).toEqual({
       ...defaultNodeConfig,
       maxMemoryBytes: Math.floor(machineMemoryBytes() / 2),
@@ -294,24 +297,24 @@ describe("the configuration of a node", () => {
     expect(refusal([`--max-memory=${text}`]).exitCode).toBe(2);
   });
 
-  test("backups, zone and machine are handed on", () => {
+  test("takes the values of --backups, --zone and --machine", () => {
     expect(config("--backups 2 --zone rack-7")).toMatchObject({ backups: 2, zone: "rack-7" });
     expect(config("--machine worker-1.internal")).toMatchObject({ machine: "worker-1.internal" });
   });
 
-  test("a specific HTTP host is told as it is", () => {
+  test("an explicit HTTP host is advertised unchanged", () => {
     const { advertiseHttp } = nodeConfig(run("").values, { host: "::1", port: 1 }, undefined, hosts);
     expect(advertiseHttp).toBe("[::1]:1");
   });
 
-  test("the door for clients of Redis Cluster is told of as the HTTP door is; without one there is nothing to tell", () => {
+  test("the Redis Cluster address is advertised like the HTTP address, and is empty if that server is off", () => {
     const redisAt = (host: string) =>
       nodeConfig(run("").values, http, { host, port: 16_379 }, hosts).advertiseRedisCluster;
     expect([redisAt(""), redisAt("10.0.0.9")]).toEqual(["10.0.0.7:16379", "10.0.0.9:16379"]);
     expect(config("").advertiseRedisCluster).toBe("");
   });
 
-  test("the door for clients of Redis Cluster has an address, none, or one that follows from the other's", () => {
+  test("--redis-cluster takes an address or off, and is unset by default", () => {
     const given = (args: string) => run(args).values["redis-cluster"];
     expect(given("")).toBe("");
     expect(given("--redis-cluster off")).toBe("off");
@@ -319,7 +322,7 @@ describe("the configuration of a node", () => {
     expect(refusal(["--redis-cluster", "sometimes"]).exitCode).toBe(2);
   });
 
-  test("Redis is off in start and on in dev, unless said otherwise", () => {
+  test("by default, the Redis server is off in start and on in dev", () => {
     expect(run("").values.redis).toBeUndefined();
     expect(run("--redis :6379").values.redis).toEqual({ host: "", port: 6379 });
     expect(run("dev").values.redis).toEqual({ host: "", port: 6381 });
@@ -376,7 +379,7 @@ describe("secrets", () => {
     }
   }
 
-  test("every option whose value may hold a password says so", () => {
+  test("every option that may contain a password is marked as secret", () => {
     expect(secretOptions).toEqual([
       "coordination",
       "nats",
@@ -402,12 +405,12 @@ describe("secrets", () => {
     }
   });
 
-  test.each(secretOptions)("what follows --%s after a space isn't shown", (name) => {
+  test.each(secretOptions)("errors don't show a stray word after the value of --%s", (name) => {
     expect(told(["start", `--${name}`, "my", secret])).not.toContain(secret);
     expect(told([`--${name}`, "my", secret])).not.toContain(secret);
   });
 
-  test("the title of the process has the options without their secrets, and is only set if there are any", () => {
+  test("the process title is replaced only if the flags contain secrets, which it redacts", () => {
     expect(run("--node a --zone b").title).toBeUndefined();
     const { title } = run(`--node a --nats nats://u:${secret}@h --redis-password ${secret}`);
     expect(title).toBe("ringcache start --node=a --nats=*** --redis-password=***");

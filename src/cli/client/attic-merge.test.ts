@@ -155,7 +155,7 @@ async function restoreAll(seed: number, files: readonly string[], ...flags: stri
 
 const seeds = [1, 2, 3, 4, 5, 6, 7, 8, 9];
 
-test.each(seeds)("the newest copy wins in any order (seed %i)", async (seed) => {
+test.each(seeds)("the newest attic replica wins in any restore order (seed %i)", async (seed) => {
   const keys = numbered(12, 3);
   const history = new History();
   const files = await randomAttics(new Random(seed), history, keys);
@@ -165,7 +165,7 @@ test.each(seeds)("the newest copy wins in any order (seed %i)", async (seed) => 
 });
 
 test.each(seeds)(
-  "a conflict on one key doesn't change which copy wins the others (seed %i)",
+  "a conflict on one key doesn't change which replica wins the other keys (seed %i)",
   async (seed) => {
     const keys = numbered(12, 3);
     const history = new History().write(set("disputed", "attic"));
@@ -182,7 +182,7 @@ test.each(seeds)(
   },
 );
 
-test("two replicas' copies with a conflict still bring back keys that went missing", async () => {
+test("two attic replicas that had a conflict still restore keys that went missing", async () => {
   const history = new History().write(set("disputed", "attic"), set("key", "attic"));
   const files = [await history.save("a"), await history.save("b")];
   await live(set("disputed", "live"));
@@ -192,7 +192,7 @@ test("two replicas' copies with a conflict still bring back keys that went missi
   expect(await liveValues("disputed", "key")).toEqual(["attic", "attic"]);
 });
 
-test("a collection that needs staging replaces its older self, and is not replaced by it", async () => {
+test("a staged collection replaces its older version, but not the other way round", async () => {
   const history = new History().write(...numbered(12, 100_000).map((member) => add("key", [member])));
   const older = await history.save("a");
   const newer = await history.write(add("key", ["new"])).save("b");
@@ -200,7 +200,7 @@ test("a collection that needs staging replaces its older self, and is not replac
   expect(await liveValues("key")).toEqual(await history.values(["key"]));
 });
 
-test("a cluster that resumed from an older copy takes the attic's later changes, and keeps its own", async () => {
+test("a cluster that resumed from an older replica takes the attic's later changes, and keeps its own", async () => {
   const keys = ["same", "changed", "deleted", "changed live", "deleted live", "both"];
   const history = new History();
   for (const key of keys) {
@@ -248,7 +248,7 @@ test("a live key that differs fails every restore until the operator decides", a
   expect(await restore(newer, "--replace", "--keep-existing")).toMatchObject({ code: 2 });
 });
 
-test("a restored key that a client has changed since is not taken for the older copy's", async () => {
+test("a restored key that a client has since changed is not mistaken for the older replica's value", async () => {
   const history = new History().write(set("key", "old"), set("gone", "old"));
   await restore(await history.save("a"));
   for (const key of ["key", "gone"]) await live(set(key, "live"));
@@ -271,7 +271,7 @@ test("a key that a client writes during the restore is kept and reported", async
   expect(await liveValues("raced", "other")).toEqual(["live", "attic"]);
 });
 
-test("repeating a restore brings back missing keys, but another replica's copy doesn't", async () => {
+test("repeating a restore brings back missing keys, but restoring another node's replica doesn't", async () => {
   const history = new History().write(set("key", "attic"));
   const [file, replica] = [await history.save("a"), await history.save("b")];
   await restore(file);
@@ -282,7 +282,7 @@ test("repeating a restore brings back missing keys, but another replica's copy d
   expect(await liveValues("key")).toEqual(["attic"]);
 });
 
-test("a copy from a damaged disk neither deletes nor hides the keys that it lacks", async () => {
+test("a replica from a damaged disk neither deletes nor hides the keys that it lacks", async () => {
   const history = new History().write(set("lacking", "old"), set("key", "old"));
   const older = await history.save("a");
   const damaged = await history.write(del("lacking"), set("key", "new")).save("b", { isPartial: true });
@@ -290,7 +290,7 @@ test("a copy from a damaged disk neither deletes nor hides the keys that it lack
   expect(await liveValues("lacking", "key")).toEqual(["old", "new"]);
 });
 
-test("copies from separate incidents conflict, because the later one may hold an older backup's values", async () => {
+test("replicas from separate incidents conflict, because the later one may hold an older backup's values", async () => {
   await new History("second").write(set("key", "later")).save("a", { atMs: 2 });
   await new History().write(set("key", "earlier"), set("other", "earlier")).save("a");
   expect(await restore(folder)).toMatchObject({ code: 1, stderr: expect.stringContaining(": key\n") });
@@ -306,7 +306,7 @@ test("repeating the restores after a flush or an eviction brings the newest stat
   expect(await liveValues("same", "changed", "gone")).toEqual(["old", "new", undefined]);
 });
 
-test("below feature level 4, a newer copy after an older one is reported instead of ignored", async () => {
+test("below feature level 4, restoring a newer replica after an older one is reported instead of ignored", async () => {
   door.featureLevel = 3;
   const history = new History().write(set("key", "old"));
   expect(await restore(await history.save("a"))).toMatchObject({ code: 0 });

@@ -72,7 +72,7 @@ const samples = {
   },
 };
 
-test("those that something is the matter with come first; the fewest copies come first", () => {
+test("status lists unhealthy nodes first, and the lowest copy count first", () => {
   expect(formatStatus({ report, samples }, { colours: false })).toBe(
     `state           DEGRADED: 1 partition with too few replicas
 platform        cache-platform
@@ -97,7 +97,7 @@ node-1           33       31  12,345  98.3%  1.2 ms  300 MB 29%  -       127.0.0
   );
 });
 
-test("nodes with disks: how many partitions are on how many, and what each disk has", () => {
+test("with persistence, status shows on-disk copy counts and each node's disk usage", () => {
   const disk = {
     used_bytes: 2 * 1024 ** 3,
     free_bytes: 1024 ** 3,
@@ -146,21 +146,24 @@ test("a warning is not cut off at the edge of the terminal", () => {
   expect(formatStatus(shown, { colours: false, columns: 60 })).toContain(warning);
 });
 
-test("nobody who tells what it measures: the report all the same, without load", () => {
+test("without samples, status omits the load and memory lines", () => {
   const { facts, rows } = viewOf({ report, samples: {} }, { colours: false });
   expect(facts.some((fact) => /^(load|memory)/.test(fact))).toBe(false);
   expect(rows).toHaveLength(4);
 });
 
-test.each([140, 100, 80, 60, 40])("%d columns: no line is longer, and what matters most stays", (columns) => {
-  const view = viewOf({ report, samples }, { colours: false, columns });
-  for (const line of [...view.facts, view.head, ...view.rows])
-    expect(line.length).toBeLessThanOrEqual(columns);
-  expect(view.head).toMatch(/^NODE.*OPS\/S/);
-  expect(view.rows[0]).toMatch(/^node-3 .*silent$/);
-});
+test.each([140, 100, 80, 60, 40])(
+  "status fits in %d columns and keeps the most important ones",
+  (columns) => {
+    const view = viewOf({ report, samples }, { colours: false, columns });
+    for (const line of [...view.facts, view.head, ...view.rows])
+      expect(line.length).toBeLessThanOrEqual(columns);
+    expect(view.head).toMatch(/^NODE.*OPS\/S/);
+    expect(view.rows[0]).toMatch(/^node-3 .*silent$/);
+  },
+);
 
-test("colours add no width and mark what is wrong", () => {
+test("colours highlight problems without changing the layout", () => {
   const plain = viewOf({ report, samples }, { colours: false, columns: 80 });
   const coloured = viewOf({ report, samples }, { colours: true, columns: 80 });
   expect(coloured.facts.map((line) => stripVTControlCharacters(line))).toEqual(plain.facts);
@@ -169,7 +172,7 @@ test("colours add no width and mark what is wrong", () => {
   expect(coloured.rows.map((row) => row.startsWith("\x1b[33m"))).toEqual([true, true, true, false]);
 });
 
-test("nodes in the order that was chosen, and the hottest keys of all of them", () => {
+test("the live view sorts nodes by the chosen column and merges their hottest keys", () => {
   const members = ["node-2", "node-10", "node-1"].map((id) => ({ ...member, id }));
   const all = {
     "node-1": { ...sample, operations_per_second: 5, memory_bytes: 3 },
@@ -198,7 +201,7 @@ test("nodes in the order that was chosen, and the hottest keys of all of them", 
   ]);
 });
 
-test("fifty nodes on a small screen: what fits, and where one is", () => {
+test("fifty nodes on a small screen scroll with the selection and show the visible range", () => {
   const members = Array.from({ length: 50 }, (_, i) => ({ ...member, id: `node-${i}` }));
   const view = viewOf({ report: { ...report, members }, samples }, { colours: false, columns: 79 });
   const shown = (at: number, height: number): readonly string[] =>
@@ -213,7 +216,7 @@ test("fifty nodes on a small screen: what fits, and where one is", () => {
   expect(shown(49, 24).slice(-2)).toEqual([expect.stringMatching(/node-49 /), "35 to 50 of 50"]);
 });
 
-test("of the facts as many as there is room for, the most important ones always", () => {
+test("a short screen drops optional summary lines and keeps the important ones", () => {
   const view = viewOf({ report, samples }, { colours: false });
   const of = (height: number): string[] =>
     screenLines(["from x", ""], view, -1, height)
@@ -223,7 +226,7 @@ test("of the facts as many as there is room for, the most important ones always"
   expect(of(14)).toEqual(["state", "platform", "coordination", "coordinator", "copies", "load"]);
 });
 
-test("one node: what it has and does, and its hottest keys", () => {
+test("the detail view shows a node's partitions, load and hottest keys", () => {
   const hot = { ...sample, hot_keys: [{ key: "user:1", operations_per_second: 300 }] };
   const shown = { report, samples: { ...samples, "node-1": hot } };
   const { facts, head, rows } = viewOfNode(shown, "node-1", { colours: false });
@@ -249,7 +252,7 @@ running for     5.0 s
   expect(viewOfNode(shown, "node-9", { colours: false }).facts).toEqual(["node            node-9 has left"]);
 });
 
-test("keys that arrive together count each", () => {
+test("every keystroke in one input chunk is decoded", () => {
   expect(keysIn("\x1b[B\x1b[Bj\x1b[5~xq")).toEqual(["down", "down", "down", "page-up", "quit"]);
   expect(keysIn("\x1b")).toEqual(["back"]);
 });
@@ -261,7 +264,7 @@ test.each([
     { silentMs: 3_000, url: "http://b", askedUrl: "http://a" },
     "NO RESPONSE since 3.0 s; showing stale data; retrying",
   ],
-])("%j: %s", (notice, line) => expect(noticeLine(notice)).toBe(line));
+])("the notice line for %j is %s", (notice, line) => expect(noticeLine(notice)).toBe(line));
 
 test.each([
   [0, "0 B"],
@@ -269,16 +272,16 @@ test.each([
   [1_536, "1.5 kB"],
   [300 * 1024 ** 2, "300 MB"],
   [2.5 * 1024 ** 4, "2.5 TB"],
-])("%d bytes are %s", (bytes, text) => expect(formatBytes(bytes)).toBe(text));
+])("%d bytes are formatted as %s", (bytes, text) => expect(formatBytes(bytes)).toBe(text));
 
 test.each([
   [0.000_05, "50 µs"],
   [0.012_3, "12 ms"],
   [2.34, "2.3 s"],
   [null, "-"],
-])("%s seconds are %s", (seconds, text) => expect(formatSeconds(seconds)).toBe(text));
+])("%s seconds are formatted as %s", (seconds, text) => expect(formatSeconds(seconds)).toBe(text));
 
-test("upgrade: who is of which release, and what is next", () => {
+test("upgrade lists the nodes by release and suggests the next step", () => {
   // Nodes of the first releases report neither their release nor their feature level.
   const old = { ...member, id: "node-1" };
   const [two, three] = ["node-2", "node-3"].map((id) => ({ ...old, id, release: "0.2.0", feature_level: 2 }));

@@ -43,7 +43,7 @@ test("the container size follows a raised memory limit", async () => {
   expect(await startedAt(100)).toBe(1);
 });
 
-test("an idle node has no timer for it", async () => {
+test("an idle node stops polling its buffer usage", async () => {
   const { runtime } = watched(330);
   await runtime.advance(2_100);
   expect(runtime.timers).toBe(0);

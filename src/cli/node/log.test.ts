@@ -32,7 +32,7 @@ test("json: one object per event, with its fields", async () => {
   });
 });
 
-test("human: one line per event, also with an error in it", async () => {
+test("human: one line per event, even if it includes an error", async () => {
   const lines = await linesOf({ level: "info", format: "human" }, (log) => {
     log.info({ event: "serving", http: "h:1", platform: { a: [1, 2] }, coordination: "n" }, "serving");
     log.error({ event: "defect", err: new Error("broken") }, "a defect");
@@ -42,7 +42,7 @@ test("human: one line per event, also with an error in it", async () => {
   expect(lines[1]).toMatch(/ERROR.*a defect.*broken/);
 });
 
-test("a defect is logged once, however often it is met", async () => {
+test("a repeated internal error is logged only once", async () => {
   const lines = await linesOf({ level: "info", format: "json" }, (log) => {
     const child = log.child({ node: "node-1" });
     for (const what of ["a", "b", "a", "a"]) {
@@ -52,7 +52,7 @@ test("a defect is logged once, however often it is met", async () => {
   expect(lines.map((line) => JSON.parse(line).err.message)).toEqual(["a", "b"]);
 });
 
-test("below the level nothing is written", async () => {
+test("events below the log level are not written", async () => {
   const write = (log: RootLog): void => {
     log.debug({ event: "stranger", remote: "r", code: "c" }, "a");
     log.warn({ event: "rejoin-failed", error: "e" }, "b");

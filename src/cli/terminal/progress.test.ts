@@ -25,7 +25,7 @@ function progressOn(screen: Screen, env: Record<string, string> = {}): Progress 
   return new Progress({ stream: screen, runtime: screen, env });
 }
 
-test("on a terminal one line is refreshed in place, with rate and estimate, and taken away", () => {
+test("on a terminal, the progress line is refreshed in place with a rate and an estimate, then erased", () => {
   const screen = new Screen(true);
   const progress = progressOn(screen, { NO_COLOR: "1" });
   progress.step({ done: 0, total: 40, text: "moved" });
@@ -41,13 +41,13 @@ test("on a terminal one line is refreshed in place, with rate and estimate, and 
   ]);
 });
 
-test("a line never reaches the edge: it would wrap, and not be taken away whole", () => {
+test("the progress line stops short of the last column, so that it can't wrap", () => {
   const screen = new Screen(true);
   progressOn(screen, { NO_COLOR: "1" }).step({ done: 1, total: 2, text: "x".repeat(100) });
   expect(screen.written[0]!.replace("\r\x1b[K", "")).toHaveLength(59);
 });
 
-test("elsewhere a line every few seconds, without control characters", () => {
+test("without a terminal, progress is a plain line every few seconds", () => {
   const screen = new Screen(false);
   const progress = progressOn(screen);
   for (let i = 0; i <= 100; i++) {
@@ -67,13 +67,13 @@ test.each([
   [{ NO_COLOR: "" }, true],
   [{ NO_COLOR: "1" }, false],
   [{ TERM: "dumb" }, false],
-])("colours with %j: %s", (env, coloured) => {
+])("with the environment %j, progress is coloured: %s", (env, coloured) => {
   const screen = new Screen(true);
   progressOn(screen, env).step({ done: 1, total: 2, text: "" });
   expect(screen.written[0]!.includes("\x1b[36m")).toBe(coloured);
 });
 
-test("what is said stays above the line", () => {
+test("the progress line is erased before a message is printed", () => {
   const screen = new Screen(true);
   const progress = progressOn(screen, { NO_COLOR: "1" });
   progress.step({ done: 1, total: 0, text: "seeds" });
@@ -86,4 +86,4 @@ test.each([
   [12_300, "12 s"],
   [200_000, "3 min 20 s"],
   [7_500_000, "2 h 5 min"],
-])("%d ms are %s", (ms, text) => expect(formatDuration(ms)).toBe(text));
+])("%d ms are formatted as %s", (ms, text) => expect(formatDuration(ms)).toBe(text));
