@@ -19,7 +19,7 @@ async function open(options: CreateCacheOptions<unknown> = {}): Promise<Cache> {
   return cache;
 }
 
-/** As somebody without TypeScript would call it. */
+/** Bypasses type checking, to pass what a JavaScript caller could. */
 const anything = (value: unknown): never => value as never;
 
 test.each<[unknown, RegExp]>([

@@ -1,5 +1,6 @@
 /**
- * A cache for tests: one node in memory, without ports or NATS, that keeps the process alive only while a call is pending. Its clock stands still until the test moves it.
+ * A cache for tests: one in-memory node, without ports or NATS, that keeps the process alive only while a
+ * call is pending. Its clock is frozen until the test advances it.
  *
  * ```ts
  * import { createTestCache } from "ringcache/testing";
@@ -29,7 +30,7 @@ export type TestCacheOptions<V> = NamespaceOptions<V>;
 const host = "in-memory";
 const maxMemoryBytes = 32 * 1024 * 1024;
 
-/** Only what entries live by: how long something may take is measured as ever. */
+/** Fakes only the wall clock, which drives expiry. Timers and deadlines use real time. */
 class TestClock implements Runtime {
   readonly monotonicMs = systemRuntime.monotonicMs;
   readonly after = systemRuntime.after;
@@ -55,13 +56,15 @@ export class TestCache<V = unknown> extends Cache<V> {
     this.#clock = clock;
   }
 
-  /** Lets so much time pass at once: whatever ends in it has ended then. Throws OPTION_INVALID. */
+  /**
+   * Advances the clock. Entries whose TTL ends in that interval expire immediately. Throws OPTION_INVALID.
+   */
   advance(by: Duration): void {
     this.#clock.advance(requireDuration(by, "advance"));
   }
 }
 
-/** Throws OPTION_INVALID. */
+/** Starts a single-node cache with a frozen clock. Throws OPTION_INVALID. */
 export async function createTestCache<V = unknown>(options: TestCacheOptions<V> = {}): Promise<TestCache<V>> {
   requireOptions(options, namespaceOptionNames, "createTestCache", '{ defaults: { ttl: "10m" } }');
   const clock = new TestClock();
