@@ -104,7 +104,7 @@ test("in an outage adapters open the circuit, then don't wait, and use the cache
     useCacheHandler.get("function", []),
     new Promise((resolve) => new RingcacheSessionStore(cache).get("id", resolve)).then(code as never),
   ]);
-  // No call may need a timer, so all have ended after some turns of the event loop.
+  // No call may wait for a timer, so all must finish within a few ticks.
   let results: unknown;
   void calls.then((all) => (results = all));
   for (let turn = 0; turn < 20; turn++) await new Promise((resolve) => setImmediate(resolve));

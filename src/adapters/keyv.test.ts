@@ -1,4 +1,4 @@
-/** Through the packages that applications use. */
+/** Tests the adapter through the real Keyv, cache-manager and NestJS packages. */
 import { CacheModule, Cache as NestCache } from "@nestjs/cache-manager";
 import { NestFactory } from "@nestjs/core";
 import { createCache as createManager } from "cache-manager";

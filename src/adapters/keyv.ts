@@ -1,5 +1,5 @@
 /**
- * ringcache as a store of Keyv, and so of cache-manager and NestJS's CacheModule.
+ * A storage adapter for Keyv, and therefore for cache-manager and NestJS's CacheModule.
  *
  * ```ts
  * import { KeyvRingcache } from "ringcache/keyv";
@@ -21,7 +21,10 @@ export interface KeyvStoreEntry {
 }
 
 export interface KeyvRingcacheOptions {
-  /** Between namespace and key with Keyv 6. Default `"::"`, as in its own stores; `":"` shares the keys of Keyv 5. */
+  /**
+   * Separates namespace and key with Keyv 6. Default: `"::"`, as in Keyv's own stores. Use `":"` to share
+   * keys with Keyv 5.
+   */
   readonly namespaceSeparator?: "::" | ":";
 }
 
@@ -71,7 +74,7 @@ export class KeyvRingcache {
   #namespace: string | undefined;
   #isKeyv6 = false;
 
-  /** The application closes the cache: several may share it. */
+  /** The application must close the cache, which several stores may share. */
   constructor(cache: Cache<never> | Cache, options: KeyvRingcacheOptions = {}) {
     requireOptions(options, ["namespaceSeparator"], "KeyvRingcache", '{ namespaceSeparator: ":" }');
     this.#cache = (cache as Cache).namespace<Stored>("keyv", { serializer, failFast: true });
@@ -81,7 +84,10 @@ export class KeyvRingcache {
     }
   }
 
-  /** Keyv 6 reads this when it is given the store, which is the only sign of its version. Undefined requests relative TTLs. */
+  /**
+   * Keyv 6 reads this property when it is given the store, which is the only way to detect its version.
+   * Returning undefined makes it pass relative TTLs.
+   */
   get capabilities(): undefined {
     this.#isKeyv6 = true;
     return undefined;
@@ -149,7 +155,7 @@ export class KeyvRingcache {
     return await Promise.all(keys.map((key) => this.has(key)));
   }
 
-  /** Removes what is in this namespace; without one, all that Keyv has stored. */
+  /** Removes the entries of this namespace, or all Keyv entries if there is no namespace. */
   async clear(): Promise<void> {
     const namespace = this.#namespace;
     if (!namespace) return await this.#cache.clear();
@@ -165,7 +171,7 @@ export class KeyvRingcache {
     if (!this.#isKeyv6) yield* this.#entries(`${namespace}:`);
   }
 
-  /** Keyv may be given up while others still use the cache. */
+  /** Leaves the cache open, because other code may still use it. */
   async disconnect(): Promise<void> {}
 
   async *#entries(prefix: string): AsyncGenerator<[string, string], void> {

@@ -1,6 +1,7 @@
 /**
- * ringcache as the caches of Next.js: pages and data of ISR (`cacheHandler`), and what functions with `'use cache'` return (`cacheHandlers`). All processes share
- * them, and hear of `revalidateTag`, `updateTag` and `revalidatePath` at once.
+ * Cache handlers for Next.js: ISR pages and data (`cacheHandler`), and the results of `'use cache'` functions
+ * (`cacheHandlers`). All processes share the entries, and `revalidateTag`, `updateTag` and `revalidatePath`
+ * take effect on all of them immediately.
  */
 
 import { Build } from "./next/build.ts";
@@ -30,7 +31,10 @@ export interface NextCaches {
   readonly useCacheHandler: UseCacheHandler;
 }
 
-/** Both use one cache, which joins when the server starts, and not during `next build`. */
+/**
+ * Creates both handlers on one cache, which joins the cluster when the server starts, but not during `next
+ * build`.
+ */
 export function nextCaches(options: AdapterOptions = {}): NextCaches {
   const store = new Store(new LazyCache(options));
   let build: Build | undefined;

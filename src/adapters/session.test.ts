@@ -1,4 +1,4 @@
-/** The store's own methods, and express-session's sessions as its MemoryStore restores them. */
+/** Tests the session store's methods, and that it restores sessions as express-session's MemoryStore does. */
 import { promisify } from "node:util";
 import type { SessionStore } from "@fastify/session";
 import session, { MemoryStore, type SessionData, type Store } from "express-session";

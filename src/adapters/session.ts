@@ -36,7 +36,7 @@ interface SessionData {
 /** The classes of express-session, which is not a dependency. */
 interface SessionClasses {
   readonly Session: new (request: object, data: object) => object;
-  /** It has no `constructor`. */
+  /** The prototype is kept instead of the class, because it has no `constructor` property. */
   readonly cookiePrototype: object;
 }
 
@@ -165,7 +165,10 @@ export class RingcacheSessionStore extends EventEmitter {
   }
 }
 
-/** The callback runs outside the promise, so that its exception is not taken for a failure of the store. */
+/**
+ * The callback runs outside the promise chain, so that an exception it throws is not mistaken for a store
+ * failure.
+ */
 function settle<T>(work: Promise<T | undefined>, callback: Callback<T> = nothing): void {
   work.then(
     (result) => microtask(() => callback(null, result)),

@@ -1,4 +1,4 @@
-/** Through undici's own cache, against a real server. */
+/** Tests the adapter through undici's cache interceptor, against a real HTTP server. */
 import { createServer, type Server } from "node:http";
 import type { AddressInfo } from "node:net";
 import { Agent, type Dispatcher, interceptors, request } from "undici";
@@ -11,7 +11,7 @@ let server: Server;
 let origin: string;
 let served = 0;
 
-/** Each with a store of its own over the same cache, as processes have it. */
+/** Each dispatcher simulates a process: it has its own store on the shared cache. */
 let processes: Dispatcher[];
 
 beforeAll(async () => {

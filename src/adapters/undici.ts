@@ -1,5 +1,5 @@
 /**
- * ringcache as a store of undici's HTTP cache: what one process has fetched, all find.
+ * A store for undici's HTTP cache, which shares fetched responses between all processes.
  *
  * ```ts
  * import { UndiciRingcache } from "ringcache/undici";
@@ -24,7 +24,7 @@ const indexSlackMs = 10_000;
 const ttlMsMax = 10 * 365 * 86_400_000;
 /** Longer responses aren't stored. */
 const bodyBytesMax = 8 * 1024 * 1024;
-/** An unsafe request to a URL removes what these have got from it. */
+/** An unsafe request to a URL invalidates the URL's cached responses for these methods. */
 const methods = ["GET", "HEAD", "OPTIONS", "TRACE"];
 
 type Headers = Record<string, string | string[]>;
@@ -41,7 +41,7 @@ export interface CachedResponse {
   readonly statusCode: number;
   readonly statusMessage: string;
   readonly headers: Headers;
-  /** Which headers of the request the response depends on, and what they were. */
+  /** The request headers that the response varies on, with their values. */
   readonly vary?: Record<string, string | string[] | null>;
   readonly etag?: string;
   readonly cacheControlDirectives?: object;
@@ -85,7 +85,7 @@ export class UndiciRingcache {
     this.#cache = (cache as Cache).namespace<Found>("undici", { serializer: "structured", failFast: true });
   }
 
-  /** Undefined also if the cache can't be reached: the request is made then. */
+  /** Also returns undefined if the cache is unreachable, so that undici sends the request to the origin. */
   async get(request: RequestKey): Promise<FoundResponse | undefined> {
     try {
       const found = await withTimeout(this.#find(request));

@@ -1,4 +1,4 @@
-/** Through unstorage itself, which Nuxt and Nitro use. */
+/** Tests the driver through the real unstorage package, which Nuxt and Nitro use. */
 
 import { type AddressInfo, createServer } from "node:net";
 import { createStorage } from "unstorage";

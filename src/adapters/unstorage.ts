@@ -1,5 +1,5 @@
 /**
- * ringcache as a driver of unstorage, and so of Nuxt and Nitro.
+ * A driver for unstorage, and therefore for Nuxt and Nitro.
  *
  * ```ts
  * import ringcache from "ringcache/unstorage";
@@ -16,11 +16,11 @@ import { type AdapterOptions, LazyCache } from "./shared/lazy-cache.ts";
 export interface RingcacheDriverOptions extends AdapterOptions {
   /** A key prefix that separates this mount from others. A mount without one sees, and clears, the keys of all. */
   readonly base?: string;
-  /** How long items live that are stored without a ttl, in seconds; absent or 0: for ever. */
+  /** The TTL in seconds of items that are stored without one. Absent or 0: no expiry. */
   readonly ttl?: number;
 }
 
-/** What unstorage passes on with an item. */
+/** The per-item options that unstorage passes to the driver. */
 export interface ItemOptions {
   /** Seconds. */
   readonly ttl?: number;
@@ -36,13 +36,16 @@ export interface RingcacheDriver {
   setItem(key: string, value: string, options?: ItemOptions): Promise<void>;
   setItemRaw(key: string, value: unknown, options?: ItemOptions): Promise<void>;
   removeItem(key: string): Promise<void>;
-  /** `base`: the beginning of their keys; absent: all. */
+  /** Lists the keys that start with `base`, or all keys if it is omitted. */
   getKeys(base?: string): Promise<string[]>;
   clear(base?: string): Promise<void>;
   dispose(): Promise<void>;
 }
 
-/** The default export, as Nitro imports drivers so. unstorage calls the methods without their object. */
+/**
+ * Nitro expects a driver to be the default export. The methods can't use `this`, because unstorage calls them
+ * unbound.
+ */
 export default function ringcacheDriver(options: RingcacheDriverOptions = {}): RingcacheDriver {
   // A Nitro mount also names its `driver` among the options.
   const { base: mountBase, ttl, driver: _, ...rest }: RingcacheDriverOptions & { driver?: string } = options;

@@ -1,4 +1,7 @@
-/** What tells one release of an application from the next. `BUILD_ID` alone does so only when Next.js chose it at random. */
+/**
+ * Distinguishes one release of an application from the next. `BUILD_ID` alone is enough only if Next.js
+ * generated it at random.
+ */
 import { createHash } from "node:crypto";
 import { readdir, readFile } from "node:fs/promises";
 import { join } from "node:path";

@@ -49,7 +49,7 @@ export class Build {
     }
   }
 
-  /** The page or data that `next build` stored under the key. */
+  /** Reads the page or data that `next build` stored under the key. */
   async get(key: string, context: GetContext): Promise<FoundValue | undefined> {
     const files = context.kind === "FETCH" ? this.data : this.#pages;
     // Given new tags, Next.js would rewrite the file with the current time.
@@ -58,7 +58,7 @@ export class Build {
 
   /** Where Next.js would overwrite its file, this leaves a marker, which outlasts a restart of the whole cluster. */
   async markReplaced(key: string): Promise<void> {
-    // On a read-only file system, only the cluster remembers.
+    // On a read-only file system, the replacement is recorded only in the cluster.
     if (this.#mayWrite) await mkdir(this.#marker(key), { recursive: true }).catch(() => {});
   }
 

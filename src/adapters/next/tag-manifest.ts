@@ -92,7 +92,7 @@ export class TagManifest {
   }
 
   async #createMissing(): Promise<void> {
-    // Without the lock, another instance would take a half-created manifest for a damaged one.
+    // Without the lock, another instance would mistake a half-created manifest for a damaged one.
     const lease = await this.#shards.lock("creating", { ttl: "5s", wait: "6s" });
     if (lease === undefined) throw new RingcacheError("NOT_READY", "the tag manifest is still being created");
     try {

@@ -1,6 +1,6 @@
 /** The cache handler interfaces of Next.js 15 and 16. */
 
-/** What Next.js gives to a `cacheHandler`, as far as it matters here. */
+/** The fields used here of the context that Next.js passes to a `cacheHandler`. */
 export interface HandlerContext {
   readonly dev?: boolean;
   readonly flushToDisk?: boolean;
@@ -61,6 +61,6 @@ export interface UseCacheHandler {
   refreshTags(): Promise<void>;
   getExpiration(tags: readonly string[]): Promise<number>;
   updateTags(tags: readonly string[], durations?: Durations): Promise<void>;
-  /** What Next.js 15 calls instead of `updateTags`. */
+  /** Next.js 15 calls this instead of `updateTags`. */
   expireTags?(...tags: string[]): Promise<void>;
 }

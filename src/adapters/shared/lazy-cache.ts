@@ -1,4 +1,7 @@
-/** The cache of an adapter that another program starts from a configuration: the application's, or one of its own. */
+/**
+ * Provides the cache for an adapter that a framework creates from a configuration file. It uses the
+ * application's cache if given one, and otherwise opens its own on demand.
+ */
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import type { Server } from "node:net";
 import { machineName } from "../../base/machine.ts";
@@ -7,8 +10,9 @@ import type { Cache } from "../../library/cache.ts";
 import { type CreateCacheOptions, createCache } from "../../library/create-cache.ts";
 
 /**
- * Either `cache`, or the options of `createCache` for a cache that the adapter opens and binds to the process. `node` is
- * named after the machine and the process by default, as one configuration may be built for all instances.
+ * Either `cache`, or the `createCache` options for a cache that the adapter opens and binds to the process.
+ * `node` defaults to a name derived from the host and process, because all instances may share one
+ * configuration.
  */
 export interface AdapterOptions extends CreateCacheOptions<unknown> {
   /** The application's cache, which the application closes. */

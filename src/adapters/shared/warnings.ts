@@ -1,16 +1,19 @@
-/** For adapters that go on without the cache when it fails: unless they say so, nobody sees that nothing is cached. */
+/**
+ * Warnings for adapters that bypass the cache when it fails. Without them, an outage would disable caching
+ * silently.
+ */
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 
 export class Warnings {
   readonly #adapter: string;
   readonly #told = new Set<string>();
 
-  /** `adapter`: as it is imported. */
+  /** `adapter` is the adapter's import path, such as `ringcache/next`. */
   constructor(adapter: string) {
     this.#adapter = adapter;
   }
 
-  /** As a warning of the process, once for each kind of error. */
+  /** Emits a process warning, once per error code. */
   add(error: unknown): void {
     const code = error instanceof RingcacheError ? error.code : "INTERNAL";
     if (this.#told.has(code)) return;
