@@ -1,4 +1,4 @@
-/** The value of `coordination` and `--coordination`: which store it names. */
+/** Parses the value of `coordination` and `--coordination` into the kind and location of a store. */
 import { resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { RingcacheError } from "../base/errors.ts";
@@ -9,7 +9,7 @@ export type StoreAddress =
   | { readonly kind: "folder"; readonly path: string };
 
 const unexpanded = "it looks like a variable that was not set or expanded";
-/** Host names, and words that would name a kind of store or none. */
+/** Host names, and words that probably mean a kind of store or "no store". */
 const notFolders =
   /^([\w-]+(\.[\w-]+)+|localhost|nats|postgres(ql)?|memory|embedded|true|false|none|off)(\/|$)/i;
 const choices = "a folder such as ./.ringcache, a postgres:// URL or a nats:// URL";

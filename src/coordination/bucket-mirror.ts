@@ -1,4 +1,7 @@
-/** The watches of a bucket whose store has none of its own. The backend reads the store and feeds the mirror. */
+/**
+ * Implements bucket watches for stores that have no native watch. The backend reads the store and feeds the
+ * changes into this in-memory mirror.
+ */
 import { RingcacheError } from "../base/errors.ts";
 import type { Runtime } from "../base/runtime.ts";
 import { type Change, quietPrefix, type Watch, type WatchHandlers } from "./coordination.ts";
@@ -14,7 +17,10 @@ export interface BucketMirrorOptions {
   demandChanged(): void;
 }
 
-/** `changes`: a watch wants them. `losses`: all watches are paused, and only want to hear of a new generation. */
+/**
+ * The events that the watches need. `changes`: at least one watch is active. `losses`: all watches are
+ * paused, and only need to be notified of a new generation.
+ */
 export type Demand = "changes" | "losses" | "none";
 
 export class BucketMirror {
@@ -23,7 +29,7 @@ export class BucketMirror {
   /** The latest change of each key, in the order in which they were applied. */
   readonly #latest = new Map<string, Change>();
   #generation: string;
-  /** The generation that the watches are about to be told of. */
+  /** A new generation of which the watches have not been notified yet. */
   #next: string | undefined;
   #endedBy: Error | undefined;
 
@@ -32,7 +38,7 @@ export class BucketMirror {
     this.#generation = options.generation;
   }
 
-  /** As `Bucket.generation`: empty between {@link reset} and the tick in which the watches are told. */
+  /** Like `Bucket.generation`. Empty between {@link reset} and the tick in which the watches are notified. */
   get generation(): string {
     return this.#next === undefined ? this.#generation : "";
   }
@@ -42,7 +48,10 @@ export class BucketMirror {
     return [...this.#watches].every(({ isPaused }) => isPaused) ? "losses" : "changes";
   }
 
-  /** Throws CLOSED after {@link end}, and COORDINATION_TIMEOUT while the watches have yet to hear of a loss. */
+  /**
+   * Throws CLOSED after {@link end}, and COORDINATION_TIMEOUT until the watches have been notified of a data
+   * loss.
+   */
   requireUsable(): void {
     if (this.#endedBy !== undefined) throw this.#endedBy;
     if (this.#next === undefined) return;
@@ -58,12 +67,15 @@ export class BucketMirror {
     for (const watch of this.#watches) watch.push(change);
   }
 
-  /** Drops the keys that the store no longer has any trace of. Watches are not told. */
+  /** Drops the keys that have neither a value nor a tombstone in the store. Watches are not notified. */
   retain(isStored: (key: string) => boolean): void {
     for (const key of this.#latest.keys()) if (!isStored(key)) this.#latest.delete(key);
   }
 
-  /** Starts a new generation. Watches are told in a later tick, before anything that is applied from now on. */
+  /**
+   * Starts a new generation. Watches are notified in a later tick, before any change that is applied after
+   * this call.
+   */
   reset(generation: string): void {
     this.#latest.clear();
     this.#next = generation;
@@ -105,7 +117,7 @@ export class BucketMirror {
     };
   }
 
-  /** Ends every watch, and those that begin later. */
+  /** Ends all current and future watches. */
   end(error: Error): void {
     this.#endedBy = error;
     for (const watch of [...this.#watches]) watch.end(error);

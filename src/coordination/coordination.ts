@@ -1,22 +1,25 @@
 /**
- * The small key-value store through which nodes agree: who is alive, who owns what. NATS JetStream KV, PostgreSQL, a
- * folder and in-process memory pass one contract suite (`tests/contract/coordination.ts`).
+ * The coordination store: a small key-value store through which nodes agree on membership and partition
+ * ownership. The NATS JetStream KV, PostgreSQL, folder and in-memory backends all pass one contract suite
+ * (`tests/contract/coordination.ts`).
  *
- * What a caller may rely on, and no more:
- * - a compare-and-set (`create`, `update`, `remove`) that answers `written: true` was applied exactly once, on
- *   exactly the named revision; this is the only authoritative read there is;
- * - `written: false` means another revision is there;
- * - a throw with code `COORDINATION_TIMEOUT` says nothing: the write may have been stored or still be;
- * - `get` and `watch` may be stale, but a watch delivers the changes of one key in the order of their revisions,
- *   and in the end the last one; keys that begin with {@link quietPrefix} are left out;
- * - revisions grow with every write to the bucket for as long as it lives. A bucket that lost its data (its stream was
- *   deleted, the server came back with an empty disk) begins another life: it is made anew by whoever notices first,
- *   `generation` changes, every watch is told `lost`, and revisions start over. No write that was given a revision
- *   before that, nor a `create`, takes effect in the new life, and no answer of the old life comes after `lost`.
+ * Callers may rely on these guarantees only:
+ * - A compare-and-set (`create`, `update`, `remove`) that returns `written: true` was applied exactly once,
+ *   to exactly the given revision. This is the only authoritative read.
+ * - `written: false` means that the key has a different revision.
+ * - After `COORDINATION_TIMEOUT` the outcome is unknown: the write may have been applied, or may be applied
+ *   later.
+ * - `get` and `watch` may be stale. A watch delivers the changes of each key in revision order, and
+ *   eventually delivers the latest. It omits keys that start with {@link quietPrefix}.
+ * - Revisions increase with every write within one generation of a bucket. If a bucket loses its data (its
+ *   stream was deleted, or the server restarted with an empty disk), the first node to notice recreates it:
+ *   `generation` changes, every watch receives `lost`, and revisions restart. No write issued before that,
+ *   including a `create`, takes effect in the new generation, and no response from the old generation arrives
+ *   after `lost`.
  */
 import type { CertificateExpiry } from "../net/tls/expiry.ts";
 
-/** Watches aren't told of such keys. So what is large and rarely read doesn't go to everybody who watches. */
+/** Watches omit keys with this prefix, so that large, rarely read values are not sent to every node. */
 export const quietPrefix = "quiet.";
 
 /** One stored value. Revisions are positive and grow within a bucket. */
@@ -26,7 +29,7 @@ export interface Entry {
   readonly revision: number;
 }
 
-/** What a watch delivers. `value` undefined: the key was removed or expired. */
+/** A watch event. `value` is undefined if the key was removed or has expired. */
 export interface Change {
   readonly key: string;
   readonly value: Uint8Array | undefined;
@@ -36,37 +39,41 @@ export interface Change {
 export type WriteResult = { readonly written: true; readonly revision: number } | { readonly written: false };
 
 export interface WatchHandlers {
-  /** Each key's present value first, then every change. Intermediate revisions of a key may be skipped. */
+  /** Receives each key's current value, then every change. Intermediate revisions of a key may be skipped. */
   change(change: Change): void;
-  /** All values that were there when the watch began have been delivered. Called once. */
+  /** Called once, after all values that existed when the watch started have been delivered. */
   current?(): void;
   /**
-   * The bucket has lost all its data: what was known of revisions is void from here on, and what is in the bucket now
-   * follows as changes. All watches of one bucket object are told in the same turn, before it takes another call.
+   * The bucket has lost all its data. Known revisions are no longer valid, and the bucket's new contents
+   * follow as changes. All watches of one bucket object are notified in the same tick, before it accepts
+   * another call.
    */
   lost(): void;
   /**
-   * The watch has ended for good, because the store was closed, and the caller didn't stop it. A lost connection is not
-   * an end: the watch resumes by itself and delivers what it missed.
+   * The watch has ended permanently because the store was closed. Not called after `stop`, nor for a lost
+   * connection, after which the watch resumes automatically and delivers the changes that it missed.
    */
   ended?(error: Error): void;
 }
 
 export interface Watch {
   /**
-   * Spares the store sending changes until {@link resume}, if nobody else who watches by the same bucket object needs them. `lost` and `ended` are told
-   * all the same.
+   * Lets the store stop sending changes until {@link resume}, unless another watch of the same bucket object
+   * needs them. `lost` and `ended` are still called.
    */
   pause(): void;
-  /** Delivers what has changed since {@link pause}, and goes on. */
+  /** Delivers the changes since {@link pause}, and continues watching. */
   resume(): void;
   stop(): void;
 }
 
-/** A loss is noticed by the bucket's watches; a bucket object without any finds out by calls that fail. */
+/**
+ * A set of keys with compare-and-set writes. Its watches detect data loss. A bucket object without a watch
+ * detects it only when a call fails.
+ */
 export interface Bucket {
   readonly name: string;
-  /** Names the present life of the bucket, the same on every node; empty while it is changing. */
+  /** Changes when the bucket is recreated, and is the same on every node. Empty during the transition. */
   readonly generation: string;
   /** May be stale. Throws COORDINATION_TIMEOUT or COORDINATION_UNAVAILABLE. */
   get(key: string): Promise<Entry | undefined>;
@@ -77,8 +84,9 @@ export interface Bucket {
   /** Removes the value if the key's latest revision is `revision`; watchers see a change without a value. */
   remove(key: string, revision: number): Promise<WriteResult>;
   /**
-   * Clears away what removal `revision` of the key has left behind, unless something was written since. Watches that haven't been told of the removal never are. What there is of it
-   * may stay, as a store can forbid this. Throws as {@link get}.
+   * Purges the tombstone left by the removal at `revision`, unless the key has been written since. Watches
+   * that have not yet seen the removal will never see it. Best effort, because the store may forbid purging.
+   * Throws like {@link get}.
    */
   forget(key: string, revision: number): Promise<void>;
   watch(handlers: WatchHandlers): Watch;
@@ -92,74 +100,89 @@ export interface BucketOptions {
    * survive a power failure of all its writers.
    */
   readonly leaseMs?: number;
-  /** Keys that are renewed all the time, and whose last writes a power failure of all writers may undo. */
+  /** Keys that are renewed continually. Their latest writes may be lost if all writers lose power. */
   readonly volatileKeys?: readonly string[];
-  /** Whether an update only renews the value. Watches may hear of a renewal later than of other changes. */
+  /** Whether an update only renews the value. Watches may receive renewals later than other changes. */
   readonly isRenewal?: (before: Uint8Array, after: Uint8Array) => boolean;
 }
 
 export type CoordinationStatus = "connected" | "disconnected" | "closed";
 
-/** Messages of at most {@link channelMessageBytesMax}. */
+/** A broadcast channel for messages of at most {@link channelMessageBytesMax}. */
 export interface Channel {
-  /** Resolves when what others send from now on is heard; never rejects. */
+  /** Resolves once the subscription is active. Never rejects. */
   readonly ready: Promise<void>;
-  /** Whether it was sent: not after this was closed. Throws INTERNAL if it is too long. */
+  /**
+   * Returns whether the message was sent, which is false after closing. Throws INTERNAL if it is too long.
+   */
   send(message: Uint8Array): boolean;
   close(): void;
 }
 
-/** What the store knows of whoever answers under a name; `unknown`: it can't be asked, or didn't say in time. */
+/**
+ * Whether a process registered under a name is connected to the store. `unknown`: the store could not be
+ * queried, or did not respond in time.
+ */
 export type Presence = "present" | "absent" | "unknown";
 
-/** From where a node sees the store. */
+/** Where a node is connected to the store, which determines how far it can trust a result of `absent`. */
 export interface Vantage {
   /** Names the server that the node is connected to. */
   readonly server: string;
-  /** Nobody can be connected elsewhere: who is absent here is absent everywhere. */
+  /** This is the store's only server, so a node that is absent from it is absent everywhere. */
   readonly isOnly: boolean;
-  /** All nodes are processes of this machine and its kernel answers for them, so no network fault can feign an absence. */
+  /**
+   * All nodes run on this machine and the kernel reports their presence, so a network fault can't make one
+   * appear absent.
+   */
   readonly isLocal?: boolean;
 }
 
-/** 1 MiB, which NATS takes unless it is told otherwise, less what names the sender. */
+/** The default NATS payload limit of 1 MiB, minus room for the sender ID. */
 export const channelMessageBytesMax = 1024 * 1024 - 64;
 
 export interface Coordination {
-  /** What messages call the store, in the middle of a sentence: "NATS", "the coordination folder". */
+  /** The store's name for use inside a sentence, such as "NATS" or "the coordination folder". */
   readonly name: string;
   /** Where the store is, for messages: a URL without credentials, a folder's path, or "memory". */
   readonly location: string;
   /** The store starts empty with the process that hosts it, so a recovery request can't be left in it. */
   readonly isTemporary?: boolean;
   readonly status: CoordinationStatus;
-  /** Why watches can't be resumed though the store is connected: this node hears of no changes. Empty if it does. */
+  /**
+   * The reason why watches can't resume although the store is connected, so that this node receives no
+   * changes. Empty if they work.
+   */
   readonly deafness: string;
   /** Risks that do not affect operation yet, such as too few replicas. Shown by `status`. */
   readonly warnings?: readonly string[];
-  /** Of the TLS files that this node uses for the store. */
+  /** The expiry dates of the TLS certificates that this node uses for the store. */
   certificates?(): readonly CertificateExpiry[];
-  /** Opens the bucket, making it if it isn't there. Names: letters, digits, `-` and `_`. */
+  /** Opens the bucket, creating it if necessary. Names may contain letters, digits, `-` and `_`. */
   openBucket(name: string, options?: BucketOptions): Promise<Bucket>;
   /**
-   * Opens a channel: what one who has it open sends, all the others receive, if they are connected at that moment; nothing is
-   * kept, and nothing is sent again. Names: letters, digits, `-` and `_`. Absent if the store has no channels.
+   * Opens a broadcast channel. A message reaches all other subscribers that are connected at that moment, and
+   * is neither stored nor resent. Names may contain letters, digits, `-` and `_`. Absent if the store has no
+   * channels.
    */
   openChannel?(name: string, receive: (message: Uint8Array) => void): Channel;
   readonly vantage: Vantage;
   /** Although connected, {@link seek} may keep answering `unknown` for a process that has ended, as behind a pooler. */
   readonly mayLackPresence?: boolean;
-  /** Answers those who {@link seek} `name` until the returned function is called. Names: letters, digits, `-` and `_`. */
+  /**
+   * Makes {@link seek} report `name` as present until the returned function is called. Names may contain
+   * letters, digits, `-` and `_`.
+   */
   answerAs(name: string): () => void;
   /**
-   * Whether somebody answers under `name`. `absent`: nobody who is connected does, as far as the server sees; somebody whose
-   * connection has just broken may be about to have another. Never rejects.
+   * Checks whether a process is registered under `name`. `absent` means only that the server sees no such
+   * connection: the process may have just lost its connection and be about to reconnect. Never rejects.
    */
   seek(name: string, timeoutMs: number): Promise<Presence>;
-  /** The address of this machine towards the store: that by which it is reached from there. Throws COORDINATION_UNAVAILABLE. */
+  /** The address of the local interface that routes to the store. Throws COORDINATION_UNAVAILABLE. */
   localHost(): Promise<string>;
-  /** Calls `listener` at every change of {@link status}; the returned function ends that. */
+  /** Calls `listener` whenever {@link status} changes. Returns a function that unsubscribes. */
   onStatus(listener: (status: CoordinationStatus) => void): () => void;
-  /** Ends every watch and, where there is one, the connection. Calls under way fail with CLOSED. */
+  /** Ends all watches and closes the connection, if any. Pending calls fail with CLOSED. */
   close(): Promise<void>;
 }

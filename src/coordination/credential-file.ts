@@ -1,4 +1,6 @@
-/** Files with credentials or certificates for the coordination store. They are read again whenever they are used and have changed. */
+/**
+ * Credential and certificate files for the coordination store. Each use reloads them if they have changed.
+ */
 import { readFileSync, statSync } from "node:fs";
 import { messageOf } from "../base/errors.ts";
 import { refusalWarning } from "../net/tls/live-files.ts";
@@ -54,7 +56,7 @@ export function credentialFile<T>({ paths, parse, log }: CredentialFileOptions<T
   };
 }
 
-/** A pipe never changes its version, because it can be read only once. */
+/** Identifies the file's version. A pipe's version is constant, because it can be read only once. */
 function versionOf(path: string): string {
   const stats = statSync(path, { bigint: true });
   return stats.isFile() ? `${stats.ino} ${stats.size} ${stats.mtimeNs} ${stats.ctimeNs}` : "";

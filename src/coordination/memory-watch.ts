@@ -1,4 +1,7 @@
-/** What one watch has still to deliver of a bucket that is kept or mirrored in memory. */
+/**
+ * A watch on a bucket that is stored or mirrored in memory. It queues changes and delivers them in a later
+ * tick.
+ */
 import type { Runtime } from "../base/runtime.ts";
 import type { Change, Watch, WatchHandlers } from "./coordination.ts";
 
@@ -13,7 +16,7 @@ export class MemoryWatch implements Watch {
   #stopped = false;
   #paused = false;
   #isHeld = false;
-  /** The data is gone, and {@link lost} hasn't been told yet. */
+  /** The bucket has lost its data, and {@link lost} has not been called yet. */
   #suspended = false;
 
   constructor(
@@ -30,7 +33,7 @@ export class MemoryWatch implements Watch {
   }
 
   push(change: Change): void {
-    // Deleted first, so that the order of delivery over all keys stays that of the revisions.
+    // Reinserting the key keeps delivery in revision order across all keys.
     this.#pending.delete(change.key);
     this.#pending.set(change.key, change);
     this.#schedule();
@@ -99,7 +102,7 @@ export class MemoryWatch implements Watch {
     const changes = this.#pending;
     this.#pending = new Map();
     for (const change of changes.values()) {
-      // A handler's own call may have found that the data is gone.
+      // A bucket call made by a handler may have detected a data loss.
       if (this.#stopped || this.#suspended) return;
       this.#handlers.change({ ...change, value: change.value?.slice() });
     }

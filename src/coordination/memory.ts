@@ -1,4 +1,4 @@
-/** Coordination inside one process: the embedded cluster's store, and the one that the simulator builds on. */
+/** The in-process coordination store, used by embedded clusters and as the basis of the simulator's store. */
 import { RingcacheError } from "../base/errors.ts";
 import type { Runtime, Timer } from "../base/runtime.ts";
 import {
@@ -19,7 +19,9 @@ import {
 import { MemoryWatch } from "./memory-watch.ts";
 import { requireBucketName, requireKey, requireMessage, requireRevision } from "./names.ts";
 
-/** `value` undefined: a delete marker. It is kept, as NATS keeps it, because it carries the key's latest revision. */
+/**
+ * An undefined `value` is a tombstone. As in NATS, it is kept because it carries the key's latest revision.
+ */
 interface Stored {
   readonly value: Uint8Array | undefined;
   readonly revision: number;
@@ -34,7 +36,7 @@ const notWritten: WriteResult = { written: false };
 class MemoryBucketState {
   readonly name: string;
   readonly watches = new Set<MemoryWatch>();
-  /** Whoever opened the bucket, until told of a loss of its data. */
+  /** The open bucket objects, which must be notified of a data loss. */
   readonly handles = new Set<MemoryBucket>();
   generation = 1;
   /** In the order of the writes, so the first entry is the first to expire. */
@@ -88,11 +90,11 @@ class MemoryBucketState {
     this.#sweep?.cancel();
     this.#sweep = undefined;
     for (const watch of this.watches) watch.suspend();
-    // Whoever waits for an answer of before has it by then.
+    // Deferred, so that responses from the old generation are delivered first.
     for (const handle of this.handles) this.#runtime.soon(() => handle.lost());
   }
 
-  /** Watchers aren't told of an expiry: NATS doesn't tell either, so nothing may come to rely on it. */
+  /** Watches are not notified of expiry. NATS doesn't notify them either, so no caller may rely on it. */
   #armSweep(): void {
     if (this.#sweep !== undefined || this.#ttlMs === Number.POSITIVE_INFINITY) return;
     const first = this.#stored.values().next().value;
@@ -115,7 +117,7 @@ export class MemoryStore {
   readonly runtime: Runtime;
   readonly #buckets = new Map<string, MemoryBucketState>();
   readonly #channels = new Map<string, Set<(message: Uint8Array) => void>>();
-  /** Who answers, by name. */
+  /** The connection that has registered each presence name. */
   readonly answering = new Map<string, object>();
 
   constructor(runtime: Runtime) {
@@ -132,7 +134,7 @@ export class MemoryStore {
     return bucket;
   }
 
-  /** Who has the channel open. */
+  /** Returns the channel's subscribers. */
   channel(name: string): Set<(message: Uint8Array) => void> {
     requireBucketName(name);
     const receivers = this.#channels.get(name) ?? new Set();
@@ -140,12 +142,12 @@ export class MemoryStore {
     return receivers;
   }
 
-  /** What an operator does by deleting the bucket: its data is gone, and it begins anew. */
+  /** Simulates an operator deleting the bucket: its data is lost and a new generation starts. */
   destroyBucket(name: string): void {
     this.#buckets.get(name)?.wipe();
   }
 
-  /** What a store does that comes back with an empty disk. */
+  /** Simulates a store that restarts with an empty disk. */
   wipe(): void {
     for (const bucket of this.#buckets.values()) bucket.wipe();
   }
@@ -154,11 +156,11 @@ export class MemoryStore {
 class MemoryBucket implements Bucket {
   readonly #state: MemoryBucketState;
   readonly #runtime: Runtime;
-  /** Of all buckets that were opened together with this one. */
+  /** The watches of all buckets opened through the same {@link MemoryCoordination}. */
   readonly #watches: Set<MemoryWatch>;
   readonly #own = new Set<MemoryWatch>();
   readonly #isClosed: () => boolean;
-  /** The life of the bucket that this node knows of. */
+  /** The latest generation that this node has been notified of. */
   #generation: number;
 
   constructor(
@@ -332,7 +334,7 @@ export class MemoryCoordination implements Coordination {
     const { answering } = this.#store;
     for (const [name, one] of answering) if (one === this) answering.delete(name);
     for (const listener of [...this.#listeners]) listener("closed");
-    // By then every watch has been told, because `soon` keeps its order.
+    // `soon` runs callbacks in order, so every watch has been notified when this resolves.
     await new Promise<void>((resolve) => this.#store.runtime.soon(resolve));
   }
 }

@@ -1,4 +1,4 @@
-/** The names that every implementation takes, so that what works in memory works on NATS. */
+/** Argument checks shared by all backends, so that a call that works in memory also works on NATS. */
 import { RingcacheError } from "../base/errors.ts";
 import { channelMessageBytesMax } from "./coordination.ts";
 

@@ -22,7 +22,7 @@ import type { StoredEntry } from "./revision-file.ts";
 import { type AppendResult, type Edit, isSnapshot, type RevisionLog } from "./revision-log.ts";
 import type { Root } from "./root.ts";
 
-/** A failed attempt means that another writer succeeded, so this many take extreme contention. */
+/** A failed attempt means that another writer succeeded, so only extreme contention reaches this limit. */
 const attemptsMax = 100;
 const retryMs = 100;
 
@@ -72,7 +72,10 @@ export class FolderBucket implements Bucket {
     return this.#mirror.generation;
   }
 
-  /** Waits out the leases of nodes of another origin. Throws COORDINATION_REFUSED as soon as one is renewed. */
+  /**
+   * Waits for the leases of nodes with a different origin to expire. Throws COORDINATION_REFUSED as soon as
+   * one is renewed.
+   */
   async inherit(): Promise<void> {
     const { root, runtime } = this.#options;
     const revisions = this.#revisions;
@@ -197,7 +200,7 @@ export class FolderBucket implements Bucket {
       this.#refresh();
       return true;
     } catch {
-      // It has been reported, and the next poll tries again.
+      // The error has been reported, and the next poll retries.
       return false;
     }
   }

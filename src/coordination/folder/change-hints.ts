@@ -1,4 +1,7 @@
-/** Says when to look for new revisions. `fs.watch` is prompt but may miss events or be unavailable, so this also polls. */
+/**
+ * Triggers checks for new revisions. `fs.watch` is fast but may miss events or be unavailable, so the folder
+ * is also polled.
+ */
 import { type FSWatcher, watch } from "node:fs";
 import { type Runtime, type Timer, untilNext } from "../../base/runtime.ts";
 import type { Demand } from "../bucket-mirror.ts";

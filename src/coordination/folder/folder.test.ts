@@ -171,7 +171,7 @@ describe.each([
   test("are refused while heartbeats go on", async () => {
     const theirs = await connect({ origin }).openBucket("b", { leaseMs: 60_000 });
     const revision = await writeTimes(theirs, 1);
-    // Their lease counts, also for a visitor with a shorter one or with none.
+    // The existing nodes' lease applies, even if the opener has a shorter lease or none.
     const openings = [{ leaseMs: 1 }, {}].map((options) =>
       connect()
         .openBucket("b", options)

@@ -1,4 +1,7 @@
-/** Coordination through a folder, for the processes of one machine. None of them is special, and none holds a lock. */
+/**
+ * Coordination through a shared folder, for the processes of one machine. It needs no server process and
+ * takes no locks.
+ */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -23,7 +26,7 @@ export interface FolderOptions {
   readonly log: Log;
   /** See {@link Coordination.isTemporary}. */
   readonly isTemporary?: boolean;
-  /** Default: that of this process. */
+  /** Default: this process's origin. */
   readonly origin?: Origin;
 }
 
@@ -44,7 +47,10 @@ export class FolderCoordination implements Coordination {
   readonly #releaseProcess: (() => void) | undefined;
   #status: CoordinationStatus = "connected";
 
-  /** Throws COORDINATION_REFUSED if the folder is unsuitable, and COORDINATION_UNAVAILABLE if that may pass. */
+  /**
+   * Throws COORDINATION_REFUSED if the folder is unsuitable, and COORDINATION_UNAVAILABLE if the failure may
+   * be transient.
+   */
   constructor(options: FolderOptions) {
     const { path, runtime, origin = ownOrigin() } = options;
     this.location = path;
@@ -59,7 +65,7 @@ export class FolderCoordination implements Coordination {
       throw this.#root.translate(error);
     }
     this.#presence = new LocalPresence(runtime);
-    // As the connection to any other store does.
+    // Keep the process alive, as the socket to any other store does.
     this.#releaseProcess = runtime.keepAlive?.();
   }
 
@@ -111,7 +117,7 @@ export class FolderCoordination implements Coordination {
     for (const bucket of this.#buckets) bucket.close(closedError());
     this.#presence.close();
     this.#setStatus("closed");
-    // By then every watch has been told, because `soon` keeps its order.
+    // `soon` runs callbacks in order, so every watch has been notified when this resolves.
     await new Promise<void>((resolve) => this.#options.runtime.soon(resolve));
     this.#releaseProcess?.();
   }

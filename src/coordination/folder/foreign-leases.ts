@@ -1,6 +1,7 @@
 /**
- * Keeps a bucket of heartbeats to one origin at a time. Nodes of another origin can't be reached or probed from here, so
- * they would seem to have crashed. Only the end of their leases shows that they have stopped.
+ * Restricts a heartbeat bucket to one origin (machine and network namespace) at a time. Nodes of another
+ * origin can't be reached or probed, so they would appear to have crashed. Only the expiry of their leases
+ * proves that they have stopped.
  */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";

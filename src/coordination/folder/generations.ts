@@ -36,14 +36,17 @@ export function openGeneration(root: Root, bucket: string, runtime: Runtime, los
   throw new RingcacheError("COORDINATION_UNAVAILABLE", message);
 }
 
-/** Renamed first, so that nobody can append to a log that is partly deleted. */
+/** Renames the log before deleting it, so that no process can append to a partly deleted log. */
 function discard(root: Root, path: string): void {
   const trash = root.scratchPath();
   unlessMissing(() => renameSync(path, trash));
   removeQuietly(trash);
 }
 
-/** Of several processes one succeeds, because a folder that has content can be neither removed nor replaced. */
+/**
+ * If several processes race, only one succeeds, because a non-empty folder can be neither removed nor
+ * replaced.
+ */
 function create(root: Root, folder: string, runtime: Runtime): void {
   const prepared = root.scratchPath();
   try {

@@ -7,7 +7,7 @@ import { LocalPresence } from "./presence.ts";
 
 const built = (name: string): string => JSON.stringify(new URL(`../../../build/${name}.js`, import.meta.url));
 
-// Socket files work everywhere, so Linux also runs the variant of macOS.
+// Socket files work everywhere, so Linux also tests the macOS variant.
 test.each([...new Set([process.platform, "darwin" as const])])(
   "with the sockets of %s, a paused process is never absent, and a killed one is",
   async (platform) => {

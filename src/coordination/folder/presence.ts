@@ -11,7 +11,10 @@ import { requireBucketName } from "../names.ts";
 import { removeQuietly, systemCodeOf } from "./files.ts";
 
 const listenAgainMs = 250;
-/** The size of `sun_path`. Node 20 pads an abstract name to it and later versions don't, so only a full one suits both. */
+/**
+ * The size of `sun_path`. Node 20 pads abstract socket names to this length and later versions don't, so only
+ * a full-length name works between them.
+ */
 const abstractNameLength = 108;
 
 interface Probe {
@@ -95,7 +98,7 @@ export class LocalPresence {
     requireBucketName(name);
     const id = `ringcache-${createHash("sha256").update(name).digest("hex").slice(0, 32)}`;
     if (this.#platform === "linux") return `\0${id}`.padEnd(abstractNameLength, "-");
-    // Not the temporary folder of the environment, which can differ between processes.
+    // `TMPDIR` is ignored, because it can differ between processes.
     return this.#platform === "win32" ? `\\\\.\\pipe\\${id}` : `/tmp/${id}.sock`;
   }
 }

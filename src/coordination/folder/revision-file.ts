@@ -1,4 +1,4 @@
-/** One revision of a bucket as the content of a file: a checksum line, then JSON. */
+/** The file format of one bucket revision: a checksum line, then JSON. */
 import { createHash } from "node:crypto";
 import { RingcacheError } from "../../base/errors.ts";
 import type { Change } from "../coordination.ts";
@@ -8,7 +8,7 @@ const format = 1;
 const idLength = 32;
 
 export interface StoredEntry extends Change {
-  /** Of a value in a bucket of heartbeats. */
+  /** Present on values in a heartbeat bucket. */
   readonly lease?: { readonly origin: Origin; readonly renewedAtMs: number; readonly durationMs: number };
 }
 
@@ -20,7 +20,7 @@ export interface Revision {
   readonly nonce: string;
   /** In a snapshot all of the bucket's entries, oldest first; otherwise the one that changed. */
   readonly entries: readonly StoredEntry[];
-  /** A removed key of which no trace is kept from now on. */
+  /** The key whose tombstone this revision purges. */
   readonly forgets?: string;
 }
 

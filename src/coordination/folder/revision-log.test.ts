@@ -18,7 +18,7 @@ afterEach(() => rmSync(folder, { recursive: true }));
 const load = (): RevisionLog => RevisionLog.load(path)!;
 const valueIn = (log: RevisionLog): string => Buffer.from(log.entries.get("a")!.value!).toString();
 
-/** Without reading first, as a process does that was paused just before the link. */
+/** Appends without reading first, like a process that was paused just before linking. */
 function append(log: RevisionLog, value: string): AppendResult {
   const source = join(folder, "draft");
   const result = log.append({ key: "a", value: Buffer.from(value) }, source, runtime);

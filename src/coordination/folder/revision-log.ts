@@ -1,12 +1,13 @@
 /**
- * One generation of a bucket: a folder with a file for each recent revision, named by its number. A writer finishes a
- * file elsewhere and links it to the next number, which succeeds for one writer only. Nobody holds a lock, so a
- * process can be killed or paused at any point.
+ * One generation of a bucket: a folder with one file per recent revision, named by its number. A writer
+ * completes the file elsewhere and hard-links it to the next number, which succeeds for only one writer.
+ * There are no locks, so a process can be killed or paused at any point.
  *
- * Every {@link snapshotEvery}th revision contains the whole bucket, and its writer deletes old files. That frees their
- * names: a process that was paused can link a number that has been used before. Files are therefore deleted in
- * ascending order, and whoever has read or linked a file then checks that the revision it started from still exists.
- * If so, no later name has been freed yet, and the files are the original ones.
+ * Every {@link snapshotEvery}th revision contains the whole bucket, and its writer deletes old files. This
+ * frees their names, so a process that was paused could link a number that has been used before. Files are
+ * therefore deleted in ascending order, and after reading or linking a file, a process checks that the
+ * revision it started from still exists. If so, no later name has been freed yet, and the files are the
+ * original ones.
  */
 import { linkSync, mkdirSync, unlinkSync, writeFileSync } from "node:fs";
 import { basename, join } from "node:path";
@@ -23,7 +24,7 @@ import {
 
 export const snapshotEvery = 32;
 
-/** Sets or removes a key's value, or drops the trace of a removed key. */
+/** Sets or removes a key's value, or purges its tombstone. */
 export type Edit = Omit<StoredEntry, "revision"> | { readonly forgets: string };
 
 /** `unknown`: the link succeeded, but perhaps on a name that had been freed. */
@@ -74,12 +75,16 @@ export class RevisionLog {
     return this.#entries;
   }
 
-  /** Reads the latest revision. False, and unchanged, if the log is missing or damaged, or has lost revisions. */
+  /**
+   * Catches up to the latest revision. Returns false and changes nothing if the log is missing or damaged, or
+   * has lost revisions.
+   */
   advance(): boolean {
     if (this.#readOn()) return true;
     const reloaded = RevisionLog.load(this.path);
     if (reloaded === undefined) return false;
-    // Only a cleanup may have removed the head, and none comes within a snapshot interval of the latest revision.
+    // Only a cleanup may legitimately remove the head, and it always keeps at least one snapshot interval of
+    // revisions.
     if (reloaded.head.revision <= this.#head.revision + snapshotEvery) return false;
     this.#head = reloaded.#head;
     this.#entries = reloaded.#entries;
@@ -124,7 +129,10 @@ export class RevisionLog {
     return { ...next, entries: [...entries.values()] };
   }
 
-  /** Applies the files after the head. False, and unchanged, unless they are certain to be all, and the original ones. */
+  /**
+   * Applies the files after the head. Returns false and changes nothing if any of them may be missing,
+   * damaged or a reused name.
+   */
   #readOn(): boolean {
     const files: RevisionFile[] = [];
     for (let last = this.#head; ; ) {
@@ -174,7 +182,7 @@ function readRevision(folder: string, revision: number): RevisionFile | "damaged
   return file?.revision === revision ? file : "damaged";
 }
 
-/** Ascending. */
+/** Lists the folder's revision numbers in ascending order. */
 function revisionsIn(folder: string): number[] {
   const names = listIfPresent(folder).filter((name) => /^(0|[1-9]\d{0,14})$/.test(name));
   return names.map(Number).sort((a, b) => a - b);

@@ -6,12 +6,12 @@ import { processOwner } from "../../base/machine.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { fileMode, folderMode, listIfPresent, removeQuietly, systemCodeOf, unlessMissing } from "./files.ts";
 
-/** A bucket's name has no dot. */
+/** Can't collide with a bucket, because bucket names contain no dot. */
 const scratchName = "ringcache.tmp";
 /** Scratch files of this age belong to a killed process. A paused one that loses its file retries the write. */
 const abandonedAfterMs = 60_000;
 
-/** Failures that last until somebody changes something. */
+/** Explanations of permanent failures, which need an operator's action, by system error code. */
 const causes: Readonly<Record<string, string>> = {
   EACCES: "permission denied; choose a folder that this user can write",
   EPERM:
@@ -38,7 +38,7 @@ export class Root {
     this.#scratch = join(path, scratchName);
   }
 
-  /** Creates what is missing. Throws COORDINATION_REFUSED if another user could change the folder. */
+  /** Creates the folders if necessary. Throws COORDINATION_REFUSED if another user could modify them. */
   prepare(): void {
     mkdirSync(this.path, { recursive: true, mode: folderMode });
     const exposure = exposureOf(statSync(this.path));
@@ -49,7 +49,7 @@ export class Root {
     if (isEmpty) writeFileSync(join(this.path, ".gitignore"), "*\n", { mode: fileMode });
   }
 
-  /** Throws if the file system can't do what a write needs. */
+  /** Throws unless files can be written and hard-linked, as every bucket write requires. */
   probe(): void {
     const [file, link] = [this.scratchPath(), this.scratchPath()];
     try {
@@ -66,7 +66,7 @@ export class Root {
     return join(this.#scratch, this.#runtime.randomBytes(8).toString("hex"));
   }
 
-  /** Removes what killed processes left in the scratch folder. */
+  /** Removes scratch files left by killed processes. */
   sweep(): void {
     for (const name of listIfPresent(this.#scratch)) {
       const path = join(this.#scratch, name);
@@ -90,7 +90,10 @@ export class Root {
   }
 }
 
-/** Whoever can write the folder can replace the peer secret and join the cluster. */
+/**
+ * Returns why the folder's permissions are unsafe, if they are. Any user with write access could replace the
+ * peer secret and join the cluster.
+ */
 function exposureOf({ mode, uid, gid }: Stats): string | undefined {
   const owner = processOwner();
   if (owner === undefined) return undefined;

@@ -1,4 +1,4 @@
-/** Compare-and-set on a NATS bucket: by the expected last sequence of the key's subject. */
+/** A bucket in NATS JetStream. Compare-and-set uses the expected last sequence of the key's subject. */
 import { JetStreamApiError, type StoredMsg } from "@nats-io/jetstream";
 import { type MsgHdrs, headers as newHeaders } from "@nats-io/transport-node";
 import { isError } from "../../base/errors.ts";
@@ -10,10 +10,16 @@ import type { NatsStream } from "./stream.ts";
 import { NatsWatch } from "./watch.ts";
 
 const wrongLastSequence = 10071;
-/** A clustered server's answer when another write to the subject is still being agreed on; ours was dropped. */
+/**
+ * A clustered server returns this code if it dropped a write because another write to the subject was still
+ * being replicated.
+ */
 const wrongLastSequenceUnknown = 10164;
 
-/** `create` looks again after each conflict with a delete marker that changed under it; more than this is contention. */
+/**
+ * `create` retries when it conflicts with a delete marker. Needing more attempts than this means that the key
+ * is contended.
+ */
 const createAttemptsMax = 4;
 
 export class NatsBucket implements Bucket {
@@ -21,7 +27,7 @@ export class NatsBucket implements Bucket {
   readonly #session: NatsSession;
   readonly #watch: NatsWatch;
 
-  /** `watches`: all of the store. */
+  /** `watches` is the set of active watches of the whole store. */
   constructor(stream: NatsStream, watches: Set<NatsWatch>) {
     this.#stream = stream;
     this.#session = stream.session;
@@ -54,7 +60,7 @@ export class NatsBucket implements Bucket {
         if (result.written) return result;
         const message = await this.#last(life, key);
         if (message !== null && !isMarker(message.header)) return result;
-        // Only that very marker, or nothing if it is gone by now, may be written over.
+        // Expect exactly this delete marker, or an empty subject if the marker has been purged.
         expected = message?.seq ?? 0;
       }
       return { written: false };
@@ -79,7 +85,7 @@ export class NatsBucket implements Bucket {
     requireKey(key);
     requireRevision(revision);
     await this.#stream.within(async (life) => {
-      // Up to that message, and no further: what was written since stays.
+      // Purge only up to the delete marker, so that later writes survive.
       const upTo = { filter: subjectOf(life, key), seq: revision + 1 };
       await this.#session.request(() => this.#session.manager.streams.purge(streamOf(this.name), upTo));
     });
@@ -89,7 +95,10 @@ export class NatsBucket implements Bucket {
     return this.#watch.add(handlers);
   }
 
-  /** Asked of the stream's leader, not of any replica, even if somebody made the bucket with direct gets. */
+  /**
+   * Reads the key's last message from the stream's leader, even if the bucket was created with direct gets,
+   * which any replica may answer.
+   */
   #last(life: StreamLife, key: string): Promise<StoredMsg | null> {
     const query = { last_by_subj: subjectOf(life, key) };
     return this.#session.request(() => this.#session.manager.streams.getMessage(streamOf(this.name), query));
@@ -102,7 +111,7 @@ export class NatsBucket implements Bucket {
     expected: number,
     headers?: MsgHdrs,
   ): Promise<WriteResult> {
-    // The bytes are sent when there is a connection, which may be later; the caller may reuse its buffer at once.
+    // Copy the value: sending may wait for a connection, and the caller may reuse its buffer immediately.
     const bytes = value.slice();
     // `$KV.>` doesn't cross a leaf node connection; the domain's server maps this prefix back to it.
     const { domain } = this.#session;

@@ -1,9 +1,9 @@
-/** A channel is a subject of plain NATS; what its own sender hears is left out. */
+/** Implements a channel as a core NATS subject. A sender does not receive its own messages. */
 import { type Channel, channelMessageBytesMax } from "../coordination.ts";
 import { requireMessage } from "../names.ts";
 import type { NatsSession } from "./session.ts";
 
-/** Of whoever opened the channel, at the start of each of its messages. */
+/** The size of the random sender ID that prefixes each message. */
 const senderBytes = 16;
 
 export function openNatsChannel(
@@ -20,7 +20,7 @@ export function openNatsChannel(
     },
   });
   return {
-    // The server has the subscription once it has answered what was sent after it.
+    // Once the flush returns, the server has registered the subscription.
     ready: connection.flush().catch(() => {}),
     send(message) {
       requireMessage(message);

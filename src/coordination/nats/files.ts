@@ -1,14 +1,14 @@
 /** Credential files for NATS. This is a public type, so it must not depend on the types of the NATS client. */
 
-/** All are paths; absent or empty: there is none. */
+/** All fields are file paths. Absent or empty means that the file is not used. */
 export interface NatsFiles {
   /** A user's JWT and seed, as `nsc` writes them. */
   readonly creds?: string;
   /** A user's seed. */
   readonly nkey?: string;
-  /** Certificates of those who may sign the server's, in place of those that the machine trusts. */
+  /** CA bundle for verifying the server. Replaces the system trust store. */
   readonly ca?: string;
-  /** This node's certificate and its private key, for a server that wants one. */
+  /** The client certificate and its private key, for mutual TLS. */
   readonly cert?: string;
   readonly key?: string;
 }

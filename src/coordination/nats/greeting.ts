@@ -1,7 +1,8 @@
 /**
- * A NATS server greets whoever connects with a line of JSON about itself, and complains before it ends a connection. The client
- * library leaves its socket open when a server accepts and says nothing, and keeps such a complaint to itself: so a server is
- * connected to only after it has greeted, and asked once more if that fails all the same.
+ * Probes a NATS server with a raw socket. A server greets each client with an `INFO` line of JSON, and sends
+ * `-ERR` before it closes a connection. The client library leaks its socket if a server accepts but stays
+ * silent, and does not expose the `-ERR` text. A node therefore connects only to a server that has sent
+ * `INFO`, and if connecting still fails, probes again to read the error.
  */
 import { connect, isIP } from "node:net";
 import { connect as connectTls } from "node:tls";
@@ -17,12 +18,15 @@ const complaintMs = 1_000;
 export interface Greeting {
   /** `host:port`, as it was given. */
   readonly server: string;
-  /** It wants certificates of its clients. */
+  /** The server requires a client certificate. */
   readonly wantsCertificate: boolean;
   readonly requiresTls: boolean;
 }
 
-/** Resolves with the first greeting of any of the servers; rejects with what went wrong if there is none in time. `tlsFirst`: start TLS at once, with these certificates. */
+/**
+ * Resolves with the first `INFO` received from any of the servers, or rejects with the cause if none arrives
+ * in time. With `tlsFirst`, the TLS handshake comes first and uses those certificates.
+ */
 export async function firstGreeting(
   servers: readonly string[],
   runtime: Runtime,
@@ -47,7 +51,10 @@ export async function firstGreeting(
   }
 }
 
-/** Why the server ends connections right after it has greeted; undefined if it doesn't. */
+/**
+ * Returns the `-ERR` with which the server closes connections right after `INFO`, or undefined if it sends
+ * none.
+ */
 export async function complaintOf(
   server: string,
   runtime: Runtime,
@@ -59,7 +66,7 @@ export async function complaintOf(
     const complaint = /-ERR '(.*)'/.exec(await read(server, "-ERR", ending.signal, tlsFirst));
     return complaint === null ? undefined : new Error(complaint[1]);
   } catch {
-    // Without a complaint what is known already is said.
+    // The caller falls back to its original error.
     return undefined;
   } finally {
     timer.cancel();
@@ -70,12 +77,15 @@ function parse(greeting: string): Partial<ServerInfo> {
   try {
     if (greeting.startsWith("INFO ")) return JSON.parse(greeting.slice(5)) as Partial<ServerInfo>;
   } catch {
-    // Answered below.
+    // Falls through to the error below.
   }
   throw new Error("the endpoint is not a NATS server");
 }
 
-/** What the server says until that is in it and a line has ended, or until it ends the connection. */
+/**
+ * Reads from the server until the text contains `wanted` and ends with a complete line, or until the
+ * connection closes.
+ */
 function read(
   server: string,
   wanted: string,
@@ -95,7 +105,7 @@ function read(
       text += chunk;
       if ((text.includes(wanted) && text.endsWith("\r\n")) || text.length > textSizeMax) socket.destroy();
     });
-    // With several addresses of one name there is an error for each.
+    // Node reports one error for each address of a host name.
     socket.on("error", (error) => reject(isAggregateError(error) ? error.errors[0] : error));
     socket.on("close", () => resolve(text));
   });

@@ -1,8 +1,10 @@
 /**
- * A bucket much as NATS lays it out (ADR-8), so that the `nats kv` tool can read it: one stream `KV_<bucket>`, one
- * subject per key, a removal as a message with a `KV-Operation` header. Beyond that the subjects carry a token that is
- * drawn whenever the stream is made: a write that was meant for a stream which is gone finds no stream that takes it,
- * whatever revision it expects. (A first sequence for a new stream would do too, but nats-server has that from 2.10 on.)
+ * The layout of a bucket in JetStream. It mostly follows NATS KV (ADR-8), so that `nats kv` can read it: one
+ * stream `KV_<bucket>`, one subject per key, and a removal as a message with a `KV-Operation` header.
+ *
+ * Subjects also contain a random token, chosen when the stream is created. A write meant for a deleted stream
+ * therefore can't reach its replacement, whatever revision it expects. (Setting the new stream's first
+ * sequence would also work, but requires nats-server 2.10.)
  */
 import {
   DiscardPolicy,
@@ -15,7 +17,10 @@ import { type MsgHdrs, nanos } from "@nats-io/transport-node";
 import { RingcacheError } from "../../base/errors.ts";
 import { type BucketOptions, quietPrefix } from "../coordination.ts";
 
-/** A message that a node may have to send: a table of the most partitions, or what a Redis client publishes. */
+/**
+ * The largest message that a node may have to send: a partition map with the maximum partition count, or a
+ * message published by a Redis client.
+ */
 export const payloadBytesMin = 1024 * 1024;
 
 export const operationHeader = "KV-Operation";
@@ -26,24 +31,27 @@ export function streamOf(bucket: string): string {
   return `KV_${bucket}`;
 }
 
-/** One life of a bucket: from when its stream was made until that is gone. */
+/** One generation of a bucket, from the creation of its stream until the stream is lost. */
 export interface StreamLife {
-  /** What every subject begins with, the dot included. */
+  /** The prefix of all subjects, including the trailing dot. */
   readonly prefix: string;
-  /** The same for all who see this stream, and no other stream's. */
+  /** Uniquely identifies the stream, and is the same on every node. */
   readonly generation: string;
 }
 
 export function lifeOf(bucket: string, info: StreamInfo): StreamLife {
-  // A bucket that somebody made with the `nats` tool has no token; the time of its making still tells it from others.
+  // A bucket created with the `nats` CLI has no token, but its creation time still identifies it.
   const subject = info.config.subjects?.[0] ?? `$KV.${bucket}.>`;
   return { prefix: subject.slice(0, -1), generation: `${subject} ${info.created}` };
 }
 
-/** For accounts that ask for a limit: far above what the records of a thousand nodes and the largest table take. */
+/**
+ * Used for accounts that require `max_bytes`. Far more than a thousand member records and the largest
+ * partition map need.
+ */
 export const bucketBytesMax = 32 * 1024 * 1024;
 
-/** The stream that is made for a bucket; its subjects have the token in them. */
+/** The configuration of a new bucket's stream, with `token` in its subjects. */
 export function streamConfigOf(bucket: string, token: string, { ttlMs = 0 }: BucketOptions) {
   return {
     name: streamOf(bucket),
@@ -55,12 +63,12 @@ export function streamConfigOf(bucket: string, token: string, { ttlMs = 0 }: Buc
     max_age: nanos(ttlMs),
     allow_rollup_hdrs: true,
     deny_delete: true,
-    // A replica that answers by itself may be behind; reads go to the leader.
+    // Direct gets may be served by a lagging replica, so reads go to the leader.
     allow_direct: false,
   } satisfies Partial<StreamConfig>;
 }
 
-/** Throws COORDINATION_REFUSED if the stream that has the bucket's name can't be used as it, and says why. */
+/** Throws COORDINATION_REFUSED, with the reasons, if an existing stream can't serve as the bucket. */
 export function requireUsable(bucket: string, { config }: StreamInfo, options: BucketOptions): void {
   const faults = faultsOf(bucket, config, options).join("; ");
   if (faults === "") return;
@@ -70,7 +78,10 @@ export function requireUsable(bucket: string, { config }: StreamInfo, options: B
   );
 }
 
-/** By what the stream would lose, keep or refuse what it must not. Replicas, compression and the like are its owner's choice. */
+/**
+ * Lists the settings that would make the stream wrongly drop, retain or reject messages. Replicas,
+ * compression and similar settings are left to the operator.
+ */
 function faultsOf(bucket: string, config: StreamConfig, { ttlMs = 0 }: BucketOptions): string[] {
   const { subjects = [], max_age: age, max_bytes: bytes, max_msg_size: messageBytes = -1 } = config;
   const [subject = ""] = subjects;
@@ -102,7 +113,11 @@ function faultsOf(bucket: string, config: StreamConfig, { ttlMs = 0 }: BucketOpt
   return checks.filter(([isFault]) => isFault).map(([, text]) => text);
 }
 
-/** Dots separate subject tokens, which may not be empty; a key may hold them anywhere. A slash occurs in no key. Quiet keys have a token more. */
+/**
+ * Maps a key to its subject. Dots become slashes, which no key contains: a key may have dots anywhere, but in
+ * a subject they separate tokens, which may not be empty. Quiet keys get an extra token, so that the watch's
+ * wildcard skips them.
+ */
 export function subjectOf(life: StreamLife, key: string): string {
   const quiet = key.startsWith(quietPrefix) ? quietPrefix : "";
   return life.prefix + quiet + key.slice(quiet.length).replaceAll(".", "/");
@@ -117,7 +132,7 @@ export function keyOf(life: StreamLife, subject: string): string {
   return subject.slice(life.prefix.length).replaceAll("/", ".");
 }
 
-/** Whether the message says that the key has no value any more. */
+/** Whether the message marks its key as deleted, purged or expired. */
 export function isMarker(headers: MsgHdrs | undefined): boolean {
   if (headers === undefined) return false;
   const operation = headers.get(operationHeader);

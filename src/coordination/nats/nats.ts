@@ -30,11 +30,11 @@ import { type NatsServers, parseNatsUrls } from "./url.ts";
 import type { NatsWatch } from "./watch.ts";
 
 export interface NatsOptions {
-  /** One or several comma-separated `nats://` or `tls://` URLs, with `user:password@` or `token@` if need be. */
+  /** One or more comma-separated `nats://` or `tls://` URLs, optionally with `user:password@` or `token@`. */
   readonly url: string;
   /** The URL whose credentials are used for each connection. Default: `url`. */
   readonly currentUrl?: (() => string) | undefined;
-  /** By which this node signs in, beside what the URL says. */
+  /** Credential and TLS files, used in addition to any credentials in the URL. */
   readonly files?: NatsFiles | undefined;
   /** JetStream domain; empty or absent: that of the connected server. */
   readonly domain?: string | undefined;
@@ -44,29 +44,33 @@ export interface NatsOptions {
   readonly tlsFirst?: boolean | undefined;
   readonly runtime: Runtime;
   readonly log: Log;
-  /** For reaching a server and finding its JetStream, in all. */
+  /** Total timeout for connecting to a server and checking that it has JetStream. */
   readonly connectTimeoutMs?: number;
-  /** For one request, the wait for a connection included. */
+  /** Timeout of one request, including the wait for a connection. */
   readonly requestTimeoutMs?: number;
-  /** How the connection is called in the server's monitoring. */
+  /** The connection's name in the server's monitoring. */
   readonly name?: string;
-  /** Told of every request that NATS refuses or doesn't answer. */
+  /** Called for every request that NATS refuses or doesn't answer. */
   readonly failed?: (error: RingcacheError) => void;
 }
 
-/** Short: who has no connection for longer than 50 ms may be missed by others who ask whether it is there. */
+/**
+ * Kept short, because other nodes' presence probes may find a node absent if it stays disconnected for more
+ * than 50 ms.
+ */
 const reconnectMsMin = 20;
 const reconnectMsMax = 1_000;
-/** Rarely: a stopped server is noticed by the requests that it doesn't answer. */
+/** Pings can be rare, because request timeouts already detect an unresponsive server. */
 const pingIntervalMs = 120_000;
-/** Errors that the server has reported and that aren't logged again until it is connected to anew. */
+/** The number of distinct server errors that are remembered so that each is logged once per connection. */
 const saidMax = 100;
-/** Before this, a *clustered* server can let two concurrent compare-and-sets both succeed. */
+/** Before this version, a *clustered* server can let two concurrent compare-and-sets both succeed. */
 const clusterVersionMin = [2, 12, 3] as const;
 
 /**
- * Throws OPTION_INVALID for the URL, COORDINATION_REFUSED for what somebody has to change, COORDINATION_UNAVAILABLE if no
- * server can be reached or it has no JetStream. A JetStream that doesn't answer yet is left to the requests that follow.
+ * Connects to NATS. Throws OPTION_INVALID for a bad URL, COORDINATION_REFUSED for a permanent error that an
+ * operator must fix, and COORDINATION_UNAVAILABLE if no server is reachable or JetStream is disabled. It
+ * succeeds if JetStream is merely not responding yet, which later requests handle.
  */
 export async function connectNats(options: NatsOptions): Promise<NatsCoordination> {
   const { runtime, log, connectTimeoutMs = 3_500, requestTimeoutMs = 2_000 } = options;
@@ -116,7 +120,7 @@ async function requireJetstream(
 export class NatsCoordination implements Coordination {
   readonly name = "NATS";
   readonly location: string;
-  /** Of the server that was connected to first. */
+  /** The version of the server at the initial connection. */
   readonly serverVersion: string;
   readonly certificates: () => readonly CertificateExpiry[];
   readonly #credentials: NatsCredentials;
@@ -148,7 +152,9 @@ export class NatsCoordination implements Coordination {
     return this.#session.status;
   }
 
-  /** `ttlMs`: at least 100, or NATS refuses it. A bucket that is there already keeps the options it was made with. */
+  /**
+   * NATS requires `ttlMs` to be at least 100. An existing bucket keeps the options that it was created with.
+   */
   async openBucket(name: string, options: BucketOptions = {}): Promise<Bucket> {
     requireBucketName(name);
     const stream = await NatsStream.open(this.#session, name, options);
@@ -166,7 +172,10 @@ export class NatsCoordination implements Coordination {
     return openNatsChannel(this.#session, name, receive);
   }
 
-  /** A server of a cluster says which. A leaf node may not, but then its streams are in another domain or in a cluster. */
+  /**
+   * A clustered server reports its cluster's name. A leaf node may not, so it is recognized by streams that
+   * are in another domain or in a cluster.
+   */
   get vantage(): Vantage {
     const { connection, domain } = this.#session;
     const {
@@ -198,7 +207,7 @@ export class NatsCoordination implements Coordination {
 
   async #follow(): Promise<void> {
     const { connection, log, location } = this.#session;
-    // What is refused again and again is said once.
+    // A repeated error is logged only once.
     const said = new Set<string>();
     for await (const status of connection.status()) {
       if (status.type === "disconnect") {
@@ -270,7 +279,7 @@ async function dial(
     maxPingOut: 2,
     noAsyncTraces: true,
     reconnectDelayHandler: () => {
-      // Asked again in each round of a wait, so the growth is gentle.
+      // The client calls this on every iteration of its reconnect loop, so the backoff factor is small.
       attempts += 1;
       const delayMs = Math.min(reconnectMsMin * 1.2 ** Math.min(attempts, 20), reconnectMsMax);
       return Math.round(delayMs * (0.75 + runtime.random() / 4));
@@ -288,7 +297,7 @@ async function dial(
     })();
     return connection;
   } catch (error) {
-    // If it still comes about, nobody wants it any more.
+    // Close the connection if it is established after the timeout.
     connecting.then((connection) => connection.close()).catch(() => {});
     if (refusalOf(error, servers.location) !== undefined) throw unreachable(servers.location, error);
     throw unreachable(servers.location, (await complaintOf(first, runtime, tlsFirst)) ?? error);
@@ -297,7 +306,10 @@ async function dial(
   }
 }
 
-/** The server that greets first. The client doesn't notice when one ends the connection for want of a certificate. */
+/**
+ * Returns the first server to send `INFO`. Also checks for a missing client certificate, because the client
+ * library doesn't notice when a server disconnects for that reason.
+ */
 async function greeted(
   { servers, location, tls }: NatsServers,
   runtime: Runtime,
@@ -309,7 +321,8 @@ async function greeted(
   try {
     greeting = await firstGreeting(servers, runtime, timeoutMs, tlsFirst);
   } catch (error) {
-    // Such a server waits for TLS before it greets, and the client for the greeting before TLS.
+    // A `handshake_first` server waits for TLS before it sends `INFO`, while the client waits for `INFO`
+    // before it starts TLS.
     const hint = tls && !tlsFirst ? "; if the server has `handshake_first`, use --nats-tls-first" : "";
     throw unreachable(location, new Error(`${messageOf(error)}${hint}`, { cause: error }));
   }
@@ -346,7 +359,7 @@ function jetstreamMissing({ location, domain }: NatsSession, error: unknown): Ri
 function warnOfOldCluster({ connection, log, location }: NatsSession, stream: StreamInfo): void {
   const cluster = clusterOf(stream);
   const connected = connection.info?.cluster === cluster ? connection.info.version : undefined;
-  // Behind a leaf node only the stream tells the version, which it does from 2.11 on.
+  // Behind a leaf node, the version is available only in the stream's metadata, which has it since 2.11.
   const version = connected ?? stream.config.metadata?.["_nats.ver"] ?? "older than 2.11";
   if (cluster === "" || !isOlder(version, clusterVersionMin)) return;
   log.warn(

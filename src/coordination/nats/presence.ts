@@ -1,6 +1,6 @@
 /**
- * Who is there, by plain requests: a server without a subscription for a subject says so at once (nats-server 2.2 and later).
- * And from where a node sees that.
+ * Presence over core NATS requests: if a subject has no subscriber, the server immediately replies "no
+ * responders" (nats-server 2.2 and later). Also detects the node's local address.
  */
 import { connect } from "node:net";
 import { errors as natsErrors } from "@nats-io/transport-node";
@@ -31,7 +31,7 @@ export function answerOverNats({ connection }: NatsSession, name: string): () =>
 export async function seekOverNats(session: NatsSession, name: string, timeoutMs: number): Promise<Presence> {
   const subject = subjectOf(name);
   if (session.status !== "connected") return "unknown";
-  // What a new connection says may be of a moment in which nobody was back yet.
+  // After a reconnect, "no responders" proves nothing, because the other node may not have reconnected yet.
   let broke = false;
   const unlisten = session.onStatus(() => {
     broke = true;
@@ -52,8 +52,8 @@ function isNobodyThere(error: unknown): boolean {
 }
 
 /**
- * The address by which this machine reaches the server that it is connected to, as the kernel chooses it. The client doesn't tell
- * its own socket's, so a short connection is made to the same place. Throws COORDINATION_UNAVAILABLE.
+ * Returns the local address that the kernel uses to reach the connected server. The client library doesn't
+ * expose its socket, so this briefly opens a second connection. Throws COORDINATION_UNAVAILABLE.
  */
 export function hostTowardsNats({ connection, location }: NatsSession): Promise<string> {
   const { hostname, port } = new URL(`tcp://${connection.getServer()}`);

@@ -1,4 +1,7 @@
-/** What NATS refuses until somebody changes something: trying again is of no use, so the error says what to change. */
+/**
+ * Recognizes permanent NATS errors. Retrying can't fix them, so each message tells the operator what to
+ * change.
+ */
 import { JetStreamApiError } from "@nats-io/jetstream";
 import { errors as natsErrors } from "@nats-io/transport-node";
 import { isError, RingcacheError } from "../../base/errors.ts";
@@ -6,7 +9,10 @@ import { payloadBytesMin } from "./layout.ts";
 
 const moreRoom = "free disk space, or raise `max_file_store` of the server or `max_file` of the account";
 
-/** By the codes of nats-server (`server/errors.json`). Every other error may pass, and is tried again. */
+/**
+ * Remedies by nats-server error code (`server/errors.json`). All other errors are treated as transient and
+ * retried.
+ */
 const remedies: ReadonlyMap<number, string> = new Map([
   [10002, moreRoom],
   [10023, moreRoom],
@@ -30,17 +36,20 @@ const remedies: ReadonlyMap<number, string> = new Map([
   [10194, "upgrade the server to the version that made the stream"],
 ]);
 
-/** By what the server says outside of JetStream. */
+/** Remedies for core NATS errors, matched by their text. */
 const protocolRemedies: readonly (readonly [text: string, remedy: string])[] = [
   ["connections exceeded", "raise `max_connections` of the server or the account"],
   ["max_payload size exceeded", "raise `max_payload` of the server, or have fewer partitions or members"],
   ["subscriptions exceeded", "raise `max_subscriptions` of the server or the account"],
 ];
 
-/** What a compare-and-set or a read is answered in the ordinary course: no failure of the store. */
+/**
+ * The "not found" and conflict codes, which are normal results of a read or compare-and-set rather than store
+ * failures.
+ */
 const ordinary: ReadonlySet<number> = new Set([10037, 10059, 10071, 10164]);
 
-/** By the codes of Node for a TLS connection that doesn't come about. */
+/** Node's TLS error codes for an untrusted server certificate. */
 const untrusted = new Set([
   "DEPTH_ZERO_SELF_SIGNED_CERT",
   "SELF_SIGNED_CERT_IN_CHAIN",
@@ -50,7 +59,7 @@ const untrusted = new Set([
   "CERT_UNTRUSTED",
 ]);
 
-/** The error with what to do about it, if `error` or one of its causes is a refusal. */
+/** Returns COORDINATION_REFUSED with a remedy if `error` or one of its causes is permanent. */
 export function refusalOf(error: unknown, location: string): RingcacheError | undefined {
   for (let cause = error; isError(cause); cause = cause.cause) {
     const sentence = sentenceFor(cause, location);
@@ -59,7 +68,7 @@ export function refusalOf(error: unknown, location: string): RingcacheError | un
   return undefined;
 }
 
-/** Whether the store has answered, and only not as the caller may have hoped. */
+/** Whether the error is a normal negative reply, such as "not found" or a revision conflict. */
 export function isOrdinary(error: unknown): boolean {
   return error instanceof JetStreamApiError && ordinary.has(error.code);
 }
@@ -68,7 +77,10 @@ export function isConsumerLimit(error: unknown): boolean {
   return error instanceof JetStreamApiError && error.code === 10026;
 }
 
-/** Throws COORDINATION_REFUSED if the server takes only smaller messages than a node may have to send. */
+/**
+ * Throws COORDINATION_REFUSED if the server's `max_payload` is below the largest message that a node may have
+ * to send.
+ */
 export function requirePayload(bytesMax: number | undefined, location: string): void {
   if (bytesMax === undefined || bytesMax >= payloadBytesMin) return;
   throw new RingcacheError(

@@ -9,7 +9,7 @@ import type { NatsSession } from "./session.ts";
 /** Enough for a bucket to survive the loss of one server. */
 export const clusterReplicas = 3;
 
-/** The answer of a single server to a request for several replicas. */
+/** The error code with which a standalone server rejects more than one replica. */
 const notClustered = 10074;
 
 const retryMsMin = 1_000;
@@ -39,7 +39,9 @@ export class BucketReplicas {
   /** Why the last attempt did not raise the count. */
   #obstacle = "";
   #isRaising = false;
-  /** The creation time of a stream whose server names a cluster, but has turned out to be alone. */
+  /**
+   * The creation time of a stream whose server reports a cluster name but has turned out to be standalone.
+   */
   #singleSince = "";
 
   constructor(session: NatsSession, bucket: string) {
@@ -89,7 +91,7 @@ export class BucketReplicas {
     const { config } = info;
     this.observe(info);
     if (!this.#isShort) return "";
-    // Without a token in its subject, the stream and its settings are the operator's.
+    // A stream without a token in its subject was created by the operator, so its settings are left alone.
     if (config.subjects[0] === `$KV.${this.#bucket}.>`) return "ringcache did not create it";
     try {
       this.observe(await streams.update(config.name, { num_replicas: clusterReplicas }));

@@ -1,4 +1,7 @@
-/** The NATS connection as buckets and watches see it: requests with a deadline, errors in this project's words. */
+/**
+ * Wraps the NATS connection for buckets and watches: adds a deadline to requests and translates errors to
+ * `RingcacheError`.
+ */
 import { JetStreamApiError, type JetStreamClient, type JetStreamManager } from "@nats-io/jetstream";
 import { type NatsConnection, errors as natsErrors } from "@nats-io/transport-node";
 import { isError, messageOf, RingcacheError } from "../../base/errors.ts";
@@ -7,7 +10,10 @@ import type { Log } from "../../telemetry/log.ts";
 import type { CoordinationStatus } from "../coordination.ts";
 import { isConsumerLimit, isOrdinary, refusalOf } from "./refusal.ts";
 
-/** A process that was killed leaves its consumers behind for a while: until then they may be what reaches a limit. */
+/**
+ * How long the server keeps the consumers of a killed process. Until then they count towards the consumer
+ * limit.
+ */
 export const consumerInactiveMs = 5_000;
 
 export interface NatsSessionParts {
@@ -21,7 +27,7 @@ export interface NatsSessionParts {
   readonly log: Log;
   readonly location: string;
   readonly requestTimeoutMs: number;
-  /** Told of every request that NATS refuses or doesn't answer. */
+  /** Called for every request that NATS refuses or doesn't answer. */
   readonly failed?: ((error: RingcacheError) => void) | undefined;
 }
 
@@ -71,8 +77,8 @@ export class NatsSession {
   }
 
   /**
-   * Sends once there is a connection and waits for the answer, for `requestTimeoutMs` in all. A connection that breaks
-   * meanwhile fails it at once: NATS keeps no answers for later.
+   * Waits for a connection, sends the request and waits for the reply, all within `requestTimeoutMs`. Fails
+   * immediately if the connection drops after sending, because NATS does not redeliver replies.
    */
   request<T>(send: () => Promise<T>): Promise<T> {
     return new Promise<T>((resolve, reject) => {
@@ -120,14 +126,14 @@ export class NatsSession {
     });
   }
 
-  /** Messages that have come in. */
   get #heard(): number {
     return this.connection.stats().inMsgs;
   }
 
   /**
-   * Nothing has come in while a request waited: the server has stopped, or the way to it is cut, which neither end is told. The client could ask all the
-   * time, but every node asks for something with each heartbeat anyway.
+   * Pings the server, and reconnects if it doesn't reply. Called when no message at all arrived while a
+   * request timed out, which suggests a frozen server or a half-open connection. This replaces frequent
+   * pings, because every node already sends a request with each heartbeat.
    */
   async #probe(): Promise<void> {
     if (this.#isProbing) return;
@@ -141,7 +147,7 @@ export class NatsSession {
     if (!isThere && this.#status === "connected") await this.connection.reconnect();
   }
 
-  /** The server has reported an error that is no answer to a request. */
+  /** Handles an asynchronous server error, which is not the reply to a request. */
   reported(error: unknown): void {
     this.#failed?.(this.translate(error));
   }
@@ -150,7 +156,7 @@ export class NatsSession {
     return this.runtime.monotonicMs() - this.#openedAtMs;
   }
 
-  /** What went wrong, as one of this project's errors. */
+  /** Converts an error of the NATS client to a `RingcacheError`. */
   translate(error: unknown): RingcacheError {
     if (error instanceof RingcacheError) return error;
     if (this.#status === "closed" || error instanceof natsErrors.ClosedConnectionError)

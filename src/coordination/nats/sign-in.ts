@@ -16,7 +16,7 @@ import { type CredentialFile, credentialFile } from "../credential-file.ts";
 import type { NatsFiles } from "./files.ts";
 import { parseNatsUrls } from "./url.ts";
 
-/** The password or token in the current URL. */
+/** Authenticates with the password or token in the current URL. */
 export function urlAuthenticator(currentUrl: () => string): Authenticator {
   return () => {
     const { user, password = "", token } = parseNatsUrls(currentUrl());
@@ -32,12 +32,12 @@ export interface NatsCertificates {
 }
 
 export interface NatsCredentials {
-  /** Of the creds file or nkey, if there is one. */
+  /** Authenticates with the creds file or nkey, if one is configured. */
   readonly authenticator: Authenticator;
   /** Getters that return the current contents. Undefined if there are no TLS files. */
   readonly certificates: NatsCertificates | undefined;
   expiries(): CertificateExpiry[];
-  /** About files that can't be reloaded. */
+  /** Warnings about files that can't be reloaded. */
   warnings(): string[];
 }
 

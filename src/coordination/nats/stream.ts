@@ -1,6 +1,7 @@
 /**
- * The stream behind a bucket, in its present life. A stream that is gone is made anew by whoever notices; that another
- * one stands in its place is told to everyone who uses it, in one turn in which nobody can write.
+ * Tracks the current generation of the stream behind a bucket. The first node to find the stream missing
+ * recreates it. When the stream has been replaced, all its watches are notified in one tick, and writes are
+ * rejected until then.
  */
 import { JetStreamApiCodes, JetStreamApiError, type StreamInfo } from "@nats-io/jetstream";
 import { isError, RingcacheError } from "../../base/errors.ts";
@@ -17,16 +18,16 @@ import { BucketReplicas, clusterReplicas } from "./replicas.ts";
 import type { NatsSession } from "./session.ts";
 
 const tokenSizeBytes = 6;
-/** Lives that are remembered as over. */
+/** The number of past generations to remember. */
 const pastMax = 16;
 
 /** A watch on the stream. */
 export interface StreamUser {
-  /** What still comes of the present life isn't delivered any more. */
+  /** Stops delivering messages from the current generation. */
   suspend(): void;
-  /** Another life has begun. */
+  /** A new generation has started. */
   lost(): void;
-  /** Something suggests that the stream is gone: look. */
+  /** Checks whether the stream still exists, after an error suggested that it doesn't. */
   look(): void;
 }
 
@@ -35,10 +36,10 @@ export class NatsStream {
   readonly bucket: string;
   readonly users = new Set<StreamUser>();
   readonly replicas: BucketReplicas;
-  /** As of the opening. */
+  /** The stream's state when the bucket was opened. */
   readonly info: StreamInfo;
   readonly #options: BucketOptions;
-  /** Undefined between two lives. */
+  /** Undefined between two generations. */
   #life: StreamLife | undefined;
   #past: string[] = [];
 
@@ -61,31 +62,31 @@ export class NatsStream {
     return this.#life;
   }
 
-  /** True if that is the stream of the present life; if it is one of another life, that begins. */
+  /** Returns whether `info` describes the current generation. If it describes a new one, switches to it. */
   isPresent(info: StreamInfo): boolean {
     const life = lifeOf(this.bucket, info);
     if (life.generation === this.#life?.generation) {
       this.replicas.observe(info);
       return true;
     }
-    // A server that lags behind may still show a stream that is gone.
+    // A lagging server may still report a deleted stream.
     if (!this.#past.includes(life.generation)) this.#begin(life);
     return false;
   }
 
-  /** The stream is gone: makes it anew, unless somebody has. */
+  /** Recreates the missing stream, unless another node already has. */
   async remake(): Promise<void> {
     this.isPresent(await this.session.request(() => openStream(this.session, this.bucket, this.#options)));
   }
 
-  /** The stream is the same, but has forgotten its last revisions: as bad as another one. */
+  /** Handles a stream that has lost its latest revisions. This is treated like a replaced stream. */
   wentBack(): void {
     if (this.#life !== undefined) this.#begin(this.#life);
   }
 
   /**
-   * Runs one request, in which `life` stands for all of its time: what it comes to is thrown away if another one has
-   * begun meanwhile.
+   * Runs a request in the current generation. If the generation changes meanwhile, discards the result and
+   * throws COORDINATION_TIMEOUT.
    */
   async within<T>(run: (life: StreamLife) => Promise<T>): Promise<T> {
     const life = this.#life;
@@ -113,7 +114,8 @@ export class NatsStream {
       { event: "bucket-lost", bucket: this.bucket },
       "The bucket has lost its data in NATS and restarts empty.",
     );
-    // By then those who wait for an answer of the life before have seen it, and a write can't be based on it any more.
+    // Deferred until callers have seen all replies from the old generation, so that no write in the new one
+    // can be based on them.
     this.session.runtime.soon(() => {
       this.#life = { ...life };
       for (const user of [...this.users]) user.lost();
@@ -127,13 +129,16 @@ export class NatsStream {
   }
 }
 
-/** The server said that there is no such stream. */
+/** Whether the server replied "stream not found". */
 export function isGone(error: unknown): boolean {
   const cause = error instanceof RingcacheError ? error.cause : undefined;
   return cause instanceof JetStreamApiError && cause.code === JetStreamApiCodes.StreamNotFound;
 }
 
-/** No stream took the message, or there is none of the name. Without JetStream nobody answers either. */
+/**
+ * Whether the stream may be missing: it was not found, or a publish had no responders. The latter also
+ * happens when JetStream is unavailable.
+ */
 function isNoSuchStream(error: unknown): boolean {
   if (!isError(error)) return false;
   if (error instanceof JetStreamApiError) return error.code === JetStreamApiCodes.StreamNotFound;
@@ -142,10 +147,13 @@ function isNoSuchStream(error: unknown): boolean {
   );
 }
 
-/** The account asks for a limit of the stream's size. */
+/** The error code of an account that requires `max_bytes` on every stream. */
 const maxBytesRequired = 10113;
 
-/** Several nodes do this at once: the bucket is the first one's, as a stream's name is taken only once. */
+/**
+ * Finds or creates the bucket's stream. If several nodes race, the first one wins, because stream names are
+ * unique.
+ */
 async function openStream(
   { manager, runtime }: NatsSession,
   name: string,

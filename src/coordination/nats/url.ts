@@ -1,4 +1,4 @@
-/** NATS addresses: what the client needs of them, and what may be shown to people. */
+/** Parses NATS URLs into connection settings and a location that is safe to display. */
 import { RingcacheError } from "../../base/errors.ts";
 import { withHost } from "../../input/url.ts";
 
@@ -14,8 +14,8 @@ export interface NatsServers {
 }
 
 /**
- * Reads one or several comma-separated URLs: `nats://` (or no scheme) or `tls://`, port 4222 if none is named. The
- * client signs in to all servers alike, so the first credentials found are used: `user:password@` or `token@`.
+ * Parses one or more comma-separated URLs: `nats://` (or no scheme) or `tls://`, with default port 4222. The
+ * client uses the same credentials for all servers, so the first `user:password@` or `token@` applies.
  */
 export function parseNatsUrls(text: string): NatsServers {
   const urls = text
@@ -39,10 +39,10 @@ function parseOne(part: string, index: number, { length: count }: readonly strin
   try {
     url = new URL(part.includes("://") ? part : `nats://${part}`);
   } catch {
-    // Answered below, together with the URLs that parse but aren't one of ours.
+    // Reported below, together with URLs that parse but aren't NATS URLs.
   }
   if (url === undefined || url.hostname === "" || (url.protocol !== "nats:" && url.protocol !== "tls:")) {
-    // Any part of it may be one of a password.
+    // The message doesn't quote the URL, because any part of it may belong to a password.
     const which = count === 1 ? "This" : `URL ${index + 1} of ${count}`;
     throw new RingcacheError("OPTION_INVALID", `${which} is not a NATS URL such as nats://127.0.0.1:4222.`);
   }

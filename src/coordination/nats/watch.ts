@@ -1,7 +1,8 @@
 /**
- * All watches of a bucket, at one ordered consumer: an ephemeral, unacknowledged push consumer that is made anew, from the revision after
- * the last one delivered, whenever the connection came back, a message is missing or the server fell silent. The client
- * library has ordered consumers too, but it notices a restarted server only after missed heartbeats, 10 to 60 s later.
+ * Serves all watches of a bucket from one ordered consumer: an ephemeral push consumer without
+ * acknowledgements. It is recreated, starting after the last delivered revision, on a reconnect, on a gap in
+ * deliveries, or when the server's heartbeats stop. The client library's own ordered consumer is not used,
+ * because it notices a restarted server only through missed heartbeats, 10 to 60 s later.
  */
 import { AckPolicy, DeliverPolicy, type StreamInfo } from "@nats-io/jetstream";
 import { createInbox, type Msg, nanos, type Subscription } from "@nats-io/transport-node";
@@ -20,22 +21,28 @@ import {
 import { closedError, consumerInactiveMs, type NatsSession } from "./session.ts";
 import { isGone, type NatsStream, type StreamUser } from "./stream.ts";
 
-/** When nothing else goes on, these are all that the server sends to a node. */
+/** The interval of the consumer's idle heartbeats, which are the server's only traffic to an idle node. */
 const heartbeatMs = 1_500;
 const silenceMsMax = 3_500;
 const retryMsMin = 100;
 const retryMsMax = 1_000;
-/** In a row, over some seconds: a server that starts refuses a few. */
+/**
+ * Consecutive failures, spanning a few seconds, after which the watch is reported as broken. A starting
+ * server rejects a few attempts.
+ */
 const deafFromFailures = 6;
-/** A new leader may not know the stream, or its last messages, for a moment: that they are gone must show this often. */
+/**
+ * How often the stream or its last messages must be found missing before they count as lost. A new leader may
+ * briefly not know them.
+ */
 const goneSightings = 4;
 
-/** Who watches. */
+/** The state of one `Bucket.watch` call. */
 interface Watcher {
   readonly handlers: WatchHandlers;
-  /** Knows what was there when it began. */
+  /** Whether it has received the cached values from before it started. */
   isTold: boolean;
-  /** It is current once everything up to this revision was delivered. */
+  /** `current` is called once all changes up to this revision have been delivered. */
   currentFrom: number;
   isCurrent: boolean;
   isPaused: boolean;
@@ -45,24 +52,24 @@ export class NatsWatch implements StreamUser {
   readonly #stream: NatsStream;
   readonly #session: NatsSession;
   readonly #bucket: string;
-  /** Those of the whole store that watch something. */
+  /** The active watches of the whole store. */
   readonly #all: Set<NatsWatch>;
   readonly #watchers = new Set<Watcher>();
   #unlisten: (() => void) | undefined;
   #subscription: Subscription | undefined;
   #timer: Timer | undefined;
-  /** Grows with every new consumer; whatever belongs to an older one is ignored. */
+  /** Incremented for each new consumer, so that callbacks of older ones can be ignored. */
   #generation = 0;
   #attached = false;
   #failures = 0;
   #why = "";
   #gone = 0;
-  /** By key, the last change of what is there: for those who begin to watch later. */
+  /** The latest change of each existing key, replayed to watchers that start later. */
   readonly #present = new Map<string, Change>();
-  /** The last message that was there when the stream was last looked at. */
+  /** The stream's last revision, as of the latest stream info. */
   #knownRevision = 0;
   #lastRevision = 0;
-  /** Nothing up to it is still to come. */
+  /** All changes up to this revision have been delivered. */
   #coveredRevision = 0;
   #lastDelivery = 0;
   #heardAtMs = 0;
@@ -74,7 +81,7 @@ export class NatsWatch implements StreamUser {
     this.#all = all;
   }
 
-  /** Why it couldn't be resumed the last few times; empty while it delivers. */
+  /** The latest error if the watch has repeatedly failed to resume. Otherwise empty. */
   get problem(): string {
     return this.#failures >= deafFromFailures ? this.#why : "";
   }
@@ -105,7 +112,7 @@ export class NatsWatch implements StreamUser {
     return [...this.#watchers].some(({ isPaused }) => !isPaused);
   }
 
-  /** One more has begun to watch. */
+  /** Brings an additional watcher up to date. */
   async #welcome(): Promise<void> {
     const generation = this.#generation;
     try {
@@ -117,7 +124,7 @@ export class NatsWatch implements StreamUser {
         return;
       }
     } catch {
-      // The next consumer does the same.
+      // The restart below also brings the watcher up to date.
     }
     if (generation === this.#generation && this.#session.status === "connected") this.#restart();
   }
@@ -129,12 +136,12 @@ export class NatsWatch implements StreamUser {
     );
   }
 
-  /** Tells those who have begun to watch since the last look what the others know, as far as it is there. */
+  /** Drops cached keys that the stream no longer has, and replays the rest to new watchers. */
   #looked({ state }: StreamInfo): void {
     const life = this.#stream.life!;
     for (const [key, { revision }] of this.#present) {
       const isThere = state.subjects?.[subjectOf(life, key)] !== undefined;
-      // What was removed for good, or too old, isn't told.
+      // The consumer gets no message when a key is purged or expires.
       if (revision <= state.last_seq && !isThere) this.#present.delete(key);
     }
     this.#knownRevision = state.last_seq;
@@ -177,7 +184,7 @@ export class NatsWatch implements StreamUser {
   lost(): void {
     this.#forget();
     for (const watcher of [...this.#watchers]) this.#tellOne(watcher, ({ handlers }) => handlers.lost());
-    // Unless the connection is gone again: then this is done when it is back.
+    // If disconnected, the watch restarts on reconnect instead.
     if (this.#session.status === "connected") this.#restart();
   }
 
@@ -189,7 +196,8 @@ export class NatsWatch implements StreamUser {
 
   look(): void {
     if (this.#attached) this.#restart();
-    // A consumer would notice; the next write that fails asks again.
+    // While paused there is no consumer to notice the loss. If this attempt fails, the next failed write
+    // triggers another.
     else if (!this.#isNeeded) this.#stream.remake().catch(() => undefined);
   }
 
@@ -200,7 +208,7 @@ export class NatsWatch implements StreamUser {
     for (const { handlers } of watchers) handlers.ended?.(error);
   }
 
-  /** The server drops the consumer by itself once nobody listens. */
+  /** Unsubscribes. The server deletes the consumer automatically once it has no subscriber. */
   #detach(): void {
     this.#generation += 1;
     this.#attached = false;
@@ -230,7 +238,7 @@ export class NatsWatch implements StreamUser {
     if (generation !== this.#generation) return;
     const life = this.#stream.life;
     if (!this.#stream.isPresent(info) || life === undefined) {
-      // If another life begins, that restarts this watch; otherwise the answer was old.
+      // A new stream generation restarts this watch by itself. Otherwise the reply was stale.
       if (generation !== this.#generation) return;
       throw new RingcacheError("COORDINATION_TIMEOUT", "the reply refers to a deleted stream");
     }
@@ -319,14 +327,14 @@ export class NatsWatch implements StreamUser {
     });
   }
 
-  /** What the server itself has to say. */
+  /** Handles the server's status messages: heartbeats, flow control and errors. */
   #receiveControl(message: Msg): void {
     if (message.headers?.code !== 100) {
       this.#restart();
       return;
     }
     if (message.reply !== undefined && message.reply !== "") {
-      // Flow control: the server sends on once it sees this answer.
+      // Flow control: the server resumes sending when it receives this reply.
       message.respond();
       return;
     }
@@ -335,7 +343,7 @@ export class NatsWatch implements StreamUser {
       this.#session.connection.publish(stalled);
       return;
     }
-    // A heartbeat says how many messages were sent; it comes only when none is left to send.
+    // A heartbeat carries the number of messages delivered, and is sent only when none are pending.
     if (Number(message.headers?.get("Nats-Last-Consumer")) !== this.#lastDelivery) this.#restart();
     else if (this.#attached) this.#becomeCurrent(this.#knownRevision);
   }
@@ -349,7 +357,7 @@ export class NatsWatch implements StreamUser {
     this.#lastDelivery = delivery;
     if (revision > this.#lastRevision) {
       this.#lastRevision = revision;
-      // Markers have no data, and reading headers takes its time.
+      // Parsing headers is slow, so first check for the empty body that every marker has.
       const isRemoval = message.data.length === 0 && isMarker(message.headers);
       const value = isRemoval ? undefined : message.data.slice();
       const change = { key: keyOf(life, message.subject), value, revision };
@@ -360,7 +368,10 @@ export class NatsWatch implements StreamUser {
     this.#becomeCurrent(pending === 0 ? Math.max(revision, this.#knownRevision) : revision);
   }
 
-  /** Nothing up to that revision is still to come. */
+  /**
+   * Records that all changes up to `revision` have been delivered, and calls `current` on watchers that have
+   * caught up.
+   */
   #becomeCurrent(revision: number): void {
     this.#coveredRevision = Math.max(this.#coveredRevision, revision);
     this.#tell((watcher) => {
@@ -374,7 +385,10 @@ export class NatsWatch implements StreamUser {
     for (const watcher of [...this.#watchers]) if (watcher.isTold) this.#tellOne(watcher, what);
   }
 
-  /** A handler that throws is a defect of its owner: it surfaces as uncaught, and not inside the NATS client's parser. */
+  /**
+   * An exception from a handler is a bug in the caller. It is rethrown as uncaught in a later tick, outside
+   * the NATS client's parser.
+   */
   #tellOne(watcher: Watcher, what: (watcher: Watcher) => void): void {
     if (!this.#watchers.has(watcher)) return;
     try {

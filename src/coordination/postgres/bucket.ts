@@ -8,7 +8,7 @@ import type { Feed, Follower } from "./feed.ts";
 import { noChanges, type ReadRequest, readBuckets, type Snapshot } from "./read.ts";
 import type { Session } from "./session.ts";
 
-/** How often all keys are read, to drop forgotten ones from the mirror. */
+/** How often all keys are read, to drop purged tombstones from the mirror. */
 const fullReadEveryMs = 600_000;
 
 export class PostgresBucket implements Bucket, Follower {
@@ -18,11 +18,13 @@ export class PostgresBucket implements Bucket, Follower {
   readonly #connection: Connection;
   readonly #feed: Feed;
   readonly #mirror: BucketMirror;
-  /** Ahead of the mirror's until the watches have been told of a loss. */
+  /** Ahead of the mirror's generation until the watches have been notified of a data loss. */
   #generation: string;
   /** {@link #generation} has ended, and the next one is not open yet. */
   #isLost = false;
-  /** The highest revision seen in this generation. A lower counter proves a loss. */
+  /**
+   * The highest revision seen in this generation. A lower counter in the database proves that data was lost.
+   */
   #seen = 0;
   /** The mirror has all changes up to this revision. */
   #mirrored = 0;
@@ -158,7 +160,10 @@ export class PostgresBucket implements Bucket, Follower {
     return result;
   }
 
-  /** Runs `work` only in the generation that the caller knows. `work` returns undefined if it finds that one ended. */
+  /**
+   * Runs `work` only in the generation that was current at the call. `work` returns undefined if it finds
+   * that this generation has ended.
+   */
   #inGeneration<T>(work: (session: Session) => Promise<T | undefined>): Promise<T> {
     this.#mirror.requireUsable();
     const generation = this.#generation;
@@ -198,7 +203,9 @@ export class PostgresBucket implements Bucket, Follower {
   }
 }
 
-/** Returns the bucket's generation, which is a new one if it has none or still has `lost`. */
+/**
+ * Returns the bucket's generation. Starts a new one if there is none, or if the stored one is still `lost`.
+ */
 async function openGeneration(
   { runtime }: Connection,
   { client, statements }: Session,

@@ -30,7 +30,10 @@ export class PostgresClient {
   #resolveEnded: (reason: Error) => void = () => {};
   #rejectPending: ((reason: Error) => void) | undefined;
 
-  /** Tries with and without TLS, as `sslmode` allows. Aborting `signal` destroys the connection, also later. */
+  /**
+   * Tries with and without TLS, as `sslmode` allows. Aborting `signal` destroys the connection, even after it
+   * is established.
+   */
   static async connect(
     target: PostgresTarget,
     server: Address,
@@ -100,13 +103,16 @@ export class PostgresClient {
     return this.#socket.localAddress;
   }
 
-  /** One at a time. Statements are unnamed, because a transaction pooler may not support prepared ones. */
+  /**
+   * Only one query may run at a time. Statements are unnamed, because a transaction pooler may not support
+   * prepared ones.
+   */
   async query(text: string, values: unknown[] = []): Promise<Row[]> {
     const { rows = [] } = await this.#untilEnded(() => this.#client.query<Row>(text, values));
     return rows;
   }
 
-  /** Ends the session in the way that the server doesn't log as an error. */
+  /** Ends the session gracefully, so that the server doesn't log an error. */
   async close(runtime: Runtime): Promise<void> {
     if (this.#endedBy === undefined) await settledWithin(runtime, this.#client.end(), goodbyeMsMax);
     this.destroy(new Error("the connection was closed"));
@@ -146,7 +152,10 @@ export class PostgresClient {
     );
   }
 
-  /** Doesn't leave the rejection to `pg`, whose `process.nextTick` an application's fake timers may replace. */
+  /**
+   * Rejects as soon as the connection ends. This isn't left to `pg`, because it uses `process.nextTick`,
+   * which an application's fake timers may replace.
+   */
   #untilEnded<T>(start: () => Promise<T>): Promise<T> {
     if (this.#endedBy !== undefined) return Promise.reject(this.#endedBy);
     return new Promise((resolve, reject) => {

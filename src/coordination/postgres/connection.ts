@@ -39,7 +39,7 @@ export class Connection {
   readonly #options: ConnectionOptions;
   readonly #listeners = new Set<(status: CoordinationStatus) => void>();
   readonly #closing = new AbortController();
-  /** In the order of their arrival. */
+  /** Queued requests, oldest first. */
   readonly #waiting = new Set<Request>();
   #running: Request | undefined;
   #session: Session | undefined;
@@ -153,7 +153,8 @@ export class Connection {
     const { requestTimeoutMs } = this.#options;
     const isSent = request === this.#running;
     if (isSent) {
-      // Not at once: this process may have been paused, with the reply waiting in the socket.
+      // Wait before dropping the session: this process may have been paused, with the reply already in the
+      // socket.
       const client = this.#session?.client;
       const giveUp = (): void => client?.destroy(new Error("the server stopped answering"));
       this.#watchdog = this.runtime.after(requestTimeoutMs, giveUp);

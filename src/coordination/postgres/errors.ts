@@ -61,7 +61,7 @@ export class ReadOnlyError extends Error {
   }
 }
 
-/** The client ended the login, because the server's demands don't fit the URL. */
+/** The client aborted the login, because the server's authentication requirements don't match the URL. */
 export class LoginError extends Error {}
 
 /** The SQLSTATE of an error that the server sent; empty for any other. */
@@ -81,7 +81,7 @@ export function closedError(): RingcacheError {
   return new RingcacheError("CLOSED", "The coordination store was closed.", { outcome: "unknown" });
 }
 
-/** For a failure to establish a session. */
+/** Translates a failure to establish a session. */
 export function connectErrorOf(error: unknown, location: string): RingcacheError {
   if (error instanceof RingcacheError) return error;
   // Node reports one error for each address of a host name.
@@ -92,7 +92,7 @@ export function connectErrorOf(error: unknown, location: string): RingcacheError
   );
 }
 
-/** For a failure of a statement. */
+/** Translates the failure of a statement. */
 export function statementErrorOf(error: unknown, location: string): RingcacheError {
   if (error instanceof RingcacheError) return error;
   const message = `PostgreSQL at ${location}: ${messageOf(error)}.`;

@@ -28,7 +28,7 @@ const busyPollMs = 40;
 const busyForMs = 1_500;
 
 export class Feed {
-  /** Why reads fail; empty if the last one succeeded. */
+  /** The error of the last read. Empty if it succeeded. */
   problem = "";
   /** A bucket has begun a new generation. */
   onLoss: () => void = () => {};
@@ -62,7 +62,7 @@ export class Feed {
     });
   }
 
-  /** The bucket has probably changed; without a name, any bucket. */
+  /** Triggers a read because the bucket has probably changed. Without a name, applies to all buckets. */
   hint(bucket?: string): void {
     const isWanted = ({ name, wantsChanges }: Follower): boolean => wantsChanges && name === (bucket ?? name);
     if ([...this.#followers].some(isWanted)) this.#readSoon();

@@ -30,11 +30,11 @@ export interface PostgresOptions {
   readonly currentUrl?: (() => string) | undefined;
   readonly runtime: Runtime;
   readonly log: Log;
-  /** For one request, including the wait for a connection. Default: 2,000. */
+  /** Timeout of one request, including the wait for a connection. Default: 2,000. */
   readonly requestTimeoutMs?: number;
-  /** For how long after a restart or a lost connection nobody is reported as absent. Default: 10,000. */
+  /** How long after a server restart or a lost connection no node is reported as absent. Default: 10,000. */
   readonly presenceGraceMs?: number;
-  /** Told of every request that PostgreSQL refuses or doesn't answer. */
+  /** Called for every request that PostgreSQL refuses or doesn't answer. */
   readonly failed?: ((error: RingcacheError) => void) | undefined;
 }
 
@@ -43,8 +43,9 @@ const pooledWarning =
   "use a direct or session-mode URL for faster failover";
 
 /**
- * Connects, and creates the table if it is missing. Throws OPTION_INVALID for the URL and its files, COORDINATION_REFUSED
- * for what somebody has to change, and COORDINATION_UNAVAILABLE if no primary can be reached.
+ * Connects, and creates the table if it is missing. Throws OPTION_INVALID for a bad URL or file,
+ * COORDINATION_REFUSED for a permanent error that an operator must fix, and COORDINATION_UNAVAILABLE if no
+ * primary is reachable.
  */
 export async function connectPostgres(options: PostgresOptions): Promise<Coordination> {
   const { runtime, log, failed, requestTimeoutMs = 2_000, presenceGraceMs = 10_000 } = options;
@@ -78,7 +79,7 @@ class PostgresCoordination implements Coordination {
   constructor(connection: Connection, graceMs: number, certificates: () => readonly CertificateExpiry[]) {
     this.certificates = certificates;
     this.location = connection.target.location;
-    // Only the primary accepts sessions of nodes.
+    // Nodes only ever connect to the primary.
     this.vantage = { server: this.location, isOnly: true };
     this.#connection = connection;
     this.#feed = new Feed(connection);
@@ -141,7 +142,7 @@ class PostgresCoordination implements Coordination {
     const closed = this.#connection.close();
     for (const bucket of this.#buckets.splice(0)) bucket.end(closedError());
     await closed;
-    // By then every watch has been told, because `soon` keeps its order.
+    // `soon` runs callbacks in order, so every watch has been notified when this resolves.
     await new Promise<void>((resolve) => this.#connection.runtime.soon(resolve));
   }
 }

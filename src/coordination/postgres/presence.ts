@@ -1,10 +1,11 @@
 /**
- * Presence. A node holds an advisory lock for each name that it answers to, and the server releases it when the session
- * ends. A free lock means absent. A held one proves nothing, because sessions outlive vanished machines, so present
- * means that the node has answered a notification.
+ * Presence in PostgreSQL. A node holds an advisory lock for each name that it registers, and the server
+ * releases it when the session ends. A free lock means absent. A held lock proves nothing, because a session
+ * can outlive its machine, so a node counts as present only if it replies to a notification.
  *
- * A false "absent" is evidence of a crash. A free lock therefore means "unknown":
- * - shortly after a restart or after this node lost its own session, since the others may be reconnecting too;
+ * A false "absent" would be taken as evidence of a crash. A free lock therefore means "unknown":
+ * - shortly after a restart or after this node lost its own session, since the others may be reconnecting
+ *   too;
  * - for a node behind a transaction pooler, which can hold no lock and keeps a marker row instead.
  */
 import { createHash } from "node:crypto";
@@ -19,21 +20,23 @@ export interface PresenceOptions {
   readonly connection: Connection;
   /** How long live nodes may need to reconnect. */
   readonly graceMs: number;
-  /** A node that is sought may have ended. */
+  /** Called when a probed node may have crashed. */
   suspected(): void;
 }
 
-/** What holds for one session. */
+/** State that is reset with each new session. */
 interface SessionState {
-  /** The names whose locks it holds. */
+  /** The names whose locks the session holds. */
   readonly locked: Set<string>;
-  /** Names that have answered since it began. Their nodes have reconnected, so they need no grace period. */
+  /**
+   * Names that have replied during this session. Their nodes have reconnected, so they need no grace period.
+   */
   readonly answered: Set<string>;
   readonly graceEndsAtMs: number;
   isListening: boolean;
 }
 
-/** One statement that looks for a name, shared by all who ask before it is sent. */
+/** One statement that checks a name's presence, shared by all callers that arrive before it is sent. */
 interface Probe {
   readonly name: string;
   readonly token: string;
@@ -46,10 +49,13 @@ const markerBucket = ".pooled";
 const markerRefreshMs = 30_000;
 const markerLifeSeconds = 86_400;
 const retryMs = 250;
-/** Behind a pooler, being sought is the only sign of a crash. The crash detector asks every 10 ms. */
+/**
+ * Limits how often `suspected` is called behind a pooler, where a probe request is the only sign of a crash.
+ * The crash detector probes every 10 ms.
+ */
 const suspectEveryMs = 100;
 const answeredMax = 4_096;
-/** Pings that wait for an answer. Any role can send them. */
+/** Bounds the pending replies to pings, because any database role can send pings. */
 const answersMax = 256;
 
 export class PostgresPresence {
@@ -126,7 +132,7 @@ export class PostgresPresence {
       .finally(() => this.#answers--);
   }
 
-  /** Brings the locks or the marker rows in line with the names. Retries by itself. */
+  /** Updates the locks or marker rows to match the registered names. Retries automatically. */
   publish(): void {
     if (this.#connection.status !== "connected") return;
     this.#connection
@@ -158,7 +164,7 @@ export class PostgresPresence {
     }
   }
 
-  /** Also removes the markers that crashed nodes left a day ago. */
+  /** Writes this node's marker rows, and removes those that crashed nodes left more than a day ago. */
   async #mark({ client }: Session): Promise<void> {
     const names = [...this.#names];
     const ended = [...this.#marked].filter((name) => !this.#names.has(name));

@@ -8,17 +8,17 @@ export interface ReadRequest {
   readonly generation: string;
   /** The highest revision that the node has seen. */
   readonly seen: number;
-  /** Changes after this revision are wanted. */
+  /** Only changes after this revision are returned. */
   readonly since: number;
 }
 
-/** For {@link ReadRequest.since}. */
+/** A value for {@link ReadRequest.since} that requests no changes. */
 export const noChanges = Number.MAX_SAFE_INTEGER;
 
 export interface Snapshot {
   /** The bucket's counter. Every revision up to it is in this snapshot or was overwritten. */
   readonly revision: number;
-  /** The last revision that was more than a renewal. */
+  /** The revision of the last write that was not a renewal. */
   readonly announced: number;
   /** In the order of their revisions. */
   readonly changes: readonly Change[];

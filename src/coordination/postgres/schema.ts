@@ -15,7 +15,9 @@ const lostRace: readonly string[] = [
   SqlState.duplicateTable,
   SqlState.duplicateObject,
 ];
-/** One each for the schema and the table, and one that finds them. */
+/**
+ * Allows for losing the race to create the schema and then the table, plus a final attempt that finds both.
+ */
 const attemptsMax = 3;
 
 /** The quoted name. The URL parser admits no schema name that needs escaping. */
@@ -34,7 +36,10 @@ function createTable(schema: string): string {
 ) WITH (fillfactor = 50, vacuum_truncate = false);`;
 }
 
-/** Undoes ALTER DEFAULT PRIVILEGES, by which Supabase, for one, exposes new tables. This one holds the peer secret. */
+/**
+ * Undoes ALTER DEFAULT PRIVILEGES, through which services such as Supabase expose new tables. This table
+ * holds the peer secret.
+ */
 function revokeDefaultGrants(schema: string): string {
   const table = tableIn(schema);
   return `DO $$ DECLARE name text; BEGIN
@@ -44,7 +49,9 @@ function revokeDefaultGrants(schema: string): string {
 END $$;`;
 }
 
-/** What an administrator runs for a role that may not create the table. `role` is quoted. */
+/**
+ * The SQL that an administrator runs for a role that may not create the table. `role` must already be quoted.
+ */
 export function setupSql(schema: string, role: string): string {
   return [
     `CREATE SCHEMA IF NOT EXISTS "${schema}";`,
@@ -65,7 +72,10 @@ const inspect = `
   LEFT JOIN pg_namespace n ON n.nspname = $1
   LEFT JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = '${tableName}'`;
 
-/** Creates what is missing. Throws COORDINATION_REFUSED, with the SQL for an administrator, if privileges are lacking. */
+/**
+ * Creates the schema and table if they are missing. Throws COORDINATION_REFUSED, with the SQL for an
+ * administrator, if the role lacks privileges.
+ */
 export async function ensureTable(
   client: PostgresClient,
   { schema, location }: PostgresTarget,

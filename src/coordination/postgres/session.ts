@@ -20,7 +20,7 @@ export interface Session {
 }
 
 const majorVersionMin = 13;
-/** For the statements that follow the login. */
+/** Timeout for the setup statements that follow the login. */
 const prepareMsMax = 5_000;
 
 const describeServer = `
@@ -105,7 +105,7 @@ async function prepare(
   return { client, statements, isPooled, backendPid: server.pid!, serverStartedAtMs };
 }
 
-/** `version` is as `server_version_num`. Throws COORDINATION_REFUSED. */
+/** `version` has the format of `server_version_num`. Throws COORDINATION_REFUSED. */
 export function requireVersion(version: number, location: string): void {
   const major = Math.floor(version / 10_000);
   if (major >= majorVersionMin) return;
@@ -114,7 +114,10 @@ export function requireVersion(version: number, location: string): void {
   );
 }
 
-/** Aurora rejects the WAL functions, and an administrator can revoke them. */
+/**
+ * Whether {@link serverHistory} can be queried. Aurora rejects the WAL functions, and an administrator can
+ * revoke them.
+ */
 async function knowsHistory(client: PostgresClient): Promise<boolean> {
   try {
     await client.query(`SELECT ${serverHistory}`);

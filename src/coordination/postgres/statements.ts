@@ -26,12 +26,18 @@ function originOf(table: string, knowsHistory: boolean): string {
   return `(SELECT ${serverHistory} || '/' || '${table}'::regclass::oid WHERE NOT pg_is_in_recovery())`;
 }
 
-/** Channels belong to the database and have at most 63 bytes. */
+/**
+ * Hashes the schema into the name, because channels are database-wide and their names are limited to 63
+ * bytes.
+ */
 export function channelOf(schema: string, topic: string): string {
   return `ringcache_${createHash("sha256").update(`${schema} ${topic}`).digest("hex").slice(0, 32)}`;
 }
 
-/** Its notifications name a bucket that has changed. Any role can listen and notify, so they carry no data. */
+/**
+ * The channel that announces which bucket has changed. Any role can listen and notify, so notifications carry
+ * no data.
+ */
 export function changesChannel(schema: string): string {
   return channelOf(schema, "changes");
 }

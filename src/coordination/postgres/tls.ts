@@ -29,7 +29,10 @@ export function tlsOptionsOf({ mode, files, passphrase }: TlsSettings): Connecti
   }
 }
 
-/** Follows the certificate files of `current()`. Files that no connection could use are left out. */
+/**
+ * Reports the expiry of the certificate files that `current()` names, reloading them as they change. Unusable
+ * files are skipped.
+ */
 export function certificatesOf(
   current: () => TlsSettings,
   runtime: Runtime,
