@@ -1,11 +1,17 @@
-/** The dashboard's files, read soon after the start and served from memory. The build puts them, and the libraries that they use, beside this one. */
+/**
+ * The dashboard's static files, read shortly after startup and served from memory. The build copies them and
+ * their libraries next to this module.
+ */
 import { createHash } from "node:crypto";
 import { readdirSync, readFileSync } from "node:fs";
 import { extname, join, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 import type { Runtime } from "../base/runtime.ts";
 
-/** The start is sooner over without them. Later there may be no descriptors left. */
+/**
+ * Reading is delayed to keep startup fast, but not until the first request, when file descriptors may be
+ * exhausted.
+ */
 const readAfterMs = 5_000;
 
 const types: Readonly<Record<string, string>> = {
@@ -22,7 +28,7 @@ interface Page {
   readonly headers?: Readonly<Record<string, string>>;
 }
 
-/** By path: the page itself at `/`, everything that it loads below `/dashboard/`. */
+/** Looks up files by URL path: the HTML page is at `/`, and its assets are under `/dashboard/`. */
 export function dashboardPages(runtime: Runtime): { get(path: string): Page | undefined } {
   let pages: ReadonlyMap<string, Page> | undefined;
   const get = (path: string): Page | undefined => {
@@ -56,8 +62,9 @@ function readPages(): ReadonlyMap<string, Page> {
 }
 
 /**
- * Nothing is loaded from elsewhere and no script runs but the files of this folder and the import map, which is named by its hash. The
- * page may connect to other nodes' doors: it goes on through one of them when its own node dies.
+ * The Content Security Policy. It allows only same-origin assets and the inline import map, which is
+ * identified by its hash. Connections to other origins are allowed, because the page fails over to another
+ * node's HTTP API when its own node dies.
  */
 function documentHeaders(document: Buffer): Record<string, string> {
   const inline = /<script type="importmap">([\s\S]*?)<\/script>/.exec(document.toString("utf8"))?.[1] ?? "";

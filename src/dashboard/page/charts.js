@@ -1,5 +1,5 @@
 // @ts-check
-/** The last minutes of every node as lines, in plots that share their time. */
+/** Line charts of the last few minutes, with one line per node and a common time range. */
 import UPlot from "uplot";
 import * as format from "./format.js";
 import { dashes, identityOf } from "./identity.js";
@@ -14,8 +14,8 @@ import { historySeconds } from "./model.js";
  * @property {Plotted} name
  * @property {string} title
  * @property {(value: number | null | undefined) => string} format
- * @property {[number | null, number | null]} range what is always shown; null: as the values are
- * @property {boolean} [isLog] each line of the grid is ten times the one below
+ * @property {[number | null, number | null]} range the minimum y-axis range; null follows the data
+ * @property {boolean} [isLog] whether the y-axis is logarithmic
  * @property {(values: number[]) => number} total
  * @property {string} totalName
  */
@@ -77,9 +77,9 @@ const plots = [
   },
 ];
 
-/** Seconds that are shown: what there is, at least this many. */
+/** The minimum time range in seconds. It grows with the available history. */
 const shownMin = 60;
-/** With more, their numbers at the end of the lines don't fit. */
+/** With more nodes than this, their numbers don't fit at the ends of the lines. */
 const numberedMax = 12;
 
 export class Charts {
@@ -141,7 +141,7 @@ export class Charts {
     }
   }
 
-  /** Everything anew: other lines, or other colours. */
+  /** Recreates all charts, after the set of nodes or the theme has changed. */
   rebuild() {
     for (const part of this.#parts) {
       part.chart?.destroy();
@@ -251,7 +251,11 @@ export class Charts {
     };
   }
 
-  /** At the right end of each line the number of its node; close ones are pushed apart. @param {UPlot} chart @param {(name: string) => string} color */
+  /**
+   * Labels the right end of each line with its node's number. Overlapping labels are pushed apart.
+   * @param {UPlot} chart
+   * @param {(name: string) => string} color
+   */
   #drawNumbers(chart, color) {
     if (this.#nodes.length > numberedMax) return;
     const { ctx, bbox } = chart;
@@ -262,7 +266,7 @@ export class Charts {
     });
     ends.sort((a, b) => b.y - a.y);
     const apart = 10 * ratio;
-    // Pushed upwards from the lowest, then back down from the top, where there is an end.
+    // Push labels upwards from the lowest, then back down from the chart's top edge.
     for (let i = 1; i < ends.length; i++) spread(ends[i], ends[i - 1], -apart);
     for (let i = ends.length - 1; i >= 0; i--)
       spread(ends[i], ends[i + 1] ?? { y: bbox.top - apart / 2 }, apart);
@@ -277,7 +281,7 @@ export class Charts {
     ctx.restore();
   }
 
-  /** Under the pointer: the value of that moment. @param {UPlot} chart @param {Plot} plot */
+  /** Shows the value under the pointer in the caption. @param {UPlot} chart @param {Plot} plot */
   #readCursor(chart, plot) {
     const part = this.#parts.find((one) => one.chart === chart);
     const { idx } = chart.cursor;
@@ -303,7 +307,7 @@ export class Charts {
   }
 }
 
-/** Round times before the newest second. @param {UPlot} chart */
+/** The x-axis ticks, at round intervals back from the newest sample. @param {UPlot} chart */
 function splitsOf({ data, width }) {
   const [times] = data;
   const [first = 0, last = 0] = [times[0], times.at(-1)];
@@ -314,7 +318,12 @@ function splitsOf({ data, width }) {
   return splits;
 }
 
-/** Moves one so that it is at least so far from the other, on its side. @param {{ y: number } | undefined} one @param {{ y: number } | undefined} other @param {number} distance */
+/**
+ * Moves `one` to at least `distance` below `other`, or above it if `distance` is negative.
+ * @param {{ y: number } | undefined} one
+ * @param {{ y: number } | undefined} other
+ * @param {number} distance
+ */
 function spread(one, other, distance) {
   if (one === undefined || other === undefined) return;
   one.y = distance < 0 ? Math.min(one.y, other.y + distance) : Math.max(one.y, other.y + distance);
@@ -339,7 +348,13 @@ function powersOfTen(min, max) {
   return powers;
 }
 
-/** Whole powers of ten. @param {[number | null, number | null]} always @param {number | null} min @param {number | null} max @returns {[number, number]} */
+/**
+ * The range of a logarithmic axis, rounded outwards to powers of ten.
+ * @param {[number | null, number | null]} always
+ * @param {number | null} min
+ * @param {number | null} max
+ * @returns {[number, number]}
+ */
 function decadesOf([low, high], min, max) {
   const from = Math.min(low ?? 1, min ?? 1);
   const to = Math.max(high ?? 0, max ?? 0);

@@ -1,10 +1,13 @@
 // @ts-check
-/** The processes that use the cluster and hold nothing of it. */
+/** Lists the client nodes: processes that use the cluster but hold no partitions. */
 import { html } from "./html.js";
 
 const shownMax = 100;
 
-/** Nothing while there are none. @param {{ clients: import("./model.js").Model["clients"] }} props */
+/**
+ * Renders nothing if there are no clients.
+ * @param {{ clients: import("./model.js").Model["clients"] }} props
+ */
 export function ClientTable({ clients }) {
   if (clients.length === 0) return null;
   const more = clients.length - shownMax;

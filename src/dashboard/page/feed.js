@@ -1,27 +1,31 @@
 // @ts-check
 /**
- * Keeps the page in touch with the cluster through one node: the one that served it, or, when that is silent, any other that it
- * knows. A node is left when its connection breaks or when it has said nothing for some seconds: it tells something every second.
+ * Subscribes the page to cluster updates through one node's event stream. It starts with the node that served
+ * the page, and fails over to another known node when the connection breaks or is silent for a few seconds. A
+ * healthy node sends an event every second.
  */
 
 /** @typedef {import("./model.js").Model} Model */
 /** @typedef {"connecting" | "live" | "lost" | "replaced" | "signed-out"} Status */
-/** Who looks: `role` is null for somebody who has yet to sign in, `user` where there are no users. @typedef {{ user: string | null, role: string | null, all_keys: boolean }} Who */
+/**
+ * The current viewer. `role` is null before sign-in, and `user` is null if no users are configured.
+ * @typedef {{ user: string | null, role: string | null, all_keys: boolean }} Who
+ */
 
 const silentMs = 3_500;
 const connectMs = 2_000;
 const retryMs = 1_000;
-/** After a node had too many viewers. */
+/** The reconnect delay after a node dropped this stream because it had too many viewers. */
 const replacedMs = 30_000;
 
 export class Feed {
   /** @type {Status} */
   status = "connecting";
-  /** Where it is connected to, or tries: an origin; empty: where the page came from. */
+  /** The origin of the current connection or attempt. Empty means the page's own origin. */
   origin = "";
-  /** Undefined until a node has said it. @type {Who | undefined} */
+  /** Undefined until `/whoami` has responded. @type {Who | undefined} */
   who = undefined;
-  /** Addresses of nodes that didn't answer since the last one did. @type {Set<string>} */
+  /** The origins that have failed since the last successful connection. @type {Set<string>} */
   silent = new Set();
   /** @type {Model} */
   #model;
@@ -30,40 +34,40 @@ export class Feed {
   /** @type {EventSource | undefined} */
   #source;
   #timer = 0;
-  /** The node that answers where the page came from. */
+  /** The ID of the node at the page's own origin. */
   #home = "";
-  /** Addresses of this round that are yet to be tried. @type {string[]} */
+  /** The origins still to try in this failover round. @type {string[]} */
   #queue = [];
 
-  /** @param {Model} model @param {() => void} changed told of everything new, the status too */
+  /** @param {Model} model @param {() => void} changed called when the model or the status changes */
   constructor(model, changed) {
     this.#model = model;
     this.#changed = changed;
   }
 
   /**
-   * A browser has only six connections to a node for all tabs, and a node has a bound on its viewers: a tab that nobody sees
-   * has none.
+   * Connects while the tab is visible. Hidden tabs disconnect, because a browser allows only six connections
+   * to a node across all tabs, and a node limits its viewers.
    */
   start() {
     document.addEventListener("visibilitychange", this.#look);
     void this.#identify().then(this.#look);
   }
 
-  /** Nothing follows any more, whatever the nodes do: who looks is about to sign out. */
+  /** Disconnects without failing over. Called before signing out. */
   stop() {
     document.removeEventListener("visibilitychange", this.#look);
     this.#close();
   }
 
-  /** Asks the node that served the page who looks at it. */
+  /** Fetches the current user from the node that served the page. */
   async #identify() {
     try {
       this.who = await (await fetch("/whoami")).json();
       const isOut = this.who?.role === null || this.who?.all_keys === false;
       this.status = isOut ? "signed-out" : "connecting";
     } catch {
-      // It is silent: another one may answer.
+      // The node is unreachable, but the feed can fail over to another.
     }
     this.#changed();
   }
@@ -73,7 +77,7 @@ export class Feed {
     else this.#open(this.origin);
   };
 
-  /** Where requests go. @param {string} path */
+  /** The URL of `path` on the connected node. @param {string} path */
   url(path) {
     return this.origin + path;
   }
@@ -82,7 +86,7 @@ export class Feed {
   #open(origin) {
     this.#close();
     this.origin = origin;
-    // With the cookie of who has signed in, which nodes of one host share.
+    // Send the session cookie, which is shared by nodes on the same host.
     const source = new EventSource(`${origin}/events`, { withCredentials: true });
     this.#source = source;
     this.#expect(connectMs);
@@ -102,7 +106,7 @@ export class Feed {
       this.#model.begin(state);
     });
     on("change", (change) => {
-      // It missed one: the node tells everything anew to who comes anew.
+      // A change was missed. Reconnect, because a new stream starts with the full state.
       if (!this.#model.change(change)) this.#open(this.origin);
     });
     on("clients", (clients) => {
@@ -120,7 +124,7 @@ export class Feed {
     });
     source.onerror = () => {
       if (this.#source !== source) return;
-      // It was answered, with an error: perhaps nobody is signed in any more.
+      // The node responded with an HTTP error, which may mean that the session has ended.
       const isRefused = source.readyState === EventSource.CLOSED && origin === "";
       if (!isRefused) this.#next();
       else {
@@ -133,7 +137,7 @@ export class Feed {
     this.#changed();
   }
 
-  /** The present node is silent or gone: on to another one. */
+  /** Fails over to the next node, after the current one timed out or disconnected. */
   #next() {
     this.#close();
     this.silent.add(this.origin);
@@ -151,7 +155,7 @@ export class Feed {
   #addresses() {
     const addresses = [""];
     for (const { http, dead, id } of this.#model.members) {
-      // All nodes speak TLS, or none does.
+      // Either all nodes use TLS or none does.
       const origin = `${location.protocol}//${http}`;
       if (http !== "" && dead === "" && id !== this.#home && origin !== location.origin)
         addresses.push(origin);
@@ -159,7 +163,7 @@ export class Feed {
     return addresses;
   }
 
-  /** @param {number} ms until it counts as silent */
+  /** Restarts the failover timer. @param {number} ms how long the node may stay silent */
   #expect(ms) {
     clearTimeout(this.#timer);
     this.#timer = window.setTimeout(() => this.#next(), ms);

@@ -1,5 +1,5 @@
 // @ts-check
-/** Numbers, sizes and times as people read them. */
+/** Human-readable formatting of numbers, sizes and times. */
 
 /** 1234 is 1.23k. @param {number | null | undefined} value */
 export function count(value) {
@@ -47,7 +47,7 @@ export function duration(seconds) {
   return `${Math.floor(seconds / 86_400)} d`;
 }
 
-/** How long ago, on the axis of a plot. @param {number} seconds */
+/** A relative time for a chart's x-axis. @param {number} seconds */
 export function ago(seconds) {
   if (seconds <= 0) return "now";
   return seconds % 60 === 0 ? `−${seconds / 60} min` : `−${seconds} s`;
@@ -73,7 +73,7 @@ export function nodeName(id) {
   return id.length > 14 ? `${id.slice(0, 5)}…${id.slice(-8)}` : id;
 }
 
-/** Three of them. @param {number} value */
+/** Rounds to about three significant digits. @param {number} value */
 function digits(value) {
   return String(Number(value >= 100 ? value.toFixed(0) : value >= 10 ? value.toFixed(1) : value.toFixed(2)));
 }

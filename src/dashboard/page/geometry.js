@@ -1,5 +1,8 @@
 // @ts-check
-/** Arcs of the ring: slot 0 is at the top, slots go round clockwise. Coordinates of the picture's own box. */
+/**
+ * SVG geometry of the ring diagram, in viewBox coordinates. Slot 0 is at the top, and slots increase
+ * clockwise.
+ */
 
 export const size = 760;
 export const center = size / 2;
@@ -7,14 +10,18 @@ export const band = { inner: 300, outer: 336 };
 export const backupBand = { outer: 294, height: 12, gap: 3 };
 export const marks = { inner: 342, outer: 350 };
 
-/** The inner edge of the last backup band. @param {number} bands */
+/** The inner radius of the innermost replica band. @param {number} bands */
 export function backupFloor(bands) {
   return backupBand.outer - bands * (backupBand.height + backupBand.gap) + backupBand.gap;
 }
 
 const fullTurn = 2 * Math.PI;
 
-/** @param {number} angle in turns @param {number} radius @returns {[number, number]} */
+/**
+ * @param {number} angle as a fraction of a full circle
+ * @param {number} radius
+ * @returns {[number, number]}
+ */
 export function point(angle, radius) {
   const radians = angle * fullTurn - Math.PI / 2;
   return [center + radius * Math.cos(radians), center + radius * Math.sin(radians)];
@@ -26,9 +33,12 @@ function at(angle, radius) {
   return `${x.toFixed(2)} ${y.toFixed(2)}`;
 }
 
-/** A piece of a band, from one angle to another (in turns). @param {number} from @param {number} to @param {number} inner @param {number} outer @returns {string} */
+/**
+ * The path of a band's segment between two angles, given as fractions of a full circle.
+ * @param {number} from @param {number} to @param {number} inner @param {number} outer @returns {string}
+ */
 export function sector(from, to, inner, outer) {
-  // A whole turn begins and ends at one point, which is no arc.
+  // SVG can't draw an arc whose ends coincide, so a full circle is drawn as two halves.
   if (to - from >= 1)
     return sector(from, from + 0.5, inner, outer) + sector(from + 0.5, from + 1, inner, outer);
   const large = to - from > 0.5 ? 1 : 0;
@@ -38,7 +48,11 @@ export function sector(from, to, inner, outer) {
   );
 }
 
-/** Partitions as one path: neighbours become one piece. @param {readonly number[]} partitions ascending @param {number} total @param {number} inner @param {number} outer */
+/**
+ * One path for all the given partitions. Adjacent partitions are merged into one segment.
+ * @param {readonly number[]} partitions ascending
+ * @param {number} total @param {number} inner @param {number} outer
+ */
 export function sectors(partitions, total, inner, outer) {
   let path = "";
   for (let i = 0; i < partitions.length; ) {
@@ -57,7 +71,10 @@ export function separators(total, inner, outer) {
   return path;
 }
 
-/** Of the point of the picture: which partition's, or -1 outside the bands. @param {number} x @param {number} y @param {number} total */
+/**
+ * The partition at a point of the diagram, or -1 if the point is outside the bands.
+ * @param {number} x @param {number} y @param {number} total
+ */
 export function partitionAt(x, y, total) {
   const [dx, dy] = [x - center, y - center];
   const radius = Math.hypot(dx, dy);
@@ -67,19 +84,21 @@ export function partitionAt(x, y, total) {
   return Math.min(Math.floor(turn * total), total - 1);
 }
 
-/** Free of lines: there is text in the middle. */
+/** The radius around the centre that is kept clear for text. */
 const clearRadius = 112;
 
 /**
- * A curve from one point to another that bends towards the middle, but not through it. Its way back runs beside it.
- * @param {[number, number]} from @param {[number, number]} to @param {number} margin left free at both ends
+ * A curve between two points that bends towards the centre without crossing it. It is offset sideways, so
+ * that it doesn't overlap the curve in the opposite direction.
+ * @param {[number, number]} from @param {[number, number]} to @param {number} margin the gap at both ends
  */
 export function bow(from, to, margin) {
   const [x, y] = [(from[0] + to[0]) / 2, (from[1] + to[1]) / 2];
   const [along, across] = [to[0] - from[0], to[1] - from[1]];
   const length = Math.hypot(along, across) || 1;
   const off = Math.hypot(x - center, y - center);
-  // The direction from the middle to the curve; between opposite points there is none, and the side tells the way.
+  // The direction from the centre to the midpoint. For opposite points it is undefined, so the perpendicular
+  // is used.
   const [dx, dy] = off > 20 ? [(x - center) / off, (y - center) / off] : [-across / length, along / length];
   const goal = Math.max(off * 0.8, clearRadius);
   const beside = 0.04;
@@ -98,7 +117,7 @@ export function bow(from, to, margin) {
   return { path: `M${xy(start)}Q${xy(control)} ${xy(end)}`, label: { x: label[0] ?? 0, y: label[1] ?? 0 } };
 }
 
-/** The nearest point to that one at the edge of what is kept free in the middle. @param {[number, number]} to */
+/** The point on the edge of the clear centre that is nearest to `to`. @param {[number, number]} to */
 export function inwards(to) {
   return towards([center, center], to, clearRadius);
 }

@@ -1,5 +1,5 @@
 // @ts-check
-/** The keys that the cluster is asked for most. Much on one key is work for one node. */
+/** The cluster's most requested keys. A hot key concentrates load on the nodes that serve it. */
 import * as format from "./format.js";
 import { html } from "./html.js";
 
@@ -7,7 +7,7 @@ import { html } from "./html.js";
 
 const shownMax = 10;
 
-/** Of all nodes together. @param {Samples} samples */
+/** Merges the hot keys of all nodes. @param {Samples} samples */
 function hotKeysOf(samples) {
   /** A key's owner and its replicas each report the reads that they answered. @type {Map<string, { node: string, key: string, operations_per_second: number }>} */
   const byKey = new Map();
@@ -26,7 +26,7 @@ function hotKeysOf(samples) {
     .slice(0, shownMax);
 }
 
-/** Nothing while no key stands out. @param {{ samples: Samples }} props */
+/** Renders nothing if there are no hot keys. @param {{ samples: Samples }} props */
 export function HotKeyTable({ samples }) {
   const rows = hotKeysOf(samples);
   if (rows.length === 0) return null;

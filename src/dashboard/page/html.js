@@ -1,9 +1,9 @@
 // @ts-check
-/** Templates in plain JavaScript. */
+/** JSX-like templates for Preact that need no build step. */
 import htm from "htm";
 import { h } from "preact";
 
-/** The types of htm name no module that is the function itself. @type {any} */
+/** htm's type declarations don't describe its default export as a function. @type {any} */
 const template = htm;
 
 /** @type {(strings: TemplateStringsArray, ...values: unknown[]) => import("preact").VNode} */

@@ -1,7 +1,7 @@
 // @ts-check
 /**
- * How a node looks: a number, a hue and a pattern. It keeps them for as long as the page is open. Hue and pattern differ together, so
- * that neighbours differ by both, and the first sixty by the pair.
+ * Gives each node a number, a hue and a pattern, which it keeps while the page is open. Consecutive nodes
+ * differ in both hue and pattern, and the first sixty have unique combinations.
  */
 
 export const hueCount = 10;
@@ -23,15 +23,18 @@ export function identityOf(id) {
   return identity;
 }
 
-/** Those that come together get their numbers in the order of their names: node-2 before node-10. @param {readonly string[]} ids */
+/**
+ * Numbers nodes that appear together in natural name order: node-2 before node-10.
+ * @param {readonly string[]} ids
+ */
 export function introduce(ids) {
   for (const id of [...ids].sort((a, b) => a.localeCompare(b, "en", { numeric: true }))) identityOf(id);
 }
 
-/** Of a line in a plot. @type {readonly (readonly number[])[]} */
+/** The dash styles of chart lines, by pattern. @type {readonly (readonly number[])[]} */
 export const dashes = [[], [7, 3], [2, 3], [10, 3, 2, 3], [14, 5], [5, 2, 1, 2, 1, 2]];
 
-/** Ids of SVG patterns that are laid over a node's hue; the first node has none. */
+/** The SVG pattern that overlays a node's hue. Pattern 0 is plain. */
 export function patternFill(/** @type {Identity} */ { pattern }) {
   return pattern === 0 ? "none" : `url(#pattern-${pattern})`;
 }

@@ -30,7 +30,7 @@ export class KeyBrowser extends Component {
   /** The search whose results are shown. @type {Search} */ #last = { text: "", db: "0", state: "any" };
   /** @type {Pager<KeySummary> | undefined} */ #keys;
   /** @type {{ entry: ValuePage, members: Pager<Member>, location?: KeyLocation } | undefined} */ #opened;
-  /** Of a key that was looked up and can't be shown. @type {KeyLocation | undefined} */ #location;
+  /** The location of a key that was looked up but can't be shown. @type {KeyLocation | undefined} */ #location;
   /** The search that was submitted last; it may still be queued. @type {Search | undefined} */ #submitted;
   #isFreshOnly = false;
   #queue = Promise.resolve();
@@ -69,7 +69,7 @@ export class KeyBrowser extends Component {
     const notice = first[0] && (await this.#open(first[0].id));
     if (search !== this.#submitted) return undefined;
     if (isPattern && new Blob([text]).size <= patternBytesMax) {
-      // The scan may take long.
+      // Render now, because the scan may be slow.
       this.forceUpdate();
       this.#keys = new Pager(async (cursor) => {
         const page = await this.#list({ match: text, db, state, cursor: String(cursor) });
@@ -115,11 +115,11 @@ export class KeyBrowser extends Component {
     const location = await this.#request("GET", "/lookup", { key }).catch(() => undefined);
     if (location === undefined) return undefined;
     this.props.selection.show(location.partition);
-    // A key has the same place in all databases, but the entry that is reported is that of database 0.
+    // A key has the same location in all databases, but `/lookup` reports only the entry in database 0.
     return this.#last.db === "0" ? location : { ...location, found: false };
   }
 
-  /** Also updates or removes the key's row. @param {string} id */
+  /** Loads the key's details, and updates or removes it in the list. @param {string} id */
   async #open(id) {
     const read = (/** @type {number} */ cursor) =>
       this.#request("GET", "/keys/value", { id, state: "any", cursor: String(cursor) });

@@ -25,7 +25,10 @@ export function Facts({ facts }) {
   return html`<dl>${facts.map(([name, value]) => html`<div key=${name}><dt>${name}</dt><dd>${value}</dd></div>`)}</dl>`;
 }
 
-/** For a key that has no entry, or whose entry an older cluster can't show. @param {{ location: KeyLocation }} props */
+/**
+ * Shown for a key that has no entry, or whose entry an older cluster can't return.
+ * @param {{ location: KeyLocation }} props
+ */
 export function LocationFacts({ location }) {
   const { found, ttl_seconds, value_bytes, memory_bytes } = location;
   /** @type {Fact[]} */

@@ -47,7 +47,7 @@ export function KeyTable({ rows, selected, open }) {
   </table>`;
 }
 
-/** Nothing for a fresh entry. @param {{ entry: KeySummary }} props */
+/** Renders nothing for a fresh entry. @param {{ entry: KeySummary }} props */
 export function StateMark({ entry: { state } }) {
   return stateNotes[state] && html`<span class="entry-state">${state}</span>`;
 }
@@ -71,7 +71,11 @@ export function KeyFacts({ entry, location }) {
 
 /** @extends {Component<{ value: Excerpt }>} */
 export class StringValue extends Component {
-  /** The page redraws with every sample. @override @param {{ value: Excerpt }} next */
+  /**
+   * Avoids formatting the value again each time a sample redraws the page.
+   * @override
+   * @param {{ value: Excerpt }} next
+   */
   shouldComponentUpdate(next) {
     return next.value !== this.props.value;
   }

@@ -1,5 +1,5 @@
 // @ts-check
-/** Asks for name and password, where a node has users. */
+/** The sign-in form, shown if the node has users configured. */
 import { Component } from "preact";
 import { html } from "./html.js";
 
@@ -35,7 +35,8 @@ export class Login extends Component {
 }
 
 /**
- * Forgets who has signed in. The node ends what it sends to them, and the page isn't to look for it elsewhere.
+ * Signs out. The feed is stopped first, so that it doesn't fail over when the node closes the user's event
+ * stream.
  * @param {import("./feed.js").Feed} feed
  */
 export async function signOut(feed) {
@@ -44,7 +45,7 @@ export async function signOut(feed) {
   location.reload();
 }
 
-/** @param {string} path @param {object} body @returns {Promise<string | undefined>} what is wrong */
+/** @param {string} path @param {object} body @returns {Promise<string | undefined>} an error message */
 async function post(path, body) {
   try {
     const response = await fetch(path, { method: "POST", body: JSON.stringify(body) });

@@ -1,5 +1,7 @@
 // @ts-check
-/** Puts the page together: the feed changes the model, and whatever shows it draws in the next frame. */
+/**
+ * The dashboard's entry point. The feed updates the model, and the views redraw in the next animation frame.
+ */
 import { render } from "preact";
 import { Charts } from "./charts.js";
 import { ClientTable } from "./clients.js";
@@ -16,7 +18,9 @@ import { Selection } from "./selection.js";
 import { SlowLog } from "./slow-log.js";
 import { Theme } from "./theme.js";
 
-/** Drawing gets at most this part of the time: with thousands of partitions on the move there are fewer frames. */
+/**
+ * The maximum fraction of time spent drawing. The frame rate drops when thousands of partitions are moving.
+ */
 const drawingShare = 1 / 4;
 
 const place = (/** @type {string} */ id) => /** @type {HTMLElement} */ (document.getElementById(id));
@@ -76,7 +80,7 @@ function draw() {
   render(isAdmin ? html`<${SlowLog} feed=${feed} />` : null, place("slow-log"));
   document.title = model.platform === "" ? "ringcache" : `${model.platform} – ringcache`;
   busyUntilMs = performance.now() + (performance.now() - startMs) * (1 / drawingShare - 1);
-  // What is over stays for a while, and then goes without anything else having changed.
+  // Finished moves stay visible briefly, so a redraw must remove them even if nothing else changes.
   clearTimeout(fadeTimer);
   if (model.pastMoves.length > 0 || model.changedAtMs.size > 0)
     fadeTimer = window.setTimeout(schedule, afterglowMs / 2);
@@ -103,6 +107,6 @@ function legend() {
 }
 
 feed.start();
-// Nothing is drawn in the background.
+// Background tabs get no animation frames, so redraw when the tab becomes visible.
 document.addEventListener("visibilitychange", schedule);
 schedule();

@@ -1,5 +1,5 @@
 // @ts-check
-/** The cluster as the page knows it: what a node has told, applied. It knows nothing of how it is shown. */
+/** The page's view of the cluster, built from a node's event stream. It contains no rendering code. */
 
 import { introduce } from "./identity.js";
 
@@ -13,7 +13,7 @@ import { introduce } from "./identity.js";
  */
 
 /**
- * One partition; nodes by id, so that it stays right when members change their places.
+ * A partition's assignment. Nodes are referenced by ID, because their indexes change with the membership.
  * @typedef {{ owner: string, backups: string[], term: number, incoming: string, wanted: string[] }} Row
  */
 
@@ -21,12 +21,12 @@ import { introduce } from "./identity.js";
  * @typedef {{ from: string, to: string, count: number, atMs: number }} Move
  */
 
-/** Five minutes, a second apart. */
+/** Five minutes, at one sample per second. */
 export const historySeconds = 300;
-/** For how long a move that is over is still shown: it may have taken milliseconds. */
+/** How long a finished move stays visible. The move itself may take only milliseconds. */
 export const afterglowMs = 2_500;
 const eventsMax = 200;
-/** More than that without a sample is a gap. */
+/** A longer interval between samples is drawn as a gap. */
 const gapSecondsMax = 4;
 
 export const plotted = /** @type {const} */ ([
@@ -45,11 +45,14 @@ export class Model {
   backupCount = 0;
   epoch = 0;
   coordinator = "";
-  /** What all nodes use towards each other. */
+  /** The cluster's feature level, which all nodes use with each other. */
   featureLevel = 1;
   /** @type {readonly Member[]} */
   members = [];
-  /** Who only uses the members. @type {readonly import("../../cache/reports/report.ts").ClientReport[]} */
+  /**
+   * Client nodes, which hold no partitions.
+   * @type {readonly import("../../cache/reports/report.ts").ClientReport[]}
+   */
   clients = [];
   /** @type {Row[]} */
   rows = [];
@@ -59,23 +62,26 @@ export class Model {
   clusterWarnings = undefined;
   /** Newest first. @type {ClusterEvent[]} */
   events = [];
-  /** Those that are over. @type {Move[]} */
+  /** Recently finished moves. @type {Move[]} */
   pastMoves = [];
   /** By partition: when its owner changed, on this page's clock. @type {Map<number, number>} */
   changedAtMs = new Map();
-  /** By node, then by {@link plotted}: a value a second, the last one of the newest second. @type {Map<string, Record<Plotted, (number | null)[]>>} */
+  /**
+   * Time series by node and {@link plotted} metric, with one value per second, oldest first.
+   * @type {Map<string, Record<Plotted, (number | null)[]>>}
+   */
   history = new Map();
-  /** The newest second of the history, since 1970. */
+  /** The Unix time, in seconds, of the newest value in the history. */
   second = Math.floor(Date.now() / 1000);
-  /** Counted up by what changes: who draws compares. */
+  /** Change counters, which views compare to decide whether to redraw. */
   version = { table: 0, samples: 0, events: 0 };
   /** @type {Map<string, { owned: number, copies: number }>} */
   #counts = new Map();
-  /** From a number of disks to how many partitions are on so many. @type {Map<number, number>} */
+  /** The number of partitions, by how many disks they are stored on. @type {Map<number, number>} */
   #onDisks = new Map();
   #countedFor = -1;
 
-  /** Of all nodes. @returns {readonly string[]} */
+  /** The warnings of all nodes. @returns {readonly string[]} */
   get warnings() {
     return (
       this.clusterWarnings ?? [
@@ -104,7 +110,7 @@ export class Model {
         wanted,
       };
     });
-    // What happened while no node could be heard shows as any other change.
+    // Owner changes that happened while disconnected are shown like any others.
     if (before.length === rows.length)
       for (const [p, row] of rows.entries()) this.#noteOwner(p, before[p], row);
     this.rows = rows;
@@ -143,7 +149,11 @@ export class Model {
     };
   }
 
-  /** Whether it could be applied; if not, a new state is needed. @param {TableChange} change */
+  /**
+   * Applies a change of the partition map. Returns false if an earlier one was missed, so that the full state
+   * is needed.
+   * @param {TableChange} change
+   */
   change(change) {
     if (change.previous !== this.epoch) return false;
     const id = namesOf(change.members);
@@ -196,7 +206,7 @@ export class Model {
     this.version.events++;
   }
 
-  /** Those of the nodes; of the first ones nodes say nothing. */
+  /** The distinct releases of the members. Nodes of 0.1.0 don't report theirs. */
   releases() {
     return [...new Set(this.members.map(({ release = "0.1.0" }) => release))].sort();
   }
@@ -206,19 +216,22 @@ export class Model {
     return this.members.find((member) => member.id === id);
   }
 
-  /** How many partitions a node owns, and of how many it holds a copy. @param {string} id */
+  /** How many partitions a node owns, and how many replicas it holds. @param {string} id */
   holdings(id) {
     this.#count();
     return this.#counts.get(id) ?? { owned: 0, copies: 0 };
   }
 
-  /** Numbers of disks, and how many partitions are on so many, the fewest disks first; empty if no node has one. */
+  /**
+   * Pairs of a disk count and the number of partitions stored on that many disks, in ascending order. Empty
+   * if no node has a disk.
+   */
   onDisks() {
     this.#count();
     return [...this.#onDisks].sort(([a], [b]) => a - b);
   }
 
-  /** Who has a partition on a disk. @param {Row} row */
+  /** The nodes that store the partition on disk. @param {Row} row */
   disksOf({ owner, backups }) {
     return [owner, ...backups].filter((id) => this.member(id)?.disk);
   }
@@ -246,7 +259,10 @@ export class Model {
     }
   }
 
-  /** Moves that go on, and those that are just over, by pair of nodes. @returns {(Move & { isOver: boolean })[]} */
+  /**
+   * Ongoing and recently finished moves, grouped by source and target node.
+   * @returns {(Move & { isOver: boolean })[]}
+   */
   moves() {
     /** @type {Map<string, Move & { isOver: boolean }>} */
     const moves = new Map();
@@ -303,7 +319,7 @@ export class Model {
     return own;
   }
 
-  /** Moves all histories on to the present second; forgets nodes of which nothing is left in them. */
+  /** Shifts all time series to the current second, and drops former members that have no values left. */
   #advance() {
     const second = Math.floor(Date.now() / 1000);
     const steps = Math.min(Math.max(second - this.second, 0), historySeconds);
@@ -325,7 +341,10 @@ export function loadOf(sample) {
   return sample?.executed_per_second ?? sample?.operations_per_second ?? null;
 }
 
-/** Samples come a second apart, give or take: the seconds between two get the later one's value. @param {(number | null)[]} values */
+/**
+ * Samples arrive only roughly once per second, so skipped seconds take the next sample's value.
+ * @param {(number | null)[]} values
+ */
 function closeGap(values) {
   const last = values.length - 1;
   const before = values.findLastIndex((value, i) => i < last && value !== null);
@@ -342,7 +361,10 @@ function namesOf(members) {
   return (place) => members[place]?.id ?? "";
 }
 
-/** What a partition lacks. @param {Row} row @param {ReadonlySet<string>} living @returns {"unowned" | "few" | "whole"} */
+/**
+ * Whether a partition has no live owner, has too few replicas, or is healthy.
+ * @param {Row} row @param {ReadonlySet<string>} living @returns {"unowned" | "few" | "whole"}
+ */
 export function stateOfRow(row, living) {
   if (!living.has(row.owner)) return "unowned";
   const copies = row.backups.filter((id) => living.has(id)).length;
@@ -354,7 +376,11 @@ export function livingIds(members) {
   return new Set(members.filter(({ dead }) => dead === "").map(({ id }) => id));
 }
 
-/** Without a prototype, whose fields would pass for samples of nodes with their names. @param {Samples} samples @returns {Samples} */
+/**
+ * Copies the samples to an object without a prototype, because a node may be named like an inherited
+ * property.
+ * @param {Samples} samples @returns {Samples}
+ */
 function byNode(samples) {
   return Object.assign(Object.create(null), samples);
 }

@@ -37,7 +37,10 @@ const rates = [
 
 const columns = [...totals, ...rates];
 
-/** Nothing until an application has read. @extends {Component<{ feed: import("./feed.js").Feed }, { report?: Report, error?: string }>} */
+/**
+ * Renders nothing until an application has read from the cache.
+ * @extends {Component<{ feed: import("./feed.js").Feed }, { report?: Report, error?: string }>}
+ */
 export class NamespaceTable extends Component {
   #timer = 0;
   #isMounted = true;
@@ -53,7 +56,11 @@ export class NamespaceTable extends Component {
     clearTimeout(this.#timer);
   }
 
-  /** The page redraws with every sample. @override @param {unknown} _props @param {object} state */
+  /**
+   * Avoids rendering again each time a sample redraws the page.
+   * @override
+   * @param {unknown} _props @param {object} state
+   */
   shouldComponentUpdate(_props, state) {
     return state !== this.state;
   }

@@ -1,5 +1,5 @@
 // @ts-check
-/** What is text: the bar at the top, the table of nodes, the events. Each is drawn whole from the model. */
+/** The text panels: the top bar, the node list and the event log. Each is rendered in full from the model. */
 import * as format from "./format.js";
 import { html } from "./html.js";
 import { identityOf, patternFill } from "./identity.js";

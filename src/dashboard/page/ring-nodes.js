@@ -1,5 +1,8 @@
 // @ts-check
-/** The nodes within the ring: a badge each, with its memory around it, and arrows for the partitions that move between them. */
+/**
+ * Draws the nodes inside the ring: a badge with a memory gauge for each, and arrows for partitions that move
+ * between them.
+ */
 import * as format from "./format.js";
 import { backupFloor, bow, center, inwards, point } from "./geometry.js";
 import { identityOf, patternFill } from "./identity.js";
@@ -9,7 +12,7 @@ import { svg } from "./ring.js";
 /** @typedef {import("./model.js").Model} Model */
 /** @typedef {import("./selection.js").Selection} Selection */
 
-/** Arrows at once; the largest moves. */
+/** Only the largest moves get an arrow. */
 const arrowsMax = 60;
 /** With more nodes their names don't fit. */
 const namedMax = 14;
@@ -21,7 +24,7 @@ export class NodeBadges {
   #arrows = svg("g", { class: "arrows", "aria-hidden": "true" });
   #badges = svg("g", { role: "group", "aria-label": "Nodes" });
   /** @type {Map<string, Element>} */ #byId = new Map();
-  /** The one that Tab gets to. */
+  /** The node whose badge is the tab stop. */
   #stop = "";
   #arrowsText = "";
 
@@ -49,7 +52,7 @@ export class NodeBadges {
         badge = this.#create(id);
         this.#byId.set(id, badge);
       }
-      // The order of the focus is the order of the picture.
+      // Keep the DOM order, and so the focus order, equal to the visual order.
       if (this.#badges.children[i] !== badge)
         this.#badges.insertBefore(badge, this.#badges.children[i] ?? null);
       this.#update(badge, id, layout, i);
@@ -113,14 +116,15 @@ export class NodeBadges {
     set(".gauge", { ...ring, "stroke-dasharray": `${(Math.min(memory, 1) * 100).toFixed(1)} 100` });
     set(".body", { r });
     set(".body-pattern", { r });
-    // On a small badge the number takes nearly all of it.
+    // On a small badge the number takes up nearly all the space.
     const isSmall = r < 16;
     set(".plate", { r: r * (isSmall ? 0.8 : 0.58) });
     const number = set(".number", { "font-size": (r * (isSmall ? 1.05 : 0.8)).toFixed(1) });
     if (number !== null) number.textContent = String(identityOf(id).number);
     const arm = r * 0.95;
     set(".cross", { d: isDead ? `M${-arm} ${-arm}L${arm} ${arm}M${arm} ${-arm}L${-arm} ${arm}` : "" });
-    // Where there are names it is above; on a crowded circle the inner side is free.
+    // The crown is above the badge if names are shown. On a crowded circle it is on the inner side, where
+    // there is room.
     const [outX, outY] =
       layout.count <= namedMax ? [0, -1] : [(x - center) / -layout.radius, (y - center) / -layout.radius];
     const away = r * 1.45 + Math.max(r * 0.35, 4);
@@ -143,7 +147,7 @@ export class NodeBadges {
   /** @param {string[]} ids @param {Layout} layout */
   #drawArrows(ids, layout) {
     const moves = this.#model.moves().slice(0, arrowsMax);
-    // Redrawn only if it says something else: it moves, and would begin anew.
+    // Redraw only on a change, because redrawing restarts the arrows' animation.
     const text = JSON.stringify([ids, moves.map(({ from, to, count, isOver }) => [from, to, count, isOver])]);
     if (text === this.#arrowsText) return;
     this.#arrowsText = text;
@@ -153,7 +157,7 @@ export class NodeBadges {
       ...moves.flatMap(({ from, to, count, isOver }) => {
         const end = place(to);
         if (end === undefined) return [];
-        // One that is gone has no place any more: what it had comes from the middle.
+        // A node that has left has no badge, so its arrows start from the centre.
         const start = place(from) ?? inwards(end);
         const { path, label } = bow(start, end, layout.r * 1.45);
         const className = `arrow hue-${identityOf(to).hue}${isOver ? " over" : ""}`;
@@ -203,13 +207,13 @@ export class NodeBadges {
 /** @param {number} count @param {number} backupCount @returns {Layout} */
 function layoutOf(count, backupCount) {
   const edge = backupFloor(Math.max(backupCount, 1)) - 8;
-  // As large as its neighbours on the circle let it, its gauge included.
+  // Make each badge, including its gauge, as large as its neighbours allow.
   const room = (Math.PI * (edge - 14)) / Math.max(count, 1);
   const r = Math.max(3, Math.min(26, room * 0.66));
   return { count: Math.max(count, 1), radius: count <= namedMax ? 190 : edge - r * 1.45, r };
 }
 
-/** For the node that plans; around its own middle. @param {number} r */
+/** The path of the coordinator's crown, centred on the origin. @param {number} r */
 function crown(r) {
   const w = Math.max(r * 0.5, 4.5);
   const y = w * 0.55;

@@ -1,5 +1,5 @@
 // @ts-check
-/** What the picture says in words: in its middle, and to those who can't see it. */
+/** The ring diagram's text: the summary in its centre, and the descriptions for screen readers. */
 import * as format from "./format.js";
 import { livingIds, loadOf } from "./model.js";
 
@@ -35,7 +35,10 @@ function slotsOf(p, total) {
   return [Math.ceil((p * 16_384) / total), Math.ceil(((p + 1) * 16_384) / total) - 1];
 }
 
-/** The text in the middle: the cluster, or what is looked at. @param {Model} model @param {Selection} selection */
+/**
+ * The text in the centre, which describes the selection or else the whole cluster.
+ * @param {Model} model @param {Selection} selection
+ */
 export function middleOf(model, { node, partition }) {
   const row = model.rows[partition];
   if (partition >= 0 && row !== undefined) {

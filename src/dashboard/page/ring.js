@@ -1,8 +1,8 @@
 // @ts-check
 /**
- * The picture: partitions round the circle, coloured by their owners, their backups as thinner bands within, what is wrong with them
- * as marks outside; and in the middle the nodes, with the moves between them. Drawn by hand, one path per node and band: sixteen
- * thousand partitions are some hundred elements.
+ * The ring diagram. Partitions form a circle, coloured by owner, with replicas as thinner bands inside and
+ * problem markers outside. The nodes and the moves between them are in the centre. The SVG is built directly,
+ * with one path per node and band, so that 16,384 partitions need only a few hundred elements.
  */
 import {
   backupBand,
@@ -25,7 +25,7 @@ import { describePartition, middleOf } from "./ring-text.js";
 /** @typedef {import("./selection.js").Selection} Selection */
 
 const svgNamespace = "http://www.w3.org/2000/svg";
-/** With more there is no room for what they are drawn with. */
+/** The partition counts above which there is no room for owner numbers and for separator lines. */
 const numberedMax = 96;
 const separatedMax = 256;
 const flashMs = 1_500;
@@ -54,7 +54,7 @@ export class RingPicture {
   #cursor = svg("path", { class: "cursor" });
   /** @type {NodeBadges} */ #nodes;
   #middle = document.createElement("div");
-  /** A stop for the keyboard: arrows go from partition to partition. */
+  /** A tab stop, in which the arrow keys step through the partitions. */
   #slider = svg("g", { class: "slider", role: "slider", tabindex: "0", "aria-label": "Partition" });
   #drawn = -1;
   #separatedFor = -1;
@@ -83,7 +83,7 @@ export class RingPicture {
     this.#listen();
   }
 
-  /** Draws what has changed since the last time. */
+  /** Redraws the parts that have changed since the last call. */
   draw() {
     const { rows, version } = this.#model;
     if (this.#drawn !== version.table) {
@@ -130,7 +130,7 @@ export class RingPicture {
     this.#drawNumbers();
   }
 
-  /** Each partition says by a number whose it is: nobody has to tell colours apart. */
+  /** Labels each partition with its owner's number, so that the diagram doesn't rely on colour alone. */
   #drawNumbers() {
     const { rows } = this.#model;
     if (rows.length > numberedMax) {
@@ -151,7 +151,10 @@ export class RingPicture {
     });
   }
 
-  /** Outside the ring, by shape: a full block has no owner, a dot lacks copies, a wedge is to move, in its next owner's colour. */
+  /**
+   * Draws the markers outside the ring: a block for no owner, a dot for too few replicas, and a wedge in the
+   * next owner's colour for a pending move.
+   */
   #drawMarks() {
     const { rows, members } = this.#model;
     const living = livingIds(members);
@@ -266,7 +269,11 @@ function drawNodes(group, byNode, total, inner, outer) {
   );
 }
 
-/** The hue below, the pattern above it. @param {string} id @param {number[]} partitions @param {number} total @param {number} inner @param {number} outer */
+/**
+ * Draws a node's partitions in its hue, overlaid with its pattern.
+ * @param {string} id @param {number[]} partitions
+ * @param {number} total @param {number} inner @param {number} outer
+ */
 function nodePath(id, partitions, total, inner, outer) {
   const d = sectors(partitions, total, inner, outer);
   const group = svg("g", { "data-node": id });
@@ -333,7 +340,7 @@ function definitions() {
   return defs;
 }
 
-/** Where on the ring which slots are. */
+/** The slot number labels around the ring. */
 function slotScale() {
   const group = svg("g", { class: "scale", "aria-hidden": "true" });
   for (let i = 0; i < 8; i++) {

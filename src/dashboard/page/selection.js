@@ -1,7 +1,7 @@
 // @ts-check
 /**
- * What is being looked at: a node or a partition, by pointer, focus or look-up. What was chosen by a click or a look-up stays when the
- * pointer goes on; everything that shows it draws anew when it changes.
+ * The selected node or partition. Hover and focus select temporarily, while a click or a key look-up pins the
+ * selection. Every change triggers a redraw.
  */
 
 /** @typedef {{ node?: string, partition?: number }} Target */
@@ -16,19 +16,19 @@ export class Selection {
     this.#changed = changed;
   }
 
-  /** Empty: none. */
+  /** The selected node, or empty if there is none. */
   get node() {
     return this.#looked.node ?? (this.#looked.partition === undefined ? this.#kept.node : undefined) ?? "";
   }
 
-  /** -1: none. */
+  /** The selected partition, or -1 if there is none. */
   get partition() {
     return (
       this.#looked.partition ?? (this.#looked.node === undefined ? this.#kept.partition : undefined) ?? -1
     );
   }
 
-  /** The one that stays. */
+  /** The pinned node, or empty if there is none. */
   get keptNode() {
     return this.#kept.node ?? "";
   }
@@ -44,7 +44,7 @@ export class Selection {
     this.look({});
   }
 
-  /** The same once more lets it go. @param {Target} target */
+  /** Pins the target, or unpins it if it is already pinned. @param {Target} target */
   keep(target) {
     const isSame = target.node === this.#kept.node && target.partition === this.#kept.partition;
     this.#kept = isSame || target.partition === -1 ? {} : target;
@@ -52,7 +52,7 @@ export class Selection {
     this.#changed();
   }
 
-  /** Chosen by a look-up: stays. @param {number} partition */
+  /** Pins the partition of a key that was looked up. @param {number} partition */
   show(partition) {
     this.#kept = { partition };
     this.#looked = {};

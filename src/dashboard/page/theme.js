@@ -1,5 +1,5 @@
 // @ts-check
-/** Light, dark, or as the system is. Remembered for this address, if the browser lets it. */
+/** The colour theme: light, dark or the system's. It is saved in local storage if the browser allows that. */
 
 const names = /** @type {const} */ (["auto", "light", "dark"]);
 const storageKey = "ringcache-theme";
@@ -23,7 +23,7 @@ export class Theme {
     try {
       localStorage.setItem(storageKey, this.name);
     } catch {
-      // Then it is forgotten with the page.
+      // Without local storage, the choice lasts until the page is closed.
     }
     this.#apply();
     this.#changed();

@@ -17,7 +17,7 @@ export class Bytes {
     return this.#bytes.length - this.#at;
   }
 
-  /** A view. @param {number} length */
+  /** Consumes `length` bytes and returns them without copying. @param {number} length */
   take(length) {
     if (length > this.left) throw new EndOfBytes();
     this.#at += length;

@@ -40,7 +40,7 @@ const errorNames = {
 };
 
 export class Parser {
-  /** After a failure, it holds what was read until then. @type {Part} */
+  /** After a failure, this holds the part of the value that was parsed. @type {Part} */
   root = { text: "…" };
   #bytes;
   /** By id, in order of appearance. @type {Part[]} */
@@ -84,7 +84,7 @@ export class Parser {
     return { text: `[Circular *${target.label}]` };
   }
 
-  /** Whether the tag is that of a primitive. @param {string} tag @param {Part} part */
+  /** Reads a primitive. Returns false for any other tag. @param {string} tag @param {Part} part */
   #readPrimitive(tag, part) {
     const bytes = this.#bytes;
     if (tag === '"' || tag === "c") {
@@ -103,7 +103,7 @@ export class Parser {
     return true;
   }
 
-  /** Whether the tag is that of a container. @param {string} tag @param {Part} part */
+  /** Reads a container. Returns false for any other tag. @param {string} tag @param {Part} part */
   #readContainer(tag, part) {
     if (tag === "o") this.#readProperties(open(part, "{", "}"), "{");
     else if (tag === "A" || tag === "a") this.#readArray(tag === "A", part);
@@ -122,7 +122,7 @@ export class Parser {
     return true;
   }
 
-  /** Any other object. @param {string} tag @param {Part} part */
+  /** Reads an object that is not a container. @param {string} tag @param {Part} part */
   #readObject(tag, part) {
     const bytes = this.#bytes;
     if (tag === "D") part.text = dateText(bytes.double());
@@ -189,13 +189,16 @@ export class Parser {
     this.#read(value);
   }
 
-  /** The end tag, and the count that follows it. @param {number} count */
+  /** Consumes the end tag, and checks the count that follows it. @param {number} count */
   #readEnd(count) {
     this.#bytes.tag();
     if (this.#bytes.varint() !== count) throw new RangeError("a count is wrong");
   }
 
-  /** Passes on as much of the run as there is. @param {number} length @param {(run: Uint8Array) => void} use */
+  /**
+   * Passes `length` bytes to `use`. If the input is truncated, passes the available bytes before it throws.
+   * @param {number} length @param {(run: Uint8Array) => void} use
+   */
   #readRun(length, use) {
     const run = this.#bytes.take(Math.min(length, this.#bytes.left));
     use(run);

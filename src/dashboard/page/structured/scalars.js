@@ -8,7 +8,7 @@ import { viewOf } from "./bytes.js";
 const elementsMax = 100;
 /** Conversion to decimal takes more than linear time. */
 const bigIntBytesMax = 1_024;
-/** By bit. */
+/** In the order of V8's flag bits. */
 const regExpFlags = "gimyusldv";
 
 /** @type {ViewType[2]} */

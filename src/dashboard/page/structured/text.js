@@ -14,7 +14,7 @@ const lineCharsMax = 48;
 const indentMax = 32;
 
 /**
- * Undefined if it is no structured value. Never throws.
+ * Returns undefined if the excerpt is not a structured value. Never throws.
  * @param {{ encoding: string, data: string, truncated: boolean }} excerpt @returns {Rendering | undefined}
  */
 export function structuredText({ encoding, data, truncated }) {
