@@ -1,4 +1,7 @@
-/** Which request does what. A route turns a request into a command or a report and hands its reply back. */
+/**
+ * The routes of the HTTP API. After the caller's role is checked, a route runs a cache operation or builds a
+ * report, and sends the response.
+ */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { messageOf, RingcacheError } from "../base/errors.ts";
 import type { CacheService } from "../cache/cache-service.ts";
@@ -25,19 +28,19 @@ import { openApiDocument } from "./openapi/document.ts";
 import type { DescribedPath } from "./openapi/operations.ts";
 
 export interface RouteContext extends SignInContext {
-  /** Absent: nobody may ask for anything but operations and reports. */
+  /** If absent, administrative requests such as `/drain` are refused. */
   readonly control: NodeControl | undefined;
   readonly isDev: boolean;
   readonly log: Log;
   readonly streams: EventStreams;
   readonly reports: Reports;
-  /** By path. */
+  /** Static files, by URL path. */
   readonly pages: Pages;
 }
 
 interface Route {
   readonly method: "GET" | "POST" | "DELETE";
-  /** What its caller must be. */
+  /** The minimum role required. */
   readonly role: Role | "anyone";
   /** Throws RingcacheErrors. */
   run(context: RouteContext, req: IncomingMessage, res: HttpAnswer, query: string): void;
@@ -68,7 +71,7 @@ const routes: ReadonlyMap<DescribedPath, Route> = new Map<DescribedPath, Route>(
   [
     "/events",
     of("GET", "read", ({ door, streams }, req, res) => {
-      // It names the keys that are used the most; so does the next one.
+      // Requires access to all keys, because the stream reveals hot keys. So does `/cluster`.
       res.caller.mayUse(undefined);
       streams.open(req, res, originHeaders(door, req));
     }),
@@ -125,7 +128,7 @@ function json(
 const plainGet = "/get?key=";
 const toGet = roleFor(Code.get);
 
-/** Answers the request, now or when the door does. Never throws. */
+/** Authenticates and handles a request. The response may be sent asynchronously. Never throws. */
 export function handleRequest(context: RouteContext, req: IncomingMessage, res: HttpAnswer): void {
   const caller = context.doorkeeper.callerOf(req);
   if (caller instanceof Promise) {
@@ -140,7 +143,7 @@ function answer(context: RouteContext, req: IncomingMessage, res: HttpAnswer, ca
   res.caller = caller;
   try {
     const url = req.url!;
-    // The shape of nearly every request: no table, no query to take apart.
+    // Fast path for the most common request, which skips the route lookup and query parsing.
     if (url.startsWith(plainGet) && req.method === "GET") {
       const key = keyOfPlainTail(url, plainGet.length);
       if (key !== undefined) {
@@ -179,7 +182,7 @@ function dispatch(context: RouteContext, req: IncomingMessage, res: HttpAnswer, 
   route.run(context, req, res, query);
 }
 
-/** Whoever is to sign in sees the page. */
+/** If users are configured, the dashboard's files are public, because they contain the sign-in form. */
 function pageRoute({ pages, doorkeeper }: RouteContext, path: string): Route | undefined {
   const page = pages.get(path);
   return (
@@ -188,14 +191,14 @@ function pageRoute({ pages, doorkeeper }: RouteContext, path: string): Route | u
   );
 }
 
-/** A proxy may send `GET http://host/path`; HTTP/1.1 wants that understood. */
+/** A proxy may send the absolute form, `GET http://host/path`, which HTTP/1.1 requires servers to accept. */
 function withoutOrigin(url: string): string {
   if (url.startsWith("/")) return url;
   const origin = /^https?:\/\/[^/?]*/i.exec(url);
   return origin === null ? url : url.slice(origin[0].length);
 }
 
-/** Answers with what a route threw. */
+/** Sends the error response for an exception thrown by a route. */
 export function answerThrown(log: Log, res: ServerResponse, thrown: unknown): void {
   if (thrown instanceof RingcacheError) {
     sendError(res, thrown);
@@ -214,7 +217,7 @@ function owner(door: CacheService, res: HttpAnswer, key: Buffer): void {
   sendJson(res, 200, JSON.stringify({ key: key.toString("utf8"), ...door.owner(key) }));
 }
 
-/** `send` puts it on the wire. */
+/** Builds the named report and responds with it through `send`. */
 function report(
   context: RouteContext,
   res: HttpAnswer,
@@ -232,7 +235,7 @@ function cluster(context: RouteContext, req: IncomingMessage, res: HttpAnswer): 
 }
 
 function namespaces({ door }: RouteContext, caller: Caller): Promise<object> {
-  // A namespace is the beginning of its keys.
+  // Requires access to all keys, because namespace names are key prefixes.
   caller.mayUse(undefined);
   return door.namespaceUsage();
 }
@@ -268,12 +271,12 @@ function ready(door: CacheService, res: ServerResponse): void {
   sendJson(res, 200, JSON.stringify({ ready: true, node: door.nodeId }));
 }
 
-/** For the log. */
+/** The log fields that identify the requester. */
 function askedBy(req: IncomingMessage, res: HttpAnswer): { user: string; address: string } {
   return { user: res.caller.user, address: clientAddress(req.socket) };
 }
 
-/** Answered at once or, with `wait=true`, when everything has been handed over or the time for that is over. */
+/** Responds immediately or, with `wait=true`, once all partitions are handed over or the drain times out. */
 function drain(context: RouteContext, req: IncomingMessage, res: HttpAnswer, query: string): void {
   const { door, control } = context;
   checkMayDrain(control?.drainFrom ?? "nowhere", req, res.caller.user !== "");
@@ -299,7 +302,7 @@ function drain(context: RouteContext, req: IncomingMessage, res: HttpAnswer, que
   );
 }
 
-/** Answered when there is a plan: what it says is carried out afterwards. */
+/** Responds once the placement is planned. Partitions move afterwards. */
 function rebalance(context: RouteContext, res: ServerResponse): void {
   const { door, control } = context;
   if (control === undefined)
@@ -310,7 +313,7 @@ function rebalance(context: RouteContext, res: ServerResponse): void {
   );
 }
 
-/** What only that node had is lost, so it takes the same rights as {@link drain}. */
+/** Data that only the dead node had is lost, so this requires the same permission as {@link drain}. */
 function forget(context: RouteContext, req: IncomingMessage, res: HttpAnswer, query: string): void {
   const { control } = context;
   checkMayDrain(control?.drainFrom ?? "nowhere", req, res.caller.user !== "");
@@ -322,7 +325,7 @@ function forget(context: RouteContext, req: IncomingMessage, res: HttpAnswer, qu
   );
 }
 
-/** Afterwards no node can go back to the release before, so it takes the same rights as {@link drain}. */
+/** Finishing an upgrade rules out a rollback, so this requires the same permission as {@link drain}. */
 function upgrade(context: RouteContext, req: IncomingMessage, res: HttpAnswer): void {
   const { control } = context;
   checkMayDrain(control?.drainFrom ?? "nowhere", req, res.caller.user !== "");

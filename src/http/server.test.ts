@@ -181,7 +181,7 @@ describe("connections", () => {
     }
     await sent;
     expect(await stored).toBe(200);
-    // With a turn for each thousand pieces.
+    // The server yields to the event loop every thousand chunks.
     expect(answered).toBeGreaterThan(10);
   });
 

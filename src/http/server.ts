@@ -1,4 +1,4 @@
-/** The HTTP front door: listens, hands requests to the routes, and closes without cutting anyone off. */
+/** The HTTP server: accepts connections, passes requests to the routes, and shuts down gracefully. */
 import { type IncomingMessage, Server, type ServerOptions } from "node:http";
 import { Server as HttpsServer } from "node:https";
 import type { Socket } from "node:net";
@@ -34,23 +34,23 @@ export interface HttpOptions {
   readonly door: CacheService;
   readonly log: Log;
   readonly runtime: Runtime;
-  /** What all doors of a node may hold together; absent: one of this door's own. */
+  /** The buffer budget shared by all of a node's servers. If absent, this server creates its own. */
   readonly budget?: BufferBudget;
   readonly limits?: Partial<HttpLimits>;
   readonly control?: NodeControl;
-  /** What `/metrics` shows beside the node's own. */
+  /** Extra metrics that `/metrics` serves along with the node's. */
   readonly moreMetrics?: () => Promise<string>;
-  /** Requests are parts of the traces that their headers name; absent: they are not. */
+  /** If set, each request joins the trace named in its headers. */
   readonly spans?: Spans | undefined;
-  /** Those who may sign in; not given: there are none. */
+  /** The users who may sign in. Absent if none are configured. */
   readonly users?: Users | undefined;
-  /** Without users everybody is served who reaches the door; absent: only who comes from this machine. */
+  /** Without users, serve any client that can connect. By default only clients on this machine are served. */
   readonly isInsecure?: boolean;
-  /** By which names this node is called, beside those that it knows; `*`: by any. */
+  /** Additional host names accepted in the `Host` header. `*` accepts any. */
   readonly hosts?: readonly string[];
   /** A node of `ringcache dev`, which `/health` reports. */
   readonly isDev?: boolean;
-  /** Served as they are. */
+  /** Static files to serve. */
   readonly pages?: Pages;
   /** Absent: plain HTTP. */
   readonly tls?: ServerTls | undefined;
@@ -58,16 +58,16 @@ export interface HttpOptions {
 
 export interface HttpApi {
   readonly host: string;
-  /** The actual port, also when 0 was asked for. */
+  /** The bound port, even if 0 was requested. */
   readonly port: number;
   readonly kind: "http";
   /** How many connections were refused because there were too many. */
   readonly refused: number;
-  /** How many wrong passwords came. */
+  /** The number of attempts with a wrong password. */
   readonly authFailures: number;
   /**
-   * Stops accepting, answers what is under way (for at most `closeTimeoutMs`), then closes every connection. The
-   * door must go on executing until this has resolved.
+   * Stops accepting connections, waits up to `closeTimeoutMs` for requests in progress, then closes every
+   * connection. The cache service must keep running until this resolves.
    */
   close(): Promise<void>;
 }
@@ -91,7 +91,7 @@ export async function startHttp(options: HttpOptions): Promise<HttpApi> {
 }
 
 class HttpServer {
-  /** Also one of HTTPS, which has the same events and settings. */
+  /** May be an HTTPS server, which has the same events and settings. */
   readonly #server: Server<typeof IncomingMessage, typeof HttpAnswer>;
   readonly #options: HttpOptions;
   readonly #limits: HttpLimits;
@@ -160,11 +160,11 @@ class HttpServer {
     const receive = (req: IncomingMessage, res: HttpAnswer): void => connectionOf(req.socket).receive(res);
     server.on("request", receive);
     server.on("checkContinue", (req, res) => {
-      // The client waits to hear whether its body is welcome.
+      // The client waits for `100 Continue` before it sends the body.
       if (this.#context.bodies.refusalByHeaders(req) === undefined) res.writeContinue();
       receive(req, res);
     });
-    // HTTP allows a server to pass over expectations that it doesn't know.
+    // HTTP allows a server to ignore unknown expectations.
     server.on("checkExpectation", receive);
     server.on("connect", (_req, socket) => {
       const error = new RingcacheError("PATH_UNKNOWN", "This server is not a proxy.");
@@ -197,7 +197,7 @@ class HttpServer {
 
   #handle(req: IncomingMessage, res: HttpAnswer): void {
     if (this.#front.isDraining) {
-      // Tells the client to take its next request elsewhere.
+      // `Connection: close` makes the client open a new connection, to another node, for its next request.
       res.shouldKeepAlive = false;
       connectionOf(req.socket).isEnding = true;
     }
@@ -207,7 +207,7 @@ class HttpServer {
   }
 
   #refuseConnection(socket: Socket, error: RingcacheError): void {
-    // The parser that failed would fail again on whatever comes: from here on bytes are dropped.
+    // Discard further input, on which the failed parser would only fail again.
     socket.removeAllListeners("data");
     socket.on("data", () => {});
     const connection = connectionOf(socket);
@@ -236,12 +236,13 @@ function createServer(
   tls: ServerTls | undefined,
 ): Server<typeof IncomingMessage, typeof HttpAnswer> {
   const settings = serverOptions(limits);
-  // A client may end its side and wait for the answer; `http` sees to that by itself.
+  // A client may half-close and wait for the response. `http` allows this by default, but `https` doesn't.
   const server =
     tls === undefined
       ? new Server(settings)
       : new HttpsServer({ ...settings, ...tlsServerOptions(tls), allowHalfOpen: true });
-  // `close` calls this, and Node's own version cuts off answers that are complete but not yet sent.
+  // `close` calls this, and Node's implementation would cut off responses that are complete but not yet
+  // flushed.
   server.closeIdleConnections = () => {};
   return server;
 }
@@ -254,9 +255,9 @@ function serverOptions(limits: HttpLimits): ServerOptions<typeof IncomingMessage
     requestTimeout: limits.requestTimeoutMs,
     connectionsCheckingInterval: limits.timeoutCheckMs,
     keepAliveTimeout: limits.keepAliveMs,
-    // Node would answer a request without Host on its own, without a JSON body; nothing here needs one.
+    // Node would reject a request without `Host` itself, with no JSON body. No route needs the header.
     requireHostHeader: false,
-    // Finds out about clients that vanished without closing.
+    // TCP keep-alive detects clients that vanish without closing.
     keepAlive: true,
     keepAliveInitialDelay: 60_000,
   };

@@ -1,4 +1,7 @@
-/** Finds out who asks. */
+/**
+ * Identifies the caller of an HTTP request: by password or token, or by its address if no users are
+ * configured.
+ */
 import type { IncomingMessage } from "node:http";
 import { RingcacheError } from "../../base/errors.ts";
 import { clientAddress } from "../../net/addresses.ts";
@@ -9,7 +12,7 @@ import { connectionOf } from "../connection/http-connection.ts";
 import type { KnownHosts } from "./browsers.ts";
 import { type Tokens, tokenOf } from "./tokens.ts";
 
-/** From another machine, while there are no users. */
+/** A caller from another machine, when no users are configured. */
 const stranger = refused(
   new RingcacheError(
     "PROTECTED",
@@ -29,10 +32,10 @@ const proxyHeaders = new Set(["forwarded", "x-forwarded-for", "x-real-ip", "via"
 const proxyHeaderLengths = new Set([...proxyHeaders].map(({ length }) => length));
 
 export interface AuthenticatorOptions {
-  /** Undefined: there are none. */
+  /** Undefined if no users are configured. */
   readonly users: Users | undefined;
   readonly tokens: Tokens;
-  /** Without users everybody may do everything, not only who comes from this machine. */
+  /** Without users, give full access to all clients instead of only to those on this machine. */
   readonly isInsecure: boolean;
   readonly hosts: KnownHosts;
 }
@@ -45,14 +48,17 @@ export class Authenticator {
     this.#options = options;
   }
 
-  /** How many wrong passwords came. */
+  /** The number of attempts with a wrong password. */
   failures = 0;
 
   get hasUsers(): boolean {
     return this.#options.users !== undefined;
   }
 
-  /** A promise only for a password that wasn't given before; it isn't rejected. */
+  /**
+   * Returns a promise only if the password has not been verified before. Failed authentication yields a
+   * caller without rights instead of a rejection.
+   */
   callerOf(req: IncomingMessage): Caller | Promise<Caller> {
     const { users } = this.#options;
     if (users === undefined) return this.#withoutUsers(req);
@@ -69,7 +75,7 @@ export class Authenticator {
     );
   }
 
-  /** Throws FORBIDDEN without users, and what `Users.signIn` throws. */
+  /** Throws FORBIDDEN if no users are configured, and the errors of `Users.signIn`. */
   async signIn(credentials: Credentials, req: IncomingMessage): Promise<User> {
     const { users } = this.#options;
     if (users === undefined) throw new RingcacheError("FORBIDDEN", "This node has no users.");
@@ -81,7 +87,7 @@ export class Authenticator {
     }
   }
 
-  /** Ends the sign-in of the request's token, if it has one. Throws NOT_READY, and what {@link SignOuts.add} throws. */
+  /** Revokes the request's token, if it has one. Throws NOT_READY, and the errors of {@link SignOuts.add}. */
   async signOut({ headers }: IncomingMessage): Promise<void> {
     const { users, tokens } = this.#options;
     const token = tokenOf(headers);
@@ -89,15 +95,17 @@ export class Authenticator {
     if (signIn !== undefined) await users!.signOuts.add(signIn);
   }
 
-  /** Whoever is let in for the place that they ask from must have meant to ask here. */
+  /**
+   * Admits a caller by its address. The `Host` header must also name this node, which prevents DNS rebinding.
+   */
   #withoutUsers(req: IncomingMessage): Caller {
     const { isInsecure, hosts } = this.#options;
     const connection = connectionOf(req.socket);
     if (!isInsecure && (!connection.isLocal || isPassedOn(req))) return stranger;
-    // Nearly always the same as in the request before.
+    // The header is nearly always the same as in the connection's previous request.
     const host = hostOf(req);
     if (host === connection.knownHost) return anybody;
-    // Over TLS the certificate has shown that the name is this node's.
+    // With TLS, the certificate has already proved that the name belongs to this node.
     if (host !== undefined && !("encrypted" in req.socket) && !hosts.has(host)) return misled;
     connection.knownHost = host;
     return anybody;
@@ -126,7 +134,7 @@ export class Authenticator {
   }
 }
 
-/** A proxy has sent it for somebody else, who may be anywhere. */
+/** Whether a proxy forwarded the request, in which case the real client may be anywhere. */
 function isPassedOn({ rawHeaders }: IncomingMessage): boolean {
   for (let i = 0; i < rawHeaders.length; i += 2) {
     const name = rawHeaders[i]!;
@@ -135,7 +143,7 @@ function isPassedOn({ rawHeaders }: IncomingMessage): boolean {
   return false;
 }
 
-/** Without having Node make an object of all headers. */
+/** Reads `rawHeaders`, so that Node doesn't have to build the `headers` object. */
 function hostOf({ rawHeaders }: IncomingMessage): string | undefined {
   for (let i = 0; i < rawHeaders.length; i += 2) {
     const name = rawHeaders[i]!;
@@ -148,7 +156,7 @@ function fromOf({ socket }: IncomingMessage): From {
   return { door: "http", address: clientAddress(socket), isGone: () => socket.destroyed };
 }
 
-/** Of HTTP's Basic scheme (RFC 7617). */
+/** Parses HTTP Basic credentials (RFC 7617). */
 function credentialsOf(authorization = ""): Credentials | undefined {
   const [, encoded] = /^basic +([A-Za-z0-9+/=_-]+)$/i.exec(authorization) ?? [];
   if (encoded === undefined) return undefined;

@@ -1,6 +1,7 @@
 /**
- * What a web page from elsewhere could have its visitor's browser do: it can send requests to nodes that only the visitor reaches, and if its name leads to a node from one moment to the
- * next (DNS rebinding), it can read the answers, too. A browser says in each request which page asks and which name it took.
+ * Protects against CSRF and DNS rebinding. A foreign web page can make its visitor's browser send requests to
+ * nodes that only the visitor can reach. If the page's host name is then re-pointed at a node, it can also
+ * read the responses. The `Origin`, `Sec-Fetch-Site` and `Host` headers reveal both attacks.
  */
 import type { IncomingMessage } from "node:http";
 import { isIP } from "node:net";
@@ -11,7 +12,10 @@ import { isMemberOrigin } from "./origins.ts";
 
 const samePage = new Set(["same-origin", "none"]);
 
-/** Throws FORBIDDEN if a page of another origin asks. To be called for whatever changes something. */
+/**
+ * Throws FORBIDDEN for a cross-origin request, unless it comes from a member's dashboard. Call it for every
+ * request that changes state.
+ */
 export function refuseForeignPage(door: CacheService, req: IncomingMessage): void {
   const { origin, host, "sec-fetch-site": site } = req.headers;
   const header = origin !== undefined ? "origin" : site !== undefined ? "sec-fetch-site" : undefined;
@@ -32,17 +36,20 @@ export class KnownHosts {
   readonly #names: ReadonlySet<string>;
   readonly #isInsecure: boolean;
 
-  /** `names`: further ones. `isInsecure`: others of the network may be clients, by names that only it knows. */
+  /**
+   * `names` are additional allowed host names. With `isInsecure`, clients on the network may also use private
+   * names such as `*.svc`.
+   */
   constructor(door: CacheService, names: readonly string[], isInsecure: boolean) {
     this.#door = door;
     this.#names = new Set([machineName(), ...names].map((name) => name.toLowerCase()));
     this.#isInsecure = isInsecure;
   }
 
-  /** Whether no page from elsewhere can have that name. `host`: of the request's header. */
+  /** Whether the `Host` header is a name that a foreign web page can't have. */
   has(host: string): boolean {
     const name = nameOf(host);
-    // An address is nobody's to point elsewhere, and public names have a dot.
+    // An IP address can't be rebound, and public names contain a dot.
     if (isIP(name) !== 0 || !name.includes(".") || name.endsWith(".localhost")) return true;
     if (this.#isInsecure && /\.(svc|local|internal)$/.test(name)) return true;
     return this.#names.has(name) || this.#names.has("*") || this.#isMember(name);
@@ -52,13 +59,13 @@ export class KnownHosts {
     try {
       return [...this.#door.httpAddresses()].some((address) => nameOf(address) === name);
     } catch {
-      // This node has yet to join.
+      // This node has not joined yet.
       return false;
     }
   }
 }
 
-/** Without port, brackets and the dot that a full name may end with. */
+/** Strips the port, IPv6 brackets and the trailing dot of a fully qualified name. */
 function nameOf(host: string): string {
   return host
     .toLowerCase()

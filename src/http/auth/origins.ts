@@ -1,6 +1,6 @@
 /**
- * Which pages may read the cluster's state across origins: those that come from a node that is, or was, a member. The dashboard of one
- * node goes on through another one when its own has died. No other page gets anything.
+ * CORS. Only pages served by a current or former member may read the cluster's state across origins. This
+ * lets a dashboard fail over to another node when its own node dies.
  */
 import type { IncomingMessage } from "node:http";
 import type { CacheService } from "../../cache/cache-service.ts";
@@ -12,7 +12,7 @@ const none: OriginHeaders = { Vary: "Origin" };
 export function originHeaders(door: CacheService, req: IncomingMessage): OriginHeaders {
   const { origin } = req.headers;
   if (origin === undefined || !isMemberOrigin(door, req)) return none;
-  // With the cookie of who has signed in: nodes that differ in their ports only share it.
+  // Allow the session cookie, which is shared by nodes that differ only in their port.
   return {
     Vary: "Origin",
     "Access-Control-Allow-Origin": origin,
@@ -20,12 +20,12 @@ export function originHeaders(door: CacheService, req: IncomingMessage): OriginH
   };
 }
 
-/** Whether the page that asks came from a node that is, or was, a member. Throws NOT_READY. */
+/** Whether the request's `Origin` is a current or former member. Throws NOT_READY. */
 export function isMemberOrigin(
   door: CacheService,
   { headers: { origin = "" }, socket }: IncomingMessage,
 ): boolean {
-  // The page of a node that speaks TLS came by TLS.
+  // If this node uses TLS, the members' pages were also served over TLS.
   const [scheme, port] = "encrypted" in socket ? ["https://", 443] : ["http://", 80];
   const asked = hostOf(origin, scheme, port);
   return [...door.httpAddresses()].some((address) => normal(address, port) === asked);
@@ -35,7 +35,7 @@ function hostOf(origin: string, scheme: string, port: number): string | undefine
   return origin.startsWith(scheme) ? normal(origin.slice(scheme.length), port) : undefined;
 }
 
-/** The ways to say "this machine" are one. */
+/** Adds the default port, and maps all loopback names to `localhost`. */
 function normal(address: string, port: number): string {
   const name = address
     .toLowerCase()

@@ -1,6 +1,7 @@
 /**
- * What a browser keeps in place of a password: who it is, until when, and a signature that only nodes of the platform can make. So every node takes it, and none has to
- * remember it. It is over when anything about its user changes, or the user signs out.
+ * Stateless session tokens, which a browser keeps instead of a password. A token has a user name, an expiry
+ * and a signature that only the cluster's nodes can produce, so every node accepts it without storing it. It
+ * becomes invalid when anything about its user changes, or the user signs out.
  */
 import { timingSafeEqual } from "node:crypto";
 import type { IncomingHttpHeaders } from "node:http";
@@ -32,7 +33,10 @@ export class Tokens {
     return `${endSeconds}.${id}.${signature!.toString("base64url")}.${user.name}`;
   }
 
-  /** Undefined if it is no token, or its time is over. It may have been ended before: see `SignOuts`. Throws NOT_READY. */
+  /**
+   * Verifies a token. Returns undefined if it is invalid or has expired. The caller must still check
+   * `SignOuts` for a revocation. Throws NOT_READY.
+   */
   signInOf(token: string, users: Users): SignIn | undefined {
     const [, end, id = "", signature = "", name = ""] = form.exec(token) ?? [];
     const user = users.find(name);
@@ -48,13 +52,16 @@ export class Tokens {
   }
 }
 
-/** The token of a request: in the header Authorization, or the one that a browser sends. */
+/** The request's token, from the `Authorization` header or else the session cookie. */
 export function tokenOf({ authorization = "", cookie = "" }: IncomingHttpHeaders): string | undefined {
   const bearer = /^bearer +(\S+)$/i.exec(authorization)?.[1];
   return bearer ?? new RegExp(`(?:^|; *)${cookieName}=([^;]*)`).exec(cookie)?.[1];
 }
 
-/** No script sees it, and no page of another site has it sent. Empty: the browser is to forget it. */
+/**
+ * A `Set-Cookie` value that is hidden from scripts and not sent cross-site. An empty token deletes the
+ * cookie.
+ */
 export function setCookie(token: string, isSecure: boolean): string {
   const seconds = token === "" ? 0 : tokenSeconds;
   return `${cookieName}=${token}; Path=/; Max-Age=${seconds}; HttpOnly; SameSite=Strict${isSecure ? "; Secure" : ""}`;

@@ -1,4 +1,4 @@
-/** Receives request bodies within their bounds. */
+/** Receives and decompresses request bodies, enforcing the size limits and the buffer budget. */
 import { AsyncResource } from "node:async_hooks";
 import type { IncomingMessage } from "node:http";
 import type { Readable } from "node:stream";
@@ -11,22 +11,28 @@ import { codingOf, hasTransferCoding } from "./content-coding.ts";
 import { connectionOf } from "./http-connection.ts";
 import { valueTooLarge } from "./request.ts";
 
-/** Takes a body as it arrives, and keeps what it needs of it. */
+/** Consumes a body as it arrives, keeping only the parts that it needs. */
 export interface BodySink {
-  /** The memory that it takes. */
+  /** The memory that the sink currently holds. */
   readonly heldBytes: number;
   add(piece: Buffer): void;
 }
 
-/** So many pieces of a body are taken in a turn: a client may send every byte as a piece of its own. */
+/**
+ * The number of body chunks processed per tick. A client could block the event loop by sending each byte as a
+ * chunk.
+ */
 const piecesAtOnce = 1_000;
 
 export interface BodyReaderOptions {
   readonly runtime: Runtime;
-  /** One request body; beyond it: BODY_TOO_LARGE. */
+  /** Larger bodies fail with BODY_TOO_LARGE. */
   readonly bodySizeBytesMax: number;
   readonly budget: BufferBudget;
-  /** The end of a body is told in another asynchronous context than that of its request's trace. */
+  /**
+   * With tracing, the callback must be bound to the request's async context, because the body's `end` event
+   * runs in a different one.
+   */
   readonly isTraced: boolean;
 }
 
@@ -54,14 +60,14 @@ export class BodyReader {
     const length = Number(req.headers["content-length"] ?? 0);
     const tooLarge = this.#tooLarge(req, length);
     if (tooLarge !== undefined || length < unreportedBytesMax) return tooLarge;
-    // Of JSON no more is kept than a key and a value.
+    // Of a JSON body, little more than a key and a value is kept.
     const keptBytes = Math.min(length, valueSizeBytesMax + keySizeBytesMax);
     return this.#options.budget.hasRoomFor(keptBytes) ? undefined : noRoom();
   }
 
   /**
-   * Calls `told` once, when `sink` has the whole decoded body, or with the reason for refusing it as soon as that is
-   * known; what still comes is then dropped. A client that disconnects before the end: `told` isn't called.
+   * Calls `told` once: when `sink` has the whole decoded body, or with an error as soon as the body is
+   * refused, after which the rest is discarded. It is not called if the client disconnects before the end.
    */
   read(req: IncomingMessage, sink: BodySink, told: (error: RingcacheError | undefined) => void): void {
     const { runtime, budget, isTraced } = this.#options;
@@ -131,7 +137,7 @@ export class BodyReader {
     return decoder;
   }
 
-  /** The body of a PUT is a value; another one has it in JSON. */
+  /** The body of a PUT is the raw value. Other methods wrap it in JSON, so their limit is higher. */
   #tooLarge(req: IncomingMessage, sizeBytes: number): RingcacheError | undefined {
     if (req.method === "PUT") return sizeBytes > valueSizeBytesMax ? valueTooLarge(sizeBytes) : undefined;
     const { bodySizeBytesMax } = this.#options;
@@ -140,7 +146,7 @@ export class BodyReader {
   }
 }
 
-/** There is no room for what a client sends or asks for. */
+/** The error for a request or response that doesn't fit in the buffer budget. */
 export function noRoom(): RingcacheError {
   return new RingcacheError("OVERLOADED", "Not enough buffer memory for this request; try again.");
 }

@@ -1,4 +1,4 @@
-/** Who has sent a request, and what they may ask for. */
+/** The identity and permissions of a request's sender. */
 
 import { RingcacheError } from "../../base/errors.ts";
 import type { Code } from "../../cache/keyspace/operation.ts";
@@ -9,20 +9,20 @@ import type { User } from "../../users/user.ts";
 import type { Users } from "../../users/users.ts";
 
 export interface Caller {
-  /** The name of the user; empty: it is none. */
+  /** The user name. Empty for an anonymous caller. */
   readonly user: string;
-  /** Undefined: they are let in to nothing but what is open to everyone. */
+  /** Undefined if the caller may use only public routes. */
   readonly role: Role | undefined;
   readonly hasAllKeys: boolean;
-  /** Whether the key matches their key patterns. */
+  /** Whether the key matches the caller's key patterns. */
   hasKey(key: Buffer): boolean;
-  /** Throws PROTECTED, UNAUTHORIZED or FORBIDDEN if they may not do what takes this role. */
+  /** Throws PROTECTED, UNAUTHORIZED or FORBIDDEN unless the caller has at least this role. */
   may(role: Role): void;
-  /** The same for an entry; undefined: for all, whatever their keys are. */
+  /** Throws the same errors unless the caller may access the key. Undefined requires access to all keys. */
   mayUse(key: Buffer | undefined): void;
 }
 
-/** There are no users. */
+/** A caller with full access, used when no users are configured. */
 export const anybody: Caller = {
   user: "",
   role: "admin",
@@ -32,7 +32,7 @@ export const anybody: Caller = {
   mayUse() {},
 };
 
-/** One who is let in to nothing but what is open to everyone. */
+/** A caller that may use only public routes. Every permission check throws `error`. */
 export function refused(error: RingcacheError): Caller {
   const refuse = (): never => {
     throw error;
@@ -47,7 +47,7 @@ export class SignedIn implements Caller {
   readonly #user: User;
   readonly #signIn: SignIn | undefined;
 
-  /** `signIn`: by a token; undefined: by name and password. */
+  /** `signIn` is the token's session, or undefined for password authentication. */
   constructor(user: User, signIn?: SignIn) {
     this.user = user.name;
     this.role = user.rights.role;
@@ -56,7 +56,7 @@ export class SignedIn implements Caller {
     this.#signIn = signIn;
   }
 
-  /** The user is still one of them, with the same rights, and hasn't signed out. */
+  /** Whether the user still exists with the same rights, and hasn't signed out. */
   isOneOf(users: Users): boolean {
     return users.has(this.#user) && (this.#signIn === undefined || !users.signOuts.has(this.#signIn));
   }
@@ -80,7 +80,7 @@ export class SignedIn implements Caller {
   }
 }
 
-/** What a caller must be to have that operation carried out. */
+/** The role required to execute the operation. */
 export function roleFor(code: Code): Role {
   return table[code]!.may === "read" ? "read" : "write";
 }

@@ -42,7 +42,7 @@ describe("a client that ends its side after its requests", () => {
     door.hold();
     client.socket.end(request);
     await door.untilHeld(1);
-    // Its end has been seen by now.
+    // Give the server time to see the half-close.
     for (let i = 0; i < 20; i++) await new Promise(setImmediate);
     door.release();
     expect((await client.answer()).status).toBe(200);

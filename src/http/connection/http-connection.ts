@@ -1,6 +1,7 @@
 /**
- * One client's connection: which of its requests are to be answered yet. Node's parser gives all requests of a packet at once, some two
- * thousand; here they wait for one another once many are under way, or a large answer is.
+ * Flow control for the pipelined requests of one HTTP connection. Node's parser emits all requests of a
+ * socket read at once, which can be about two thousand. They are queued here while many are in progress or a
+ * large response is being sent.
  */
 import { type IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
@@ -11,20 +12,19 @@ import { anybody, type Caller } from "./caller.ts";
 import { codingOf } from "./content-coding.ts";
 import { isConditional } from "./preconditions.ts";
 
-/** Requests of one connection that are carried out at the same time. */
+/** The maximum number of concurrent requests per connection. */
 const underWayMax = 64;
-/** With more requests waiting, the client isn't read from. */
+/** Reading from the socket pauses when this many requests are queued. */
 const waitingMax = 256;
-/** Once a connection has been sent so much, others get a turn. */
+/** After sending this many bytes, a connection yields to the others. */
 const sentBytesMax = 1024 * 1024;
-/** What Node has for each: about so much. */
+/** The approximate memory that Node holds per request. */
 const requestBytes = 4 * 1024;
 
-/** Tells its connection when much of it waits for the client. */
+/** A response that notifies its connection when it buffers much unsent data. */
 export class HttpAnswer<R extends IncomingMessage = IncomingMessage> extends ServerResponse<R> {
-  /** Who has asked. */
   caller: Caller = anybody;
-  /** Of a value that is being sent piece by piece. */
+  /** The size of a value that is being sent in chunks. */
   #valueBytes = 0;
 
   get heldBytes(): number {
@@ -43,41 +43,41 @@ export class HttpAnswer<R extends IncomingMessage = IncomingMessage> extends Ser
   }
 }
 
-/** What a connection is just receiving. */
+/** The request body that a connection is currently receiving. */
 export interface Receiving {
   readonly sink: { readonly heldBytes: number };
-  /** Answers with OVERLOADED, and gives back what was received. */
+  /** Responds with OVERLOADED and frees the received data. */
   refuse(): void;
 }
 
 const connections = new WeakMap<Socket, HttpConnection>();
 
-/** Of a socket for which an {@link HttpConnection} was made. */
+/** An {@link HttpConnection} must have been created for the socket. */
 export function connectionOf(socket: Socket): HttpConnection {
   return connections.get(socket)!;
 }
 
 export class HttpConnection implements BufferHolder {
-  /** Its last answer is decided: requests that come in behind it are not carried out. */
+  /** The connection's final response has been chosen, so later requests are not executed. */
   isEnding = false;
   body: Receiving | undefined;
   readonly socket: Socket;
-  /** Its client runs on the same machine. */
+  /** Whether the client runs on this machine. */
   readonly isLocal: boolean;
-  /** What its requests call this node, once that was found to be right. */
+  /** The last `Host` header that passed validation. */
   knownHost: string | undefined;
   readonly #runtime: Runtime;
   readonly #budget: BufferBudget;
   readonly #handle: (res: HttpAnswer) => void;
-  /** What comes after it waits until it has been sent. */
+  /** Later requests wait until the large response has been sent. */
   #hasLargeAnswer = false;
   /** A request that takes several steps, which pipelined requests must not overtake. */
   #barrier: HttpAnswer | undefined;
-  /** Of {@link Socket.bytesWritten}, when waiting requests were begun last. */
+  /** The value of {@link Socket.bytesWritten} when queued requests were last started. */
   #sentBefore = 0;
-  /** Those under way, in their order; the first ones may have been sent meanwhile. */
+  /** The responses in progress, in request order. The first ones may already have been sent. */
   #answers: HttpAnswer[] = [];
-  /** Those whose requests are yet to be carried out. */
+  /** The responses of queued requests, which have not started yet. */
   #waiting: HttpAnswer[] = [];
 
   constructor(runtime: Runtime, socket: Socket, budget: BufferBudget, handle: (res: HttpAnswer) => void) {
@@ -106,13 +106,13 @@ export class HttpConnection implements BufferHolder {
     else this.socket.destroy();
   }
 
-  /** More of an answer waits than need be known of every connection. */
+  /** Called when a response buffers enough data to be reported to the buffer budget. */
   answerGrown(): void {
     this.#hasLargeAnswer = true;
     this.#budget.grown(this);
   }
 
-  /** The next answer that the client is owed. */
+  /** The oldest response that has not been fully sent. */
   get owed(): HttpAnswer | undefined {
     while (this.#answers[0]?.writableFinished) this.#answers.shift();
     return this.#answers[0] ?? this.#waiting[0];
@@ -122,7 +122,7 @@ export class HttpConnection implements BufferHolder {
     return this.owed === undefined && this.socket.writableLength === 0;
   }
 
-  /** Has the request carried out, at once or when those before it have been answered. */
+  /** Executes the request now, or queues it until earlier ones have been answered. */
   receive(res: HttpAnswer): void {
     if (this.isEnding) return;
     const owed = this.owed;
@@ -143,7 +143,10 @@ export class HttpConnection implements BufferHolder {
     return isFree && !this.#budget.isFreeing && this.#answers.length < underWayMax;
   }
 
-  /** A client that reads as fast as this node writes would keep it from everybody else: its next request waits for the next turn. */
+  /**
+   * A client that reads as fast as the node writes would starve the others, so its next request waits for the
+   * next tick.
+   */
   #hasSentMuch(): boolean {
     return this.socket.bytesWritten - this.#sentBefore >= sentBytesMax;
   }
@@ -163,7 +166,10 @@ export class HttpConnection implements BufferHolder {
     else if (!this.isEnding) this.#beginAfter(this.owed);
   }
 
-  /** In a turn of its own: an answer may be sent, and closed, in the one in which it was given. */
+  /**
+   * Starts the queued requests once `owed` has closed. They start in a new tick, because a response can be
+   * sent and closed in the tick that produced it.
+   */
   #beginAfter(owed: HttpAnswer | undefined): void {
     const begin = (): void => this.#runtime.soon(() => this.#beginWaiting());
     if (owed === undefined || owed === this.#waiting[0]) begin();
@@ -171,8 +177,8 @@ export class HttpConnection implements BufferHolder {
   }
 
   /**
-   * A client may end its side once it has sent its request, and wait for the answer. Node would end the other side at once; so it
-   * hears of it when everything has been answered.
+   * Supports clients that half-close after their request and wait for the response. Node would close its side
+   * immediately, so the `end` event is withheld from it until all requests have been answered.
    */
   #outliveClientsEnd(): void {
     const { socket } = this;
@@ -183,7 +189,7 @@ export class HttpConnection implements BufferHolder {
     };
     socket.on("end", () => {
       const last = this.#waiting.at(-1) ?? (this.owed && this.#answers.at(-1));
-      // A request that isn't complete never will be.
+      // Don't wait for an incomplete request, because the rest of it can no longer arrive.
       if (last?.req.complete) last.once("close", end);
       else end();
     });

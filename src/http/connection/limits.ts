@@ -1,31 +1,34 @@
-/** Every bound of the HTTP door, with its default. */
+/** The limits of the HTTP server, and their defaults. */
 import { keySizeBytesMax, valueSizeBytesMax } from "../../cache/keyspace/limits.ts";
 
 export interface HttpLimits {
-  /** Connections at one time. A further one takes the place of an idle one, or is refused: OVERLOADED. */
+  /** At this limit, a new connection replaces an idle one, or is refused with OVERLOADED. */
   readonly connectionsMax: number;
-  /** One request body; beyond it: BODY_TOO_LARGE. */
+  /** Larger request bodies fail with BODY_TOO_LARGE. */
   readonly bodySizeBytesMax: number;
-  /** Request line and headers together; beyond it: HEADERS_TOO_LARGE. */
+  /** The request line and headers together. Exceeding it fails with HEADERS_TOO_LARGE. */
   readonly headersSizeBytesMax: number;
-  /** From a request's first byte to the end of its headers; beyond it: HTTP_TIMEOUT. */
+  /** From a request's first byte to the end of its headers. Exceeding it fails with HTTP_TIMEOUT. */
   readonly headersTimeoutMs: number;
-  /** From a request's first byte to the end of its body; beyond it: HTTP_TIMEOUT. */
+  /** From a request's first byte to the end of its body. Exceeding it fails with HTTP_TIMEOUT. */
   readonly requestTimeoutMs: number;
-  /** How often the two time-outs above are looked at. */
+  /** How often the two timeouts above are checked. */
   readonly timeoutCheckMs: number;
-  /** How long a connection may stay without a request. */
+  /** How long a connection may stay idle between requests. */
   readonly keepAliveMs: number;
   /**
-   * How long a connection with an unanswered request, or one that doesn't read its answer, may stay without a byte
-   * moving. Must be longer than the request deadline.
+   * How long a connection may transfer no data while a request is pending or the client isn't reading its
+   * response. Must be longer than the request deadline.
    */
   readonly inactivityMs: number;
-  /** For how long what a refused client still sends is read and dropped, so that it gets to see the answer. */
+  /** How long a refused client's input is read and discarded, so that it receives the error response. */
   readonly lingerMs: number;
-  /** While closing: how long a connection must be idle before it is closed: time for one last request. */
+  /**
+   * During shutdown, how long a connection must be idle before it is closed. Leaves time for one last
+   * request.
+   */
   readonly closeGraceMs: number;
-  /** While closing: how long requests under way may take. */
+  /** During shutdown, how long requests in progress may take. */
   readonly closeTimeoutMs: number;
 }
 
@@ -41,7 +44,7 @@ export const defaultHttpLimits: HttpLimits = {
   headersTimeoutMs: 30_000,
   requestTimeoutMs: 120_000,
   timeoutCheckMs: 5_000,
-  // Longer than the 60 s after which common load balancers drop their side: the server must not be first.
+  // Longer than the 60 s idle timeout of common load balancers, because the server must not close first.
   keepAliveMs: 72_000,
   inactivityMs: 120_000,
   lingerMs: 2_000,

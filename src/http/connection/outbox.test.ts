@@ -4,7 +4,7 @@ import { systemRuntime } from "../../base/runtime.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { Outbox } from "./outbox.ts";
 
-/** An outbox whose turn ends when `endTurn` is called. */
+/** An outbox whose tick is ended manually by the test. */
 function outboxOfOneTurn(): { outbox: Outbox; endTurn: () => void } {
   const soon: (() => void)[] = [];
   const runtime = { ...systemRuntime, soon: (fn: () => void) => void soon.push(fn) };

@@ -1,14 +1,14 @@
 /**
- * Holds the answers to operations until all requests that came in with them have been read, and sends them together.
- * Between reading and writing in turns, each answer would wake its client for itself: measured, a request costs half
- * as much again. An answer that is alone goes out in the same event-loop turn.
+ * Holds responses until all requests of the current tick have been read, then sends them together.
+ * Alternating reads and writes would wake the client for each response, which was measured to cost 50% more
+ * per request. A lone response is still sent in the same tick.
  */
 import type { ServerResponse } from "node:http";
 import { messageOf } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
 
-/** One answer; `send` puts it on the wire. */
+/** A queued response, with the function that writes it. */
 interface HttpAnswer {
   readonly res: ServerResponse;
   readonly status: number;
@@ -16,7 +16,7 @@ interface HttpAnswer {
   readonly send: (res: ServerResponse, status: number, body: string) => void;
 }
 
-/** It holds at most one answer per request under way. */
+/** Bounded by the number of requests in progress. */
 export class Outbox {
   readonly #runtime: Runtime;
   readonly #log: Log;
@@ -39,7 +39,7 @@ export class Outbox {
       try {
         send(res, status, body);
       } catch (thrown) {
-        // The others aren't to pay for it.
+        // One failure must not affect the other responses.
         this.#log.error(
           { event: "defect-survived", where: "http", err: thrown },
           `internal error while sending an HTTP response: ${messageOf(thrown)}`,

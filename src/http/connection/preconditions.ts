@@ -13,7 +13,7 @@ export interface Preconditions {
 
 const entityTag = /(?:W\/)?"[^"\s]*"/g;
 
-/** From the result of `Code.version`; undefined if there is no entry. Throws NOT_READY. */
+/** Builds the ETag from the result of `Code.version`. Undefined if there is no entry. Throws NOT_READY. */
 export function etagOf(door: CacheService, version: Result): string | undefined {
   const [lsn, since = 0] = version as readonly number[];
   if (lsn === 0) return undefined;

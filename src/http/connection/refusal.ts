@@ -1,6 +1,7 @@
 /**
- * Answers that end a connection while its client may still be sending. Closing at once would make the kernel reset
- * the connection, and the client lose the answer with it; so what still comes is read and dropped for a while.
+ * Lingering close, for error responses sent while the client may still be sending. Closing immediately would
+ * make the kernel reset the connection, and the client would lose the response. Further input is therefore
+ * read and discarded for a while.
  */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
@@ -9,7 +10,10 @@ import type { Runtime } from "../../base/runtime.ts";
 import { connectionOf } from "./http-connection.ts";
 import { rawError, sendErrorUnended } from "./reply.ts";
 
-/** Answers `req`, whose body is still coming, and ends the connection when it has come or `lingerMs` have passed. */
+/**
+ * Rejects a request whose body is still arriving. Closes the connection when the body ends, or after
+ * `lingerMs`.
+ */
 export function refuseBody(
   runtime: Runtime,
   lingerMs: number,
@@ -31,7 +35,7 @@ export function refuseBody(
   }
 }
 
-/** What Node's parser or its time-outs report about a connection, as the answer to be given. */
+/** Translates an error from Node's HTTP parser or timeouts into the error to respond with. */
 export function errorOfConnection(error: NodeJS.ErrnoException): RingcacheError {
   switch (error.code) {
     case "HPE_HEADER_OVERFLOW":
@@ -48,8 +52,8 @@ export function errorOfConnection(error: NodeJS.ErrnoException): RingcacheError 
 }
 
 /**
- * Answers a connection whose bytes can't be followed any more, after the requests before them have had their own
- * answers: a pipelined one that still waits must not take this answer for its own.
+ * Sends an error and closes a connection whose input can no longer be parsed. Earlier pipelined requests are
+ * answered first, so that the client doesn't attribute the error to one of them.
  */
 export function refuseConnection(
   runtime: Runtime,
@@ -62,7 +66,7 @@ export function refuseConnection(
     return;
   }
   const response = connectionOf(socket).owed;
-  // A request that isn't complete is the one that broke; a complete one is answered first.
+  // An incomplete request is the one that failed to parse. A complete one is answered first.
   if (response !== undefined && (response.req.complete || response.headersSent)) {
     response.once("finish", () => refuseConnection(runtime, lingerMs, socket, error));
     return;

@@ -1,15 +1,15 @@
-/** Answers: nearly every body is JSON, every answer has its exact length. */
+/** Helpers for writing responses. Nearly all bodies are JSON, and all have a `Content-Length`. */
 import { type ServerResponse, STATUS_CODES } from "node:http";
 import type { RingcacheError } from "../../base/errors.ts";
 import type { Outbox } from "./outbox.ts";
 
 export const contentType = "application/json; charset=utf-8";
 
-/** No browser may take what it is sent for something else, such as a value for a page. */
+/** Stops browsers from sniffing the content type, which could make them render a cached value as HTML. */
 export const noSniff = { "X-Content-Type-Options": "nosniff" } as const;
 const asItIs = ["X-Content-Type-Options", "nosniff"] as const;
 
-// Node reads these arrays within writeHead and doesn't keep them: one of each kind serves all answers.
+// These arrays are reused for all responses. Node reads them during `writeHead` and doesn't keep them.
 const headers: string[] = [
   "Content-Type",
   contentType,
@@ -28,7 +28,7 @@ export function sendJson(res: ServerResponse, status: number, body: string): voi
   res.end(body);
 }
 
-/** An answer that is of this moment only. */
+/** Sends a JSON response that must not be cached, with extra headers. */
 export function sendReport(
   res: ServerResponse,
   body: string,
@@ -56,7 +56,10 @@ export function sendAscii(res: ServerResponse, status: number, body: string): vo
   res.end(body, "latin1");
 }
 
-/** `operation`: the error of an operation, so that the caller is told whether it may have taken effect. */
+/**
+ * With `operation`, the body includes the outcome, which tells the caller whether the operation may have
+ * taken effect.
+ */
 export function errorBody(error: RingcacheError, operation = false): string {
   const { code, message } = error;
   return JSON.stringify({ error: operation ? { code, message, outcome: error.outcome } : { code, message } });
@@ -67,7 +70,7 @@ export function sendError(res: ServerResponse, error: RingcacheError, operation 
   sendJson(res, error.status, errorBody(error, operation && error.status >= 500));
 }
 
-/** A browser would ask for the password by itself, over the page that does. */
+/** A Basic challenge would make a browser show its own password dialog over the dashboard's sign-in form. */
 function challengeFor(agent = ""): string {
   return agent.startsWith("Mozilla/")
     ? 'Bearer realm="ringcache"'
@@ -82,7 +85,10 @@ export function sendNotAllowed(res: ServerResponse, error: RingcacheError, allow
   res.end(body);
 }
 
-/** Sends the whole answer but leaves it open, so that Node doesn't close the connection under a client that sends. */
+/**
+ * Writes the whole response without ending it, so that Node doesn't close the connection while the client is
+ * still sending.
+ */
 export function sendErrorUnended(res: ServerResponse, error: RingcacheError, operation: boolean): void {
   const body = errorBody(error, operation && error.status >= 500);
   res.writeHead(error.status, [
@@ -98,7 +104,9 @@ export function sendErrorUnended(res: ServerResponse, error: RingcacheError, ope
   res.write(body);
 }
 
-/** An answer for a connection that has no request object: the bytes on it were not HTTP. */
+/**
+ * A complete raw response, for a connection that has no request object because its input was not valid HTTP.
+ */
 export function rawError(error: RingcacheError): string {
   const body = errorBody(error);
   return (
@@ -107,7 +115,7 @@ export function rawError(error: RingcacheError): string {
   );
 }
 
-// Nearly all answers name the same node: its JSON is kept.
+// Nearly all responses name the same node, so its JSON is cached.
 let lastNode: string | undefined;
 let lastNodeJson = "";
 

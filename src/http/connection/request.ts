@@ -1,4 +1,4 @@
-/** What a request says: the key in its URL, the operation in its body. Everything here throws RingcacheErrors. */
+/** Parses keys, options and values from a request's URL and body. Invalid input throws a `RingcacheError`. */
 import { isUtf8 } from "node:buffer";
 import { RingcacheError } from "../../base/errors.ts";
 import { fromNow } from "../../cache/keyspace/expiry.ts";
@@ -12,7 +12,7 @@ import type { BoundedBytes } from "../json/bounded-bytes.ts";
 import { isNull, type JsonField, JsonFields } from "../json/json-fields.ts";
 import { hexDigit } from "../json/json-string.ts";
 
-/** Digits past these don't change a number of seconds. */
+/** The maximum length of a duration field. Further digits couldn't change a number of seconds. */
 const ttlCharsMax = 1_024;
 
 const ampersand = 0x26;
@@ -21,8 +21,9 @@ const plus = 0x2b;
 const space = 0x20;
 
 /**
- * The key whose query parameter begins right at `start`, after `key=`, and is the last one. Node gives the URL with
- * one character per byte, so plain ASCII stands for itself; everything else is left to {@link keyOfQuery}.
+ * Fast path for a plain ASCII key that extends from `start`, just after `key=`, to the end of the URL. Node
+ * provides the URL with one character per byte, so it needs no decoding. Returns undefined for anything that
+ * needs {@link keyOfQuery}.
  */
 export function keyOfPlainTail(url: string, start: number): Buffer | undefined {
   const length = url.length;
@@ -35,14 +36,17 @@ export function keyOfPlainTail(url: string, start: number): Buffer | undefined {
 }
 
 /**
- * The first `key` of a query (without its `?`), as `application/x-www-form-urlencoded`: `+` is a space, `%XX` a byte;
- * Node's parser lets no other byte than ASCII through. Throws URL_INVALID, KEY_MISSING, KEY_TOO_LONG.
+ * Returns the first `key` parameter of a query (without its `?`), decoded as
+ * `application/x-www-form-urlencoded`: `+` is a space and `%XX` a byte. Node's parser admits only ASCII.
+ * Throws URL_INVALID, KEY_MISSING and KEY_TOO_LONG.
  */
 export function keyOfQuery(query: string): Buffer {
   return checkKey(parametersOf(query, "key")[0] ?? noBytes);
 }
 
-/** False if it is absent, true if it has no value. Throws URL_INVALID and FIELD_INVALID. */
+/**
+ * Parses a boolean parameter: false if absent, true if it has no value. Throws URL_INVALID and FIELD_INVALID.
+ */
 export function booleanOfQuery(query: string, name: string): boolean {
   const text = parametersOf(query, name)[0]?.toString() ?? "false";
   const value = text === "" || parseBoolean(text);
@@ -50,7 +54,7 @@ export function booleanOfQuery(query: string, name: string): boolean {
   return value;
 }
 
-/** 0 if it is absent. Throws URL_INVALID and FIELD_INVALID. */
+/** Parses an integer parameter, which defaults to 0. Throws URL_INVALID and FIELD_INVALID. */
 export function wholeOfQuery(query: string, name: string, max: number): number {
   const text = parametersOf(query, name)[0]?.toString() ?? "0";
   if (/^\d+$/.test(text) && Number(text) <= max) return Number(text);
@@ -104,7 +108,9 @@ function secondsOf(name: string, query: string, body: JsonFields | undefined): n
   );
 }
 
-/** All of this name, those in another case last. Throws URL_INVALID. */
+/**
+ * Returns all values of the parameter, with case-insensitive matches after exact ones. Throws URL_INVALID.
+ */
 export function parametersOf(query: string, wanted: string): Buffer[] {
   if (query === "") return [];
   const found: Buffer[] = [];
@@ -125,7 +131,10 @@ function indexOfOrEnd(text: string, char: string, start: number, end: number): n
   return at === -1 || at > end ? end : at;
 }
 
-/** Everything from `start` on, percent-encoded: any bytes, slashes too. Throws URL_INVALID, KEY_INVALID, KEY_MISSING, KEY_TOO_LONG. */
+/**
+ * Percent-decodes the path from `start`. The key may contain any bytes, including slashes. Throws
+ * URL_INVALID, KEY_INVALID, KEY_MISSING and KEY_TOO_LONG.
+ */
 export function keyOfPath(path: string, start: number): Buffer {
   return checkKey(decodePercent(path, start, path.length, plus));
 }
@@ -137,7 +146,7 @@ function decodeForm(text: string, start: number, end: number): Buffer {
   return decoded;
 }
 
-/** `plusMeans`: a plus or a space. Throws URL_INVALID. */
+/** `plusMeans` is the byte that `+` decodes to: itself or a space. Throws URL_INVALID. */
 function decodePercent(text: string, start: number, end: number, plusMeans: number): Buffer {
   const bytes = Buffer.allocUnsafe(end - start);
   let size = 0;
@@ -173,7 +182,7 @@ function keyTooLong(sizeBytes: number): RingcacheError {
   );
 }
 
-/** What `POST /set` takes from its body, and how much of it. */
+/** The body fields of `POST /set`, with the maximum bytes kept of each. */
 const setFields: ReadonlyMap<string, number> = new Map([
   ["key", keySizeBytesMax],
   ["value", valueSizeBytesMax],
@@ -183,7 +192,7 @@ const setFields: ReadonlyMap<string, number> = new Map([
   ["tags", tagBytesMax],
 ]);
 
-/** One more than is allowed, to detect an excess. */
+/** The number of array elements kept: one more than allowed, so that an excess is detected. */
 const setArrays: ReadonlyMap<string, number> = new Map([
   ["tag", tagsMax + 1],
   ["tags", tagsMax + 1],
@@ -195,14 +204,14 @@ export interface SetRequest {
   readonly options: Put;
 }
 
-/** For the body of a `POST /set`. */
+/** Creates the parser for the body of a `POST /set`. */
 export function newSetBody(): JsonFields {
   return new JsonFields(setFields, setArrays);
 }
 
 /**
- * The entry in the whole body and the query of a `POST /set`. `nowMs`: the wall clock. Throws BODY_NOT_JSON, KEY_MISSING, KEY_TOO_LONG,
- * FIELD_INVALID, VALUE_TOO_LARGE, TTL_INVALID.
+ * Extracts the entry from the complete body and the query of a `POST /set`. `nowMs` is wall-clock time.
+ * Throws BODY_NOT_JSON, KEY_MISSING, KEY_TOO_LONG, FIELD_INVALID, VALUE_TOO_LARGE and TTL_INVALID.
  */
 export function setOfBody(body: JsonFields, query: string, nowMs: number): SetRequest {
   body.end();
@@ -233,7 +242,9 @@ function textOf(name: string, field: JsonField | undefined): BoundedBytes {
   return field.bytes;
 }
 
-/** As an operation says it, from a ttl in seconds; 0 for never. A positive ttl is at least 1 ms. */
+/**
+ * Converts a TTL in seconds to an operation's expiry. 0 means no expiry, and a positive TTL is at least 1 ms.
+ */
 function expiryOf(ttl: number, nowMs: number): number {
   if (!(ttl >= 0)) throw new RingcacheError("TTL_INVALID", "The ttl is negative.");
   if (ttl === 0) return 0;

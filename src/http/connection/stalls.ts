@@ -1,6 +1,6 @@
 /**
- * Finds connections on which nothing moves. Node's own socket time-out arms two timers per request for the same;
- * one look at every connection now and then costs a request nothing.
+ * Closes stalled connections. Node's socket timeout would arm two timers per request, whereas a periodic scan
+ * of all connections adds no per-request cost.
  */
 import type { Socket } from "node:net";
 import type { Runtime, Timer } from "../../base/runtime.ts";
@@ -18,7 +18,10 @@ export class StallWatch {
   readonly #progress = new WeakMap<Socket, Progress>();
   #timer: Timer;
 
-  /** Destroys a socket of `sockets` after `inactivityMs`, or up to a quarter more, without a byte in or out. */
+  /**
+   * Destroys any socket that has transferred no data for `inactivityMs`. Detection can take up to a quarter
+   * longer.
+   */
   constructor(runtime: Runtime, inactivityMs: number, sockets: () => Iterable<Socket>) {
     this.#runtime = runtime;
     this.#inactivityMs = inactivityMs;

@@ -1,4 +1,7 @@
-/** Answers that hold a value: as it is, or as JSON. A large one is made into JSON piece by piece, as fast as its client reads. */
+/**
+ * Responses that contain a value, raw or as JSON. Large values are encoded and sent in chunks, as fast as the
+ * client reads.
+ */
 
 import type { Runtime } from "../../base/runtime.ts";
 import type { BufferBudget } from "../../net/buffer-budget.ts";
@@ -13,15 +16,15 @@ export interface ValueContext {
   readonly budget: BufferBudget;
 }
 
-/** Making this much into JSON takes about a millisecond. */
+/** Encoding this many bytes as JSON takes about a millisecond. */
 const pieceSizeBytesMax = 256 * 1024;
 
-/** Anything but printable ASCII without `"` and `\`: what doesn't stand for itself in a JSON string. */
+/** Matches the characters that rule out the ASCII fast path: `"`, `\` and anything but printable ASCII. */
 const mustEscape = /[^\x20\x21\x23-\x5b\x5d-\x7e]/;
 
 /**
- * As JSON; bytes that aren't UTF-8 show as U+FFFD. Takes what it needs out of `value` at once: it may be a view that is
- * valid during the call only. Undefined: there is none.
+ * Sends the value as JSON, or a 404 if it is undefined. Invalid UTF-8 becomes U+FFFD. `value` is copied
+ * before this returns, so it may be a view that is valid only during the call.
  */
 export function sendText(
   context: ValueContext,
@@ -66,7 +69,10 @@ function* bytePieces(value: Buffer): Generator<Buffer, void> {
   }
 }
 
-/** One piece a turn, and the next once the client has taken it: so it can be seen who reads. `value` is copied. */
+/**
+ * Copies `value` and sends it at most one chunk per tick, waiting for the socket to drain. This makes a
+ * client's read progress observable.
+ */
 function sendPieces(
   { runtime, budget }: ValueContext,
   res: HttpAnswer,
@@ -95,7 +101,7 @@ function sendPieces(
 
 export interface EntryMetadata {
   readonly etag: string | undefined;
-  /** Not positive: no expiry. */
+  /** Zero or negative means no expiry. */
   readonly ttlMs: number;
   readonly node: string;
 }
@@ -115,7 +121,7 @@ export function sendNotModified(res: HttpAnswer, entry: EntryMetadata): void {
   res.end();
 }
 
-/** The bytes as they are; otherwise as {@link sendText}. */
+/** Sends the value as raw bytes. Like {@link sendText}, it copies `value` before it returns. */
 export function sendValue(context: ValueContext, res: HttpAnswer, value: Buffer, entry: EntryMetadata): void {
   const headers = {
     "Content-Type": "application/octet-stream",

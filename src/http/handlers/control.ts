@@ -1,43 +1,58 @@
-/** What an operator may ask of a node over HTTP: to leave, to have a plan made, to forget the dead, and to finish an upgrade. */
+/**
+ * Administrative requests over HTTP: draining a node, rebalancing, removing a dead member and finishing an
+ * upgrade.
+ */
 import type { IncomingMessage } from "node:http";
 import { RingcacheError } from "../../base/errors.ts";
 import { isLoopback } from "../../net/addresses.ts";
 
 /**
- * From where a node may be told to leave. `loopback`: from its own machine or pod only, by no browser and through no
- * proxy; `anywhere`: by whoever reaches the port; `nowhere`: by signals only.
+ * Where drain requests may come from:
+ * - `loopback`: the node's own machine or pod, but not a browser or proxy.
+ * - `anywhere`: any client that can reach the port.
+ * - `nowhere`: only signals can drain the node.
  */
 export const drainSources = ["loopback", "anywhere", "nowhere"] as const;
 export type DrainSource = (typeof drainSources)[number];
 
-/** The process around a node, as the HTTP door may ask it. */
+/** The administrative actions that a node's process offers to the HTTP server. */
 export interface NodeControl {
   readonly drainFrom: DrainSource;
-  /** How long the node gives itself to hand over. */
+  /** The time limit for handing over all partitions. */
   readonly drainTimeoutMs: number;
   /**
-   * Leaves for good and ends; nothing new if it does already. Resolves when everything has been handed over, or the time for
-   * that is over; soon after the process ends. Throws NOT_READY while the node is joining.
+   * Leaves the cluster permanently and exits. Idempotent. Resolves when all partitions are handed over or the
+   * drain times out, shortly before the process exits. Throws NOT_READY while the node is joining.
    */
   drain(): Promise<void>;
-  /** Resolves when the coordinator has looked at the whole ring. Throws NOT_READY, and what `Ring.call` throws. */
+  /**
+   * Resolves when the coordinator has planned placement for the whole ring. Throws NOT_READY, and the errors
+   * of `Ring.call`.
+   */
   plan(): Promise<void>;
   /**
-   * Resolves when nobody waits any more for that member, which has died for good: what only it had is lost. Throws NODE_UNKNOWN,
-   * NODE_ALIVE, and as {@link plan}.
+   * Declares a dead member permanently gone, and resolves once the cluster no longer waits for it. Data that
+   * only it had is lost. Throws NODE_UNKNOWN, NODE_ALIVE, and the errors of {@link plan}.
    */
   forget(id: string): Promise<void>;
   /**
-   * Has the cluster use from now on what its members' release brings, and resolves with the feature level: none of them can go back
-   * to the release before. Throws UPGRADE_INCOMPLETE if a member is still of that, and as {@link plan}.
+   * Raises the cluster's feature level to that of its members' release, and resolves with the new level.
+   * Afterwards no member can roll back. Throws UPGRADE_INCOMPLETE if a member still runs the previous
+   * release, and the errors of {@link plan}.
    */
   finishUpgrade(): Promise<number>;
 }
 
-/** What a proxy adds, and what every browser sends with a POST. Whoever really asks is somebody else then. */
+/**
+ * Headers that proxies add, or that browsers send with every POST. They show that the socket's peer isn't the
+ * real requester.
+ */
 const headersOfOthers = ["origin", "sec-fetch-site", "forwarded", "x-forwarded-for", "x-real-ip", "via"];
 
-/** Throws FORBIDDEN unless whoever sent `req` may have this node leave. A user who is an admin may from anywhere. */
+/**
+ * Throws FORBIDDEN unless the request may drain this node. An authenticated admin is exempt from the
+ * `loopback` restriction.
+ */
 export function checkMayDrain(drainFrom: DrainSource, req: IncomingMessage, isUser: boolean): void {
   if (drainFrom === "anywhere" || (isUser && drainFrom === "loopback")) return;
   if (drainFrom === "nowhere") {

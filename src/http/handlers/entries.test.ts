@@ -1,4 +1,4 @@
-/** `/entries/KEY`, as curl uses it. */
+/** Tests `/entries/KEY` with curl. */
 import { spawn } from "node:child_process";
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
@@ -24,7 +24,7 @@ beforeAllWith(["curl"], async () => {
 });
 afterAll(() => http?.close());
 
-/** Runs curl against `/entries/KEY`; throws unless it ends well. */
+/** Runs curl against `/entries/KEY`. Throws if its exit code is not 0. */
 async function curl(
   path: string,
   args: readonly string[] = [],
@@ -36,7 +36,7 @@ async function curl(
   const complaints: Buffer[] = [];
   child.stdout.on("data", (chunk: Buffer) => chunks.push(chunk));
   child.stderr.on("data", (chunk: Buffer) => complaints.push(chunk));
-  // It needn't read all of its input.
+  // curl may exit without reading all of its input.
   child.stdin.on("error", () => {});
   child.stdin.end(input);
   const [code] = (await once(child, "close")) as [number];
@@ -104,7 +104,7 @@ test("a key may be any bytes, with slashes as they are", async () => {
     await curl(key, upload, Buffer.from(key));
     expect((await curl(key)).toString()).toBe(key);
   }
-  // The same entry as for those who speak JSON.
+  // The JSON API sees the same entry.
   const answer = await rawRequest(http.port, "GET /get?key=%E2%82%AC HTTP/1.1\r\n\r\n");
   expect(JSON.parse(answer.body).value).toBe("%E2%82%AC");
 });
@@ -132,7 +132,7 @@ test.each([
   expect([answer.status, JSON.parse(answer.body).error.code]).toEqual([status, code]);
 });
 
-/** What isn't used any more would hide what is. */
+/** Uncollected garbage would distort the memory measurement. */
 setFlagsFromString("--expose-gc");
 const collectGarbage = runInNewContext("gc") as () => void;
 

@@ -1,4 +1,7 @@
-/** Operations on entries: `/get`, `/set` and `/delete`, which speak JSON, and `/entries/KEY`, which takes and gives any bytes. */
+/**
+ * Handlers for entries: `/get`, `/set` and `/delete`, which use JSON, and `/entries/KEY`, which transfers raw
+ * bytes.
+ */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { RingcacheError } from "../../base/errors.ts";
 import type { CacheService } from "../../cache/cache-service.ts";
@@ -30,9 +33,9 @@ import { writeVersioned } from "./versioned-write.ts";
 export interface EntryContext extends ValueContext {
   readonly door: CacheService;
   readonly bodies: BodyReader;
-  /** Answers a request whose body is still coming, and ends its connection. */
+  /** Rejects a request whose body is still arriving, and closes its connection. */
   refuse(req: IncomingMessage, res: ServerResponse, error: RingcacheError): void;
-  /** Answers with what a route threw. */
+  /** Sends the error response for an exception thrown by a route. */
   fail(res: ServerResponse, thrown: unknown): void;
 }
 
@@ -44,7 +47,7 @@ export const entryRoles: Readonly<Record<"GET" | "PUT" | "DELETE", Role>> = {
 };
 const allow = "GET, HEAD, PUT, DELETE";
 
-// A client that has disconnected meanwhile: Node drops what is written, so no reply needs to ask.
+// The handlers need not check whether the client has disconnected, because Node discards such writes.
 
 export function get(context: EntryContext, res: HttpAnswer, key: Buffer): void {
   res.caller.mayUse(key);

@@ -53,7 +53,7 @@ test("a stream begins with the state, tells what happens, and ends when the node
   );
   expect(state).toBeGreaterThan(0);
   expect(happened).toBeGreaterThan(state);
-  // The last chunk of a body that is complete.
+  // The terminating chunk of a complete body.
   expect(sent.endsWith("0\r\n\r\n")).toBe(true);
   expect(door.watchers.size).toBe(0);
 });
@@ -68,7 +68,7 @@ test("a client that doesn't read costs a bounded amount of memory, gets the stat
   const large: ClusterEvent[] = Array.from({ length: 20_000 }, (_, id) => ({
     ...{ id, at_ms: 1, kind: "joined", node: "a node with a name" },
   }));
-  // Each is more than a megabyte: after some the kernel takes no more.
+  // Each event is over a megabyte, so the kernel's buffers are soon full.
   for (let i = 0; i < 20; i++) {
     tell([...large]);
     await new Promise((resolve) => setTimeout(resolve, 5));
@@ -114,7 +114,7 @@ test("whoever leaves many streams open keeps nobody out: the oldest of them is r
   await open(1);
   await until(() => told.includes('event: replaced\ndata: {"watchers_max":256}'), "the oldest is told");
   await until(() => door.watchers.size === watchersMax, "the new one watches");
-  // It came before all the others, from another machine.
+  // This stream is the oldest of all, but comes from another address.
   expect(other.socket.readableEnded).toBe(false);
 });
 
@@ -142,7 +142,7 @@ test("only pages of members may read across origins", async () => {
   const cluster = await get("/cluster", "Origin: http://127.0.0.1:8081\r\n");
   expect(cluster.headers["access-control-allow-origin"]).toBe("http://127.0.0.1:8081");
   expect(JSON.parse(cluster.body)).toMatchObject({ node: "node-1", table: { epoch: 1 } });
-  // What changes or shows values is for no page at all.
+  // `/get` has no CORS headers, even for a member's page.
   const value = await get("/get?key=a", "Origin: http://127.0.0.1:8081\r\n");
   expect(value.headers["access-control-allow-origin"]).toBeUndefined();
 });

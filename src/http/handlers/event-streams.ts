@@ -1,6 +1,7 @@
 /**
- * `GET /events`: the cluster as server-sent events. The streams of one door share what is told: it is made into text once. A stream
- * whose client doesn't read gets no more until it has read what waits for it, then a whole new state; or is closed.
+ * `GET /events`: the cluster's state and changes as server-sent events. Each event is serialized once for all
+ * streams. A client that falls behind gets no events until it has caught up, and then receives the full state
+ * again. If it never catches up, it is disconnected.
  */
 import type { IncomingMessage } from "node:http";
 import { messageOf, RingcacheError } from "../../base/errors.ts";
@@ -19,12 +20,12 @@ import type { Caller } from "../connection/caller.ts";
 import type { HttpAnswer } from "../connection/http-connection.ts";
 import { noSniff, sendError } from "../connection/reply.ts";
 
-/** Written and not sent; past it the client is behind. */
+/** A client with more unsent bytes than this counts as behind. */
 const waitingBytesMax = 256 * 1024;
-/** Messages in a row, at least one a second, after which a client that is behind is given up. */
+/** A client is disconnected after missing this many consecutive events. There is at least one per second. */
 const missedMax = 30;
 
-/** HTTP headers for the streams, beside those of the answer itself. */
+/** Extra response headers for a stream. */
 export type Headers = Readonly<Record<string, string>>;
 
 export class EventStreams {
@@ -59,7 +60,7 @@ export class EventStreams {
     stream.ended = true;
   }
 
-  /** The oldest of the address that has the most: whoever leaves many open doesn't keep others out. */
+  /** Closes the oldest stream of the address that has the most, so that one client can't lock others out. */
   #replaceOne(): void {
     const counts = new Map<string, number>();
     for (const { address } of this.#streams) counts.set(address, (counts.get(address) ?? 0) + 1);
@@ -73,12 +74,12 @@ export class EventStreams {
     }
   }
 
-  /** Ends those whose caller may not have them any more. */
+  /** Ends the streams whose caller is no longer authorized. */
   review(may: (caller: Caller) => boolean): void {
     for (const stream of this.#streams) if (!may(stream.caller)) stream.end();
   }
 
-  /** Ends all streams: their clients are to look for another node. */
+  /** Ends all streams, so that their clients fail over to another node. */
   close(): void {
     this.#closed = true;
     for (const stream of this.#streams) stream.end();
@@ -98,7 +99,7 @@ export class EventStreams {
         thrown instanceof RingcacheError ? thrown : new RingcacheError("INTERNAL", "Internal error."),
       );
     }
-    // It has gone meanwhile.
+    // The stream may have ended while `watch` was pending.
     if (stream.ended || this.#closed) this.#door.unwatch(stream);
   }
 }
@@ -106,7 +107,7 @@ export class EventStreams {
 const streamHeaders = {
   "Content-Type": "text/event-stream; charset=utf-8",
   "Cache-Control": "no-store",
-  // A proxy that collects what it passes on would make a live view of nothing.
+  // Disables proxy buffering, which would hold back the events.
   "X-Accel-Buffering": "no",
   ...noSniff,
 };
@@ -117,13 +118,13 @@ class EventStream implements ClusterWatcher {
   readonly #res: HttpAnswer;
   readonly #headers: Headers;
   readonly #again: () => void;
-  /** Messages in a row that it didn't get because it is behind. */
+  /** The number of consecutive events skipped because the client is behind. */
   #missed = 0;
-  /** Among them was one on which later ones rest. */
+  /** An event that later ones depend on was skipped, so the full state must be sent again. */
   #isTorn = false;
   #asking = true;
 
-  /** `again`: has it told the whole state. */
+  /** `again` asks the cache service to send the full state. */
   constructor(res: HttpAnswer, address: string, headers: Headers, again: () => void) {
     this.#res = res;
     this.address = address;
@@ -170,7 +171,10 @@ class EventStream implements ClusterWatcher {
     else sendError(this.#res, error);
   }
 
-  /** Ends it in favour of another one, and says so: its client shouldn't come back at once. */
+  /**
+   * Ends the stream to make room for another. The `replaced` event tells the client not to reconnect
+   * immediately.
+   */
   replace(): void {
     if (this.#res.headersSent) this.#write("replaced", { watchers_max: watchersMax });
     this.end();
@@ -185,7 +189,7 @@ class EventStream implements ClusterWatcher {
   #tell(name: string, content: object): void {
     if (this.ended || this.#asking) return;
     if (this.#res.writableLength > waitingBytesMax) {
-      // Samples come anew anyway.
+      // Skipped samples are harmless, because the next ones replace them.
       this.#isTorn ||= name !== "samples";
       if (++this.#missed > missedMax) this.#res.destroy();
       return;
@@ -202,7 +206,7 @@ class EventStream implements ClusterWatcher {
   }
 }
 
-/** All streams are told the same object in the same turn. */
+/** Caches the last serialization, because all streams receive the same object in the same tick. */
 let lastContent: object | undefined;
 let lastText = "";
 

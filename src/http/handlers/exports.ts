@@ -1,6 +1,6 @@
 /**
- * `POST /export` and `POST /import`, for `ringcache backup` and `restore`. A partition is read out piece by piece, whenever its reader asks for the next one; entries
- * come in as images of a store, and are written as any others.
+ * `POST /export` and `POST /import`, used by `ringcache backup` and `restore`. A partition is exported one
+ * chunk per request. Entries are imported as store images, and go through the normal write path.
  */
 import type { IncomingMessage } from "node:http";
 import { isRangeError, RingcacheError } from "../../base/errors.ts";
@@ -15,12 +15,15 @@ import { sendValue } from "../connection/value-reply.ts";
 import { BoundedBytes } from "../json/bounded-bytes.ts";
 import type { EntryContext } from "./entries.ts";
 
-/** An entry of the largest size comes alone, with a few bytes of its own. */
+/** A maximum-size entry is sent in an image of its own, with a few bytes of overhead. */
 const imageSizeBytesMax = valueSizeBytesMax + Flag.length + keySizeBytesMax + 64;
-/** Mostly the restore log. */
+/** The heading of a merge request consists mostly of the restore log. */
 const mergeHeadingBytesMax = 4 * 1024 * 1024;
 
-/** `query`: `partition`, and `id` of the piece before. Throws FIELD_INVALID. */
+/**
+ * The query has `partition` and, to continue an export, the `id` from the previous chunk. Throws
+ * FIELD_INVALID.
+ */
 export function sendPiece(context: EntryContext, res: HttpAnswer, query: string): void {
   res.caller.mayUse(undefined);
   const parameters = new URLSearchParams(query);
@@ -63,9 +66,9 @@ export function importEntries(
 }
 
 /**
- * An image comes with `now` and `replace`; a batch with `staging`, `at`, `replace` and, if it is the last, `count`.
- * Its clock has another name so that a node of 0.2.0 rejects a batch instead of merging it into the key.
- * With `merge`, the body has all parameters.
+ * Chooses the kind of import from the query. An image has `now` and `replace`. A batch has `staging`, `at`,
+ * `replace` and, if it is the last, `count`. Its timestamp is named `at` so that a 0.2.0 node rejects the
+ * batch instead of merging it into the key. With `merge`, all parameters are in the body.
  */
 function importerOf(
   { door }: EntryContext,

@@ -1,4 +1,4 @@
-/** `POST /invalidate`: ends all entries with a tag, in every partition. */
+/** `POST /invalidate`: deletes or expires all entries with a tag, in every partition. */
 import type { IncomingMessage } from "node:http";
 import { RingcacheError } from "../../base/errors.ts";
 import { Code, operation, type Run } from "../../cache/keyspace/operation.ts";
@@ -35,7 +35,7 @@ export function invalidate(context: EntryContext, req: IncomingMessage, res: Htt
   });
 }
 
-/** Throws BODY_NOT_JSON and FIELD_INVALID, and what {@link everywhere} throws. */
+/** Throws BODY_NOT_JSON, FIELD_INVALID, and the errors of {@link everywhere}. */
 async function invalidateBy({ door }: EntryContext, body: JsonFields): Promise<void> {
   body.end();
   if (body.error !== undefined) throw new RingcacheError("BODY_NOT_JSON", body.error);

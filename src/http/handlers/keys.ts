@@ -83,7 +83,10 @@ function permittedKey(caller: Caller, query: string): Buffer {
   return key;
 }
 
-/** The entries that `state` asks for. `fresh_only`: the cluster can't find the others yet. Throws FIELD_INVALID and UPGRADE_INCOMPLETE. */
+/**
+ * Parses the `state` filter. `fresh_only` is set if the cluster's feature level can't list stale and negative
+ * entries yet. Throws FIELD_INVALID and UPGRADE_INCOMPLETE.
+ */
 function selectionOf(door: CacheService, query: string): { states: States; fresh_only?: true } {
   const state = parseChoice(parametersOf(query, "state")[0]?.toString() ?? "fresh", stateChoices);
   if (state === undefined)

@@ -1,4 +1,4 @@
-/** Files that are served from memory: those of the dashboard. */
+/** Serves the dashboard's static files from memory. */
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { noSniff } from "../connection/reply.ts";
 
@@ -7,16 +7,16 @@ export interface Page {
   readonly body: Buffer;
   /** Quoted; changes with the body. */
   readonly etag: string;
-  /** Beside those that all pages have. */
+  /** Extra response headers for this file. */
   readonly headers?: Readonly<Record<string, string>>;
 }
 
-/** By path. */
+/** Files by URL path. */
 export type Pages = Pick<ReadonlyMap<string, Page>, "get">;
 
 export const noPages: Pages = new Map();
 
-/** To a GET or a HEAD. */
+/** Responds to a GET or HEAD request. */
 export function sendPage(page: Page, req: IncomingMessage, res: ServerResponse): void {
   const headers = { ETag: page.etag, "Cache-Control": "no-cache", ...noSniff, ...page.headers };
   if (req.headers["if-none-match"] === page.etag) {

@@ -1,4 +1,7 @@
-/** What a node tells of itself, as text. To make it may take milliseconds: so that is done once for all who ask in a turn. */
+/**
+ * The node's serialized reports. Building one can take milliseconds, so all requests of a tick share the
+ * result.
+ */
 
 import type { Runtime } from "../../base/runtime.ts";
 import type { CacheService } from "../../cache/cache-service.ts";
@@ -11,7 +14,7 @@ export class Reports {
   readonly cluster: Report;
   readonly metrics: Report;
 
-  /** `moreMetrics`: shown beside the node's own. */
+  /** `moreMetrics` is appended to the node's own metrics. */
   constructor(runtime: Runtime, door: CacheService, moreMetrics: Report = async () => "") {
     const shared = (make: Report): Report => sharedInTurn(runtime, make);
     this.stats = shared(async () => JSON.stringify(door.stats()));
@@ -21,7 +24,7 @@ export class Reports {
   }
 }
 
-/** Whoever asks is told what was so later than that. */
+/** The report is built after all calls that share it, so no caller gets data older than its request. */
 function sharedInTurn(runtime: Runtime, make: Report): Report {
   let next: Promise<string> | undefined;
   return () => {

@@ -38,7 +38,7 @@ export function logIn(context: SignInContext, req: IncomingMessage, res: HttpAns
   });
 }
 
-/** Answers when no node takes the token any more. */
+/** Responds once the token is revoked on all nodes. */
 export function logOut({ doorkeeper, fail }: SignInContext, req: IncomingMessage, res: HttpAnswer): void {
   doorkeeper.signOut(req).then(
     () => answer(res, { user: null }, ""),
@@ -46,7 +46,7 @@ export function logOut({ doorkeeper, fail }: SignInContext, req: IncomingMessage
   );
 }
 
-/** `user` is null for somebody who is none, and `role` for somebody who has yet to sign in. */
+/** `user` is null for an anonymous caller, and `role` is null if the caller still has to sign in. */
 export function whoAmI(res: HttpAnswer): void {
   const { user, role = null, hasAllKeys } = res.caller;
   sendReport(res, JSON.stringify({ user: user || null, role, all_keys: hasAllKeys }), {});

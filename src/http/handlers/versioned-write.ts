@@ -8,7 +8,7 @@ import { kindOf } from "../../cache/operations/execute.ts";
 import { storedOf } from "../../cache/operations/types/entries.ts";
 import { etagOf, failedHeader, type Preconditions, preconditionFailed } from "../connection/preconditions.ts";
 
-/** A retry needs a concurrent write after which the preconditions still hold. */
+/** A retry happens only after a concurrent write that leaves the preconditions true. */
 const attemptsMax = 16;
 
 export interface Written {
@@ -17,7 +17,10 @@ export interface Written {
   readonly node: string;
 }
 
-/** `writeOf("present")` must be a put or a delete that affects only an existing entry. Throws PRECONDITION_FAILED and the door's errors. */
+/**
+ * `writeOf("present")` must be a put or a delete that affects only an existing entry. Throws
+ * PRECONDITION_FAILED and the cache service's errors.
+ */
 export async function writeVersioned(
   door: CacheService,
   key: Buffer,

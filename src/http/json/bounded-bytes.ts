@@ -1,13 +1,13 @@
-/** Bytes that arrive in pieces of any size. They lie in one buffer, so a million pieces of one byte cost a megabyte. */
+/** Accumulates chunks in one growing buffer, so that a million one-byte chunks take only a megabyte. */
 import { noBytes } from "../../cache/keyspace/limits.ts";
 
 export class BoundedBytes {
-  /** All that have come. */
+  /** The total bytes received, including those beyond the limit. */
   sizeBytes = 0;
   readonly #sizeBytesMax: number;
   #buffer: Buffer = noBytes;
 
-  /** What comes after the first `sizeBytesMax` bytes is counted and not kept. */
+  /** Bytes beyond `sizeBytesMax` are counted but not kept. */
   constructor(sizeBytesMax: number) {
     this.#sizeBytesMax = sizeBytesMax;
   }
@@ -16,12 +16,12 @@ export class BoundedBytes {
     return Math.min(this.sizeBytes, this.#sizeBytesMax);
   }
 
-  /** There were more than are kept. */
+  /** Whether the input exceeded the limit. */
   get isCut(): boolean {
     return this.sizeBytes > this.#sizeBytesMax;
   }
 
-  /** The memory that it takes. */
+  /** The size of the allocated buffer. */
   get heldBytes(): number {
     return this.#buffer.length;
   }
@@ -46,12 +46,12 @@ export class BoundedBytes {
     this.sizeBytes += end - start;
     const count = this.#keptBytes - at;
     if (at + count > this.#buffer.length) this.#grow(at, at + count);
-    // A call into native code costs more than a few bytes.
+    // For a few bytes, a loop is faster than a call into native code.
     if (count > 32) source.copy(this.#buffer, at, start, start + count);
     else for (let i = 0; i < count; i++) this.#buffer[at + i] = source[start + i]!;
   }
 
-  /** A view of what was kept. */
+  /** A view of the kept bytes. */
   bytes(): Buffer {
     return this.#buffer.subarray(0, this.#keptBytes);
   }

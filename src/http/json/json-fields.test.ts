@@ -9,12 +9,12 @@ const sizes = new Map([
   ["ttl", 100],
 ]);
 
-/** In pieces that end at `cuts`. */
+/** Parses `bytes` in chunks that are split at the offsets in `cuts`. */
 function read(bytes: Buffer, cuts: readonly number[] = []): JsonFields {
   const fields = new JsonFields(sizes);
   let start = 0;
   for (const cut of [...cuts].sort((a, b) => a - b)) {
-    // Of its own, as what comes from a socket: nobody may count on the bytes beyond.
+    // Copy each chunk, as a socket would, so that the parser can't rely on the bytes after it.
     fields.add(Buffer.from(bytes.subarray(start, cut)));
     start = Math.max(start, Math.min(cut, bytes.length));
   }
@@ -35,7 +35,7 @@ function shown(fields: JsonFields): Shown | string {
   return Object.fromEntries(entries) as Shown;
 }
 
-/** What `JSON.parse` makes of the same text. */
+/** The reference result, computed with `JSON.parse`. */
 function expected(text: string): Shown | string {
   let parsed: unknown;
   try {
@@ -97,7 +97,7 @@ describe("the fields of a JSON object", () => {
         for (const [at, removed, added] of changes) {
           changed = changed.slice(0, at) + added + changed.slice(at + removed);
         }
-        // Half of a surrogate pair that stands there as it is can't be written as UTF-8.
+        // An edit can leave an unescaped lone surrogate, which UTF-8 can't encode.
         changed = Buffer.from(changed).toString("utf8");
         deepStrictEqual(shown(read(Buffer.from(changed), ends)), expected(changed));
       }),

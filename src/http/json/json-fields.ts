@@ -1,6 +1,6 @@
 /**
- * Reads one JSON object (RFC 8259) as its bytes arrive, and keeps nothing of it but the top-level fields that are asked for. So the
- * time grows with the bytes alone and is spread over the turns in which they come, whatever is nested in them.
+ * A streaming parser for one JSON object (RFC 8259) that keeps only the requested top-level fields. Whatever
+ * the input contains, parsing time is linear in its size and spread over the ticks in which it arrives.
  */
 
 import { utf8Bom } from "../../input/text-file.ts";
@@ -14,11 +14,11 @@ export const jsonDepthMax = 1_000;
 
 export interface JsonField {
   type: "string" | "number" | "other";
-  /** Of a string: what it says, as UTF-8; of a number: its text. */
+  /** A string's decoded content as UTF-8, or a number's source text. */
   readonly bytes: BoundedBytes;
-  /** Half of a surrogate pair stands alone in the string; U+FFFD is in its place. */
+  /** The string contains an unpaired surrogate, which was replaced by U+FFFD. */
   hasLoneSurrogate: boolean;
-  /** Of an array: its first elements. */
+  /** The first elements, if the field is an array. */
   items?: JsonField[];
 }
 
@@ -30,7 +30,7 @@ function newField(sizeBytesMax: number): JsonField {
   return { type: "other", bytes: new BoundedBytes(sizeBytesMax), hasLoneSurrogate: false };
 }
 
-/** What may come next, beside white space. */
+/** The parser's state: the token that it expects next, apart from whitespace. */
 const Next = {
   object: 0,
   value: 1,
@@ -40,7 +40,7 @@ const Next = {
   nameOrEnd: 5,
   commaOrEnd: 6,
   nothing: 7,
-  /** The rest of a string, and that of a number or a word. */
+  /** Inside a string. The next state, `scalar`, is inside a number or literal. */
   string: 8,
   scalar: 9,
 } as const;
@@ -57,33 +57,33 @@ const closeBrace = 0x7d;
 const notJson = "The request body isn't valid JSON.";
 
 export class JsonFields {
-  /** Why it isn't a JSON object, in a sentence. */
+  /** The error message, if the input isn't a valid JSON object. */
   error: string | undefined;
-  /** By name: how much is kept of it. */
+  /** The maximum bytes to keep, by field name. */
   readonly #sizesMax: ReadonlyMap<string, number>;
-  /** The last of each name, as `JSON.parse` has it. */
+  /** If a name occurs twice, the last one wins, as in `JSON.parse`. */
   readonly #fields = new Map<string, JsonField>();
   /** Fields whose name matched only when case was ignored. They never replace an exact match. */
   #inexact: WeakSet<JsonField> | undefined;
   readonly #itemsMax: ReadonlyMap<string, number> | undefined;
-  /** Of the current top-level field, in lower case. */
+  /** The name of the current top-level field, in lower case. */
   #fieldName = "";
-  /** Of the current top-level field, if its elements are kept. */
+  /** The elements of the current top-level field, if they are kept. */
   #items: JsonField[] | undefined;
   #bomBytes = 0;
   readonly #utf8 = new Utf8Check();
   readonly #string = new JsonString();
   #next: Next = Next.object;
   #scalar = scalarStart;
-  /** The string that is being read is a name. */
+  /** Whether the current string is a property name. */
   #isName = false;
-  /** Of a top-level field. */
+  /** Collects the name of a top-level field. */
   readonly #name = new BoundedBytes(16);
-  /** The one whose value is being read, if it is asked for. */
+  /** The field whose value is being read, if it was requested. */
   #field: JsonField | undefined;
   #depth = 0;
   #isInObject = false;
-  /** By depth: 1 for an object, 0 for an array. What is at depth 1 is an object. */
+  /** The kind of container at each depth: 1 for an object, 0 for an array. Depth 1 is always an object. */
   #nested: Uint8Array | undefined;
 
   /** `sizesMax` has lower-case names. `itemsMax`: for fields that may be arrays, how many elements are kept. */
@@ -116,7 +116,7 @@ export class JsonFields {
     }
   }
 
-  /** Nothing more comes. */
+  /** Signals the end of the input. */
   end(): void {
     if (this.#next !== Next.nothing) this.error ??= notJson;
   }

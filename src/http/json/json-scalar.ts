@@ -1,6 +1,9 @@
-/** Numbers and the words of JSON, as steps from character to character: so they may come in pieces and be of any length. */
+/**
+ * A state machine for JSON numbers and the literals `true`, `false` and `null`. It consumes one byte at a
+ * time, so a token may span chunks and have any length.
+ */
 
-/** Before the first character. */
+/** The initial state. */
 export const scalarStart = 0;
 const place = { sign: 1, zero: 2, whole: 3, point: 4, fraction: 5, e: 6, eSign: 7, exponent: 8, word: 9 };
 const ends: ReadonlySet<number> = new Set([
@@ -37,12 +40,12 @@ for (const word of ["true", "false", "null"]) {
   allow([from], word.slice(-1), place.word);
 }
 
-/** The place after this character; {@link scalarStart} if it can't be part of it. */
+/** Returns the next state, or {@link scalarStart} if the byte can't continue the token. */
 export function scalarStep(from: number, byte: number): number {
   return steps[from * 256 + byte]!;
 }
 
-/** Whether a number or a word may end at this place. */
+/** Whether a number or literal may end in this state. */
 export function isScalar(at: number): boolean {
   return ends.has(at);
 }

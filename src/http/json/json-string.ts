@@ -1,20 +1,23 @@
-/** Reads one JSON string, which may come in pieces, into UTF-8. The pieces are known to be UTF-8. */
+/**
+ * Decodes one JSON string, which may span chunks, into UTF-8. The caller has already validated the input as
+ * UTF-8.
+ */
 import type { BoundedBytes } from "./bounded-bytes.ts";
 
 const quote = 0x22;
 const backslash = 0x5c;
 const space = 0x20;
 const letterU = 0x75;
-/** Of an escape by a character's number: the letter and four digits. */
+/** The length of a `\uXXXX` escape without its backslash. */
 const unicodeSizeBytes = 5;
 
-/** What stands after a backslash, to what it means; 0 if nothing may. */
+/** Maps the byte after a backslash to the byte that it stands for, or to 0 if the escape is invalid. */
 const escapes = new Uint8Array(256);
 for (const [written, meant] of ['""', "\\\\", "//", "b\b", "f\f", "n\n", "r\r", "t\t"]) {
   escapes[written!.charCodeAt(0)] = meant!.charCodeAt(0);
 }
 
-/** 1 for bytes that end a run of those that stand for themselves. */
+/** 1 for bytes that can't be copied literally: control characters, the quote and the backslash. */
 const endsRun = new Uint8Array(256).fill(1, 0, space);
 endsRun[quote] = 1;
 endsRun[backslash] = 1;
@@ -25,25 +28,27 @@ const char = Buffer.alloc(4);
 export class JsonString {
   isWhole = true;
   isWrong = false;
-  /** It has half of a surrogate pair; U+FFFD stands in its place. */
+  /** The string contains an unpaired surrogate, which was replaced by U+FFFD. */
   hasLoneSurrogate = false;
   #target: BoundedBytes | undefined;
-  /** A backslash has been read, and not yet all that belongs to it. */
+  /** Whether the parser is inside an escape sequence. */
   #isEscape = false;
-  /** What a piece that ended within an escape had of it, behind the backslash. */
+  /** The bytes after the backslash of an escape that was cut off by the end of a chunk. */
   readonly #begun = Buffer.alloc(unicodeSizeBytes);
   #begunBytes = 0;
-  /** The first half of a pair whose second half must follow at once; 0: none. */
+  /** A high surrogate that awaits its low surrogate, or 0. */
   #high = 0;
 
-  /** The opening quote has been read. `target`: absent if nobody wants to know what the string says. */
+  /** Call after the opening quote. Without `target`, the string is only validated. */
   begin(target: BoundedBytes | undefined): void {
     this.#target = target;
     this.isWhole = false;
     this.hasLoneSurrogate = false;
   }
 
-  /** Returns where it stopped: after the closing quote, or where it is wrong, or at the end. */
+  /**
+   * Returns the offset at which it stopped: after the closing quote, at an error, or at the end of `bytes`.
+   */
   read(bytes: Buffer, start: number): number {
     const { length } = bytes;
     let i = start;
@@ -89,13 +94,13 @@ export class JsonString {
     return end;
   }
 
-  /** All of it is in `bytes`, from `start` on. */
+  /** Decodes a complete escape sequence at `start`. */
   #escape(bytes: Buffer, start: number): void {
     this.#isEscape = false;
     const first = bytes[start]!;
     if (first === letterU) {
       let unit = 0;
-      // A digit that is none makes it negative, and it stays so.
+      // An invalid digit makes `unit` negative, and later digits keep it negative.
       for (let i = start + 1; i < start + unicodeSizeBytes; i++) unit = (unit << 4) | hexDigit(bytes[i]!);
       if (unit < 0) this.isWrong = true;
       else this.#putUnit(unit);
@@ -121,7 +126,7 @@ export class JsonString {
     else this.#put(unit);
   }
 
-  /** Something else than the second half of a pair follows. */
+  /** Flushes a pending high surrogate as unpaired, because no low surrogate follows. */
   #endPair(): void {
     if (this.#high === 0) return;
     this.#high = 0;
@@ -139,7 +144,7 @@ export class JsonString {
   }
 }
 
-/** -1 if it is none. */
+/** Returns -1 if the byte is not a hex digit. */
 export function hexDigit(byte: number): number {
   if (byte >= 0x30 && byte <= 0x39) return byte - 0x30;
   const lower = byte | 0x20;

@@ -1,12 +1,12 @@
-/** Checks UTF-8 that arrives in pieces, which may end within a character. */
+/** Validates UTF-8 that arrives in chunks, which may end in the middle of a character. */
 import { isUtf8 } from "node:buffer";
 import { noBytes } from "../../cache/keyspace/limits.ts";
 
 export class Utf8Check {
-  /** The beginning of a character whose rest is yet to come. */
+  /** The incomplete character at the end of the previous chunk. */
   #begun: Buffer = noBytes;
 
-  /** Whether nothing so far is wrong. */
+  /** Returns false if the chunk makes the input invalid. */
   add(piece: Buffer): boolean {
     let bytes = piece;
     if (this.#begun.length > 0) {
@@ -26,20 +26,20 @@ export class Utf8Check {
     return isUtf8(bytes.subarray(0, wholeBytes));
   }
 
-  /** Whether it ends with a whole character. */
+  /** Whether the input so far ends on a character boundary. */
   get isWhole(): boolean {
     return this.#begun.length === 0;
   }
 }
 
-/** Of the character that begins with this byte; 1 if none does. */
+/** The length of the character with this lead byte, or 1 if it is not a lead byte. */
 function charSizeBytes(first: number): number {
   if (first >= 0xf0 && first <= 0xf4) return 4;
   if (first >= 0xe0) return first < 0xf0 ? 3 : 1;
   return first >= 0xc2 ? 2 : 1;
 }
 
-/** Where the character begins whose rest is missing at the end of `bytes`; their length if none is. */
+/** The offset of an incomplete trailing character, or the length of `bytes` if there is none. */
 function endOfWhole(bytes: Buffer): number {
   const { length } = bytes;
   for (let back = 1; back <= Math.min(3, length); back++) {

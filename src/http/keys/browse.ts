@@ -33,7 +33,7 @@ export interface KeySummary {
   readonly type: string;
   readonly state: StateName;
   readonly size_bytes: number;
-  /** A stale entry is kept for that long. */
+  /** For a stale entry, how much longer it is kept. */
   readonly ttl_seconds: number | null;
   readonly tags: readonly string[];
   readonly owner: string;
@@ -105,7 +105,7 @@ export async function readKeys(service: CacheService, search: Search): Promise<K
   return { keys, cursor: cursor < end ? cursor : 0 };
 }
 
-/** A page with the one key, or an empty one. It takes no scan. */
+/** Looks up one key without a scan. The page is empty if the key doesn't exist. */
 export async function readKey(service: CacheService, key: Buffer, states: States): Promise<KeyPage> {
   const [description] = await run<[Description | null]>(service, [describeOf(key, 0, states)]);
   return { keys: description === null ? [] : [summaryOf(service, key, description)], cursor: 0 };
@@ -140,7 +140,7 @@ export async function readValue(
   return { ...summary, length, members, cursor: next < length ? next : 0 };
 }
 
-/** Asks for fewer members while they exceed the size of one reply. */
+/** Retries with fewer members until they fit in one reply. */
 async function readRange(service: CacheService, code: Code, key: Buffer, first: number): Promise<Span> {
   for (let count = pageMembers; ; count = Math.ceil(count / 8)) {
     try {

@@ -1,9 +1,9 @@
-/** Arbitrary bytes in JSON, for people to read. */
+/** Represents arbitrary bytes in JSON for display: as text if printable, otherwise as hex. */
 
 export interface Excerpt {
   readonly encoding: "text" | "hex";
   readonly data: string;
-  /** Of the whole value. */
+  /** The size of the whole value. */
   readonly size_bytes: number;
   readonly truncated: boolean;
 }
@@ -18,7 +18,7 @@ export function excerptOf(start: Buffer, sizeBytes: number): Excerpt {
 
 function textOf(bytes: Buffer, isTruncated: boolean): string | undefined {
   try {
-    // As a stream, a character that was cut in half is left out.
+    // In stream mode, a character cut off by the truncation is dropped instead of being an error.
     const text = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes, {
       stream: isTruncated,
     });

@@ -1,4 +1,7 @@
-/** What each route takes and returns. The route table has the methods and roles, and accepts only paths described here. */
+/**
+ * The parameters and responses of each route. Methods and roles come from `routes.ts`, which accepts only
+ * paths described here.
+ */
 import { keySizeBytesMax } from "../../cache/keyspace/limits.ts";
 import { patternSizeBytesMax } from "../../cache/operations/types/glob.ts";
 import { databaseCount } from "../../storage/databases.ts";
@@ -18,7 +21,7 @@ export interface Description {
   readonly summary: string;
   readonly parameters?: readonly object[];
   readonly body?: Body;
-  /** By status, except errors; null has no body. */
+  /** Bodies by status code, excluding errors. Null means no body. */
   readonly responses: Readonly<Record<number, Body | null>>;
 }
 
@@ -62,7 +65,7 @@ const deleted = { 200: object({ deleted: flag, node }) };
 const missing = object({ found: { const: false }, node });
 const held = { node, partitions: count, backups: count };
 
-/** Of `/entries/{key}`. */
+/** The operations of `/entries/{key}`. */
 export const entryDescriptions: Readonly<Record<"GET" | "PUT" | "DELETE", Description>> = {
   GET: {
     operationId: "getEntry",
