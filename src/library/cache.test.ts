@@ -42,7 +42,7 @@ function cacheOf<V>(node: CacheNode, serializer: Serializer<V>): Cache<V> {
   });
 }
 
-/** Keys enough that each node owns some: what is asked of one is carried out here and there. */
+/** Enough keys for each node to own some, so that both local and remote execution are tested. */
 const keys = Array.from({ length: 32 }, (_, i) => `key ${i}`);
 
 test("compareAndSet stores over what is expected, and over nothing else", async () => {
@@ -85,7 +85,7 @@ test("an empty value is a value, and none is none", async () => {
   }
 });
 
-/** How long the key's entry lives yet, in milliseconds; 0 for ever. */
+/** The key's remaining TTL in milliseconds, or 0 if it has no expiry. */
 async function ttlMsOf(key: string): Promise<number> {
   const [, ttlMs] = (await ask(nodes[0]!, ofKey(Code.entry, Buffer.from(key)))) as [string, number];
   return ttlMs;

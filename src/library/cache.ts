@@ -1,4 +1,4 @@
-/** The cache as an application sees it: typed values over a node that lives in its process. */
+/** The library's public API: a cache of typed values, backed by a node in the application's process. */
 
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive } from "../base/runtime.ts";
@@ -46,7 +46,7 @@ export type Inferred<V, T> = V & (unknown extends V ? T : unknown);
 export class Cache<V = unknown> implements AsyncDisposable {
   readonly #scope: Scope<V>;
 
-  /** `createCache` makes one. */
+  /** Use `createCache` instead of calling this. */
   constructor(host: Host, options: ScopeOptions<V>) {
     this.#scope = new Scope(host, options);
   }
@@ -339,7 +339,10 @@ export class Cache<V = unknown> implements AsyncDisposable {
     return this.close();
   }
 
-  /** For calls that wait for more than {@link Scope.run}, which keeps the process alive by itself. */
+  /**
+   * Needed by calls that wait for anything other than {@link Scope.run}, which already keeps the process
+   * alive.
+   */
   #keptAlive<T>(call: Promise<T>): Promise<T> {
     return keptAlive(this.#scope.host.runtime, call);
   }

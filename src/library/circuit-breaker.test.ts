@@ -1,4 +1,4 @@
-/** What loads do in an outage, and in a failover. */
+/** Tests loads during an outage and during a failover. */
 import { expect, onTestFinished, test, vi } from "vitest";
 import { type Cache, type CreateCacheOptions, createCache, Embedded, type ErrorHandler } from "../index.ts";
 
@@ -71,7 +71,7 @@ test("with all members dead loads fall back, then without waiting, and are cache
 test.each([1, 8])("a failover with %i partitions does not open the circuit", async (partitions) => {
   const { members, client, onError } = await cluster(3, { requestDeadlineMs: 30_000 }, partitions);
   await client.setMany(keys.map((key) => [key, "stored"]));
-  // Longer than a cluster-wide silence may last.
+  // Longer than the cluster-wide outage threshold.
   for (const { node } of members) node.ring.onOwn(() => new Promise((resolve) => setTimeout(resolve, 1_600)));
   await kill(members.find(({ node }) => node.nodeId === client.node.ring.nodeForPartition(0))!);
   const values = await Promise.all(keys.map((key) => client.getOrSet(key, () => "loaded")));

@@ -86,7 +86,10 @@ export class CircuitBreaker {
       : this.guard(key, send(), outcome, blockingMs);
   }
 
-  /** As `request`, but rejects once the key's circuit is open, with that `outcome`. `blockingMs`: how long a healthy owner may hold the request. */
+  /**
+   * Settles like `request`, but rejects with the given `outcome` once the key's circuit opens. `blockingMs`
+   * is how long a healthy owner may hold the request.
+   */
   guard<T>(key: Target, request: Promise<T>, outcome: Outcome = "unknown", blockingMs = 0): Promise<T> {
     return new Promise((resolve, reject) => {
       let timer: Timer | undefined;
@@ -105,7 +108,7 @@ export class CircuitBreaker {
     });
   }
 
-  /** A request for the key has been slow. */
+  /** Starts probing, because a request for the key has been slow. */
   suspect(key: Target): void {
     if (this.#host.joining !== undefined) return;
     const nowMs = this.#runtime.monotonicMs();
@@ -134,7 +137,10 @@ export class CircuitBreaker {
     return new RingcacheError("DEADLINE_EXCEEDED", message, { outcome });
   }
 
-  /** Silence alone may be a failover: the failed member may have owned every partition. A member knows of one survivor, itself. */
+  /**
+   * Checks whether any member is reachable. Unanswered probes alone may mean a failover, as the failed member
+   * may have owned every partition. Only clients check, because a member is itself a survivor.
+   */
   async #dialMembers(sampledAtMs: number): Promise<void> {
     const { config, peers, table } = this.#host.node.ring;
     if (!this.#isSilent || config.role !== "client") return;

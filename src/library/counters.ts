@@ -1,4 +1,4 @@
-/** Integers that the owner of their key adds to: `increment` and `rateLimit`. */
+/** Atomic counters, which are updated on the key's owner: `increment` and `rateLimit`. */
 import { RingcacheError } from "../base/errors.ts";
 import { Code, type Operation, ofKey, operation, runOf } from "../cache/keyspace/operation.ts";
 import { isFailure, isWrongType, type Result, wrongTypeError } from "../cache/keyspace/result.ts";
@@ -16,7 +16,7 @@ import { exactly, type SetOptions, setOptionNamesOf } from "./options/entry-opti
 import type { Scope } from "./scope.ts";
 
 export interface RateLimitOptions extends CallOptions {
-  /** Calls that are allowed in one window. */
+  /** The number of calls allowed per window. */
   readonly limit: number;
   /** Length of the window, which starts at its first call. */
   readonly window: Duration;
@@ -78,7 +78,7 @@ export async function rateLimit(
     );
   }
   const windowMs = requireDuration(window, "window", { minMs: 1 });
-  // A burst limit and a sustained limit often have the same key.
+  // The key includes the window, because a burst limit and a sustained limit often have the same name.
   const key = scope.key(`rate-limit:${windowMs}:${requireKey(name)}`);
   const { parts, at } = addition(key, 1, scope.put({ ...exactly(window), tags: [] }, "rateLimit"));
   const outcome = (result: Result): RateLimit => {
@@ -105,7 +105,10 @@ function sumOf(key: string, sum: Result): number {
   return Number(sum);
 }
 
-/** The owner adds to decimal digits only, so a structured or compressed integer is rewritten as those. Throws WRONG_TYPE for a collection. */
+/**
+ * The owner can increment only decimal text, so this rewrites a structured or compressed integer in that
+ * form. Throws WRONG_TYPE for a collection.
+ */
 async function rewriteAsCounter(scope: Scope<unknown>, name: string, call?: CallOptions): Promise<void> {
   const key = scope.key(name);
   const found = await find(scope, key, call);

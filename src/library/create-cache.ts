@@ -104,7 +104,7 @@ export interface CreateCacheOptions<V> extends MemberOptions, CodecOptions<V> {
   readonly near?: false | NearOptions;
   /** Eviction policy at `maxMemory`; see {@link EvictionPolicy}. Default: `"s3-fifo"`. */
   readonly eviction?: EvictionPolicy;
-  /** As `--no-evict`, for a member of a cluster whose servers have that flag. Must match on all members. */
+  /** Like `--no-evict`, for a member of a cluster whose servers have that flag. Must match on all members. */
   readonly noEvict?: readonly string[];
   /**
    * Persists entries on disk, so that they survive a restart of this process or the whole cluster. Default: memory
@@ -142,7 +142,7 @@ const optionNames = [
 const joinModes = ["wait", "background"] as const;
 const embeddedShare = 1 / 10;
 const nearBytesMin = 1024 * 1024;
-/** An application has other things to keep in memory. */
+/** The default memory limit is low, because the cache shares the process with the application. */
 const embeddedBytesMax = 256 * 1024 * 1024;
 
 function storageOf(options: StorageOptions): Partial<StorageConfig> {
@@ -190,7 +190,7 @@ function checkedData(data: CacheDataOptions, role: Role | undefined): CacheDataO
   };
 }
 
-/** The application goes on if its disk fails. */
+/** A disk failure is only logged, so that the application keeps running. */
 function dataOf({ dir, fsync = "everysec", atticMax, atticFull }: CacheDataOptions, log: Log): DataOptions {
   const failed = (error: unknown): void => {
     const message = "the disk is no longer writable: this node keeps serving from memory";

@@ -1,4 +1,6 @@
-/** Single entries with all that they have, and changes that rest on what was there. */
+/**
+ * Reads of an entry with its metadata, and conditional writes: `entry`, `compareAndSet`, `pull` and `update`.
+ */
 
 import { RingcacheError } from "../base/errors.ts";
 import { sleep } from "../base/runtime.ts";
@@ -41,10 +43,13 @@ export interface Stored {
 }
 
 export const updatesMax = 50;
-/** Doubled with each attempt: of many callers at once few meet again. */
+/**
+ * The cap of the randomized backoff, which doubles with each attempt so that concurrent callers rarely
+ * collide again.
+ */
 const pauseMsMax = 250;
 
-/** The entry as it is kept. Its bytes are the caller's own. */
+/** Reads the raw entry, even if it is stale. Its bytes are copied, so the caller may keep them. */
 export function find(scope: Scope<unknown>, key: Buffer, call?: CallOptions): Promise<Found | undefined> {
   return scope.run(
     ofKey(Code.find, key),
@@ -160,7 +165,7 @@ export function tooManyConflicts(): RingcacheError {
   );
 }
 
-/** What isn't told anew stays as it is. */
+/** Carries over the entry's expiry settings and tags, unless `options` overrides them. */
 export function keptOf(
   { lifeMs, idleMs, staleMs, tags, isExempt }: Found,
   put: Put,

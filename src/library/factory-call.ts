@@ -1,4 +1,6 @@
-/** One call of an application's function that makes a value, and what it says of it. */
+/**
+ * One call of a `getOrSet` factory: its timeout, its context argument, and the tracking of nested factories.
+ */
 import { AsyncLocalStorage } from "node:async_hooks";
 import { messageOf, RingcacheError } from "../base/errors.ts";
 import type { Runtime } from "../base/runtime.ts";
@@ -8,13 +10,16 @@ import { Flag } from "../storage/extension.ts";
 import { type Duration, requireDuration } from "./options/durations.ts";
 import { type EntryOptions, putFrom, tagBytes } from "./options/entry-options.ts";
 
-/** A value that is being made. */
+/** A running factory, tracked in the async context. */
 export interface Making {
   readonly clusterId: string | object;
   readonly key: Buffer;
-  /** When its factory has failed, on the monotonic clock. */
+  /** When the factory times out, on the monotonic clock. */
   readonly untilMs: number;
-  /** Its factory has ended, but may have left something behind that goes on: a connection, say, whose events come from within it for ever. */
+  /**
+   * The factory has finished. Its async context can outlive it, for example in the events of a connection
+   * that it opened.
+   */
   isOver: boolean;
 }
 
@@ -22,13 +27,16 @@ const longAgoMs = 1;
 
 const making = new AsyncLocalStorage<readonly Making[]>();
 
-/** The values that wait for whatever is done here, each for the next one: a circle would wait for itself. */
+/**
+ * The running factories that enclose the current call, outermost first. Used to detect cycles, which would
+ * deadlock.
+ */
 export function madeHere(): readonly Making[] {
   const all = making.getStore() ?? [];
   return all.slice(all.findLastIndex(({ isOver }) => isOver) + 1);
 }
 
-/** Whatever `make` does is for the sake of these. */
+/** Runs `make` with `all` as its enclosing factories. */
 export function makeWithin<T>(all: readonly Making[], make: () => T): T {
   return making.run(all, make);
 }
@@ -53,13 +61,15 @@ export interface FactoryContext<V> {
 export class FactoryCall<V> implements FactoryContext<V> {
   readonly key: string;
   readonly stale?: { readonly value: V; readonly ageMs: number };
-  /** Made for those who look at it: few do, and it costs as much as the rest of the call. */
+  /**
+   * Created on demand: few factories use the signal, and creating it costs as much as the rest of the call.
+   */
   #abort: AbortController | undefined;
   #late: RingcacheError | undefined;
   readonly #tags = new Set<string>();
   readonly #staleTags: readonly Buffer[];
   #ttl: Duration | undefined;
-  /** What it makes is for its caller only. */
+  /** The factory called `skip`, so its value is neither stored nor shared. */
   isSkipped = false;
 
   constructor(key: string, stale: FactoryContext<V>["stale"], staleTags: readonly Buffer[] = []) {
@@ -74,7 +84,7 @@ export class FactoryCall<V> implements FactoryContext<V> {
     return this.#abort.signal;
   }
 
-  // Factories take the context apart.
+  // These are arrow functions, because factories destructure the context.
   readonly ttl = (ttl: Duration): void => {
     requireDuration(ttl, "ttl", { code: "TTL_INVALID" });
     this.#ttl = ttl;
@@ -99,7 +109,7 @@ export class FactoryCall<V> implements FactoryContext<V> {
     throw new RingcacheError("FACTORY_FAILED", `there is no stale value of "${this.key}" to reuse`);
   };
 
-  /** What the value is to be stored with. Throws OPTION_INVALID for too many tags, and TTL_INVALID. */
+  /** The options with which the value is stored. Throws OPTION_INVALID for too many tags, and TTL_INVALID. */
   putWith(entry: EntryOptions, negativeTtlMs: number, value: V | undefined, runtime: Runtime): Put {
     const tags = [...new Set([...(entry.tags ?? []), ...this.#tags])];
     if (value !== undefined) return putFrom({ ...entry, tags, ttl: this.#ttl ?? entry.ttl ?? 0 }, runtime);
@@ -108,7 +118,9 @@ export class FactoryCall<V> implements FactoryContext<V> {
     return { ...putFrom({ tags }, runtime), flags: Flag.nothing, expiry };
   }
 
-  /** Throws FACTORY_FAILED with what it has thrown as the cause, and FACTORY_TIMEOUT. */
+  /**
+   * Runs the factory. Throws FACTORY_TIMEOUT, or FACTORY_FAILED with the factory's exception as its cause.
+   */
   carryOut(
     factory: (context: FactoryContext<V>) => V | undefined | Promise<V | undefined>,
     runtime: Runtime,

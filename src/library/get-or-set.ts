@@ -9,7 +9,10 @@ import type { Scope } from "./scope.ts";
 
 const noOptions: LoadOptions = {};
 
-/** See `Cache.getOrSet`. Not `async`, which would add promises to every hit, so it can also throw. */
+/**
+ * See `Cache.getOrSet`. It can throw synchronously, because making it `async` would add promises to every
+ * hit.
+ */
 export function getOrSet<V>(
   scope: Scope<V>,
   key: string,
@@ -34,7 +37,10 @@ export function getOrSet<V>(
   return found.then((value) => (value === undefined ? miss() : counts.read(value)), miss);
 }
 
-/** Whatever is slow or fails here is left to the load, which can fall back to the factory and reports errors. */
+/**
+ * Tries a plain read. If that is slow or fails, the load takes over, which can fall back to the factory and
+ * reports errors.
+ */
 function tryHit<V>(
   scope: Scope<V>,
   key: string,

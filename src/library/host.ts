@@ -1,4 +1,7 @@
-/** The node behind a cache and all its namespaces, and what they share. */
+/**
+ * The state shared by a cache and all its namespaces: the node, circuit breaker, near cache and loads in
+ * progress.
+ */
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive, type Runtime } from "../base/runtime.ts";
 import type { Request } from "../cache/keyspace/operation.ts";
@@ -24,9 +27,9 @@ export interface HostParts {
   readonly log?: Log;
   /** Absent: nothing is traced. */
   readonly spans?: Spans | undefined;
-  /** For values that were read, in this process; absent: none are kept. */
+  /** The near cache's memory limit. Absent if it is disabled. */
   readonly nearBytesMax?: number | undefined;
-  /** Closes what was opened for the cache, once the node has left. */
+  /** Closes the resources that were opened for the cache. Called after the node has left. */
   release(): Promise<void>;
 }
 
@@ -45,13 +48,13 @@ export class Host {
   readonly flights: FlightRoom;
   readonly unstored: Unstored;
   readonly closed: Promise<void>;
-  /** Undefined once the node has joined. Until then the next three are. */
+  /** Undefined once the node has joined. The next three fields are undefined until then. */
   joining: BackgroundJoin<HostParts> | undefined;
   ownReads: OwnReads | undefined;
-  /** Undefined: what was read isn't kept. */
+  /** Undefined if the near cache is disabled. */
   near: NearCache | undefined;
   spans: Spans | undefined;
-  /** Of keys whose values are being compressed, by their bytes as Latin-1: see `Scope.store`. */
+  /** Writes whose values are still being compressed, by key as Latin-1. See `Scope.store`. */
   readonly #compressing = new Map<string, Promise<void>>();
   #parts: HostParts | undefined;
   #signals: ShutdownSignals | undefined;
@@ -82,7 +85,7 @@ export class Host {
     return this.#parts.node;
   }
 
-  /** Waits for the node as long as an operation would. */
+  /** Waits for the node to join, with the same deadline as an operation. */
   async joined({ signal, timeout }: CallOptions = {}): Promise<void> {
     throwIfAborted(signal);
     const joined = this.joining?.joined(
@@ -91,13 +94,13 @@ export class Host {
     if (joined !== undefined) await (signal === undefined ? joined : unlessAborted(joined, signal, "none"));
   }
 
-  /** As `CacheNode.execute`, and may be called before the node has joined. */
+  /** Like `CacheNode.execute`, but may be called before the node has joined. */
   execute(request: Request, done: Done, deadlineMs?: number): void {
     if (this.#parts !== undefined) this.#parts.node.execute(request, done, deadlineMs);
     else this.#executeOnceJoined(request, done, deadlineMs ?? this.requestDeadlineMs);
   }
 
-  /** As `CacheNode.tryRead`, and may be called before the node has joined. */
+  /** Like `CacheNode.tryRead`, but may be called before the node has joined. */
   tryRead(request: Request, done: Done, waitMs: number): void {
     if (this.#parts !== undefined) this.#parts.node.tryRead(request, done, waitMs);
     else this.#executeOnceJoined(request, done, waitMs);
@@ -107,12 +110,12 @@ export class Host {
     return this.#compressing.size > 0;
   }
 
-  /** What has to be sent before anything else about that key is; nearly always undefined. */
+  /** The pending write that must be sent before any other request for the key. Nearly always undefined. */
   before(key: Span | undefined): Promise<void> | undefined {
     return this.#compressing.size === 0 || key === undefined ? undefined : this.#compressing.get(key.latin1);
   }
 
-  /** Whatever is asked about the key from now on is sent after that, or after it has failed. */
+  /** Holds back later requests for the key until `sent` resolves or rejects. */
   sends(key: Span, sent: Promise<unknown>): void {
     const name = key.latin1;
     const ended = sent.then(ignored, ignored).then(() => {
@@ -121,12 +124,15 @@ export class Host {
     this.#compressing.set(name, ended);
   }
 
-  /** Hands over on SIGTERM and SIGINT, until the cache closes. */
+  /** Hands over the node's partitions on SIGTERM and SIGINT, until the cache closes. */
   closeOnSignals(): void {
     if (this.#closing === undefined) this.#signals ??= new ShutdownSignals(this);
   }
 
-  /** Hands over, and keeps executing operations. A node that hasn't joined must not take partitions any more. */
+  /**
+   * Hands over the node's partitions but keeps executing operations. A node that is still joining is stopped,
+   * so that it takes none.
+   */
   async drain(): Promise<void> {
     await this.joining?.stop(new RingcacheError("NOT_READY", "the process is shutting down"));
     await (this.#closing ?? this.#parts?.node.drain());

@@ -1,4 +1,4 @@
-/** What ends many entries at once: one write to each partition, whatever the number of entries. */
+/** `invalidateTag` and `clear`. They cost one write per partition, regardless of the number of entries. */
 
 import { RingcacheError } from "../base/errors.ts";
 import { Code, type Operation, operation, type Run } from "../cache/keyspace/operation.ts";

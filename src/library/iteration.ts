@@ -1,4 +1,7 @@
-/** All entries of the cluster, partition by partition. A partition has its keys in the same order on every node, so each comes once wherever it moves meanwhile. */
+/**
+ * Iterates over the cluster's entries, one partition at a time. A partition's keys have the same order on
+ * every node, so each is returned once even if the partition moves.
+ */
 import { isUtf8 } from "node:buffer";
 import { RingcacheError } from "../base/errors.ts";
 import { Code, ofKey, operation, runOf } from "../cache/keyspace/operation.ts";
@@ -17,7 +20,7 @@ export interface IterationOptions extends CallOptions {
 }
 
 const names = ["prefix", ...callOptionNames];
-/** Of keys, and of values unless one is larger, that are here at a time. */
+/** Limits on the keys and value bytes held in memory at a time. A larger value is read on its own. */
 const pageEntries = 256;
 const pageBytes = 1024 * 1024;
 
@@ -71,7 +74,7 @@ async function* pagesOf(
       const scan = scanOf(0, cursor, pageEntries, pattern);
       const page = (result: Result): Page & { next: number } => {
         const [[next, found]] = result as unknown as [[number, Span[]]];
-        // A key that another door has stored may be empty, or no text.
+        // A key stored through the Redis or HTTP API may be empty or not UTF-8.
         const keys = found
           .map(({ buffer }) => Buffer.from(buffer))
           .filter((key) => key.length > 0 && isUtf8(key));
@@ -84,7 +87,10 @@ async function* pagesOf(
   }
 }
 
-/** Of the first of these keys, and of as many more as make a page: at least one. Undefined: it has gone meanwhile. */
+/**
+ * Reads the values of as many leading keys as fit in a page, but at least one. A value is undefined if its
+ * key has been removed meanwhile.
+ */
 async function valuesOf<V>(
   scope: Scope<V>,
   partition: number,
@@ -104,7 +110,7 @@ async function valuesOf<V>(
   return [await scope.run(reads[0]!, decoded, call)];
 }
 
-/** Matches what begins with `prefix`: see `cache/operations/types/glob.ts`. */
+/** A glob pattern for the keys that start with `prefix`. See `cache/operations/types/glob.ts`. */
 function patternOf(prefix: string): Buffer {
   return Buffer.from(`${prefix.replace(/[*?[\]\\^-]/g, "\\$&")}*`);
 }

@@ -45,7 +45,7 @@ class World {
   readonly calls: Promise<unknown>[] = [];
   readonly violations: string[] = [];
   step = 0;
-  /** No call that starts from now on may return less. */
+  /** No call that starts from now on may return a lower value. */
   floor = 0;
   /** The last step that removed the value or made it stale. */
   removedIn = 0;
@@ -86,7 +86,7 @@ class World {
     if (load === undefined) return;
     load.end(ending);
     await load.forced;
-    // A background refresh ends with up to three requests, and each is followed by one of these.
+    // A background refresh finishes with up to three requests. Each round trip here waits for one of them.
     for (let i = 0; i < 3; i++) await nextTick().then(() => load.cache.entry(this.key));
     if (ending === "undefined") this.removedIn = this.step;
     if (ending === "failure" || (ending === "value" && load.forced === undefined)) return;

@@ -1,4 +1,4 @@
-/** `getOrSetMany`: the values that are there, and those that one call of the factory makes of all that are missing. */
+/** `getOrSetMany`: reads the cached values, and loads the missing ones with one factory call per batch. */
 import { RingcacheError } from "../base/errors.ts";
 import { type Runtime, type Timer, unlessLate } from "../base/runtime.ts";
 import { described, requireFunction, requireIterable } from "../config/options.ts";
@@ -22,22 +22,25 @@ export type Pairs<V> = Iterable<readonly [string, V | undefined]>;
 /** Returns key-value pairs, such as a Map. Omitted keys have no value. */
 export type ManyFactory<V> = (context: ManyContext<V>) => Pairs<V> | Promise<Pairs<V>>;
 
-/** So long the factory waits for nodes that haven't said yet which keys are missing. */
+/** How long the factory call waits for owners that haven't yet reported which keys are missing. */
 const gatherMsMax = 250;
 
 interface Wanted<V> {
   readonly context: FactoryContext<V>;
-  /** For whose sake it is made: see {@link madeHere}. */
+  /** The enclosing factories. See {@link madeHere}. */
   readonly within: readonly Making[];
   resolve(value: V | undefined): void;
   reject(error: unknown): void;
 }
 
-/** Makes one call of many: each key is loaded for itself, and what this process is to make for them is made together. */
+/**
+ * Each key has its own single-flight load. This class combines the loads that fall to this process into one
+ * factory call.
+ */
 class Gathering<V> {
   readonly #factory: ManyFactory<V>;
   readonly #runtime: Runtime;
-  /** Those of which it isn't known yet whether this process has to make them. */
+  /** The keys for which it is not yet known whether this process must load them. */
   readonly #open: Set<string>;
   #wanted: Wanted<V>[] = [];
   #timer: Timer | undefined;
@@ -56,10 +59,11 @@ class Gathering<V> {
       this.settled(context.key);
     });
 
-  /** This process has to make the key's value, or needn't. */
+  /** Records that it is now known whether this process loads the key. */
   settled(key: string): void {
     this.#open.delete(key);
-    // Those that come together later, when somebody else has failed to make them, are made together, too.
+    // Deferring the call also batches keys that arrive together later, after another caller has failed to
+    // load them.
     if (this.#open.size === 0 && this.#wanted.length > 0) this.#runtime.soon(() => this.#call());
   }
 

@@ -1,4 +1,4 @@
-/** `getOrSet` and tags through three nodes: each test says what an application counts on. */
+/** Tests the guarantees of `getOrSet` and tags on a three-node cluster. */
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { type Cache, createCache, Embedded } from "../index.ts";
 
@@ -18,7 +18,7 @@ afterAll(async () => {
   for (const cache of caches) await cache.close();
 });
 
-/** A factory that waits until it is let go. */
+/** A factory that blocks until `open` is called. */
 function held(value: string | undefined): {
   count: number;
   open(): void;
@@ -140,7 +140,7 @@ test("a stale value is there while the next one is made, and when that fails", a
     throw new Error("no database");
   };
   expect(await a().getOrSet("stale", fails, options)).toBe("two");
-  // Nobody tries again for a while.
+  // No node retries the factory until `retryAfter` has passed.
   expect(await b().getOrSet("stale", () => "three", options)).toBe("two");
 });
 
@@ -158,7 +158,7 @@ test("without a stale value everybody who waits is told why there is none, and t
     expect(first).rejects.toMatchObject({ ...failed, cause: new Error("no database") }),
     expect(second).rejects.toMatchObject(failed),
   ]);
-  // What a node asks another is answered in that order: so the second caller waits by now.
+  // Requests between two nodes are handled in order, so after these reads the second caller is waiting.
   for (let i = 0; i < 5; i++) await b().get("fails");
   gate.open();
   await both;

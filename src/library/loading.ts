@@ -1,4 +1,8 @@
-/** `getOrSet`: a value that is there, or that one caller in the whole cluster makes for all. */
+/**
+ * The miss path of `getOrSet`: a single-flight load. The key's owner lets one caller in the cluster run its
+ * factory, while the others wait or use a stale value. If the cache is unavailable, the factory runs without
+ * it.
+ */
 
 import { messageOf, RingcacheError } from "../base/errors.ts";
 import { type Runtime, sleep, unlessLate } from "../base/runtime.ts";
@@ -18,14 +22,14 @@ import type { FlightRoom, Outcome } from "./shared-loads.ts";
 
 export type Factory<V> = (context: FactoryContext<V>) => V | undefined | Promise<V | undefined>;
 
-/** A value as entries have it. */
+/** A value in its stored form. */
 export interface EncodedValue {
   readonly bytes: Buffer;
   readonly flags: number;
   readonly plainBytes: number;
 }
 
-/** What a load is about, whatever the cache's values are. */
+/** The key being loaded, with the codec and services that its load needs. */
 export interface Subject<V> {
   readonly name: string;
   readonly namespace: string;
@@ -39,9 +43,9 @@ export interface Subject<V> {
   readonly reader?: number | undefined;
   encode(value: V): EncodedValue | Promise<EncodedValue>;
   decode(found: Found): V | Promise<V>;
-  /** The factory has made a value that the cluster doesn't have. */
+  /** Reports a loaded value that could not be stored in the cluster. */
   unstored(why: unknown): void;
-  /** Somebody else makes the value, and it is waited for. */
+  /** Called when this load starts waiting for another caller's factory. */
   waits?(): void;
 }
 
@@ -53,14 +57,20 @@ export class Loading<V> {
   readonly #rules: LoadRules;
   readonly #entry: EntryOptions;
   readonly #askedAtMs: number;
-  /** What the factory has returned; it may not be stored yet. */
+  /** The factory's result, which may not be stored yet. */
   #result: { readonly value: V | undefined } | undefined;
-  /** The key can no longer hold a value from before this load, or the factory has asked to leave it. */
+  /**
+   * The key can no longer hold a value from before this load, or the factory called `skip` to leave it
+   * unchanged.
+   */
   #isSettled = false;
   /** Set for a call inside another factory: when it stops waiting for other loads, which may be waiting for it. */
   #nestedUntilMs: number | undefined;
 
-  /** `entry`: what the entry is stored with, unless the factory says otherwise. `askedAtMs`: when the caller's timeout began. */
+  /**
+   * `entry` has the options for storing the value, which the factory may override. `askedAtMs` is when the
+   * caller's timeout started.
+   */
   constructor(
     subject: Subject<V>,
     factory: Factory<V>,
@@ -86,7 +96,10 @@ export class Loading<V> {
     }
   }
 
-  /** A forced refresh could not store its value. Once it has returned, nobody may read the older one. */
+  /**
+   * Deletes the old value when a forced refresh could not store its own. No read may return the old value
+   * after the refresh has returned.
+   */
   async #removeOlder(): Promise<void> {
     const { key, room } = this.#subject;
     try {
@@ -105,7 +118,8 @@ export class Loading<V> {
       if (outer.clusterId === room.clusterId && outer.key.equals(key)) {
         throw new RingcacheError("FACTORY_FAILED", `the factory for "${name}" requested its own key`);
       }
-      // Two factories may ask for each other's key: whoever waits in one must have the time left to make the value itself.
+      // Two factories may request each other's key. A nested call must stop waiting while it still has time
+      // to load the value itself.
       waitMs = Math.min(waitMs, (outer.untilMs - nowMs) / 2);
     }
     const untilMs = nowMs + waitMs;
@@ -123,7 +137,7 @@ export class Loading<V> {
       }
       const done = await this.#inTime(this.#follow(loaded, untilMs), () => this.#result ?? this.#timedOut());
       if (done !== undefined) return done.value;
-      // Whoever was to make it is gone, or its partition is on its way.
+      // Retry: the loading caller is gone, or the partition is moving.
       await sleep(runtime, againMs);
     }
     return await this.#inTime(this.#alone("another caller's load is taking too long"), () =>
@@ -131,7 +145,10 @@ export class Loading<V> {
     );
   }
 
-  /** As `work`, or as `late` once the caller's timeout has passed. The work goes on. */
+  /**
+   * Settles like `work`, or with the result of `late` once the caller's timeout has passed. The work is not
+   * cancelled.
+   */
   #inTime<T>(work: Promise<T>, late: () => T, fromMs = this.#askedAtMs): Promise<T> {
     const { runtime } = this.#subject;
     const { timeoutMs } = this.#rules;
@@ -149,7 +166,7 @@ export class Loading<V> {
     if (onError !== undefined) void reportHidden(onError, error, { key: name, namespace, reason });
   }
 
-  /** Undefined: ask again. */
+  /** Acts on the owner's reply. Returns undefined if the request must be repeated. */
   async #follow(loaded: Loaded, untilMs: number): Promise<{ readonly value: V | undefined } | undefined> {
     const { status, token } = loaded;
     // A forced refresh never answers with the previous value.
@@ -171,14 +188,17 @@ export class Loading<V> {
     return { value: outcome.kind === "value" ? outcome.value : await this.#valueIn(outcome) };
   }
 
-  /** What somebody else's factory has brought. */
+  /** Returns the value of another caller's load, or throws its error. */
   async #valueIn(outcome: Outcome): Promise<V | undefined> {
     if (outcome.kind === "found") return await this.#valueOf(outcome.found);
     if (outcome.kind === "failed") throw outcome.error;
     return undefined;
   }
 
-  /** Undefined: nobody here can read it, so it is as good as none, and was removed. */
+  /**
+   * Decodes a hit. A value that can't be decoded is removed, and undefined is returned so that it is loaded
+   * again.
+   */
   async #hit(found: Found): Promise<{ readonly value: V | undefined } | undefined> {
     try {
       return { value: await this.#kept(found) };
@@ -199,20 +219,23 @@ export class Loading<V> {
     return unlessLate(runtime, others, Math.max(untilMs - runtime.monotonicMs(), 1), again);
   }
 
-  /** After the soft timeout, the stale value has to do, if there is one; the factory goes on. */
+  /**
+   * If there is a stale value, stops waiting at the soft timeout so that it can be served. The factory keeps
+   * running.
+   */
   #orStale(made: Promise<Made<V>>, found: Found | undefined): Promise<Made<V> | Late> {
     const { softTimeoutMs } = this.#rules;
     if (found === undefined || softTimeoutMs === undefined) return made;
     return unlessLate<Made<V> | Late>(this.#subject.runtime, made, softTimeoutMs, () => ({ kind: "late" }));
   }
 
-  /** Makes the value for everybody, and never rejects. */
+  /** Runs the factory on behalf of all callers. Never rejects. */
   #make(token: Token, found: Found | undefined): Promise<Made<V>> {
     const { key, room } = this.#subject;
     const made = this.#bring(token, found);
     const shared = made.then((done): Outcome | Promise<Outcome> => {
       if (done.kind !== "value") return done;
-      // Whoever waits here has values of its own: none is shared between callers.
+      // Local waiters get the encoded value and decode it themselves, so that callers never share an object.
       return done.found === undefined ? { kind: "full" } : { kind: "found", found: done.found };
     });
     room.make(key, token, shared);
@@ -235,7 +258,7 @@ export class Loading<V> {
     this.#result = { value };
     this.#isSettled = call.isSkipped;
     const stored = await this.#store(call, token, value, found).catch(async (error: unknown) => {
-      // The caller has its value all the same.
+      // The caller still gets its value.
       this.#subject.unstored(error);
       this.#report(error, "store");
       await room.abandon(key, token, { outcome: "refused", message: messageOf(error) }).catch(ignored);
@@ -246,7 +269,7 @@ export class Loading<V> {
     return { kind: "nothing" };
   }
 
-  /** Ends the load at the owner. Returns what callers in this process may share, if anything. */
+  /** Completes the load at the owner. Returns the encoded value if callers in this process may share it. */
   async #store(
     call: FactoryCall<V>,
     token: Token,
@@ -289,7 +312,10 @@ export class Loading<V> {
     return await this.#inTime(this.#alone(error), () => this.#timedOut(), runtime.monotonicMs());
   }
 
-  /** Without the cluster: what is made isn't stored, but is for all who have asked for it in this process by then. */
+  /**
+   * Loads without the cluster. The value isn't stored, but is shared with local callers whose calls began
+   * before the load did.
+   */
   async #alone(why: unknown): Promise<V | undefined> {
     const { counts, encode, key, name, room, runtime, unstored, waits } = this.#subject;
     const other = room.madeAlone(key, this.#askedAtMs);
@@ -324,7 +350,7 @@ export class Loading<V> {
     return unlessLate(runtime, other, this.#nestedUntilMs - runtime.monotonicMs(), () => ({ kind: "full" }));
   }
 
-  /** Only for this caller. */
+  /** Runs the factory for this caller only. */
   async #forMyself(call = new FactoryCall<V>(this.#subject.name, undefined)): Promise<V | undefined> {
     this.#subject.counts.misses++;
     const value = await this.#carryOut(call);
@@ -339,7 +365,7 @@ export class Loading<V> {
       const value = await this.#subject.decode(found);
       return new FactoryCall<V>(name, { value, ageMs: found.ageMs ?? 0 }, found.tags);
     } catch {
-      // It was written by another serializer: as good as none.
+      // Ignore a value that was written with another serializer.
       return new FactoryCall<V>(name, undefined);
     }
   }
@@ -363,7 +389,7 @@ export class Loading<V> {
     return made;
   }
 
-  /** What the cache had all the time. */
+  /** Returns the cached value, and counts it as a hit or a stale read. */
   #kept(found: Found): Promise<V | undefined> {
     if (found.isStale) this.#subject.counts.stale++;
     else this.#subject.counts.hits++;

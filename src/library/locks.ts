@@ -1,4 +1,7 @@
-/** Locks that end by themselves, and whose holders can be told apart by whatever they guard. */
+/**
+ * Distributed locks with a TTL and a fencing token, by which the protected resource can reject a former
+ * holder.
+ */
 
 import { sleep } from "../base/runtime.ts";
 import { fromNow } from "../cache/keyspace/expiry.ts";
@@ -27,14 +30,17 @@ export interface LockOptions extends CallOptions {
 }
 
 const names = ["ttl", "wait", ...callOptionNames];
-/** What locks are called among the entries. */
+/** Locks are entries with this key prefix. */
 const lockPrefix = "lock:";
 /** The feature level that introduced locks. */
 const locksLevel = 2;
 const holderBytes = 16;
-/** Its owner tells who waits when the lock is free; but that owner may be gone, and must be asked anew by then. */
+/**
+ * The key's owner notifies waiters when the lock is released. That owner may fail, so a waiter retries at
+ * least this often.
+ */
 const waitMsMax = 2_000;
-/** Before the next attempt if nobody can say when the lock is free. */
+/** The delay before the next attempt if waiting at the owner fails. */
 const pauseMs = 100;
 
 /** See `Cache.lock`. */
@@ -48,7 +54,7 @@ export async function lock(
   const waitMs = options.wait === undefined ? 0 : requireDuration(options.wait, "wait");
   const { runtime } = scope.host;
   const key = scope.key(lockPrefix + name);
-  // A JSON text: whoever looks at it by another door can read it.
+  // The holder ID is JSON text, so that it is readable through the other APIs.
   const holder = Buffer.from(`"${runtime.randomBytes(holderBytes).toString("hex")}"`);
   const untilMs = runtime.monotonicMs() + waitMs;
   while (true) {
@@ -61,7 +67,10 @@ export async function lock(
   }
 }
 
-/** The keys that are not locks. Applications may use the same prefix for their entries, so the flag decides. */
+/**
+ * Filters out locks. They are recognized by their flag, because applications may use the same prefix for
+ * entries.
+ */
 export async function withoutLocks(
   scope: Scope<unknown>,
   keys: readonly Buffer[],
@@ -94,7 +103,7 @@ async function whileHeld(
   }
 }
 
-/** Never evicted. */
+/** The write options of a lock, which is pinned so that it is never evicted. */
 function held(ttlMs: number, condition: Put["if"]): Put {
   return { expiry: fromNow(ttlMs), flags: Flag.pinned, ...(condition && { if: condition }) };
 }
@@ -145,7 +154,10 @@ export class Lease implements AsyncDisposable {
     await this.release();
   }
 
-  /** A renewal that was carried out without an answer has given the lock another version: then it is looked up, and tried again. */
+  /**
+   * Runs `attempt`, and retries it with the current version if this holder still has the lock. The version
+   * differs after a renewal whose response was lost.
+   */
   async #ifMine(attempt: () => Promise<boolean>): Promise<boolean> {
     if (await attempt()) return true;
     const found = await find(this.#scope, this.#key);

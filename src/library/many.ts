@@ -1,4 +1,4 @@
-/** Many keys in one call. What can't be done for one of them says nothing about the others. */
+/** `getMany`, `setMany` and `deleteMany`. Each key succeeds or fails independently. */
 
 import { batchOperationsMax } from "../cache/keyspace/limits.ts";
 import { Code, ofKey } from "../cache/keyspace/operation.ts";
@@ -42,7 +42,7 @@ export async function getMany<V>(
   return found;
 }
 
-/** As {@link getMany}, and isn't counted. */
+/** Like {@link getMany}, but doesn't count hits and misses. */
 export async function readMany<V>(
   scope: Scope<V>,
   keys: Iterable<string>,
@@ -68,7 +68,7 @@ export async function setMany<V>(
   return await each(all, options, async ([key, value]) => {
     const encoded = scope.codec.encode(value);
     const bytes = scope.key(key);
-    // Each with a jitter of its own.
+    // The options are computed per entry, so that each gets its own jitter.
     return await scope.store(bytes, encoded, scope.put(options, "setMany"), () => true as const, options);
   });
 }
@@ -94,7 +94,7 @@ async function each<Item extends readonly [string, ...unknown[]], T>(
 ): Promise<Results<T>> {
   const results = new Results<T>();
   await inParts(items, call, async (part) => {
-    // What is sent in one turn reaches each owner in one message.
+    // Operations issued in the same tick reach each owner in one message.
     const outcomes = await Promise.allSettled(part.map(async (item) => one(item)));
     for (const [i, outcome] of outcomes.entries()) {
       const [key] = part[i]!;
@@ -105,7 +105,7 @@ async function each<Item extends readonly [string, ...unknown[]], T>(
   return results;
 }
 
-/** Each part begins when the one before it has ended. */
+/** Processes the items in chunks, one chunk at a time. */
 export async function inParts<Item>(
   items: Iterable<Item>,
   call: CallOptions | undefined,
@@ -127,7 +127,7 @@ export async function inParts<Item>(
   if (part.length > 0) await flush();
 }
 
-/** Resolves when every read has ended. Only those that need a message have a promise, and they share their frames. */
+/** Resolves when all reads have finished. Only remote reads allocate a promise, and they share frames. */
 async function readPart<V>(
   scope: Scope<V>,
   keys: readonly string[],

@@ -29,7 +29,7 @@ test("many keys in one call: each is answered for itself, wherever it is", async
   const found = await b!.namespace<number>("many").getMany([...names, "none", "\ud800"]);
   expect([...found]).toEqual(names.map((name, i) => [name, i]));
   expect([...found.errors]).toEqual([["\ud800", expect.objectContaining({ code: "KEY_INVALID" })]]);
-  // In UTF-8 they are of one to four bytes for each character.
+  // These keys have characters of one to four bytes in UTF-8.
   const long = "ü".repeat(40_000);
   const written = ["ü", "€ 1", "plain", "😀", "plain 2"];
   await a!.namespace<string>("many").setMany(written.map((name) => [name, name]));
@@ -119,7 +119,7 @@ test("updates of many callers are all in the result, and leave ttl and tags as t
   });
   expect(await counts[0]!.update("none", () => undefined)).toBeUndefined();
   let others = 0;
-  // Nobody waits between two attempts.
+  // Disable the backoff between attempts.
   const chance = vi.spyOn(Math, "random").mockReturnValue(0);
   const never = counts[0]!.update("u", async () => {
     await counts[1]!.set("u", { n: ++others });
@@ -227,7 +227,7 @@ test("one at a time has a lock, and each later holder a greater token", async ()
   const second = (await waiting)!;
   expect(second.token > first.token).toBe(true);
   expect([await first.release(), await first.renew()]).toEqual([false, false]);
-  // One whose answer was lost has changed the version without its holder's knowledge.
+  // Simulates a renewal whose response was lost: the version changes without the holder's knowledge.
   await a!.touch("lock:job", "5m");
   expect(await second.release()).toBe(true);
   expect(await a!.has("lock:job")).toBe(false);

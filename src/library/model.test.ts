@@ -1,21 +1,26 @@
-/** The cache against a Map of what there should be, under a clock that the test moves. */
+/** Compares the cache with a Map-based model, under a manual clock. */
 import fc from "fast-check";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import type { Cache, EntryOptions } from "../index.ts";
 import { createTestCache, type TestCache } from "../testing.ts";
 
-/** All times are in steps of so many minutes: a use is told to copies only now and then, but after each of these. */
+/**
+ * All times are multiples of this step. Reads extend an idle timeout only at intervals, and a step is longer
+ * than that interval.
+ */
 const stepMinutes = 10;
 
 interface Expected {
   readonly value: number;
   readonly tags: readonly string[];
-  /** When it ends however often it is used, and without being used; in steps. */
+  /**
+   * In steps: `lifeEnds` is the end of the TTL, and `ends` is when the entry expires unless it is read again.
+   */
   readonly lifeEnds: number;
   ends: number;
   readonly idle: number;
   readonly stale: number;
-  /** Since when its tag has made it a stale one. */
+  /** When a tag invalidation made the entry stale. */
   expiredAt?: number;
 }
 
@@ -26,7 +31,7 @@ interface Times {
   readonly tags: string[];
 }
 
-/** What there should be. */
+/** The expected contents of the cache. */
 class Model {
   now = 0;
   readonly #entries = new Map<string, Expected>();
@@ -36,7 +41,7 @@ class Model {
     this.#put(key, { value, tags, lifeEnds, idle, stale, ends: 0 });
   }
 
-  /** Another value, and all else as it was; or a new entry. */
+  /** Replaces the value and keeps the metadata, or creates the entry. */
   change(key: string, to: (value: number) => number): number {
     const entry = this.live(key);
     const value = to(entry?.value ?? 0);
@@ -50,7 +55,7 @@ class Model {
     return entry === undefined || entry.expiredAt !== undefined || entry.ends <= this.now ? undefined : entry;
   }
 
-  /** Counts as a use. */
+  /** Like `peek`, but resets the idle timeout. */
   live(key: string): Expected | undefined {
     const entry = this.peek(key);
     if (entry === undefined) return undefined;
@@ -58,7 +63,7 @@ class Model {
     return entry;
   }
 
-  /** Undefined if there is none, or if it may have gone or not. */
+  /** Returns the entry only if it is certain to be in its stale period. */
   stale(key: string): Expected | undefined {
     const entry = this.#entries.get(key);
     if (entry === undefined) return undefined;
@@ -120,14 +125,14 @@ interface Step extends Times {
 
 type Both = readonly [actual: unknown, expected: unknown];
 
-/** What each method says, and what it should say. */
+/** Runs each method on the cache and on the model, and returns both results. */
 const methods: Record<string, (users: Cache<number>, model: Model, step: Step) => Promise<Both>> = {
   get: async (users, model, { key }) => [await users.get(key), model.live(key)?.value],
   has: async (users, model, { key }) => [await users.has(key), model.live(key) !== undefined],
   entry: async (users, model, { key }) => {
     const found = await users.entry(key);
     const expected = model.live(key) ?? model.stale(key);
-    // Nobody says how long what a tag has made stale is kept.
+    // It is unspecified how long an entry is kept after a tag has made it stale.
     if (expected === undefined) return [found?.isStale ?? true, true];
     return [
       [found?.value, [...(found?.tags ?? [])].sort()],
@@ -167,7 +172,7 @@ const methods: Record<string, (users: Cache<number>, model: Model, step: Step) =
     const before = model.peek(key);
     if (before === undefined) model.store(key, by, step);
     else model.change(key, (value) => value + by);
-    // Counters that live for ever get a ttl from whoever has one.
+    // An increment with a TTL sets it on a counter that has no expiry.
     if (before?.ends === Number.POSITIVE_INFINITY && ttl > 0) model.touch(key, ttl);
     return [await users.increment(key, by, optionsOf(step)), model.peek(key)?.value];
   },

@@ -1,4 +1,4 @@
-/** Parts of a cache, told apart by what their keys begin with. */
+/** Namespaces: views of a cache that have their own key prefix and options. */
 import { RingcacheError } from "../base/errors.ts";
 import { described, requireBoolean, requireOptions, withDefaults } from "../config/options.ts";
 import { Codec, type CodecOptions, codecOptionNames } from "./encoding/codec.ts";
@@ -22,7 +22,7 @@ export const namespaceOptionNames: readonly string[] = [
   ...codecOptionNames,
 ] satisfies (keyof NamespaceOptions<unknown>)[];
 
-/** The settings that `options` names. Throws OPTION_INVALID. */
+/** Extracts the policy settings that are set in `options`. Throws OPTION_INVALID. */
 export function policyOf(options: NamespacePolicy): NamespacePolicy {
   const given = policyNames.filter((name) => options[name] !== undefined);
   for (const name of given) requireBoolean(options[name], name);

@@ -1,39 +1,51 @@
 /**
- * Keeps values out of the near cache that wouldn't pay for themselves: those of keys that change often, and most values
- * while the cache as a whole costs more than its hits save.
+ * The near cache's admission policy. It excludes values that would cost more than they save: those of
+ * frequently written keys, and most values while the near cache as a whole costs more than its hits save.
  */
 import type { Runtime } from "../base/runtime.ts";
 import type { NearReader } from "../cache/near/near-reader.ts";
 
-/** Fetching, keeping and invalidating a value costs about as much as so many hits save. With fewer it was wasted. */
+/**
+ * Fetching, keeping and invalidating a value costs about as much as this many hits save. An entry with fewer
+ * hits counts as wasted.
+ */
 export const usefulHits = 16;
-/** A key bypasses the near cache once its values have fallen short by so many hits. A few unlucky writes don't do that. */
+/**
+ * A key bypasses the near cache once its entries have fallen short by this many hits in total. A few unlucky
+ * writes don't reach that.
+ */
 const shortfallMax = 8 * usefulHits;
-/** So little waste isn't worth a miss. */
+/** Up to this many wasted entries per second don't justify the extra misses of restricting admission. */
 const toleratedPerSecond = 100;
-/** A key is tried again after so many reads, or after so many seconds with little waste. */
+/**
+ * A bypassed key is admitted again after `bypassedReads` reads, or after `quietSecondsMax` seconds with
+ * little waste.
+ */
 const bypassedReads = 1_000;
 const quietSecondsMax = 60;
 /** Keys that share a counter bypass the near cache together. */
 const counters = 65_536;
-/** While the cache doesn't pay, admission is reduced to one in so many misses. */
+/** While the near cache costs more than it saves, admission drops as low as one in this many misses. */
 const intervalMax = 1_024;
-/** Admission grows again only while hits save so many times the cost. Otherwise it would settle where nothing is gained. */
+/**
+ * Admission increases again only while savings exceed costs by this factor. Otherwise it would converge on
+ * the break-even point.
+ */
 const gainMin = 1.5;
 
 export class NearAdmission {
-  /** By hash: how many more reads bypass the near cache. Undefined while there is little waste. */
+  /** By key hash: how many more reads bypass the near cache. Undefined while there is little waste. */
   #bypasses: Uint16Array | undefined;
-  /** By hash: by how many hits its recent values fell short. */
+  /** By key hash: how far recent entries fell short of `usefulHits`. */
   readonly #shortfalls = new Uint8Array(counters);
   readonly #runtime: Pick<Runtime, "after">;
   readonly #reader: Pick<NearReader, "hits">;
-  /** Values that have ended in the present second, the wasted ones among them, and the totals at its start. */
+  /** The entries dropped in the current second, how many of them were wasted, and the totals at its start. */
   #ended = 0;
   #wasted = 0;
   #before = { hits: 0, misses: 0 };
   #misses = 0;
-  /** One in so many misses is admitted. */
+  /** One in this many misses is admitted. */
   #interval = 1;
   #isCounting = false;
 
@@ -42,7 +54,7 @@ export class NearAdmission {
     this.#reader = reader;
   }
 
-  /** Call it once per miss. */
+  /** Whether to cache the value. Call it once per miss. */
   admits(prefix: string, name: string): boolean {
     if (this.#bypasses === undefined) return true;
     if (++this.#misses % this.#interval !== 0) return false;
@@ -52,7 +64,7 @@ export class NearAdmission {
     return left === 0;
   }
 
-  /** The key was written after its value had so many hits. */
+  /** Records that a write invalidated the key's entry after `hits` hits. */
   invalidated(prefix: string, name: string, hits: number): void {
     const counter = counterOf(prefix, name);
     const shortfall = Math.min(Math.max(this.#shortfalls[counter]! + usefulHits - hits, 0), shortfallMax);
@@ -61,7 +73,7 @@ export class NearAdmission {
     if (shortfall === shortfallMax && this.#bypasses !== undefined) this.#bypasses[counter] = bypassedReads;
   }
 
-  /** A value has expired or was evicted after so many hits. */
+  /** Records that an entry was dropped after `hits` hits, for example by expiry or eviction. */
   ended(hits: number): void {
     const isWasted = hits < usefulHits;
     if (isWasted && !this.#isCounting) this.#countSecond(0);
@@ -71,7 +83,7 @@ export class NearAdmission {
     if (this.#wasted % toleratedPerSecond === 0 && !this.#saves(1)) this.#admitLess();
   }
 
-  /** Whether this second's hits have saved so many times what its ended values cost. */
+  /** Whether this second's hits saved at least `factor` times the cost of its dropped entries. */
   #saves(factor: number): boolean {
     return this.#reader.hits - this.#before.hits >= factor * this.#ended * usefulHits;
   }

@@ -37,7 +37,7 @@ test("a value that was read is at hand until somebody changes it, wherever", asy
   }
 });
 
-/** Reads until the process has a near copy. */
+/** Reads the key until it is in the near cache. */
 async function near(cache: Cache, key: string): Promise<unknown> {
   await until(
     async () => (await cache.get(key)) === undefined || cache.peek(key) !== undefined,
@@ -169,7 +169,8 @@ test("near copies take no more memory than they may, and those that are used sta
   for (const key of keys) {
     await cache.set(key, text);
     await cache.get(key);
-    // Keys may share a place, and then one is read anew when the other has changed.
+    // Keys may share a tracking slot, so writing another key can invalidate this one, which is then fetched
+    // again.
     await cache.get("used");
   }
   const kept = keys.filter((key) => cache.peek(key) !== undefined);

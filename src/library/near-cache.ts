@@ -1,6 +1,10 @@
 /**
- * Values that this process has read, beside it: `cache/near/` says which of them still hold. Callers share them, so they are frozen; what can't be frozen is read
- * anew from its bytes each time. (SIEVE, Zhang et al., NSDI'24: what was used stays, without a list to keep in order.)
+ * The near cache: decoded values that this process has read. `cache/near/` tracks which of them are still
+ * valid. Callers share the values, so they are frozen. A value that can't be frozen is decoded from its bytes
+ * on every read.
+ *
+ * Eviction uses SIEVE (Zhang et al., NSDI '24), which keeps used entries without reordering a list on each
+ * hit.
  */
 
 import { mutants } from "../base/mutants.ts";
@@ -14,16 +18,19 @@ import { requireKey } from "./encoding/keys.ts";
 import { share } from "./encoding/sharing.ts";
 import { NearAdmission } from "./near-admission.ts";
 
-/** Of an entry beside its key and value: its object, its place in the list and in the map. */
+/** An entry's overhead beyond its key and value: the object, its list links and its map slot. */
 const entryBytes = 250;
-/** Of a {@link Group} beside its prefix and entries. */
+/** The overhead of a {@link Group}, beyond its prefix and entries. */
 const groupBytes = 500;
-/** The clocks of two nodes differ by less: no copy outlives its entry. */
+/** Allows for 2% clock drift between nodes, so that a near-cache entry never outlives the owner's entry. */
 const lifeShare = 0.98;
-/** An entry that lives on as it is used is asked for that often. */
+/**
+ * An entry with an idle timeout is re-read from the cluster this many times per idle period, which keeps it
+ * alive.
+ */
 const usesPerIdle = 8;
 
-/** What was known before the owner was asked. */
+/** The state captured before a read is sent, so that invalidations during the read apply to its result. */
 export interface Question extends Omit<Copy, "place"> {
   readonly askedAtMs: number;
   /** See `NearNeighbours.orderOf`. */
@@ -46,7 +53,7 @@ function overheadBytesOf({ prefix }: Group<unknown>): number {
   return groupBytes + 2 * prefix.length;
 }
 
-/** One shape for all: a look-up is the same few machine instructions for each. */
+/** All entries have the same object shape, which keeps look-ups monomorphic. */
 class NearEntry<V> implements Copy {
   readonly source: Source;
   readonly partition: number;
@@ -56,7 +63,7 @@ class NearEntry<V> implements Copy {
   readonly name: string;
   readonly group: Group<V>;
   readonly value: V | undefined;
-  /** Undefined: callers share {@link value}. */
+  /** Set if the value must be decoded for each read. Otherwise callers share {@link value}. */
   readonly bytes: Buffer | undefined;
   readonly sizeBytes: number;
   /** On the monotonic clock. */
@@ -64,7 +71,7 @@ class NearEntry<V> implements Copy {
   readonly endsAtMs: number;
   isUsed = false;
   hits = 0;
-  /** In which of its source's renewals it was told as used. */
+  /** The source's renewal count when this entry was last reported as used. */
   toldIn = -1;
   newer: NearEntry<unknown> | undefined = undefined;
   older: NearEntry<unknown> | undefined = undefined;
@@ -93,7 +100,7 @@ class NearEntry<V> implements Copy {
     this.endsAtMs = askedAtMs + lifeMs * lifeShare;
   }
 
-  /** That share of its life is over. */
+  /** Whether the fraction `eager` of the entry's lifetime has passed. */
   isOld(nowMs: number, eager: number): boolean {
     return nowMs >= this.storedAtMs + eager * (this.endsAtMs - this.storedAtMs);
   }
@@ -107,7 +114,7 @@ export class NearCache {
   readonly #registries = new WeakMap<object, Registry<unknown>>();
   #newest: NearEntry<unknown> | undefined;
   #oldest: NearEntry<unknown> | undefined;
-  /** The next to be looked at when memory is short. */
+  /** SIEVE's hand: the next eviction candidate. */
   #hand: NearEntry<unknown> | undefined;
   #sizeBytes = 0;
   #size = 0;
@@ -127,7 +134,7 @@ export class NearCache {
     return this.#sizeBytes;
   }
 
-  /** Those whose keys begin with `prefix`, as that serializer reads them. */
+  /** Returns the view for one key prefix and serializer. */
   of<V>(prefix: string, codec: Codec<V>): NearValues<V> {
     let registry = this.#registries.get(codec.serializer);
     if (registry === undefined) {
@@ -184,7 +191,7 @@ export class NearCache {
   }
 }
 
-/** The near values of one namespace. */
+/** One namespace's view of the near cache. */
 export class NearValues<V> {
   readonly #near: NearCache;
   readonly #reader: NearReader;
@@ -212,7 +219,7 @@ export class NearValues<V> {
     return this.#lastGroup;
   }
 
-  /** Whether all members know such copies. */
+  /** Whether all members support near caches. */
   get isOn(): boolean {
     return this.#reader.isOn;
   }
@@ -222,7 +229,7 @@ export class NearValues<V> {
     return this.isOn && this.#near.admission.admits(this.#prefix, requireKey(name));
   }
 
-  /** As {@link find}, for callers who look at many at once. */
+  /** Like {@link find}, but reads the clock only once for consecutive synchronous calls. */
   peek(name: string): V | undefined {
     const value = this.#group === undefined ? undefined : this.find(name, undefined, this.#reader.callbackMs);
     // Hits include near hits. A miss isn't counted: it says nothing about the cluster, and a `get` usually follows.
@@ -230,7 +237,7 @@ export class NearValues<V> {
     return value;
   }
 
-  /** Undefined: there is none here. `eager`: nor if that share of its life is over. */
+  /** Returns undefined if there is no valid entry, or if the fraction `eager` of its lifetime has passed. */
   find(name: string, eager?: number, atMs?: number): V | undefined {
     const entry = this.#group?.entries.get(name);
     if (entry === undefined) return undefined;
@@ -239,7 +246,7 @@ export class NearValues<V> {
     if (nowMs >= entry.endsAtMs || !reader.holds(entry, nowMs)) {
       if (reader.isOverwritten(entry)) this.#near.admission.invalidated(this.#prefix, name, entry.hits);
       else if (nowMs >= entry.endsAtMs) this.#near.admission.ended(entry.hits);
-      // A lease that has run out may go on.
+      // An entry whose lease has lapsed is kept, because the lease may still be renewed.
       if (nowMs >= entry.endsAtMs || reader.isVoid(entry)) this.#near.remove(entry as NearEntry<unknown>);
       return undefined;
     }
@@ -258,8 +265,9 @@ export class NearValues<V> {
   }
 
   /**
-   * To be called before the owner is asked, and given to {@link keep} with what it has. Undefined: nothing may be kept just now.
-   * `isRead`: the answer will be a stored, fresh value, which a replica can track.
+   * Call before sending a read, and pass the result to {@link keep} along with the reply. Returns undefined
+   * if nothing can be cached at the moment. `isRead` means that the reply will be a stored, fresh value,
+   * which a replica can track.
    */
   ask(key: Buffer, isRead = false): Question | undefined {
     const { reader, runtime } = this.#near;
@@ -271,7 +279,10 @@ export class NearValues<V> {
     return source && { order, source, partition, place: tracked?.place, askedAt: reader.now, askedAtMs };
   }
 
-  /** The value of what was found, which is kept if its owner will tell when it changes. Its bytes are needed during the call only. */
+  /**
+   * Decodes the value, and caches it if the key is being tracked for invalidation. The bytes of `found` need
+   * to be valid only during the call.
+   */
   keep(name: string, question: Question, found: Found): V | Promise<V> {
     if (!isPacked(found)) return this.#keep(name, question, found, found.value);
     return this.#codec.unpack(copyOfFound(found)).then((plain) => this.#keep(name, question, found, plain));

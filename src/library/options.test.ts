@@ -7,7 +7,7 @@ beforeAll(async () => {
 });
 afterAll(() => cache.close());
 
-/** As somebody without TypeScript would call it. */
+/** Bypasses type checking, to pass what a JavaScript caller could. */
 const anything = (value: unknown): never => value as never;
 
 async function ttlMsOf(on: Cache, key: string): Promise<number> {
@@ -31,7 +31,7 @@ test.each<[unknown, number]>([
 ])("a ttl of %j is %i ms", async (ttl, ms) => {
   await cache.set("k", 1, anything(ttl === undefined ? undefined : { ttl }));
   const left = await ttlMsOf(cache, "k");
-  // The entry lives for a moment when it is looked at; a short one may be over.
+  // Some time passes before the TTL is read, so a short one may already have expired.
   if (ms > 1_000 || ms === 0) expect(left > ms - 30_000 && left <= ms).toBe(true);
 });
 

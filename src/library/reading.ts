@@ -1,4 +1,7 @@
-/** Reads of one fresh value: `get`, and the hits of `getOrSet`. Without a message to wait for, they return no promise. */
+/**
+ * Reads of one fresh value: `get`, and the hits of `getOrSet`. Reads that are served locally return without a
+ * promise.
+ */
 
 import { Code, getOf, type Operation, ofKey, operation } from "../cache/keyspace/operation.ts";
 import type { Result } from "../cache/keyspace/result.ts";
@@ -10,12 +13,13 @@ import { keySpan, requireKey } from "./encoding/keys.ts";
 import type { CallOptions } from "./options/calls.ts";
 import type { Scope } from "./scope.ts";
 
-/** Undefined: a miss. */
+/** Undefined means a miss. */
 export type Read<V> = V | undefined | Promise<V | undefined>;
 
 /**
- * Returns the key's value, and doesn't count it. `eager`: an entry is a miss once that share of its life is over.
- * `waitMs`: the read is optional, see `CacheNode.tryRead`. May also throw.
+ * Returns the key's value without counting a hit or miss. An entry is a miss once the fraction `eager` of its
+ * lifetime has passed. With `waitMs` the read is best effort; see `CacheNode.tryRead`. May throw
+ * synchronously.
  */
 export function read<V>(
   scope: Scope<V>,
@@ -28,7 +32,7 @@ export function read<V>(
   const kept = scope.findNear(name, eager);
   if (kept !== undefined) return kept;
   const isAdmitted = near?.admits(name) === true;
-  // Compressed values travel as they are, and are unpacked here.
+  // Compressed values are transferred compressed, and decompressed in this process.
   if (isAdmitted || eager !== undefined || codec.compressAboveBytes !== undefined) {
     return readEntry(scope, name, isAdmitted, call, eager, waitMs);
   }
@@ -43,7 +47,7 @@ export function read<V>(
   );
 }
 
-/** Reads the value with its metadata. `isNear`: it is to be kept in the near cache. */
+/** Reads the value with its metadata. With `isNear`, also adds it to the near cache. */
 function readEntry<V>(
   scope: Scope<V>,
   name: string,

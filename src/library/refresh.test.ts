@@ -18,7 +18,7 @@ afterAll(async () => {
   await other.close();
 });
 
-/** A call whose factory has started, and ends when the test says so. */
+/** Starts a `getOrSet` whose factory blocks until the test finishes or fails it. */
 async function start(cache: Cache, key: string, options: LoadOptions = { forceFresh: true }) {
   let result!: Promise<unknown>;
   const ends = await new Promise<{ resolve(value: unknown): void; reject(error: unknown): void }>(

@@ -1,4 +1,7 @@
-/** What the methods of one cache, or of one of its namespaces, work with. */
+/**
+ * The context of a cache or namespace: its key prefix, codec, defaults and policy, and the path by which it
+ * sends requests.
+ */
 
 import { RingcacheError } from "../base/errors.ts";
 import { Code, type Operation, operation, type Request, setOf } from "../cache/keyspace/operation.ts";
@@ -23,7 +26,7 @@ import { type CallOptions, run, unlessDue } from "./options/calls.ts";
 import { putWith, type SetOptions } from "./options/entry-options.ts";
 import type { DefaultOptions } from "./options/load-options.ts";
 
-/** Between a namespace and a key in it. */
+/** Separates a namespace from its keys. */
 export const separator = ":";
 
 /** How a namespace treats its entries and calls. Each setting is inherited unless it is set. */
@@ -46,7 +49,7 @@ export interface ScopeOptions<V> {
   readonly codec: Codec<V>;
   readonly defaults?: DefaultOptions | undefined;
   readonly policy?: NamespacePolicy;
-  /** In front of every key. */
+  /** Prepended to every key. */
   readonly prefix?: string;
 }
 
@@ -71,14 +74,14 @@ export class Scope<V> {
     this.counts = host.namespaces.of(this.namespace);
   }
 
-  /** Undefined: what was read isn't kept. */
+  /** Undefined if the near cache is disabled. */
   get near(): NearValues<V> | undefined {
     if (this.policy.near === false) return undefined;
     this.#near ??= this.host.near?.of(this.prefix, this.codec);
     return this.#near;
   }
 
-  /** For calls that need to know the cluster before they can build their requests. */
+  /** Waits for the node to join. Used by calls that need the cluster's state to build their requests. */
   joined(call?: CallOptions): Promise<void> {
     const { host } = this;
     return this.policy.failFast === true
@@ -92,7 +95,7 @@ export class Scope<V> {
     return keyBytes(this.prefix + key);
   }
 
-  /** As {@link NearValues.find}, unless an earlier write to the key is still being compressed. */
+  /** Like {@link NearValues.find}, but misses if an earlier write to the key is still being compressed. */
   findNear(key: string, eager: number | undefined): V | undefined {
     const { host, near } = this;
     if (near === undefined) return undefined;
@@ -100,7 +103,7 @@ export class Scope<V> {
     return isBehind ? undefined : near.find(key, eager);
   }
 
-  /** As `OwnReads.read`. Throws KEY_MISSING and KEY_INVALID. */
+  /** Like `OwnReads.read`. Throws KEY_MISSING and KEY_INVALID. */
   readOwn(key: string): V | undefined | typeof elsewhere {
     requireKey(key);
     const { codec, host, prefix } = this;
@@ -114,7 +117,7 @@ export class Scope<V> {
     return this.policy.evict === false ? { ...put, isExempt: true } : put;
   }
 
-  /** The factory as it was given or, where OpenTelemetry is set up, with a span around each call. */
+  /** Wraps each call of the factory in a span if OpenTelemetry is set up. */
   traced<C, T>(factory: (context: C) => T | Promise<T>): (context: C) => T | Promise<T> {
     const { spans } = this.host;
     if (spans === undefined) return factory;
@@ -129,7 +132,10 @@ export class Scope<V> {
     return (context) => spans.during(`LOAD ${platform}`, attributes, async () => factory(context));
   }
 
-  /** A result that says why an operation did nothing is thrown as FIELD_INVALID or WRONG_TYPE. `waitMs`: see `CacheNode.tryRead`. */
+  /**
+   * Executes the request and maps its result with `of`. A failure result is thrown as FIELD_INVALID or
+   * WRONG_TYPE. For `waitMs`, see `CacheNode.tryRead`.
+   */
   run<T>(request: Request, of: (result: Result) => T, call?: CallOptions, waitMs?: number): Promise<T> {
     const before = this.host.before(request.keys[0]);
     return before === undefined
@@ -138,8 +144,8 @@ export class Scope<V> {
   }
 
   /**
-   * Stores the value, compressed if that is asked for. That takes a while, and what is asked about the key meanwhile waits for it: so calls take effect in their
-   * order, awaited or not.
+   * Stores the value, compressing it if configured. Compression is asynchronous, so later requests for the
+   * key wait for it. Calls therefore take effect in order even if they are not awaited.
    */
   store<T>(
     key: Buffer,
@@ -183,7 +189,10 @@ export class Scope<V> {
   }
 }
 
-/** Stores the value. One that has nothing but a ttl is stored by the operations that every release knows. */
+/**
+ * Builds the write operation. A value with no options except a TTL uses the operations that every release
+ * supports.
+ */
 function storing(key: Buffer, { bytes, flags, plainBytes }: Encoded, put: Put): Operation {
   const { expiry = 0, if: condition } = put;
   if (flags === 0 && !hasMore(put)) {

@@ -1,4 +1,7 @@
-/** How this process takes part in loads: what it makes for others, and what others make for it. All callers of one key share each. */
+/**
+ * This process's side of single-flight loads: it requests, completes and waits for loads at the key's owner.
+ * Local callers of the same key share one request and one wait.
+ */
 
 import { RingcacheError } from "../base/errors.ts";
 import { microtask } from "../base/runtime.ts";
@@ -27,13 +30,16 @@ import type { CircuitBreaker, GuardedNode } from "./circuit-breaker.ts";
 import { decodeThrown, encodeThrown } from "./encoding/thrown.ts";
 import { type CallOptions, type Executor, run } from "./options/calls.ts";
 
-/** What has become of somebody's wait for a value. `again`: nobody makes it any more. */
+/**
+ * The result of waiting for a load. `again` means that no result arrived, and the caller must repeat its
+ * request.
+ */
 export type Outcome =
   | { readonly kind: "found"; readonly found: Found }
   | { readonly kind: "nothing" | "again" | "full" }
   | { readonly kind: "failed"; readonly error: RingcacheError };
 
-/** A request waits at the owner for so long; then the next one does. */
+/** How long one request blocks at the owner before it is repeated. */
 const waitMs = 2_000;
 const waitSeconds = 10;
 
@@ -50,9 +56,9 @@ export interface LoadHost extends Executor, Pick<GuardedNode, "node"> {
 export class FlightRoom {
   readonly #host: LoadHost;
   readonly #waits = new Map<string, Promise<Outcome>>();
-  /** What this process makes without the cluster, by key, and since when. */
+  /** The loads that this process is running without the cluster, by key, with their start times. */
   readonly #alone = new Map<string, { readonly fromMs: number; readonly outcome: Promise<Outcome> }>();
-  /** Asked for in this very moment. */
+  /** Load requests that later callers may still join. Each is removed in the next microtask. */
   readonly #asked = new Map<string, Promise<Loaded>>();
   #calls = 0;
 
@@ -67,7 +73,10 @@ export class FlightRoom {
     return ring.table.history?.id ?? ring.incarnation;
   }
 
-  /** What there is, or who makes it. Waits for nobody. Who asks for the same at once is answered together, and one of them makes the value. */
+  /**
+   * Asks the owner for the value or the right to load it, without waiting for another load. Simultaneous
+   * callers share one request, and only the first may get the right to load.
+   */
   ask(key: Buffer, lifeMs: number, eager: number, reader?: number): Promise<Loaded> {
     if (this.#host.joining !== undefined) return this.#joined(key).then(() => this.ask(key, lifeMs, eager));
     const name = `${lifeMs}:${eager}:${nameOf({ buffer: key })}`;
@@ -82,7 +91,8 @@ export class FlightRoom {
       reader,
     });
     this.#asked.set(name, answer);
-    // Whoever is told of a write from now on runs behind this, and may not be given what was read before it.
+    // Code that learns of a write from now on runs after this microtask, so it can't join a read that
+    // predates the write.
     microtask(() => this.#asked.delete(name));
     return answer;
   }
@@ -106,7 +116,10 @@ export class FlightRoom {
     });
   }
 
-  /** The caller no longer waits for `answer`. A late grant is returned, or it would block the key until the hard timeout. */
+  /**
+   * Called when the caller stops waiting for `answer`. If the load is granted late, it is abandoned, because
+   * it would otherwise block the key until the hard timeout.
+   */
   decline(key: Buffer, answer: Promise<Loaded>): void {
     answer
       .then(({ status, token }) =>
@@ -115,7 +128,7 @@ export class FlightRoom {
       .catch(() => {});
   }
 
-  /** What the maker with that token has made, for everybody here who waits for it. */
+  /** Waits for the result of the load with this token. All local waiters share one request. */
   others(key: Buffer, { token, isLate }: Loaded): Promise<Outcome> {
     const name = waitOf(key, token, isLate);
     let wait = this.#waits.get(name);
@@ -126,7 +139,7 @@ export class FlightRoom {
     return wait;
   }
 
-  /** This process makes the value: whoever waits for it here needs no message. */
+  /** Registers a load that this process runs, so that local waiters need no request to the owner. */
   make(key: Buffer, token: Token, made: Promise<Outcome>): void {
     const name = waitOf(key, token);
     this.#waits.set(
@@ -135,13 +148,13 @@ export class FlightRoom {
     );
   }
 
-  /** What this process has begun to make without the cluster, at that time or later; undefined: nothing. */
+  /** Returns the key's load without the cluster, if one is running that started at or after `sinceMs`. */
   madeAlone(key: Buffer, sinceMs: number): Promise<Outcome> | undefined {
     const one = this.#alone.get(nameOf({ buffer: key }));
     return one !== undefined && one.fromMs >= sinceMs ? one.outcome : undefined;
   }
 
-  /** This process makes the value without the cluster. `outcome` never rejects. */
+  /** Registers a load that this process runs without the cluster. `outcome` must never reject. */
   makeAlone(key: Buffer, fromMs: number, outcome: Promise<Outcome>): void {
     const name = nameOf({ buffer: key });
     const one = { fromMs, outcome };
@@ -151,7 +164,10 @@ export class FlightRoom {
     });
   }
 
-  /** Resolves with false if the key may still hold a value from before the load: see `land`. */
+  /**
+   * Completes the load by sending its value to the owner. Resolves with false if the key may still hold a
+   * value from before the load.
+   */
   bring(key: Buffer, put: Operation): Promise<boolean> {
     return this.#run(key, put, (result) => storedOf(result).stored || storedOf(result).since !== 0);
   }
@@ -172,7 +188,7 @@ export class FlightRoom {
     return this.#host.breaker.guard(key, removed);
   }
 
-  /** The factory has failed with `error`. `restMs`: see {@link Abandonment}. */
+  /** Reports the factory's failure to the owner. For `restMs`, see {@link Abandonment}. */
   fail(key: Buffer, token: Token, error: RingcacheError, restMs: number): Promise<void> {
     const mayPassCause = error.cause !== undefined && this.#host.node.ring.featureLevel >= failureCauseLevel;
     const cause = mayPassCause ? encodeThrown(error.cause) : undefined;
@@ -208,7 +224,7 @@ export class FlightRoom {
     const request = loadOf(key, { ...load, holder: this.#host.node.ring.incarnation });
     const loadedAs = (result: Result): Loaded => {
       const { found, ...loaded } = loadedOf(result);
-      // Nobody else may keep the bytes of a result.
+      // A result's bytes are valid only during this callback, so they are copied.
       return { ...loaded, found: found && copyOfFound(found) };
     };
     let answer: Promise<Loaded> | undefined;
@@ -228,7 +244,10 @@ export class FlightRoom {
   }
 }
 
-/** Somebody else in this process was told to make the value. */
+/**
+ * Adapts a shared reply for the callers that joined it: if the load was granted to the first caller, they
+ * wait for it.
+ */
 function asOthers(loaded: Loaded): Loaded {
   return loaded.status === Status.granted ? { ...loaded, status: Status.others } : loaded;
 }

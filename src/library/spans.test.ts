@@ -14,7 +14,7 @@ afterAll(async () => {
   exporter.end();
 });
 
-/** What a factory does, as a client of a database that traces itself. */
+/** Simulates an instrumented database client that a factory calls. */
 function query<T>(answer: T): T {
   trace.getTracer("db").startSpan("query").end();
   return answer;

@@ -1,4 +1,4 @@
-/** The type checker reads this file too. */
+/** Type-level tests. The type checker verifies the `expectTypeOf` assertions. */
 import { expect, expectTypeOf, onTestFinished, test } from "vitest";
 import type { Cache, Factory, Results } from "../index.ts";
 import { createTestCache } from "../testing.ts";

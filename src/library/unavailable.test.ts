@@ -1,4 +1,4 @@
-/** What an application gets while the owner of its keys can't be reached. */
+/** Tests the library while the owner of its keys is unavailable. */
 import { afterAll, beforeAll, expect, test, vi } from "vitest";
 import { type Cache, createCache, Embedded, type Factory } from "../index.ts";
 
@@ -22,7 +22,10 @@ const log = {
 
 const callers = 100;
 
-/** Many callers at once: what each has got, and how often the factory was called. It ends when all others wait for it. */
+/**
+ * Makes many concurrent calls, and returns their results and the number of factory calls. The factory
+ * finishes only when all other callers are waiting for it.
+ */
 async function ask(key: string, factory: Factory<{ n: number }>) {
   const counts = cache.node.namespaces.of("");
   const waits = counts.waits + callers - 1;
@@ -49,7 +52,7 @@ test("one caller of the process makes a value for all of them, each of whom has 
   for (const answer of failing.answers) {
     expect(answer).toMatchObject({ reason: { code: "FACTORY_FAILED", cause: new TypeError("no such row") } });
   }
-  // What is for one caller only isn't given to others.
+  // A skipped value isn't shared with other callers.
   expect(await ask("skipped", ({ skip }) => skip({ n: 1 }))).toMatchObject({ count: callers });
 });
 

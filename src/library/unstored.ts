@@ -1,4 +1,7 @@
-/** Values that factories have made and the cluster doesn't have: each is made anew for the next who asks, and nobody may notice. */
+/**
+ * Counts and logs loaded values that could not be stored. Otherwise the only symptom would be that the
+ * factory runs again for every caller.
+ */
 import { messageOf } from "../base/errors.ts";
 import type { Runtime } from "../base/runtime.ts";
 import { type Log, silentLog } from "../telemetry/log.ts";
@@ -9,7 +12,7 @@ const tellEveryMs = 60_000;
 export class Unstored {
   readonly #runtime: Runtime;
   readonly #log: Log;
-  /** Since the log was told. */
+  /** The count since the last log message. */
   #values = 0;
   #toldMs = Number.NEGATIVE_INFINITY;
 
@@ -18,7 +21,7 @@ export class Unstored {
     this.#log = log;
   }
 
-  /** There is one more, for this reason. */
+  /** Records one value that was not stored. Logs at most once a minute. */
   add(counts: NamespaceCounts, why: unknown): void {
     counts.unstored++;
     this.#values++;

@@ -30,7 +30,7 @@ afterAll(async () => {
   for (const cache of caches) await cache.close();
 });
 
-/** Collects what is told, and begins anew at each gap. */
+/** Collects the changes and counts the gaps. */
 function collect(changes: AsyncIterable<Change>): { told: Change[]; gaps: number; ended: Promise<void> } {
   const seen = { told: [] as Change[], gaps: 0, ended: Promise.resolve() };
   seen.ended = (async () => {
@@ -127,7 +127,7 @@ test("a slow loop is told that it has missed something, and costs the owners no 
     if (change.type === "gap") gaps++;
     else count++;
     isLast ||= change.type === "set" && change.key === "last";
-    // Owners are heard one by one: that of the last key may come before the one that had to leave something out.
+    // Owners deliver independently, so the last key's change may arrive before another owner's gap.
     if (isLast && gaps > 0) break;
   }
   expect(gaps).toBeGreaterThan(0);

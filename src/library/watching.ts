@@ -1,4 +1,4 @@
-/** Changes of entries as an application is told of them. */
+/** `watch`: delivers changes to entries as an async iterator. */
 import { isUtf8 } from "node:buffer";
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive } from "../base/runtime.ts";
@@ -68,7 +68,7 @@ class Changes implements AsyncIterableIterator<Change> {
   readonly #scope: Scope<unknown>;
   readonly #filter: Filter;
   readonly #signal: AbortSignal | undefined;
-  /** From the first change that is asked for, until this is over. */
+  /** Created by the first call of `next`, and closed when the iteration ends. */
   #watcher: Watcher | undefined;
   #isOver = false;
 
@@ -127,7 +127,9 @@ const byKey: Readonly<Partial<Record<ChangeKind, EntryChange["type"]>>> = {
   [ChangeKind.evict]: "evict",
 };
 
-/** Undefined: it is of a key that has another form than those of the library. */
+/**
+ * Returns undefined for keys that the library can't address: those with an internal prefix or invalid UTF-8.
+ */
 function changeOf({ kind, name }: Told, scopePrefix: string): Change | undefined {
   const bytes = Buffer.from(name, "latin1");
   if (hasPrefix(bytes)) return undefined;

@@ -1,4 +1,7 @@
-/** From values to what the cluster keeps, and back: serialized, and compressed if that makes them smaller. */
+/**
+ * Converts values to and from their stored form: serialized, and optionally compressed if that makes them
+ * smaller.
+ */
 import { promisify } from "node:util";
 import { deflateRaw, inflateRaw } from "node:zlib";
 import { RingcacheError } from "../../base/errors.ts";
@@ -37,7 +40,7 @@ export interface CodecOptions<V> {
 
 export const codecOptionNames = ["serializer", "compress"] as const satisfies (keyof CodecOptions<unknown>)[];
 
-/** A value as it is stored; `flags` and `plainBytes` go with it, see `storage/extension.ts`. */
+/** A value in its stored form. For `flags` and `plainBytes`, see `storage/extension.ts`. */
 export interface Encoded {
   readonly bytes: Buffer;
   readonly flags: number;
@@ -47,17 +50,20 @@ export interface Encoded {
 const deflate = promisify(deflateRaw);
 const inflate = promisify(inflateRaw);
 const deflated = Compression.deflate << 24;
-/** In an entry's flags: doors don't change such values byte by byte. */
+/** The entry flag of structured values, which stops the APIs from modifying their bytes in place. */
 const structured = 1 << 16;
 
 export class Codec<V> {
   readonly options: CodecOptions<V>;
   readonly #decode: (value: Span) => V;
-  /** Above how many bytes values are compressed; undefined: never. */
+  /** The compression threshold. Undefined if compression is disabled. */
   readonly compressAboveBytes: number | undefined;
   readonly serializer: Serializer<V>;
   readonly #flags: number;
-  /** The serializer's result is copied, because its owner may reuse it before it is sent. */
+  /**
+   * Whether the serializer's result is copied, because the application may reuse the buffer before it is
+   * sent.
+   */
   readonly #copies: boolean;
 
   /** Throws OPTION_INVALID. */
@@ -71,7 +77,7 @@ export class Codec<V> {
     this.#copies = (this.serializer as object) === bytesSerializer || !isBuiltIn(this.serializer);
   }
 
-  /** Throws VALUE_TOO_LARGE, and what the serializer throws. */
+  /** Throws VALUE_TOO_LARGE, and the serializer's errors. */
   encode(value: V): Encoded {
     const given: unknown = this.serializer.encode(value);
     if (!(given instanceof Uint8Array)) {
@@ -91,7 +97,10 @@ export class Codec<V> {
     );
   }
 
-  /** The same value, smaller if that is asked for and possible; undefined: as it is. */
+  /**
+   * Compresses the value, but keeps the original if that isn't smaller. Returns undefined if compression is
+   * disabled or the value doesn't exceed the threshold.
+   */
   compress({ bytes, flags }: Encoded): Promise<Encoded> | undefined {
     const { compressAboveBytes = Number.POSITIVE_INFINITY } = this;
     if (bytes.length <= compressAboveBytes) return undefined;
@@ -111,29 +120,32 @@ export class Codec<V> {
     }
   }
 
-  /** The value of what was found: its bytes must be the caller's own. */
+  /** Decodes an entry's value. Its bytes must stay valid until the promise settles. */
   async decodeFound(found: Found, key: string): Promise<V> {
     return this.decode(spanOf(await this.unpack(found)), key);
   }
 
-  /** As {@link decodeFound}, for bytes that are valid during the call only. Only a compressed value takes a promise. */
+  /**
+   * Like {@link decodeFound}, for bytes that are valid only during the call. Returns a promise only for a
+   * compressed value.
+   */
   decodeResult(found: Found, key: string): V | Promise<V> {
     return isPacked(found)
       ? this.decodeFound(copyOfFound(found), key)
       : this.decode(spanOf(found.value), key);
   }
 
-  /** What the serializer has written. */
+  /** Returns the serialized bytes, decompressing them if necessary. Throws WRONG_TYPE for a collection. */
   async unpack({ value, flags, plainBytes }: Found): Promise<Buffer> {
     if (typeOf(flags) !== Type.string) throw wrongTypeError();
     if (compressionOf(flags) === Compression.none) return value;
-    // What is larger than it says is damaged, and mustn't fill the memory.
+    // A value that inflates beyond its declared size is corrupt, and must not exhaust memory.
     const maxOutputLength = Math.min(Math.max(plainBytes, 1), valueSizeBytesMax);
     return await inflate(value, { maxOutputLength });
   }
 }
 
-/** Whether its value isn't what a serializer has written: see {@link Codec.unpack}. */
+/** Whether the entry is compressed or a collection, and so must go through {@link Codec.unpack}. */
 export function isPacked({ flags }: Found): boolean {
   return typeOf(flags) !== Type.string || compressionOf(flags) !== Compression.none;
 }

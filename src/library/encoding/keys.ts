@@ -1,4 +1,4 @@
-/** Keys as applications name them, and as the cluster knows them. */
+/** Validates string keys and encodes them as UTF-8. */
 
 import { RingcacheError } from "../../base/errors.ts";
 import { keySizeBytesMax } from "../../cache/keyspace/limits.ts";
@@ -10,7 +10,7 @@ const shortKeyMax = 64;
 export function requireKey(key: string): string {
   if (typeof key !== "string" || key.length === 0)
     throw new RingcacheError("KEY_MISSING", "a key must be a non-empty string");
-  // As UTF-8 all of them would be the same key.
+  // All unpaired surrogates are encoded as U+FFFD, so distinct keys would collide.
   if (!key.isWellFormed())
     throw new RingcacheError("KEY_INVALID", "a key must not contain an unpaired surrogate");
   return key;
@@ -26,7 +26,7 @@ export function keyBytes(key: string): Buffer {
   );
 }
 
-/** As {@link keyBytes}, but a short key needs no Buffer of its own. */
+/** Like {@link keyBytes}, but allocates no Buffer for a short key. */
 export function keySpan(key: string): Key {
   if (key.length > shortKeyMax) return keyOf(keyBytes(key));
   const span = allocate(new Key(), 3 * key.length);

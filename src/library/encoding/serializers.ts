@@ -1,4 +1,4 @@
-/** How values become bytes, and bytes values again. */
+/** The serializer interface and the built-in serializers. */
 import { isUtf8 } from "node:buffer";
 import { DefaultDeserializer, DefaultSerializer } from "node:v8";
 import { RingcacheError } from "../../base/errors.ts";
@@ -11,7 +11,10 @@ export interface Serializer<V> {
   decode(bytes: Buffer): V;
 }
 
-/** In front of what `structured` writes. No text in UTF-8 has this byte, so JSON and structured values can be told apart. */
+/**
+ * The first byte of a structured value. It never occurs in UTF-8, which distinguishes structured values from
+ * JSON.
+ */
 const structuredMark = 0xc1;
 
 /**
@@ -59,7 +62,7 @@ export const structuredSerializer: Serializer<unknown> = {
 };
 
 function unstructured(bytes: Buffer): unknown {
-  // Typed arrays in the value are views of what it is read from, and the bytes given are somebody else's.
+  // Copy the input: deserialized typed arrays are views of it, and `bytes` is valid only during this call.
   const deserializer = new DefaultDeserializer(new Uint8Array(bytes.subarray(1)));
   deserializer.readHeader();
   return deserializer.readValue();
@@ -111,7 +114,7 @@ export function serializerOf<V>(given: Serializer<V> | SerializerName): Serializ
   return given;
 }
 
-/** What to throw when decoding the key's value has failed. A custom serializer's error is passed on unchanged. */
+/** The error for a value that failed to decode. A custom serializer's error is passed on unchanged. */
 export function decodeError(serializer: object, key: string, value: Buffer, cause: unknown): unknown {
   const [name] = Object.entries(named).find(([, builtIn]) => builtIn === serializer) ?? [];
   if (name === undefined) return cause;
@@ -124,7 +127,10 @@ export function decodeError(serializer: object, key: string, value: Buffer, caus
   );
 }
 
-/** As `decode`, of bytes that lie within others: a view of them would cost as much as a look-up. */
+/**
+ * Returns a decoder for spans. JSON is decoded without creating a Buffer view, which would cost as much as
+ * the look-up.
+ */
 export function decoderOf<V>(serializer: Serializer<V>): (value: Span) => V {
   const isOwn = (serializer as Serializer<unknown>).decode === jsonSerializer.decode;
   if (!isOwn) return ({ buffer }) => serializer.decode(buffer);

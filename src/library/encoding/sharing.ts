@@ -1,17 +1,17 @@
-/** Values that many callers may have at once. */
+/** Freezes near-cache values, so that callers can share them safely. */
 
-/** What V8 takes for an object or a list, for each of its fields, and for a string beside its characters, about. */
+/** V8's approximate overhead per object or array, per field, and per string. */
 const objectBytes = 56;
 const fieldBytes = 12;
 const stringBytes = 16;
 
 /**
- * Freezes the value with all that is in it, and returns about how many bytes it takes in memory. Undefined: something in it can't be frozen, such as a Map or a
- * Date, and nothing was.
+ * Deep-freezes the value and returns its approximate size in memory. If any part can't be frozen, such as a
+ * Map or a Date, freezes nothing and returns undefined.
  */
 export function share(value: unknown): number | undefined {
   let sizeBytes = 0;
-  // Visited in the order in which they are found, each once: values may be as deep as they are long, and have circles.
+  // Breadth-first, visiting each object once, because values may be very deep or have circular references.
   const objects = new Set<object>();
   const visit = (one: unknown): void => {
     if (typeof one === "string") sizeBytes += stringBytes + one.length;

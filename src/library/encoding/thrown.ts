@@ -1,4 +1,4 @@
-/** What a factory threw, as text for the callers that wait for it in other processes. */
+/** Serializes a factory's exception for the callers that wait for its load in other processes. */
 import { isError } from "../../base/errors.ts";
 
 type Scalar = string | number | boolean | null;

@@ -1,15 +1,18 @@
-/** Versions of entries, and fencing tokens, as applications see them. */
+/** The string form of entry versions and fencing tokens. */
 
 import { RingcacheError } from "../../base/errors.ts";
 import type { Version } from "../../cache/operations/types/entries.ts";
 import { described } from "../../config/options.ts";
 
 const sinceDigits = 10;
-/** Of twice the number of the write; and one more once the entry's life has ended. */
+/** The second part of a version is twice the LSN, plus one if the entry is stale. */
 const changeDigits = 15;
 const form = new RegExp(`^\\d{${sinceDigits + changeDigits}}$`);
 
-/** 25 digits. A later version of a key is greater, compared as texts or as numbers. */
+/**
+ * Formats a version as 25 digits. A later version of a key is greater, whether compared as a string or as a
+ * number.
+ */
 export function versionText({ since, lsn, isStale = false }: Version): string {
   const change = 2 * lsn + (isStale ? 1 : 0);
   return `${since}`.padStart(sinceDigits, "0") + `${change}`.padStart(changeDigits, "0");

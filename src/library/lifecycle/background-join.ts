@@ -37,7 +37,7 @@ export class BackgroundJoin<Started> {
   /** The cache counts as unavailable: loads fall back instead of waiting. */
   isOverdue = false;
   readonly #options: BackgroundJoinOptions<Started>;
-  /** Of the latest attempt. */
+  /** Aborts the latest attempt. */
   #abort: AbortController | undefined;
   #isStopped = false;
   readonly #waiters = new Set<Waiter>();
@@ -87,7 +87,7 @@ export class BackgroundJoin<Started> {
     return new RingcacheError("NOT_READY", `the cache has not joined its cluster${why}`, { cause });
   }
 
-  /** Waiters are called in the order in which they were added, so that operations keep theirs. */
+  /** Waiters are called in FIFO order, which preserves the order of operations. */
   wait(deadlineMs: number | undefined, waiter: Waiter): void {
     if (this.#refusal !== undefined || this.#waiters.size >= waitersMax) {
       waiter(this.#refusal ?? this.error());
@@ -132,7 +132,8 @@ export class BackgroundJoin<Started> {
     this.#reported.add(code);
     const { message } = this.error();
     this.#options.log.warn({ event: "join-failed", code, error: messageOf(error) }, message);
-    // The log is silent by default, and an application that never gets its cache still works.
+    // Also emit a process warning: the log is silent by default, and the application works without its cache,
+    // so the failure could go unnoticed.
     process.emitWarning(message, { type: "RingcacheWarning", code });
   }
 

@@ -13,10 +13,13 @@ type Signal = (typeof signals)[number];
 
 /** The application's shutdown begins after this long, even if the handover is still running. */
 const delayMsMax = 10_000;
-/** From then on, a handover that can't succeed is given up. */
+/** After this long, a stalled handover is abandoned. */
 const stalledAfterMs = 3_000;
 const stalledCheckMs = 250;
-/** Process managers and `npm run` forward a signal that the terminal has also sent. */
+/**
+ * A repeated signal within this time is ignored, because process managers and `npm run` forward signals that
+ * the terminal has also sent.
+ */
 const duplicateMs = 1_000;
 
 const isOwn = Symbol.for("ringcache.shutdown-listener");
@@ -32,10 +35,10 @@ interface Listener {
 
 export interface Stoppable {
   readonly runtime: Runtime;
-  /** Hands over, and keeps executing operations. */
+  /** Hands over the node's partitions but keeps executing operations. */
   drain(): Promise<void>;
   close(): Promise<void>;
-  /** The handover can't go on, because the node has lost its lease. */
+  /** The handover can't continue, because the node has lost its lease. */
   readonly isStalled: boolean;
 }
 

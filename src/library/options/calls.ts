@@ -1,4 +1,4 @@
-/** How the library's methods have a node carry operations out. */
+/** Executes operations on the node as promises, with the per-call `signal` and `timeout` options. */
 
 import { type Outcome, RingcacheError } from "../../base/errors.ts";
 import { type Runtime, unlessLate } from "../../base/runtime.ts";
@@ -38,7 +38,10 @@ export interface Executor extends Pick<CacheNode, "execute" | "tryRead"> {
   readonly runtime: Runtime;
 }
 
-/** Resolves with what `of` makes of the result, which is valid during that call only. What `of` throws is passed on. `waitMs`: see `CacheNode.tryRead`. */
+/**
+ * Executes the request and resolves with `of(result)`. The result is valid only during that callback, and an
+ * exception from it rejects the promise. For `waitMs`, see `CacheNode.tryRead`.
+ */
 export function run<T>(
   host: Executor,
   request: Request,
@@ -83,10 +86,16 @@ function carryOut<T>(
   });
 }
 
-/** The node looks only now and then at what is due, but knows whether it was carried out: it may be that much late. */
+/**
+ * Extra time for the node to report a timeout itself. It checks deadlines only periodically, but its error
+ * says whether the operation was executed.
+ */
 const timeoutGraceMs = 20;
 
-/** As `work`, an operation with that timeout, but rejects soon after it in any case. */
+/**
+ * Settles like `work`, an operation with this timeout, but rejects shortly after the timeout even if the node
+ * hasn't reported it.
+ */
 export function unlessDue<T>(
   runtime: Runtime,
   work: Promise<T>,
@@ -100,7 +109,7 @@ export function unlessDue<T>(
   });
 }
 
-/** As `work`, but rejects with ABORTED when the signal comes first; `outcome` is then that of the work. */
+/** Settles like `work`, but rejects with ABORTED and the given `outcome` if the signal aborts first. */
 export function unlessAborted<T>(work: Promise<T>, signal: AbortSignal, outcome: Outcome): Promise<T> {
   return new Promise((resolve, reject) => {
     const abort = (): void => reject(abortedError(signal, outcome));
@@ -109,7 +118,7 @@ export function unlessAborted<T>(work: Promise<T>, signal: AbortSignal, outcome:
   });
 }
 
-/** Throws ABORTED, or OPTION_INVALID for what isn't a signal. */
+/** Throws ABORTED if the signal has aborted, and OPTION_INVALID if it isn't an `AbortSignal`. */
 export function throwIfAborted(signal: AbortSignal | undefined): void {
   if (signal === undefined) return;
   if (!(signal instanceof AbortSignal)) {

@@ -1,4 +1,4 @@
-/** How long something takes, as applications write it. */
+/** Parses the durations in the library's options. */
 import { type ErrorCode, RingcacheError } from "../../base/errors.ts";
 import { described } from "../../config/options.ts";
 import { type DurationUnit, parseDurationMs } from "../../input/duration.ts";
@@ -8,14 +8,14 @@ import { type DurationUnit, parseDurationMs } from "../../input/duration.ts";
  */
 export type Duration = number | `${number}${DurationUnit}` | `${number}${string}${DurationUnit}`;
 
-/** Whole milliseconds, rounded up; NaN if it is no duration. */
+/** Converts a duration to whole milliseconds, rounding up. Returns NaN if it is invalid. */
 export function durationMs(given: unknown): number {
   if (typeof given === "number")
     return given >= 0 && given < Infinity ? Math.ceil(given * 1_000) : Number.NaN;
   return typeof given === "string" ? Math.ceil(parseDurationMs(given)) : Number.NaN;
 }
 
-/** As {@link durationMs}; throws `code` unless it is from `minMs` to `maxMs`. */
+/** Like {@link durationMs}, but throws `code` unless the result is between `minMs` and `maxMs`, inclusive. */
 export function requireDuration(
   given: unknown,
   name: string,

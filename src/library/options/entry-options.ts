@@ -1,4 +1,4 @@
-/** What an entry is stored with beside its value. */
+/** The options that an entry is stored with: its expiry, stale period and tags. */
 
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
@@ -48,7 +48,9 @@ export function setOptionNamesOf(method: string): readonly string[] {
   return method === "set" ? conditionalOptionNames : setOptionNames;
 }
 
-/** What the entry is to have, by the options of that method and, for what they don't say, the defaults. Throws OPTION_INVALID and TTL_INVALID. */
+/**
+ * Validates the method's options and merges them over the defaults. Throws OPTION_INVALID and TTL_INVALID.
+ */
 export function putWith(
   options: SetOptions | undefined,
   defaults: EntryOptions | undefined,
@@ -68,7 +70,7 @@ export function putFrom({ ttl = 0, jitter, idle, stale, tags }: EntryOptions, ru
   return {
     expiry,
     idleMs: idle === undefined ? 0 : requireDuration(idle, "idle"),
-    // What never ends is never stale, but for `expire`.
+    // Kept even without a TTL, because `expire` can still make the entry stale.
     staleMs: stale === undefined ? 0 : requireDuration(stale, "stale"),
     tags: tags === undefined ? [] : tagBytesOf(tags),
   };

@@ -1,4 +1,4 @@
-/** How `getOrSet` goes about a value that isn't there, or isn't fresh. */
+/** The options that control how `getOrSet` loads a missing or stale value. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import {
@@ -46,7 +46,9 @@ export interface LoadOptions extends DefaultOptions, CallOptions {
   readonly forceFresh?: boolean;
 }
 
-/** {@link LoadOptions} beside those of the entry and the signal; durations in milliseconds. */
+/**
+ * The validated {@link LoadOptions}, without the entry options and the signal. Durations are in milliseconds.
+ */
 export interface LoadRules {
   readonly revalidate: "wait" | "background";
   readonly softTimeoutMs: number | undefined;
@@ -78,7 +80,7 @@ export function checkDefaults(defaults: DefaultOptions, runtime: Runtime): void 
   loadRulesOf(defaults, undefined);
 }
 
-/** Throws OPTION_INVALID, and ABORTED if nobody waits any more. */
+/** Throws OPTION_INVALID, and ABORTED if the signal has already aborted. */
 export function checkLoad(options: LoadOptions, method: string): void {
   requireOptions(options, names, method, '{ ttl: "10m" }');
   if (options.timeout !== undefined) timeoutMsOf(options.timeout);
@@ -86,7 +88,10 @@ export function checkLoad(options: LoadOptions, method: string): void {
   throwIfAborted(options.signal);
 }
 
-/** The options apart: those of the entry, of the call, and of the load. Throws OPTION_INVALID. */
+/**
+ * Applies the defaults, and splits the result into entry options, call options and load rules. Throws
+ * OPTION_INVALID.
+ */
 export function loadRulesOf(
   options: LoadOptions,
   defaults: DefaultOptions | undefined,
