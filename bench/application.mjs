@@ -1,9 +1,10 @@
 /**
- * What the library costs an application that makes one call after the other, as code with `await` does. Own keys: one node, whose every key is its own, against the
- * caches of one process that such applications use; in calls for each second of CPU time, which others on this machine don't change. Everything else: three nodes, each
- * a process of its own.
+ * The cost of library calls for an application that awaits them one at a time. Local keys are measured on a
+ * single node, against popular in-process caches, in calls per CPU second so that other load on the machine
+ * has no effect. All other cases use three nodes in separate processes.
  *
- * `one remote get` and `getMany` are measured in calls a second, so their ratio is how many gets a `getMany` of 100 keys may cost: 1 / 3.
+ * `getMany` and `one remote get` are measured in calls per second. The target ratio of 1/3 means that a
+ * `getMany` of 100 keys may cost as much as three gets.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { BentoCache, bentostore } from "bentocache";
@@ -20,11 +21,11 @@ const keyCount = 1_000;
 const manyKeys = 100;
 const value = { id: 17, name: "Alice", mail: "alice@example.org" };
 const keys = Array.from({ length: keyCount }, (_, i) => `user:${i}`);
-/** Of loads and invalidations, one after the other. */
+/** Sequential repetitions of each load and invalidation. */
 const rounds = 20;
 const callersPerNode = 100;
 const factoryMs = 50;
-/** Of a factory whose process is killed meanwhile. */
+/** Duration of the factory whose process is killed while it runs. */
 const longFactoryMs = 2_000;
 const entriesMany = 1_000_000;
 
@@ -127,7 +128,7 @@ function sum(numbers) {
   return numbers.reduce((total, number) => total + number, 0);
 }
 
-/** A value that nobody has, and that everybody asks for at once. */
+/** A cache stampede: callers on all nodes request the same missing key at once. */
 async function oneLoad(nodes) {
   const times = [];
   for (let round = 0; round < rounds; round++) {
@@ -147,7 +148,7 @@ async function oneLoad(nodes) {
   ];
 }
 
-/** What a tag costs doesn't depend on how many entries there are. */
+/** The cost of invalidating a tag must not depend on the number of entries. */
 async function tags(nodes) {
   const [node] = nodes;
   const invalidate = async (entries) => {
@@ -162,7 +163,7 @@ async function tags(nodes) {
   return [few, await invalidate(entriesMany)];
 }
 
-/** As {@link oneLoad}, but the process that makes the value is killed. */
+/** Like {@link oneLoad}, but the process that runs the factory is killed. */
 async function lostLoad(nodes) {
   const before = await loadsOf(nodes);
   const asked = nodes.map((node) => node.call("load", "lost", callersPerNode, longFactoryMs));

@@ -103,7 +103,7 @@ const applicationCases = [
   ...smallObjects(0.01, 1, 1.6, { ringcache: 1.5, "with near": 3 }),
   ...smallObjects(0.1, 32, 1, { ringcache: 0.9, "with near": 0.9 }),
   ...smallObjects(0.1, 1, 1.5, { ringcache: 1.4, "with near": 1.4 }),
-  // After a cluster in Twitter's published cache statistics (Yang, Yue and Rashmi, OSDI 2020).
+  // Modelled on a cluster in Twitter's published cache statistics (Yang, Yue and Rashmi, OSDI 2020).
   {
     name: "getOrSet, 7% writes, 2.4 KB values",
     workload: { read: "getOrSet", writes: 0.07, inFlight: 32, valueBytes: 2_400, exponent: 1.1, ttl: 60 },

@@ -1,7 +1,7 @@
 /**
- * What the store keeps when it can't keep everything: its hit ratio against exact LRU, FIFO and S3-FIFO, on real traces and on
- * generated requests, where the cache holds 1, 10 or 30 % of all that is asked for. A request is a get, and on a miss a set.
- * Nothing is timed: the same requests give the same figures.
+ * The store's hit ratio against exact LRU, FIFO and S3-FIFO, on real traces and generated workloads, with a
+ * cache that holds 1%, 10% or 30% of the requested data. Each request is a get, followed by a set on a miss.
+ * Nothing is timed, so the results are deterministic.
  */
 import { Fifo, Lru, S3Fifo } from "./support/eviction-references.mjs";
 import { Store } from "./support/eviction-store.mjs";
@@ -78,7 +78,7 @@ function hitPercent({ keys, sizes }, cache) {
   return (100 * hits) / keys.length;
 }
 
-/** Unlike a speed, a hit ratio doesn't depend on the machine: one that is missed is a failure. */
+/** Hit ratios don't depend on the machine, so a missed target is a failure. */
 export function failed(results) {
   return results.some(({ reached }) => !reached);
 }

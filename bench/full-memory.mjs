@@ -1,7 +1,7 @@
 /**
- * Nodes whose memory is full, under load for minutes: three `ringcache start` with little memory, and clients that ask for far more than
- * fits in it. What nodes take is their RSS, from outside and every second; it is to be flat, no request is to fail, and what is found is
- * to stay as much. The time counts from when all of them evict.
+ * A soak test of eviction: three `ringcache start` nodes with little memory, and clients whose working set is
+ * far larger. RSS is sampled from outside every second. It must stay flat, no request may fail, and the hit
+ * ratio must stay steady. Measurement starts once all nodes are evicting.
  */
 import { startNats, startServer, startWorker } from "./support/processes.mjs";
 import { say, step } from "./support/progress.mjs";
@@ -10,18 +10,21 @@ import { getJson, settled } from "./support/settle.mjs";
 const nodeCount = 3;
 const maxMemoryMebibytes = 64;
 const clients = 32;
-/** About 8 times what there is room for. */
+/** About 8 times the cluster's capacity. */
 const keyCount = 150_000;
-/** Before it: the same work on next to nothing, for what a node takes besides its store. */
+/** A first phase with very few keys, which measures a node's memory overhead without its store. */
 const plain = { keyCount: 200, clients, renewEvery: 3, seconds: 10 };
 const fillSecondsMax = 600;
 const intervals = 18;
 
-/** The last third's highest RSS against the middle third's. */
+/** Maximum ratio of the peak RSS in the last third of the run to that in the middle third. */
 const flatMax = 1.02;
 /** How far an interval's hit ratio may be from the mean, after the first third, in percentage points. */
 const pointsMax = 2;
-/** What a node's stores take by its own account, against `--max-memory`: what comes for copies is there before their owner evicts. */
+/**
+ * Maximum ratio of a node's reported store size to `--max-memory`. It exceeds 1 because replicas store writes
+ * before their owner evicts.
+ */
 const storeMax = 1.05;
 
 export async function run({ minutes }) {
@@ -40,7 +43,7 @@ export async function run({ minutes }) {
   return figures(seen, plainBytes);
 }
 
-/** The most that each node takes. */
+/** Returns each node's peak RSS with a nearly empty store. */
 async function measurePlain(nodes, load) {
   await load.call("start", portsOf(nodes), plain);
   let most = await rssOf(nodes);
@@ -52,7 +55,7 @@ async function measurePlain(nodes, load) {
   return most;
 }
 
-/** Until every node has had to evict something. */
+/** Waits until every node has evicted an entry. */
 async function fill(nodes, load) {
   for (let second = 1; ; second++) {
     await pause(1000);
@@ -115,7 +118,7 @@ function figures(seen, plainBytes) {
   const node = (i) => `node-${i + 1}`;
   return [
     atMost("failed requests", "requests", failed, 0),
-    // If there are any, a node was declared dead: the machine may be too busy for three nodes.
+    // A new partition map means that a node was declared dead. The machine may be too busy for three nodes.
     atMost("tables published meanwhile", "tables", tables, 0),
     ...last.map((bytes, i) =>
       atMost(
@@ -157,7 +160,7 @@ function figures(seen, plainBytes) {
   ].map((line) => ({ baseline: null, ratio: null, target: null, reached: null, ...line }));
 }
 
-/** `target`: how often the baseline it may be. */
+/** `target` is the highest allowed ratio of value to baseline. */
 function atMost(name, unit, value, baseline, target = 1) {
   const reached = value <= baseline * target;
   return {
@@ -171,7 +174,7 @@ function atMost(name, unit, value, baseline, target = 1) {
   };
 }
 
-/** What is to hold doesn't depend on how fast the machine is: a target that is missed is a failure. */
+/** These targets don't depend on the machine's speed, so a missed target is a failure. */
 export function failed(results) {
   return results.some(({ reached }) => reached === false);
 }
@@ -228,7 +231,7 @@ function portsOf(nodes) {
   return nodes.map(({ port }) => port);
 }
 
-/** Of each column. */
+/** The maximum of each column. */
 function highest(rows) {
   return rows[0].map((_, column) => Math.max(...rows.map((row) => row[column])));
 }

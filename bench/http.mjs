@@ -1,13 +1,14 @@
 /**
- * `GET /get` with a value of 100 bytes, 64 keep-alive connections with one request each:
- * - of a local key, against a bare node:http server in a process of its own that answers a constant body of the same
- *   size with the same content type;
- * - of a remote key, which the node that is asked fetches from its owner, against a local one.
+ * `GET /get` of a 100-byte value, over 64 keep-alive connections with one request in flight each:
+ * - a local key, against a bare node:http server in its own process that returns a constant body of the same
+ *   size and content type;
+ * - a remote key, which the receiving node fetches from its owner, against a local key.
  *
- * All run as they do in production: `ringcache start`, a real nats-server, and the load from yet another process. With two
- * cores the load has one and the server the other, so the throughput of `local` against `bare` compares servers; but
- * `remote` has two servers and the load on two cores, which holds its throughput down. The CPU time says what a request
- * costs whatever the cores: of the process that serves, for a remote key the sum of both nodes; the load's isn't in it.
+ * Nodes run as in production (`ringcache start`, a real nats-server), with the load generator in a separate
+ * process. On two cores, the generator and the server get one each, so `local` and `bare` have comparable
+ * throughput. `remote` shares those cores between two servers and the generator, which lowers its throughput.
+ * CPU time per request is independent of the core count. It covers the serving process (both nodes for a
+ * remote key) and excludes the generator.
  */
 import { compare, measure } from "./support/compare.mjs";
 import { startNats, startServer, startWorker } from "./support/processes.mjs";
@@ -57,7 +58,7 @@ export async function run(plan) {
   ];
 }
 
-/** Stores values under keys of both nodes, as many of each. */
+/** Stores the same number of keys on each of the two nodes. */
 async function fill(port) {
   const keys = { local: [], remote: [] };
   for (let i = 0; keys.local.length < keyCount || keys.remote.length < keyCount; i++) {

@@ -1,12 +1,13 @@
 /**
- * What metrics cost on the request path: one node with them against one without (nothing counted or timed, nothing of the process
- * observed), in the same run. CPU time of the node's process per operation; with metrics at most 1.03 times as much. They take turns of
- * a fraction of a second, and the ratio is the median of those of all turns.
- * - `GET /get` over HTTP: 64 keep-alive connections with one request each;
- * - GET and SET over the Redis protocol by `redis-benchmark`, 50 connections, pipelines of 16: the cheapest operations that there are.
- * Both nodes are started anew in every round: two processes of the same program differ by a percent or two for as long as they live.
- * On a machine that does other work as well these ratios vary by more than what is looked for. So there is, beside them, the same
- * without sockets, two nodes in one process; what counting and timing cost by themselves; and what a scrape costs the node.
+ * The overhead of metrics on the request path: a node with metrics against one without counters, timers or
+ * process metrics. The target is at most 1.03 times the CPU time per operation. The nodes alternate in
+ * sub-second slices, and the result is the median ratio over all slices.
+ * - `GET /get` over HTTP: 64 keep-alive connections with one request in flight each.
+ * - GET and SET, the cheapest operations, with `redis-benchmark`: 50 connections, pipelines of 16.
+ *
+ * Both nodes restart every round, because two processes of the same program differ by 1-2% throughout their
+ * lives. On a busy machine the noise exceeds the overhead, so this also measures two nodes in one process
+ * without sockets, and counting and timing in isolation. The last figure is the cost of a scrape.
  */
 
 import { benchmark } from "./redis.mjs";
@@ -18,9 +19,9 @@ const bound = 1.03;
 const connections = 64;
 const keyCount = 1_000;
 const scrapes = 50;
-/** Of some milliseconds each. */
+/** Time slices of a few milliseconds each. */
 const callTurns = 200;
-/** Of each node, in a round and a case. */
+/** Time slices per node, round and case. */
 const turns = 10;
 const kinds = ["with", "without"];
 const names = ["GET /get", "GET", "SET"];
@@ -30,7 +31,7 @@ export async function run(plan) {
   const cases = new Map();
   const scrapeMicros = [];
   for (let round = 0; round < plan.rounds; round++) {
-    // Every other round backwards: neither is always the first.
+    // Reverse the order every other round, so that neither node always runs first.
     const order = round % 2 === 0 ? kinds : kinds.toReversed();
     const nodes = new Map();
     for (const kind of order) nodes.set(kind, await startNode(kind, load, `${kind} ${round}`));
@@ -63,7 +64,7 @@ function against(name, lists) {
   return { ...compared, target: bound, atMost: true, reached: compared.ratio <= bound };
 }
 
-/** Nothing but the node, so that its part is seen; and nothing but the counting, against 3 % of a whole GET. */
+/** Measures the node without network overhead, then the counting alone against 3% of a full GET. */
 async function withoutSockets(gets) {
   const worker = startWorker("two nodes", "counted-node.mjs");
   await worker.call("start");
@@ -99,7 +100,7 @@ async function startNode(kind, load, name) {
   await load.call("open", name, ports.http, paths, connections);
   let perSecond = 100_000;
   const redis = (test) => async (seconds) => {
-    // Never fewer than redis-benchmark has clients: then it may not end.
+    // redis-benchmark may hang if it has fewer requests than clients.
     const requests = Math.max(1_000, Math.round(perSecond * seconds));
     const result = await benchmark({ port: ports.redis }, { test, pipeline: 16, requests });
     perSecond = result.perSecond;
@@ -109,7 +110,10 @@ async function startNode(kind, load, name) {
   return { worker, run: { "GET /get": http, GET: redis("GET"), SET: redis("SET") } };
 }
 
-/** In short turns, `a b b a`: what else happens on the machine hits both. Adds what each took to `lists`. */
+/**
+ * Alternates in short slices (`a b b a`), so that background noise affects both nodes. Appends the results to
+ * `lists`.
+ */
 async function measureBoth(nodes, order, name, seconds, lists) {
   for (let turn = 0; turn < turns; turn++) {
     for (const kind of turn % 2 === 0 ? order : order.toReversed()) {

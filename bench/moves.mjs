@@ -1,8 +1,9 @@
 /**
- * How fast data gets to a new node: one node has 500 MB of values of 100 bytes, 4 KiB or 64 KiB, and a second one joins. Without backups half of them
- * move; with one backup the second node gets all. The baseline is the full sync of a new replica of a redis-server that has the same entries, at its fastest: it
- * neither compresses them nor waits for other replicas. All three take turns, and what counts is the time for a megabyte. Meanwhile 500 gets a second
- * ask both nodes, or the Redis that is copied.
+ * How fast data reaches a new node. One node holds 500 MB in values of 100 bytes, 4 KiB or 64 KiB, and a
+ * second node joins. It receives half of the data without replicas, and all of it with one replica. The
+ * baseline is a Redis full sync of the same entries at its fastest: no compression, and no waiting for other
+ * replicas. The three cases alternate and are compared by time per megabyte. Meanwhile, 500 gets per second
+ * go to both nodes, or to the Redis primary.
  */
 import { connect } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -18,11 +19,11 @@ const sizes = [
   ["4 KiB", 4 * 1024],
   ["64 KiB", 64 * 1024],
 ];
-/** Of a full sync of Redis: as long may a move take, byte by byte. */
+/** Maximum time per byte, relative to a Redis full sync. */
 const timesMax = 2;
 const p99MsMax = 10;
 const pollMs = 10;
-/** While data moves: asking a node costs it time that the move could have. */
+/** Poll rarely while data moves, because each poll takes CPU time away from the move. */
 const patiently = { everyMs: 50, waitMsMax: 600_000 };
 
 export async function run({ rounds, only }) {
@@ -77,7 +78,7 @@ function comparisons(size, how, subject, baseline) {
   ];
 }
 
-/** One node that has everything; `join` has a second one come, and go again. */
+/** Starts one node that holds all data. `join` adds a second node, measures the move and removes the node. */
 async function cluster(nats, valueBytes, backups) {
   const more = ["--platform", `moves-${valueBytes}-${backups}`, "--backups", String(backups)];
   const start = (id) => startServer(nats.url, id, [...more, "--redis", "127.0.0.1:0", "--max-memory", "4gb"]);
@@ -107,7 +108,7 @@ async function cluster(nats, valueBytes, backups) {
   };
 }
 
-/** Clients that have stored everything there. */
+/** Starts the load generator and has it populate the server at `port`. */
 async function filled(port, valueBytes) {
   const load = startWorker("the clients", "moves-load.mjs");
   const count = Math.round(totalBytes / valueBytes);
@@ -118,14 +119,14 @@ async function filled(port, valueBytes) {
   return load;
 }
 
-/** Resolves when the node has a second member in its table. */
+/** Resolves when the node's partition map lists a second member. */
 async function joining({ port, worker }) {
   const cpuMicros = await worker.cpuMicros();
   while ((await getJson(port, "/status")).members.length < 2) await sleep(pollMs);
   return { fromMs: performance.now(), cpuMicros };
 }
 
-/** A Redis that has everything; `join` has a replica come, and go again. */
+/** Starts a Redis that holds all data. `join` adds a replica, measures the sync and removes the replica. */
 async function redis(valueBytes) {
   const start = () =>
     startRedisServer(...["--repl-diskless-sync-delay", "0", "--rdbcompression", "no", "--save", ""]);
@@ -158,7 +159,7 @@ function figures(sizeBytes, tookMs, cpuMicros, { p99Ms }) {
   return { msPerMegabyte: tookMs / megabytes, cpuMsPerMegabyte: cpuMicros / 1_000 / megabytes, p99Ms };
 }
 
-/** What Redis answers to one command. */
+/** Sends one command to Redis and returns the raw reply. */
 async function ask(port, command) {
   const socket = connect(port, "127.0.0.1", () => socket.write(`${command}\r\nQUIT\r\n`));
   let text = "";

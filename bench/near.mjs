@@ -1,6 +1,7 @@
 /**
- * What near copies give a process, and what they cost those who write. Reads: one process, against the caches that keep everything in it. Writes: three nodes, each a process of
- * its own, which all have read the key before each write.
+ * The near cache's benefit to readers and its cost to writers. Reads are measured in one process, against
+ * in-process caches. Writes use three nodes in separate processes, all of which read the key before each
+ * write.
  */
 import { BentoCache, bentostore } from "bentocache";
 import { memoryDriver } from "bentocache/drivers/memory";
@@ -28,7 +29,7 @@ const thisProcess = {
   },
 };
 
-/** As `calls`, of what needs no await. */
+/** Like `calls`, for a synchronous function. */
 async function plainCalls(call, seconds) {
   const fromMs = performance.now();
   const untilMs = fromMs + seconds * 1_000;
@@ -36,7 +37,7 @@ async function plainCalls(call, seconds) {
   let found = 0;
   while (performance.now() < untilMs) {
     for (let i = 0; i < peeksAtOnce; i++) if (call(keys[operations++ % keyCount]) !== undefined) found++;
-    // Leases are renewed between turns.
+    // Yield to the event loop, so that leases can be renewed.
     await new Promise(setImmediate);
   }
   if (found < operations / 2) throw new Error("the values aren't at hand");
@@ -100,7 +101,7 @@ async function openThree(nats, near) {
   return nodes;
 }
 
-/** In milliseconds, the median of many: before each, all nodes have read that key, or another one. */
+/** Median latency of writing `key`, in milliseconds. Before each write, all nodes read the key `read`. */
 async function writeMs(nodes, key, read = key) {
   const times = [];
   for (const each of [key, read]) await nodes[0].call("write", each);
@@ -135,7 +136,7 @@ async function writes(plan) {
   ];
 }
 
-/** From `kill -9` of an owner until another node can write to what it owned. */
+/** Time from `kill -9` of an owner until the other nodes can write to one of its keys. */
 async function takeOverMs(nats, near) {
   const nodes = await openThree(nats, near);
   const [killed, ...others] = nodes;

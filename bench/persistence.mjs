@@ -1,10 +1,12 @@
 /**
- * What it costs to keep entries on the disk: SET of 100 bytes over the Redis protocol by `redis-benchmark`, 50 connections, keys out of a million, against
- * `redis-server --appendonly yes` with the same `appendfsync`, and against the same node without a disk. Then what a node writes for so many sets, and how
- * long its event loop is held up while it writes a checkpoint and while it doesn't. A million entries are read back at a start, against Redis reading its
- * RDB; and a node that was away for a while comes back to a full cluster of two.
+ * The cost of persistence:
+ * - SET with `redis-benchmark` (100 bytes, 50 connections, a million keys), against `redis-server
+ *   --appendonly yes` with the same `appendfsync`, and against a node without persistence;
+ * - bytes written to disk, and event-loop delay during and between checkpoints;
+ * - loading a million entries at startup, against Redis loading its RDB;
+ * - bytes sent to a node that rejoins a populated two-node cluster.
  *
- * All of them write below the system's folder for temporary files: a disk that is none (`tmpfs`) says nothing about syncs.
+ * All data goes to the system's temporary folder. If that is a `tmpfs`, the fsync results are meaningless.
  */
 import { execFileSync } from "node:child_process";
 import { mkdtempSync, readdirSync, rmSync, statSync } from "node:fs";
@@ -19,7 +21,7 @@ import { settled } from "./support/settle.mjs";
 const entryCount = 1_000_000;
 const entryBytes = 100 + 16;
 const keyRange = 1_000_000;
-/** Of fewer delays the 99.9th of 100 says nothing. */
+/** A shorter run has too few samples for a meaningful p99.9. */
 const delaysSecondsMin = 10;
 
 export async function run(plan) {
@@ -32,7 +34,7 @@ export async function run(plan) {
       ...(await rejoining(nats.url, folder)),
     ];
   } finally {
-    // They would go on writing there.
+    // Stop the nodes first, or they would keep writing to the folder.
     await stopProcesses();
     rmSync(folder, { recursive: true, force: true });
   }
@@ -104,7 +106,7 @@ async function keeping(plan, nats, folder) {
   await settled(before.port, 1);
   const set = (requests, pipeline) =>
     benchmark({ port: before.redisPort }, { test: "SET", pipeline, requests });
-  // What a node writes once, at its start, is over by then.
+  // Warm up, so that one-time writes at startup aren't counted.
   await set(entryCount, 16);
   const fromBytes = await before.worker.call("writtenBytes");
   await set(2 * entryCount, 16);
@@ -130,10 +132,10 @@ async function keeping(plan, nats, folder) {
   ];
 }
 
-/** Which delay of the node's event loop 99.9 % don't exceed, in milliseconds: of those that met a checkpoint, and of the others. */
+/** The p99.9 of the node's event-loop delay in milliseconds, during checkpoints and outside them. */
 async function delaysUnder(load, { rounds, seconds }, worker, parts) {
   const spans = new Map();
-  // A new one takes the place of that of before.
+  // Poll, because each checkpoint replaces the previous one.
   const look = () => {
     for (const name of readdirSync(parts)) {
       if (!name.endsWith(".ckpt")) continue;
@@ -163,7 +165,7 @@ function slowest(delays) {
 }
 
 async function loading(nats, start, spaceBytes) {
-  // What isn't about the disk is the same without one.
+  // Startup time without persistence is subtracted, to isolate the time spent loading.
   const bare = await timeOf(() => node(nats, "empty", "node-1", undefined, "--backups", "0"));
   const full = await timeOf(start);
   const redis = await startRedisServer("--enable-debug-command", "yes");
@@ -222,7 +224,7 @@ async function rejoining(nats, folder) {
   ];
 }
 
-/** How long Redis takes to read what it has saved. */
+/** How long Redis takes to load its RDB file. */
 function reloadMs({ port }) {
   const ask = (...command) =>
     execFileSync("redis-cli", ["-p", String(port), ...command], { encoding: "utf8" });

@@ -1,14 +1,18 @@
 /**
- * The Redis door against a real redis-server, both driven by `redis-benchmark` as its users drive it: GET, SET, INCR and MSET (of
- * ten keys), 50 connections, pipelines of 1 and 16, values of 100 bytes, random keys out of a million. They take turns.
- * The node runs as in production but for its copies: `ringcache start --backups 0`, a real nats-server.
- * - `throughput` is what the load got, `server CPU time` what an operation cost the process that serves it. With two cores and the load
- *   on one of them, only the latter says what a server could do with a core of its own.
- * - `plain server`: a few lines over node:net (`workers/plain-redis.mjs`), against Redis too: what Node is good for at the least.
- * - `through a node that doesn't own them`: GET of keys that another node owns, against the same through their owner. CPU time:
- *   that of both nodes together.
- * - `two nodes`: `redis-benchmark --cluster`, which asks every key of its owner, against one node. On two cores the load takes what
- *   the second node would need, so what counts is CPU time: as much per operation means twice the rate with cores enough.
+ * ringcache's Redis server against a real redis-server, in alternating rounds of `redis-benchmark`: GET, SET,
+ * INCR and MSET (ten keys), 50 connections, pipelines of 1 and 16, 100-byte values and a million random keys.
+ * The node runs as in production, except without replicas: `ringcache start --backups 0` and a real
+ * nats-server.
+ * - `throughput` is measured at the client, and `server CPU time` is the serving process's cost per
+ *   operation. When the client takes one of two cores, only CPU time shows what a server could do on a
+ *   dedicated core.
+ * - `plain server`: a minimal node:net server (`workers/plain-redis.mjs`) against Redis, as a baseline for
+ *   Node.js itself.
+ * - `through a node that doesn't own the keys`: routed GETs against GETs sent to the owner. CPU time covers
+ *   both nodes.
+ * - `two nodes`: `redis-benchmark --cluster`, which sends each key to its owner, against one node. On two
+ *   cores the client starves the second node, so compare CPU time: the same cost per operation means twice
+ *   the throughput, given enough cores.
  */
 import { spawn } from "node:child_process";
 import { connect, createServer } from "node:net";
@@ -23,10 +27,10 @@ const connections = 50;
 const valueBytes = 100;
 const keyCount = 1_000_000;
 const tests = ["GET", "SET", "INCR", "MSET"];
-/** What the plain server knows. */
+/** The commands that the plain server implements. */
 const plainTests = ["GET", "SET"];
 const pipelines = [1, 16];
-/** Where a benchmark's keys are if they have this tag; see {@link tagOf}. */
+/** A key pattern that the hash tag pins to one slot. See {@link tagOf}. */
 const key = (tag) => `key:${tag}__rand_int__`;
 
 export async function run(plan) {
@@ -76,7 +80,7 @@ async function against(plan, test, pipeline, { node, reference, plain }) {
   return results;
 }
 
-/** Throughput, and operations per second of CPU time: both are better when they are more. */
+/** Compares throughput and operations per CPU second. Higher is better for both. */
 export function pair(name, subject, baseline, target, cpuTarget = target) {
   const perCpu = (list) =>
     list.map(({ serverCpuMicros, ...rest }) => ({ ...rest, perCpuSecond: 1e6 / serverCpuMicros }));
@@ -144,7 +148,7 @@ async function clustered(plan, nats, platform, single) {
   ];
 }
 
-/** A tag whose slot that node owns. */
+/** Finds a hash tag whose slot belongs to `owner`. */
 async function tagOf(httpPort, owner) {
   for (let i = 0; ; i++) {
     const tag = `{${i}}`;
@@ -157,7 +161,7 @@ async function fill(server) {
   await load(server, { test: "SET", pipeline: 16, requests: keyCount });
 }
 
-/** About as many requests as the server carries out in that time, going by its last run of the same. */
+/** Sends `requests` requests, or enough to last about `seconds` at the rate of the previous identical run. */
 export async function load(server, { seconds, requests, ...what }) {
   if (requests !== undefined) return benchmark(server, { ...what, requests });
   server.rates ??= new Map();
@@ -203,7 +207,7 @@ export async function benchmark(
   return { operations: requests, perSecond };
 }
 
-/** A figure that INFO tells, or how many keys there are. */
+/** Reads a numeric INFO field. The field "keys" returns DBSIZE. */
 export async function info(port, field) {
   const socket = connect(port, "127.0.0.1", () => socket.write("INFO\r\nDBSIZE\r\nQUIT\r\n"));
   let text = "";
@@ -212,7 +216,7 @@ export async function info(port, field) {
   return Number(figure.exec(text)[1]);
 }
 
-/** In memory only, unless `more` of the settings says otherwise. */
+/** Starts redis-server without persistence, unless the arguments in `more` enable it. */
 export function startRedisServer(...more) {
   return startRedisProgram("redis-server", more);
 }

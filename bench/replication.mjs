@@ -1,13 +1,14 @@
 /**
- * What copies cost, and what they give:
- * - `set` with one backup against none: two clusters of three nodes, each node a process of its own, on one nats-server. The
- *   set enters a node where its HTTP door would enter it, for keys that the two other nodes own, 64 at a time.
- * - The failover: nodes under `ringcache start` with default settings, clients at a steady pace at the doors of those that
- *   stay, and a `kill -9` of the coordinator or of another node by turns. The gap is the longest time in which nothing is
- *   acknowledged in one of the 64 partitions; each client has a partition and thinks 20 ms on average. Beside it the same
- *   without a kill.
- * - The rebuild: from the kill of a node to the moment when every partition has its two copies again. Beside it the bare
- *   copy of as many bytes over one TCP connection between two processes, and how long requests take meanwhile and before.
+ * The cost and benefit of replication:
+ * - `set` with one replica against none: two clusters of three node processes on one nats-server. Sets use
+ *   the same entry point as the HTTP server, with 64 in flight, for keys that the other two nodes own.
+ * - Failover: `ringcache start` nodes with default settings, steady client load on the surviving nodes, and
+ *   `kill -9` of the coordinator and of another node alternately. The gap is the longest time without an
+ *   acknowledgement in any of the 64 partitions. Each partition has one client, with a mean think time of 20
+ *   ms. The baseline is the same load without a kill.
+ * - Rebuild: the time from killing a node until every partition has two copies again, against sending as many
+ *   bytes over one TCP connection between two processes. Also reports request latency before and during the
+ *   rebuild.
  */
 import { compare, compareToBound, measure } from "./support/compare.mjs";
 import { measureFailover, startCluster, thinkMs } from "./support/failover.mjs";
@@ -19,7 +20,7 @@ const inFlight = 64;
 const valueBytes = 100;
 const keyCount = 1_000;
 const nodeCount = 3;
-/** The promise of the design for default settings. */
+/** The design target with default settings. */
 const gapMsMax = 500;
 const killsPerRound = 4;
 const largeBytes = 64 * 1024;
@@ -65,7 +66,7 @@ export async function run(plan) {
 
 async function measureSets(nats, plan) {
   const subjects = { noBackup: await setCluster(nats, 0), oneBackup: await setCluster(nats, 1) };
-  // Six processes, of which each does less than the one or two of other benchmarks: they take longer to be compiled.
+  // The work is spread over six processes instead of the usual one or two, so JIT warm-up takes longer.
   const measured = await measure(subjects, { ...plan, warmUpSeconds: plan.warmUpSeconds * 2.5 });
   for (const { processes } of Object.values(subjects)) {
     for (const node of processes) await node.kill();

@@ -1,9 +1,10 @@
 /**
- * This tree against another revision of the project (`--base`), in turns: what a change costs or brings. Nodes run as in production:
- * `ringcache start`, a real nats-server. The Redis door is driven by `redis-benchmark` (50 connections, 100-byte values), the HTTP door
- * with 64 connections, calls between nodes by the revision's own worker for `routed-rpc`.
+ * Compares this tree with another revision (`--base`) in alternating rounds. Nodes run as in production:
+ * `ringcache start` and a real nats-server. The Redis server is driven by `redis-benchmark` (50 connections,
+ * 100-byte values), the HTTP server by 64 connections, and calls between nodes by each revision's own
+ * `routed-rpc` worker.
  *
- * Throughput and operations per second of CPU time, of all nodes together: more is better, so a ratio below 1 is a loss.
+ * Reports throughput and operations per CPU second over all nodes. A ratio below 1 is a regression.
  */
 import { join } from "node:path";
 import { buildRevision } from "../scripts/revision.mjs";
@@ -23,7 +24,7 @@ export async function run(plan) {
   return results;
 }
 
-/** What `make(folder, name)` gives for both. */
+/** Calls `make(folder, name)` for both revisions and returns the results by name. */
 async function both(folders, make) {
   const made = {};
   for (const [name, folder] of Object.entries(folders)) made[name] = await make(folder, name);
@@ -43,7 +44,7 @@ async function ratios(name, subjects, plan) {
   ];
 }
 
-/** Nodes of a cluster of their own, settled. */
+/** Starts a separate cluster and waits until it is stable. */
 async function cluster(nats, folder, platform, size, more) {
   const nodes = [];
   for (let i = 1; i <= size; i++) {
@@ -86,7 +87,7 @@ async function local(plan, nats, folders) {
   return doors(plan, nodes, named(["GET", "SET", "INCR", "MSET"], [1, 16]));
 }
 
-/** Of two nodes one is asked: half of the keys are the other's. */
+/** Two nodes with one replica. All requests go to one node, so half of them are routed. */
 async function copied(plan, nats, folders) {
   const nodes = await both(folders, (folder, name) =>
     cluster(nats, folder, `copied-${name}`, 2, ["--backups", "1"]),

@@ -1,12 +1,11 @@
 /**
- * A get that is issued on node A and owned by node B, each a process of its own, against NATS request/reply between
- * two processes through the same nats-server. Both carry the key there and the value back, 64 at a time. The get enters
- * its node where the HTTP door enters it; `cache.get()` shows what promises and strings for keys cost an application on
- * top, for information.
+ * A get on node A for a key that node B owns, each in its own process, against NATS request/reply between two
+ * processes on the same nats-server. Both send the key and return the value, with 64 calls in flight. The get
+ * uses the same entry point as the HTTP server. For information, `cache.get()` shows the added cost of
+ * promises and string keys.
  *
- * The server's CPU time is what it takes to have a request answered, without the side that asks: node B here; the
- * responder and the nats-server there. "All processes" is with the side that asks. `one in flight` is the time from
- * asking to having the answer.
+ * Server CPU time excludes the caller: it covers node B, or the responder and the nats-server. "All
+ * processes" includes the caller. `one in flight` is the round-trip latency.
  */
 import { compare, measure } from "./support/compare.mjs";
 import { startNats, startWorker } from "./support/processes.mjs";

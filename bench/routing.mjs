@@ -1,8 +1,9 @@
 /**
- * What a node pays for keys that other nodes own, of 3 nodes and of 30: its own CPU time for each key. It is a process of its own, and the others share two. The more nodes there are,
- * the fewer keys of a turn go to one of them, and messages cost more than what is in them.
+ * A node's CPU time per routed key, in clusters of 3 and 30 nodes. The measured node has its own process, and
+ * the others share two. With more nodes, fewer of a tick's keys go to each owner, and a message costs more
+ * than the keys that it carries.
  *
- * `600 in flight`: that many keys at a time, in as many calls as that takes. `one`: one call after the other.
+ * `600 in flight` counts keys, however many calls carry them. `one` means sequential calls.
  */
 import { compare, compareToBound, measure } from "./support/compare.mjs";
 import { runMget } from "./support/mget.mjs";
@@ -13,14 +14,14 @@ const keyCount = 1_000;
 const valueBytes = 64;
 const keysAtOnce = 100;
 const inFlightMany = 600;
-/** Of a get among {@link many} nodes, with {@link inFlightMany} under way. */
+/** CPU target for a get among {@link many} nodes, with {@link inFlightMany} in flight. */
 const getMicrosMax = 12;
-/** Before anything is measured: the first ten thousand cost up to ten times as much, until V8 has compiled what they use. */
+/** The first ten thousand gets cost up to ten times as much, until V8 has compiled their code. */
 const warmUpGets = 100_000;
 /** Nodes that join at a time. */
 const joinersAtOnce = 4;
 
-/** By name: how many keys a call has, and how so many calls at a time are made for so long. */
+/** For each case: the keys per call, and a function that keeps `calls` calls in flight for `seconds`. */
 const cases = {
   get: [1, ({ asked }, calls, seconds) => asked.call("run", calls, seconds)],
   set: [1, ({ asked }, calls, seconds) => asked.call("runSets", calls, seconds, valueBytes)],
@@ -58,7 +59,7 @@ export async function run(plan) {
   return [...results, compareToBound({ name, unit: "µs/key", value, bound: getMicrosMax })];
 }
 
-/** A cluster of that size, in which one is asked. */
+/** Starts a cluster of `size` nodes, one of which receives all requests. */
 async function open(nats, size) {
   // A replica would answer the library's reads without a message.
   const options = { platform: `of-${size}`, maxMemory: "64mb", backups: 0 };

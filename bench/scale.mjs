@@ -1,14 +1,17 @@
 /**
- * What a cluster's size costs. With a `nats-server` and real nodes, many to a process: what they take at rest, and what it costs when one
- * joins and when one is killed. The coordinator and one other node have processes of their own, so that their CPU time can be told. For
- * clusters too large for one machine: how long it takes to plan a table, to write and to read it.
+ * How costs grow with cluster size. Real nodes, many per process, run on a `nats-server` to measure the idle
+ * cost and the cost of a join and of a crash. The coordinator and one other node have their own processes, so
+ * that their CPU time can be measured. For clusters too large for one machine, it times planning, encoding
+ * and decoding a partition map.
  */
 import { setTimeout as sleep } from "node:timers/promises";
 import { median } from "./support/compare.mjs";
 import { startNats, startWorker } from "./support/processes.mjs";
 import { say, step } from "./support/progress.mjs";
 
-/** `slowness`: by how much the nodes' clocks run slower. All rates and times are given as by those clocks. */
+/**
+ * `slowness` is the factor by which the nodes' clocks are slowed. All rates and times are by those clocks.
+ */
 const clusters = [
   { nodes: 3, partitions: 64, slowness: 1 },
   { nodes: 10, partitions: 256, slowness: 2 },
@@ -18,16 +21,16 @@ const tables = [
   { nodes: 200, partitions: 4_096 },
   { nodes: 1_000, partitions: 16_384, planMsMax: 100, applyMsMax: 1 },
 ];
-/** Joins, and as many deaths, while clients ask. */
+/** The number of joins, and of crashes, under client load. */
 const changesUnderLoad = 10;
-/** At rest, in and out of NATS together. */
+/** NATS messages per second when idle, inbound plus outbound. */
 const messagesPerNodeMax = 4;
 const idleSeconds = 5;
 /** Processes for the nodes that don't have one of their own. */
 const crowds = 2;
 /** More would keep a small machine so busy that nodes seem dead. */
 const startedAtOnce = 7;
-/** The cluster is at rest once no table has followed for so long. */
+/** The cluster counts as stable once the partition map has been unchanged for this long. */
 const quietMs = 1_200;
 const restMsMax = 600_000;
 
@@ -75,7 +78,9 @@ export async function run({ rounds }) {
   return results;
 }
 
-/** `bound`: what the value isn't to exceed; null: it is for information. */
+/**
+ * Returns a function that records a result. Its `bound` is the upper limit, or null if there is no target.
+ */
 function adder(results, { nodes, partitions }) {
   return (name, unit, value, bound = null) => {
     const reached = bound === null ? null : value <= bound;
@@ -103,7 +108,7 @@ function addCosts(add, what, costs, megabytesMax) {
   add(`${what}: CPU of NATS`, "ms", of("natsMicros") / 1e3);
 }
 
-/** What clients saw of all those joins and deaths. */
+/** Records what clients observed during the joins and crashes. */
 function addLoad(add, { slowness }, { operations, lost, errors, longestMs }) {
   for (const [code, count] of errors) say(`scale: ${count} operations failed with ${code}`);
   add("under load: operations", "", operations);
@@ -124,7 +129,7 @@ class Cluster {
   /** By name, each with one or more nodes. */
   #workers = new Map();
 
-  /** Resolves when it is at rest. The first node coordinates, as it was there before the others. */
+  /** Resolves when the cluster is stable. The first node is the coordinator, because it starts alone. */
   static async start(size) {
     const cluster = new Cluster();
     cluster.#nats = await startNats();
@@ -180,7 +185,7 @@ class Cluster {
     this.#nats.stop();
   }
 
-  /** What a second at rest takes. */
+  /** Resource usage per second of the idle cluster. */
   async rates() {
     const before = await this.#used();
     await sleep(idleSeconds * 1_000 * this.#size.slowness);
@@ -188,7 +193,7 @@ class Cluster {
     return Object.fromEntries(Object.entries(spent).map(([name, value]) => [name, value / idleSeconds]));
   }
 
-  /** What follows from `change` until the cluster is at rest again, without what it takes at rest. */
+  /** Resource usage from `change` until the cluster is stable again, minus the idle usage. */
   async costOf(change, idle) {
     const before = await this.#used();
     const fromMs = performance.now();
@@ -204,7 +209,7 @@ class Cluster {
     return { ...Object.fromEntries(own), seconds: (atMs - fromMs) / perSecond };
   }
 
-  /** Resolves with when it came to rest, on this process's clock. */
+  /** Waits until the cluster is stable and returns when it became so, on this process's clock. */
   async #rest() {
     const giveUpAtMs = performance.now() + restMsMax;
     for (;;) {

@@ -1,9 +1,12 @@
 /**
- * What a person meets first: how soon a node serves, what it takes while nobody asks for anything, and how large the package is.
- * - `first write`: from the start of the process to the first value that is stored over HTTP, with a nats-server that runs already. Once on a
- *   platform of its own, once as the third node of a cluster. Beside it, where they are installed, redis-server and memcached.
- * - `idle`: CPU time of each of three nodes over half a minute, in percent of a core. Before that V8 is given as long to compile what they do again and again.
- * - `first second`: writes by 50 clients of the Redis protocol in the first second after a start, against the same node five seconds later.
+ * Startup time, idle cost and package size.
+ * - `first write`: from process start to the first value stored over HTTP, with nats-server already running.
+ *   Measured for a single node and for the third node of a cluster, and for redis-server and memcached if
+ *   they are installed.
+ * - `idle`: CPU time of each of three nodes over 30 seconds, in percent of a core, after an equally long JIT
+ *   warm-up.
+ * - `first second`: writes by 50 Redis clients in the first second after startup, against the same node five
+ *   seconds later.
  */
 import { execFileSync } from "node:child_process";
 import { createConnection } from "node:net";
@@ -15,7 +18,7 @@ import { step } from "./support/progress.mjs";
 import { settled } from "./support/settle.mjs";
 
 const [major, minor] = process.versions.node.split(".").map(Number);
-/** Node keeps compiled code since 22.8. */
+/** Node.js has had a compile cache since 22.8. */
 const startMsMax = major > 22 || (major === 22 && minor >= 8) ? 300 : 400;
 const joinMsMax = 500;
 const idlePercentMax = 0.3;
@@ -86,7 +89,7 @@ export async function run(plan) {
   return results;
 }
 
-/** Starts a node; `ms`: until it has stored a value. */
+/** Starts a node. `ms` in the result is the time until its first successful write. */
 async function timed(natsUrl, id, more) {
   const port = await freePort();
   const fromMs = performance.now();
@@ -103,7 +106,7 @@ async function until(fromMs, holds) {
   return performance.now() - fromMs;
 }
 
-/** Undefined: it isn't installed. */
+/** Milliseconds from starting a server to its first write, or undefined if it isn't installed. */
 async function startOf(name) {
   const port = await freePort();
   const isRedis = name === "redis-server";
@@ -134,7 +137,7 @@ function answerTo(port, request) {
   });
 }
 
-/** One write after the other from each client. */
+/** Counts the writes completed in one second, with one in flight per client. */
 async function writesOfASecond(port) {
   let count = 0;
   const request = `SET key ${"v".repeat(100)}\r\n`;

@@ -1,9 +1,10 @@
 /**
- * The store of a node, alone in a process, with keys of 11 bytes and values of 100: 64 partitions that share their memory. Against
- * `Map` and lru-cache, which hold the same entries under strings, each in a process of its own; for memory also against a real
- * Redis, a real memcached and a real Olric. Keys are asked for by Zipf's law, and all of them are there.
+ * A node's store, alone in a process: 64 partitions that share their memory, with 11-byte keys and 100-byte
+ * values. It is compared with `Map` and lru-cache, which hold the same entries under string keys, each in its
+ * own process. Memory use is also compared with real Redis, memcached and Olric servers. Keys follow a Zipf
+ * distribution, and every read is a hit.
  *
- * The benchmark itself, with no store behind it, is one of the subjects: `driver`.
+ * The `driver` subject has no store, and measures the benchmark's own overhead.
  */
 import { growthOf, serverNames, versionOf } from "./support/cache-servers.mjs";
 import { compare, compareToBound, measure, median } from "./support/compare.mjs";
@@ -13,17 +14,23 @@ import { keyOf, valueBytes } from "./workers/storage-load.mjs";
 
 const names = ["ringcache", "ringcache-1", "lru-cache", "map", "driver"];
 const titles = { "lru-cache": "lru-cache", map: "Map", driver: "the driver alone" };
-/** Reads to writes, and the percentage of the writes. */
+/** The percentage of writes, by read/write mix. */
 const mixes = { "95/5": 5, "50/50": 50 };
-/** What V8 may take for objects: `Map` needs more for ten million than it has by itself. */
+/** V8's heap limit. The default is too small for a `Map` of ten million entries. */
 const heapMebibytes = 12_288;
-/** How often those are filled, each time in a new process, of which single turns are compared; the others once. */
+/**
+ * Subjects whose individual ticks are compared are populated this many times, each in a new process. The
+ * others are populated once.
+ */
 const fills = { ringcache: 3, driver: 3 };
 const sliceEntries = 250_000;
 
 const stallMsMax = 2;
 const p999MicrosMax = 50;
-/** Bytes of an entry. What is fixed weighs more where there are fewer, and with few nothing is promised. */
+/**
+ * The target in bytes per entry. Fixed overhead weighs more with fewer entries, so there is no target below a
+ * million.
+ */
 function memoryMax(entries) {
   if (entries < 1_000_000) return undefined;
   return entries < 10_000_000 ? 160 : 145;
@@ -44,7 +51,9 @@ export async function run({ entries, ...plan }) {
   return comparisons;
 }
 
-/** By name: what was seen while it was filled, `speed` by mix, and `observed`, one for each round. */
+/**
+ * Returns, by subject: the figures from populating it, `speed` by mix, and one `observed` result per round.
+ */
 async function measureStores(entries, plan) {
   const workers = {};
   const figures = {};
@@ -77,9 +86,10 @@ function subject(worker, writePercent) {
 }
 
 /**
- * Fills the subject in several processes, one after the other, and leaves the last one as it is. All do the same turn by turn, so
- * what is the store's own is in each of them: `fillStallMs` is the longest of each turn's shortest times. `onceStallMs` is the
- * longest turn of a fill, with what else the machine did in it.
+ * Populates the subject in several processes in sequence, and keeps the last process running. Each does the
+ * same work in each tick, so a stall caused by the store appears in all of them. `fillStallMs` filters out
+ * noise by taking each tick's shortest time, then the longest of those. `onceStallMs` is the longest tick of
+ * a single pass, including noise.
  */
 async function fill(name, entries) {
   const heap = ["--expose-gc", `--max-old-space-size=${heapMebibytes}`];
@@ -180,7 +190,7 @@ function compareMemory(size, figures, serverBytes, most) {
   ];
 }
 
-/** Of each round its longest; of the rounds the median, as everywhere. */
+/** Takes the longest pause of each round, then the median over the rounds. */
 function comparePauses(size, figures) {
   const { fillStallMs, onceStallMs, fillGcMs } = figures.ringcache;
   const fill = `${size} stall while it is filled, against`;

@@ -1,8 +1,8 @@
 /**
- * What TLS costs.
- * - The Redis door over TLS against a redis-server over TLS, both driven by `redis-benchmark --tls`, as in `redis.mjs`.
- * - `GET /get` of a local key over HTTPS against the same over HTTP, 64 keep-alive connections.
- * - A get that another node owns, over links with the platform's secret and with certificates, against plain links.
+ * The cost of TLS.
+ * - ringcache's Redis server against redis-server, both driven by `redis-benchmark --tls`, as in `redis.mjs`.
+ * - `GET /health` over HTTPS against HTTP, with 64 keep-alive connections.
+ * - A routed get over links secured with the cluster secret or with certificates, against unencrypted links.
  */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";

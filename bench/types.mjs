@@ -1,6 +1,7 @@
 /**
- * Hashes, sets and sorted sets at the Redis door against a real redis-server, both driven by `redis-benchmark` as in `redis.mjs`, in turns: a million
- * hashes of five fields, of which one is read or written; small sets and sorted sets. `memory`: what a million such hashes take.
+ * Hashes, sets and sorted sets against a real redis-server, in alternating rounds of `redis-benchmark` as in
+ * `redis.mjs`. It reads or writes one field in a million five-field hashes, and uses small sets and sorted
+ * sets. `memory` measures the size of those hashes.
  */
 
 import { info, load, pair, startRedisServer } from "./redis.mjs";
@@ -44,7 +45,7 @@ export async function run(plan) {
   return results;
 }
 
-/** Of as many hashes as chance has made of so many requests: the same on both sides, nearly. */
+/** Memory per hash. Keys are random, so both servers end up with nearly, but not exactly, the same number. */
 async function memory(...servers) {
   const fields = [1, 2, 3, 4, 5].flatMap((i) => [`field${i}`, value]);
   const taken = [];

@@ -1,4 +1,7 @@
-/** Redis, memcached and Olric as they come, filled over their own protocols, for what an entry takes there. */
+/**
+ * Measures the memory per entry of stock Redis, memcached and Olric servers, populated over their own
+ * protocols.
+ */
 import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { connect } from "node:net";
@@ -10,8 +13,9 @@ const settleMsMax = 60_000;
 const chunkEntries = 2_000;
 
 /**
- * Each: the program, how it tells its version, its arguments (given its folder, where `socket` is what it is to listen at, and a port if it knows no such
- * files), how an entry is written without waiting for an answer to it, and what asks for the number of entries and finds it in the answers.
+ * For each program: how to read its version, its arguments, how to write an entry without waiting for the
+ * reply, and how to request and parse the entry count. A server listens on `socket` in its folder, or on a
+ * port if it doesn't support Unix sockets.
  */
 const servers = {
   "redis-server": {
@@ -27,7 +31,7 @@ const servers = {
   },
   memcached: {
     version: ["-V", /(\d+\.\d+\.\d+)/],
-    // It doesn't run as root unless it is told to.
+    // memcached refuses to run as root without `-u root`.
     args: (folder) => [
       ...["-s", `${folder}/socket`, "-m", "65536"],
       ...(process.getuid() === 0 ? ["-u", "root"] : []),
@@ -49,12 +53,12 @@ const servers = {
     set: (key, value) =>
       `*4\r\n$6\r\nDM.PUT\r\n$1\r\nd\r\n$${key.length}\r\n${key}\r\n$${value.length}\r\n${value}\r\n`,
     after: "*1\r\n$4\r\nPING\r\n",
-    // It says nothing of how many there are, but answers to each.
+    // Olric reports no entry count, but it acknowledges every write.
     count: (answers) => (answers.endsWith("PONG\r\n") ? answers.split("+OK\r\n").length - 1 : undefined),
   },
 };
 
-/** Those of the file that comes with it, on ports of its own. */
+/** The settings from Olric's bundled configuration file, with free ports. */
 function olricSettings(port) {
   return `server:
   bindAddr: 127.0.0.1
@@ -105,7 +109,7 @@ export async function growthOf(name, entries, keyOf, value) {
   const program = startProgram(name, (folder) => args(folder, port));
   try {
     const socket = await connected(port ?? `${program.folder}/socket`, program);
-    // Read from the start on: who answers to each entry stops when nobody does.
+    // Read from the start: a server that acknowledges every write stalls if its replies aren't consumed.
     const answers = [];
     socket.on("data", (chunk) => answers.push(chunk));
     const emptyBytes = rssOf(program.pid);
@@ -144,7 +148,10 @@ async function connected(at, program) {
   }
 }
 
-/** What `find` finds once enough has come in. It is asked when nothing has for a moment, as there may be much to look through. */
+/**
+ * Waits until `find` returns a result. It may have to scan a lot of input, so it is called only when the
+ * socket is briefly idle.
+ */
 async function answered(socket, find) {
   for (let before = -1; ; before = socket.bytesRead) {
     const found = before === socket.bytesRead ? find() : undefined;
@@ -154,7 +161,9 @@ async function answered(socket, find) {
   }
 }
 
-/** The memory once it no longer shrinks: tables that were replaced are given back little by little. */
+/**
+ * Returns the RSS once it stops shrinking. Servers free their old hash tables incrementally after a resize.
+ */
 async function settled(pid) {
   const giveUpAt = performance.now() + settleMsMax;
   let bytes = rssOf(pid);

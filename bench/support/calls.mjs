@@ -1,7 +1,7 @@
-/** Calls between two looks at the clock. */
+/** Calls between two clock reads. */
 const callsAtOnce = 64;
 
-/** Calls `call` with one of `items` after the other, and waits for each call, for so long. */
+/** Awaits `call` sequentially for `seconds`, cycling through `items`. */
 export async function calls(call, items, seconds) {
   const fromMs = performance.now();
   const untilMs = fromMs + seconds * 1_000;

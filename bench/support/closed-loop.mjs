@@ -1,11 +1,12 @@
 /** Keeps a fixed number of operations in flight. */
 
-/** How many operations end between two looks at the clock. */
+/** Operations completed between two clock reads. */
 const clockEvery = 16;
 
 /**
- * Calls `issue(done)` so that `inFlight` operations are always under way, for `seconds`; then waits for the last. Each
- * operation calls `done(error)` once, not within `issue`. Rejects with the first error.
+ * Calls `issue(done)` to keep `inFlight` operations in flight for `seconds`, then waits for the remaining
+ * ones. Each operation must call `done(error)` once, and not synchronously within `issue`. Rejects with the
+ * first error.
  */
 export function closedLoop(issue, inFlight, seconds) {
   return new Promise((resolve, reject) => {

@@ -1,6 +1,6 @@
 /**
- * Measures several subjects in turns: a machine that is slower for a while is slower for all of them, and a ratio
- * compares only what was measured one right after the other.
+ * Measures several subjects in alternating rounds, so that a temporary slowdown of the machine affects all of
+ * them. Each ratio compares measurements from the same round.
  */
 import { step } from "./progress.mjs";
 
@@ -20,7 +20,7 @@ export async function measure(subjects, { rounds, seconds, warmUpSeconds, counts
     await subjects[name].run(warmUpSeconds);
   }
   for (let round = 0; round < rounds; round++) {
-    // Every other round backwards: none is always the first.
+    // Reverse the order every other round, so that no subject always runs first.
     for (const name of round % 2 === 0 ? names : names.toReversed()) {
       next(name);
       results[name].push(await measureOnce(subjects[name], seconds, countsAllocations));
@@ -65,8 +65,9 @@ export function median(numbers) {
 }
 
 /**
- * One comparison: `ratio` is the median of the rounds' ratios of subject to baseline, `ratioMin` and `ratioMax` the
- * range of them. Without a `target`, a lower bound unless `atMost` says otherwise, it is for information, and `reached` is null.
+ * Compares a subject with a baseline. `ratio` is the median of the per-round ratios, and `ratioMin` and
+ * `ratioMax` are their range. `target` is a lower bound, or an upper bound with `atMost`. Without a target,
+ * `reached` is null.
  */
 export function compare({ name, unit, field, subject, baseline, target = null, atMost = false }) {
   const ratios = subject.map((measured, round) => measured[field] / baseline[round][field]);
@@ -86,8 +87,8 @@ export function compare({ name, unit, field, subject, baseline, target = null, a
 }
 
 /**
- * What was measured against a bound that it isn't to exceed: `baseline` is the bound, and `reached` whether the ratio is at
- * most 1.
+ * Compares a value with an upper bound. In the result, `baseline` is the bound and `reached` means that the
+ * ratio is at most 1.
  */
 export function compareToBound({ name, unit, value, bound }) {
   const ratio = value / bound;

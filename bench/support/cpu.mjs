@@ -1,10 +1,10 @@
-/** CPU time of processes that aren't Node's own and so can't report it. */
+/** CPU time of external programs, which can't report it as Node.js workers do. */
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 
 let ticksPerSecond;
 
-/** User and system time of a process and of those that it has started and that have ended, in microseconds; NaN where there is no `/proc`. */
+/** User and system time of a process and its exited children, in microseconds. NaN if there is no `/proc`. */
 export function cpuMicrosOf(pid) {
   let stat;
   try {

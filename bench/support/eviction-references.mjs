@@ -1,18 +1,18 @@
 /**
- * The policies that the store is measured against, written for plainness: exact LRU, FIFO, and S3-FIFO (Yang, Zhang, Qiu, Yue and
- * Rashmi, "FIFO queues are all you need for cache eviction", SOSP'23). `capacity` is in the unit of the sizes. Keys are numbers
- * from 0 to `keyCount` - 1. `get` says whether the key is there; `set` is called after a miss only. What is larger than the whole
- * cache isn't kept.
+ * Simple reference implementations of eviction policies: exact LRU, FIFO and S3-FIFO (Yang, Zhang, Qiu, Yue
+ * and Rashmi, "FIFO queues are all you need for cache eviction", SOSP'23). `capacity` has the same unit as
+ * the sizes. Keys are numbers from 0 to `keyCount` - 1. `get` returns whether the key is cached, and `set` is
+ * called only after a miss. Entries larger than the whole cache aren't stored.
  */
 
-/** Keys in the order in which they came, each removable from wherever it is: a linked list in arrays. */
+/** Keys in insertion order, with removal from any position: a doubly linked list in arrays. */
 class Queue {
   #sizes;
   #newer;
   #older;
   #oldest = -1;
   #newest = -1;
-  /** Of the sizes. */
+  /** The sum of all sizes. */
   total = 0;
   count = 0;
 
@@ -52,7 +52,7 @@ class Queue {
     return size;
   }
 
-  /** The oldest. */
+  /** Removes and returns the oldest entry. */
   shift() {
     const key = this.#oldest;
     return { key, size: this.remove(key) };
@@ -102,9 +102,10 @@ export class Lru {
 }
 
 /**
- * The paper's algorithm 1 with its constants: a tenth for small, two hits to leave it for main, hits counted up to 3. The ghost
- * holds from the start what would fill the other nine tenths, as in the authors' simulator (libCacheSim): one that grows with main
- * knows little while the cache is young, and would be easier to match.
+ * Algorithm 1 of the paper, with its constants: the small queue gets 10%, two hits promote a key to the main
+ * queue, and hit counts saturate at 3. The ghost queue is sized for the other 90% from the start, as in the
+ * authors' simulator (libCacheSim). A ghost queue that grew with the main queue would remember little at
+ * first, and make a weaker baseline.
  */
 export class S3Fifo {
   #small;
@@ -129,7 +130,7 @@ export class S3Fifo {
 
   set(key, size) {
     if (size > this.#capacity) return;
-    // Room is made before the ghost is asked, as the paper has it: what is evicted now may push this key out of it.
+    // As in the paper, evict before checking the ghost queue, even though that may push this key out of it.
     while (this.#small.total + this.#main.total + size > this.#capacity) this.#evict();
     this.#hits[key] = 0;
     if (this.#ghost.has(key)) {

@@ -1,10 +1,13 @@
-/** The real store under the benchmark's requests: the same budget as the references, kept by its own eviction. */
+/**
+ * Adapts the real store to the eviction benchmark. It has the same capacity as the references and chooses its
+ * own victims.
+ */
 import { seedOf } from "../../build/storage/hash.js";
 import { PartitionStore } from "../../build/storage/partition-store.js";
 
 /** Fixed, so that a figure is the same in each run. */
 const seed = seedOf(Buffer.from("eviction"));
-/** Of an entry where the trace names no sizes. */
+/** The value size for traces without sizes. */
 const valueBytes = 100;
 const noTtl = 0;
 const nowMs = 1;

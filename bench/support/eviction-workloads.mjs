@@ -4,9 +4,9 @@ import { basename } from "node:path";
 import { gunzipSync } from "node:zlib";
 
 /**
- * A workload: `keys[i]` and `sizes[i]` are the i-th request; keys are numbers from 0 without gaps. `sized` says whether
- * the sizes are bytes; else each is 1 and a cache holds a number of entries. `distinct` is the number of keys, `footprint` the
- * sum of their sizes as each was first asked for, `largest` the largest size.
+ * Builds a workload. `keys[i]` and `sizes[i]` describe request i, and keys are consecutive numbers from 0. If
+ * `sized` is true, sizes are bytes; otherwise each is 1 and capacity counts entries. `distinct` is the number
+ * of keys, `footprint` is the sum of their sizes at first request, and `largest` is the largest size.
  */
 function workload(name, keys, sizes) {
   const seen = new Uint8Array(keys.length);
@@ -25,7 +25,10 @@ function workload(name, keys, sizes) {
   return { name, keys, sizes, sized, distinct, footprint, largest };
 }
 
-/** `path`: lines of `time,key,size` with or without a heading, as text or as gzip. Throws at the first line that isn't one. */
+/**
+ * Reads `time,key,size` lines with an optional header, as plain text or gzip. Throws on the first malformed
+ * line.
+ */
 export function readTrace(path) {
   const bytes = readFileSync(path);
   const text = (bytes[0] === 0x1f && bytes[1] === 0x8b ? gunzipSync(bytes) : bytes).toString("utf8");
@@ -62,8 +65,8 @@ export function zipf(name, { exponent, keyCount, count, seed }) {
 }
 
 /**
- * Zipf with a scan every `every` requests: `scanLength` keys, each asked for once and never again, as an export or a crawler
- * does. Keys that nobody asks for twice are what a policy should not make room for.
+ * Zipf with a scan every `every` requests: `scanLength` keys that are requested only once, as by an export or
+ * a crawler. A good policy doesn't evict useful entries for them.
  */
 export function zipfWithScans(name, { exponent, keyCount, count, every, scanLength, seed }) {
   const next = zipfKeys(exponent, keyCount, seed);

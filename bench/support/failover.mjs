@@ -6,7 +6,7 @@ import { getJson, settled } from "./settle.mjs";
 const nodeCount = 3;
 /** The average pause of a client between two operations. */
 export const thinkMs = 20;
-/** Before a kill and after what follows it, so that a gap is seen to its ends. */
+/** Extra load before the kill and after the recovery, so that both ends of the gap are observed. */
 const marginMs = 200;
 
 /** Three servers, of which any can be killed and followed by another of the same id. */

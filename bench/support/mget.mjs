@@ -1,8 +1,8 @@
-/** Asks a Redis door the same few requests again and again, and takes no time to read what it answers. */
+/** A minimal Redis client that repeats a few MGETs and counts reply bytes instead of parsing them. */
 import { connect } from "node:net";
 import { closedLoop } from "./closed-loop.mjs";
 
-/** A connection that has one request under way. */
+/** A connection with one request in flight. */
 class Connection {
   #socket;
   #leftBytes = 0;

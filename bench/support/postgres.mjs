@@ -1,4 +1,7 @@
-/** A PostgreSQL server of this benchmark's own. It is that of the tests, which also runs as root, with syncs turned on. */
+/**
+ * Starts a private PostgreSQL server with fsync enabled. Reuses the tests' launcher, which also works as
+ * root.
+ */
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { build } from "esbuild";

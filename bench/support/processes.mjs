@@ -1,6 +1,6 @@
 /**
- * The processes of a benchmark. However it ends (done, failed, Ctrl-C, even killed), none of them is left behind:
- * workers end when their channel to this process closes, and so does the nats-server's watchdog.
+ * Manages a benchmark's child processes. None outlives the benchmark, even after a failure, Ctrl-C or
+ * SIGKILL: workers exit when their IPC channel closes, and a watchdog kills each external program.
  */
 import { fork, spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
@@ -18,7 +18,7 @@ const callTimeoutMs = 60_000;
 const natsReadyMsMax = 20_000;
 /** A folder in which each worker leaves a CPU profile when the benchmark is done. */
 const profileFolder = process.env.BENCH_PROFILE;
-/** How to end each process, at once. */
+/** For each process, a function that kills it immediately. */
 const running = new Set();
 const workers = new Set();
 const profiling = ["--cpu-prof", "--cpu-prof-interval=200", `--cpu-prof-dir=${profileFolder}`];
@@ -53,9 +53,9 @@ class Worker {
     this.#name = name;
     this.#child = fork(module, args, {
       execArgv: profileFolder === undefined ? execArgv : [...execArgv, ...profiling],
-      // What it prints to stdout is for whoever asks for it; a benchmark's stdout is its figures.
+      // Pipe the worker's stdout, because the benchmark's own stdout is reserved for results.
       stdio: ["ignore", "pipe", "inherit", "ipc"],
-      // A worker that is stopped by a Ctrl-C of its own would look like one that failed.
+      // Otherwise Ctrl-C would reach the worker directly, and its exit would look like a failure.
       detached: true,
     });
     this.#child.on("message", ({ call, result, error }) => {
@@ -85,7 +85,7 @@ class Worker {
     this.#calls.clear();
   }
 
-  /** Calls one of the worker's methods; rejects if it throws, or is no more. */
+  /** Calls a method of the worker. Rejects if the method throws or the worker has exited. */
   call(method, ...args) {
     if (this.#over !== undefined) return Promise.reject(this.#over);
     const call = ++this.#lastCall;
@@ -103,19 +103,19 @@ class Worker {
     });
   }
 
-  /** Dies in the middle of whatever it does. */
+  /** Sends SIGKILL and waits for the exit. */
   async kill() {
     this.#stopNow();
     await this.#whenEnded;
   }
 
-  /** Ends as its supervisor would have it. */
+  /** Sends SIGTERM, as a supervisor would, and waits for the exit. */
   async stop() {
     this.#child.kill("SIGTERM");
     await this.#whenEnded;
   }
 
-  /** Ends as a program does that is done. */
+  /** Makes the worker exit normally. */
   async exit() {
     await this.call("exit");
     await this.#whenEnded;
@@ -139,8 +139,8 @@ export function startWorker(name, file, execArgv = []) {
 }
 
 /**
- * Starts the command line as a user would, with `more` of it; resolves once it serves with the node, its HTTP port and, if it has
- * one, that for Redis clients. `folder`: of the revision, this one by default.
+ * Runs `ringcache start` with the extra arguments `more`. Once it is serving, resolves with the worker, its
+ * HTTP port and its Redis port, if any. `folder` is the checkout to run, by default this one.
  */
 export async function startServer(storeUrl, node, more = [], folder = root) {
   const main = join(folder, "dist", "cli", "main.js");
@@ -176,12 +176,12 @@ export async function startServer(storeUrl, node, more = [], folder = root) {
 }
 
 /**
- * Starts a program that isn't Node's, with `argsIn(folder)`: a temporary folder of its own, which goes when it ends.
- * `failure()` says why it is over, if it is.
+ * Starts an external program with the arguments `argsIn(folder)`. The folder is temporary and is removed when
+ * the program is stopped. `failure()` returns why the program exited, or undefined while it runs.
  */
 export function startProgram(path, argsIn) {
   const folder = mkdtempSync(join(tmpdir(), "ringcache-bench-"));
-  // In a session of its own, so that a Ctrl-C doesn't end it before those that use it.
+  // Detached, so that Ctrl-C doesn't stop it before the processes that depend on it.
   const child = spawn(path, argsIn(folder), { stdio: "ignore", detached: true });
   let failure;
   child.on("error", (error) => {
@@ -205,7 +205,7 @@ export function startProgram(path, argsIn) {
   return { name: path, pid: child.pid, folder, failure: () => failure, stop };
 }
 
-/** A nats-server of this benchmark's own, with JetStream, on a free port. */
+/** Starts a private nats-server with JetStream on a free port. */
 export async function startNats() {
   const port = await freePort();
   const monitorPort = await freePort();
@@ -225,7 +225,7 @@ export async function startNats() {
     url: `nats://127.0.0.1:${port}`,
     stop: server.stop,
     cpuMicros: () => cpuMicrosOf(server.pid),
-    /** What has gone into it and out of it so far, over all connections of clients. */
+    /** Cumulative inbound and outbound traffic over all client connections. */
     async traffic() {
       const { in_msgs, out_msgs, in_bytes, out_bytes } = await getJson(monitorPort, "/varz");
       return { messages: in_msgs + out_msgs, inBytes: in_bytes, outBytes: out_bytes };
@@ -233,7 +233,7 @@ export async function startNats() {
   };
 }
 
-/** A coordination folder of this benchmark's own. */
+/** Creates a temporary coordination folder. */
 export function startFolder() {
   const url = mkdtempSync(join(tmpdir(), "ringcache-bench-"));
   const stop = () => {
@@ -264,7 +264,7 @@ function hasJetStream(port) {
   });
 }
 
-/** A port of this machine that nobody uses. */
+/** Finds an unused local port. */
 export function freePort() {
   return new Promise((resolve, reject) => {
     const server = createServer();

@@ -1,4 +1,4 @@
-/** Figures for people, and for programs. */
+/** Prints results as text or as JSON. */
 
 export function printJson(bench, comparisons) {
   for (const { case: name, allocatedBytes, messages, ...comparison } of comparisons) {

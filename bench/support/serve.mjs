@@ -7,7 +7,7 @@ import { GCProfiler, getHeapStatistics } from "node:v8";
 const collections = new GCProfiler();
 let heapBytesAtStart = 0;
 
-/** When each delay of the event loop began, in milliseconds since 1970, and how long it was; undefined: nobody watches. */
+/** Event-loop delays as [start in Unix milliseconds, duration]. Undefined while not recording. */
 let delays;
 
 function watchLoop() {
@@ -25,13 +25,13 @@ const methods = {
     return user + system;
   },
   rssBytes: () => process.memoryUsage.rss(),
-  /** What the process has had written to disks so far. */
+  /** Bytes that the process has written to disk so far. */
   writtenBytes: () => process.resourceUsage().fsWrite * 512,
   watchAllocations() {
     collections.start();
     heapBytesAtStart = getHeapStatistics().used_heap_size;
   },
-  /** On V8's heap, since {@link watchAllocations}: its growth, plus what was collected. */
+  /** Bytes allocated on V8's heap since {@link watchAllocations}: its growth plus collected garbage. */
   takeAllocatedBytes() {
     let bytes = getHeapStatistics().used_heap_size - heapBytesAtStart;
     for (const { beforeGC, afterGC } of collections.stop().statistics) {
@@ -43,13 +43,13 @@ const methods = {
     delays = [];
     watchLoop();
   },
-  /** Those since {@link watchDelays}. */
+  /** Stops recording and returns the delays since {@link watchDelays}. */
   takeDelays() {
     const taken = delays;
     delays = undefined;
     return taken;
   },
-  /** So that a profile gets written. */
+  /** Exits normally, so that the CPU profile is written. */
   exit() {
     setTimeout(() => process.exit(0), 10);
   },

@@ -1,4 +1,4 @@
-/** Asking nodes over HTTP. */
+/** Polls node status over HTTP. */
 
 export async function getJson(port, path) {
   const response = await fetch(`http://127.0.0.1:${port}${path}`);
@@ -6,7 +6,10 @@ export async function getJson(port, path) {
   return response.json();
 }
 
-/** Resolves when the node on this port knows `nodes` members, every partition where it belongs and all its copies. */
+/**
+ * Resolves when the node on this port sees `nodes` members, and every partition is owned, in place and fully
+ * replicated.
+ */
 export async function settled(port, nodes, { everyMs = 10, waitMsMax = 60_000 } = {}) {
   const giveUpAt = performance.now() + waitMsMax;
   for (;;) {

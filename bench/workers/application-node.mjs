@@ -1,4 +1,4 @@
-/** A process of an application: one node, used as code with `await` uses it. */
+/** An application process with one embedded node, called through the library. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { createCache } from "../../dist/index.js";
 import { calls } from "../support/calls.mjs";
@@ -22,7 +22,7 @@ serve({
       for (const error of errors.values()) throw error;
     }
   },
-  /** Reads those that {@link store} has stored and only other nodes hold, one after the other. */
+  /** Sequentially reads keys written by {@link store} for which this node is neither owner nor replica. */
   get(name, seconds) {
     const keys = Array.from({ length: keysAtOnce }, (_, i) => `${name}:${i}`);
     const { nodeId, ring } = cache.node;
@@ -32,12 +32,15 @@ serve({
     });
     return calls((key) => cache.get(key), remote, seconds);
   },
-  /** Reads `count` of them at once, wherever they are. */
+  /** Reads `count` stored keys per call, local or remote. */
   getMany(name, count, seconds) {
     const keys = Array.from({ length: count }, (_, i) => `${name}:${i}`);
     return calls((many) => cache.getMany(many), [keys], seconds);
   },
-  /** So many callers ask for a value that somebody has to make, which takes so long. Resolves with the milliseconds until all of them have it. */
+  /**
+   * Makes `callers` concurrent `getOrSet` calls with a factory that takes `factoryMs`. Resolves with the
+   * milliseconds until all have finished.
+   */
   async load(key, callers, factoryMs) {
     const fromMs = performance.now();
     const factory = async () => {
@@ -48,9 +51,9 @@ serve({
     await Promise.all(Array.from({ length: callers }, () => cache.getOrSet(key, factory)));
     return performance.now() - fromMs;
   },
-  /** How often this process has made a value. */
+  /** How often the factory has run in this process. */
   loads: () => loads,
-  /** Resolves with the milliseconds that it takes to end what one tag is of. */
+  /** Resolves with the milliseconds that invalidating one tag takes. */
   async invalidate(tag) {
     await cache.set(tag, tag, { tags: [tag] });
     const fromMs = performance.now();

@@ -5,7 +5,7 @@ import { serve } from "../support/serve.mjs";
 const chunk = Buffer.alloc(64 * 1024, 0x61);
 
 serve({
-  /** Takes what comes, and says so once as many bytes as the first eight name have come. */
+  /** Receives a stream with an 8-byte length prefix, and replies once all of it has arrived. */
   listen() {
     return new Promise((resolve) => {
       const server = createServer((socket) => {

@@ -1,4 +1,4 @@
-/** What node:http alone can do: the same bytes for whatever is asked. */
+/** A bare node:http baseline that sends the same response to every request. */
 import { createServer } from "node:http";
 import { serve } from "../support/serve.mjs";
 

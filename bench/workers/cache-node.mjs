@@ -1,4 +1,4 @@
-/** A node of the cache in a process of its own, called the way its front doors call it. */
+/** A cache node in its own process, called through the same entry points that the client APIs use. */
 
 import { systemRuntime as runtime } from "../../build/base/runtime.js";
 import { Code, ofKey, setOf } from "../../build/cache/keyspace/operation.js";
@@ -9,7 +9,7 @@ import { Via } from "../../build/telemetry/metrics/operations.js";
 import { closedLoop } from "../support/closed-loop.mjs";
 import { serve } from "../support/serve.mjs";
 
-/** As what it is compared with has none: `bench -- tls` says what it costs. */
+/** No TLS, because the baselines have none. `bench -- tls` measures its cost. */
 const plain = { peerTls: "off" };
 let cache;
 let keys;
@@ -17,7 +17,7 @@ let keyTexts;
 let valueBytes;
 
 serve({
-  /** `options`: more of what `createCache` takes. */
+  /** `options` are passed on to `createCache`. */
   async join(nats, node, options = {}) {
     cache = await createCache({ node, nats, serializer: bytesSerializer, ...plain, ...options });
   },
@@ -25,13 +25,13 @@ serve({
   async host(nats, names, options = {}) {
     await Promise.all(names.map((node) => createCache({ node, nats, ...plain, ...options })));
   },
-  /** Opens a door for Redis clients; resolves with its port. */
+  /** Starts a Redis server and resolves with its port. */
   async openRedis() {
     const address = { host: "127.0.0.1", port: 0 };
     const ring = () => cache.node.ring;
     return (await startRedis({ ...address, door: cache.node, ring, log, runtime })).port;
   },
-  /** Every partition where it belongs, with all its copies. */
+  /** Waits until every partition is in place and fully replicated. */
   async settled(nodes) {
     await cache.node.ring.waitForNodes(nodes);
     const giveUpAt = performance.now() + 30_000;
@@ -43,7 +43,10 @@ serve({
       await new Promise((resolve) => setTimeout(resolve, 20));
     }
   },
-  /** Stores `count` values under keys that `owner` owns or, if there is none, any other node; the keys are what {@link run} gets. */
+  /**
+   * Stores `count` keys owned by `owner`, or by any other node if `owner` is null. {@link run} reads these
+   * keys.
+   */
   async fill(owner, count, sizeBytes) {
     keys = [];
     valueBytes = sizeBytes;
@@ -66,7 +69,7 @@ serve({
       if (cache.node.ring.nodeFor(key) !== cache.node.nodeId) keys.push(Buffer.from(key));
     }
   },
-  /** Sets as an HTTP or Redis door does. */
+  /** Issues sets as the HTTP and Redis servers do. */
   runSets(inFlight, seconds, sizeBytes) {
     const value = Buffer.alloc(sizeBytes, 0x61);
     let next = 0;
@@ -77,7 +80,7 @@ serve({
     };
     return closedLoop(issue, inFlight, seconds);
   },
-  /** Gets as an HTTP or Redis door does. */
+  /** Issues gets as the HTTP and Redis servers do. */
   run(inFlight, seconds) {
     let next = 0;
     const issue = (done) => {
@@ -103,7 +106,7 @@ serve({
     };
     return closedLoop(issue, inFlight, seconds);
   },
-  /** The same, with so many keys in each call. */
+  /** Like `runLibrary`, with `keysAtOnce` keys per call. */
   async runGetMany(inFlight, seconds, keysAtOnce) {
     let next = 0;
     const issue = (done) => {

@@ -1,4 +1,4 @@
-/** Two nodes in one process, one that counts and one that doesn't, asked as their doors ask them. */
+/** Two nodes in one process, with and without metrics, called directly as their servers would call them. */
 
 import { systemRuntime as runtime } from "../../build/base/runtime.js";
 import { Code, ofKey, setOf } from "../../build/cache/keyspace/operation.js";
@@ -54,19 +54,19 @@ serve({
     nodes.with = await start("with", true);
     nodes.without = await start("without", false);
   },
-  /** So many turns, `a b b a`, each short enough that what else happens on the machine hits both. */
+  /** Alternates `count` short slices (`a b b a`), so that background noise affects both nodes. */
   async turns(name, count) {
     const lists = { with: [], without: [] };
     for (let turn = 0; turn < count; turn++) {
       for (const kind of turn % 2 === 0 ? ["with", "without"] : ["without", "with"]) {
         lists[kind].push({ nanos: nanosOf(() => run(nodes[kind], name)) });
       }
-      // Leases are renewed, and whatever else the nodes have to do.
+      // Let the nodes renew their leases and do other background work.
       await new Promise((resolve) => setImmediate(resolve));
     }
     return lists;
   },
-  /** What counting and timing a local operation take by themselves. */
+  /** The cost of counting and timing a local operation, in isolation. */
   counting(count) {
     const counters = new OperationCounters(runtime);
     const nanos = [];

@@ -1,4 +1,4 @@
-/** One node with its HTTP and its Redis door in a process of its own, with or without metrics. */
+/** One node with HTTP and Redis servers in its own process, with or without metrics. */
 
 import { systemRuntime as runtime } from "../../build/base/runtime.js";
 import { CacheNode } from "../../build/cache/node.js";
@@ -38,7 +38,7 @@ serve({
     slots.fill(node);
     return { http: http.port, redis: redis.port };
   },
-  /** As often as Prometheus would ask, one after the other. */
+  /** Renders the Prometheus metrics `times` times in sequence. */
   async scrape(times) {
     let text = "";
     for (let i = 0; i < times; i++) text = (await node.metrics()) + (await ofProcess.text());

@@ -1,7 +1,7 @@
 /**
- * Clients that use a cache as applications do: each asks for a key and, if it isn't there, stores it. Keys are asked for by Zipf's
- * law, values are 100 bytes to 20 KB, small ones more often, and of every eighth key they expire. A client has one request under way
- * and goes from door to door. Whatever isn't a whole, right answer is a failure.
+ * Cache-aside clients: each gets a key and stores it on a miss. Keys follow a Zipf distribution. Values range
+ * from 100 bytes to 20 KB, skewed towards small, and every eighth key has a TTL. A client has one request in
+ * flight and rotates through the servers. Any incomplete or wrong response is a failure.
  */
 import { connect } from "node:net";
 import { zipf } from "../support/eviction-workloads.mjs";
@@ -12,12 +12,12 @@ const valueBytesMin = 100;
 const valueBytesMax = 20_000;
 const ttlEvery = 8;
 const ttlSeconds = 20;
-/** Failures that are told in words. */
+/** The number of failure messages to keep. */
 const toldMax = 5;
 const filler = "x".repeat(valueBytesMax);
 const headersEnd = Buffer.from("\r\n\r\n");
 
-/** The size is the key's own and says nothing about how often it is asked for. */
+/** The size is fixed per key and independent of the key's popularity. */
 function valueFor(number) {
   const share = (Math.imul(number + 1, 0x9e3779b1) >>> 8) / 2 ** 24;
   const sizeBytes = Math.floor(valueBytesMin * (valueBytesMax / valueBytesMin) ** share);
@@ -140,11 +140,10 @@ class Load {
 let load;
 
 serve({
-  /** Clients begin at the doors on these ports; `renewEvery`: every so many hits one stores its key anew; 0: none does. */
+  /** Starts clients against these HTTP ports. Every `renewEvery`th hit rewrites its key; 0 disables that. */
   start(ports, { keyCount, clients, renewEvery = 0 }) {
     load = new Load(ports, { keyCount, clients, renewEvery });
   },
-  /** What has happened so far. */
   counts() {
     const { requests, hits, misses, failed, told } = load;
     return { requests, hits, misses, failed, told };

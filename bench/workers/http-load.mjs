@@ -1,6 +1,7 @@
 /**
- * Asks as cheaply as a Node process can, so that the server is what is measured: requests are bytes made in advance, and
- * of an answer only the status and the length are looked at. One request in flight per connection.
+ * An HTTP load generator that does as little as possible, so that the server is the bottleneck. Requests are
+ * pre-encoded, and only the status and length of a response are checked. One request is in flight per
+ * connection.
  */
 import { readFileSync } from "node:fs";
 import { connect } from "node:net";
@@ -11,15 +12,15 @@ import { serve } from "../support/serve.mjs";
 const statusOk = Buffer.from("HTTP/1.1 200");
 const headersEnd = Buffer.from("\r\n\r\n");
 
-/** By target, open across rounds. */
+/** Connection pools by target. They stay open across rounds. */
 const pools = new Map();
 
 class Connection {
   #socket;
   #done;
-  /** Bytes of the answer so far; of nearly all answers the only chunk. */
+  /** A partially received response. Nearly all responses arrive in one chunk. */
   #held;
-  /** Answers of the same length begin alike: their size is worked out once. */
+  /** The size of the previous response. A response of the same size needs no header parsing. */
   #answerBytes;
 
   static open(port, ca) {
@@ -64,7 +65,7 @@ class Connection {
 
 /** The size of the whole answer; infinite while its headers aren't complete. */
 function sizeOf(bytes, usual) {
-  // `\r\n\r\n` stands where it stood in the last answer, and nothing is missing or left over.
+  // The size matches the previous response, so assume the same headers and a complete body.
   if (bytes.length === usual) return usual;
   const end = bytes.indexOf(headersEnd);
   if (end === -1) return Number.POSITIVE_INFINITY;
@@ -74,7 +75,10 @@ function sizeOf(bytes, usual) {
 }
 
 serve({
-  /** Opens `connections` to a server on this machine, which will be asked for these paths in turn; with `caFile` over TLS. */
+  /**
+   * Opens `connections` to a local server, which will get requests for `paths` round-robin. Uses TLS if
+   * `caFile` is given.
+   */
   async open(name, port, paths, connections, caFile) {
     const ca = caFile ? readFileSync(caFile) : undefined;
     const requests = paths.map((path) =>

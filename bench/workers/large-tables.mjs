@@ -1,4 +1,6 @@
-/** Plans, encodes, decodes and takes over tables of clusters that are too large to be started. */
+/**
+ * Times planning, encoding, decoding and applying the partition maps of clusters that are too large to start.
+ */
 
 import { systemRuntime as runtime } from "../../build/base/runtime.js";
 import { MemoryCoordination, MemoryStore } from "../../build/coordination/memory.js";
@@ -17,7 +19,7 @@ const member = (i) => ({
 });
 const options = { backups: 1 };
 
-/** As after all that is planned has been done. */
+/** The map as it will be once all planned moves and replica syncs have finished. */
 function settled(table) {
   const rows = table.rows.map((row) => ({
     ...row,
@@ -26,7 +28,10 @@ function settled(table) {
   return { ...table, epoch: table.epoch + 1, rows };
 }
 
-/** A node of that table with nothing but its table and what it owns; calls `use` with how it takes over another one. */
+/**
+ * Builds just the map store and ownership tracking of one member. Calls `use` with a function that applies an
+ * encoded map update.
+ */
 async function withNode(table, use) {
   const coordination = new MemoryCoordination(new MemoryStore(runtime));
   const bucket = await coordination.openBucket("tables");

@@ -1,4 +1,7 @@
-/** What a web application asks of Redis, in database 1: sessions in hashes, rate limit counters and short locks. */
+/**
+ * A typical web application's Redis traffic, in database 1: sessions in hashes, rate limit counters and short
+ * locks.
+ */
 import { Redis } from "ioredis";
 import { serve } from "../support/serve.mjs";
 

@@ -1,15 +1,15 @@
 /**
- * Fills a server over the Redis protocol, and then asks it and others for those entries at a steady rate, whether or not they have answered what came
- * before: how long gets take while data is moved.
+ * Populates a server over the Redis protocol, then measures GET latency while data moves. GETs are sent at a
+ * fixed rate, without waiting for earlier replies.
  */
 import { randomBytes } from "node:crypto";
 import { connect } from "node:net";
 import { serve } from "../support/serve.mjs";
 
 const perSecond = 500;
-/** Sent at once while a server is filled. */
+/** The pipeline size while populating a server. */
 const batchBytes = 256 * 1024;
-/** Values are parts of it, each from another place on: nobody can compress them. */
+/** Values are slices of this buffer at different offsets, so they are incompressible. */
 const noise = randomBytes(1024 * 1024);
 
 let entries = 0;
@@ -36,7 +36,10 @@ function setsOf(i, count) {
   return requests;
 }
 
-/** Connects to a server all of whose answers have that beginning and that size; `answered` is called for each. */
+/**
+ * Connects to a server whose replies must all start with `beginning` and be `answerBytes` long. Calls
+ * `answered` for each.
+ */
 function open(port, beginning, answerBytes, answered) {
   return new Promise((resolve, reject) => {
     const socket = connect({ port, host: "127.0.0.1", noDelay: true }, () => resolve(socket));
@@ -105,13 +108,13 @@ serve({
     const atOnce = Math.ceil(batchBytes / sizeBytes);
     for (let i = from; i < to; i += atOnce) {
       socket.write(setsOf(i, Math.min(atOnce, to - i)));
-      // Two batches are under way.
+      // Keep two batches in flight.
       await leftMost(to - i);
     }
     await leftMost(0);
     socket.destroy();
   },
-  /** Gets begin, at this server. */
+  /** Starts sending GETs to this server. */
   async start(port) {
     latenciesMs = [];
     doors = [await new Door().open(port)];
@@ -126,7 +129,7 @@ serve({
   async add(port) {
     doors.push(await new Door().open(port));
   },
-  /** Ends them; rejects if one hasn't got its value. */
+  /** Stops the GETs. Throws if any got an unexpected reply. */
   stop() {
     clearInterval(timer);
     for (const door of doors) door.close();

@@ -1,4 +1,4 @@
-/** One side of NATS request/reply: answers with a constant, or asks. */
+/** One side of NATS request/reply: the requester, or a responder with a constant reply. */
 import { connect } from "@nats-io/transport-node";
 import { closedLoop } from "../support/closed-loop.mjs";
 import { serve } from "../support/serve.mjs";
@@ -8,7 +8,7 @@ let connection;
 
 serve({
   async connect(url) {
-    // The client's fastest: it doesn't record a stack trace for each request, in case that it fails.
+    // The client's fastest mode, which doesn't capture a stack trace for each request.
     connection = await connect({ servers: url, noAsyncTraces: true });
   },
   async answer(sizeBytes) {

@@ -1,4 +1,4 @@
-/** A process that keeps near copies of what it reads. */
+/** An application process with a near cache. */
 import { setTimeout as sleep } from "node:timers/promises";
 import { createCache } from "../../dist/index.js";
 import { serve } from "../support/serve.mjs";
@@ -15,7 +15,7 @@ serve({
     await cache.node.ring.waitForNodes(nodes);
     await cache.node.whenReady();
   },
-  /** Returns when there is a near copy, if there can be one. */
+  /** Reads the key until it is in the near cache. */
   async read(key) {
     await cache.get(key);
     while (cache.peek(key) === undefined) {
@@ -35,7 +35,7 @@ serve({
     await cache.set(key, value);
     return performance.now() - fromMs;
   },
-  /** Does nothing else for so long, that often. */
+  /** Blocks the event loop for `forMs` every `everyMs`, `times` times. */
   async stall(forMs, everyMs, times) {
     for (let i = 0; i < times; i++) {
       const untilMs = performance.now() + forMs;

@@ -1,6 +1,6 @@
 /**
- * What a plain server over node:net can do: GET and SET of a `Map`, each request answered as soon as it is parsed. No expiry, no bound, no
- * checks, no other nodes.
+ * A minimal node:net baseline: GET and SET on a `Map`, answered as soon as they are parsed. It has no expiry,
+ * memory limit, validation or clustering.
  */
 import { createServer } from "node:net";
 import { serve } from "../support/serve.mjs";
@@ -47,7 +47,7 @@ function answer([command, key, value]) {
   return found === undefined ? [absent] : [Buffer.from(`$${found.length}\r\n`), found, lineEnd];
 }
 
-/** The request that begins at `from`, unless its end is still to come. */
+/** Parses the request at `from`. Returns undefined if it is incomplete. */
 function parse(bytes, from) {
   let at = from;
   const number = () => {

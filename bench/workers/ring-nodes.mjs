@@ -14,14 +14,14 @@ import { serve } from "../support/serve.mjs";
 
 const mb = 1024 * 1024;
 const nodes = [];
-/** Writes of tables by nodes here: those that were stored, and those that found another revision there. */
+/** Partition map writes by this process's nodes: successes and revision conflicts. */
 const published = { tables: 0, conflicts: 0 };
-/** When this process last saw a table, in milliseconds since 1970. */
+/** When this process last saw a new partition map, in Unix milliseconds. */
 let changedAtMs = 0;
 let expected = 0;
 let failure;
 
-/** A clock that runs so many times slower, so that many nodes have time enough on a machine that is too small for them. */
+/** A runtime whose clock runs `factor` times slower, so that many nodes can keep up on a small machine. */
 function slowed(factor) {
   return {
     ...systemRuntime,
@@ -31,7 +31,7 @@ function slowed(factor) {
   };
 }
 
-/** The server's signs of life at a quiet watch, of which the nodes ask for one a second, come by that clock too. */
+/** Slows the idle heartbeats of NATS watches, normally one per second, by the same factor. */
 async function slowServer(url, factor) {
   const connection = await connect({ servers: url });
   const { consumers } = await jetstreamManager(connection);
@@ -61,7 +61,7 @@ async function start(url, partitions, slowness, node) {
 
 /** Clients of this process's first node, each with a key of its own: it stores a number, reads it, and goes on to the next. */
 const clients = 64;
-/** Between two numbers: the nodes are to be many on a small machine, not busy. */
+/** The pause between a client's writes. It keeps the load light, because many nodes share a small machine. */
 const thinkMs = 100;
 let load;
 
@@ -88,7 +88,7 @@ async function ask(operation) {
   const fromMs = performance.now();
   const answer = await new Promise((resolve, reject) => {
     nodes[0].execute(operation, (error, value) => {
-      // What is read is valid in this turn only.
+      // The value is valid only during this tick.
       if (error === undefined) resolve(value?.latin1);
       else reject(error);
     });
@@ -116,15 +116,17 @@ function counted(coordination) {
 }
 
 serve({
-  /** Doesn't wait until they are members, which may take longer than a call: see `rest`. */
+  /**
+   * Returns before the nodes have joined, which may take longer than the call timeout. Poll `rest` for that.
+   */
   async start(url, partitions, slowness, ids) {
     if (expected === 0) await slowServer(url, slowness);
     expected += ids.length;
     for (const id of ids) start(url, partitions, slowness, id).catch((error) => (failure ??= error));
   },
   /**
-   * The epoch of the table that all nodes here know and since when they do, if it has so many members and every copy is where it
-   * belongs.
+   * Returns the map's epoch and the time it arrived, provided that all local nodes have the same map, it
+   * lists `members` members, and every owner and replica is in place.
    */
   rest(members) {
     if (failure !== undefined) throw failure;

@@ -1,6 +1,6 @@
 /**
- * Clients at a steady pace over HTTP, one per key, each with one request at a time: what a failure or a rebuild does to
- * them is how long they wait, and how long nothing is acknowledged in a partition.
+ * Steady HTTP clients, one per key, each with one request in flight. They measure the effect of a failure or
+ * rebuild: request latency, and the longest time without an acknowledgement in any partition.
  */
 import { Agent, request } from "node:http";
 import { partitionOf, slotOf } from "../../build/ring/partition-map/slots.js";
@@ -44,7 +44,7 @@ class Clients {
     await pause(Math.random() * this.#pauseMs);
     for (let turn = i; !this.#over; turn++) {
       const startedAtMs = performance.now();
-      // Reads and writes by turns, at each of the doors.
+      // Alternate reads and writes, rotating through the servers.
       const port = this.#ports[(turn >> 1) % this.#ports.length];
       await (turn % 2 === 0 ? post(port, key) : get(port, key));
       const answeredAtMs = performance.now();
@@ -94,7 +94,7 @@ function ask(options, body) {
       });
       answer.on("error", reject);
       answer.on("end", () => {
-        // A key that nobody has written yet isn't there.
+        // 404 is expected until the key's first write.
         if (answer.statusCode === 200 || answer.statusCode === 404) resolve();
         else reject(new Error(`${options.method} ${options.path}: ${answer.statusCode} ${text}`));
       });
@@ -114,9 +114,9 @@ serve({
     await Promise.all(ports.flatMap((port) => [...keys.values()].map((key) => get(port, key))));
     current = new Clients(ports, pauseMs);
   },
-  /** Ends them; rejects if any of them got an error. */
+  /** Stops the clients. Rejects if any of them got an error. */
   stop: () => current.stop(),
-  /** Stores `entries` values of `sizeBytes` each, from now on beside what clients use. */
+  /** Stores `entries` values of `sizeBytes` each, under keys that the clients don't use. */
   async fill(port, entries, sizeBytes) {
     const large = "x".repeat(sizeBytes);
     let next = 0;

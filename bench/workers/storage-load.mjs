@@ -2,7 +2,7 @@
 
 export const keyBytes = 11;
 export const valueBytes = 100;
-/** How many requests there are before they start again. */
+/** The request sequence repeats after this many. */
 const requestCount = 2 ** 22;
 const exponent = 0.99;
 
@@ -35,7 +35,10 @@ function zipfRanks(count, next) {
   };
 }
 
-/** Near the golden section of `count`, and without a common divisor: it spreads ranks over all keys, each on one of its own. */
+/**
+ * A multiplier near the golden section of `count` and coprime with it, which scatters ranks one-to-one over
+ * the keys.
+ */
 function spreader(count) {
   const divisor = (a, b) => (b === 0 ? a : divisor(b, a % b));
   let factor = Math.max(Math.floor(count * 0.618), 1);
@@ -61,7 +64,9 @@ const digits = 9;
 const zero = 48;
 const key = Buffer.from(`k:${"0".repeat(digits)}`, "latin1");
 
-/** The key with that number, always in the same buffer, as a front door has it in what it has read from a socket. */
+/**
+ * Writes the key into a reused buffer, like a server that passes keys straight from its socket's read buffer.
+ */
 export function keyOf(number) {
   let left = number;
   for (let place = keyBytes - 1; place >= keyBytes - digits; place--) {

@@ -1,4 +1,4 @@
-/** How long things take on a machine that others use too. */
+/** Timing that tolerates other load on the machine. */
 import { openSync, readSync } from "node:fs";
 
 const schedule = openSchedule();
@@ -25,9 +25,9 @@ function usedMs() {
 }
 
 /**
- * The longest of consecutive spans: by the clock, and `ownMs`, without the time in which others had the CPU. There are two ways
- * to know that, and each says too much at times: waiting that is subtracted misses what the host takes from a virtual machine,
- * and CPU time has that of helping threads in it. So the smaller of the two counts.
+ * Tracks the longest of consecutive spans, in wall-clock time and as `ownMs`, which excludes time when other
+ * processes had the CPU. There are two estimates of `ownMs`, and each can be too high: subtracting run-queue
+ * waits misses a virtual machine's steal time, and CPU time includes helper threads. The smaller one is used.
  */
 export class Spans {
   longestMs = 0;
@@ -42,7 +42,7 @@ export class Spans {
     this.#from = performance.now();
   }
 
-  /** Ends one span and starts the next; returns what was the span's own of it, in ms. */
+  /** Ends one span and starts the next. Returns the span's `ownMs`. */
   next() {
     const from = this.#from;
     const waited = this.#waited;
@@ -69,7 +69,7 @@ export class Times {
     if (ms > this.longestMs) this.longestMs = ms;
   }
 
-  /** The time that `share` of them didn't pass, in µs. */
+  /** The `share` quantile (0 to 1), in µs. */
   quantileMicros(share) {
     let left = this.#total * (1 - share);
     let step = this.#counts.length;

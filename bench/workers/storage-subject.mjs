@@ -1,6 +1,6 @@
 /**
- * One subject of the storage benchmark, in a process of its own. It works in turns of the event loop, a batch in each, as a
- * server does; from one turn to the next is what everything else in the process would have waited.
+ * One subject of the storage benchmark, in its own process. Like a server, it executes one batch per
+ * event-loop tick. The time between ticks is how long other work in the process would have waited.
  */
 import { constants, PerformanceObserver } from "node:perf_hooks";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -9,7 +9,7 @@ import { keyOf, requests, valueBytes } from "./storage-load.mjs";
 import { Spans, Times } from "./storage-spans.mjs";
 import { subjects } from "./storage-subjects.mjs";
 
-/** Operations in a turn: when they are counted, and when stalls are looked for. */
+/** Operations per tick when measuring throughput, and when measuring stalls. */
 const batch = 512;
 const watchedBatch = 64;
 const warmUpEntries = 10_000;
@@ -20,13 +20,13 @@ const value = Buffer.alloc(valueBytes, "v");
 let load;
 let store;
 let at = 0;
-/** So that nothing that is read is left out as useless. */
+/** Keeps the compiler from eliminating reads as dead code. */
 let sum = 0;
 
 let gcMs = 0;
 const observer = new PerformanceObserver((list) => {
   for (const { duration, detail } of list.getEntries()) {
-    // Not those that were asked for here.
+    // Ignore collections that the benchmark forced.
     if ((detail.flags & constants.NODE_PERFORMANCE_GC_FLAGS_FORCED) === 0) gcMs = Math.max(gcMs, duration);
   }
 });
@@ -45,7 +45,7 @@ function operate(writePercent, nowMs) {
   }
 }
 
-/** Operations on keys of the load, so many percent of them writes. */
+/** Measures throughput with `writePercent` percent writes. */
 async function run(writePercent, seconds) {
   const startedAtMs = performance.now();
   const endAtMs = startedAtMs + seconds * 1000;
@@ -59,7 +59,7 @@ async function run(writePercent, seconds) {
   return { operations, perSecond: (operations * 1000) / (performance.now() - startedAtMs) };
 }
 
-/** The same, with a clock at each operation and each turn. */
+/** Like `run`, but times every operation and every tick. */
 async function observe(writePercent, seconds) {
   const endAtMs = performance.now() + seconds * 1000;
   const times = new Times();
@@ -78,8 +78,8 @@ async function observe(writePercent, seconds) {
 }
 
 /**
- * Calls `work` in each turn until it returns false, and `passed` with the time that each took to the next. Resolves with the longest
- * of them, and the longest garbage collection.
+ * Calls `work` once per tick until it returns false, and `passed` with each tick's duration. Resolves with
+ * the longest tick and the longest garbage collection.
  */
 async function watch(work, passed) {
   const gaps = new Spans();
@@ -91,7 +91,7 @@ async function watch(work, passed) {
     const ownMs = gaps.next();
     passed?.(ownMs);
   }
-  // The observer hears of a collection some turns later.
+  // Collections reach the observer a few ticks late.
   for (let i = 0; i < 8; i++) await turn();
   return { stallMs: gaps.longestMs, stallOwnMs: gaps.ownMs, gcMs };
 }
@@ -106,7 +106,10 @@ async function rss() {
 }
 
 serve({
-  /** All that isn't the subject's own is made here, and the subject's code compiled by a small one. */
+  /**
+   * Warms up the JIT on a small instance and allocates the benchmark's own data. Returns the RSS without the
+   * subject.
+   */
   async open(name, entries) {
     load = requests(warmUpEntries);
     store = subjects[name](warmUpEntries);
@@ -121,7 +124,7 @@ serve({
     store = subjects[name](entries);
     return emptyBytes;
   },
-  /** Stores the entries with these numbers. `turns`: of each turn, how long it was, in µs. */
+  /** Stores the entries `[from, to)`. The result includes each tick's duration in µs. */
   async fill(from, to) {
     let number = from;
     const turns = [];

@@ -1,16 +1,17 @@
 /**
- * What the storage benchmark compares. Each takes keys as bytes and gives values as bytes: `set(number, key, value, nowMs)` copies,
- * `get(number, key, nowMs)` returns the value or undefined. `number` is the key's, from which a partition follows without a hash.
+ * The stores that the storage benchmark compares. Keys and values are bytes. `set(number, key, value, nowMs)`
+ * copies its input, and `get(number, key, nowMs)` returns the value or undefined. `number` is the key's
+ * index, which selects a partition without hashing the key.
  */
 import { LRUCache } from "lru-cache";
 import { seedOf } from "../../build/storage/hash.js";
 import { StoreMemory } from "../../build/storage/memory.js";
 import { PartitionStore } from "../../build/storage/partition-store.js";
 
-/** Random in a node; here each process does the same. */
+/** A node uses a random seed. A fixed one makes all processes behave identically. */
 const seed = seedOf(Buffer.from("storage!"));
 
-/** As a node has them: a store per partition, the memory shared. */
+/** One store per partition with shared memory, as in a node. */
 class Partitions {
   #stores;
 
@@ -19,7 +20,7 @@ class Partitions {
     this.#stores = Array.from({ length: count }, () => new PartitionStore({ memory, seed }));
   }
 
-  /** Which partition is a node's question, asked before the store is: so it costs next to nothing here. */
+  /** A node finds the partition before it calls the store, so that step is kept nearly free here. */
   #storeOf(number) {
     return this.#stores[(Math.imul(number, 0x9e3779b1) >>> 16) % this.#stores.length];
   }
@@ -50,7 +51,7 @@ class Strings {
   }
 }
 
-/** What the benchmark itself costs. */
+/** A no-op store, which measures the benchmark's own overhead. */
 class Nothing {
   #value;
 
@@ -63,7 +64,7 @@ class Nothing {
   }
 }
 
-/** By name, what makes one for so many entries. */
+/** Factories by name. Each takes the number of entries. */
 export const subjects = {
   ringcache: () => new Partitions(64),
   "ringcache-1": () => new Partitions(1),
