@@ -48,7 +48,7 @@ test.each<[unknown, RegExp]>([
     { data: { dir: "x", fsync: "often" } },
     /^data.fsync must be one of always, everysec, never, not "often"$/,
   ],
-])("createCache refuses %j in one sentence", async (options, message) => {
+])("createCache rejects %j with a one-sentence message", async (options, message) => {
   const refused = createCache(anything(options));
   await expect(refused).rejects.toMatchObject({
     code: "OPTION_INVALID",
@@ -57,7 +57,7 @@ test.each<[unknown, RegExp]>([
 });
 
 test.each<[unknown, RegExp]>([[{ onRelease: "later" }, /^onRelease must be a function, not "later"$/]])(
-  "joinRing refuses %j in one sentence",
+  "joinRing rejects %j with a one-sentence message",
   async (options, message) => {
     const refused = joinRing(anything(options));
     await expect(refused).rejects.toMatchObject({
@@ -67,7 +67,7 @@ test.each<[unknown, RegExp]>([[{ onRelease: "later" }, /^onRelease must be a fun
   },
 );
 
-test("nodes may be called as the fields that every object has", async () => {
+test("node IDs may be names of Object.prototype properties", async () => {
   const ids = ["__proto__", "constructor", "toString"];
   const nats = new Embedded();
   const [first] = await Promise.all(ids.map((node) => open({ nats, node })));
@@ -101,12 +101,12 @@ test.each<[CreateCacheOptions<unknown>, number]>([
   [{ maxMemory: "512mb" }, 128],
   [{ maxMemory: "512mb", maxBuffers: "96mb" }, 96],
   [{ maxBuffers: 32 * 1024 ** 2 }, 32],
-])("with %j there are %i MiB for what isn't entries", async (options, mib) => {
+])("with %j the buffer budget is %i MiB", async (options, mib) => {
   const cache = await open(options);
   expect(cache.node.snapshot().buffersMaxBytes).toBe(mib * 1024 ** 2);
 });
 
-test("what isn't a ttl in seconds is refused, and nothing is stored", async () => {
+test("an invalid TTL is rejected, and nothing is stored", async () => {
   const cache = await open();
   for (const ttl of [
     "soon",
@@ -135,7 +135,7 @@ test("what isn't a ttl in seconds is refused, and nothing is stored", async () =
   expect(await cache.get("k")).toBe("v");
 });
 
-test("a key with half of a surrogate pair is refused, as all of them would be one key", async () => {
+test("a key with a lone surrogate is rejected, because such keys would collide in UTF-8", async () => {
   const cache = await open();
   for (const key of ["\ud800", "a\udfffb", "\udc00\ud800"]) {
     const error = { code: "KEY_INVALID" };
@@ -147,7 +147,7 @@ test("a key with half of a surrogate pair is refused, as all of them would be on
   expect(await cache.get("🦊")).toBe("\ud800");
 });
 
-test("a logger that throws, or whose promise fails, doesn't hurt the node: the process is warned once", async () => {
+test("a logger that throws or rejects causes one process warning and does not affect the node", async () => {
   const warnings: Error[] = [];
   const listen = (warning: Error): void => void warnings.push(warning);
   process.on("warning", listen);
@@ -180,7 +180,7 @@ test("a logger that throws, or whose promise fails, doesn't hurt the node: the p
   }
 });
 
-test("with data, entries are there again in the next process", async () => {
+test("with the data option, entries survive a restart", async () => {
   const dir = await mkdtemp(join(tmpdir(), "ringcache-library-"));
   try {
     const first = await open({ data: { dir } });

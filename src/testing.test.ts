@@ -2,7 +2,7 @@ import { spawnSync } from "node:child_process";
 import { expect, test } from "vitest";
 import { createTestCache } from "./testing.ts";
 
-test("what a test cache has lives as long as the test says", async () => {
+test("entries of a test cache expire when the test advances its clock", async () => {
   const cache = await createTestCache<string>({ defaults: { ttl: "10m", stale: "1h" } });
   await cache.set("a", "x");
   await cache.set("b", "y", { idle: "1m", ttl: 0 });
@@ -18,7 +18,7 @@ test("what a test cache has lives as long as the test says", async () => {
   await cache.close();
 });
 
-test("a process that has left its test cache open ends by itself", () => {
+test("an unclosed test cache does not keep the process alive", () => {
   const file = new URL("../dist/testing.js", import.meta.url).href;
   const script = `const { createTestCache } = await import(${JSON.stringify(file)});
     const cache = await createTestCache(); await cache.set("a", 1); console.log(await cache.get("a"));`;

@@ -71,7 +71,7 @@ test("with a near cache, Keyv and a namespace with `near: false` return objects 
   expect(() => cache.namespace("a", { near: "no" as never })).toThrow("near must be true or false");
 });
 
-test("in an outage adapters open the circuit, then don't wait, and use the cache again after it", async () => {
+test("during an outage adapters open the circuit and fail fast, and afterwards they use the cache again", async () => {
   const nats = new Embedded();
   const member = await createCache({ nats, partitions: 4 });
   // A call that waited for the deadline would outlast the test.

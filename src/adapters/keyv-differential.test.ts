@@ -63,7 +63,7 @@ test("Keyv treats a negative TTL alike with both stores", async () => {
   expect(await results[0]).toEqual(await results[1]);
 });
 
-test("Keyv's TTL becomes the entry's", async () => {
+test("a TTL passed to Keyv sets the TTL of the cache entry", async () => {
   const [keyv] = pairOf({ namespace: "ttl" });
   await keyv.set("1", "value", 600_000);
   cache.advance("5m");

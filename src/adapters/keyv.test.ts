@@ -26,7 +26,7 @@ async function entriesOf(keyv: Keyv): Promise<unknown[]> {
   return found.sort();
 }
 
-test("Keyv stores, reads, iterates and clears, each namespace for itself", async () => {
+test("Keyv stores, reads, iterates and clears each namespace independently", async () => {
   const [users, sessions] = [keyvOf("users"), keyvOf("sessions")];
   await users.set("1", { name: "Alice" }, 60_000);
   await users.setMany([
@@ -51,7 +51,7 @@ test("Keyv stores, reads, iterates and clears, each namespace for itself", async
   expect([await sessions.delete("1"), await sessions.get("1"), errors]).toEqual([true, undefined, []]);
 });
 
-test("cache-manager loads a value once and finds it again", async () => {
+test("cache-manager loads a value once and then serves it from the cache", async () => {
   const manager = createManager({ stores: [keyvOf("manager")], ttl: 60_000 });
   let loads = 0;
   const load = async (): Promise<number> => ++loads;
@@ -67,7 +67,7 @@ test("cache-manager loads a value once and finds it again", async () => {
   expect([await manager.get("b"), errors]).toEqual([undefined, []]);
 });
 
-test("NestJS's CacheModule stores, reads, iterates and clears, each application for itself", async () => {
+test("NestJS's CacheModule stores, reads, iterates and clears each application's entries independently", async () => {
   const start = async (namespace: string) => {
     const caching = CacheModule.register({ stores: [new KeyvRingcache(cache)], namespace, ttl: 60_000 });
     const app = await NestFactory.createApplicationContext(caching, { logger: false });

@@ -41,7 +41,7 @@ async function ask(process: number, path: string, headers = {}, method: "GET" | 
   return await body.text();
 }
 
-test("what one process has fetched, another finds, until somebody writes to the URL", async () => {
+test("a response fetched by one process is served to another until a POST invalidates the URL", async () => {
   const first = await ask(0, "/page");
   await expect.poll(() => cache.has(`undici:GET ${origin}/page`)).toBe(true);
   expect([await ask(1, "/page"), await ask(0, "/page")]).toEqual([first, first]);
@@ -60,14 +60,14 @@ test("each variant of a response is found by the headers that it depends on", as
   await expect.poll(() => of(1, "de")).not.toBe(german);
 });
 
-test("what may not be stored, or is too long, is delivered each time", async () => {
+test("no-store and oversized responses are fetched from the origin every time", async () => {
   expect(await ask(0, "/private")).not.toBe(await ask(0, "/private"));
   const before = served;
   expect([(await ask(0, "/long")).length, (await ask(0, "/long")).length]).toEqual([9437184, 9437184]);
   expect(served).toBe(before + 2);
 });
 
-test("without the cache, requests are made all the same, and the process says so once", async () => {
+test("when the cache is unavailable, requests still reach the origin and one warning is emitted", async () => {
   const warnings: string[] = [];
   const note = ({ message }: Error): void => void warnings.push(message);
   process.on("warning", note);

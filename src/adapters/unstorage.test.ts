@@ -13,7 +13,7 @@ beforeAll(async () => {
 });
 afterAll(() => cache.close());
 
-test("unstorage stores, reads, lists and clears what is mounted", async () => {
+test("unstorage stores, reads, lists and clears the items of a mount", async () => {
   const storage = createStorage();
   storage.mount("app", ringcache({ cache }));
   await storage.setItem("app:users:1", { name: "Alice" });
@@ -37,7 +37,7 @@ test("unstorage stores, reads, lists and clears what is mounted", async () => {
   expect(await cache.get("another's")).toBe(1);
 });
 
-test("a part of what the driver has is cleared alone", async () => {
+test("clearing a base removes only the keys under that base", async () => {
   const driver = ringcache({ cache });
   await driver.setItem("a:b:c", "1");
   await driver.setItem("a:bc", "2");
@@ -55,7 +55,7 @@ test("items live for their own ttl, or that of the driver", async () => {
   expect(await storage.getItem("usual")).toBeNull();
 });
 
-test("the driver opens a cache of its own by the options of createCache, and closes it", async () => {
+test("given createCache options, the driver opens its own cache and closes it on dispose", async () => {
   const nats = new Embedded();
   const storage = createStorage({ driver: ringcache({ nats }) });
   const other = createStorage({ driver: ringcache({ node: "web-2", nats }) });
@@ -68,7 +68,7 @@ test("the driver opens a cache of its own by the options of createCache, and clo
   await expect(refused.getItem("key")).rejects.toMatchObject({ code: "OPTION_INVALID" });
 });
 
-test("while the cache can't be opened, callers are told so and don't wait for it", async () => {
+test("while the cache can't join its cluster, driver calls fail fast", async () => {
   const silent = createServer();
   await new Promise<void>((resolve) => silent.listen(0, "127.0.0.1", resolve));
   const { port } = silent.address() as AddressInfo;

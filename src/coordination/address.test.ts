@@ -14,7 +14,7 @@ test.each([
   ["/srv/app@2/100%,a=b:c", "/srv/app@2/100%,a=b:c"],
   ["~/.ringcache", join(homedir(), ".ringcache")],
   ["file:///var/my%20cache", "/var/my cache"],
-])("%j is a folder", (text, path) => {
+])("the coordination address %j is parsed as a folder", (text, path) => {
   expect(parse(text)).toEqual({ kind: "folder", path });
 });
 
@@ -23,7 +23,7 @@ test.each([
   ["TLS://a", "nats", "TLS://a"],
   ["postgres://u:p@h/db", "postgres", "postgres://u:p@h/db"],
   ["'postgresql:///db?host=/run'\n", "postgres", "postgresql:///db?host=/run"],
-])("%j is a %s URL", (text, kind, url) => {
+])("the coordination address %j is parsed as a %s URL", (text, kind, url) => {
   expect(parse(text)).toEqual({ kind, url });
 });
 
@@ -52,9 +52,12 @@ test.each([
   ["undefined", "not set or expanded"],
   ["undefined/.ringcache", "not set or expanded"],
   ["./a\0b", "control character"],
-])("%j doesn't become a folder, and the error doesn't repeat it", (text, cause) => {
-  expect(() => parse(text)).toThrow(
-    expect.objectContaining({ code: "OPTION_INVALID", message: expect.stringContaining(cause) }),
-  );
-  expect(() => parse(text)).not.toThrow("hunter2");
-});
+])(
+  "the coordination address %j is rejected instead of used as a folder, and the error does not echo it",
+  (text, cause) => {
+    expect(() => parse(text)).toThrow(
+      expect.objectContaining({ code: "OPTION_INVALID", message: expect.stringContaining(cause) }),
+    );
+    expect(() => parse(text)).not.toThrow("hunter2");
+  },
+);

@@ -61,7 +61,7 @@ test("a circular reference names its target, and a shared object is repeated", (
   );
 });
 
-test("every value and every beginning of one can be printed", () => {
+test("every structured value can be printed, whole or truncated at any byte", () => {
   fc.assert(
     fc.property(anything, fc.nat(), (value, cut) => {
       const { length } = structuredSerializer.encode(value);
@@ -94,7 +94,7 @@ test("exponential sharing and deep nesting give bounded text", () => {
   }
 });
 
-test("damaged bytes give a reason, whatever lengths they claim", () => {
+test("a corrupt structured value is reported with a reason, whatever lengths it claims", () => {
   const problemOf = (hex: string): unknown => rendered(Buffer.from(`c1ff${hex}`, "hex"));
   for (const tag of ["41", "22", "42", "5a", "5c01"])
     expect(problemOf(`0f${tag}ffffffff0f`)).toEqual({ problem: "it ends too early" });

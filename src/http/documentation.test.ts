@@ -32,7 +32,7 @@ const measures: Measures = {
 describe("docs/http.md", () => {
   const page = readFileSync(new URL("../../docs/http.md", import.meta.url), "utf8");
 
-  it("gives every error the status that it has", () => {
+  it("lists the correct HTTP status for every error code", () => {
     const rows = [...page.matchAll(/^\| (\d{3}) \| (.*) \|$/gm)].flatMap(([, status, codes]) =>
       [...codes!.matchAll(/`([A-Z_]+)`/g)].map(([, code]) => [status, code]),
     );
@@ -73,7 +73,7 @@ describe("docs/http.md", () => {
     sampler.close();
   });
 
-  it("names the limit that bodies have", () => {
+  it("states the body size limit", () => {
     expect(page).toContain(`${defaultHttpLimits.bodySizeBytesMax.toLocaleString("en")} bytes`);
   });
 });

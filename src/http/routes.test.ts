@@ -66,37 +66,40 @@ describe("keys and values", () => {
     ["64 KiB of emoji", "😀".repeat(16384)],
   ];
 
-  it.each(nasty)("carries %s as key and value, through set, get, owner and delete", async (_what, text) => {
-    const query = `?key=${encodeURIComponent(text)}`;
-    expect((await set({ key: text, value: text })).body).toBe('{"success":true,"node":"node-2"}');
-    const got = await request("GET", `/get${query}`);
-    expect(got.status).toBe(200);
-    expect(JSON.parse(got.body)).toEqual({ found: true, value: text, node: "node-2" });
-    expect(JSON.parse((await request("GET", `/owner${query}`)).body)).toEqual({
-      key: text,
-      partition: 0,
-      owner: "node-2",
-      is_local: true,
-      this_node: "node-2",
-    });
-    expect((await request("DELETE", `/delete${query}`)).body).toBe('{"deleted":true,"node":"node-2"}');
-    expect((await request("DELETE", `/delete${query}`)).body).toBe('{"deleted":false,"node":"node-2"}');
-    const gone = await request("GET", `/get${query}`);
-    expect([gone.status, gone.body]).toEqual([404, '{"found":false,"node":"node-2"}']);
-  });
+  it.each(nasty)(
+    "round-trips %s as key and value through set, get, owner and delete",
+    async (_what, text) => {
+      const query = `?key=${encodeURIComponent(text)}`;
+      expect((await set({ key: text, value: text })).body).toBe('{"success":true,"node":"node-2"}');
+      const got = await request("GET", `/get${query}`);
+      expect(got.status).toBe(200);
+      expect(JSON.parse(got.body)).toEqual({ found: true, value: text, node: "node-2" });
+      expect(JSON.parse((await request("GET", `/owner${query}`)).body)).toEqual({
+        key: text,
+        partition: 0,
+        owner: "node-2",
+        is_local: true,
+        this_node: "node-2",
+      });
+      expect((await request("DELETE", `/delete${query}`)).body).toBe('{"deleted":true,"node":"node-2"}');
+      expect((await request("DELETE", `/delete${query}`)).body).toBe('{"deleted":false,"node":"node-2"}');
+      const gone = await request("GET", `/get${query}`);
+      expect([gone.status, gone.body]).toEqual([404, '{"found":false,"node":"node-2"}']);
+    },
+  );
 
-  it("takes the absolute form that proxies send", async () => {
+  it("accepts the absolute-form request target that proxies send", async () => {
     await set({ key: "é", value: "v" });
     expect(JSON.parse((await request("GET", "http://x:1/get?key=%C3%A9")).body).value).toBe("v");
   });
 
-  it("takes the largest key where every byte is percent-encoded", async () => {
+  it("accepts a maximum-size key with every byte percent-encoded", async () => {
     const got = await request("GET", `/get?key=${"%61".repeat(65536)}`);
     expect(got.status).toBe(404);
     expectError(await request("GET", `/get?key=${"%61".repeat(65537)}`), 400, "KEY_TOO_LONG");
   });
 
-  it("takes a value of 16 MiB, and not one byte more", async () => {
+  it("accepts a value of 16 MiB and rejects one byte more", async () => {
     const value = "v".repeat(16 * mebi);
     expect((await set({ key: "big", value })).status).toBe(200);
     expect(JSON.parse((await request("GET", "/get?key=big")).body).value).toBe(value);
@@ -105,7 +108,7 @@ describe("keys and values", () => {
     await expectAlive();
   });
 
-  it("takes a value of 16 MiB that JSON makes six times as long", async () => {
+  it("accepts a 16 MiB value that JSON escaping makes six times as long", async () => {
     const [key, value] = [65536, 16 * mebi].map((length) => "\\u0000".repeat(length));
     expect((await post(`{"key":"${key}","value":"${value}"}`)).status).toBe(200);
     const got = await request("GET", `/get?key=${"%00".repeat(65536)}`);
@@ -113,7 +116,7 @@ describe("keys and values", () => {
     await request("DELETE", `/delete?key=${"%00".repeat(65536)}`);
   });
 
-  it("reads the body as JSON whatever its type is said to be", async () => {
+  it("parses the body as JSON regardless of Content-Type", async () => {
     const answer = await post(
       '{"key":"k","value":"v"}',
       "Content-Type: application/x-www-form-urlencoded\r\n",
@@ -167,7 +170,7 @@ describe("reports", () => {
 
 describe("malformed requests", () => {
   it.each([["/get"], ["/get?"], ["/get?key"], ["/get?key="], ["/get?k=a"], ["/owner"], ["/owner?key="]])(
-    "GET %s names no key",
+    "GET %s fails with KEY_MISSING",
     async (target) => {
       expectError(await request("GET", target), 400, "KEY_MISSING");
       await expectAlive();
@@ -175,7 +178,7 @@ describe("malformed requests", () => {
   );
 
   it.each(["%", "%4", "%zz", "%FF", "%C0%80", "%ED%A0%80", "a%", "a&x=%", "é"])(
-    "a key of %s isn't percent-encoded UTF-8",
+    "the key %s is rejected as invalid percent-encoded UTF-8",
     async (key) => {
       expectError(await request("GET", `/get?key=${key}`), 400, "URL_INVALID");
       expectError(await request("DELETE", `/delete?key=${key}`), 400, "URL_INVALID");
@@ -225,14 +228,14 @@ describe("malformed requests", () => {
     ["an infinite ttl", '{"key":"k","value":"v","ttl":1e999}', "TTL_INVALID"],
     ["a negative infinite ttl", '{"key":"k","value":"v","ttl":-1e999}', "TTL_INVALID"],
     ["a ttl beyond all dates", '{"key":"k","value":"v","ttl":8640000000000}', "TTL_INVALID"],
-  ])("a body of %s", async (_what, body, code) => {
+  ])("POST /set rejects a body with %s", async (_what, body, code) => {
     const executed = door.executed;
     expectError(await post(body), 400, code);
     expect(door.executed).toBe(executed);
     await expectAlive();
   });
 
-  it("a body that isn't UTF-8", async () => {
+  it("POST /set rejects a body that isn't UTF-8", async () => {
     expectError(await post(Buffer.from('{"key":"k","value":"\xff"}', "latin1")), 400, "BODY_NOT_JSON");
     await expectAlive();
   });
@@ -250,7 +253,7 @@ describe("malformed requests", () => {
     ["POST", "/status", "GET, HEAD"],
     ["OPTIONS", "/health", "GET, HEAD"],
     ["PATCH", "/ready", "GET, HEAD"],
-  ])("%s %s isn't allowed", async (method, target, allow) => {
+  ])("%s %s returns 405 with an Allow header", async (method, target, allow) => {
     const answer = await request(method, target);
     expect(answer.headers.allow).toBe(allow);
     if (method === "HEAD") expect(answer.status).toBe(405);
@@ -267,16 +270,16 @@ describe("malformed requests", () => {
     ["GET", "/toString"],
     ["POST", "/nothing"],
     ["OPTIONS", "*"],
-  ])("%s %s: nothing there", async (method, target) => {
+  ])("%s %s returns PATH_UNKNOWN", async (method, target) => {
     expectError(await request(method, target), 404, "PATH_UNKNOWN");
     await expectAlive();
   });
 });
 
-describe("bodies over the limit", () => {
+describe("the body size limit", () => {
   const limit = defaultHttpLimits.bodySizeBytesMax;
 
-  it("are refused on what they say they are, and the client that goes on sending sees it", async () => {
+  it("is enforced on Content-Length, and a client that keeps sending still receives the error", async () => {
     const client = new RawClient(http.port);
     await client.send(`POST /set HTTP/1.1\r\nContent-Length: ${limit + 1}\r\n\r\n`);
     for (let i = 0; i < 8; i++) void client.send(Buffer.alloc(mebi, 0x20));
@@ -287,7 +290,7 @@ describe("bodies over the limit", () => {
     await expectAlive();
   });
 
-  it("are refused on what was counted when they come in chunks", async () => {
+  it("is enforced on the received bytes of a chunked body", async () => {
     const client = new RawClient(http.port);
     await client.send("POST /set HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n");
     const chunk = Buffer.concat([
@@ -302,7 +305,7 @@ describe("bodies over the limit", () => {
     await expectAlive();
   });
 
-  it("end the connection: what is pipelined behind them isn't carried out", async () => {
+  it("closes the connection when exceeded, without executing later pipelined requests", async () => {
     const executed = door.executed;
     const client = new RawClient(http.port);
     const body = Buffer.alloc(limit + 1, 0x20);
@@ -314,7 +317,7 @@ describe("bodies over the limit", () => {
     expect(door.executed).toBe(executed);
   });
 
-  it("of exactly the limit are taken", async () => {
+  it("admits a body of exactly that size", async () => {
     const fields = '{"key":"k","value":"v"}';
     expect((await post(fields + " ".repeat(limit - fields.length))).status).toBe(200);
   });

@@ -45,8 +45,8 @@ beforeEach(async () => {
 
 afterEach(() => http.close());
 
-describe("more connections than the door may have", () => {
-  it("refuses the one that has been silent for longest, with an answer, and serves the others", async () => {
+describe("the HTTP server at its connection limit", () => {
+  it("closes the longest-silent connection with a 503 and serves the others", async () => {
     await restart({ connectionsMax: 2 });
     const served = new RawClient(http.port);
     void served.send(get("k"));
@@ -64,7 +64,7 @@ describe("more connections than the door may have", () => {
     expect((await served.answer()).status).toBe(404);
   });
 
-  it("closes an idle one that was used before, and refuses the newcomer if all are busy", async () => {
+  it("closes an idle keep-alive connection, and refuses the new one if all are busy", async () => {
     await restart({ connectionsMax: 1 });
     const idle = new RawClient(http.port);
     void idle.send(get("k"));
@@ -82,8 +82,8 @@ describe("more connections than the door may have", () => {
   });
 });
 
-describe("listening", () => {
-  it("says in one sentence that the port is in use", async () => {
+describe("starting the HTTP server", () => {
+  it("reports a port that is in use in one sentence", async () => {
     const second = startHttp({
       host: "127.0.0.1",
       port: http.port,
@@ -101,14 +101,14 @@ describe("listening", () => {
     ["192.0.2.1", 0],
     ["127.0.0.1", 70_000],
     ["no-such-host.invalid", 0],
-  ])("refuses %s:%i", async (host, port) => {
+  ])("fails with PORT_UNUSABLE on %s:%i", async (host, port) => {
     const other = startHttp({ host, port, door, log: silentLog, runtime: systemRuntime });
     await expect(other).rejects.toMatchObject({ code: "PORT_UNUSABLE" });
   });
 });
 
-describe("connections", () => {
-  it("answers many requests on one", async () => {
+describe("the HTTP server", () => {
+  it("serves many requests on one connection", async () => {
     const client = new RawClient(http.port);
     for (let i = 0; i < 20; i++) {
       await client.send(post(JSON.stringify({ key: `k${i}`, value: `v${i}` })));
@@ -123,7 +123,7 @@ describe("connections", () => {
     client.close();
   });
 
-  it("answers pipelined requests in their order", async () => {
+  it("responds to pipelined requests in order", async () => {
     for (let i = 0; i < 50; i++) store(`k${i}`, `v${i}`);
     const client = new RawClient(http.port);
     await client.send(Array.from({ length: 50 }, (_, i) => get(`k${i}`)).join(""));
@@ -131,7 +131,7 @@ describe("connections", () => {
     client.close();
   });
 
-  it("closes when the client asks for it, and with HTTP/1.0", async () => {
+  it("closes the connection after Connection: close or an HTTP/1.0 request", async () => {
     for (const request of [
       "GET /health HTTP/1.1\r\nConnection: close\r\n\r\n",
       "GET /health HTTP/1.0\r\n\r\n",
@@ -143,7 +143,7 @@ describe("connections", () => {
     }
   });
 
-  it("understands a request that comes in two pieces, wherever it is cut", async () => {
+  it("parses a request that is split in two at any byte", async () => {
     const request = post('{"key":"é","value":"v"}');
     const bytes = Buffer.from(request);
     const client = new RawClient(http.port);
@@ -157,14 +157,14 @@ describe("connections", () => {
     expect(door.executed).toBe(bytes.length - 1);
   });
 
-  it("understands a request that comes byte by byte", async () => {
+  it("parses a request that arrives byte by byte", async () => {
     const client = new RawClient(http.port);
     for (const byte of Buffer.from(post('{"key":"é","value":"v"}'))) await client.send(Uint8Array.of(byte));
     expect((await client.answer()).body).toBe('{"success":true,"node":"node-1"}');
     client.close();
   });
 
-  it("answers others while a client sends a body byte by byte", async () => {
+  it("serves other clients while one sends a body in one-byte chunks", async () => {
     const count = 100_000;
     const [one, other] = [new RawClient(http.port), new RawClient(http.port)];
     const head = "PUT /entries/k HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n";
@@ -185,13 +185,13 @@ describe("connections", () => {
     expect(answered).toBeGreaterThan(10);
   });
 
-  it("takes chunked bodies", async () => {
+  it("accepts chunked bodies", async () => {
     const chunks = ['{"key":', '"k","va', 'lue":"v"}'].map((c) => `${c.length.toString(16)}\r\n${c}\r\n`);
     const request = `POST /set HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n${chunks.join("")}0\r\n\r\n`;
     expect((await rawRequest(http.port, request)).status).toBe(200);
   });
 
-  it("tells a client that expects it to go on", async () => {
+  it("sends 100 Continue to a client that expects it", async () => {
     const client = new RawClient(http.port);
     const body = '{"key":"k","value":"v"}';
     await client.send(`POST /set HTTP/1.1\r\nContent-Length: ${body.length}\r\nExpect: 100-continue\r\n\r\n`);
@@ -201,7 +201,7 @@ describe("connections", () => {
     client.close();
   });
 
-  it("tells a client that expects it to go on with too much not to", async () => {
+  it("sends 413 instead of 100 Continue for an oversized body", async () => {
     const client = new RawClient(http.port);
     await client.send("POST /set HTTP/1.1\r\nContent-Length: 999999999\r\nExpect: 100-continue\r\n\r\n");
     const answer = await client.answer();
@@ -209,7 +209,7 @@ describe("connections", () => {
     expect(await client.untilClosed()).toBe("");
   });
 
-  it("forgets a client that disconnects while its operation waits", async () => {
+  it("keeps serving after a client disconnects during its operation", async () => {
     door.hold();
     const client = new RawClient(http.port);
     await client.send(get("k"));
@@ -221,7 +221,7 @@ describe("connections", () => {
     expect((await rawRequest(http.port, get("k"))).status).toBe(404);
   });
 
-  it("gives back what a body that broke off had taken", async () => {
+  it("releases the buffer budget of an aborted body", async () => {
     const body = JSON.stringify({ key: "k", value: "v".repeat(150_000) });
     await restart({}, 400_000);
     for (let i = 0; i < 5; i++) {
@@ -234,7 +234,7 @@ describe("connections", () => {
     expect((await rawRequest(http.port, post(body))).status).toBe(200);
   });
 
-  it("refuses a body for which there will be no room before it comes", async () => {
+  it("rejects a body that exceeds the buffer budget before receiving it", async () => {
     await restart({}, 200_000);
     const client = new RawClient(http.port);
     await client.send("PUT /entries/k HTTP/1.1\r\nContent-Length: 300000\r\nExpect: 100-continue\r\n\r\n");
@@ -244,7 +244,7 @@ describe("connections", () => {
     client.close();
   });
 
-  it("answers whoever sends the most with an error when all together need too much", async () => {
+  it("rejects the largest upload when concurrent uploads exceed the buffer budget", async () => {
     await restart({}, 1_000_000);
     const clients = Array.from({ length: 3 }, () => new RawClient(http.port));
     const head = "PUT /entries/k HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n";
@@ -262,7 +262,7 @@ describe("connections", () => {
     for (const client of clients) client.close();
   });
 
-  it("closes clients that don't read their answers when others need the room", async () => {
+  it("disconnects clients that don't read their responses when others need the buffer budget", async () => {
     const value = "v".repeat(16 * 1024 * 1024);
     store("k", value);
     const stuck = Array.from({ length: 20 }, () => new RawClient(http.port));
@@ -276,11 +276,11 @@ describe("connections", () => {
   });
 });
 
-describe("time-outs", () => {
+describe("HTTP timeouts", () => {
   it.each([
     ["headers", "GET /health HTTP/1.1\r\nX: "],
     ["body", "POST /set HTTP/1.1\r\nContent-Length: 100\r\n\r\n{"],
-  ])("ends a request whose %s never come", async (_what, request) => {
+  ])("a request with incomplete %s gets a 408", async (_what, request) => {
     await restart({ headersTimeoutMs: 100, requestTimeoutMs: 200, timeoutCheckMs: 50 });
     const client = new RawClient(http.port);
     await client.send(request);
@@ -289,7 +289,7 @@ describe("time-outs", () => {
     await client.untilClosed();
   });
 
-  it("ends a connection on which nothing moves", async () => {
+  it("a connection without traffic is closed", async () => {
     await restart({ inactivityMs: 100 });
     door.hold();
     const client = new RawClient(http.port);
@@ -299,8 +299,8 @@ describe("time-outs", () => {
   });
 });
 
-describe("close", () => {
-  it("answers what is under way and closes what is new", async () => {
+describe("closing the HTTP server", () => {
+  it("finishes requests in progress and refuses new connections", async () => {
     store("k", "v");
     door.hold();
     const client = new RawClient(http.port);
@@ -315,7 +315,7 @@ describe("close", () => {
     expect(await client.untilClosed()).toBe("");
   });
 
-  it("sends an answer that is larger than the network's buffers to its end", async () => {
+  it("completes a response that is larger than the socket buffers", async () => {
     await restart({ closeTimeoutMs: 60_000 });
     store("k", "v".repeat(16 * 1024 * 1024));
     const client = new RawClient(http.port);
@@ -328,7 +328,7 @@ describe("close", () => {
     await closed;
   });
 
-  it("leaves idle connections time for one last request, and tells them that it is the last", async () => {
+  it("lets idle connections send one last request, and answers it with Connection: close", async () => {
     await restart({ closeGraceMs: 10_000, closeTimeoutMs: 20_000 });
     const client = new RawClient(http.port);
     await client.send(get("k"));
@@ -341,7 +341,7 @@ describe("close", () => {
     expect(door.executed).toBe(2);
   });
 
-  it("waits no longer than it may", async () => {
+  it("waits at most closeTimeoutMs", async () => {
     await restart({ closeTimeoutMs: 100 });
     door.hold();
     const client = new RawClient(http.port);
@@ -352,19 +352,19 @@ describe("close", () => {
     door.release();
   });
 
-  it("can be called twice", async () => {
+  it("is idempotent", async () => {
     await Promise.all([http.close(), http.close()]);
   });
 });
 
-describe("a door that fails", () => {
+describe("when the cache service fails, the HTTP server", () => {
   it.each([
     ["DEADLINE_EXCEEDED", "unknown", 503],
     ["DEADLINE_EXCEEDED", "none", 503],
     ["OVERLOADED", "none", 503],
     ["LINK_LOST", "unknown", 503],
     ["CLOSED", "none", 503],
-  ] as const)("passes %s on, outcome %s", async (code, outcome, status) => {
+  ] as const)("returns %s with outcome %s", async (code, outcome, status) => {
     door.failure = new RingcacheError(code, "Why.", { outcome });
     for (const request of [
       get("k"),
@@ -377,7 +377,7 @@ describe("a door that fails", () => {
     }
   });
 
-  it("answers a defect with INTERNAL and stays up", async () => {
+  it("returns INTERNAL for an unexpected exception and stays up", async () => {
     door.stats = () => {
       throw new TypeError("a defect");
     };

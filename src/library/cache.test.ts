@@ -45,7 +45,7 @@ function cacheOf<V>(node: CacheNode, serializer: Serializer<V>): Cache<V> {
 /** Enough keys for each node to own some, so that both local and remote execution are tested. */
 const keys = Array.from({ length: 32 }, (_, i) => `key ${i}`);
 
-test("compareAndSet stores over what is expected, and over nothing else", async () => {
+test("compareAndSet stores only if the current value is the expected one", async () => {
   const [a, b] = nodes.map((node) => cacheOf<unknown>(node, jsonSerializer));
   for (const key of keys) {
     expect(await a!.compareAndSet(key, 0, 1)).toBe(false);
@@ -62,7 +62,7 @@ test("compareAndSet stores over what is expected, and over nothing else", async 
   }
 });
 
-test("of many that expect the same, one stores", async () => {
+test("exactly one of several concurrent compareAndSet calls with the same expected value succeeds", async () => {
   const caches = nodes.map((node) => cacheOf<unknown>(node, jsonSerializer));
   for (const key of keys) {
     await caches[0]!.set(key, "start");
@@ -74,7 +74,7 @@ test("of many that expect the same, one stores", async () => {
   }
 });
 
-test("an empty value is a value, and none is none", async () => {
+test("compareAndSet distinguishes an empty value from a missing key", async () => {
   const cache = cacheOf<Uint8Array>(nodes[0]!, bytesSerializer);
   const empty = new Uint8Array(0);
   for (const key of keys) {
@@ -91,7 +91,7 @@ async function ttlMsOf(key: string): Promise<number> {
   return ttlMs;
 }
 
-test("the ttl is that of the new value, and what has expired isn't there", async () => {
+test("compareAndSet replaces the TTL, and treats an expired entry as missing", async () => {
   const cache = cacheOf<unknown>(nodes[0]!, jsonSerializer);
   for (const key of keys) {
     await cache.set(key, 1, { ttl: 60 });
@@ -107,7 +107,7 @@ test("the ttl is that of the new value, and what has expired isn't there", async
   }
 });
 
-test("values that are too large together, a wrong ttl or key: one clear error, and nothing is stored", async () => {
+test("compareAndSet rejects oversized values, an invalid TTL or an empty key, and stores nothing", async () => {
   const cache = cacheOf<Uint8Array>(nodes[0]!, bytesSerializer);
   const half = Buffer.alloc(8 * 1024 * 1024, 1);
   const key = keys.find((each) => nodes[0]!.ring.nodeFor(each) === "b")!;

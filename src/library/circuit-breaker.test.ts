@@ -31,7 +31,7 @@ function gate(): { opened: Promise<void>; open(): void } {
 
 const nextTurn = (): Promise<string> => new Promise((resolve) => setImmediate(resolve, "waited"));
 
-test("with all members dead loads fall back, then without waiting, and are cached again after recovery", async () => {
+test("with all members dead, loads fall back to the factory, stop waiting once the circuit opens, and are cached again after recovery", async () => {
   const { members, client, onError, open } = await cluster(1);
   const timeout = "500ms";
   const interrupted = client.getOrSet("interrupted", () => kill(members[0]!).then(() => 0));

@@ -32,7 +32,7 @@ test("a counter without a ttl gets the default ttl, but no jitter", async () => 
   expect(await windows.increment("counter")).toBe(1);
 });
 
-test("rateLimit allows `limit` calls per window, and says what remains and when the window ends", async () => {
+test("rateLimit allows `limit` calls per window, and reports the remaining calls and the reset time", async () => {
   const take = () => cache.rateLimit("alice", { limit: 2, window: "10s" });
   await cache.set("alice", "a value of the same name");
   const first = await take();

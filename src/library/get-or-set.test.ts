@@ -20,7 +20,7 @@ test.each([
   [{}, Code.get],
   [{ ttl: 600, timeout: 600, tags: ["tag"], signal: new AbortController().signal }, Code.get],
   [{ ttl: 600, eager: 0.9 }, Code.find],
-])("a remote hit with %o is one plain read", async (options, code) => {
+])("a remote getOrSet hit with %o is one plain read", async (options, code) => {
   await member.getOrSet("hit", () => "value", options);
   const [reads, others] = [vi.spyOn(client.node, "tryRead"), vi.spyOn(client.node, "execute")];
   onTestFinished(() => void vi.restoreAllMocks());
@@ -41,7 +41,7 @@ test("after a remote miss the factory runs in its caller's async context", async
   storage.disable();
 });
 
-test("bytes that are changed after the call are stored as they were", async () => {
+test("modifying a buffer after calling set does not change the stored value", async () => {
   const bytes = client.namespace<Uint8Array>("bytes", { serializer: "bytes" });
   const buffer = Buffer.from("before");
   const stored = bytes.set("key", buffer);

@@ -46,7 +46,7 @@ const [a, b, c] = [0, 1, 2].map((i) => (): Cache<string> => caches[i]!) as [
   () => Cache<string>,
 ];
 
-test("three hundred callers at three nodes have a missing value made once", async () => {
+test("300 concurrent getOrSet calls on three nodes run the factory once", async () => {
   for (let key = 0; key < 4; key++) {
     const made = held("value");
     const answers = Promise.all(
@@ -62,7 +62,7 @@ test("three hundred callers at three nodes have a missing value made once", asyn
   }
 });
 
-test("a slow factory doesn't bring back what was deleted, and later callers get a new value", async () => {
+test("a slow factory doesn't restore a key that was deleted meanwhile, and later callers load a new value", async () => {
   const old = held("old");
   const first = a().getOrSet("slow", () => old.factory());
   await until(() => old.count > 0);
@@ -73,7 +73,7 @@ test("a slow factory doesn't bring back what was deleted, and later callers get 
   expect(await a().get("slow")).toBe("new");
 });
 
-test("a value whose tag was invalidated is gone everywhere, and one that was being made isn't kept", async () => {
+test("invalidating a tag removes its entries on all nodes, and a load in progress isn't stored", async () => {
   const tagged = { tags: ["org:1"] };
   for (let i = 0; i < 20; i++) await a().set(`tagged ${i}`, "v", tagged);
   const made = held("late");
@@ -86,7 +86,7 @@ test("a value whose tag was invalidated is gone everywhere, and one that was bei
   for (const cache of caches) for (const key of all) expect(await cache.get(key)).toBeUndefined();
 });
 
-test("who asks after an invalidation isn't given what was begun before, at any node", async () => {
+test("a getOrSet that starts after an invalidation doesn't join an earlier load, on any node", async () => {
   const tagged = { tags: ["org:2"] };
   const made = held("old");
   const first = a().getOrSet("late", () => made.factory(), tagged);
@@ -101,7 +101,7 @@ test("who asks after an invalidation isn't given what was begun before, at any n
   expect(await Promise.all(later)).toEqual(["new", "new", "new"]);
 });
 
-test("an entry whose life was ended isn't the version that it was", async () => {
+test("expiring an entry changes its version", async () => {
   const kept = { stale: "1h", idle: "1h", tags: ["org:3"] } as const;
   const ends = [(): unknown => a().expire("kept"), () => a().invalidateTag("org:3", { mode: "expire" })];
   for (const end of ends) {
@@ -115,14 +115,14 @@ test("an entry whose life was ended isn't the version that it was", async () => 
   }
 });
 
-test("a namespace is cleared, and nothing beside it", async () => {
+test("clearing a namespace leaves other keys intact", async () => {
   await a().namespace<string>("n").set("k", "v");
   await a().set("n", "v");
   await b().namespace("n").clear();
   expect([await c().get("n:k"), await c().get("n")]).toEqual([undefined, "v"]);
 });
 
-test("a stale value is there while the next one is made, and when that fails", async () => {
+test("a stale value is served during a refresh, and when the refresh fails", async () => {
   const options = { ttl: "1ms", stale: "1h" } as const;
   expect(await a().getOrSet("stale", () => "one", options)).toBe("one");
   await until(() => a().node.ring !== undefined);
@@ -144,7 +144,7 @@ test("a stale value is there while the next one is made, and when that fails", a
   expect(await b().getOrSet("stale", () => "three", options)).toBe("two");
 });
 
-test("without a stale value everybody who waits is told why there is none, and the next caller tries again", async () => {
+test("without a stale value, a factory's failure rejects all waiters, and the next caller retries", async () => {
   const gate = held(undefined);
   const failing = async (): Promise<string> => {
     await gate.factory();
@@ -165,14 +165,14 @@ test("without a stale value everybody who waits is told why there is none, and t
   expect(await b().getOrSet("fails", () => "now")).toBe("now");
 });
 
-test("a factory that takes too long, or asks for its own key, ends with an error", async () => {
+test("getOrSet rejects if its factory times out or requests its own key", async () => {
   const slow = a().getOrSet("long", () => new Promise<string>(() => {}), { hardTimeout: "20ms" });
   await expect(slow).rejects.toMatchObject({ code: "FACTORY_TIMEOUT" });
   const own = a().getOrSet("own", () => b().getOrSet("own", () => "v"));
   await expect(own).rejects.toMatchObject({ code: "FACTORY_FAILED", cause: { code: "FACTORY_FAILED" } });
 });
 
-test("two factories that wait for each other's value make it themselves in time", async () => {
+test("two factories that wait for each other's key load it themselves before they time out", async () => {
   const crossing = (cache: Cache<string>, mine: string, other: string, both: Promise<unknown>) =>
     cache.getOrSet(
       mine,
@@ -193,7 +193,7 @@ test("two factories that wait for each other's value make it themselves in time"
   expect(await Promise.all(made)).toEqual(["left with right", "right with left"]);
 });
 
-test("what a factory has started may ask for its key once the factory has ended", async () => {
+test("work started by a factory may load the same key once the factory has finished", async () => {
   let later: Promise<string | undefined> | undefined;
   const made = held("later");
   await a().getOrSet("started", () => {
@@ -205,7 +205,7 @@ test("what a factory has started may ask for its key once the factory has ended"
   expect(await later).toBe("by another");
 });
 
-test("the factory decides what is kept, and for how long", async () => {
+test("a factory's undefined result, skip, ttl and tags control what is stored", async () => {
   let count = 0;
   const nothing = (): undefined => void count++;
   for (let i = 0; i < 3; i++) expect(await a().getOrSet("none", nothing)).toBeUndefined();
@@ -222,7 +222,7 @@ test("the factory decides what is kept, and for how long", async () => {
   expect(await b().entry("own ttl")).toMatchObject({ tags: ["t"], expiresAt: expect.any(Number) });
 });
 
-test("a caller whose wait ends leaves the factory alone", async () => {
+test("a caller's abort or timeout does not cancel the factory", async () => {
   const made = held("v");
   const signal = AbortSignal.timeout(5);
   const first = a().getOrSet("wait", () => made.factory(), { signal });
@@ -233,7 +233,7 @@ test("a caller whose wait ends leaves the factory alone", async () => {
   expect(await b().getOrSet("wait", () => "another")).toBe("v");
 });
 
-test("of many keys those that are missing are made by one call, and those that others make are waited for", async () => {
+test("getOrSetMany loads the missing keys in one factory call, and waits for keys that others are loading", async () => {
   await a().set("many 0", "there");
   const other = held("by another");
   const first = b().getOrSet("many 1", () => other.factory());
@@ -261,7 +261,7 @@ test("of many keys those that are missing are made by one call, and those that o
   expect((await b().getMany(made)).size).toBe(0);
 });
 
-test("when the factory of many fails, what is there or stale is there all the same, and the others say why", async () => {
+test("when its factory fails, getOrSetMany still returns fresh and stale values, and reports errors for the other keys", async () => {
   await a().set("fail 0", "there");
   await a().set("fail 1", "stale", { ttl: "1h", stale: "1h" });
   await a().expire("fail 1");

@@ -22,7 +22,7 @@ afterAll(async () => {
 
 const names = Array.from({ length: 600 }, (_, i) => `key ${i}`);
 
-test("many keys in one call: each is answered for itself, wherever it is", async () => {
+test("setMany, getMany and deleteMany report a result or error per key, across owners", async () => {
   const many = a!.namespace<number>("many");
   const stored = await many.setMany([...names.map((name, i) => [name, i] as const), ["", 1]]);
   expect([stored.size, [...stored.errors.keys()]]).toEqual([600, [""]]);
@@ -51,7 +51,7 @@ test("many keys in one call: each is answered for itself, wherever it is", async
   });
 });
 
-test("a key that has a hash, of the Redis door, has no value: every way to read it says so", async () => {
+test("get, entry and getMany fail with WRONG_TYPE on a Redis hash", async () => {
   const hash = operation(Code.hashSet, [Buffer.from("hash")], {
     values: [Buffer.from("f"), Buffer.from("v")],
   });
@@ -66,7 +66,7 @@ test("a key that has a hash, of the Redis door, has no value: every way to read 
   expect(await b!.get("hash")).toBe(5);
 });
 
-test("every key of a namespace comes once, with its value, whatever it is called", async () => {
+test("keys and entries yield each key of a namespace once, even if names contain glob characters", async () => {
   const some = a!.namespace<string>("some*[x]");
   const keys = [...names.map((name) => `u:${name}`), "ü*", "v:1"];
   await some.setMany(keys.map((key) => [key, key]));
@@ -80,7 +80,7 @@ test("every key of a namespace comes once, with its value, whatever it is called
   expect(entries.sort()).toEqual(wanted.map((key) => [key, key]).sort());
 });
 
-test("values of which few fit into memory come one after the other", async () => {
+test("entries yields values that are larger than a page", async () => {
   const large = a!.namespace<string>("large");
   for (let i = 0; i < 4; i++) await large.set(`${i}`, `${i}`.repeat(1_500_000));
   const sizes: number[] = [];
@@ -88,7 +88,7 @@ test("values of which few fit into memory come one after the other", async () =>
   expect(sizes).toEqual([1_500_000, 1_500_000, 1_500_000, 1_500_000]);
 });
 
-test("a write with a condition is carried out only if that holds", async () => {
+test("a conditional set stores only if its condition holds", async () => {
   expect(await a!.set("c", 1, { if: "present" })).toEqual({ stored: false });
   const first = await a!.set("c", 1, { if: "absent", ttl: "1h", tags: ["x", "y"] });
   expect(first).toEqual({ stored: true, version: expect.stringMatching(/^\d{25}$/) });
@@ -106,7 +106,7 @@ test("a write with a condition is carried out only if that holds", async () => {
   }
 });
 
-test("updates of many callers are all in the result, and leave ttl and tags as they were", async () => {
+test("concurrent updates are all applied, and preserve the TTL and tags", async () => {
   const counts = caches.map((cache) => cache.namespace<{ n: number }>("count"));
   await counts[0]!.set("u", { n: 0 }, { ttl: "1h", tags: ["t"] });
   await Promise.all(
@@ -129,7 +129,7 @@ test("updates of many callers are all in the result, and leave ttl and tags as t
   chance.mockRestore();
 });
 
-test("an entry that is updated goes on living as it is used, and is kept as a stale one", async () => {
+test("update preserves an entry's idle timeout, TTL and stale period", async () => {
   const sessions = await createTestCache<number>();
   await sessions.set("s", 0, { idle: "30m", ttl: "12h", stale: "1h" });
   for (let n = 1; n <= 30; n++) {
@@ -162,7 +162,7 @@ test.each([1, -1])("a sum beyond 2^53 is never returned rounded (sign %i)", asyn
   }
 });
 
-test("increments count, and a ttl holds from the first on", async () => {
+test("concurrent increments add up, and the TTL runs from the first one", async () => {
   const sums = await Promise.all(caches.map((cache) => cache.increment("hits", 2, { ttl: "1h" })));
   expect(sums.sort()).toEqual([2, 4, 6]);
   const before = (await a!.entry("hits"))!.expiresAt!;
@@ -174,7 +174,7 @@ test("increments count, and a ttl holds from the first on", async () => {
   await expect(a!.increment("text", 0.5)).rejects.toMatchObject({ code: "FIELD_INVALID" });
 });
 
-test("whatever stores an entry gives it the tags and times that it is to have, by option or by default", async () => {
+test("every write method applies the tags and stale period from its options or the defaults", async () => {
   const tagged = a!.namespace<unknown>("every way", {
     defaults: { ttl: "1h", stale: "1h", tags: ["default"] },
   });
@@ -210,7 +210,7 @@ test("whatever stores an entry gives it the tags and times that it is to have, b
   expect((await tagged.getMany(Object.keys(ways).map((name) => `${name}, tagged`))).size).toBe(0);
 });
 
-test("touch gives an entry another life, expire ends it", async () => {
+test("touch sets a new TTL, and expire makes the entry stale", async () => {
   await a!.set("t", 1, { stale: "1h" });
   expect([await b!.touch("t", "2h"), await b!.touch("nothing", 1)]).toEqual([true, false]);
   expect((await a!.entry("t"))!.expiresAt! - Date.now()).toBeGreaterThan(7_000_000);
@@ -219,7 +219,7 @@ test("touch gives an entry another life, expire ends it", async () => {
   expect(await a!.entry("t")).toMatchObject({ value: 1, isStale: true });
 });
 
-test("one at a time has a lock, and each later holder a greater token", async () => {
+test("a lock has one holder at a time, and each later holder gets a greater token", async () => {
   const first = (await a!.lock("job", { ttl: "1m" }))!;
   expect(await b!.lock("job", { ttl: "1m" })).toBeUndefined();
   const waiting = b!.lock("job", { ttl: "1m", wait: "1m" });
@@ -233,7 +233,7 @@ test("one at a time has a lock, and each later holder a greater token", async ()
   expect(await a!.has("lock:job")).toBe(false);
 });
 
-test("who has lost a lock with its owner doesn't free the next holder's", async () => {
+test("a holder whose lock was lost with its owner node can't release the next holder's lock", async () => {
   const nats = new Embedded();
   const open = (node: string): Promise<Cache> => createCache({ nats, node, partitions: 8, backups: 0 });
   const [here, there] = (await Promise.all([open("here"), open("there")])) as [Cache, Cache];
@@ -248,7 +248,7 @@ test("who has lost a lock with its owner doesn't free the next holder's", async 
   await there.close();
 });
 
-test("of many who wait for a lock each gets it once it is free, one after the other", async () => {
+test("all waiters for a lock acquire it, one at a time", async () => {
   let holders = 0;
   const use = async (_: unknown, i: number): Promise<boolean> => {
     await using lease = await (i % 2 === 0 ? a! : b!).lock("many", { ttl: "1m", wait: "1m" });
@@ -260,7 +260,7 @@ test("of many who wait for a lock each gets it once it is free, one after the ot
   await Promise.all(Array.from({ length: 30 }, use));
 });
 
-test("calls take effect in their order, awaited or not, also while values are compressed", async () => {
+test("unawaited calls take effect in order, even while a value is being compressed", async () => {
   const packed = a!.namespace<string>("order", { compress: { aboveBytes: 100 } });
   const long = "long ".repeat(20_000);
   const done = [packed.set("k", long), packed.set("k", "short"), packed.get("k"), packed.set("k", long)];
@@ -268,7 +268,7 @@ test("calls take effect in their order, awaited or not, also while values are co
   expect(await Promise.all(done)).toEqual([undefined, undefined, "short", undefined, long, true, undefined]);
 });
 
-test("serializers live side by side, and what is compressed is read by all", async () => {
+test("the JSON and structured serializers read each other's values, and any reader can read compressed ones", async () => {
   const value = {
     map: new Map([[1, new Set(["a"])]]),
     date: new Date(5),
@@ -298,7 +298,7 @@ test("serializers live side by side, and what is compressed is read by all", asy
   expect(() => a!.namespace("x", { compress: {} as { aboveBytes: 1 } })).toThrow(/aboveBytes/);
 });
 
-test("a value is the caller's own: neither a later write nor the caller changes the other's bytes", async () => {
+test("a returned value shares no bytes with the stored entry", async () => {
   for (const serializer of ["structured", "bytes"] as const) {
     const cache = a!.namespace<Uint8Array>(`own-${serializer}`, { serializer });
     for (let i = 0; i < 16; i++) {

@@ -212,7 +212,7 @@ const step: fc.Arbitrary<Step> = fc.record({
   by: fc.integer({ min: 1, max: 3 }),
 });
 
-test("every method says what a Map with times and tags would say", async () => {
+test("every cache method agrees with a Map-based model of expiry and tags", async () => {
   let runs = 0;
   await fc.assert(
     fc.asyncProperty(fc.array(step, { minLength: 20, maxLength: 40 }), async (all) => {

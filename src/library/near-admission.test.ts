@@ -17,7 +17,7 @@ function setUp() {
   return { admission, invalidate, admitted, due, reader };
 }
 
-test("occasional writes, and values that were used enough, change nothing", () => {
+test("near-cache admission is unaffected by occasional writes and by entries with enough hits", () => {
   const { invalidate, admitted } = setUp();
   invalidate(100, 0);
   invalidate(10_000, usefulHits);
@@ -30,7 +30,7 @@ test("a key that is written too often bypasses the near cache for a while, and o
   expect([admitted("hot", 1_000), admitted("stable", 10), admitted("hot", 1)]).toEqual([0, 10, 1]);
 });
 
-test("a key whose values usually pay stays admitted when some are invalidated early", () => {
+test("a key whose entries usually get enough hits stays admitted when some are invalidated early", () => {
   const { invalidate, admitted, reader } = setUp();
   for (let i = 0; i < 1_000; i++) {
     invalidate(1, 100);
@@ -40,7 +40,7 @@ test("a key whose values usually pay stays admitted when some are invalidated ea
   expect(admitted("hot", 10)).toBe(10);
 });
 
-test("waste on many keys reduces admission, until it stops", () => {
+test("wasted entries on many keys reduce near-cache admission until the waste stops", () => {
   const { invalidate, admitted, due } = setUp();
   invalidate(3_000, 1, (i) => `key:${i}`);
   expect(admitted("stable", 2_048)).toBe(2);

@@ -21,7 +21,7 @@ async function cluster(count: number, options: CreateCacheOptions<unknown> = {})
   return caches;
 }
 
-test("a value that was read is at hand until somebody changes it, wherever", async () => {
+test("a value stays in the near cache until any node changes it", async () => {
   const [one, two, three] = (await cluster(3)) as [Cache, Cache, Cache];
   await one.set("user", { name: "Ada" });
   await until(async () => {
@@ -46,7 +46,7 @@ async function near(cache: Cache, key: string): Promise<unknown> {
   return cache.peek(key);
 }
 
-test("a process that is no member keeps near copies, too, and is told in time", async () => {
+test("a client node also has a near cache, which follows the members' writes", async () => {
   const nats = new Embedded();
   const common = { nats, partitions: 8, backups: 1, near: { maxMemory: "1mb" } };
   const members = await Promise.all(["n1", "n2"].map((node) => createCache({ ...common, node })));
@@ -58,7 +58,7 @@ test("a process that is no member keeps near copies, too, and is told in time", 
   }
 });
 
-test("callers share a value that nobody can change, and get one of their own where anybody could", async () => {
+test("near-cache values are frozen and shared, or decoded for each read if they can't be frozen", async () => {
   const [, two] = await cluster(2, { serializer: "structured" });
   const list = { tags: ["a", { deep: true }] };
   await two!.set("list", list);
@@ -73,7 +73,7 @@ test("callers share a value that nobody can change, and get one of their own whe
   expect(two!.peek("map")).toEqual(map);
 });
 
-test("whatever ends or changes an entry ends its near copies", async () => {
+test("every way of removing or changing an entry invalidates it in near caches", async () => {
   const [one, two] = (await cluster(2, { compress: { aboveBytes: 100 } })) as [Cache, Cache];
   const long = "long ".repeat(1_000);
   const ends: Record<string, () => Promise<unknown>> = {
@@ -95,7 +95,7 @@ test("whatever ends or changes an entry ends its near copies", async () => {
   expect([two.peek("key"), await two.get("key")]).toEqual([undefined, 2]);
 });
 
-test("a value that is read right after a write is kept, also by the process with its replica", async () => {
+test("a value read right after a write enters the near cache, even on the node with its replica", async () => {
   const all = await cluster(3);
   await all[0]!.set("key", -1);
   for (const cache of all) await near(cache, "key");
@@ -125,7 +125,7 @@ test.each(["short", "long ".repeat(1_000)])(
   },
 );
 
-test("getOrSet answers from a near copy, unless so much of its life is over that somebody has to make a new one", async () => {
+test("getOrSet is served from the near cache until an eager refresh is due", async () => {
   const [one, two] = (await cluster(2)) as [Cache, Cache];
   let made = 0;
   const factory = (): number => ++made;
@@ -140,7 +140,7 @@ test("getOrSet answers from a near copy, unless so much of its life is over that
   }, "somebody makes a new one");
 });
 
-test("what was read with others is at hand, too", async () => {
+test("getMany populates the near cache", async () => {
   const [one, two] = (await cluster(2)) as [Cache, Cache];
   const keys = Array.from({ length: 50 }, (_, i) => `key-${i}`);
   await one.setMany(keys.map((key, i) => [key, i]));
@@ -152,7 +152,7 @@ test("what was read with others is at hand, too", async () => {
   expect((await two.getMany(keys)).get("key-7")).toBe("changed");
 });
 
-test("a near copy ends no later than its entry", async () => {
+test("a near-cache entry expires no later than the owner's entry", async () => {
   const [one, two] = (await cluster(2)) as [Cache, Cache];
   await one.set("key", 1, { ttl: "400ms" });
   await near(two, "key");
@@ -160,7 +160,7 @@ test("a near copy ends no later than its entry", async () => {
   expect(two.peek("key")).toBeUndefined();
 });
 
-test("near copies take no more memory than they may, and those that are used stay", async () => {
+test("the near cache stays within its memory limit and keeps entries that are in use", async () => {
   const [cache] = (await cluster(1)) as [Cache];
   const text = "x".repeat(10_000);
   const keys = Array.from({ length: 300 }, (_, i) => `key-${i}`);
@@ -179,7 +179,7 @@ test("near copies take no more memory than they may, and those that are used sta
   expect(cache.peek("used")).toBe(text);
 });
 
-test("writers wait for nobody where that is asked for, and near copies end all the same", async () => {
+test("with eventual consistency, a write still invalidates near caches", async () => {
   const [one, two] = (await cluster(2, { near: { maxMemory: "1mb", consistency: "eventual" } })) as [
     Cache,
     Cache,
@@ -191,7 +191,7 @@ test("writers wait for nobody where that is asked for, and near copies end all t
   expect(await two.get("key")).toBe(2);
 });
 
-test("namespace objects of one name share near copies, also after all were dropped", async () => {
+test("namespace objects with the same name share near-cache entries, even after all entries were dropped", async () => {
   const [cache] = (await cluster(1)) as [Cache];
   const [one, two] = [cache.namespace("n"), cache.namespace("n")];
   for (const value of [1, 2]) {

@@ -43,7 +43,7 @@ test("a data folder keeps its generated id and its entries, and accepts no other
 });
 
 test.each(["stops", "crashes"])(
-  "an unnamed cache leaves node-1 to the only member when that %s",
+  "an unnamed cache doesn't take the ID node-1 when the only member, which has that ID, %s",
   async (how) => {
     const data = { dir: mkdtempSync(join(tmpdir(), "ringcache-id-")), fsync: "always" } as const;
     onTestFinished(() => rmSync(data.dir, { recursive: true }));
@@ -59,7 +59,7 @@ test.each(["stops", "crashes"])(
   },
 );
 
-test("an unnamed member is node-1 beside other applications, but not beside servers", async () => {
+test("an unnamed member gets the ID node-1 in a cluster of applications, but not in one with servers", async () => {
   const idBeside = async (options: CreateCacheOptions<unknown>): Promise<string> => {
     const nats = new Embedded();
     await open({ nats, node: "node-2", ...options });

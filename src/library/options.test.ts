@@ -140,7 +140,7 @@ test.each<[string, () => Promise<unknown>, string, RegExp]>([
     /not "text"$/,
   ],
   ["half a character", () => cache.get("\ud800"), "KEY_INVALID", /surrogate/],
-])("%s is refused in the method's own words", async (_what, call, code, message) => {
+])("%s is rejected with a specific error message", async (_what, call, code, message) => {
   await expect(call()).rejects.toMatchObject({ code, message: expect.stringMatching(message) });
 });
 
@@ -156,7 +156,7 @@ test("an aborted call ends with the signal's reason, and a late signal changes n
   expect(await cache.get("a", { timeout: 5 })).toBe(1);
 });
 
-test("getOrSet checks its options whether there is a value or not", async () => {
+test("getOrSet validates its options on both hits and misses", async () => {
   await cache.set("there", 1);
   for (const key of ["there", "missing"]) {
     const wrong = cache.getOrSet(key, () => 1, anything({ tll: 1 }));
@@ -166,7 +166,7 @@ test("getOrSet checks its options whether there is a value or not", async () => 
   }
 });
 
-test("all options of getOrSet but those of one call may be defaults", async () => {
+test("all getOrSet options except the per-call ones can be set as defaults", async () => {
   const defaults = { ttl: "1h", hardTimeout: "20ms", negativeTtl: "1h", eager: 0.5 } as const;
   const quick = cache.namespace<number>("quick", { defaults });
   const never = (): Promise<never> => new Promise(() => {});
@@ -191,7 +191,7 @@ test("an option that is undefined leaves the default as it is", async () => {
   expect(await ttlMsOf(cache, "u:k")).toBeGreaterThan(3_500_000);
 });
 
-test("a value that can't be read is made anew, and what was thrown is told whatever it is", async () => {
+test("getOrSet reloads an undecodable value, and reports any thrown value as the cause", async () => {
   await cache.namespace("odd", { serializer: "bytes" }).set("k", Buffer.from("{no JSON"));
   const odd = cache.namespace<string>("odd");
   await expect(odd.get("k")).rejects.toMatchObject({
@@ -226,7 +226,7 @@ test("namespaces have their own keys, defaults and serializers", async () => {
   }
 });
 
-test("a value's decoder may read other keys, and its error reaches whoever asked", async () => {
+test("a custom decoder may read other keys, and its error reaches the caller", async () => {
   const odd = cache.namespace<string>("odd", {
     serializer: {
       encode: (text) => Buffer.from(text),

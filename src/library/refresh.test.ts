@@ -91,7 +91,7 @@ test("a refresh that returns undefined keeps a value that was set meanwhile", as
   expect(await one.get("raced")).toBe("new");
 });
 
-test("each of 15 overlapping forced refreshes is read once it has returned, even if the last one fails", async () => {
+test("the value of each of 15 overlapping forced refreshes is visible once it returns, even if the last one fails", async () => {
   await one.set("forced", 0);
   const calls = [];
   for (let i = 0; i < 15; i++) calls.push(await start(i % 2 === 0 ? one : other, "forced"));

@@ -20,7 +20,7 @@ function query<T>(answer: T): T {
   return answer;
 }
 
-test("a factory is a span, and what it does is a part of that", async () => {
+test("each factory call has a span, which is the parent of the spans that the factory starts", async () => {
   const users = cache.namespace("users");
   await users.getOrSet("secret", () => query("v"));
   await users.getOrSetMany(["a", "b"], ({ keys }) => query(keys.map((key) => [key, "v"])));

@@ -39,7 +39,7 @@ async function ask(key: string, factory: Factory<{ n: number }>) {
   return { answers: await Promise.allSettled(asked), count };
 }
 
-test("one caller of the process makes a value for all of them, each of whom has it for itself", async () => {
+test("while the cache is unavailable, local callers share one factory call, and each gets its own object", async () => {
   const { answers, count } = await ask("k", () => ({ n: 1 }));
   const values = answers.map((answer) => answer.status === "fulfilled" && answer.value);
   expect([count, new Set(values).size]).toEqual([1, callers]);
@@ -56,7 +56,7 @@ test("one caller of the process makes a value for all of them, each of whom has 
   expect(await ask("skipped", ({ skip }) => skip({ n: 1 }))).toMatchObject({ count: callers });
 });
 
-test("the log and the metrics say that values aren't stored, and why", async () => {
+test("loaded values that can't be stored are counted, and logged with the reason", async () => {
   const counts = cache.node.namespaces.of("prices");
   const prices = cache.namespace<unknown>("prices");
   expect(await prices.getOrSet("unreachable", () => 1)).toBe(1);
@@ -74,12 +74,12 @@ test("the log and the metrics say that values aren't stored, and why", async () 
   ]);
 });
 
-test("who would rather have an error gets one", async () => {
+test("with whenUnavailable set to throw, getOrSet rejects instead of running the factory", async () => {
   const asked = cache.getOrSet("k", () => ({ n: 1 }), { whenUnavailable: "throw" });
   await expect(asked).rejects.toMatchObject({ code: "DEADLINE_EXCEEDED", outcome: "none" });
 });
 
-test("a caller's timeout ends its wait, whatever the node does", async () => {
+test("a call's timeout rejects it even if the node never responds", async () => {
   const never = vi.spyOn(cache.node, "execute").mockImplementation(() => {});
   const read = cache.get("k", { timeout: "20ms" });
   await expect(read).rejects.toMatchObject({ code: "DEADLINE_EXCEEDED", outcome: "none" });
@@ -88,7 +88,7 @@ test("a caller's timeout ends its wait, whatever the node does", async () => {
   never.mockRestore();
 });
 
-test("factories that load the same key inside them share its fallback", async () => {
+test("nested loads of the same key share one fallback while the cache is unavailable", async () => {
   const counts = cache.node.namespaces.of("");
   const waits = counts.waits + callers - 1;
   const inner = vi.fn(async () => {

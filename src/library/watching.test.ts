@@ -44,7 +44,7 @@ function collect(changes: AsyncIterable<Change>): { told: Change[]; gaps: number
 
 const quiet = (): Promise<void> => new Promise((resolve) => setTimeout(resolve, 150));
 
-test("whoever watches is told of every change in order, by whatever node it was made", async () => {
+test("a watcher receives every change in order, whichever node made it", async () => {
   const stop = new AbortController();
   const { signal } = stop;
   const all = collect(client!.namespace("w").watch({ signal }));
@@ -75,7 +75,7 @@ test("whoever watches is told of every change in order, by whatever node it was 
   for (const { ended } of [all, some, one]) await expect(ended).rejects.toMatchObject({ code: "ABORTED" });
 });
 
-test("the end of a life, of a tag and of a namespace is told as that", async () => {
+test("watch reports expiry, tag invalidation and clear with their own event types", async () => {
   const entries = a!.namespace<number>("ends");
   await entries.set("tagged", 1, { tags: ["t"] });
   await entries.set("stale", 1, { tags: ["s"], stale: "1h" });
@@ -113,7 +113,7 @@ test("the end of a life, of a tag and of a namespace is told as that", async () 
   await Promise.allSettled([all, ...each].map(({ ended }) => ended));
 });
 
-test("a slow loop is told that it has missed something, and costs the owners no more than their bound", async () => {
+test("a slow watcher gets a gap instead of making owners buffer without limit", async () => {
   const changes = client!.namespace("slow").watch();
   expect(await changes.next()).toEqual({ done: false, value: { type: "gap" } });
   const slow = a!.namespace<number>("slow");
@@ -135,7 +135,7 @@ test("a slow loop is told that it has missed something, and costs the owners no 
   expect(await changes.next()).toEqual({ done: true, value: undefined });
 });
 
-test("a mirror that reads all at each gap is never behind for good, while nodes come, leave and die", async () => {
+test("a mirror that reloads at each gap converges while nodes join, leave and crash", async () => {
   const source = client!.namespace<number>("mirror");
   const mirror = new Map<string, number>();
   const changes = source.watch();

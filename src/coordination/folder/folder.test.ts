@@ -56,7 +56,7 @@ async function writeTimes(bucket: Bucket, count: number): Promise<number> {
 const fileOf = (bucket: Bucket, revision: number) =>
   join(path, bucket.name, bucket.generation, `${revision}`);
 
-describe("the folder", () => {
+describe("the coordination folder", () => {
   test("is created private, hidden from git, and keeps values and removals across snapshots and restarts", async () => {
     const bucket = await connect().openBucket("b");
     const kept = written(await bucket.create("kept", bytes("secret")));
@@ -108,7 +108,7 @@ describe("the folder", () => {
     expect(await two!.seek(name, 30_000)).toBe("present");
   });
 
-  test("of a later format is refused and left as it is", async () => {
+  test("is refused and left unchanged if it has a newer format", async () => {
     const bucket = await connect().openBucket("b");
     const body = JSON.stringify({ format: 2 });
     const content = `${createHash("sha256").update(body).digest("hex").slice(0, 32)}\n${body}`;
@@ -118,7 +118,7 @@ describe("the folder", () => {
   });
 });
 
-describe("a new generation starts", () => {
+describe("a folder bucket starts a new generation", () => {
   const last = snapshotEvery + 5;
 
   test.each<[string, (bucket: Bucket) => void]>([
@@ -135,7 +135,7 @@ describe("a new generation starts", () => {
         writeFileSync(join(path, "b", ".DS_Store"), "");
       },
     ],
-  ])("for everybody if %s", async (_title, damage) => {
+  ])("for all processes if %s", async (_title, damage) => {
     const bucket = await connect().openBucket("b", { leaseMs: 3_000 });
     const revision = await writeTimes(bucket, last);
     const seen = await new Recorder(bucket).isCurrent();
@@ -151,7 +151,7 @@ describe("a new generation starts", () => {
     expect(await fresh.get("a")).toBeUndefined();
   });
 
-  test("if an older copy of the folder is put back under a running process", async () => {
+  test("if an older copy of the folder is restored while a process is running", async () => {
     const bucket = await connect().openBucket("b");
     const revision = await writeTimes(bucket, 2);
     cpSync(path, join(parent, "copy"), { recursive: true });
@@ -168,7 +168,7 @@ describe.each([
   ["on another machine (elsewhere)", { ...ownOrigin(), machine: "other", host: "elsewhere" }],
   ["in another network namespace", { ...ownOrigin(), network: "net:[1]" }],
 ])("nodes %s", (cause, origin) => {
-  test("are refused while heartbeats go on", async () => {
+  test("cannot open the folder while the current users keep sending heartbeats", async () => {
     const theirs = await connect({ origin }).openBucket("b", { leaseMs: 60_000 });
     const revision = await writeTimes(theirs, 1);
     // The existing nodes' lease applies, even if the opener has a shorter lease or none.

@@ -32,7 +32,7 @@ function appendUntil(log: RevisionLog, revision: number): void {
 }
 
 test.each([0, 1, snapshotEvery - 1, snapshotEvery])(
-  "writers paused at revision %i never win a name that a cleanup has freed, and nobody reads what they link",
+  "writers paused at revision %i cannot commit under a name freed by cleanup, and readers ignore their files",
   (pausedAt) => {
     const active = load();
     appendUntil(active, pausedAt);

@@ -12,7 +12,7 @@ describe("parseNatsUrls", () => {
     }
   });
 
-  it("reads several, IPv6 and TLS included", () => {
+  it("reads several URLs, including IPv6 and TLS ones", () => {
     expect(parseNatsUrls("nats://a:1, tls://b,[::1]:3,")).toEqual({
       servers: ["a:1", "b:4222", "[::1]:3"],
       location: "nats://a:1,tls://b:4222,nats://[::1]:3",
@@ -39,7 +39,7 @@ describe("parseNatsUrls", () => {
     "nats://me:secret@",
     "nats://me:secret@h:99999",
     "ws://me:secret@h",
-  ])("refuses %j with one sentence that shows no password", (url) => {
+  ])("rejects %j without revealing the password", (url) => {
     let message = "";
     try {
       parseNatsUrls(url);

@@ -30,7 +30,7 @@ test.each([
   ],
   ["postgres://u@db/app?sslmode=require&channel_binding=require", { tls: { channelBinding: "require" } }],
   ["postgres://u@db/app?sslcert=ca.pem", { tls: { mode: "verify-ca", files: { ca: "ca.pem", cert: "" } } }],
-])("parses %j", (url, expected) => {
+])("parses the PostgreSQL URL %j", (url, expected) => {
   expect(parsePostgresUrl(url)).toMatchObject(expected);
 });
 
@@ -87,7 +87,7 @@ test.each([
   ["postgres://u:secret@db/app?sslmode=verify-ca", "needs sslrootcert"],
   ["postgres://u:secret@db/app?sslkey=key.pem", "together"],
   ['postgres://u:secret@db/app?ringcache_schema=a"b', "invalid ringcache_schema"],
-])("rejects %s without quoting it", (url, problem) => {
+])("rejects the PostgreSQL URL %s without revealing its password", (url, problem) => {
   expect(() => parsePostgresUrl(url)).toThrow(
     expect.objectContaining({ code: "OPTION_INVALID", message: expect.stringContaining(problem) }),
   );

@@ -28,7 +28,7 @@ afterEach(async () => {
   await http.close();
 });
 
-describe("a client that ends its side after its requests", () => {
+describe("a client that half-closes its connection", () => {
   const put = "PUT /entries/n HTTP/1.1\r\nContent-Length: 1\r\n\r\nv";
   const post = 'POST /set HTTP/1.1\r\nContent-Length: 23\r\n\r\n{"key":"n","value":"v"}';
 
@@ -38,7 +38,7 @@ describe("a client that ends its side after its requests", () => {
     ["DELETE /delete?key=k", "DELETE /delete?key=k HTTP/1.1\r\n\r\n"],
     ["PUT /entries/n", put],
     ["POST /set", post],
-  ])("gets its answer to %s, though the operation waits", async (_what, request) => {
+  ])("receives the response to %s even if the operation is delayed", async (_what, request) => {
     door.hold();
     client.socket.end(request);
     await door.untilHeld(1);
@@ -50,7 +50,7 @@ describe("a client that ends its side after its requests", () => {
   });
 
   it.each(["/cluster", "/metrics", "/lookup?key=k", "/health", "/stats"])(
-    "gets its answer to GET %s",
+    "receives the response to GET %s",
     async (path) => {
       client.socket.end(`GET ${path} HTTP/1.1\r\n\r\n`);
       expect((await client.answer()).status).toBe(200);
@@ -58,7 +58,7 @@ describe("a client that ends its side after its requests", () => {
     },
   );
 
-  it("gets all answers to many", async () => {
+  it("receives the responses to all its pipelined requests", async () => {
     door.hold();
     client.socket.end(`${post}${"GET /get?key=k HTTP/1.1\r\n\r\n".repeat(500)}`);
     await door.untilHeld(1);
@@ -67,7 +67,7 @@ describe("a client that ends its side after its requests", () => {
     expect(await client.untilClosed()).toBe("");
   });
 
-  it("goes on being told what happens", async () => {
+  it("keeps receiving server-sent events", async () => {
     client.socket.end("GET /events HTTP/1.1\r\n\r\n");
     await until(() => door.watchers.size === 1, "it watches");
     for (const watcher of door.watchers)
@@ -76,15 +76,15 @@ describe("a client that ends its side after its requests", () => {
     expect(await client.untilClosed()).toContain('"node":"late"');
   });
 
-  it("in the middle of a request is told that it wasn't one", async () => {
+  it("in the middle of a request receives a 400", async () => {
     client.socket.end(post.slice(0, -1));
     expect((await client.answer()).status).toBe(400);
     expect(await client.untilClosed()).toBe("");
   });
 });
 
-describe("a client that sends requests without reading the answers", () => {
-  it("has few of them carried out at a time, and then gets all answers in their order", async () => {
+describe("a client that pipelines requests without reading the responses", () => {
+  it("has at most 64 executed at a time, and receives all responses in order", async () => {
     const count = 5_000;
     for (let i = 0; i < count; i++) store(`${i}`, Buffer.from(`${i}`));
     door.hold();
@@ -99,7 +99,7 @@ describe("a client that sends requests without reading the answers", () => {
     await sent;
   });
 
-  it("has one large value at a time prepared for it", async () => {
+  it("has only one large value buffered at a time", async () => {
     store("large", Buffer.alloc(16 * 1024 * 1024));
     const before = door.executed;
     client.socket.pause();

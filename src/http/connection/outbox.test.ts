@@ -17,7 +17,7 @@ function outboxOfOneTurn(): { outbox: Outbox; endTurn: () => void } {
 const response = (destroyed: string[] = []): ServerResponse =>
   ({ destroy: () => destroyed.push("destroyed") }) as unknown as ServerResponse;
 
-test("answers of one turn go out together, in order, at its end", () => {
+test("the responses of one tick are sent together and in order at its end", () => {
   const { outbox, endTurn } = outboxOfOneTurn();
   const sent: string[] = [];
   const send = (_res: ServerResponse, status: number, body: string): void => void sent.push(status + body);
@@ -31,7 +31,7 @@ test("answers of one turn go out together, in order, at its end", () => {
   expect(sent).toEqual(["200a", "404b", "200c"]);
 });
 
-test("an answer that can't be sent closes its connection and no other", () => {
+test("a response that fails to send closes only its own connection", () => {
   const { outbox, endTurn } = outboxOfOneTurn();
   const destroyed: string[] = [];
   const sent: string[] = [];

@@ -27,7 +27,7 @@ beforeEach(async () => {
 
 afterEach(() => http.close());
 
-describe("bytes that aren't HTTP", () => {
+describe("input that isn't valid HTTP", () => {
   it.each([
     ["garbage", "\x00\x01\x02\r\n\r\n", 400, "HTTP_INVALID"],
     ["another protocol", "GET /health RTSP/3.0\r\n\r\n", 400, "HTTP_INVALID"],
@@ -50,7 +50,7 @@ describe("bytes that aren't HTTP", () => {
     ["a long URL", `GET /get?key=${"a".repeat(300_000)} HTTP/1.1\r\n\r\n`, 431, "HEADERS_TOO_LARGE"],
     ["a long header", `GET /health HTTP/1.1\r\nX: ${"a".repeat(300_000)}\r\n\r\n`, 431, "HEADERS_TOO_LARGE"],
     ["a proxy's request", "CONNECT example.org:443 HTTP/1.1\r\n\r\n", 404, "PATH_UNKNOWN"],
-  ])("answers %s", async (_what, bytes, status, code) => {
+  ])("gets a JSON error and closes the connection: %s", async (_what, bytes, status, code) => {
     const client = new RawClient(http.port);
     void client.send(bytes);
     const answer = await client.answer();
@@ -60,7 +60,7 @@ describe("bytes that aren't HTTP", () => {
     expect((await rawRequest(http.port, "GET /health HTTP/1.1\r\n\r\n")).status).toBe(200);
   });
 
-  it("answers the requests before them first", async () => {
+  it("is rejected only after earlier, delayed requests are answered", async () => {
     door.hold();
     const client = new RawClient(http.port);
     await client.send(`${get("k")}${get("none")}garbage\r\n\r\n`);
@@ -72,7 +72,7 @@ describe("bytes that aren't HTTP", () => {
     expect(await client.untilClosed()).toBe("");
   });
 
-  it("answers the requests before them first, also when they don't wait", async () => {
+  it("is rejected only after earlier, immediately executed requests are answered", async () => {
     const client = new RawClient(http.port);
     await client.send(`${get("k")}${get("none")}garbage\r\n\r\n`);
     const statuses = [await client.answer(), await client.answer(), await client.answer()].map(

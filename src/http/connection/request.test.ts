@@ -40,7 +40,7 @@ describe("keyOfQuery", () => {
     ["key=a&key=b", "a"],
     ["%6Bey=a", "a"],
     ["&&key=a&", "a"],
-  ])("takes %j as %j", (query, key) => {
+  ])("parses %j as %j", (query, key) => {
     expect(keyOfQuery(query).toString("utf8")).toBe(key);
   });
 
@@ -63,7 +63,7 @@ describe("keyOfQuery", () => {
     expect(codeOf(() => keyOfQuery(query))).toBe(code);
   });
 
-  it("reads what URLSearchParams writes", () => {
+  it("decodes keys encoded by URLSearchParams and encodeURIComponent", () => {
     fc.assert(
       fc.property(fc.string({ unit: "binary", minLength: 1 }), (key) => {
         expect(keyOfQuery(new URLSearchParams({ key }).toString()).toString("utf8")).toBe(key);
@@ -72,7 +72,7 @@ describe("keyOfQuery", () => {
     );
   });
 
-  it("takes a key of 64 KiB and not one byte more", () => {
+  it("accepts a key of 64 KiB and rejects one byte more", () => {
     const query = `key=${"%61".repeat(65536)}`;
     expect(keyOfQuery(query).length).toBe(65536);
     expect(codeOf(() => keyOfQuery(`${query}a`))).toBe("KEY_TOO_LONG");
@@ -80,7 +80,7 @@ describe("keyOfQuery", () => {
 });
 
 describe("keyOfPath", () => {
-  it("takes any bytes, percent-encoded or as they are", () => {
+  it("accepts any bytes, percent-encoded or literal", () => {
     fc.assert(
       fc.property(fc.uint8Array({ minLength: 1 }), (key) => {
         const path = [...key].map((byte) => `%${byte.toString(16).padStart(2, "0")}`).join("");
@@ -123,7 +123,7 @@ describe("entryOptionsOf", () => {
 });
 
 describe("keyOfPlainTail", () => {
-  it("agrees with keyOfQuery wherever it answers", () => {
+  it("agrees with keyOfQuery whenever it returns a key", () => {
     fc.assert(
       fc.property(fc.string({ unit: "binary-ascii" }), (text) => {
         const key = keyOfPlainTail(`/get?key=${text}`, 9);
@@ -151,19 +151,19 @@ describe("setOfBody", () => {
     expect(set({ key: "k", value: "v", ttl }).options.expiry).toBe(expiresAtMs);
   });
 
-  it("takes a ttl up to the last date and not a millisecond more", () => {
+  it("accepts a TTL up to the maximum expiry time and rejects a millisecond more", () => {
     expect(set({ key: "k", value: "v", ttl: 1 }, expiresAtMsMax - 1_000).options.expiry).toBe(-1_000);
     expect(codeOf(() => set({ key: "k", value: "v", ttl: 1.001 }, expiresAtMsMax - 1_000))).toBe(
       "TTL_INVALID",
     );
   });
 
-  it("keeps an empty value and passes unknown fields over", () => {
+  it("keeps an empty value and ignores unknown fields", () => {
     const { key, value } = set({ key: "k", value: "", more: 1 });
     expect([key.toString(), value.length]).toEqual(["k", 0]);
   });
 
-  it("has no prototype to be fooled with", () => {
+  it("does not read fields from __proto__", () => {
     expect(codeOf(() => setText('{"__proto__":{"key":"k","value":"v"}}', 0))).toBe("KEY_MISSING");
   });
 });

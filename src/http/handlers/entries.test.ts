@@ -46,7 +46,7 @@ async function curl(
 
 const upload = ["-T", "-"];
 
-test("a value of any bytes is stored, read, asked about and deleted", async () => {
+test("PUT, GET, HEAD and DELETE work on a binary value", async () => {
   const value = Buffer.from(Array.from({ length: 256 }, (_, byte) => byte));
   expect((await curl("some%00key", upload, value)).toString()).toBe('{"success":true,"node":"node-1"}');
   expect(await curl("some%00key")).toEqual(value);
@@ -61,7 +61,7 @@ test("a value of any bytes is stored, read, asked about and deleted", async () =
   expect(gone.toString()).toBe('{"found":false,"node":"node-1"} 404');
 });
 
-test("an entry is given tags, and a time for which it is kept as a stale one", async () => {
+test("PUT sets an entry's tags and stale period from the query", async () => {
   const stored = await curl("tagged?ttl=0.001&stale=60&tag=org%3A7&tag=vip", upload, Buffer.from("v"));
   expect(stored.toString()).toBe('{"success":true,"node":"node-1"}');
   const found = await new Promise((resolve) => {
@@ -76,7 +76,7 @@ test("an entry is given tags, and a time for which it is kept as a stale one", a
   }
 });
 
-test("a value of 16 MiB is taken with and without its length said before, and one byte more is refused at once", async () => {
+test("PUT accepts 16 MiB with or without Content-Length, and rejects one byte more immediately", async () => {
   const value = randomBytes(16 * mebi);
   const announced = ["-T", "-", "-H", `Content-Length: ${value.length}`, "-H", "Transfer-Encoding:"];
   for (const args of [upload, announced]) {
@@ -99,7 +99,7 @@ test("a value of 16 MiB is taken with and without its length said before, and on
   expect(counted.toString()).toMatch(/"VALUE_TOO_LARGE".* 413$/);
 });
 
-test("a key may be any bytes, with slashes as they are", async () => {
+test("a key in the path may contain any bytes, including unescaped slashes", async () => {
   for (const key of ["a/b//c", "a+b", "%FF%00%2F", "%E2%82%AC", "get?ttl=0"]) {
     await curl(key, upload, Buffer.from(key));
     expect((await curl(key)).toString()).toBe(key);
@@ -109,7 +109,7 @@ test("a key may be any bytes, with slashes as they are", async () => {
   expect(JSON.parse(answer.body).value).toBe("%E2%82%AC");
 });
 
-test("a ttl is set in seconds, and what is left of it is told", async () => {
+test("PUT takes a TTL in seconds, and Ringcache-Ttl reports the remaining time", async () => {
   await curl("brief?ttl=90.5", upload, Buffer.from("v"));
   const left = Number(/^Ringcache-Ttl: ([\d.]+)\r$/m.exec((await curl("brief", ["-I"])).toString())?.[1]);
   expect(left).toBeGreaterThan(30);
@@ -142,7 +142,7 @@ function usedBytes(): number {
   return heapUsed + external;
 }
 
-test("a body that comes in chunks of one byte costs no more than its bytes", async () => {
+test("a body sent in one-byte chunks has no per-chunk memory overhead", async () => {
   const client = new RawClient(http.port);
   await client.send("PUT /entries/slow HTTP/1.1\r\nTransfer-Encoding: chunked\r\n\r\n");
   const chunks = Buffer.from("1\r\nx\r\n".repeat(10_000));
@@ -155,7 +155,7 @@ test("a body that comes in chunks of one byte costs no more than its bytes", asy
   expect((await curl("slow")).length).toBe(200_000);
 });
 
-test("entries with a tag end at once, and whoever names none is told so", async () => {
+test("POST /invalidate removes the entries with a tag immediately, and rejects an invalid tag or mode", async () => {
   await curl("tagged?tag=org%3A7&tag=b", upload, Buffer.from("v"));
   await curl("other?tag=c", upload, Buffer.from("v"));
   const invalidate = async (body: string): Promise<unknown> => {

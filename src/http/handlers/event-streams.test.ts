@@ -41,7 +41,7 @@ function tell(events: readonly ClusterEvent[]): void {
   for (const watcher of door.watchers) watcher.happened(events);
 }
 
-test("a stream begins with the state, tells what happens, and ends when the node stops", async () => {
+test("an event stream starts with the full state, delivers events, and ends when the node stops", async () => {
   const client = await watch();
   tell([{ id: 1, at_ms: 5, kind: "joined", node: "node-2" }]);
   await http.close();
@@ -58,7 +58,7 @@ test("a stream begins with the state, tells what happens, and ends when the node
   expect(door.watchers.size).toBe(0);
 });
 
-test("a client that doesn't read costs a bounded amount of memory, gets the state anew when it does, and is closed if it never does", async () => {
+test("a slow event stream client uses bounded memory, gets the full state when it catches up, and is closed if it never does", async () => {
   let states = 0;
   const client = await watch((text) => {
     states += text.split("event: state").length - 1;
@@ -85,7 +85,7 @@ test("a client that doesn't read costs a bounded amount of memory, gets the stat
   }, "it is given up");
 });
 
-test("a client that has gone is forgotten with the next things that it is told", async () => {
+test("a disconnected event stream client is removed when the next events are sent", async () => {
   const client = await watch();
   client.close();
   await until(() => {
@@ -94,7 +94,7 @@ test("a client that has gone is forgotten with the next things that it is told",
   }, "it has gone");
 });
 
-test("whoever leaves many streams open keeps nobody out: the oldest of them is replaced, and told so", async () => {
+test("at the stream limit, the oldest stream of the address with the most streams is notified and closed", async () => {
   const request = "GET /events HTTP/1.1\r\nHost: x\r\n\r\n";
   const other = new RawClient(http.port, "127.0.0.2");
   clients.push(other);
@@ -118,7 +118,7 @@ test("whoever leaves many streams open keeps nobody out: the oldest of them is r
   expect(other.socket.readableEnded).toBe(false);
 });
 
-test("a node that can't tell refuses", async () => {
+test("GET /events returns 503 while the node is not ready", async () => {
   door.failure = new RingcacheError("NOT_READY", "It is still joining.");
   const refused = await get("/events");
   expect([refused.status, JSON.parse(refused.body).error.code]).toEqual([503, "NOT_READY"]);
@@ -147,7 +147,7 @@ test("only pages of members may read across origins", async () => {
   expect(value.headers["access-control-allow-origin"]).toBeUndefined();
 });
 
-test("looks up where a key is", async () => {
+test("GET /lookup reports a key's slot, partition and owner", async () => {
   const found = await get("/lookup?key=%C3%A9");
   expect(JSON.parse(found.body)).toEqual({
     ...{ key: "é", slot: 0, partition: 0, owner: "node-1", backups: [], incoming: "" },

@@ -31,7 +31,7 @@ async function post(path: string, body?: Buffer): Promise<{ status: number; byte
 
 const imageOf = (entries: PartitionStore): Buffer => entries.image(0, Number.POSITIVE_INFINITY).image;
 
-test("an image is written but for what has expired by its clock, and what is there stays unless it is to be replaced", async () => {
+test("an import skips entries that have expired by the image's clock, and overwrites existing keys only with replace", async () => {
   // A clock that is years behind.
   store.set(Buffer.from("a"), Buffer.from("1"), 0);
   store.set(Buffer.from("b"), Buffer.from("2"), 5_000);
@@ -55,7 +55,7 @@ test("an image is written but for what has expired by its clock, and what is the
   expect(piece.bytes.includes("a4")).toBe(true);
 });
 
-test("a large collection comes in parts, in whatever order, and is whole again", async () => {
+test("a large collection imported in parts is reassembled regardless of their order", async () => {
   const space = new Keyspace(store);
   space.begin(0, 1, false);
   const names = Array.from({ length: 9_000 }, (_, i) => Buffer.from(`member ${i}`));
@@ -117,7 +117,7 @@ test.each([
   ["no clock", "/import", () => imageOf(store)],
   ["no partition", "/export?partition=-1", () => Buffer.alloc(0)],
   ["a partition that the cluster lacks", "/export?partition=197", () => Buffer.alloc(0)],
-])("%s: refused, and nothing was written", async (_, path, body) => {
+])("an import or export with %s is rejected and writes nothing", async (_, path, body) => {
   const before = door.stats().entries;
   const { status, bytes } = await post(path, body());
   expect([status, JSON.parse(bytes.toString())]).toMatchObject([400, { error: { code: "FIELD_INVALID" } }]);

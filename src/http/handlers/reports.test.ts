@@ -3,7 +3,7 @@ import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { StoreDoor } from "../../../tests/support/store-door.ts";
 import { Reports } from "./reports.ts";
 
-test("a report is made once for all who ask in a turn, and anew for whoever asks later", async () => {
+test("a report is built once for all requests of a tick, and rebuilt for later ones", async () => {
   const runtime = new ManualRuntime();
   const door = new StoreDoor(runtime);
   const reports = new Reports(runtime, door, async () => "more\n");
@@ -18,7 +18,7 @@ test("a report is made once for all who ask in a turn, and anew for whoever asks
   expect(await reports.metrics()).toMatch(/more\n$/);
 });
 
-test("all who have asked for a report that fails are told, and the next one is made anew", async () => {
+test("a failed report rejects all waiting requests, and the next request rebuilds it", async () => {
   const runtime = new ManualRuntime();
   const door = new StoreDoor(runtime);
   const reports = new Reports(runtime, door);

@@ -79,8 +79,8 @@ const object = fc
   .map(([a, all, b]) => `${a}{${all.join()}}${b}`);
 const cuts = fc.array(fc.nat(200), { maxLength: 8 });
 
-describe("the fields of a JSON object", () => {
-  it("are those that JSON.parse finds, wherever the pieces end", () => {
+describe("the streaming JSON parser", () => {
+  it("finds the same fields as JSON.parse, wherever the input is split", () => {
     fc.assert(
       fc.property(object, cuts, (text, ends) => {
         deepStrictEqual(shown(read(Buffer.from(text), ends)), expected(text));
@@ -89,7 +89,7 @@ describe("the fields of a JSON object", () => {
     );
   });
 
-  it("are refused exactly where JSON.parse refuses, after any change of a character or two", () => {
+  it("rejects exactly the inputs that JSON.parse rejects, after one or two random edits", () => {
     const change = fc.tuple(fc.nat(120), fc.nat(2), fc.constantFrom(...'{}[],:"\\ 0123.eE+-utfn\n\0x', ""));
     fc.assert(
       fc.property(object, fc.array(change, { minLength: 1, maxLength: 2 }), cuts, (text, changes, ends) => {
@@ -105,7 +105,7 @@ describe("the fields of a JSON object", () => {
     );
   });
 
-  it("are refused when a byte isn't UTF-8, whatever it is in and wherever the pieces end", () => {
+  it("rejects invalid UTF-8 at any position, wherever the input is split", () => {
     const some = Buffer.from('{"é":["ü€😀"],"value":"ü€😀"}');
     for (let i = 0; i < some.length; i++) {
       for (const byte of [0x80, 0xc0, 0xc3, 0xe2, 0xed, 0xf0, 0xf5, 0xff]) {
@@ -119,7 +119,7 @@ describe("the fields of a JSON object", () => {
     }
   });
 
-  it("are kept up to their size, and counted beyond it", () => {
+  it("keeps a field up to its size limit and counts the rest", () => {
     const fields = read(
       Buffer.from(`{"key":"${"é".repeat(60)}","value":"${"v".repeat(200_000)}"}`),
       [90, 50_000],
@@ -129,7 +129,7 @@ describe("the fields of a JSON object", () => {
     expect(fields.heldBytes).toBe(100 + 100_000);
   });
 
-  it("may have something beside them that is nested so deep, and no deeper", () => {
+  it("accepts nesting up to the depth limit and rejects anything deeper", () => {
     const nested = (depth: number): string => `{"x":${"[".repeat(depth - 1)}${"]".repeat(depth - 1)}}`;
     expect(read(Buffer.from(nested(jsonDepthMax))).error).toBeUndefined();
     expect(read(Buffer.from(nested(jsonDepthMax + 1))).error).toContain("nested");
@@ -141,7 +141,7 @@ describe("the fields of a JSON object", () => {
     ["numbers", "1,"],
     ["strings", '"",'],
     ["escapes", '"\\u0000",'],
-  ])("cost no memory when there are millions of %s beside them", (_what, part) => {
+  ])("skips millions of %s without retaining memory", (_what, part) => {
     const fields = new JsonFields(sizes);
     const piece = Buffer.from(part.repeat(20_000));
     fields.add(Buffer.from('{"key":"k","x":['));
