@@ -1,6 +1,7 @@
 /**
- * `npm run docs`: the documentation site, in `.artefacts/site`. `npm run docs -- dev` serves it while you write, `npm run docs -- preview` as it was built; further
- * arguments are VitePress's. That is installed when this first runs: nobody else needs it.
+ * `npm run docs` builds the documentation site in `.artefacts/site`. `npm run docs -- dev` serves it while
+ * you edit, and `npm run docs -- preview` serves the build. Other arguments go to VitePress, which is
+ * installed on first use because nothing else needs it.
  */
 import { spawnSync } from "node:child_process";
 import { join } from "node:path";

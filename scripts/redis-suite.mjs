@@ -1,6 +1,7 @@
 /**
- * `npm run redis-suite -- CHECKOUT [UNIT ...]`: runs units of Redis's or Valkey's own test suite, which are written in Tcl, against three nodes, and
- * counts. CHECKOUT is a folder with a clone of either: this script fetches nothing. With `--port N` it runs them against a server that is there.
+ * `npm run redis-suite -- CHECKOUT [UNIT ...]` runs units of the Redis or Valkey Tcl test suite against three
+ * nodes and counts the results. CHECKOUT is an existing clone of either; this script downloads nothing. With
+ * `--port N`, the tests run against a server that is already running.
  */
 import { spawn } from "node:child_process";
 import { existsSync } from "node:fs";
@@ -16,10 +17,10 @@ const units = [
   ...["type/string", "type/incr", "type/list-2", "type/list-3", "dump", "other", "protocol", "quit"],
   ...["slowlog", "info-command"],
 ];
-/** A test that waits longer for a reply won't get it. */
+/** A test that is silent for longer is considered hung. */
 const silentMsMax = 600_000;
 
-/** Tests of what is another way here, as docs/redis.md says, and why. */
+/** Tests that fail because of a difference documented in docs/redis.md, each with the reason. */
 const differences = [
   [
     /^Lazy Expire - (fields are|HLEN|verify)|HSCAN with mostly expired|RENAME hash with fields|converts to ht and active/,
@@ -53,7 +54,7 @@ if (given === undefined || !existsSync(join(checkout, "tests", "test_helper.tcl"
   fail("name a folder with a checkout of Redis or Valkey: npm run redis-suite -- ../valkey");
 }
 
-/** Starts a cluster; resolves with the port of its first Redis door. */
+/** Starts a cluster and resolves with the Redis port of its first node. */
 async function startCluster() {
   await setup();
   const args = ["dev", "--nodes", "3", "--http", "127.0.0.1:0", "--redis", "127.0.0.1:0"];
@@ -71,7 +72,10 @@ async function startCluster() {
   return fail("the cluster didn't start.");
 }
 
-/** Runs one unit without the tests of those titles. Resolves with the outcomes, and the title of the test in which it stood still. */
+/**
+ * Runs one unit, skipping the titles in `without`. Resolves with the outcomes and the title of the test that
+ * hung, if any.
+ */
 async function run(unit, port, without) {
   const script = join(root, "tests", "redis", "suite", "unit.tcl");
   const list = without.map((title) => `{${title}}`).join(" ");

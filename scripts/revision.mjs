@@ -11,7 +11,10 @@ import { fail, root } from "./setup.mjs";
 const git = (...args) =>
   execFileSync("git", ["-C", root, ...args], { maxBuffer: 1 << 30, stdio: ["ignore", "pipe", "ignore"] });
 
-/** Its full name; undefined if this clone doesn't have it: fetched without its history, or not by git at all. */
+/**
+ * The revision's full commit hash. Undefined if this checkout lacks it, as a shallow clone or a source
+ * archive may.
+ */
 export function commitOf(revision) {
   try {
     return String(git("rev-parse", "--verify", "--quiet", `${revision}^{commit}`)).trim();
@@ -21,8 +24,8 @@ export function commitOf(revision) {
 }
 
 /**
- * The folder of that revision, a commit or a tag, with its dependencies installed and `dist` built. It is kept in `.artefacts`,
- * so that the second time takes no time.
+ * Builds a commit or tag and returns its folder, with dependencies and `dist`. Builds are cached in
+ * `.artefacts`.
  */
 export function buildRevision(revision) {
   const commit = commitOf(revision);

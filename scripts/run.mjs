@@ -1,7 +1,7 @@
 /**
- * Set-up, then the program `ringcache` with the arguments given, in this same process: a shell between npm and the
- * program would take the signals that tell it to drain. For the same reason the npm scripts begin with `exec`; where
- * the shell has none (cmd.exe), start this file with `node`.
+ * Runs the setup, then `ringcache` with the given arguments, in the same process. A shell between npm and the
+ * program would swallow the signals that start a drain. For the same reason, the npm scripts begin with
+ * `exec`. In a shell without it (cmd.exe), run this file with `node`.
  */
 import { setup } from "./setup.mjs";
 

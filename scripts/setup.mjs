@@ -23,22 +23,25 @@ import { pageLibraries } from "./bundle/third-party.mjs";
 
 export const root = dirname(dirname(fileURLToPath(import.meta.url)));
 
-/** Each module by itself, for the bundle and for benchmarks of parts. */
+/** The unbundled modules: input to the bundler and to component benchmarks. */
 const modules = join(root, "build");
-/** What is run and published: see `rolldown.config.mjs`. */
+/** The bundle that is run and published. See `rolldown.config.mjs`. */
 const dist = join(root, "dist");
 const stampFile = join(dist, ".stamp");
 const lockFile = join(root, ".artefacts", "setup.lock");
 const nodeMajorMin = 20;
 const lockWaitMsMax = 10 * 60 * 1000;
 
-/** Ends the process with one sentence. */
+/** Prints an error and exits with code 1. */
 export function fail(sentence) {
   console.error(`ringcache: ${sentence}`);
   process.exit(1);
 }
 
-/** The script that a package runs as `command`: started with this very Node, without a shell. */
+/**
+ * The path of a package's `command` script, so that it can be run with the current Node.js and without a
+ * shell.
+ */
 export function binOf(packageName, command, at = root) {
   const folder = join(at, "node_modules", packageName);
   const { bin } = JSON.parse(readFileSync(join(folder, "package.json"), "utf8"));
@@ -50,7 +53,7 @@ export async function setup({ force = false } = {}) {
   checkNode();
   if (!force && dependenciesInstalled(root) && built()) return;
   await withLock(() => {
-    // Looked at again: whoever held the lock may have done it.
+    // Check again, because the previous lock holder may have done the work.
     ensureDependencies(root);
     if (force || !built()) build();
   });
@@ -62,7 +65,9 @@ function checkNode() {
   }
 }
 
-/** Compares what is installed in `folder` with its lock file by content: a checkout changes times without changing anything. */
+/**
+ * Compares installed versions with the lock file. Timestamps are unreliable, because a checkout changes them.
+ */
 function dependenciesInstalled(folder) {
   const installedFile = join(folder, "node_modules", ".package-lock.json");
   if (!existsSync(installedFile)) return false;
@@ -73,7 +78,7 @@ function dependenciesInstalled(folder) {
   );
 }
 
-/** Installs what the lock file of `folder` names, unless it is there. */
+/** Installs the dependencies in the lock file of `folder`, unless they are up to date. */
 export function ensureDependencies(folder) {
   if (dependenciesInstalled(folder)) return;
   console.error("Installing dependencies ...");
@@ -116,7 +121,7 @@ function build() {
   const startedAtMs = Date.now();
   rmSync(stampFile, { force: true });
   rmSync(modules, { recursive: true, force: true });
-  // What doesn't compile isn't written: the last build that did stays in place.
+  // A compile error emits nothing, so the last good `dist` stays in place.
   run("The build", process.execPath, [
     binOf("typescript", "tsc"),
     "-p",
@@ -124,7 +129,7 @@ function build() {
     "--noEmitOnError",
     "--declaration",
   ]);
-  // It lists on stdout what it has written.
+  // Discard stdout, where rolldown lists its output files.
   run("The bundle", process.execPath, [binOf("rolldown", "rolldown"), "-c"], {
     stdio: ["ignore", "ignore", 2],
   });
@@ -151,7 +156,10 @@ function copyDashboard() {
   }
 }
 
-/** What earlier builds have left behind. `dist` is written over, not emptied: nodes may run from it. */
+/**
+ * Removes leftovers of earlier builds. `dist` is overwritten instead of emptied, because nodes may be running
+ * from it.
+ */
 function removeStale(startedAtMs) {
   const page = join(dist, "dashboard", "page") + sep;
   for (const file of filesUnder(dist)) {
@@ -179,7 +187,7 @@ function run(what, command, args, options = {}) {
   if (status !== 0) fail(`${what} failed (${error?.message ?? signal ?? `exit code ${status}`}).`);
 }
 
-/** One set-up at a time per clone; the lock of a process that is no more is taken over. */
+/** Allows one setup at a time per clone. Takes over the lock of a process that has exited. */
 async function withLock(work) {
   mkdirSync(dirname(lockFile), { recursive: true });
   const deadline = Date.now() + lockWaitMsMax;
@@ -214,7 +222,7 @@ function tryLock() {
 function lockHolder() {
   try {
     const pid = Number(readFileSync(lockFile, "utf8"));
-    // Empty for the moment between its making and its writing.
+    // The file is briefly empty between its creation and the write.
     return pid > 0 ? pid : process.pid;
   } catch {
     return undefined;

@@ -1,5 +1,6 @@
 /**
- * `npm run test:node -- 24 [FILE...]`: the unit and integration tests on another Node, which npm brings along. Without files: all of them. What is installed and built stays as it is.
+ * `npm run test:node -- 24 [FILE...]` runs the given tests, or all unit and integration tests, on another
+ * Node.js version downloaded from npm. It reuses the installed dependencies and the build.
  */
 import { execFileSync, spawnSync } from "node:child_process";
 import { dirname } from "node:path";
