@@ -28,7 +28,7 @@ async function open(options: NetworkOptions = {}): Promise<void> {
   cluster = new Cluster(nats.url, ["--start-timeout", "8s", "--insecure"]);
 }
 
-/** With no more options than a user gives who doesn't think of addresses. */
+/** Starts a node without address options, as a user who relies on the defaults would. */
 function spawn(id: string, args: readonly string[] = [], url = nats!.url): NodeProcess {
   const host = network.address(id);
   const http = `${host.includes(":") ? `[${host}]` : host}:8080`;
@@ -39,7 +39,7 @@ async function store(node: NodeProcess): Promise<void> {
   for (const key of keys) expect((await node.http.set(key, `value of ${key}`)).status).toBe(200);
 }
 
-/** Every entry is there, asked for at each of the nodes, and none of them was ever taken for dead. */
+/** Asserts that every node returns every entry, and that none was fenced or lost a partition. */
 async function expectAll(...nodes: NodeProcess[]): Promise<void> {
   for (const node of nodes) {
     for (const key of keys)
@@ -79,7 +79,7 @@ test("a first node that reaches NATS through a tunnel keeps its entries when a s
   await store(one);
   const two = spawn("node-2");
   const { msg } = await two.logged("join-refused");
-  // Both took any free port, which may be the same on their two machines: then node-2 finds itself there.
+  // Both nodes chose a free port, possibly the same one. In that case node-2 connects to itself.
   expect(msg).toMatch(
     /^node-2 was not admitted to the ring: it can't reach node-1 at 127\.0\.0\.1:\d+: (connection refused|another node answers there)\. /,
   );
@@ -90,7 +90,10 @@ test("a first node that reaches NATS through a tunnel keeps its entries when a s
   await expectAll(one);
 });
 
-/** To the node itself, both lead to itself; to the others, to a machine where nobody listens, which may be their own. */
+/**
+ * Both addresses work on the newcomer's own machine. From the other nodes, they lead to a machine where
+ * nothing listens on that port.
+ */
 for (const advertised of ["127.0.0.1", "cache-3.example"]) {
   test(`a newcomer that advertises ${advertised} doesn't disturb a healthy pair, and is told what to do`, async (context) => {
     const why = whyNoNetwork();

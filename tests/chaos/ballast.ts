@@ -2,7 +2,7 @@
 import type { HttpClient } from "../support/http-client.ts";
 import type { NodeProcess } from "../support/node-process.ts";
 
-/** Requests under way at once, all nodes together. */
+/** Requests in flight across all nodes. */
 const lanes = 8;
 
 export class Ballast {
@@ -21,7 +21,7 @@ export class Ballast {
     });
   }
 
-  /** What isn't there as it was stored. */
+  /** Lists the entries that are missing or have changed. */
   async missing(nodes: readonly NodeProcess[]): Promise<string[]> {
     const missing: string[] = [];
     await this.#each(nodes, async (http, i) => {

@@ -1,4 +1,7 @@
-/** Nodes whose disks are slow, full, broken or somebody else's: real ones, made so by strace and by small file systems. */
+/**
+ * Nodes whose disks are slow, full, failing or owned by another node. The faults are real, produced with
+ * strace and small file systems.
+ */
 import { execFileSync, spawn } from "node:child_process";
 import {
   existsSync,
@@ -24,7 +27,7 @@ const ids = ["node-1", "node-2", "node-3"];
 let nats: NatsServer;
 let folder: string;
 let cluster: Cluster;
-/** Folders that are file systems. */
+/** Mount points to unmount after the test. */
 let mounted: string[];
 
 beforeEach(async () => {
@@ -45,12 +48,12 @@ function needsRoot(context: TestContext): void {
   context.skip("needs root on Linux");
 }
 
-/** Has the kernel treat these calls of the program as `fault` says, in the words of `strace --inject`. */
+/** A launcher that injects `fault` into the given system calls, in the syntax of `strace --inject`. */
 function withFault(calls: string, fault: string): string[] {
   return ["strace", "-D", "-f", "--seccomp-bpf", "-qq", "-o", "/dev/null", "-e", `inject=${calls}:${fault}`];
 }
 
-/** A file system of so many megabytes. */
+/** Mounts a tmpfs of `sizeMb` megabytes and returns its path. */
 function smallDisk(name: string, sizeMb: number): string {
   const path = join(folder, name);
   mkdirSync(path);
@@ -68,7 +71,8 @@ function redisOf(node: NodeProcess): Promise<RespConnection> {
 test("one full disk of three: what lies there takes nothing more, reads, deletes and the rest go on, and all does once enough was deleted", async (context) => {
   needsRoot(context);
   const args = ["--partitions", "16", "--redis", "127.0.0.1:0"];
-  // 64 MiB are the reserve, which is made where there is room for two: so much is free again beside what stays, and a journal that isn't finished.
+  // The 64 MiB reserve is created only if twice that is free. After the deletes, that much must fit beside
+  // the remaining data and an unfinished journal file.
   const small = ["--data", smallDisk("node-2", 200), ...args];
   const nodes = await Promise.all(
     ids.map((id) =>
@@ -104,7 +108,7 @@ test("one full disk of three: what lies there takes nothing more, reads, deletes
     "the disk has room again",
     60_000,
   );
-  // The others hear of it a little later.
+  // The other nodes learn of it slightly later.
   await eventually(tried, ({ length }) => length === 0, "everything is taken again");
   const { entries, backup_entries: copied } = await two.stats();
   await two.kill();
@@ -112,7 +116,7 @@ test("one full disk of three: what lies there takes nothing more, reads, deletes
   expect(back.events("disk-loaded")).toMatchObject([{ entries: entries + copied }]);
 });
 
-/** How a start ends that can't succeed. */
+/** Starts a node that is expected to fail, and returns its exit code and stderr. */
 async function refused(node: string, ...args: string[]): Promise<{ code: number | null; said: string }> {
   const process = cluster.spawn(node, { args });
   const { code } = await process.exited;
@@ -134,7 +138,7 @@ test("a data folder of another process or node isn't touched, and a node that re
     code: 1,
     said: `ringcache: ${folder} belongs to ${theirs}; this is node node-2 of cluster other with 32. Give each node a folder of its own.\n`,
   });
-  // In microseconds, for each piece that it reads.
+  // The delay is in microseconds per read.
   const launcher = withFault("pread64", "delay_enter=300000");
   const http = `127.0.0.1:${node.httpPort}`;
   const again = cluster.spawn("node-1", { args, http, launcher });
@@ -160,7 +164,8 @@ test("damaged files are set aside and named, and the others have what was in the
   const start = (id: string): Promise<NodeProcess> =>
     cluster.start(id, { args: ["--partitions", "16", "--data", join(folder, id)] });
   const one = await start("node-1");
-  // It has checkpoints of what it is given; what begins with it would be in the journal alone.
+  // A joining node writes checkpoints of the partitions it receives. The first node's data would be only in
+  // its journal.
   const two = await start("node-2");
   await settled([one, two]);
   const keys = Array.from({ length: 200 }, (_, i) => `key:${i}`);
@@ -182,7 +187,7 @@ test("damaged files are set aside and named, and the others have what was in the
   expect(back.events("journal-damaged")).toHaveLength(1);
   // The node can't know yet that another has the data, so it keeps what it could read.
   expect(back.events("entries-salvaged")).toMatchObject([{ file: "attic/damaged.bak" }]);
-  // Its disk has everything again.
+  // Verify that node-2's disk is complete again by starting it alone.
   await one.terminate();
   await back.terminate();
   const last = await start("node-2");
@@ -222,10 +227,10 @@ function flipBit(path: string): void {
   writeFileSync(path, bytes);
 }
 
-/** Between two writes of a client that waits for the disk to fail: there is a sync in a second. */
+/** The pause between writes while waiting for the disk to fail. The node syncs once per second. */
 const thinkMs = 20;
 
-/** From the fifth sync on the disk says that it has failed. */
+/** The fifth and all later syncs fail with EIO. */
 const brokenSyncs = withFault("fdatasync", "error=EIO:when=5+");
 
 test("a disk that fails: its node hands over and ends with exit code 74, and clients see nothing of it", async (context) => {
@@ -311,7 +316,7 @@ test("a disk that fails, with --disk-error go-on: its node serves on from memory
 test("a disk that hangs for some seconds holds writes up, and none fails", async (context) => {
   needsRoot(context);
   const launcher = withFault("fdatasync", "delay_enter=4000000:when=6");
-  // Where two cores have more to do, four seconds may become five.
+  // On a busy machine, the four-second delay could exceed the default deadline of five.
   const args = ["--data", folder, "--request-deadline", "20s"];
   const node = cluster.spawn("node-1", { args, launcher });
   await node.serving(60_000);

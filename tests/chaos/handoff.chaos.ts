@@ -18,7 +18,7 @@ async function joining(stage: Stage): Promise<NodeProcess> {
   return fourth;
 }
 
-/** How many partitions were to move and hadn't when one side was gone. */
+/** Counts the partitions whose move or replica sync is unfinished. */
 async function interrupted(witness: NodeProcess): Promise<number> {
   const { moving_partitions, copying_partitions } = await witness.status();
   return moving_partitions + copying_partitions;

@@ -40,7 +40,7 @@ test("the longest gap of any partition", () => {
     [2, [12, 14, 41]],
   ]);
   expect(longestGap(acknowledged, 0, 50)).toEqual({ partition: 2, ms: 27 });
-  // Only what lies within counts, and the ends count too.
+  // Only acknowledgements inside the interval count, and so do the gaps at both of its ends.
   expect(longestGap(acknowledged, 11, 21)).toEqual({ partition: 1, ms: 9 });
   expect(longestGap(acknowledged, 0, 90)).toEqual({ partition: 1, ms: 50 });
   expect(longestGap(new Map([[3, []]]), 10, 25)).toEqual({ partition: 3, ms: 15 });

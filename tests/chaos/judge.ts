@@ -1,10 +1,10 @@
-/** What follows from what clients asked and were told: what is lost, and for how long nothing was acknowledged. */
+/** Analyses a client history for lost writes and availability gaps. */
 import type { Operation } from "../simulation/linearizability.ts";
 import type { Value } from "../simulation/register.ts";
 
 /**
- * What a key may hold after its `history`, undefined standing for nothing: the value of each write that no acknowledged
- * write followed, and of each whose outcome is unknown.
+ * The values that a key may hold after `history`, where undefined means absent: those of writes that no
+ * acknowledged write followed, and those of writes with an unknown outcome.
  */
 export function admissible(history: readonly Operation[]): Set<Value> {
   const writes = history.filter(({ kind }) => kind === "set" || kind === "delete");
@@ -13,7 +13,7 @@ export function admissible(history: readonly Operation[]): Set<Value> {
   );
   const open = writes.filter(({ completedAt }) => completedAt === undefined || completedAt >= lastCallMs);
   const values = new Set<Value>(open.map((write) => (write.kind === "set" ? write.value : undefined)));
-  // Nothing was certainly written: what the key held at first may still be there.
+  // No write was acknowledged, so the key may still be absent.
   if (lastCallMs === Number.NEGATIVE_INFINITY) values.add(undefined);
   return values;
 }
@@ -24,8 +24,8 @@ export interface Gap {
 }
 
 /**
- * The longest time within `fromMs` to `untilMs` in which no operation on one and the same partition was acknowledged.
- * `acknowledged`: per partition, the times of its acknowledgements, ascending.
+ * The longest time between `fromMs` and `untilMs` for which any single partition acknowledged no operation.
+ * `acknowledged` has each partition's acknowledgement times in ascending order.
  */
 export function longestGap(
   acknowledged: ReadonlyMap<number, readonly number[]>,

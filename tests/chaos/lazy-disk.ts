@@ -18,7 +18,7 @@ export function hasLazyFs(): boolean {
 }
 
 export class LazyDisk {
-  /** Where its files are. */
+  /** The mount point. */
   readonly path: string;
   readonly #commands: string;
   readonly #answers: string;
@@ -56,7 +56,7 @@ logfile=""
     return disk;
   }
 
-  /** What wasn't synced is gone. Nobody may have a file open. */
+  /** Discards all unsynced data. No file may be open. */
   async losePower(): Promise<void> {
     const answers = await open(this.#answers, "r+");
     try {

@@ -1,21 +1,26 @@
-/** Clients that write, read and delete a few keys all the time, through every door, and write down what they are told. */
+/**
+ * Clients that continuously write, read and delete a few keys through every node's HTTP server, and record
+ * the history.
+ */
 import { partitionOf, slotOf } from "../../src/ring/partition-map/slots.ts";
 import type { Operation } from "../simulation/linearizability.ts";
 import { HttpClient, type JsonAnswer } from "../support/http-client.ts";
 import type { NodeProcess } from "../support/node-process.ts";
 
-/** Beyond every deadline of a node: an answer that takes longer never comes. */
+/** Longer than any deadline in a node, so a response that takes longer will never arrive. */
 const answerMsMax = 30_000;
-/** After an error, so that a door that refuses at once isn't stormed. */
+/** The pause after an error, so that a server that fails fast isn't flooded. */
 const errorPauseMs = 50;
 
 /**
- * `open`: its clients expect an answer to everything. `leaving`: it is stopped in good order; they go elsewhere and still
- * expect answers. `failing`: they stay, and errors are excused. `dead`: they go elsewhere, errors are excused.
+ * - `open`: clients expect every request to succeed.
+ * - `leaving`: the node is shutting down gracefully. Clients move to other nodes and still expect success.
+ * - `failing`: clients stay, and errors are tolerated.
+ * - `dead`: clients move to other nodes, and errors are tolerated.
  */
 export type DoorState = "open" | "leaving" | "failing" | "dead";
 
-/** One node's HTTP door, over which clients hold keep-alive connections. */
+/** One node's HTTP server, with the clients' keep-alive connections to it. */
 export class Door {
   readonly id: string;
   /** Requests without a response. */
@@ -48,7 +53,7 @@ export class Door {
     this.#state = state;
   }
 
-  /** The node is back as another process. */
+  /** Reconnects after the node has restarted as a new process. */
   reopen(node: NodeProcess): void {
     this.#http.close();
     this.#node = node;
@@ -56,7 +61,7 @@ export class Door {
     this.state = "open";
   }
 
-  /** Whether an operation that began at `invokedAt` and fails now is no error of the cluster. */
+  /** Whether to tolerate a failure, now, of an operation that began at `invokedAt`. */
   excuses(invokedAt: number): boolean {
     if (this.#state === "failing" || this.#state === "dead") return true;
     return invokedAt < this.#openSinceMs;
@@ -71,7 +76,7 @@ export interface LoadOptions {
   readonly partitions: number;
   /** Keys in each partition. */
   readonly keysPerPartition: number;
-  /** Clients per key, each at another door. */
+  /** Clients per key, each connected to a different node. */
   readonly clientsPerKey: number;
   /** How long a client thinks between its operations, on average. */
   readonly thinkMs: number;
@@ -81,13 +86,13 @@ type Kind = "get" | "set" | "delete";
 
 export class Load {
   readonly history: Operation[] = [];
-  /** At doors that were to answer. */
+  /** Failures at healthy nodes. */
   readonly errors: string[] = [];
-  /** At doors of nodes that had been killed, stopped or cut off. */
+  /** Tolerated failures at nodes that were killed, paused or cut off. */
   readonly excused: string[] = [];
-  /** Begun before {@link patientUntilMs}. */
+  /** Tolerated 503 responses to operations that began before {@link patientUntilMs}. */
   readonly late: string[] = [];
-  /** What begins before this time may run into its deadline, at any door. */
+  /** Operations that begin before this time may exceed their deadline on any node. */
   patientUntilMs = Number.NEGATIVE_INFINITY;
   operations = 0;
   /** By partition, when its operations were acknowledged. */
@@ -122,7 +127,7 @@ export class Load {
     await Promise.all(this.#running);
   }
 
-  /** Reads every key through every open door. */
+  /** Reads every key through every open server. */
   async readAll(): Promise<Map<string, Operation[]>> {
     const before = this.history.length;
     const open = this.doors.filter((door) => door.state === "open");
@@ -134,7 +139,10 @@ export class Load {
     return byKey;
   }
 
-  /** What is under way fails; a scenario that has failed goes on no longer, as its addresses may soon be another's. */
+  /**
+   * Aborts requests in flight. A failed scenario must stop sending, because another may soon reuse its
+   * addresses.
+   */
   close(): void {
     this.#stopping = true;
     for (const door of this.doors) door.http.close();
@@ -142,7 +150,7 @@ export class Load {
 
   async #client(name: string, key: string, home: Door): Promise<void> {
     const think = (): number => this.#options.thinkMs * (0.5 + Math.random());
-    // Not all in one moment.
+    // Stagger the clients' starts.
     await pause(Math.random() * this.#options.thinkMs);
     while (!this.#stopping) {
       const door = this.#doorFor(home);
@@ -163,7 +171,7 @@ export class Load {
     return open[this.#turn++ % open.length];
   }
 
-  /** Whether there was an answer to the question. */
+  /** Runs and records one operation. Returns whether it succeeded. */
   async #operate(client: string, kind: Kind, key: string, door: Door): Promise<boolean> {
     const value = `${key}#${++this.#serial}`;
     const invokedAt = performance.now();
@@ -236,7 +244,7 @@ interface Call {
   readonly completedAt: number | undefined;
 }
 
-/** Undefined: this is no answer to the question. */
+/** Converts a response to a history entry. Returns undefined if it isn't a valid result of the operation. */
 function answered(
   call: Call,
   kind: Kind,
@@ -263,7 +271,7 @@ function written(call: Call, kind: Kind, value: string): Operation {
   return kind === "set" ? { ...call, kind, value } : { ...call, kind };
 }
 
-/** What an error answer says about its outcome is believed: a wrong "none" shows as a history that can't be. */
+/** Trusts the outcome that an error reports. A wrong "none" shows up as a non-linearizable history. */
 function mayHaveHappened(answer: JsonAnswer | undefined, error: unknown): boolean {
   if (answer === undefined) return !isRefused(error);
   return (answer.body as { error?: { outcome?: unknown } } | undefined)?.error?.outcome !== "none";

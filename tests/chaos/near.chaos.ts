@@ -1,4 +1,7 @@
-/** Applications with near copies, which write what the others have read, while processes join, hang and die, and the network is cut: no read is out of date. */
+/**
+ * Applications with near caches overwrite keys that the others have read, while processes join, hang and die
+ * and the network is partitioned. No read may be stale.
+ */
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -48,7 +51,7 @@ class Application extends Program {
     return this;
   }
 
-  /** What it did, as far as it got to say so. */
+  /** Parses the operations that the process has reported so far. */
   read(): { operations: Operation[]; near: number; errors: string[] } {
     const operations = new Map<string, Operation>();
     const errors: string[] = [];
@@ -127,7 +130,8 @@ test(title, async () => {
       client = await start("client");
       if (kind === "hang") {
         victim.signal("SIGSTOP");
-        // Longer than a near lease, shorter than a lease of a member; every other time longer than both.
+        // Longer than a near-cache lease but shorter than a member lease. Every other pause is longer than
+        // both.
         await pause(round % 8 === 0 ? 1_000 : 5_000);
         victim.signal("SIGCONT");
       } else if (kind === "cut" && network !== undefined) {
@@ -160,7 +164,7 @@ test(title, async () => {
     );
     if (!verdict.ok) keepEvidence(all, history);
     expect(describeVerdict(verdict)).toBe("linearizable");
-    // A process that hangs for longer than an operation waits may have to give up.
+    // Operations may fail in a process that hangs past their deadline.
     expect(errors.filter((error) => !/DEADLINE_EXCEEDED|LINK_LOST/.test(error))).toEqual([]);
     expect(near).toBeGreaterThan(history.length / 4);
   } finally {

@@ -1,4 +1,7 @@
-/** A node is cut off in a network that says nothing about it, or something wrong. Needs network namespaces. */
+/**
+ * A node is cut off by a network that drops packets silently or sends misleading resets. Needs network
+ * namespaces.
+ */
 import { expect, type TestContext, test } from "vitest";
 import type { StatusReport } from "../../src/cache/reports/report.ts";
 import { eventually, type NodeProcess } from "../support/node-process.ts";
@@ -7,11 +10,17 @@ import { Network, whyNoNetwork } from "./network.ts";
 import { onStage, pause, type Stage } from "./stage.ts";
 
 const machines = ["nats", "node-1", "node-2", "node-3", "node-4"];
-/** Long enough for every lease, grant and judgement, and for clients to go on without the node for a while. */
+/**
+ * Long enough for all leases and peer leases to expire, for failure detection to finish, and for clients to
+ * run without the node for a while.
+ */
 const cutMs = 12_000;
-/** Tells a partition that hangs from one on a busy machine; an operation that waits too long is an error by itself. */
+/**
+ * Only distinguishes a hung partition from a busy machine. An operation that waits too long already counts as
+ * an error.
+ */
 const gapMsMax = 15_000;
-/** Those of the network itself: TCP waits ever longer before it tries again. */
+/** Allows for TCP's exponential retransmission backoff. */
 const healedMsMax = 40_000;
 /** Scenarios mostly wait: several run side by side, each in a network of its own. */
 const thinkMs = 300;
@@ -33,11 +42,11 @@ async function inNetwork(
 
 interface Case {
   readonly title: string;
-  /** Cuts `victim` off from `peers`, until what is returned is called. */
+  /** Cuts `victim` off from `peers`. Returns a function that heals the cut. */
   readonly begin: (network: Network, victim: string, peers: readonly string[]) => () => void;
 }
 
-/** Nothing arrives that the first of each pair sends to the second. */
+/** Drops all packets from the first machine of each pair to the second. */
 function cut(network: Network, ...pairs: readonly (readonly [from: string, to: string])[]): () => void {
   for (const [from, to] of pairs) network.cut(from, to);
   return () => {
@@ -45,7 +54,7 @@ function cut(network: Network, ...pairs: readonly (readonly [from: string, to: s
   };
 }
 
-/** Whatever comes from those is answered as if nobody listened. */
+/** Answers packets from the `from` machines with a TCP reset, as if the port were closed. */
 function reject(network: Network, victim: string, from: readonly string[]): () => void {
   network.reject(victim, from);
   return () => network.accept(victim);
@@ -79,7 +88,7 @@ const cases: readonly Case[] = [
   },
 ];
 
-/** The node is cut off for a while; then it is to take part again. */
+/** Cuts the node off for a while, then expects it to own partitions again. */
 async function cutOff(stage: Stage, network: Network, victim: Door, begin: Case["begin"]): Promise<void> {
   const [witness] = stage.others(victim);
   const owns = async (): Promise<number> =>
@@ -90,7 +99,8 @@ async function cutOff(stage: Stage, network: Network, victim: Door, begin: Case[
     victim.id,
     stage.others(victim).map(({ id }) => id),
   );
-  // Nobody can tell at once that a node is cut off rather than slow: an operation may wait for that until its deadline.
+  // A node that is cut off looks like a slow one at first, so operations may reach their deadline until it is
+  // detected.
   stage.load.patientUntilMs = Number.POSITIVE_INFINITY;
   const moved = async (): Promise<void> => {
     await eventually(owns, (count) => count === 0, `${victim.id} owns nothing any more`, cutMs);
@@ -100,7 +110,7 @@ async function cutOff(stage: Stage, network: Network, victim: Door, begin: Case[
   end();
   await eventually(owns, (count) => count > 0, `${victim.id} owns partitions again`, healedMsMax);
   victim.state = "open";
-  // It lived all the time, and nobody may have thought otherwise before its lease had run out.
+  // The process never exited, so no node may have declared it dead before its lease expired.
   const deaths = stage.nodes.flatMap((node) => node.events("node-died"));
   expect(deaths.filter(({ proof }) => proof === "process")).toEqual([]);
 }
@@ -114,9 +124,9 @@ for (const { title, begin } of cases) {
   });
 }
 
-/** From when both know of the cut until they have dropped each other as backups. */
+/** The time from both nodes detecting the cut until they have dropped each other as replicas. */
 const settleMs = 5_000;
-/** So long that the kernel waits for longer than {@link soonMs} before it sends anything over the old connections again. */
+/** Long enough that TCP's retransmission backoff on the old connections exceeds {@link soonMs}. */
 const pairCutMs = 14_000;
 const soonMs = 5_000;
 

@@ -1,15 +1,15 @@
 /**
- * Machines of one's own on one Linux machine: network namespaces that hang on one bridge. What one sends to another can be
- * made to vanish without either being told, one way or both, as in a network that is cut: the sender is given a hardware
- * address for the other that nobody has.
+ * Emulates several machines on one Linux host, as network namespaces attached to a bridge. Traffic between
+ * two machines can be dropped silently, in one or both directions, by giving the sender a nonexistent MAC
+ * address for the receiver.
  */
 import { type ChildProcess, spawn, spawnSync } from "node:child_process";
 import { appendFileSync, mkdirSync, rmSync } from "node:fs";
 
-/** Nobody's. */
+/** A MAC address that no interface has. */
 const nowhere = "02:00:5e:00:53:99";
 
-/** Why there can't be any here; undefined if there can. */
+/** Why network namespaces are unavailable here, or undefined if they work. */
 export function whyNoNetwork(): string | undefined {
   if (process.platform !== "linux") return `network namespaces are Linux's; this is ${process.platform}`;
   if (process.getuid?.() !== 0) return "making network namespaces needs root";
@@ -24,20 +24,23 @@ export function whyNoNetwork(): string | undefined {
 }
 
 export interface NetworkOptions {
-  /** Machines have addresses of IPv6 only. */
+  /** Machines have only IPv6 addresses. */
   readonly ipv6?: boolean;
-  /** Each machine has a bridge of this name, with an address that is the same on all, before the interface to the network. */
+  /**
+   * Gives each machine a bridge of this name, listed before its real interface and with the same address on
+   * all machines.
+   */
   readonly bridge?: string;
 }
 
 const ipv6Subnet = `fd00:213:${process.pid.toString(16).slice(-4)}`;
-/** Of the bridges, as Docker gives it. */
+/** Docker's default bridge address. */
 const bridgeAddress = "172.17.0.1/16";
 
 export class Network {
   readonly #options: NetworkOptions;
   readonly #names: readonly string[];
-  /** The third number of its addresses, and in all its names. */
+  /** The third octet of this network's addresses. It is also part of its interface and namespace names. */
   readonly #number: number;
   /** Removes everything if this process dies without doing so: its end of the pipe closes. */
   readonly #watchdog: ChildProcess;
@@ -87,12 +90,12 @@ export class Network {
     return this.#options.ipv6 ? `${ipv6Subnet}::${last}` : `${subnet(this.#number)}.${last}`;
   }
 
-  /** What a command that is to run on that machine begins with. The process keeps its id. */
+  /** The command prefix that runs a program on the machine. The process ID is preserved. */
   launcher(name: string): string[] {
     return ["ip", "netns", "exec", this.#namespace(name)];
   }
 
-  /** What processes that start on that machine from now on take `host` for. */
+  /** Makes `host` resolve to `address` for processes that start on `machine` from now on. */
   name(host: string, machine: string, address: string): void {
     const files = this.#files(machine);
     mkdirSync(files, { recursive: true });
@@ -110,8 +113,8 @@ export class Network {
   }
 
   /**
-   * A firewall on that machine answers what `from` sends to it with a TCP reset, as if nobody listened: new connections, and those
-   * that there are. What the machine itself sends still goes out.
+   * Adds a firewall rule on machine `name` that answers packets from `from` with a TCP reset, on both new and
+   * established connections. Outgoing packets are unaffected.
    */
   reject(name: string, from: readonly string[]): void {
     const sources = from.map((one) => this.address(one)).join(", ");
@@ -133,7 +136,10 @@ export class Network {
     for (const name of this.#names) rmSync(this.#files(name), { recursive: true, force: true });
   }
 
-  /** The links too: a namespace without a name lives on until the last TCP connection in it has timed out. */
+  /**
+   * Links are deleted explicitly, because a deleted namespace lives on until its last TCP connection has
+   * timed out.
+   */
   #removals(): string[][] {
     const links = [...this.#names.map((name) => this.#port(name)), this.#bridge];
     return [
@@ -142,7 +148,7 @@ export class Network {
     ];
   }
 
-  /** A machine's end of its cable at the bridge. */
+  /** The bridge side of a machine's veth pair. */
   #port(name: string): string {
     return `${this.#bridge}.${this.#names.indexOf(name)}`;
   }
@@ -151,7 +157,7 @@ export class Network {
     return bridgeOf(this.#number);
   }
 
-  /** What processes of the machine find in /etc instead of the real files. */
+  /** The folder whose files override those in /etc for the machine's processes. */
   #files(name: string): string {
     return `/etc/netns/${this.#namespace(name)}`;
   }
@@ -175,12 +181,15 @@ function subnet(number: number): string {
   return `10.213.${number}`;
 }
 
-/** At most 15 characters with what is added to it: the kernel's bound. */
+/** The kernel limits interface names to 15 characters, including the port suffix. */
 function bridgeOf(number: number): string {
   return `ringcache${number}`;
 }
 
-/** Makes the bridge: its name can be taken once, and other processes look for a free one at the same time. */
+/**
+ * Reserves a network number by creating its bridge. Bridge names are unique, so this is safe against
+ * concurrent processes.
+ */
 function reserveNumber(): number {
   const used = ip("-4", "-o", "addr");
   let why = "10.213.0.0/16 is in use here";

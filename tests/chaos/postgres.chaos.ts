@@ -1,4 +1,4 @@
-/** What happens to a PostgreSQL server in production, under load. No live node may be declared dead. */
+/** Typical production incidents of a PostgreSQL server, under load. No live node may be declared dead. */
 import { expect, onTestFinished, test } from "vitest";
 import { Cluster, eventually, type NodeProcess, Program, settled } from "../support/node-process.ts";
 import { PostgresServer, password, startPgBouncer, urlOf } from "../support/postgres-server.ts";
@@ -7,7 +7,7 @@ import { startPostgresStore, type TestStore } from "../support/test-store.ts";
 import { onStage, pause, type Stage } from "./stage.ts";
 
 const leaseMs = 3_000;
-/** Only tells a partition that hangs from one on a busy machine. */
+/** Only distinguishes a hung partition from a busy machine. */
 const gapMsMax = 10_000;
 const thinkMs = 300;
 const sessionsOfNodes = "FROM pg_stat_activity WHERE application_name = 'ringcache'";

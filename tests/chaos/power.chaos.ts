@@ -1,4 +1,4 @@
-/** All nodes lose their power at once, under load: their disks keep what was synced, and nothing else. */
+/** All nodes lose power at once under load, so their disks keep only synced data. */
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -11,9 +11,12 @@ import { hasLazyFs, LazyDisk } from "./lazy-disk.ts";
 
 const ids = ["node-1", "node-2"];
 const writersPerNode = 8;
-/** Between two writes of a client. */
+/** The pause between a client's writes. */
 const thinkMs = 20;
-/** Of acknowledged writes, with `everysec`: writes wait for a sync once that is two seconds late. The rest is for a busy machine. */
+/**
+ * The window of acknowledged writes that `everysec` may lose. Writes block once a sync is two seconds late,
+ * and the rest is margin for a busy machine.
+ */
 const lostMsMax = 4_000;
 
 let nats: NatsServer;
@@ -46,7 +49,10 @@ function connect(node: NodeProcess): Promise<RespConnection> {
   return RespConnection.connect(Number(String(node.events("serving")[0]!.redis).split(":")[1]));
 }
 
-/** Writes `{name}:0`, `{name}:1` and so on, each once the one before is acknowledged; resolves with when each was, after the load's end. */
+/**
+ * Writes `{name}:0`, `{name}:1` and so on in sequence. When the load ends, resolves with the acknowledgement
+ * times.
+ */
 async function write(node: NodeProcess, name: string, load: { isOver: boolean }): Promise<number[]> {
   const acknowledgedAtMs: number[] = [];
   try {
@@ -63,7 +69,10 @@ async function write(node: NodeProcess, name: string, load: { isOver: boolean })
   }
 }
 
-/** How many of a writer's first `count` entries are there: a partition comes back as it once was, so none may be missing between them. */
+/**
+ * Counts a writer's surviving entries and asserts that they have no gaps, because a partition must recover to
+ * a state that it once had.
+ */
 async function prefixOf(client: RespConnection, name: string, count: number): Promise<number> {
   const keys = Array.from({ length: count + 1 }, (_, i) => `{${name}}:${i}`);
   const { node } = decode(await client.command("MGET", ...keys))!;
@@ -73,7 +82,10 @@ async function prefixOf(client: RespConnection, name: string, count: number): Pr
   return length;
 }
 
-/** How the disks are synced until each loss of power, and for how long clients write: with `everysec` longer than {@link lostMsMax}, so that something must have been synced. */
+/**
+ * The fsync policy and load duration before each power loss. With `everysec` the load outlasts
+ * {@link lostMsMax}, so some writes must have been synced.
+ */
 const rounds = [
   { fsync: "everysec", loadMs: lostMsMax + 1_500 },
   { fsync: "always", loadMs: 3_000 },
@@ -106,7 +118,7 @@ test("all nodes lose their power at once, first with --fsync everysec and then w
   }
 });
 
-/** When each write was acknowledged that isn't there any more. */
+/** The acknowledgement times of the lost writes. */
 async function lostOf(
   node: NodeProcess,
   names: readonly string[],

@@ -4,9 +4,15 @@ import { eventually } from "../support/node-process.ts";
 import { backends } from "../support/test-store.ts";
 import { onStage, pause, type Stage } from "./stage.ts";
 
-/** Beyond the default lease of 3 s, and the deadline of 5 s: what waits for the node itself fails. */
+/**
+ * Longer than the default lease (3 s) and deadline (5 s), so an operation that waits for the paused node
+ * fails.
+ */
 const stoppedMs = 9_000;
-/** Tells a partition that hangs from one on a busy machine; an operation that waits too long is an error by itself. */
+/**
+ * Only distinguishes a hung partition from a busy machine. An operation that waits too long already counts as
+ * an error.
+ */
 const failoverGapMsMax = 10_000;
 
 describe.each(backends)("with $name", ({ name, start }) => {
@@ -59,7 +65,7 @@ describe.each(backends)("with $name", ({ name, start }) => {
         eventually(owns, (count) => count === 0, `${victim.id} owns nothing any more`),
       ]);
       victim.node.signal("SIGCONT");
-      // It can't know of its end before it runs again, and takes part anew once it does.
+      // Only after resuming can the node learn that it was declared dead. It then rejoins.
       await victim.node.logged("fenced");
       await eventually(owns, (count) => count > 0, `${victim.id} owns partitions again`);
       victim.state = "open";
@@ -70,7 +76,7 @@ describe.each(backends)("with $name", ({ name, start }) => {
   test("a rolling restart of all nodes", async () => {
     await onStage(optionsOf("a rolling restart of all nodes"), async (stage) => {
       for (const door of stage.doors) {
-        // Its clients aren't told: they find out by its answers.
+        // The test doesn't notify the clients. They must detect the shutdown from the node's responses.
         await door.node.terminate();
         expect(door.state).toBe("leaving");
         door.reopen(await stage.spawn(door.id).serving());

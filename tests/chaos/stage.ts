@@ -1,6 +1,6 @@
 /**
- * What every scenario of failures runs on: a coordination store and three nodes, each a process of its own, clients at all of
- * them all the time, and the judgement at the end.
+ * The harness for failure scenarios: a coordination store, three node processes, continuous client load on
+ * all of them, and a final check of what the clients observed.
  */
 import { mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -23,28 +23,28 @@ import type { Network } from "./network.ts";
 const artefacts = fileURLToPath(new URL("../../.artefacts", import.meta.url));
 const partitions = 64;
 const ids = ["node-1", "node-2", "node-3"];
-/** Without any fault, to see what a gap is here anyway. */
+/** A fault-free period that measures the baseline gap on this machine. */
 const undisturbedMs = 1_500;
-/** After the last fault, for the cluster to be whole again. */
+/** The time allowed for full recovery after the last fault. */
 const restoredMsMax = 40_000;
-/** Clients go on for a while on the cluster that is whole again. */
+/** How long clients keep running after the recovery. */
 const afterwardsMs = 500;
 
 export interface StageOptions {
   readonly title: string;
   /** How long a client thinks between two operations, on average; more for scenarios that run side by side. */
   readonly thinkMs?: number;
-  /** Entries beside those that clients use: what a handoff or a rebuild has to carry. */
+  /** Extra entries that clients don't touch, so that a handover or rebuild has data to transfer. */
   readonly ballast?: { readonly entries: number; readonly sizeBytes: number };
   /** No partition may go without an acknowledged operation for longer. */
   readonly gapMsMax: number;
-  /** Nodes, nats-server and clients on machines of their own, as far as IP goes. */
+  /** Runs each node and the nats-server in its own network namespace, apart from the clients. */
   readonly network?: Network;
   /** Starts the coordination store, which the stage stops at its end. Default: a nats-server. */
   readonly store?: () => Promise<TestStore>;
-  /** The folder in `tests` whose scenario it is; `chaos` if absent. */
+  /** The folder in `tests` that contains the scenario. Default: `chaos`. */
   readonly suite?: string;
-  /** The program that the first nodes run, if it isn't that of this tree. */
+  /** The program that the initial nodes run. Default: this tree's build. */
   readonly script?: string;
 }
 
@@ -101,7 +101,7 @@ export class Stage {
     return this.doors.map((door) => door.node);
   }
 
-  /** The door of the node that coordinates. */
+  /** The coordinator's HTTP server. */
   async coordinator(): Promise<Door> {
     const { coordinator } = await eventually(
       () => this.doors[0]!.node.status(),
@@ -120,7 +120,7 @@ export class Stage {
     return this.doors.filter((other) => other !== door);
   }
 
-  /** Starts a node: a fourth one, or one of the three anew. */
+  /** Starts an additional node, or restarts one of the original three. */
   spawn(id: string, script?: string): NodeProcess {
     const place = placeOf(this.#options.network, id);
     const node = this.cluster.spawn(id, { ...place, ...(script && { script }) });
@@ -135,8 +135,8 @@ export class Stage {
   }
 
   /**
-   * Clients run, `faults` does what it is to do and returns the nodes that are to be there at the end; then the cluster must
-   * become whole, and what clients saw is judged and printed.
+   * Starts the clients and runs `faults`, which returns the nodes that should be alive at the end. Then waits
+   * for full recovery, and checks and prints what the clients observed.
    */
   async run(faults: () => Promise<readonly NodeProcess[]>): Promise<void> {
     this.load.run();
@@ -184,7 +184,10 @@ export class Stage {
     for (const node of this.#processes) expect(node.events("partitions-lost")).toEqual([]);
   }
 
-  /** Every partition has an owner and as many copies as the nodes allow, all nodes have as many, none is on the move, and every node knows. */
+  /**
+   * Waits until every node reports that all partitions are owned, fully replicated, evenly spread and not
+   * moving.
+   */
   async #restored(nodes: readonly NodeProcess[]): Promise<void> {
     const copies = JSON.stringify({ [Math.min(2, nodes.length)]: partitions });
     const isWhole = (status: StatusReport): boolean =>
@@ -198,7 +201,7 @@ export class Stage {
     await settled(nodes, restoredMsMax);
   }
 
-  /** What each process has said, for whoever looks for the cause of a failure. */
+  /** Saves each process's output and the client history for debugging. Returns the folder. */
   keepLogs(): string {
     const { suite = "chaos", title } = this.#options;
     const folder = join(artefacts, suite, title.replace(/\W+/g, "-"));
@@ -216,7 +219,7 @@ export class Stage {
   }
 }
 
-/** Runs one scenario; whatever happens, no process of it stays. */
+/** Runs one scenario and always stops its processes. */
 export async function onStage(
   options: StageOptions,
   faults: (stage: Stage) => Promise<readonly NodeProcess[]>,
@@ -251,7 +254,7 @@ function placeOf(
 ): { http?: string; args?: string[]; launcher?: string[] } {
   if (network === undefined) return {};
   const host = network.address(id);
-  // The clients are on another machine than any node.
+  // `--insecure` is needed because the clients connect from another machine.
   return {
     http: `${host}:8080`,
     args: ["--peer-port", `${host}:0`, "--insecure"],

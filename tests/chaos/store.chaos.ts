@@ -1,13 +1,17 @@
-/** The coordination store is stopped, restarted and robbed of its data: with backups, clients don't notice. */
+/**
+ * The coordination store is paused, restarted and wiped. In a cluster with replicas, clients must not notice.
+ */
 import { expect, test } from "vitest";
 import { eventually } from "../support/node-process.ts";
 import { backends, startNatsStore } from "../support/test-store.ts";
 import { onStage, pause, type Stage } from "./stage.ts";
 
 const leaseMs = 3_000;
-/** Beyond every lease, grant and deadline, so that whatever rested on the store has run out. */
+/**
+ * Longer than every lease, peer lease and deadline, so that everything that depends on the store has expired.
+ */
 const awayMs = 5 * leaseMs;
-/** No partition has to wait for anything: this is only for a busy machine. */
+/** No partition should stall at all. This is only margin for a busy machine. */
 const gapMsMax = 10_000;
 /** Several scenarios run side by side. */
 const thinkMs = 300;
@@ -22,7 +26,7 @@ async function expectDisconnected(stage: Stage): Promise<void> {
   }
 }
 
-/** The clocks of everyone's lease have run out since the store is back, and nobody was declared dead. */
+/** Waits for more than a full lease after the store's return, and asserts that no node was declared dead. */
 async function expectNobodyDead(stage: Stage): Promise<void> {
   await pause(leaseMs * 1.5);
   for (const node of stage.nodes) {
@@ -66,7 +70,7 @@ test.each(backends)("the store fails and comes back without its data: $name", as
       "the table is written back with a higher epoch",
     );
     await expectNobodyDead(stage);
-    // What is there again can be changed: a node joins.
+    // A join proves that the restored map can be updated.
     const fourth = await stage.spawn("node-4").serving();
     return [...stage.nodes, fourth];
   });

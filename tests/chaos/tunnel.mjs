@@ -1,4 +1,4 @@
-/** Listens on 127.0.0.1 and connects whoever comes to another host, as `ssh -L` does: PORT HOST PORT. */
+/** Forwards a port on 127.0.0.1 to another host, like `ssh -L`. Arguments: LOCAL_PORT HOST PORT. */
 import { connect, createServer } from "node:net";
 
 const [port, host, hostPort] = process.argv.slice(2);
