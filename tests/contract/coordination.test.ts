@@ -184,7 +184,7 @@ describe("nats, when the server fails", () => {
     expect(seen.events).toEqual(["a=1", "current", "lost", "a=3"]);
     expect(seen.ended).toEqual([]);
     await second.close();
-    // Made as it was.
+    // The bucket was recreated with its original settings.
     const connection = await connect({ servers: server.url });
     const info = await (await jetstream(connection).jetstreamManager()).streams.info("KV_b");
     expect(info.config).toMatchObject({
@@ -228,7 +228,7 @@ describe("nats, when the server fails", () => {
     await until(() => coordination.status === "disconnected", "the stopped server is noticed");
     server.resume();
     await until(() => coordination.status === "connected", "connected again");
-    // The ambiguous write was stored after all, may still be, or never will be.
+    // The ambiguous write may have been stored, may still be pending, or may be lost.
     const isWritten = async (): Promise<boolean> => {
       const entry = await bucket.get("a");
       return (await bucket.update("a", bytes("3"), entry?.revision ?? 0)).written;

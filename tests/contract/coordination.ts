@@ -1,4 +1,4 @@
-/** What every implementation of {@link Coordination} does; the same suite runs over each of them. */
+/** The contract test suite that every implementation of {@link Coordination} must pass. */
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import {
   type Bucket,
@@ -16,7 +16,7 @@ export interface CoordinationSetup {
   end(): Promise<void>;
 }
 
-/** What the ring works without. */
+/** Optional capabilities, which the ring doesn't require. */
 export interface Extras {
   readonly ttl: boolean;
   readonly channels: boolean;
@@ -316,7 +316,7 @@ export function coordinationContract(
         await first.sees("a=1");
         await until(async () => (await mine!.get("a")) === undefined, "the entry is collected");
         const later = await new Recorder(theirs!).isCurrent();
-        // Some servers leave word that it is gone.
+        // Some servers leave a delete marker for an expired entry.
         expect(later.events.filter((event) => event !== "a=-")).toEqual(["current"]);
       });
 
@@ -431,7 +431,7 @@ export function coordinationContract(
         });
         await setup.destroyBucket(bucket.name);
         const again = await two.openBucket(bucket.name);
-        // The key gets the very revision that it had.
+        // Bring the key to the same revision that it had before.
         let last = written(await again.create("a", bytes("new")));
         while (last < revision) last = written(await again.update("a", bytes("new"), last));
         while (lost === 0) {
@@ -440,7 +440,7 @@ export function coordinationContract(
             bucket.remove("a", revision),
             bucket.create("b", bytes("old")),
           ]);
-          // Told in between: from there on, it is the caller's to know.
+          // Once the loss has been reported, avoiding stale writes is the caller's responsibility.
           if (lost > 0) break;
           for (const result of results) expect(result).toMatchObject({ status: "rejected" });
           await new Promise((resolve) => setImmediate(resolve));
@@ -511,7 +511,7 @@ export function coordinationContract(
     });
 
     describe("who is there", () => {
-      /** Answers come at once, those for somebody who has just gone after a moment. */
+      /** Polls, because a node that has just left takes a moment to be reported absent. */
       const seen = async (name: string, presence: Presence): Promise<void> => {
         while ((await two.seek(name, 1_000)) !== presence)
           await new Promise((resolve) => setImmediate(resolve));

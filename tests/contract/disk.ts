@@ -1,9 +1,9 @@
-/** What every implementation of {@link Disk} does; the same suite runs over each of them. */
+/** The contract test suite that every implementation of {@link Disk} must pass. */
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import type { Disk } from "../../src/disk/disk.ts";
 
 export interface DiskSetup {
-  /** The same empty folder, as another process sees it. */
+  /** Opens the same, initially empty folder as a new process would. */
   mount(): Promise<Disk>;
   end(): Promise<void>;
 }
