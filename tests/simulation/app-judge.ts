@@ -1,29 +1,34 @@
 /**
- * What applications may be told that keep a database's rows in the cache. Each row has a number that grows whenever it changes; whoever changes it then ends its entry. From
- * the moment at which that is acknowledged nobody who asks may be given an older number: so no factory, copy, disk or clock has brought one back.
+ * Checks the results seen by applications that cache database rows. Each row has a counter that grows with
+ * every change, and the writer then invalidates its cache entry. Once the invalidation is acknowledged, no
+ * read may return an older counter. This catches a factory, replica, disk or clock that resurrects an old
+ * value.
  */
 
 import type { Entry } from "../../src/library/entries.ts";
 
-/** A row, and what is known of its entry. */
+/** A database row and the known state of its cache entry. */
 export class Row {
   readonly name: string;
   readonly tag: string;
-  /** What the database has. */
+  /** The row's current counter in the database. */
   number = 0;
-  /** Entries with lower numbers are gone for everybody, or are stale at most. */
+  /**
+   * Entries with a counter below `gone` must never be returned. Those below `outdated` may be returned only
+   * as stale.
+   */
   gone = 0;
   outdated = 0;
-  /** Grows when something begins or ends that changes the entry, or ends its flight. */
+  /** Incremented at the start and end of every operation that changes the entry or cancels its load. */
   changes = 0;
   readonly changing = new Set<Changing>();
-  /** The factories that run, with what was the case when they began. */
+  /** The running factories, each with the state in which it was requested. */
   readonly making = new Set<Making>();
-  /** The greatest version that anybody was told. */
+  /** The highest version returned to any caller. */
   version = "";
-  /** What was seen last: with nothing changed in between the same value has the same version. */
+  /** The last observation. The same value must keep its version unless the entry changed in between. */
   seen: { readonly id: number; readonly version: string; readonly changes: number } | undefined;
-  /** Values that were there, and when that was certain; and those that were found to be gone, and when. */
+  /** By value ID: when a value was known to be stored, and when it was found to be gone. */
   readonly stored = new Map<number, number>();
   readonly ended = new Map<number, number>();
 
@@ -34,18 +39,18 @@ export class Row {
 }
 
 interface Changing {
-  /** When it began. */
+  /** The partition's owner and ownership epoch when the change began. */
   readonly reign: string;
   isAlive(): boolean;
 }
 
 interface Making {
-  /** What was the case when somebody asked for it: see {@link Judge.stateOf}. */
+  /** The state when the load was requested. See {@link Judge.stateOf}. */
   readonly since: string;
   isAlive(): boolean;
 }
 
-/** What somebody who asks now may count on. */
+/** A snapshot of the guarantees that hold when a read starts. */
 export interface Asked {
   readonly row: Row;
   readonly atMs: number;
@@ -56,10 +61,10 @@ export interface Asked {
   readonly state: string;
 }
 
-/** Who has had it last. */
+/** The most recent holder of the lock. */
 export interface Lock {
   token: string;
-  /** Nobody else may take it between. */
+  /** No other caller may acquire the lock in this interval. */
   heldFromMs: number;
   heldUntilMs: number;
 }
@@ -74,7 +79,7 @@ export class Judge {
   readonly #reignOf: (row: Row) => string;
   #ids = 0;
 
-  /** `reignOf`: who owns the row's partition, and since when. */
+  /** `reignOf` returns the owner and ownership epoch of a row's partition. */
   constructor(rows: readonly Row[], nowMs: () => number, reignOf: (row: Row) => string) {
     this.rows = rows;
     this.#nowMs = nowMs;
@@ -85,12 +90,12 @@ export class Judge {
     return this.#nowMs();
   }
 
-  /** While it stays the same, nothing ends a flight but whoever makes the value. */
+  /** While this is unchanged, a load can be ended only by the caller that runs its factory. */
   stateOf(row: Row): string {
     return `${this.#reignOf(row)} ${row.changes}`;
   }
 
-  /** A value as an application makes it of the row: no two are the same. */
+  /** Builds a unique cache value from the row's current state. */
   valueOf({ name, number }: Row): string {
     return `${name}:${number}:${++this.#ids}`;
   }
@@ -101,7 +106,10 @@ export class Judge {
     return { row, atMs: this.nowMs, gone, outdated, changes, version, state };
   }
 
-  /** `mayBeStale`: whoever asked takes stale values. Undefined: it was told that there is none. */
+  /**
+   * Checks a read's result, which is undefined for a miss. `mayBeStale` means that the caller accepts stale
+   * values.
+   */
   told(asked: Asked, value: string | undefined, mayBeStale = false): void {
     const { row, gone, outdated } = asked;
     if (value === undefined) return;
@@ -113,7 +121,9 @@ export class Judge {
     }
   }
 
-  /** As {@link told}, of who asked for an entry and made none: what was found to be gone stays so. */
+  /**
+   * Like {@link told}, for a read without a factory. Also checks that a value found to be gone never returns.
+   */
   found(asked: Asked, value: string | undefined): void {
     this.told(asked, value);
     const { row, atMs } = asked;
@@ -129,7 +139,7 @@ export class Judge {
     }
   }
 
-  /** Whoever made the value, or stored it, knows that it is there, or was. */
+  /** Records that a write of the value was acknowledged. */
   stored({ stored }: Row, value: string): void {
     stored.set(idOf(value), this.nowMs);
   }
@@ -139,7 +149,7 @@ export class Judge {
       this.violation("version", `${row.name} has version ${version}, after ${before}`);
     }
     if (version > row.version) row.version = version;
-    // That its life ends changes it.
+    // Expiring an entry changes its version.
     if (isStale) return;
     const { seen } = row;
     const id = idOf(value);
@@ -150,7 +160,10 @@ export class Judge {
     row.seen = { id, version, changes };
   }
 
-  /** Something begins that changes the rows' entries, or ends their flights; returns what is to be called when it has been answered. */
+  /**
+   * Records the start of an operation that changes the rows' entries or cancels their loads. Call the
+   * returned function when it completes.
+   */
   changes(rows: readonly Row[], isAlive: () => boolean): () => void {
     const all = rows.map((row) => ({ row, change: { reign: this.#reignOf(row), isAlive } }));
     for (const { row, change } of all) {
@@ -165,11 +178,15 @@ export class Judge {
     };
   }
 
-  /** A factory begins; returns what is to be called at its end. */
+  /**
+   * Records the start of a factory and checks that no other runs for the row. Call the returned function when
+   * it ends.
+   */
   makes({ row, state }: Asked, isAlive: () => boolean): () => void {
     const { name, making } = row;
     const now = this.stateOf(row);
-    // A change that is under way ends flights at a moment that nobody knows, and so may one that began since this caller asked.
+    // A change in progress cancels loads at an unknown moment, and so may one that began after this caller's
+    // request.
     const isSteady = state === now && !this.#isChanging(row);
     for (const other of making) {
       if (isSteady && other.since === now && other.isAlive()) {
@@ -181,7 +198,7 @@ export class Judge {
     return () => making.delete(own);
   }
 
-  /** What a process has sent may arrive after its death, but not at another owner. */
+  /** A request can still arrive after its sender has died, but only at the same owner. */
   #isChanging(row: Row): boolean {
     const now = this.#reignOf(row);
     return [...row.changing].some(({ reign, isAlive }) => isAlive() || reign === now);

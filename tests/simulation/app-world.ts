@@ -1,6 +1,7 @@
 /**
- * Applications on a cluster whose nodes come, go and die: rows of a database in the cache, loaded by one for all, tagged, kept beyond their life, locked. What each is
- * told is judged by `app-judge.ts`; how the cluster fares while much worse happens is the subject of `scenario.ts`.
+ * Simulates applications on a cluster whose nodes join, leave and crash. They cache database rows with
+ * single-flight loads, tags, stale values and locks, and `app-judge.ts` checks their results. `scenario.ts`
+ * tests the cluster itself under much harsher faults.
  */
 
 import { incompletePartitions, type Table } from "../../src/ring/partition-map/partition-map.ts";
@@ -22,26 +23,26 @@ const faultsMs = 8_000;
 const faultEveryMs = [150, 900] as const;
 const pauseMsMax = 700;
 const restMs = 1_000;
-/** That applications run in clients of the cluster, too. */
+/** The probability that applications also run on client nodes. */
 const guestsChance = 0.3;
 const guestsSalt = 7_919;
-/** That one in each node watches all rows. */
+/** The probability that every node has a watcher of all rows. */
 const mirrorsChance = 0.3;
 const mirrorsSalt = 104_729;
-/** Expired entries are gone by then, and what was under way has ended. */
+/** Long enough for expired entries to be removed and pending operations to finish. */
 const calmMs = 4_000;
 const kinds = [
   ...(["start", "start", "leave", "kill", "kill", "pause", "reset"] as const),
   ...(["kill owners", "kill owners"] as const),
 ];
 const readyMsMax = 3_000;
-/** An invalidation gets to backups within this time. */
+/** An invalidation reaches the replicas within this time. */
 const toldMsMax = 5;
-/** The next owner dies so long after it was named. */
+/** The delay between assigning the next owner and killing it. */
 const servesMs = [2, 10] as const;
 const takeOverMsMax = 10_000;
 const startMsMax = 60_000;
-/** Now and then nodes can't hold all that they are given. */
+/** Some runs have too little memory for all entries. */
 const [enoughBytes, tightBytes] = [64 * 1024 * 1024, 24 * 1024];
 
 export class AppWorld {
@@ -87,7 +88,7 @@ export class AppWorld {
     });
   }
 
-  /** Resolves with what must not have happened. */
+  /** Resolves with the violations found. */
   async run(): Promise<readonly string[]> {
     const { sim } = this;
     for (let i = 0; i < 3; i++) this.#start();
@@ -167,7 +168,10 @@ export class AppWorld {
     }
   }
 
-  /** Kills the row's owner when it has told one of its backups of an invalidation and not yet the other, and its successor soon after it has taken over. */
+  /**
+   * Kills the row's owner when an invalidation has reached only one of its two replicas, then kills the
+   * successor soon after it takes over.
+   */
   async #killOwners(row: Row): Promise<void> {
     const { sim } = this;
     const cluster = this.#cluster;
@@ -197,7 +201,7 @@ export class AppWorld {
     if (node !== undefined) this.#cluster.kill(node);
   }
 
-  /** The newest that there is. */
+  /** The latest published partition map. */
   get #table(): Table | undefined {
     const bucket = `${this.#cluster.platform}-ring`;
     const get = (key: string): Uint8Array | undefined => this.#cluster.store.peek(bucket, key);
@@ -222,7 +226,7 @@ export class AppWorld {
   }
 }
 
-/** Of what {@link AppWorld} calls a reign. */
+/** Extracts the node ID from an "owner epoch" string. */
 function ownerIn(reign: string): string {
   return reign.slice(0, reign.indexOf(" "));
 }

@@ -1,4 +1,7 @@
-/** An application in the process of a node, which keeps rows of a database in the cache by all that the library has for that. */
+/**
+ * A simulated application in a node's process. It caches database rows, using all of the library's features
+ * for that.
+ */
 
 import { RingcacheError } from "../../src/base/errors.ts";
 import { sleep } from "../../src/base/runtime.ts";
@@ -11,25 +14,25 @@ import type { Random } from "./random.ts";
 
 export const namespace = "rows";
 const thinkMs = [2, 90] as const;
-/** A query, and one that takes long. */
+/** Durations of a normal and a slow database query. */
 const queryMs = [1, 60] as const;
 const slowQueryMs = [200, 1_500] as const;
 const slowChance = 0.1;
 const failChance = 0.2;
 const longValueBytes = 3_000;
 const lockMs = 600;
-/** How far the clocks of two processes may be apart within that time. */
+/** The maximum drift between two processes' clocks during `lockMs`. */
 const lockSlackMs = 30;
 
 export interface ApplicationOptions {
   readonly judge: Judge;
   readonly random: Random;
-  /** Nothing that was acknowledged is lost: only then locks are kept. */
+  /** The run's faults can't lose acknowledged writes. Only then must locks be mutually exclusive. */
   readonly isCareful: boolean;
   isOver(): boolean;
 }
 
-/** What the entries of a row are stored with: rows differ, so that each way to end is tried. */
+/** The options for a row's entries. They vary by row, to cover every way in which an entry can expire. */
 function optionsOf({ name, tag }: Row): LoadOptions {
   const common = { tags: [tag], stale: "1h" } as const;
   switch (Number(name.slice(4)) % 4) {
@@ -44,7 +47,7 @@ function optionsOf({ name, tag }: Row): LoadOptions {
   }
 }
 
-/** Whether the row's factories fail now and then: then stale values may be taken for it. */
+/** Whether the row's factories sometimes fail, in which case stale values are acceptable. */
 function mayFail({ name }: Row): boolean {
   return Number(name.slice(4)) % 2 === 0;
 }
@@ -52,7 +55,7 @@ function mayFail({ name }: Row): boolean {
 export class Application {
   readonly #node: ClusterNode;
   readonly #options: ApplicationOptions;
-  /** Of rows. Locks are beside them, as they aren't to go when that is cleared. */
+  /** The namespace for rows. Locks live outside it, so that clearing it doesn't release them. */
   readonly #cache: Cache<string>;
 
   constructor(node: ClusterNode, options: ApplicationOptions) {
@@ -69,7 +72,7 @@ export class Application {
     }
   }
 
-  /** All rows with that row's tag change, and their entries are ended. */
+  /** Changes all rows that share this row's tag, and invalidates their entries. */
   endTagged(row: Row): Promise<void> {
     return this.#call(() => this.#endTagged(row));
   }
@@ -80,7 +83,7 @@ export class Application {
     try {
       await act();
     } catch (error) {
-      // What has failed says nothing; a value that can't be read says much.
+      // A failed operation proves nothing, but any other exception, such as an undecodable value, is a bug.
       if (!(error instanceof RingcacheError)) this.#options.judge.violation("defect", String(error));
     } finally {
       node.calls--;
@@ -126,7 +129,7 @@ export class Application {
     for (const one of same) judge.told(one, values.get(one.row.name), mayFail(one.row));
   }
 
-  /** What a factory does: the row as it is now, a while later. */
+  /** The factory: reads the row now and returns it after a delay. */
   async #query(asked: Asked, mayThrow = true): Promise<string> {
     const { judge, random } = this.#options;
     const { row } = asked;
@@ -158,7 +161,7 @@ export class Application {
     if (entry !== undefined) judge.versioned(asked, entry);
   }
 
-  /** The row changes, and its entry is ended. */
+  /** Changes the row, then deletes or expires its entry. */
   async #end(row: Row): Promise<void> {
     const isExpired = this.#options.random.chance(0.3);
     await this.#change([row], isExpired ? "outdated" : "gone", () =>
@@ -166,7 +169,7 @@ export class Application {
     );
   }
 
-  /** As {@link #end}, of all rows of a tag. */
+  /** Like {@link #end}, for all rows with a tag. */
   async #endTagged({ tag }: Row): Promise<void> {
     const { judge, random } = this.#options;
     const rows = judge.rows.filter((row) => row.tag === tag);
@@ -175,7 +178,10 @@ export class Application {
     await this.#change(rows, isExpired ? "outdated" : "gone", () => this.#cache.invalidateTag(tag, { mode }));
   }
 
-  /** As {@link #endTagged}, and then more tags than an owner tells apart for those who make values meanwhile. */
+  /**
+   * Like {@link #endTagged}, then invalidates more tags than an owner tracks individually for loads in
+   * progress.
+   */
   async #endManyTags(row: Row): Promise<void> {
     await this.#endTagged(row);
     const others = Array.from({ length: invalidatedMax }, (_, i) => this.#cache.invalidateTag(`other-${i}`));
@@ -222,13 +228,13 @@ export class Application {
     const lease = await this.#node.library!.lock("lock", { ttl: `${lockMs}ms`, wait });
     if (lease === undefined) return;
     if (lease.token <= token) judge.violation("lock", `token ${lease.token} after ${token}`);
-    // Others have had it since: this answer comes late.
+    // This response is late: another caller has acquired the lock since.
     if (lease.token < lock.token) return;
     const isTaken = fromMs >= lock.heldFromMs && judge.nowMs < lock.heldUntilMs - lockSlackMs;
     if (isCareful && isTaken) judge.violation("lock", `two have it at a time: ${lock.token}, ${lease.token}`);
     lock.token = lease.token;
     lock.heldFromMs = judge.nowMs;
-    // It may have been taken as soon as it was asked for.
+    // The lock may have been acquired as early as the start of the request.
     lock.heldUntilMs = fromMs + lockMs;
     await this.#pause(0, lockMs / 2);
     if (random.chance(0.3)) return;

@@ -1,22 +1,25 @@
-/** What clients ask for, as requests of Redis, and what the replies say to whoever judges them. */
+/** Generates the clients' Redis requests and translates the replies for the checkers. */
 import type { Keys, Values } from "./keys.ts";
 import type { Step } from "./linearizability.ts";
 import type { Random } from "./random.ts";
 import type { Reply } from "./redis-client.ts";
 import type { Value } from "./register.ts";
 
-/** What of it happens at one moment: each step, those on keys of one slot, or those on keys of one partition. */
+/** The unit of atomicity: a single step, all steps in one slot, or all steps in one partition. */
 export type Unit = "step" | "slot" | "partition";
 
 export interface Ask {
   readonly steps: readonly Step[];
   readonly unit: Unit;
   readonly requests: readonly (readonly string[])[];
-  /** Of the replies to the requests, that to each step; undefined if nothing was carried out, as a watched key had changed. */
+  /**
+   * Maps the requests' replies to one reply per step. Returns undefined if nothing was executed because a
+   * watched key changed.
+   */
   repliesOf(replies: readonly Reply[]): readonly Reply[] | undefined;
 }
 
-/** How often clients ask for what, relative to each other. */
+/** Operation kinds, weighted by repetition. */
 const singles = [
   ...["get", "get", "get", "get", "get", "set", "set", "set", "delete", "has"],
   ...["new", "expire"],
@@ -25,7 +28,7 @@ const manyKinds = ["mget", "mget", "mset", "mset", "del", "swap", "exec", "exec"
 const manyChance = 0.25;
 const counterChance = 0.08;
 const taggedChance = 0.6;
-/** Of some writes; longer than any run, so that an entry which ends is one that was lost: by a clock that is wrong. */
+/** The TTL of some writes. It outlasts any run, so such an entry can expire only because of a wrong clock. */
 const longTtlMs = 3_600_000;
 const longLives = 0.3;
 const shortTtlMs = [100, 5_000] as const;
@@ -34,24 +37,23 @@ const longValueBytes = [100, 20_000] as const;
 export interface AsksOptions {
   readonly keys: Keys;
   readonly values: Values;
-  /** The probability that something is put behind a value: what is done twice, or not at all, shows in every later read. */
+  /** The probability of an append. An append that is duplicated or lost shows in every later read. */
   readonly appends: number;
-  /** That a value is long. */
+  /** The probability of a long value. */
   readonly longValues: number;
-  /** That what is written is to end within the run. */
+  /** The probability of a TTL that expires during the run. */
   readonly shortLives: number;
-  /** That the library ends what is tagged, or everything, in a partition. */
+  /** The probability of a library invalidation of a tag, or of everything, in one partition. */
   readonly invalidations: number;
 }
 
-/** Draws what one client asks for. */
+/** Generates one client's random requests. */
 export class Asks {
   readonly #options: AsksOptions;
   readonly #client: string;
   readonly #random: Random;
   #serial = 0;
-  /** What was put into the hash. */
-  /** Of the hash, and of the sorted set. */
+  /** The members added so far to the hash and to the sorted set. */
   readonly #pieces: readonly [string[], string[]] = [[], []];
 
   constructor(options: AsksOptions, client: string, random: Random) {
@@ -72,7 +74,7 @@ export class Asks {
     return single(step, values);
   }
 
-  /** What the library is asked for: one step, or what happens to all keys of a partition at once. */
+  /** The steps of one library call: a single step, or an atomic invalidation of all keys in a partition. */
   calls(lastSeen: (key: string) => Value): Step[] {
     return this.#random.chance(this.#options.invalidations) ? this.#invalidation() : [this.call(lastSeen)];
   }
@@ -84,7 +86,7 @@ export class Asks {
     return keys.all.filter((on) => keys.partitionOf(on) === partition).map((on) => ({ on, kind }));
   }
 
-  /** What the library has. `lastSeen`: what a key may hold. */
+  /** A single-key library operation. `lastSeen` guesses a key's current value for compare-and-set. */
   call(lastSeen: (key: string) => Value): Step {
     const random = this.#random;
     const on = this.key();
@@ -107,7 +109,7 @@ export class Asks {
     return { ...write, kind, expected: random.chance(0.15) ? undefined : lastSeen(on) };
   }
 
-  /** Of one key. */
+  /** A single-key Redis operation. */
   step(): Step {
     const random = this.#random;
     const { keys, appends } = this.#options;
@@ -119,7 +121,7 @@ export class Asks {
     }
     if (random.chance(appends)) {
       const kind = random.pick(["append", "append", "append", "append", "get", "expire", "delete"] as const);
-      // Half of them on collections, and what is put into one is now and then taken out of its middle.
+      // Half of these go to collections, where an earlier member is sometimes removed instead.
       const collection = this.#serial % 4 === 1 ? keys.fields : keys.scores;
       const on = keys.hasHashes && this.#serial % 2 === 1 ? collection : keys.log;
       const value = `${this.#name()};`;
@@ -147,13 +149,13 @@ export class Asks {
     }
   }
 
-  /** Half of all are on two keys: what is in doubt is asked for at once. */
+  /** Half of all operations use two hot keys, so that a write with an uncertain outcome is soon read. */
   key(): string {
     const { names } = this.#options.keys;
     return this.#random.pick(this.#random.chance(0.5) ? names.slice(0, 2) : names);
   }
 
-  /** Unique. Now and then a long one. */
+  /** A unique value, sometimes a long one. */
   value(): string {
     const { values, longValues } = this.#options;
     const value = this.#name();
@@ -192,7 +194,7 @@ export class Asks {
     }
   }
 
-  /** Those of a group, or any. */
+  /** The keys of one group, or a random selection. */
   #someKeys(): string[] {
     const { groups, names } = this.#options.keys;
     if (this.#random.chance(0.6)) return [...this.#random.pick(groups).keys];
@@ -229,7 +231,7 @@ function mset(steps: readonly Step[], values: Values): Ask {
   };
 }
 
-/** Only the number of all keys that there were is told. */
+/** DEL returns only a total, so the result for each key is unknown. */
 function del(keys: readonly string[]): Ask {
   return {
     steps: keys.map((on) => ({ on, kind: "drop" })),
@@ -239,7 +241,7 @@ function del(keys: readonly string[]): Ask {
   };
 }
 
-/** The value before, and another in its place. */
+/** SET with GET: replaces the value and returns the old one. */
 function swap(on: string, value: string, values: Values): Ask {
   return {
     steps: [
@@ -261,7 +263,7 @@ export function exec(steps: readonly Step[], values: Values): Ask {
   };
 }
 
-/** The transaction, if it is carried out: then the key is what was `seen` of it. */
+/** Adds the WATCH condition to a transaction: if it executes, `key` must still have the value `seen`. */
 export function ifStill(key: string, seen: Reply, ask: Ask, values: Values): Ask {
   const expected = seen.text === undefined ? undefined : values.nameOf(seen.text);
   return {
@@ -274,7 +276,7 @@ export function ifStill(key: string, seen: Reply, ask: Ask, values: Values): Ask
   };
 }
 
-/** The next EXEC is called off if the key isn't what the second reply says. */
+/** WATCH and GET. The next EXEC aborts if the key no longer has the value that GET returned. */
 export function watch(key: string): Ask {
   return {
     steps: [{ on: key, kind: "get" }],
@@ -322,7 +324,7 @@ function requestOf(step: Step, values: Values): readonly string[] {
   }
 }
 
-/** Of a few, so that many members share one. */
+/** Uses only a few distinct scores, so that many members tie. */
 function scoreOf(piece: string): string {
   return String(piece.charCodeAt(piece.length - 2) % 4);
 }
@@ -331,7 +333,7 @@ function expiry(ttlMs = 0): string[] {
   return ttlMs === 0 ? [] : ["PX", String(ttlMs)];
 }
 
-/** The step with what its reply says. */
+/** Adds the result from a reply to its step. */
 export function answered(step: Step, { text, elements }: Reply, values: Values): Step {
   switch (step.kind) {
     case "get":
@@ -356,7 +358,7 @@ export function answered(step: Step, { text, elements }: Reply, values: Values):
   }
 }
 
-/** The value that the key has then, as far as the step tells. */
+/** The key's value after the step, if the step determines it. */
 export function valueAfter(step: Step): { readonly value: Value } | undefined {
   if (step.kind === "get") return { value: step.result };
   if (step.kind === "set" || (step.kind === "cas" && step.result === true)) return { value: step.value };

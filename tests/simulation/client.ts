@@ -1,4 +1,7 @@
-/** One client: what it asks, by which door, and what it does with the answers. */
+/**
+ * One simulated client. It chooses requests and an API (Redis, Redis Cluster or the library), and handles the
+ * replies.
+ */
 import { RingcacheError } from "../../src/base/errors.ts";
 import type { Transport } from "../../src/peers/transport.ts";
 import { type Ask, type Asks, exec, ifStill, single, watch } from "./asks.ts";
@@ -12,17 +15,16 @@ import type { Random } from "./random.ts";
 import { RedisClient } from "./redis-client.ts";
 import type { SimNode } from "./sim-runtime.ts";
 
-/** From an application to the library in its process. */
+/** The delay before a library call starts in the node's process. */
 const wayMs = 0.1;
-/** What is sent in one go. */
 const pipelineMax = 5;
 const watchChance = 0.1;
 const clusterChance = 0.2;
-/** That it is gone before it has its answers. */
+/** The probability that the client disconnects before its replies arrive. */
 const goneChance = 0.01;
-/** Between the look at a watched key and the transaction. */
+/** The maximum delay between reading a watched key and sending the transaction. */
 const watchMsMax = 30;
-/** Until a client of Redis Cluster asks again. */
+/** The delay before a Redis Cluster client retries. */
 const retryMs = [20, 100] as const;
 
 type Then = () => void;
@@ -33,7 +35,7 @@ export class Client {
   readonly #asks: Asks;
   readonly #random: Random;
   readonly #transport: Transport;
-  /** To each process, by port. */
+  /** Connections by process and port. */
   readonly #connections = new WeakMap<SimNode, Map<number, RedisClient>>();
 
   constructor(name: string, clients: Clients, asks: Asks, random: Random) {
@@ -45,7 +47,7 @@ export class Client {
     this.#transport = clientNetwork.transportOf(sim.node(name));
   }
 
-  /** Asks for something; `then` is called once it knows what has become of it, as far as anybody does. */
+  /** Sends a random request. Calls `then` once it has succeeded, failed or ended with an unknown outcome. */
   ask(node: ClusterNode, then: Then): void {
     const random = this.#random;
     if (random.chance(this.#clients.bursts)) this.#burst(node, then);
@@ -64,7 +66,7 @@ export class Client {
     }
   }
 
-  /** Sends all in one go to the node's Redis door. */
+  /** Sends the requests as one pipeline to the node's Redis server. */
   send(node: ClusterNode, asks: readonly Ask[], then: Then = () => {}): void {
     let left = asks.length;
     const pipeline = new Pipeline();
@@ -99,7 +101,7 @@ export class Client {
       );
   }
 
-  /** Looks at a key, and writes unless somebody else has changed it meanwhile. */
+  /** An optimistic transaction: watches and reads a key, then writes unless another client has changed it. */
   #change(node: ClusterNode, then: Then): void {
     const { cluster, keys, values } = this.#clients;
     const connection = this.#connection(node, redisPort);
@@ -129,7 +131,7 @@ export class Client {
     transmit(connection, [look]);
   }
 
-  /** One request at the door for clients of Redis Cluster, which follows its key from node to node. */
+  /** Sends one request to the Redis Cluster port and follows redirects. */
   #askCluster(node: ClusterNode, then: Then): void {
     const exchange = this.#begin(single(this.#asks.step(), this.#clients.values), node, undefined, () => {
       const next = exchange.takenMs < requestDeadlineMs ? this.#redirected(exchange) : undefined;
@@ -138,7 +140,7 @@ export class Client {
         then();
         return;
       }
-      // As clients of Redis Cluster do: at once if they are told where, else later, wherever that is.
+      // Like a real Redis Cluster client, follow MOVED immediately and retry other errors after a delay.
       const isMoved = exchange.error?.startsWith("MOVED") === true && next !== exchange.node;
       this.#clients.cluster.sim.schedule(isMoved ? 0 : this.#random.between(...retryMs), () => {
         exchange.again(next);
@@ -148,7 +150,7 @@ export class Client {
     transmit(this.#connection(node, clusterPort), [exchange]);
   }
 
-  /** Where a request that was refused is to be sent; undefined: it wasn't, or there is nobody. */
+  /** The node on which to retry a refused request. Undefined if it needs no retry or no node is up. */
   #redirected({ error = "", node }: Exchange): ClusterNode | undefined {
     const [code, , address] = error.split(" ");
     const { nodes, up } = this.#clients.cluster;
@@ -174,7 +176,7 @@ export class Client {
         call.settle();
         ended();
       });
-      // In the node's own process: one that is stopped does nothing, and with one that crashes the client is gone.
+      // The caller runs in the node's process, so it pauses and crashes with the node.
       process.onCrash(() => call.lost());
       node.calls++;
       return call;

@@ -1,4 +1,7 @@
-/** Clients that use every node at once, by the Redis door and the library, and write down what they asked and were told. */
+/**
+ * Concurrent clients that use every node through the Redis protocol and the library, and record a history of
+ * requests and results.
+ */
 import { Asks, single } from "./asks.ts";
 import { Client } from "./client.ts";
 import type { Cluster } from "./cluster.ts";
@@ -7,12 +10,12 @@ import { Keys, Values } from "./keys.ts";
 import type { Operation } from "./linearizability.ts";
 import type { Random } from "./random.ts";
 
-/** Now and then a client has nothing to ask for a while. */
+/** The probability that a client idles for a while. */
 const napChance = 0.05;
 const libraryDefault = 0.3;
 const burstsDefault = 0.05;
 const napMs = [200, 1_500] as const;
-/** Two moments are never the same, though much happens at one time. */
+/** Keeps timestamps distinct even when many events share one simulated time. */
 const instantMs = 1e-6;
 
 export interface Failure {
@@ -34,7 +37,7 @@ export interface ClientsOptions {
   readonly longValues: number;
   readonly shortLives: number;
   readonly invalidations: number;
-  /** How many of their calls go to the library; absent: 0.3. */
+  /** The share of calls that use the library. Default: 0.3. */
   readonly library?: number | undefined;
   /** The probability of several requests on one key without waiting; absent: 0.05. */
   readonly bursts?: number | undefined;
@@ -50,9 +53,9 @@ export class Clients {
   readonly history: History;
   failures = 0;
   longestWaitMs = 0;
-  /** What was asked and isn't answered. */
+  /** The number of requests in flight. */
   open = 0;
-  /** More than 1: every client thinks so many times longer. */
+  /** A multiplier for every client's think time. */
   slowness = 1;
   readonly #options: ClientsOptions;
   #stopped = false;
@@ -71,13 +74,15 @@ export class Clients {
     return this.history.operations;
   }
 
-  /** The time, a little later whenever it is asked for. */
+  /** A strictly increasing timestamp, close to the simulated time. */
   moment(): number {
     this.#momentMs = Math.max(this.cluster.sim.nowMs, this.#momentMs + instantMs);
     return this.#momentMs;
   }
 
-  /** A client that, whenever it has its answers, thinks for a moment and asks another node. */
+  /**
+   * Adds a client that repeatedly waits for a think time, sends to a random node and waits for the replies.
+   */
   add(name: string, thinkMsMax: number): void {
     const { sim } = this.cluster;
     const random = sim.random.fork();

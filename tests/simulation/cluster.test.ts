@@ -4,7 +4,7 @@ import { hurry, OperatorWorld, profiles, runScenario } from "./simulator.ts";
 
 hurry();
 
-/** More of them: `npm run sim -- --seeds 1000`. */
+/** To run more seeds: `npm run sim -- --seeds 1000`. */
 const seeds = (length: number): number[] =>
   casesOfTier(
     Array.from({ length }, (_, i) => i + 1),

@@ -1,4 +1,7 @@
-/** A cluster of production nodes in the simulation: everything but clock, chance, network and store is the real thing. */
+/**
+ * A simulated cluster of production nodes. Only the clock, randomness, network, disks and coordination store
+ * are replaced.
+ */
 
 import { RingcacheError } from "../../src/base/errors.ts";
 import { sleep } from "../../src/base/runtime.ts";
@@ -28,30 +31,34 @@ import { simServer } from "./sim-socket.ts";
 import { SimStore } from "./sim-store.ts";
 import { SimNetwork } from "./sim-transport.ts";
 
-/** A few members make a large collection here. */
+/** Lower the thresholds so that a few members already make a large, fragmented collection. */
 Object.assign(fragmentation, { packedBytesMax: 30, fragmentBytes: 16 });
 
-/** Longer than the unanswered heartbeats that the store allows itself in a row, and a short pause on top of them. */
+/**
+ * Outlasts the longest series of heartbeats that the simulated store may leave unanswered, plus a short
+ * pause.
+ */
 export const leaseMs = 4_000;
 /**
- * Longer than it takes to be sure that a silent node has stopped serving, and to promote its backups: a lease, another if
- * whoever judges had been late itself, and a third if grants were given once more just before.
+ * Longer than it takes to be sure that a silent node has stopped serving, and to promote its replicas. That
+ * is one lease, a second if the detecting node was itself delayed, and a third if peer leases had just been
+ * renewed.
  */
 export const requestDeadlineMs = 5 * leaseMs;
 export const redisPort = 6379;
-/** Of the door for clients of Redis Cluster. */
+/** The port for Redis Cluster clients. */
 export const clusterPort = 16_379;
 const heartbeatMs = 700;
 const storeTimeoutMs = 600;
 const retryStartMs = 500;
-/** A node that leaves while the store is away waits for it. */
+/** Effectively unlimited, because a node that leaves during a store outage must wait for the store. */
 const drainTimeoutMs = 3_600_000;
-/** No judge asks for samples. */
+/** Rare, because no checker uses the samples. */
 const sampleEveryMs = 10_000;
-/** Some values have to go. */
+/** Small enough to force near-cache evictions. */
 const nearBytesMax = 4_096;
 
-/** What a start may fail with while the store is hostile; it is tried again. */
+/** Transient startup errors that store faults can cause. The start is retried. */
 const passingCodes = new Set([
   "COORDINATION_TIMEOUT",
   "COORDINATION_UNAVAILABLE",
@@ -67,22 +74,22 @@ export type Timing = Pick<NodeConfig, "heartbeatMs" | "requestDeadlineMs">;
 export interface ClusterOptions {
   readonly partitions: number;
   readonly backups: number;
-  /** Given to the nodes in turn; empty: no node has a zone. */
+  /** Assigned to nodes round-robin. Empty means no zones. */
   readonly zones: readonly string[];
-  /** Of each node, for its entries. */
+  /** Each node's memory limit for entries. */
   readonly memoryBytes: number;
   /** The memory limit of each node's process, which consists of its entries. Absent: unlimited. */
   readonly containerBytes?: number;
-  /** Multiply `memoryBytes`, and are given to the nodes in turn; absent: all have the same limit. */
+  /** Multipliers of `memoryBytes`, assigned to nodes round-robin. Default: equal limits. */
   readonly memoryFactors?: readonly number[];
   readonly eviction: EvictionPolicy;
-  /** Of the applications in the nodes' processes; absent: they have none. */
+  /** The applications' `onOwn` and `onRelease` hooks. Default: none. */
   readonly hooks?: Hooks | undefined;
-  /** Libraries keep near copies; absent: they don't. */
+  /** Enables near caches with this consistency. Default: disabled. */
   readonly near?: NearConsistency | undefined;
-  /** Nodes have disks; absent: they have none. */
+  /** Enables persistence with this fsync policy. Default: no disks. */
   readonly fsync?: Fsync | undefined;
-  /** In place of the usual ones, which leave time for a hostile store. */
+  /** Overrides the default timing, which leaves room for store faults. */
   readonly timing?: Timing | undefined;
   /** The release that the nodes claim to run; absent: this one. */
   readonly about?: About;
@@ -90,7 +97,7 @@ export interface ClusterOptions {
   readonly selfWatchingMax?: number;
   /** A start was refused because of its data folder, and is tried again. Absent: that is a violation. */
   refused?(id: string, message: string): void;
-  /** Called with everything that must not happen. */
+  /** Reports a violated invariant. */
   violation(kind: string, what: string): void;
 }
 
@@ -107,9 +114,9 @@ export class ClusterNode {
   redis: RedisServer | undefined;
   readonly zone: string;
   state: "starting" | "up" | "leaving" | "gone" = "starting";
-  /** On the common clock. */
+  /** On the simulation's global clock. */
   upSinceMs: number = Number.POSITIVE_INFINITY;
-  /** Of the library, that aren't answered. */
+  /** Library calls in flight. */
   calls = 0;
 
   readonly role: Role;
@@ -134,7 +141,7 @@ export class Cluster {
   /** Between clients and nodes: its links are never cut. */
   readonly clientNetwork: SimNetwork;
   readonly store: SimStore;
-  /** Of the hosts; undefined: nodes have none. */
+  /** The hosts' disks, or undefined without persistence. */
   readonly disks: Disks | undefined;
   readonly partitions: number;
   readonly backups: number;
@@ -142,12 +149,12 @@ export class Cluster {
   /** These two apply to the nodes that start from now on. */
   memoryBytes: number;
   usesDisks = true;
-  /** Incarnations whose processes outlived them, and so may still have their copies in memory. */
+  /** Incarnations that were fenced while their process kept running, so their data may still be in memory. */
   readonly fenced = new Set<string>();
-  /** Called in the turn in which a node is up. */
+  /** Called in the tick in which a node comes up. */
   onUp: ((node: ClusterNode) => void) | undefined;
   readonly #options: ClusterOptions;
-  /** Hosts that can't reach the store, and how many times over. */
+  /** By host, the number of active faults that cut it off from the store. */
   readonly #storeCuts = new Map<string, number>();
   #nodes: ClusterNode[] = [];
 
@@ -164,12 +171,12 @@ export class Cluster {
     this.#options = options;
   }
 
-  /** Every member, or who wants to be one, whose process hasn't ended. */
+  /** All running nodes with the member role, including those still joining. */
   get nodes(): readonly ClusterNode[] {
     return this.#nodes.filter(({ role }) => role === "member");
   }
 
-  /** The same of those that only use the members. */
+  /** All running client nodes. */
   get guests(): readonly ClusterNode[] {
     return this.#nodes.filter(({ role }) => role === "client");
   }
@@ -178,15 +185,15 @@ export class Cluster {
     return this.#options.zones.length > 0;
   }
 
-  /** The members that answer. */
+  /** The members that are serving. */
   get up(): readonly ClusterNode[] {
     return this.nodes.filter((node) => node.state === "up");
   }
 
-  /** Starts a node on a host of its own name, again and again until the store lets it. */
+  /** Starts a node on a host with the same name, retrying until it succeeds. */
   start(id: string, role: Role = "member"): ClusterNode {
     const { zones } = this.#options;
-    // Of its id, so that a node that starts again is where it was.
+    // Derived from the ID, so that a restarted node stays in its zone.
     const zone = zones[Number(id.slice(1)) % Math.max(zones.length, 1)] ?? "";
     const node = new ClusterNode({ id, role }, zone, ...this.#newProcess(id));
     this.#nodes.push(node);
@@ -195,15 +202,15 @@ export class Cluster {
   }
 
   /**
-   * As SIGTERM does: drains, answers what it was asked, leaves, exits. A node with a disk hands nothing over then, unless it is `forGood`: after `ringcache
-   * drain`.
+   * Simulates SIGTERM: the node drains, finishes pending requests, leaves and exits. A node with a disk hands
+   * nothing over unless `forGood` is set, which simulates `ringcache drain`.
    */
   async leave(node: ClusterNode, forGood = true): Promise<void> {
     const { cache, process, coordination } = node;
     if (cache === undefined || node.state !== "up") return;
     node.state = "leaving";
     this.sim.trace(node.id, "leaves");
-    // In its own process: one that is stopped gets the signal later.
+    // Run in the node's process, so that a paused node handles the signal only when it resumes.
     await sleep(process.runtime, 0);
     await (forGood ? cache.evacuate() : cache.drain());
     while (node.calls > 0) await sleep(process.runtime, 5);
@@ -222,7 +229,7 @@ export class Cluster {
     this.#nodes = this.#nodes.filter((other) => other !== node);
   }
 
-  /** Cuts the host off from the store, whatever process runs there, until what is returned has been called. */
+  /** Cuts every process on the host off from the store. Returns a function that reconnects it. */
   cutFromStore(host: string): () => void {
     this.#storeCuts.set(host, (this.#storeCuts.get(host) ?? 0) + 1);
     this.#nodes.find((node) => node.id === host)?.coordination.cutOff();
@@ -240,11 +247,11 @@ export class Cluster {
       const log = this.#log(id);
       try {
         const doors = slotsOf(id);
-        // As in production: the door is open before the node has joined.
+        // As in production, the server listens before the node has joined.
         node.redis = await startRedis({
           ...{ host: id, port: redisPort, cluster: { host: id, port: clusterPort } },
           ...{ door: doors.redis, ring: () => node.cache?.ring, runtime, log },
-          // Every client has a machine of its own.
+          // Clients connect from other hosts, without a password.
           isInsecure: true,
           createServer: simServer(this.clientNetwork.transportOf(process)),
         });
@@ -326,7 +333,7 @@ export class Cluster {
       (fields: object, message: string): void => {
         const { event, error, incarnation } = fields as Record<string, string | undefined>;
         this.sim.trace(id, `${level} ${event ?? ""}: ${message}${error === undefined ? "" : ` (${error})`}`);
-        // None of these disks rots.
+        // These disks never corrupt data, so reported damage is a bug.
         if (event !== undefined && damageEvents.has(event))
           this.#options.violation("disk", `${id}: ${message}`);
         if (event === "defect-survived")

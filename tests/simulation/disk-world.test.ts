@@ -1,4 +1,4 @@
-/** The disk alone, without a cluster: what comes back after kills and losses of power, seed by seed. */
+/** Tests recovery of a single data folder after kills and power losses, over several seeds. */
 import { expect, test } from "vitest";
 import { DiskWorld } from "./simulator.ts";
 

@@ -1,6 +1,7 @@
 /**
- * A node that does nothing but write to its disk, and a judge who knows all that it wrote. Processes are killed and power is cut at any moment;
- * what the next one is given back of a partition must be what it once was, with everything that may not be lost.
+ * Tests the data folder in isolation, against a model that knows every write. Processes are killed and power
+ * is cut at random moments. Each recovered partition must be in a state that it once had, and must include
+ * every write that was guaranteed durable.
  */
 import type { CheckpointContent, Chunk } from "../../src/disk/checkpoints.ts";
 import { DataFolder } from "../../src/disk/data-folder.ts";
@@ -17,7 +18,10 @@ const keys = 30;
 const keysPerImage = 5;
 /** u16 partition, u32 life, u32 lsn, u8 key, u32 value. */
 const writeBytes = 15;
-/** What nobody was told of is on the disk so long after at the latest; with `everysec` writes wait from two seconds on. */
+/**
+ * Changes that no caller waits for reach the disk within this time. With `everysec`, writes block once a sync
+ * is two seconds late.
+ */
 const underWayMs = 50;
 const unsyncedMs = 2_000 + underWayMs;
 
@@ -27,20 +31,23 @@ const slowDisk: DiskFaults = { ...calmDisk, syncMs: [0.5, 5_000] };
 interface Write {
   readonly key: number;
   readonly value: number;
-  /** When it was acknowledged; Infinity: it wasn't. */
+  /** When the write was acknowledged, or Infinity if it wasn't. */
   safeAtMs: number;
 }
 
-/** A partition from when it came to this node until it left. */
+/** One period during which this node held a partition. */
 interface Life {
   readonly number: number;
   readonly partition: number;
   writes: Write[];
-  /** What it has now. */
+  /** The current contents. */
   readonly data: Map<number, number>;
-  /** It began empty, on the disk too; else the disk has it once there is a checkpoint. */
+  /**
+   * The partition began empty, which the journal records. Otherwise it is durable only after its first
+   * checkpoint.
+   */
   readonly isBegun: boolean;
-  /** When the disk was known to have it, and when it was told that it is over. */
+  /** When the partition was known to be durable, and when it was dropped. */
   keptAtMs: number;
   endedAtMs: number;
 }
@@ -51,7 +58,7 @@ interface Loaded {
   readonly data: Map<number, number>;
 }
 
-/** What the disk gives back, and what is wrong with that by itself. */
+/** Collects the recovered data and reports writes that are out of sequence. */
 class Loader implements PartitionLoader {
   readonly loaded = new Map<number, Loaded>();
   readonly wrong: string[] = [];
@@ -93,11 +100,11 @@ class Loader implements PartitionLoader {
   }
 }
 
-/** What the next process must be given back. */
+/** What the next process must recover. */
 interface Verdict {
-  /** Writes that were acknowledged before. */
+  /** Writes acknowledged before this time must be present. */
   readonly safeBeforeMs: number;
-  /** And that partitions were dropped before. */
+  /** Partitions dropped before this time must be absent. */
   readonly endedBeforeMs: number;
 }
 
@@ -107,16 +114,16 @@ export class DiskWorld {
   readonly #random: Random;
   readonly #fsync: Fsync;
   readonly #disk: SimDisk;
-  /** The disk damages what it has. */
+  /** Whether the disk corrupts stored data. */
   readonly #rots: boolean;
   readonly #journalBytesMin: number;
   readonly #dropShare: number;
-  /** When something was written last, and when a write was acknowledged. */
+  /** The times of the last journal write and the last acknowledgement. */
   #writtenAtMs = 0;
   #safeAtMs = 0;
-  /** All that ever were: the one with number n is at n - 1. */
+  /** All lives so far. Life number n is at index n - 1. */
   readonly #lives: Life[] = [];
-  /** Those that this node has now, by partition. */
+  /** The current lives, by partition. */
   readonly #present = new Map<number, Life>();
   #values = 0;
   #folder!: DataFolder;
@@ -131,7 +138,7 @@ export class DiskWorld {
     this.#dropShare = this.#random.pick([0.02, 0.1, 0.4]);
   }
 
-  /** So many processes, one after the other. Throws if one is given back what it shouldn't be. */
+  /** Runs `processes` processes in sequence. Throws if one recovers an invalid state. */
   async run(processes: number): Promise<void> {
     let verdict: Verdict = { safeBeforeMs: 0, endedBeforeMs: 0 };
     for (let i = 0; i < processes; i++) verdict = await this.#process(verdict);
@@ -158,7 +165,7 @@ export class DiskWorld {
     };
     this.#folder = await this.#sim.settle(DataFolder.open(options, loader), 60_000);
     for (let partition = 0; partition < partitions; partition++) this.#judge(partition, loader, verdict);
-    // One that rots does nothing else, or nobody could say what it must give back.
+    // A corrupting disk gets no other faults, or the expected state would be unknowable.
     const isOftenFull = !this.#rots && this.#random.chance(0.2);
     disk.faults = this.#rots ? calmDisk : this.#random.pick([calmDisk, calmDisk, failingDisk, slowDisk]);
     // A node whose disk fails ends.
@@ -175,7 +182,7 @@ export class DiskWorld {
     try {
       if (end === "closed") await this.#sim.settle(this.#folder.close(), 60_000);
     } catch {
-      // What had failed before was noticed only now.
+      // An earlier failure surfaced only during close.
       end = "killed";
     }
     node.crash();
@@ -186,12 +193,12 @@ export class DiskWorld {
     return this.#verdict(end, isSteady);
   }
 
-  /** `isSteady`: what nobody waited for was written soon all the same. */
+  /** `isSteady` means that the disk promptly wrote even the changes that no caller waited for. */
   #verdict(end: string, isSteady: boolean): Verdict {
     const { nowMs } = this.#sim;
     if (this.#rots) {
       for (let left = this.#random.integer(0, 2); left > 0; left--) this.#disk.rot(/^(journal|parts)/);
-      // Nothing tells that the last frames were ever on the disk.
+      // Nothing on the disk proves that the last frames were ever written, so their loss is undetectable.
       const toldMs = this.#fsync === "never" || !isSteady ? 0 : this.#writtenAtMs - unsyncedMs;
       return { safeBeforeMs: toldMs, endedBeforeMs: toldMs };
     }
@@ -200,12 +207,12 @@ export class DiskWorld {
       return { safeBeforeMs: nowMs, endedBeforeMs: isSteady ? nowMs - underWayMs : 0 };
     }
     if (this.#fsync === "never") return { safeBeforeMs: 0, endedBeforeMs: 0 };
-    // While the disk did nothing, writes waited, but for what was on its way.
+    // While the disk stalled, new writes were blocked. Only those already in flight are at risk.
     if (!isSteady) return { safeBeforeMs: this.#safeAtMs - unsyncedMs - 1_000, endedBeforeMs: 0 };
     return { safeBeforeMs: nowMs - unsyncedMs, endedBeforeMs: nowMs - unsyncedMs };
   }
 
-  /** Compares what came back of a partition with what it was, and goes on with it. */
+  /** Checks a recovered partition against the model, then continues from the recovered state. */
   #judge(partition: number, loader: Loader, verdict: Verdict): void {
     const found = loader.loaded.get(partition);
     const present = this.#present.get(partition);
@@ -221,7 +228,7 @@ export class DiskWorld {
       const had = `${present?.writes.length} writes of life ${present?.number}`;
       throw new Error(`partition ${partition} had ${had}: ${wrong}; it has ${found?.lsn} of ${found?.life}`);
     }
-    // It may have come back because its end wasn't on the disk: it ends again.
+    // A dropped partition may reappear if the drop wasn't durable. Drop it again.
     if (life !== undefined && life !== present) life.endedAtMs = this.#sim.nowMs;
     this.#goOn(partition, present, life === present && isWhole === true ? found : undefined);
   }
@@ -237,7 +244,7 @@ export class DiskWorld {
     this.seen.writes += found.lsn;
     this.seen.lostWrites += present.writes.length - found.lsn;
     present.writes = present.writes.slice(0, found.lsn);
-    // What was read is on the disk itself from then on, though nothing may tell so when it rots.
+    // Recovered data is durable from now on, although after corruption there may be no record that proves it.
     const safeAtMs = this.#rots ? this.#sim.nowMs : 0;
     for (const write of present.writes) write.safeAtMs = safeAtMs;
     present.keptAtMs = safeAtMs;
@@ -282,7 +289,7 @@ export class DiskWorld {
       journal.add(FrameKind.note, partition, about);
       return;
     }
-    // It comes with what another node had.
+    // Simulate a partition that arrives with another node's data.
     for (let i = this.#random.integer(0, 50); i > 0; i--) this.#change(life, nowMs);
     void checkpoints.request(partition).then((isThere) => {
       if (isThere) life.keptAtMs = this.#sim.nowMs;
@@ -295,7 +302,7 @@ export class DiskWorld {
     this.#folder.checkpoints.drop(life.partition);
   }
 
-  /** Some writes in one turn. */
+  /** Makes several writes in one tick. */
   #write(): void {
     const { journal } = this.#folder;
     const promised: (() => void)[] = [];
@@ -356,9 +363,9 @@ export class DiskWorld {
   }
 }
 
-/** What came back must be what the partition had at some time. */
+/** Checks that the recovered state is one that the partition once had. */
 function whatIsWrong(partition: number, life: Life | undefined, found: Loaded): string | undefined {
-  // Its begin was kept, and no more.
+  // Only the partition's begin record survived.
   if (found.life === 0 && found.lsn === 0) return undefined;
   if (life?.partition !== partition || found.lsn > life.writes.length) return "it never was that";
   const data = new Map(life.writes.slice(0, found.lsn).map(({ key, value }) => [key, value]));

@@ -5,26 +5,31 @@ import type { Random } from "./random.ts";
 import { calmDisk, SimDisk } from "./sim-disk.ts";
 import type { SimNode, Simulation } from "./sim-runtime.ts";
 
-/** So that files come and go, and checkpoints are written, within the seconds of a run. */
+/** Small enough that journals rotate and checkpoints are written within a run of a few seconds. */
 const journalBytesMin = [4_096, 16_384, 65_536] as const;
-/** Of what wasn't synced, how much is there after a loss of power. */
+/** The share of unsynced data that survives a power loss. */
 const keptShares = [0, 0.5, 0.95, 1] as const;
 const failingDisk = { ...calmDisk, failedWrite: 1, failedSync: 1 };
 
 export class Disks {
   readonly fsync: Fsync;
-  /** By host: entries on a disk end by the clock of its machine, which is as wrong for the next process. */
+  /**
+   * Wall-clock skew by host. Entries on disk expire by the host's clock, so the skew must survive a restart.
+   */
   readonly wallSkewMs = new Map<string, number>();
   /** For the nodes that start from now on. */
   attic: Pick<DataOptions, "atticBytesMax" | "atticFull"> = {};
   readonly #random: Random;
   readonly #violation: (kind: string, what: string) => void;
   readonly #disks = new Map<string, SimDisk>();
-  /** By host, when its processes ended since one was up: what the first of them wrote the next ones may never have synced. */
+  /**
+   * By host, the exit times of its processes since a node was last up there. Later processes may never have
+   * synced what the first one wrote.
+   */
   readonly #endsMs = new Map<string, number[]>();
   readonly #losses = new Map<string, number[]>();
   readonly #everFailed = new Set<string>();
-  /** By host whose disk fails, what its node does then. */
+  /** By host with a failing disk, the callback for when its node notices. */
   readonly #failing = new Map<string, () => void>();
 
   constructor(sim: Simulation, fsync: Fsync, violation: (kind: string, what: string) => void) {
@@ -37,7 +42,7 @@ export class Disks {
   mount(process: SimNode): DataOptions {
     const { host } = process;
     const disk = this.of(host);
-    // Whoever starts a node has seen to its disk.
+    // Assume that the operator repaired the disk before starting the node.
     disk.faults = calmDisk;
     this.#failing.delete(host);
     const mounted = disk.mount(process.runtime);
@@ -58,31 +63,37 @@ export class Disks {
     };
   }
 
-  /** Whether it ever did. */
+  /** Whether the host's disk has ever failed. */
   hasFailed(host: string): boolean {
     return this.#everFailed.has(host);
   }
 
-  /** From now on the host's disk takes nothing, until a process starts there. `noticed`: by the node that has it. */
+  /**
+   * Fails all writes and syncs on the host until a new process starts there. Calls `noticed` when the node
+   * detects the failure.
+   */
   fail(host: string, noticed: () => void): void {
     this.#everFailed.add(host);
     this.#failing.set(host, noticed);
     this.of(host).faults = failingDisk;
   }
 
-  /** Its process has ended. */
+  /** The host's process must have exited already. */
   cutPower(host: string): void {
     this.of(host).cutPower(this.#random.pick(keptShares));
     if (this.fsync === "always") return;
     this.#losses.set(host, [...this.#endsMs.get(host)!]);
   }
 
-  /** When the host's processes ended whose last writes its disk may lack, since one was up. */
+  /**
+   * The exit times of processes whose last writes may be missing from the disk, since a node was last up on
+   * the host.
+   */
   lossesOf(host: string): readonly number[] {
     return this.#losses.get(host) ?? [];
   }
 
-  /** A node is up there, with all that its disk has. */
+  /** Records that a node is up on the host and has loaded its disk. */
   isUp(host: string): void {
     this.#losses.delete(host);
     this.#endsMs.delete(host);
@@ -92,7 +103,7 @@ export class Disks {
     return [...this.#disks.values()];
   }
 
-  /** No process may be running there. Undefined: by an empty one. */
+  /** Replaces the host's disk, with an empty one if `disk` is undefined. No process may be running there. */
   replace(host: string, disk: SimDisk | undefined): void {
     if (disk === undefined) this.#disks.delete(host);
     else this.#disks.set(host, disk);

@@ -1,4 +1,4 @@
-/** Something that a client has asked for, on its way, until it is known what has become of it. */
+/** Tracks one client request from its invocation until its outcome is recorded. */
 import type { Ask } from "./asks.ts";
 import type { Clients } from "./clients.ts";
 import type { ClusterNode } from "./cluster.ts";
@@ -6,7 +6,7 @@ import type { Asked, Pipeline } from "./history.ts";
 import type { Step } from "./linearizability.ts";
 import type { Asker, Reply } from "./redis-client.ts";
 
-/** What an error ends in if it doesn't say for sure that nothing was done. */
+/** The suffix of error messages whose outcome is unknown. */
 const mayHaveHappened = "(it may have been carried out)";
 
 export class Exchange implements Asker, Asked {
@@ -21,7 +21,10 @@ export class Exchange implements Asker, Asked {
   #replies: Reply[] = [];
   #isOver = false;
 
-  /** `ended`: it has its replies, or will never have them; then {@link settle} is to be called, or it is sent {@link again}. */
+  /**
+   * `ended` is called when all replies have arrived or are lost. It must call {@link settle}, or
+   * {@link again} to resend.
+   */
   constructor(
     clients: Clients,
     client: string,
@@ -46,12 +49,14 @@ export class Exchange implements Asker, Asked {
     return this.#clients.cluster.sim.nowMs - this.#fromMs;
   }
 
-  /** The first of the replies that is one. */
+  /** The first error reply, if any. */
   get error(): string | undefined {
     return this.#replies.find(isError)?.text;
   }
 
-  /** Of each step; undefined if there was an error, or nothing was carried out as a watched key had changed. */
+  /**
+   * One reply per step. Undefined after an error, or if nothing was executed because a watched key changed.
+   */
   get results(): readonly Reply[] | undefined {
     if (this.#replies.length < this.ask.requests.length || this.error !== undefined) return undefined;
     const results = this.ask.repliesOf(this.#replies);
@@ -67,14 +72,14 @@ export class Exchange implements Asker, Asked {
     this.#end();
   }
 
-  /** It goes to another node: where it was, nothing has been done. */
+  /** Prepares a retry on `node`. The previous attempt must have had no effect. */
   again(node: ClusterNode): void {
     this.node = node;
     this.#replies = [];
     this.#isOver = false;
   }
 
-  /** Writes down what has become of it. */
+  /** Records the outcome in the history. */
   settle(): void {
     const { history } = this.#clients;
     this.#close();
@@ -88,12 +93,12 @@ export class Exchange implements Asker, Asked {
       return;
     }
     const why = error ?? this.ask.repliesOf(this.#replies)?.find(isError)?.text;
-    // Called off: a watched key has changed.
+    // The transaction aborted because a watched key changed.
     if (why === undefined) return;
     this.#fail(why, why.endsWith(mayHaveHappened) || !history.isWhole(this.ask));
   }
 
-  /** Of a call of the library: `steps` have their results. */
+  /** Records a successful library call. `steps` include their results. */
   completed(steps: readonly Step[]): void {
     this.#isOver = true;
     this.#close();

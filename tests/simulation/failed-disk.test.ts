@@ -1,4 +1,7 @@
-/** A node whose disk fails goes on from memory: what it acknowledges then must not depend on what that disk has. */
+/**
+ * A node whose disk fails keeps serving from memory. Writes acknowledged after that must not depend on the
+ * failed disk.
+ */
 import { expect, test } from "vitest";
 import { Cluster } from "./cluster.ts";
 import { Simulation } from "./sim-runtime.ts";
@@ -32,7 +35,7 @@ test.each(["everysec", "always"] as const)(
     expect(sim.nowMs - failedAtMs).toBeLessThan(300);
     expect(isNoticed).toBe(true);
     for (const node of [one, two]) cluster.kill(node);
-    // Longer than it waits for the other one's disk if it has all of its own.
+    // Wait longer than n1 would wait for n2's disk if its own were complete.
     await start("n1");
     await sim.run(sim.nowMs + 100_000);
     const back = await start("n2");

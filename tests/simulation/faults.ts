@@ -1,21 +1,21 @@
-/** Does to the cluster what a schedule says. */
+/** Injects a schedule's faults into the simulated cluster. */
 import type { Cluster, ClusterNode } from "./cluster.ts";
 import type { Health } from "./health.ts";
 import { Outages } from "./outages.ts";
 import { type Fault, formatFault } from "./schedule.ts";
 
 const nodesMaxUsual = 6;
-/** Longer than this, a disturbance counts as a failure: a renewal or three pings may be missing. */
+/** A longer fault counts as a node failure, because a lease renewal or three pings may be missed. */
 const harmlessMsMax = 800;
-/** If the store answers for so long, every member that reaches it has noticed that its data is gone. */
+/** Once a wiped store has been available for this long, every connected member has noticed the data loss. */
 const noticedMs = 2_000;
 
 export interface FaultsOptions {
-  /** More don't join; absent: a few. */
+  /** The maximum cluster size. Default: 6. */
   readonly nodesMax?: number | undefined;
   readonly cluster: Cluster;
   readonly health: Health;
-  /** Nothing is done that would make more nodes fail than the cluster is to survive. */
+  /** Skips faults that would fail more nodes than the cluster is guaranteed to survive. */
   readonly careful: boolean;
   violation(kind: string, what: string): void;
 }
@@ -25,7 +25,7 @@ export class Faults {
   readonly #cluster: Cluster;
   readonly #health: Health;
   readonly #outages: Outages;
-  /** What ends each of the faults under way. */
+  /** For each active fault, the function that ends it. */
   readonly #ends = new Set<() => void>();
   readonly #cuts = new Map<string, number>();
   readonly #pauses = new Map<ClusterNode["process"], number>();
@@ -45,7 +45,7 @@ export class Faults {
     });
   }
 
-  /** How many faults were carried out. */
+  /** The number of faults injected so far. */
   get done(): number {
     return this.#done;
   }
@@ -60,7 +60,7 @@ export class Faults {
     );
   }
 
-  /** A node starts, whatever there is. */
+  /** Starts a new node unconditionally. */
   startOne(): void {
     this.#cluster.start(`n${++this.#serial}`);
   }
@@ -75,12 +75,12 @@ export class Faults {
     return started > 0 ? undefined : "enough nodes";
   }
 
-  /** Everything that is under way ends. */
+  /** Ends all active faults. */
   heal(): void {
     for (const end of [...this.#ends]) end();
   }
 
-  /** Says why the fault was left out, if it was. */
+  /** Injects the fault, or returns the reason for skipping it. */
   #carryOut(fault: Fault): string | undefined {
     const { disks, network, store } = this.#cluster;
     const { forMs } = fault;
@@ -170,7 +170,7 @@ export class Faults {
         store.wipe();
         return undefined;
       case "table-spoil":
-        // As after a loss, only the nodes know the table.
+        // As after a wipe, only the nodes still have the partition map.
         if (this.#options.careful && !this.#health.mayWipe()) return "too much has failed";
         if (this.#cluster.nodes.some(({ state }) => state === "starting")) return "a node is starting";
         this.#health.wiped();
@@ -185,9 +185,11 @@ export class Faults {
     const node = up[fault.node % up.length]!;
     if (this.#options.careful && !this.#health.remains([node.id])) return "nobody well would stay";
     if (this.#options.careful && this.#health.wouldTear(node.id)) return "either of two might give up";
-    // Nor would it know of those that wait until they reach it: it would leave as the last.
+    // A node that is cut off also wouldn't know of nodes waiting to reach it, and would leave as if it were
+    // the last.
     if (this.#options.careful && this.#health.isTorn) return "it may be the one of two that has everything";
-    // With it may go the last that isn't in an owner's zone: then a partition is to have one copy less.
+    // It may be the last node outside an owner's zone, in which case the partition is planned with one
+    // replica fewer.
     if (this.#options.careful && this.#cluster.hasZones && this.#health.hasFailures) {
       return "the others may all be in one zone";
     }
@@ -201,12 +203,12 @@ export class Faults {
     return noticedMs - (this.#health.answeredSinceWipeMs ?? noticedMs);
   }
 
-  /** A disturbance of one node, that is a failure if it takes long. */
+  /** A fault of one node, which counts as a failure if it lasts long enough. */
   #one(fault: Fault, silent: boolean, begin: (node: ClusterNode) => () => void): string | undefined {
     return this.#withNode(fault, (node) => this.#disturb([[node.id]], fault, silent, () => begin(node)));
   }
 
-  /** Cuts a node off from all others. Of two that are left, the one that goes on may be either. */
+  /** Cuts a node off from all others. If only two are left, either one may be the survivor. */
   #cutOff(fault: Fault, way: Way, storeToo = false): string | undefined {
     return this.#withNode(fault, (node) => {
       const others = this.#others(node).map(({ id }) => id);
@@ -223,7 +225,10 @@ export class Faults {
     });
   }
 
-  /** The node lives, but its address tells all others that it doesn't; perhaps it can't be asked for through the store either. */
+  /**
+   * The node keeps running, but connections to its address suggest that it has exited. With `storeToo`, its
+   * presence can't be checked through the store either.
+   */
   #misaddress(fault: Fault, how: "reject" | "astray", storeToo = false): string | undefined {
     return this.#withNode(fault, (node) => {
       const others = this.#others(node).map(({ id }) => id);
@@ -239,7 +244,7 @@ export class Faults {
     });
   }
 
-  /** A node starts whose address is wrong for all others: they go on as if it weren't there. */
+  /** Starts a node whose address doesn't work for the others. They must continue as if it didn't exist. */
   #joinAstray({ forMs }: Fault): string | undefined {
     const end = this.#hide(`n${this.#serial + 1}`, "astray");
     const skipped = this.join(1);
@@ -293,7 +298,7 @@ export class Faults {
     });
   }
 
-  /** `sides`: any one of them may be the one that fails. */
+  /** Any one of `sides` may be the side that fails. */
   #disturb(
     sides: readonly (readonly string[])[],
     { forMs }: Fault,
@@ -307,7 +312,7 @@ export class Faults {
     const weight = Math.min(...sides.map((side) => side.length));
     const isBridged = sides.length === 2 && health.mayBridge(ids);
     const isTotal = !harmless && !sides.every((side) => health.mayFail(side, { silent, weight }));
-    // Disks have everything, also those of nodes that are taken for dead while they live.
+    // With disks no data is lost, even on nodes that are wrongly declared dead.
     if (isTotal && this.#options.careful && this.#cluster.disks === undefined) return "too much has failed";
     const failure = { silent, weight, isTear, isBridged, isTotal };
     const recover = harmless ? health.touch(ids) : health.fail(ids, failure);
@@ -361,7 +366,7 @@ export class Faults {
     return this.#cluster.nodes.filter((other) => other !== node);
   }
 
-  /** All that there are and that may still come while the fault lasts. */
+  /** All other hosts, including those that may join while the fault lasts. */
   #hostsBut(id: string): string[] {
     const all = Array.from({ length: this.#serial + this.#nodesMax }, (_, i) => `n${i + 1}`);
     return all.filter((host) => host !== id);
@@ -379,7 +384,7 @@ export class Faults {
     });
   }
 
-  /** Ends the fault after that time, or when all of them are to end. */
+  /** Calls `end` after `forMs`, or earlier when all faults are healed. */
   #until(forMs: number, end: () => void): void {
     const once = (): void => {
       if (this.#ends.delete(once)) end();

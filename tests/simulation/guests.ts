@@ -1,4 +1,4 @@
-/** Processes that join the cluster as clients: they come and go all the time, and no partition may move for that. */
+/** Client nodes that constantly join and leave the cluster. This must never move a partition. */
 import type { Table } from "../../src/ring/partition-map/partition-map.ts";
 import type { Cluster, ClusterNode } from "./cluster.ts";
 import type { Random } from "./random.ts";
@@ -26,7 +26,7 @@ export class Guests {
     this.#options = options;
   }
 
-  /** One after the other until {@link end}. */
+  /** Keeps starting client nodes until {@link end} is called. */
   begin(): void {
     const { cluster, random } = this.#options;
     cluster.sim.schedule(random.between(...betweenMs), () => {
@@ -36,7 +36,7 @@ export class Guests {
     });
   }
 
-  /** Nobody comes any more; who is there stays until it goes by itself. */
+  /** Stops starting client nodes. Running ones stay until their scheduled exit. */
   end(): void {
     this.#isOver = true;
   }

@@ -1,6 +1,6 @@
 /**
- * Keeps account of what has been done to the nodes: which of them may have failed as far as the others can tell, so that
- * no more fail at once than the cluster promises to survive, and which operations had a reason not to be answered.
+ * Tracks the injected faults and which nodes may look failed to the others. This keeps concurrent failures
+ * within what the cluster guarantees to survive, and decides which failed operations are excused.
  */
 import {
   isAtRest,
@@ -12,26 +12,31 @@ import {
 import { type Cluster, type ClusterNode, leaseMs } from "./cluster.ts";
 
 const tickMs = 100;
-/** After a failure has ended, until what it set off has been decided: a declaration of death under way, say. */
+/** The time after a failure ends for its consequences to finish, such as marking a node dead. */
 const settleMs = 2_500;
 /** Disturbances that follow one another more closely than this add up to a long one. */
 const restMs = 2_000;
-/** From the store's return until leases are renewed, the dead buried and what waited has been carried out. */
+/**
+ * The time from the store's return until leases are renewed, failed nodes are marked dead and waiting
+ * operations have run.
+ */
 const recoveryMs = 2 * leaseMs + 4_000;
 
-/** Two that are cut off from each other for so long have told the others, and these have planned. */
+/**
+ * Within this time, two nodes that can't reach each other have reported it and placement has been replanned.
+ */
 const placedWithinMs = 7_000;
 
-/** Something that makes nodes fail. It counts until the cluster has all its copies again. */
+/** A fault that makes nodes fail. It counts until the cluster is fully replicated again. */
 interface Failure {
   readonly ids: readonly string[];
-  /** How many nodes count as failed: a link that is cut for long costs one of its two. */
+  /** How many nodes count as failed. A long cut of a link counts as one of its two ends. */
   readonly weight: number;
-  /** Others can't tell it from a cut link, and ask who can reach whom. */
+  /** The other nodes can't distinguish it from a cut link, so they compare which nodes can reach which. */
   readonly silent: boolean;
-  /** The only two that are members, or that are well, are cut off from each other. */
+  /** The only two members, or the only two healthy ones, are cut off from each other. */
   readonly isTear: boolean;
-  /** Two are cut off from each other, and reach all the others: both stay members, and serve. */
+  /** Two nodes are cut off from each other but reach all others, so both stay members and keep serving. */
   readonly isBridged: boolean;
   /** Partitions wait until nodes are back with their disks. */
   readonly isTotal: boolean;
@@ -40,7 +45,10 @@ interface Failure {
 }
 
 export class Health {
-  /** In a run without a budget: something happened after which even a table that shows no loss proves nothing. */
+  /**
+   * In a run without a failure budget: faults have combined so that data may be lost even if the partition
+   * map shows no loss.
+   */
   overstepped = false;
   readonly #cluster: Cluster;
   readonly #published: () => Table | undefined;
@@ -63,19 +71,22 @@ export class Health {
     this.#tick();
   }
 
-  /** How many nodes the published table has, without those that are dead or leave. */
+  /** The number of members in the published map, excluding dead and leaving ones. */
   get members(): number {
     const leaves = (id: string): boolean =>
       this.#cluster.nodes.some((node) => node.id === id && node.state === "leaving");
     return this.#published()?.members.filter(({ dead, id }) => dead === "" && !leaves(id)).length ?? 0;
   }
 
-  /** How many members are up, and not taken for dead. */
+  /** The number of members that are up and not suspected of failure. */
   get well(): number {
     return this.#cluster.up.filter(({ id }) => this.#holds(id)).length;
   }
 
-  /** Short of a failure, if it is short and each of the nodes has had time to recover from the last. */
+  /**
+   * Whether a short fault would stay below a failure, because each of the nodes has recovered from its last
+   * one.
+   */
   isHarmless(ids: readonly string[]): boolean {
     return ids.every((id) => {
       const touch = this.#touches.get(id);
@@ -99,8 +110,8 @@ export class Health {
   }
 
   /**
-   * Whether every partition keeps a copy if all of `ids` fail now, besides those that have. Nodes that nobody can reach
-   * decide among themselves who goes on, so of them no more than `backups` at once.
+   * Whether every partition keeps a copy if `ids` fail now, in addition to the current failures. Unreachable
+   * nodes decide among themselves which side continues, so at most `backups` of them may fail at once.
    */
   mayFail(ids: readonly string[], { silent, weight }: { silent: boolean; weight: number }): boolean {
     if (this.#wipe !== undefined || !this.remains(ids)) return false;
@@ -113,7 +124,7 @@ export class Health {
     return table === undefined || table.rows.every((row) => this.#survives(row, ids));
   }
 
-  /** Some node may have failed, and not all copies may be there again. */
+  /** Whether a node may have failed and replication may not be fully restored. */
   get hasFailures(): boolean {
     return this.#failures.size > 0;
   }
@@ -122,18 +133,21 @@ export class Health {
     return [...this.#failures].some(({ isTear }) => isTear);
   }
 
-  /** Whether, without that node, only two stay of which one may be cut off: then either may be the one that gives itself up. */
+  /**
+   * Whether removing the node would leave only two, one of which may be cut off. Either of those might then
+   * fence itself.
+   */
   wouldTear(id: string): boolean {
     const stay = this.#cluster.nodes.filter((node) => node.id !== id && node.state !== "leaving");
     return stay.length <= 2 && [...this.#failures].some(({ silent }) => silent);
   }
 
-  /** Whether, without `ids`, somebody stays to whom copies can go. */
+  /** Whether a healthy member outside `ids` remains to receive replicas. */
   remains(ids: readonly string[]): boolean {
     return this.#cluster.up.some(({ id }) => !ids.includes(id) && this.#holds(id));
   }
 
-  /** A failure of these nodes begins; what is returned ends it. */
+  /** Records the start of a failure of these nodes. Returns a function that ends it. */
   fail(
     ids: readonly string[],
     {
@@ -155,12 +169,14 @@ export class Health {
     };
   }
 
-  /** Only the nodes know the table then: none of them may fail too. */
+  /** After a wipe only the nodes have the partition map, so none of them may fail at the same time. */
   mayWipe(): boolean {
     return this.#failures.size === 0 && this.#cluster.store.answers;
   }
 
-  /** For how long the store has answered since it lost its data; undefined if all is as it was before. */
+  /**
+   * How long the store has been available since it was wiped. Undefined if there is no wipe to recover from.
+   */
   get answeredSinceWipeMs(): number | undefined {
     return this.#wipe && this.#answeredSinceWipeMs;
   }
@@ -179,13 +195,17 @@ export class Health {
     this.#sample();
   }
 
-  /** What is wrong once two have been cut off from each other for long, and nothing else: copies are still to lie at both, though others could have them. */
+  /**
+   * Checks placement when a long cut between `a` and `b` is the only fault. Returns a violation message if
+   * one is still planned as a replica for the other although other nodes are available, and otherwise an
+   * empty string.
+   */
   misplaced(a: string, b: string): string {
     const table = this.#published();
     const { backups, hasZones } = this.#cluster;
     const [failure] = this.#failures;
     const isThis = failure?.isBridged === true && [a, b].every((id) => failure.ids.includes(id));
-    // Whoever has come since then has had to find out too.
+    // A node that started during the cut needs its own time to detect it.
     const since = this.#cluster.up.filter(({ id }) => id === a || id === b).map(({ upSinceMs }) => upSinceMs);
     const fromMs = Math.max(failure?.fromMs ?? 0, ...since);
     const isLong = isThis && failure.endedAtMs > this.#nowMs && this.#nowMs - fromMs >= placedWithinMs;
@@ -203,33 +223,36 @@ export class Health {
       : `partition ${partition} is to lie at ${a} and ${b}, which can't reach each other`;
   }
 
-  /** Whether the others may have taken the node for dead. */
+  /** Whether the other nodes may consider this one dead. */
   mayBeGivenUp(id: string): boolean {
     for (const { ids, isBridged } of this.#failures) {
-      // Whatever else fails meanwhile may be the bridge.
+      // Any concurrent failure may affect the node that bridges the cut.
       if (ids.includes(id) && !(isBridged && this.#failures.size === 1)) return true;
     }
     return this.#wipe !== undefined;
   }
 
-  /** Whether these are two, and a member that is well reaches both, should they be cut off from each other now. */
+  /**
+   * Whether `ids` is a pair that a healthy third member would bridge if they were cut off from each other
+   * now.
+   */
   mayBridge(ids: readonly string[]): boolean {
     return ids.length === 2 && this.#failures.size === 0 && this.remains(ids);
   }
 
-  /** Whether all is well with the node as far as anybody can tell. */
+  /** Whether no current failure or store wipe affects the node. */
   isSound(id: string): boolean {
     for (const { ids } of this.#failures) if (ids.includes(id)) return false;
     return this.#wipe === undefined;
   }
 
-  /** Whether an operation that failed had a reason to, and isn't to be judged. */
+  /** Whether the injected faults excuse an operation's failure. */
   excuses(node: string, partition: number, fromMs: number, untilMs: number): boolean {
     const since = fromMs - tickMs;
     if (this.#totalAtMs >= since) return true;
     if ((this.#impairedAtMs.get(node) ?? Number.NEGATIVE_INFINITY) >= since) return true;
     if (this.#troubledAtMs[partition]! >= since) return true;
-    // One thing at a time is waited for; two may take longer together than anyone waits.
+    // The deadline covers one fault at a time. Two overlapping faults may outlast it.
     return this.#begins.filter((atMs) => atMs >= fromMs - recoveryMs && atMs <= untilMs).length >= 2;
   }
 
@@ -264,13 +287,13 @@ export class Health {
         row.backups.length === row.wanted.length &&
         row.wanted.every((id) => row.backups.includes(id)) &&
         [row.owner, ...row.backups].every((id) => this.#holds(id)) &&
-        // The store may have gone in the moment in which it took the table, before anyone heard of it.
+        // The store may have failed right after accepting the map, before any node saw it.
         nodes.some(({ cache }) => (cache?.ring.table.rows[partition]?.term ?? 0) >= row.term);
       if (!steady) this.#troubledAtMs[partition] = this.#nowMs;
     });
   }
 
-  /** Failures are over once the cluster has all its copies again, and knows who its members are. */
+  /** Clears ended failures once the cluster is fully replicated and its membership is current. */
   #settle(): void {
     if (this.#failures.size === 0 && this.#wipe === undefined) return;
     const table = this.#published();
@@ -294,13 +317,16 @@ export class Health {
     return member?.dead === "" && member.incarnation === cache?.ring.incarnation;
   }
 
-  /** Whether the published member may be a process that runs; one that is just starting may be a member already. */
+  /**
+   * Whether the member in the published map may be running. A node that is still starting may already be a
+   * member.
+   */
   #mayRun(id: string): boolean {
     const node = this.#cluster.nodes.find((each) => each.id === id);
     return node !== undefined && (node.cache === undefined || this.#isMember(node));
   }
 
-  /** Certainly. */
+  /** Whether the node is certainly a running, healthy member. */
   #holds(id: string): boolean {
     const node = this.#cluster.nodes.find((each) => each.id === id);
     return node !== undefined && this.#isMember(node) && this.isSound(id);
@@ -310,13 +336,16 @@ export class Health {
     if (row.owner === "") return true;
     const named = [row.owner, ...row.backups];
     if (!named.some((id) => ids.includes(id) && this.#mayRun(id))) return true;
-    // An owner that fails may have dropped an extra copy by a write that is still on its way.
+    // A failing owner may have dropped a surplus replica with a map update that is still in flight.
     const ownerStays = this.#holds(row.owner) && !ids.includes(row.owner);
     const certain = ownerStays ? named : row.backups.filter((id) => row.wanted.includes(id));
     return certain.some((id) => !ids.includes(id) && this.#holds(id) && !this.#mayBeDropped(id));
   }
 
-  /** It leaves, and perhaps nobody else is in another zone than the owner: then that drops it and goes on with one copy less. */
+  /**
+   * A leaving replica may be the only node outside its owner's zone. The owner then drops it and continues
+   * with one replica fewer.
+   */
   #mayBeDropped(id: string): boolean {
     return (
       this.#cluster.hasZones && this.#cluster.nodes.some((node) => node.id === id && node.state === "leaving")

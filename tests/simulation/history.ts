@@ -1,16 +1,16 @@
-/** What clients asked and were told, for the judge. */
+/** Records the clients' requests and results for the linearizability checker. */
 import { type Ask, answered, valueAfter } from "./asks.ts";
 import type { Keys, Values } from "./keys.ts";
 import type { Operation, Step } from "./linearizability.ts";
 import type { Reply } from "./redis-client.ts";
 import type { Value } from "./register.ts";
 
-/** Requests that a connection has sent in one go: those with the same keys are carried out in their order. */
+/** Requests pipelined on one connection. Those on the same key must execute in order. */
 export class Pipeline {
   /** By key: the last write, and what has been read since. */
   readonly #last = new Map<string, { write: Operation | undefined; reads: Operation[] }>();
 
-  /** What was certainly carried out before a request with these steps. */
+  /** The operations that must have executed before a request with these steps. */
   before(steps: readonly Step[]): Operation[] {
     return steps.flatMap((step) => {
       const last = this.#last.get(step.on);
@@ -34,7 +34,7 @@ function isRead({ kind }: Step): boolean {
   return kind === "get" || kind === "has" || kind === "still";
 }
 
-/** When something was asked, and of whom. */
+/** A request with its client and invocation time. */
 export interface Asked {
   readonly client: string;
   readonly ask: Ask;
@@ -67,7 +67,7 @@ export class History {
     );
   }
 
-  /** `steps` have their results. */
+  /** Records a successful request. `steps` include their results. */
   completed({ client, ask, invokedAt, pipeline }: Asked, steps: readonly Step[], completedAt: number): void {
     for (const step of steps) {
       const after = valueAfter(step);
@@ -89,12 +89,12 @@ export class History {
     }
   }
 
-  /** Whether it happens at one moment, or not at all. */
+  /** Whether the whole request is atomic. */
   isWhole(ask: Ask): boolean {
     return this.#parts(ask, ask.steps).length === 1;
   }
 
-  /** It may have been carried out, and may still be. */
+  /** Records a request that may have executed, or may still execute. */
   unknown({ client, ask, invokedAt }: Asked): void {
     for (const [key, together] of this.#parts(ask, ask.steps)) {
       if (together.every(isRead)) continue;
@@ -103,7 +103,7 @@ export class History {
     }
   }
 
-  /** By object, the steps that happen at one moment. */
+  /** Splits the steps into atomic groups, each with the name of its object. */
   #parts({ unit }: Ask, steps: readonly Step[]): (readonly [key: string, steps: Step[]])[] {
     const parts: (readonly [string, Step[]])[] = [];
     const byUnit = new Map<string, Step[]>();

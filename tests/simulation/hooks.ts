@@ -1,4 +1,7 @@
-/** Applications with hooks: whether each has a partition only while the ring says so, and no two have one at a time. */
+/**
+ * Checks the `onOwn` and `onRelease` hooks: an application holds a partition only while its node owns it, and
+ * no two hold the same one at once.
+ */
 
 import { sleep } from "../../src/base/runtime.ts";
 import type { PartitionsHook } from "../../src/ring/ownership/ownership.ts";
@@ -6,7 +9,7 @@ import type { ClusterNode } from "./cluster.ts";
 import type { Random } from "./random.ts";
 import type { SimNode } from "./sim-runtime.ts";
 
-/** Most hooks have nothing to wait for, some a little, few long. */
+/** Most hooks return immediately, some wait briefly and a few wait a long time. */
 const waitChance = 0.3;
 const longChance = 0.02;
 const waitMsMax = 30;
@@ -18,7 +21,10 @@ type State = "owning" | "owned" | "releasing";
 export class Hooks {
   readonly #random: Random;
   readonly #violation: (kind: string, what: string) => void;
-  /** By process and partition, from the begin of `onOwn` to the end of `onRelease`; a process without hooks isn't in it. */
+  /**
+   * By process and partition, from the start of `onOwn` to the end of `onRelease`. Processes without hooks
+   * have no entry.
+   */
   readonly #states = new WeakMap<SimNode, Map<number, State>>();
 
   constructor(random: Random, violation: (kind: string, what: string) => void) {
@@ -61,7 +67,7 @@ export class Hooks {
     return this.#states.get(process)?.has(partition) === true;
   }
 
-  /** Whether the application knows that the partition is served there. */
+  /** Whether `onOwn` has finished for the partition. Always true for a process without hooks. */
   isReady({ process }: ClusterNode, partition: number): boolean {
     const states = this.#states.get(process);
     return states === undefined || states.get(partition) === "owned";

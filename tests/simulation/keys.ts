@@ -1,28 +1,28 @@
 /** The keys and values of a run. */
 import { partitionOf, slotOf } from "../../src/ring/partition-map/slots.ts";
 
-/** What long values end in. */
+/** The character that pads long values. */
 const padding = "~";
 
-/** Keys that are judged as one object, since what is asked of all of them can happen at one moment. */
+/** Keys that are checked as one object, because an operation on all of them can be atomic. */
 export interface Group {
   readonly name: string;
   readonly keys: readonly string[];
-  /** Else they are of one partition only, where a transaction still happens at one moment. */
+  /** If false, the keys share only a partition, within which a transaction is still atomic. */
   readonly isOneSlot: boolean;
 }
 
 export class Keys {
-  /** Each holds any value. */
+  /** Keys that hold arbitrary strings. */
   readonly names: readonly string[];
   readonly groups: readonly Group[];
   /** Holds a number. */
   readonly counter = "count";
-  /** Holds what was put behind it, piece by piece. */
+  /** Holds a string that clients append to. */
   readonly log = "log";
-  /** A hash, whose fields are such pieces: the names of all of them are its value here. */
+  /** A hash. The model represents it as its sorted, concatenated field names. */
   readonly fields = "fields";
-  /** The same as a sorted set. */
+  /** A sorted set, modelled in the same way. */
   readonly scores = "scores";
   readonly hasHashes: boolean;
   readonly #partitions: number;
@@ -48,7 +48,7 @@ export class Keys {
     return partitionOf(slotOf(Buffer.from(key)), this.#partitions);
   }
 
-  /** Of a key, or of all keys of a group. */
+  /** The partition of a key or of a key group. */
   partitionOfObject(name: string): number {
     return this.partitionOf(this.groups.find((group) => group.name === name)?.keys[0] ?? name);
   }
@@ -57,7 +57,7 @@ export class Keys {
     return this.#groupOf.get(key);
   }
 
-  /** Two of one partition, but of two slots. */
+  /** Two keys in the same partition but in different slots. */
   #neighbours(): string[] {
     for (let i = 0; ; i++) {
       const key = `near-${i}`;
@@ -66,9 +66,12 @@ export class Keys {
   }
 }
 
-/** The history has values by their names: unique, so that every read tells which write it saw, and short. */
+/**
+ * Maps values to the short names used in the history. Names are unique, so every read identifies the write
+ * that it saw.
+ */
 export class Values {
-  /** How many bytes the value of a name has, if it is longer than that. */
+  /** The padded size in bytes of each long value, by name. */
   readonly #sizes = new Map<string, number>();
 
   lengthen(name: string, sizeBytes: number): void {
@@ -80,7 +83,7 @@ export class Values {
     return size === undefined ? name : name.padEnd(size, padding);
   }
 
-  /** Text that nobody wrote is its own name. */
+  /** Text that no client wrote is returned unchanged. */
   nameOf(text: string): string {
     const padAt = text.indexOf(padding);
     if (padAt < 0) return text;

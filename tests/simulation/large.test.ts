@@ -12,7 +12,8 @@ test("a cluster of 60 nodes that loses a third of them at once settles", async (
   const report = await runScenario(1, { profile, schedule });
   expect(report.faults).toBe(nodes / 3);
   expect(report.violations).toEqual([]);
-  // The one that coordinated, and so watched the store for the others, was among them. If it isn't any more, choose another `node`.
+  // The coordinator, which watches the store for the others, must be among the victims. If this fails, choose
+  // another `node`.
   const coordinators = report.lines.filter((line) => line.includes("this node is now the coordinator"));
   expect(coordinators.length).toBeGreaterThan(1);
 });

@@ -9,7 +9,7 @@ import { Invalidation } from "../../src/storage/invalidations.ts";
 import type { Values } from "./keys.ts";
 import type { Step } from "./linearizability.ts";
 
-/** One byte for each character, as in the requests of Redis. */
+/** One byte per character, matching the simulated Redis requests. */
 export const latin1: Serializer<string> = {
   encode: (text) => Buffer.from(text, "latin1"),
   decode: (bytes) => bytes.toString("latin1"),
@@ -17,7 +17,10 @@ export const latin1: Serializer<string> = {
 
 const tag = Buffer.from("tag");
 
-/** Resolves with the steps and their results: one, or what happens to all keys of a partition at once. */
+/**
+ * Executes a single step, or an atomic invalidation of a partition's keys. Resolves with the steps and their
+ * results.
+ */
 export async function carryOut(
   cache: Cache<string>,
   steps: readonly Step[],

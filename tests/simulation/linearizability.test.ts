@@ -192,7 +192,7 @@ test("what a connection has sent before was carried out before", () => {
   );
 });
 
-/** Every order of every choice of the unknown operations: the definition, word for word. */
+/** The definition of linearizability: tries every order, with every subset of the unknown operations. */
 function bruteForce(history: readonly Operation[]): boolean {
   const explore = (state: Pair, left: readonly Operation[]): boolean => {
     if (left.every((operation) => operation.completedAt === undefined)) return true;
@@ -260,12 +260,12 @@ describe("any small history", () => {
       }),
       { numRuns: 3_000 },
     );
-    // Both must have been tried.
+    // Both verdicts must have occurred often enough.
     expect(Math.min(verdicts.yes, verdicts.no)).toBeGreaterThan(300);
   });
 });
 
-/** What clients of a true register record: each operation takes effect at a random moment of its span. */
+/** The history of a correct register: each operation takes effect at a random moment within its interval. */
 function trueHistory(random: Random, clients: number, operations: number, unknown: number): Operation[] {
   const drafts: { at: number; invokedAt: number; completedAt: number | undefined; client: string }[] = [];
   for (let c = 0; c < clients; c++) {
@@ -299,7 +299,7 @@ function trueHistory(random: Random, clients: number, operations: number, unknow
 
 describe("long histories", () => {
   test.each([1, 2, 3, 4])("of a true register are found to be linearizable (seed %i)", (seed) => {
-    // An exhaustive search would never end: that this does is the test.
+    // An exhaustive search would never finish, so termination is what this tests.
     const history = trueHistory(new Random(seed), 6, 400, 0.005);
     expect(describeVerdict(checkLinearizability(history))).toBe("linearizable");
   });

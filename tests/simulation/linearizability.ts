@@ -1,9 +1,10 @@
 /**
- * Decides whether a history of operations is linearizable: whether each operation can be given one moment between its call and its answer
- * at which it took effect. Objects are independent, so each is decided by itself (Herlihy and Wing, "Linearizability", 1990: locality). The
- * search is that of Wing and Gong (1993) with Lowe's memory of visited configurations ("Testing for linearizability", 2017).
+ * Decides whether a history is linearizable: whether each operation can be assigned a single point between
+ * its invocation and its response at which it took effect. Objects are independent, so each is checked
+ * separately (Herlihy and Wing, "Linearizability", 1990: locality). The search is that of Wing and Gong
+ * (1993), with Lowe's cache of visited configurations ("Testing for linearizability", 2017).
  *
- * Most objects are single keys. Keys that are read and written together, at one moment, are one object.
+ * Most objects are single keys. Keys that are read and written atomically together form one object.
  */
 import {
   type Action,
@@ -21,13 +22,19 @@ import {
 const valueShownMax = 24;
 
 interface Call extends Span {
-  /** For messages. */
+  /** Used only in messages. */
   readonly client: string;
-  /** The object: a key, or the name of several. Two equal times count as simultaneous, so operations that touch are concurrent. */
+  /**
+   * The object: a key, or the name of a key group. Equal timestamps count as simultaneous, so operations
+   * whose intervals touch are concurrent.
+   */
   readonly key: string;
-  /** Of one without an answer: it took effect before any that was called after this time, or never. */
+  /**
+   * For an operation without a response: it took effect before every operation invoked after this time, or
+   * never.
+   */
   readonly lostAt?: number;
-  /** Operations that were certainly carried out before this one, as those that a connection has sent before. */
+  /** Operations known to have executed before this one, such as earlier ones on the same connection. */
   readonly after?: readonly Operation[];
 }
 
@@ -45,17 +52,17 @@ export type Verdict =
       readonly key: string;
       /** The longest order found that explains a part of the history. */
       readonly explained: readonly Operation[];
-      /** Of those that this leaves over, the ones that had to come next: none of them fits. */
+      /** The remaining operations that could have come next. None is consistent with the state. */
       readonly unexplained: readonly Operation[];
     };
 
 export interface Rules {
   /** What every key held at first. */
   readonly initial?: Value;
-  /** At any moment an entry may be gone by itself, and stays gone. */
+  /** Entries may be evicted at any moment, and then stay absent. */
   readonly evicts?: boolean;
   readonly slack?: Slack;
-  /** For each object. With many operations of unknown outcome a search can take longer than anybody waits. */
+  /** The search limit per object. Many unknown outcomes can make a search impractically long. */
   readonly stepsMax?: number;
 }
 
@@ -75,42 +82,45 @@ export function checkLinearizability(history: readonly Operation[], rules: Rules
   return { ok: true, undecided };
 }
 
-/** By place: what each key of the object holds. */
+/** The entry of each of the object's keys, by key index. */
 type State = readonly (Entry | undefined)[];
 
-/** An operation as the search needs it. */
+/** An operation prepared for the search. */
 interface Candidate {
   readonly operation: Operation;
   readonly actions: readonly Action[];
-  /** Of each action, the place of its key. */
+  /** The key index of each action. */
   readonly places: readonly number[];
-  /** Those places, each once. */
+  /** The distinct key indexes. */
   readonly touched: readonly number[];
   /** Which candidates must have been taken before. */
   readonly after: readonly number[];
 }
 
-/** A choice that was made: the candidate next, out of `state`. */
+/** One step of the search: the candidate that was linearized next, and the state before it. */
 interface Choice {
   readonly candidate: number;
-  /** Which entries had gone by themselves: a bit for each place that it touches. */
+  /** A bit per touched key, set if its entry was assumed to have expired or been evicted. */
   readonly gone: number;
   readonly state: State;
 }
 
-/** The order of one object's operations, sought depth first. */
+/** A depth-first search for a valid order of one object's operations. */
 class Search {
   readonly #key: string;
   readonly #evicts: boolean;
   readonly #slack: Slack;
-  /** The known ones by their call, then the unknown ones by theirs. */
+  /** Completed operations, then those with an unknown outcome, each sorted by invocation time. */
   readonly #candidates: readonly Candidate[];
   readonly #knownCount: number;
   readonly #taken: Uint8Array;
   readonly #choices: Choice[] = [];
-  /** Configurations from which the search has failed, or is going on: each with the unknown operations that had been taken. */
+  /**
+   * Configurations that have failed or are being explored, each with the sets of unknown operations taken to
+   * reach it.
+   */
   readonly #visited = new Map<string, bigint[]>();
-  /** A bit for each that is taken. */
+  /** A bit for each unknown operation that has been taken. */
   #unknownTaken = 0n;
   #state: State;
   /** All known operations before this one have been taken. */
@@ -162,14 +172,17 @@ class Search {
     }
   }
 
-  /** Takes the first candidate that may come next and leads to a new configuration: after that of `from` with `gone`, if `from` isn't 0. */
+  /**
+   * Takes the first eligible candidate that leads to a new configuration. After backtracking, resumes at
+   * candidate `from` with mask `gone`.
+   */
   #next(from: number, gone: number): boolean {
     const first = this.#firstAnswer();
     let mask = gone;
     for (let i = from === 0 && gone === 0 ? this.#low : from; i < this.#candidates.length; i++, mask = 0) {
       const candidate = this.#candidates[i]!;
       if (candidate.operation.invokedAt > first) {
-        // Those that follow were called later still: on with the unknown ones, or done.
+        // The rest of this group was invoked even later. Skip to the unknown operations, or stop.
         if (i >= this.#knownCount) return false;
         i = this.#knownCount - 1;
         continue;
@@ -184,7 +197,10 @@ class Search {
     return false;
   }
 
-  /** The state in which those entries have gone by themselves; undefined if they can't have, or others must have. */
+  /**
+   * The state after the entries in `mask` have expired or been evicted. Undefined if that is impossible, or
+   * if another entry must have expired.
+   */
   #mayHaveGone({ touched, operation }: Candidate, mask: number, untilMs: number): State | undefined {
     let state = this.#state;
     for (let bit = 0; bit < touched.length; bit++) {
@@ -201,7 +217,7 @@ class Search {
   #try(i: number, gone: number, from: State): boolean {
     const before = this.#state;
     const state = this.#apply(this.#candidates[i]!, from);
-    // An unknown one that changes nothing can as well be left out.
+    // An unknown operation without effect can be omitted.
     if (state === refused || (i >= this.#knownCount && state === from)) return false;
     this.#take(i);
     this.#state = state;
@@ -215,7 +231,10 @@ class Search {
     return false;
   }
 
-  /** Not if the same was reached before with fewer of the unknown operations taken: what these can still do, those could too. */
+  /**
+   * False if this configuration was already reached with a subset of the unknown operations, because that
+   * visit covers every continuation of this one.
+   */
   #isNew(): boolean {
     const name = this.#configuration();
     const taken = this.#unknownTaken;
@@ -258,7 +277,7 @@ class Search {
     if (i < this.#low) this.#low = i;
   }
 
-  /** Whether one has been taken that was called after that time. */
+  /** Whether an operation invoked after `ms` has already been taken. */
   #isLater(ms: number): boolean {
     for (let i = this.#knownCount - 1; i >= 0 && this.#candidates[i]!.operation.invokedAt > ms; i--) {
       if (this.#taken[i] === 1) return true;
@@ -266,7 +285,10 @@ class Search {
     return false;
   }
 
-  /** The earliest answer among the known operations that are left: what was called after it can't come before it. */
+  /**
+   * The earliest response time among the remaining completed operations. An operation invoked later can't be
+   * next.
+   */
   #firstAnswer(): number {
     let first = Number.POSITIVE_INFINITY;
     for (let i = this.#low; i < this.#knownCount; i++) {
@@ -277,7 +299,10 @@ class Search {
     return first;
   }
 
-  /** Names which known operations have been taken, and what the object holds. Taken are all before `low` and a few after it. */
+  /**
+   * A cache key made of the completed operations taken (all before `low`, and a few after it) and the
+   * object's state.
+   */
   #configuration(): string {
     let name = `${this.#low}`;
     const first = this.#firstAnswer();
@@ -315,7 +340,7 @@ function withEntry(state: State, place: number, entry: Entry | undefined): State
   return next;
 }
 
-/** Gives each key of an object its place. */
+/** Assigns an index to each key of an object. */
 class Places {
   readonly #places = new Map<string, number>();
 
@@ -326,7 +351,7 @@ class Places {
   candidate(operation: Operation, numbers: ReadonlyMap<Operation, number>): Candidate {
     const steps = operation.kind === "run" ? operation.steps : [operation];
     const places = steps.map((step) => this.#placeOf("on" in step ? step.on : ""));
-    // What has no answer may still be carried out, after this one too.
+    // An operation without a response imposes no order, because it may still execute after this one.
     const after = (operation.after ?? []).flatMap((one) => numbers.get(one) ?? []);
     return { operation, actions: steps, places, touched: [...new Set(places)], after };
   }

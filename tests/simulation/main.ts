@@ -1,10 +1,13 @@
 /**
- * `npm run sim -- --seeds N` runs the seeds 1 to N, `--from F` starts at another, `--jobs J` shares them among J
- * processes. `--seed S` runs one; if it fails, its schedule of faults is made as short as it gets and printed.
- * `--trace`: the transcript too. `--key KEY`: and what clients did to that key. `--schedule FILE`: with the faults of that file instead of the seed's.
- * `--profile NAME` and `--plant BUG` are for work on the simulator itself. `--applications`, `--watchers`: runs applications of the library, or such as watch
- * entries, instead. `--operator`: runs an operator's mistakes. `--transactions`: runs Redis commands across slots.
- * Exit code 1 if anything happened that must not.
+ * The simulator's command line, `npm run sim`. Exits with code 1 on any violation.
+ * - `--seeds N` runs seeds 1 to N, `--from F` starts at F, and `--jobs J` uses J processes.
+ * - `--seed S` runs one seed. If it fails, its fault schedule is minimized and printed.
+ * - `--trace` prints the transcript, and `--key KEY` prints the operations on one key.
+ * - `--schedule FILE` uses the faults in that file instead of the seed's.
+ * - `--profile NAME` selects a fault profile and `--plant BUG` enables a mutant, for work on the simulator
+ *   itself.
+ * - `--applications`, `--watchers`, `--operator` and `--transactions` simulate library applications,
+ *   watchers, operator mistakes or cross-slot Redis commands instead.
  */
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { parseArgs } from "node:util";
@@ -24,7 +27,7 @@ import { WatchWorld } from "./watch-world.ts";
 const linesAtFailure = 80;
 const shrinkRunsMax = 300;
 const shrinkMsMax = 120_000;
-/** Not in `dist`: ignored by git. */
+/** The folder for minimized schedules. It is outside `dist` and ignored by git. */
 const keepIn = ".artefacts";
 
 const { values } = parseArgs({

@@ -45,7 +45,7 @@ function world(options: Partial<ClusterOptions> = {}) {
       for (const id of ids) cluster.start(id);
       await settled();
     },
-    /** Writes that many keys, or until 20 writes were refused. */
+    /** Writes `count` keys, or until 20 writes have been refused. */
     async fill(count = Number.POSITIVE_INFINITY, { evictable = true, prefix = "key" } = {}) {
       for (let i = 0, refused = 0; i < count && refused < 20; i++) {
         const key = `${prefix}:${i}`;

@@ -1,4 +1,7 @@
-/** An application that has all rows' entries in its own memory, by watching them: once nothing changes any more it must have what the cache has. */
+/**
+ * An application that mirrors all cached database rows in its own memory by watching them. Once writes stop,
+ * it must match the cache.
+ */
 import { RingcacheError } from "../../src/base/errors.ts";
 import { sleep } from "../../src/base/runtime.ts";
 import type { Cache } from "../../src/library/cache.ts";
@@ -27,7 +30,7 @@ export class Mirror {
     }
   }
 
-  /** What it has otherwise than the cache; empty if nothing, or if its node isn't up any more. */
+  /** Describes how the mirror differs from the cache. Empty if they match or the node is no longer up. */
   async differences(): Promise<string> {
     const found: string[] = [];
     for (const row of this.#rows) {
@@ -45,7 +48,7 @@ export class Mirror {
   async #read(row: string): Promise<string | undefined> {
     while (this.#node.state === "up") {
       try {
-        // A stale one is there until it goes.
+        // A stale entry counts as present until it is removed.
         return (await this.#cache.entry(row))?.value;
       } catch (error) {
         if (!(error instanceof RingcacheError)) throw error;

@@ -1,6 +1,6 @@
 /**
- * The simulator finds bugs that are known: each is planted alone, and found within so many seeds of a profile of faults
- * that brings it about. The seed that finds it passes without it.
+ * Tests the simulator with known bugs. Each mutant is enabled alone and must be found within a given number
+ * of seeds, under a profile that triggers it. The seed that finds it must pass without the mutant.
  */
 import { afterEach, expect, test } from "vitest";
 import { casesOfTier } from "../support/tier.ts";
@@ -20,7 +20,7 @@ import {
 } from "./simulator.ts";
 
 type Bug = keyof typeof mutants;
-/** A profile of clusters; or applications of the library: see `app-world.ts` and `watch-world.ts`; or a disk without a cluster: see `disk-world.ts`. */
+/** A cluster profile, or one of the other simulations: see the `*-world.ts` files and `races.ts`. */
 type World =
   | ProfileName
   | "applications"
@@ -36,9 +36,12 @@ const processes = 8;
 
 interface Found {
   readonly profile: World;
-  /** By one of so many runs, from seed 1 on. */
+  /** The mutant must be found by a seed from 1 to this number. */
   readonly seeds: number;
-  /** Tried first: it found the bug when this was written. One that finds several saves a run without them, too. Absent: 1. */
+  /**
+   * A seed known to find the mutant, tried first. Mutants that share a seed also share the control run.
+   * Default: 1.
+   */
   readonly first?: number;
 }
 
@@ -112,7 +115,7 @@ const bugs: Record<Bug, Found> = {
 
 hurry();
 
-/** Runs that were seen to pass without any bug. */
+/** Control runs that have already passed without a mutant. */
 const sound = new Set<string>();
 
 afterEach(() => {

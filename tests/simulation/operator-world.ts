@@ -248,7 +248,7 @@ export class OperatorWorld {
     }
   }
 
-  /** After any of its disk operations, up to those that follow its join. */
+  /** Kills all nodes after a random disk operation during startup or just after the join. */
   async #killDuringStartup(): Promise<Outcome> {
     const durable = await this.#ledger.durableKeys();
     const disk = this.#cluster.disks!.of(this.#random.pick(this.#ids));
@@ -271,7 +271,7 @@ export class OperatorWorld {
     const attics = (): string => String(this.#cluster.disks?.all.flatMap(atticFilesOf));
     const [durable, atticsBefore] = [await this.#ledger.durableKeys(), attics()];
     await this.#start(this.#ids);
-    // For evictions, and for the removal of copies that are no longer needed.
+    // Allow time for evictions and for the removal of surplus replicas.
     await this.#wait(1_500, 1_500);
     await this.#ledger.checkServed(outcome !== "lossy");
     await this.#ledger.checkDurable(durable, true);

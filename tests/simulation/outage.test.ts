@@ -1,4 +1,4 @@
-/** NATS away for a minute and for an hour of virtual time, with a node that dies meanwhile and without. */
+/** NATS outages of a minute and of an hour in virtual time, with and without a concurrent node failure. */
 import { expect, test } from "vitest";
 import { type Fault, parseSchedule } from "./schedule.ts";
 import { everything, profiles, runScenario } from "./simulator.ts";
@@ -20,13 +20,13 @@ test.each([
   const report = await runScenario(3, { profile, schedule });
   expect(report.settings.backups).toBe(1);
   expect(report.violations).toEqual([]);
-  // What needs a new table waits for it; everything else goes on.
+  // Only operations that need a new partition map have to wait.
   if (others.length === 0) expect(report.failures).toBe(0);
   expect(report.operations).toBeGreaterThan(100);
 });
 
 test("a table that only one of two has seen when NATS goes away gets to the other", async () => {
-  // Answers to the compare-and-sets of handovers are lost, watches are late, and then the store is away for 12 s.
+  // Responses to the handovers' compare-and-sets are lost, watches lag, and then the store is down for 12 s.
   const schedule = parseSchedule(`
     100 join size=1
     400 join size=1
@@ -39,7 +39,7 @@ test("a table that only one of two has seen when NATS goes away gets to the othe
   `);
   const profile = { ...profiles.handovers, clients: 4, thinkMs: [100, 200] as const };
   const report = await runScenario(4, { profile, schedule });
-  // Without it, what is asked of a partition that is just changing its owner would wait in vain.
+  // Otherwise, requests to a partition in the middle of a handover would time out.
   expect(report.failures).toBe(0);
   expect(report.violations).toEqual([]);
   expect(report.lines.some((line) => line.includes("table-overheard"))).toBe(true);

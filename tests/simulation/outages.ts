@@ -1,6 +1,7 @@
 /**
- * Ends processes, and starts others on their hosts. Without disks whoever goes takes along what it has, so no more may go at once than there are
- * backups. With disks all may go, and nothing is lost once they are back.
+ * Stops processes and restarts them on their hosts. Without disks, a process takes its data with it, so no
+ * more may fail at once than there are replicas. With disks, all may fail, and nothing is lost once they
+ * return.
  */
 import type { Cluster, ClusterNode } from "./cluster.ts";
 import type { Health } from "./health.ts";
@@ -12,9 +13,12 @@ export interface OutagesOptions {
   /** See `FaultsOptions`. */
   readonly careful: boolean;
   violation(kind: string, what: string): void;
-  /** Runs `end` after that time, or when all faults are to end. */
+  /** Calls `end` after `forMs`, or earlier when all faults are healed. */
   until(forMs: number, end: () => void): void;
-  /** For how long no node must start: the members' records may not be there again. */
+  /**
+   * How much longer starts must be delayed after a store wipe, because the member records may not have been
+   * rewritten yet.
+   */
   unnoticedMs(): number;
 }
 
@@ -31,7 +35,10 @@ export class Outages {
     this.#health = options.health;
   }
 
-  /** Says why it was left out, if it was. `again`: the node is back after the fault's time; else, if it has a disk, once all faults end. */
+  /**
+   * Stops one node, or returns the reason for skipping the fault. With `again`, the node restarts after
+   * `forMs`. Otherwise it restarts only if it has a disk, once all faults are healed.
+   */
   one(node: ClusterNode, end: End, again: boolean, forMs: number): string | undefined {
     const { careful } = this.#options;
     const { disks } = this.#cluster;
@@ -49,7 +56,7 @@ export class Outages {
     return undefined;
   }
 
-  /** `order`: any number, by which nodes are back at different times. */
+  /** Stops all nodes. `order` is an arbitrary number that staggers their restarts. */
   all(end: End, { forMs, other: order }: Fault): string | undefined {
     const { disks, nodes } = this.#cluster;
     if (disks === undefined && end !== "kill") return "they have no disks";
@@ -62,11 +69,14 @@ export class Outages {
     return undefined;
   }
 
-  /** The node's disk fails. It hands over and ends, to be back after the fault's time with a disk that works, or serves on without. */
+  /**
+   * Fails the node's disk. The node either hands over, exits and restarts after `forMs` with a working disk,
+   * or keeps serving without one.
+   */
   disk(node: ClusterNode, { forMs, size }: Fault): string | undefined {
     const { disks } = this.#cluster;
     if (disks === undefined || node.state !== "up") return "it has no disk, or doesn't use it";
-    // What it hadn't taken yet its node may lack as a backup.
+    // As a replica, the node may lack writes that its disk had not yet accepted.
     this.#health.fail([node.id], { silent: false, weight: 1 })();
     disks.fail(node.id, () => {
       const others = this.#cluster.up.filter((other) => other !== node);
@@ -91,10 +101,11 @@ export class Outages {
 
   #restart(ids: readonly string[], afterMs: number): void {
     this.#options.until(afterMs, () => {
-      // A node that starts on an empty store while nobody else has noticed can't know that it had been another's.
+      // Until the members notice a wipe, a starting node can't tell that the empty store belongs to an
+      // existing cluster.
       const unnoticedMs = this.#options.unnoticedMs();
       if (unnoticedMs > 0) {
-        // A little more, so that rounding can't make it the same moment again and again.
+        // Add a millisecond, so that rounding can't reschedule this at the same time forever.
         this.#restart(ids, unnoticedMs + 1);
         return;
       }
@@ -106,7 +117,7 @@ export class Outages {
     const { nodes, sim } = this.#cluster;
     const present = nodes.find((node) => node.id === id);
     if (present === undefined) this.#cluster.start(id);
-    // It has yet to stop.
+    // The old process is still shutting down.
     else if (present.state === "leaving") sim.schedule(stopsMs, () => this.#start(id));
   }
 }

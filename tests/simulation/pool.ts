@@ -5,7 +5,7 @@ import { type Report, runScenario, type ScenarioOptions, type Violation } from "
 /** Seeds that a process is given at a time. */
 const seedsAtATime = 8;
 
-/** What is told of a run; all of it crosses from one process to another. */
+/** The summary of a run. It must be serializable, because it is sent between processes. */
 export interface Outcome {
   readonly seed: number;
   readonly violations: readonly Violation[];
@@ -20,9 +20,9 @@ export interface Outcome {
 export interface PoolOptions {
   readonly from: number;
   readonly count: number;
-  /** Processes; with 1, none beside this one. */
+  /** The number of processes. With 1, the seeds run in this process. */
   readonly jobs: number;
-  /** For the other processes, so that they run the same. */
+  /** Flags that make the workers run the same scenario. */
   readonly flags: readonly string[];
   readonly scenario: ScenarioOptions;
   each(outcome: Outcome): void;
@@ -50,7 +50,7 @@ export async function runPool(options: PoolOptions): Promise<void> {
   await Promise.all(Array.from({ length: jobs }, () => work(options, take)));
 }
 
-/** One other process, from its first task to its last. */
+/** Starts a worker process and feeds it tasks until none are left. */
 function work({ flags, each }: PoolOptions, take: () => Task | undefined): Promise<void> {
   const child: ChildProcess = fork(process.argv[1]!, ["--worker", ...flags]);
   return new Promise((resolve, reject) => {
@@ -77,7 +77,7 @@ function work({ flags, each }: PoolOptions, take: () => Task | undefined): Promi
   });
 }
 
-/** Runs what the parent process asks for, until it lets go. */
+/** Runs tasks from the parent process until it disconnects. */
 export function serveAsWorker(scenario: ScenarioOptions): void {
   hurry();
   process.on("message", (message) => {
@@ -91,11 +91,12 @@ export function serveAsWorker(scenario: ScenarioOptions): void {
   process.on("disconnect", () => process.exit(0));
 }
 
-/** For many runs: a failing seed is run again, and told more of, by itself. */
+/** Disables expensive diagnostics for bulk runs. Rerun a failing seed alone for details. */
 export function hurry(): void {
-  // A trace that names each error's place costs more than the run.
+  // Capturing stack traces costs more than the run itself.
   Error.stackTraceLimit = 0;
-  // Each node asks for it once a second of its own time, and the kernel takes longer to answer than all else of that second.
+  // Each node reads its RSS once per simulated second, and that system call costs more than the rest of that
+  // second.
   process.memoryUsage.rss = () => 0;
 }
 

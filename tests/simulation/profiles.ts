@@ -1,26 +1,29 @@
-/** Which faults a run is made of. */
+/** Named mixes of faults and workloads for simulator runs. */
 import { type EvictionPolicy, evictionPolicies } from "../../src/config/config.ts";
 import { leaseMs, type Timing } from "./cluster.ts";
 import type { Profile } from "./schedule.ts";
 import { calmStore, hostileStore, type StoreFaults } from "./sim-store.ts";
 
 export interface RunProfile extends Profile {
-  /** One of these is drawn. */
+  /** Replica counts. Each run picks one. */
   readonly backups: readonly number[];
-  /** The probability that more may fail at once than the backups make good. */
+  /** The probability that more nodes may fail at once than the replicas can cover. */
   readonly reckless: number;
   /** The probability that nodes are in zones. */
   readonly zones: number;
-  /** While faults go on. */
+  /** The coordination store's behaviour during the fault phase. */
   readonly store: StoreFaults;
-  /** Of the links, one of these; absent: from one machine to a slow network. */
+  /** Link delays. Each run picks one. Default: from loopback to a slow network. */
   readonly delayMs?: readonly number[];
   readonly clients?: number;
-  /** How long a client thinks at most: one value between these for a run. */
+  /** The range from which each run picks the clients' maximum think time. */
   readonly thinkMs?: readonly [min: number, max: number];
-  /** Beside one or two nodes at the start, at least so many more, up to one more than backups. */
+  /**
+   * The minimum number of initial nodes beyond the first one or two. The maximum is the replica count plus
+   * one.
+   */
   readonly nodesMore?: number;
-  /** In place of that. */
+  /** The range of the initial node count. Overrides `nodesMore`. */
   readonly nodes?: readonly [min: number, max: number];
   /** See `ClusterOptions`. */
   readonly timing?: Timing;
@@ -31,23 +34,29 @@ export interface RunProfile extends Profile {
   readonly invalidations: number;
   /** Clients keep hashes, too; absent: strings only. */
   readonly hashes?: boolean;
-  /** The probability that nodes can't hold all that they are given: entries are evicted all the time, or writes refused. */
+  /**
+   * The probability that memory is too small for the data, so that entries are constantly evicted or writes
+   * refused.
+   */
   readonly tight: number;
   /** The probability that the nodes' memory limits differ. */
   readonly unequalMemory?: number;
   /** The probability that applications have hooks. */
   readonly hooks: number;
-  /** The probability that applications keep near copies. */
+  /** The probability that applications have near caches. */
   readonly near: number;
-  /** How many of the clients' calls go to the library; absent: the usual part. */
+  /** The share of client calls that use the library. See `ClientsOptions` for the default. */
   readonly library?: number;
-  /** The probability that a client sends several requests on one key without waiting; absent: the usual part. */
+  /**
+   * The probability that a client sends several requests on one key without waiting. See `ClientsOptions` for
+   * the default.
+   */
   readonly bursts?: number;
-  /** The probability that processes come and go as clients. */
+  /** The probability that client nodes join and leave. */
   readonly guests: number;
   /** The probability that nodes have disks; absent: they have none. */
   readonly disks?: number;
-  /** One of these is drawn. */
+  /** Eviction policies. Each run picks one. */
   readonly eviction: readonly EvictionPolicy[];
 }
 
@@ -56,7 +65,7 @@ const shortMs = [10, 800] as const;
 /** From half a lease to three. */
 const longMs = [2_000, 12_000] as const;
 
-/** The one that the seeds are run with. */
+/** The default profile. */
 export const everything: RunProfile = {
   faultsMs: [4_000, 12_000],
   everyMs: [250, 1_500],
@@ -112,13 +121,16 @@ export const everything: RunProfile = {
   store: hostileStore,
 };
 
-/** Nodes that can't hold what they are given: entries go, on all copies alike, and never come back. */
+/** Too little memory: entries must be evicted from the owner and its replicas alike, and never come back. */
 const tight: RunProfile = { ...everything, tight: 1 };
 
-/** Nodes that can't hold what they are given, and refuse it. */
+/** Too little memory and no eviction, so writes are refused. */
 const full: RunProfile = { ...tight, eviction: ["none"], longValues: 0.5 };
 
-/** What is done twice shows for good, and answers are more than whether something was there: runs of steps. */
+/**
+ * Many appends and atomic batches. A write that executes twice stays visible, and replies carry more than a
+ * boolean.
+ */
 const runs: RunProfile = { ...everything, appends: 0.4, reckless: 0 };
 
 const nothingElse = {
@@ -126,10 +138,10 @@ const nothingElse = {
   ...{ reckless: 0, tight: 0, guests: 0 },
 };
 
-/** Processes that come and go as clients in every run. */
+/** Client nodes join and leave in every run. */
 const guests: RunProfile = { ...everything, guests: 1 };
 
-/** Entries that end while their partitions move, at owners whose clocks differ. */
+/** Entries that expire while their partitions move between owners with different clocks. */
 const brief: RunProfile = {
   ...everything,
   ...nothingElse,
@@ -154,7 +166,7 @@ const handovers: RunProfile = {
   store: { ...hostileStore, delayMs: [0.1, 60], lostAnswer: 0.4, watchLagMsMax: 800 },
 };
 
-/** Nodes that lose the store, and then perhaps the others, on links whose answers take long. */
+/** Nodes that lose the store, and sometimes their peers too, on high-latency links. */
 const blackouts: RunProfile = {
   ...everything,
   ...nothingElse,
@@ -167,7 +179,10 @@ const blackouts: RunProfile = {
   delayMs: [100],
 };
 
-/** Nodes that nobody reaches any more but many clients, who must not be told what others have changed since. */
+/**
+ * Isolated nodes that many clients still reach. They must not return values that have been overwritten
+ * elsewhere.
+ */
 const outcasts: RunProfile = {
   ...blackouts,
   weights: { blackout: 1 },
@@ -177,7 +192,7 @@ const outcasts: RunProfile = {
   thinkMs: [20, 80],
 };
 
-/** Owners that die while writes are on their way to their backups. */
+/** Owners that die while writes are in flight to their replicas. */
 const failovers: RunProfile = {
   ...everything,
   ...nothingElse,
@@ -200,7 +215,10 @@ const pipelines: RunProfile = {
   clients: 8,
 };
 
-/** Applications that answer from near copies, while others write, partitions move, and owners and readers hang, are cut off and die. */
+/**
+ * Applications that read from near caches while others write, partitions move, and owners and readers hang,
+ * are cut off and die.
+ */
 const readers: RunProfile = {
   ...failovers,
   weights: {
@@ -256,7 +274,7 @@ const quickFailovers: RunProfile = {
   faultsMs: [3_000, 4_000],
 };
 
-/** The same with client nodes, which only the previous owner's introduction makes known. */
+/** Quick failovers with client nodes, which a new owner knows only if the previous owner introduced them. */
 const clientReaders: RunProfile = {
   ...quickFailovers,
   guests: 1,
@@ -282,7 +300,7 @@ const replans: RunProfile = {
   hooks: 0,
 };
 
-/** Much is tagged, and invalidated, while its partitions move and their owners die. */
+/** Frequent tagging and invalidation while partitions move and owners die. */
 const tags: RunProfile = {
   ...failovers,
   weights: { join: 10, leave: 8, kill: 6, restart: 4, "cut-one-way": 4 },
@@ -307,8 +325,8 @@ const comebacks: RunProfile = {
 };
 
 /**
- * Nodes that hang, one at a time, for longer than any operation waits, with heartbeats as long as they are by default in proportion to the
- * lease. Nobody waits for much longer than that: 3.9 s with the default one.
+ * Nodes that hang, one at a time, for longer than the request deadline, with the default ratio of heartbeat
+ * to lease. No request may wait much longer than a lease: 3.9 s with default settings.
  */
 const hangs: RunProfile = {
   ...everything,
@@ -324,11 +342,13 @@ const hangs: RunProfile = {
   thinkMs: [20, 200],
   store: calmStore,
   timing: { heartbeatMs: leaseMs / 3, requestDeadlineMs: 1.3 * leaseMs },
-  // Clients wait for them too.
+  // Hooks would add to the clients' wait.
   hooks: 0,
 };
 
-/** Two that can't reach each other for long, and others who reach both: nobody notices much, and copies are made elsewhere. */
+/**
+ * Long cuts between two nodes that all others can reach. Clients barely notice, and replicas move elsewhere.
+ */
 const pairs: RunProfile = {
   ...everything,
   ...nothingElse,
@@ -342,7 +362,7 @@ const pairs: RunProfile = {
   nodesMore: 2,
 };
 
-/** What is rare in `everything`, in every run. */
+/** These four profiles apply a condition that is rare in `everything` to every run. */
 const wipes: RunProfile = { ...everything, wipe: 1, spoil: 0.3 };
 const spoils: RunProfile = { ...everything, wipe: 0, spoil: 1 };
 const recklessness: RunProfile = { ...everything, reckless: 1 };
@@ -390,7 +410,7 @@ const failingDisks: RunProfile = {
   hashes: false,
 };
 
-/** Watches that tell of renewals when they are older than a lease. */
+/** Watches that deliver renewals more than a lease late. */
 const lateWatches: RunProfile = {
   ...everything,
   ...nothingElse,
@@ -411,7 +431,7 @@ const large: RunProfile = {
   clients: 4,
 };
 
-/** Clusters in which the coordinator publishes what owners change. */
+/** Clusters large enough that the coordinator publishes the owners' map changes. */
 const crowds: RunProfile = { ...everything, nodes: [9, 12] };
 
 export const profiles = {

@@ -1,4 +1,4 @@
-/** How far many runs are: one line in place on a terminal, else a line now and then. */
+/** Reports the progress of many runs: one updating line on a terminal, otherwise a line at intervals. */
 
 import { systemRuntime } from "../../src/base/runtime.ts";
 import { Progress as Line } from "../../src/cli/terminal/progress.ts";

@@ -1,4 +1,4 @@
-/** A seeded source of chance, so that one integer names a whole run. */
+/** A seeded random number generator, so that one integer reproduces a whole run. */
 
 export class Random {
   #a: number;
@@ -54,7 +54,7 @@ export class Random {
     return bytes;
   }
 
-  /** A source of its own, so that one part drawing more doesn't change what the others draw. */
+  /** An independent generator, so that extra draws in one component don't affect the others. */
   fork(): Random {
     return new Random(this.uint32() * 2 ** 20 + (this.uint32() >>> 12));
   }

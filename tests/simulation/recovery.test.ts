@@ -152,7 +152,7 @@ test.each(["killed", "stopped"])(
       await recover();
       await start(...all);
     }
-    // Unasked, no former holder stands in for a partition that the snapshot lacks.
+    // Without `recover`, no former holder supplies a partition that the snapshot lacks.
     expect((await read()).sort()).toEqual(how === "stopped" ? ["new"] : ["new", undefined]);
   },
 );

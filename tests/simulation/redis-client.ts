@@ -1,20 +1,20 @@
-/** A client's connection to the Redis door: requests out, many at once if it likes, and replies in their order. */
+/** A simulated Redis connection that supports pipelining and delivers replies in order. */
 import type { ByteStream, StreamHandlers, Transport } from "../../src/peers/transport.ts";
 import { decode, type Node as Reply } from "../support/redis-resp.ts";
 
 export type { Reply };
 
-/** Of one request: its replies, or that there will be none. */
+/** Receives a request's replies, or learns that they are lost. */
 export interface Asker {
   replied(reply: Reply): void;
-  /** The connection has ended first: nobody knows what has become of it. */
+  /** The connection closed before the reply, so the outcome is unknown. */
   lost(): void;
 }
 
 export class RedisClient implements StreamHandlers {
   isClosed = false;
   readonly #stream: ByteStream;
-  /** In the order of their requests, those without a reply. */
+  /** The handlers still waiting for a reply, in request order. */
   #askers: Asker[] = [];
   #received: Buffer = noBytes;
 

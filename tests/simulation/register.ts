@@ -1,27 +1,33 @@
-/** What an entry is and what operations do to it: the specification against which histories are judged. */
+/** The sequential specification of a cache entry, against which histories are checked. */
 
 export type Value = string | undefined;
 
-/** What can be asked of one key. A `result` counts only if the operation was answered. */
+/** An operation on one key. `result` is checked only if the operation completed. */
 export type Action =
   | { readonly kind: "get"; readonly result?: Value }
   | { readonly kind: "has"; readonly result?: boolean }
-  /** Its value is `expected`, or there is none: what was watched, made and deleted again counts as unchanged (see docs/redis.md). */
+  /**
+   * A WATCH condition: the value is `expected` or absent. A watched key that was created and deleted again
+   * counts as unchanged (see docs/redis.md).
+   */
   | { readonly kind: "still"; readonly expected: Value }
   | { readonly kind: "set"; readonly value: string; readonly ttlMs?: number; readonly isTagged?: boolean }
-  /** Its tag was invalidated: an entry that was set with it is no more. */
+  /** A tag invalidation: removes the entry if it was set with the tag. */
   | { readonly kind: "untag" }
-  /** Puts `value` behind the present one, none counting as empty; `result`: the length then. */
+  /** Appends `value`, treating a missing entry as empty. `result` is the new length. */
   | { readonly kind: "append"; readonly value: string; readonly result?: number }
-  /** The same, in the order of the pieces, unless it is in it; `result`: whether it wasn't. */
+  /** Adds `value` to a collection whose members are kept sorted. `result` is whether it was new. */
   | { readonly kind: "put"; readonly value: string; readonly result?: boolean }
-  /** Takes `value` out of the present one, which is gone if nothing is left; `result`: whether it was in it. */
+  /**
+   * Removes `value` from a collection, and the entry if it becomes empty. `result` is whether it was a
+   * member.
+   */
   | { readonly kind: "cut"; readonly value: string; readonly result?: boolean }
-  /** Adds to a number, none counting as 0; `result`: the sum. */
+  /** Adds to a number, treating a missing entry as 0. `result` is the sum. */
   | { readonly kind: "add"; readonly by: number; readonly result?: number }
   /** `result`: whether there was something to delete. */
   | { readonly kind: "delete"; readonly result?: boolean }
-  /** A delete that doesn't tell. */
+  /** A delete without a result. */
   | { readonly kind: "drop" }
   /** Sets `value` if the present one is `expected`; `result`: whether it was. */
   | {
@@ -31,10 +37,13 @@ export type Action =
       readonly ttlMs?: number;
       readonly result?: boolean;
     }
-  /** Gives an entry another time to live; 0: it lives for ever. `result`: whether it did that. */
+  /** Sets the TTL, or removes it if `ttlMs` is 0. `result` is whether the entry changed. */
   | { readonly kind: "expire"; readonly ttlMs: number; readonly result?: boolean };
 
-/** When an operation was asked for and answered, in milliseconds; it took effect in between. Undefined: perhaps it never did, perhaps it still will. */
+/**
+ * An operation's invocation and response times in milliseconds. It took effect between them. Without a
+ * response, it may take effect at any later time, or never.
+ */
 export interface Span {
   readonly invokedAt: number;
   readonly completedAt: number | undefined;
@@ -42,16 +51,16 @@ export interface Span {
 
 export interface Entry {
   readonly value: string;
-  /** From when on it may have expired, and when it has at the latest. */
+  /** The earliest and latest possible expiry times. */
   readonly mayEndMs: number;
   readonly endsMs: number;
   readonly isTagged?: boolean;
 }
 
-/** Not what any client can have written. */
+/** Marks an impossible result. A symbol can't be confused with any stored value. */
 export const refused = Symbol("refused");
 
-/** How far a time to live may be off: the clocks of two owners count as equal if they are nearly so. */
+/** The tolerance for expiry times, needed because two owners treat nearly equal clocks as equal. */
 export interface Slack {
   readonly earlyMs: number;
   readonly lateMs: number;
@@ -111,7 +120,7 @@ export function act(
       return applies ? entryOf(action.value, action.ttlMs, span, slack) : entry;
     }
     case "expire": {
-      // What lives for ever anyway isn't changed.
+      // Removing the TTL of an entry that has none changes nothing.
       const applies = entry !== undefined && (action.ttlMs > 0 || entry.endsMs !== Number.POSITIVE_INFINITY);
       if (isKnown && action.result !== applies) return refused;
       return applies ? { ...entry, ...entryOf(entry.value, action.ttlMs, span, slack) } : entry;
@@ -127,12 +136,12 @@ export function entryOf(value: string, ttlMs = 0, span: Span = atOnce, { earlyMs
 
 const atOnce: Span = { invokedAt: 0, completedAt: 0 };
 
-/** What was put in, one by one. */
+/** Splits a collection's value into its members. */
 function piecesOf(entry: Entry | undefined): string[] {
   return entry?.value.match(/[^;]*;/g) ?? [];
 }
 
-/** It goes on living for as long as before. */
+/** Replaces the value and keeps the TTL. */
 function changed(entry: Entry | undefined, value: string): Entry {
   return entry === undefined ? entryOf(value) : { ...entry, value };
 }

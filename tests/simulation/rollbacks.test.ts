@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { checkLinearizability, type Operation } from "./linearizability.ts";
 import { historiesOf } from "./rollbacks.ts";
 
-/** Power failed at 5,000, and the partition went on at 6,000. */
+/** Power failed at 5,000 ms, and the partition resumed at 6,000 ms. */
 const rollbacks = [{ partition: 0, atMs: 5_000, untilMs: 6_000 }];
 const miss: Operation = {
   client: "c",

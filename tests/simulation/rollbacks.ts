@@ -1,21 +1,22 @@
 /**
- * What power takes back with `everysec`: at most the last second of a partition that goes on from a disk. Up to that moment clients were told of
- * all its writes; from then on each write of that second may have been lost, and then never comes back.
+ * Adjusts histories for power loss with `everysec`, which can roll back the last second of a partition that
+ * resumes from disk. Before the loss, clients saw all of its writes. Afterwards, each write of that second
+ * may be missing, and must then never reappear.
  */
 import type { Operation } from "./linearizability.ts";
 
 export interface Rollback {
   readonly partition: number;
-  /** When the last process ended that wrote to the disk. */
+  /** When the last process that wrote to the disk exited. */
   readonly atMs: number;
-  /** When the partition went on from a disk: answers until then were on their way since before. */
+  /** When the partition resumed from disk. Responses received before then were sent before the loss. */
   readonly untilMs: number;
 }
 
-/** A second until a sync begins, and what it takes. */
+/** The one-second sync interval plus the duration of the sync. */
 const lostMsMax = 1_050;
 
-/** The histories that have to be linearizable, each by itself, if all of this happened. */
+/** Splits the operations into histories that must each be linearizable, given these rollbacks. */
 export function historiesOf(
   operations: readonly Operation[],
   rollbacks: readonly Rollback[],
@@ -38,14 +39,14 @@ export function historiesOf(
   return histories;
 }
 
-/** As it was known at that time. */
+/** The operation as it was known at `atMs`. */
 function until(operation: Operation, atMs: number): Operation[] {
   const { completedAt = atMs, invokedAt } = operation;
   if (invokedAt >= atMs) return [];
   return completedAt < atMs ? [operation] : [{ ...operation, completedAt: undefined }];
 }
 
-/** What is still certain of it. */
+/** The operation after the rollback. Its outcome becomes unknown if it may have been lost. */
 function after(operation: Operation, atMs: number, untilMs: number): Operation[] {
   const { completedAt, invokedAt } = operation;
   const answeredMs = invokedAt < atMs ? untilMs : atMs;

@@ -1,6 +1,7 @@
 /**
- * One run: a cluster under load while nodes join, leave, die and stall, links fail and the store is hostile; then all
- * faults end, the cluster must come to rest in a stated time, and what the clients were told must make sense.
+ * One simulator run. A cluster serves load while nodes join, leave, die and stall, links fail and the
+ * coordination store misbehaves. Then all faults end. The cluster must stabilize within a time limit, and the
+ * clients' history must be linearizable.
  */
 import type { EvictionPolicy } from "../../src/config/config.ts";
 import type { NearConsistency } from "../../src/config/release.ts";
@@ -21,40 +22,46 @@ import { Simulation } from "./sim-runtime.ts";
 import { calmStore } from "./sim-store.ts";
 import { Watchdog } from "./watchdog.ts";
 
-/** In which a cluster without faults must be at rest. */
+/** The time limit for stabilizing once all faults have ended. */
 export const restWithinMs = 60_000;
-/** How long clients go on after that. */
+/** How long clients keep running once the cluster is stable. */
 const calmMs = 300;
-/** After that, an operator starts what died without anyone to see it. */
+/** After this long, a simulated operator restarts nodes that died with no other node left to observe it. */
 const operatorComesMs = 25_000;
-/** A store that is away for longer sees slower clients: a run of ten minutes is to end. */
+/** Clients slow down during a longer store outage, so that a ten-minute outage is quick to simulate. */
 const longOutageMs = 10_000;
 const guestsSalt = 7_919;
 const lookEveryMs = 20;
-/** A member that holds a copy which no table names asks its owner now and then whether to drop it. */
+/**
+ * The time allowed to drop a replica that the map doesn't list. Its holder checks with the owner only
+ * periodically.
+ */
 const passesWithinMs = 5_000;
 const clientsDefault = 6;
 const thinkMsDefault = [120, 420] as const;
-/** How far the end of an entry may be off: clocks are measured over slow links, and by ways there and back that differ. */
+/** The tolerance for expiry times. Clock offsets are measured over slow, asymmetric links. */
 const slack = { earlyMs: 200, lateMs: 500 };
-/** For the entries of a node: all that a run writes, or what can't be held. */
+/** Memory limits per node: enough for all of a run's writes, or too little. */
 const enoughBytes = 64 * 1024 * 1024;
 const tightBytes = [3 * 1024, 24 * 1024] as const;
 const violationsMax = 20;
-/** For the history of one key: far more than all but one in some hundred thousand take. */
+/**
+ * The checker's search limit per key. Only about one history in several hundred thousand needs that many
+ * steps.
+ */
 const judgeStepsMax = 100_000;
-/** Violations of what can hold only if somebody knows the last table. */
+/** Invariants that can hold only while the latest partition map survives somewhere. */
 const agreementKinds = new Set(["owners", "epoch", "term", "copies", "death"]);
 
 export interface ScenarioOptions {
   readonly profile?: RunProfile;
-  /** Instead of the one that the seed gives. */
+  /** Replaces the schedule generated from the seed. */
   readonly schedule?: readonly Fault[];
   readonly onLine?: (line: string) => void;
 }
 
 export interface Violation {
-  /** The same for failures of the same sort. */
+  /** The category, which similar failures share. */
   readonly kind: string;
   readonly what: string;
 }
@@ -73,17 +80,20 @@ export interface Report {
   readonly promotions: number;
   readonly epochs: number;
   readonly longestWaitMs: number;
-  /** Keys whose history would have taken too long to judge. */
+  /** The number of keys whose check exceeded the search limit. */
   readonly undecided: number;
-  /** What clients asked and were told. */
+  /** The clients' operations and their results. */
   readonly history: readonly Operation[];
-  /** Of the trace, oldest first. */
+  /** Trace lines, oldest first. */
   readonly lines: readonly string[];
 }
 
 export interface Settings {
   readonly backups: number;
-  /** No more fails at once than the backups make good; else only what must hold even then is judged. */
+  /**
+   * No more nodes fail at once than the replicas cover. If false, only the invariants that hold regardless
+   * are checked.
+   */
   readonly careful: boolean;
   readonly partitions: number;
   readonly zones: readonly string[];
@@ -93,20 +103,20 @@ export interface Settings {
   readonly bytesPerMs: number;
   readonly splitsMax: number;
   readonly clients: number;
-  /** How long each thinks at most before it asks again. */
+  /** A client's maximum think time between requests. */
   readonly thinkMs: number;
-  /** Of each node, for its entries. */
+  /** Each node's memory limit for entries. */
   readonly memoryBytes: number;
   /** See `ClusterOptions`. */
   readonly memoryFactors?: readonly number[];
   readonly eviction: EvictionPolicy;
-  /** The applications in the nodes' processes have them. */
+  /** Whether applications have `onOwn` and `onRelease` hooks. */
   readonly hooks: boolean;
-  /** They keep near copies. */
+  /** The near caches' consistency, if they are enabled. */
   readonly near?: NearConsistency;
-  /** Of the nodes' disks; absent: they have none. */
+  /** The fsync policy, if nodes have disks. */
   readonly fsync?: Fsync;
-  /** Up to so many members each watches all records by itself. */
+  /** Up to this many members, each one watches all member records itself. */
   readonly selfWatchingMax: number;
 }
 
@@ -126,7 +136,7 @@ function drawSettings(random: Random, profile: RunProfile): Settings {
       : [],
     nodes: profile.nodes === undefined ? few() : random.integer(...profile.nodes),
     keys: random.integer(4, 20),
-    // From one machine to a slow network, on which a copy takes a while.
+    // From loopback to a slow network, on which a replica sync takes a while.
     delayMs: random.pick(profile.delayMs ?? [0.1, 0.5, 2]),
     bytesPerMs: random.pick([200, 2_000, 100_000]),
     splitsMax: random.pick([1, 1, 3]),
@@ -252,7 +262,9 @@ class Scenario {
     this.#judgeHistory();
   }
 
-  /** Their chance is of its own: a run without them is what it would be if there were none at all. */
+  /**
+   * Client nodes use their own random generator, so that a run without them is unaffected by this feature.
+   */
   #inviteGuests(): Guests | undefined {
     const random = new Random(this.#sim.seed + guestsSalt);
     if (!random.chance(this.#profile.guests)) return undefined;
@@ -263,7 +275,7 @@ class Scenario {
     return guests;
   }
 
-  /** What may be wrong for a moment, but no longer. */
+  /** Checks an invariant that may be violated briefly but must hold soon. */
   async #passes(kind: string, what: () => string | undefined): Promise<void> {
     await this.#sim.runUntil(() => what() === undefined, passesWithinMs);
     const wrong = what();
@@ -287,7 +299,7 @@ class Scenario {
     const atRest = (): boolean => {
       if (this.#sim.nowMs < lookAtMs) return false;
       lookAtMs = this.#sim.nowMs + lookEveryMs;
-      // The last one may have been about to leave.
+      // The last node may have been in the middle of leaving.
       if (this.#cluster.nodes.length === 0) this.#faults.startOne();
       if (this.#sim.nowMs > operatorAtMs) this.#startTheSilent();
       if (this.#sim.nowMs > operatorAtMs) this.#addMemory();
@@ -297,7 +309,10 @@ class Scenario {
     this.#violation("rest", `no rest ${when} within ${restWithinMs} ms: ${this.#watchdog.restless()}`);
   }
 
-  /** Only to nodes that ask for it: replicas may be missing for lack of room, but never without a warning. */
+  /**
+   * Raises the memory limit only on nodes that warn about it. Replicas may be missing for lack of room, but
+   * never without a warning.
+   */
   #addMemory(): void {
     for (const { cache, memory } of this.#cluster.nodes) {
       if (cache?.status().warnings.some((warning) => warning.includes("has no room for")))
@@ -305,7 +320,10 @@ class Scenario {
     }
   }
 
-  /** Who died unseen may be serving, cut off, for all that the others know; a node of the same id tells them that it isn't. */
+  /**
+   * The others can't distinguish an unobserved crash from a node that is cut off and still serving.
+   * Restarting it under the same ID proves that it has stopped.
+   */
   #startTheSilent(): void {
     for (const { id, dead } of this.#watchdog.published?.members ?? []) {
       const isMissed = dead === "silent" || (dead !== "" && this.#cluster.disks !== undefined);
@@ -313,7 +331,10 @@ class Scenario {
     }
   }
 
-  /** Clients of a node that failed may see errors; others only if what failed was more than the cluster can make good. */
+  /**
+   * Clients of a failed node may see errors. Other clients may only if the faults exceed what the cluster
+   * tolerates.
+   */
   #judgeFailure({ client, node, partitions, what, why, fromMs, untilMs }: Failure): void {
     const isExcused = partitions.some((partition) => this.#health.excuses(node, partition, fromMs, untilMs));
     const isFull = why.startsWith("OOM") || why.startsWith("MEMORY_FULL");
@@ -325,7 +346,7 @@ class Scenario {
     );
   }
 
-  /** A partition of which no table ever said that it was lost has lost nothing, however much has failed. */
+  /** Whatever has failed, a partition must have a linearizable history unless a map declared it lost. */
   #judgeHistory(): void {
     if (this.#health.overstepped) return;
     const { operations, keys } = this.#clients;
@@ -340,9 +361,9 @@ class Scenario {
   }
 
   #violation(kind: string, what: string): void {
-    // The store and more nodes than there are backups failed together: nobody knows what was agreed.
+    // The store failed together with more nodes than there are replicas, so the agreed state is lost.
     if (this.#health?.overstepped === true && agreementKinds.has(kind)) return;
-    // The first few say it all.
+    // The first few violations are enough for debugging.
     if (this.#violations.length >= violationsMax) return;
     if (this.#violations.some((known) => known.kind === kind && known.what === what)) return;
     this.#violations.push({ kind, what });

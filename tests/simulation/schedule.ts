@@ -1,7 +1,7 @@
 /**
- * What happens to a cluster in one run, as data: drawn from the seed before the run begins, so that a shorter list of
- * the same faults can be run again. A node is named by a number; it is one of those that are there when the fault
- * comes, modulo how many they are. So a fault still means something when others before it are left out.
+ * A run's faults as data. The schedule is generated from the seed in advance, so that a subset of it can be
+ * replayed. A fault selects its node by an index modulo the number of nodes running at the time, so it stays
+ * valid when earlier faults are removed.
  */
 import type { Random } from "./random.ts";
 
@@ -42,33 +42,39 @@ export const faultKinds = [
 export type FaultKind = (typeof faultKinds)[number];
 
 export interface Fault {
-  /** Since the faults began. */
+  /** Relative to the start of the fault phase. */
   readonly atMs: number;
   readonly kind: FaultKind;
   readonly node: number;
-  /** The other node of a pair. Of a `split`: a bit per node, 1 for the one side. */
+  /** The other node of a pair. For a `split`, a bit per node that selects its side. */
   readonly other: number;
-  /** How long it lasts; of a restart: until the process is started again. 0 for what has no duration. */
+  /** The duration, or the downtime of a restart. 0 for instantaneous faults. */
   readonly forMs: number;
-  /** Of a join: how many nodes. Of a slow link: milliseconds of delay. Of a disk that fails: 1 if its node ends then. Else 0. */
+  /**
+   * For a join, the number of nodes. For a slow link, the delay in milliseconds. For a disk failure, 1 if the
+   * node exits. Otherwise 0.
+   */
   readonly size: number;
 }
 
 /** Which faults a run draws, and how they are spread. */
 export interface Profile {
-  /** Of the virtual time in which faults begin. */
+  /** The range of the fault phase's length, in virtual time. */
   readonly faultsMs: readonly [min: number, max: number];
-  /** Of the mean time between two of them, drawn once for a run. */
+  /** The range of the mean interval between faults. It is drawn once per run. */
   readonly everyMs: readonly [min: number, max: number];
   /** The probability that a fault follows closely on the one before. */
   readonly burst: number;
-  /** How often each kind comes, relative to the others. */
+  /** The relative frequency of each kind of fault. */
   readonly weights: Readonly<Partial<Record<FaultKind, number>>>;
   /** A disturbance is `long` with this probability, else shorter than anything that counts as a failure. */
   readonly long: number;
   readonly shortMs: readonly [min: number, max: number];
   readonly longMs: readonly [min: number, max: number];
-  /** Probabilities that a run has one store outage of a minute, one of ten, one loss of all data, or one table written over. */
+  /**
+   * The probabilities that a run has a one-minute store outage, a ten-minute one, a store wipe, or a
+   * corrupted partition map.
+   */
   readonly outageMinute: number;
   readonly outageTenMinutes: number;
   readonly wipe: number;
@@ -77,7 +83,7 @@ export interface Profile {
 
 const minuteMs = 60_000;
 const burstMsMax = 150;
-/** So long after the last fault all that were drawn have ended: to wait for the end of one alone finds little. */
+/** Faults are cut off this long after the fault phase, because waiting out a single fault finds few bugs. */
 const tailMsMax = 5_000;
 
 function draw(kind: FaultKind, atMs: number, random: Random, profile: Profile): Fault {
@@ -133,7 +139,7 @@ function weighted(random: Random, weights: Profile["weights"]): FaultKind {
   return kinds.at(-1)!;
 }
 
-/** In the order in which they come. Times are whole milliseconds: a schedule that was printed is the one that ran. */
+/** Returns faults in time order. Times are whole milliseconds, so that a printed schedule replays exactly. */
 export function drawSchedule(random: Random, profile: Profile): Fault[] {
   const lengthMs = random.between(...profile.faultsMs);
   const everyMs = random.between(...profile.everyMs);
@@ -141,7 +147,7 @@ export function drawSchedule(random: Random, profile: Profile): Fault[] {
   let atMs = random.between(0, everyMs);
   while (atMs < lengthMs) {
     faults.push(draw(weighted(random, profile.weights), atMs, random, profile));
-    // Some come closely together: what is being done about the first is then under way.
+    // Some faults come in bursts, to hit while the recovery from the previous one is in progress.
     atMs += random.chance(profile.burst) ? random.between(0, burstMsMax) : random.between(0, 2 * everyMs);
   }
   const clipped = faults.map((fault) => ({
@@ -162,12 +168,12 @@ export function drawSchedule(random: Random, profile: Profile): Fault[] {
     .sort((a, b) => a.atMs - b.atMs);
 }
 
-/** When everything that a schedule does by itself is over. */
+/** The time at which the schedule's last fault ends. */
 export function endMsOf(schedule: readonly Fault[]): number {
   return schedule.reduce((end, { atMs, forMs }) => Math.max(end, atMs + forMs), 0);
 }
 
-/** One line: `12345 pause node=17 for=800`; what is 0 is left out. */
+/** Formats a fault as `12345 pause node=17 for=800`, omitting fields that are 0. */
 export function formatFault({ atMs, kind, node, other, forMs, size }: Fault): string {
   const fields = Object.entries({ node, other, for: forMs, size }).filter(([, value]) => value !== 0);
   return [

@@ -13,7 +13,7 @@ export interface Atomic {
   readonly replies: readonly Value[] | undefined;
   readonly invokedAt: number;
   readonly returnedAt: number;
-  /** It precedes this one in a pipeline, and has a key in common. */
+  /** An earlier operation in the same pipeline that shares a key with this one. */
   readonly after?: Atomic | undefined;
 }
 

@@ -7,9 +7,8 @@ import type { Fault } from "./schedule.ts";
 export interface ShrinkOptions {
   /** Whether the cluster still fails in the same way under this schedule. */
   fails(schedule: readonly Fault[]): Promise<boolean>;
-  /** At most so many runs. */
   readonly runsMax: number;
-  /** Asked before every run: false ends the search. */
+  /** Called before every run. Returning false ends the search. */
   goesOn?(): boolean;
 }
 
@@ -41,7 +40,7 @@ export async function shrink(schedule: readonly Fault[], options: ShrinkOptions)
     let size = Math.ceil(best.length / 2);
     while (best.length > 0 && !spent()) {
       let dropped = false;
-      // From the end: what comes late depends on what came early, not the other way round.
+      // Start from the end, because later faults depend on earlier ones and not the reverse.
       for (let to = best.length; to > 0; to -= size) {
         const from = Math.max(to - size, 0);
         const before = best;

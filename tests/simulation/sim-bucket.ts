@@ -21,9 +21,9 @@ export class SimBucket implements Bucket, StoreListener {
   readonly #client: SimCoordination;
   readonly #state: SimBucketState;
   readonly #watches = new Set<SimWatch>();
-  /** Calls under way: how each of them fails. */
+  /** The reject function of each pending call. */
   readonly #calls = new Set<(error: RingcacheError) => void>();
-  /** The life of the bucket that this node knows of. */
+  /** The bucket generation known to this node. */
   #generation: number;
   #noticing = false;
 
@@ -99,7 +99,7 @@ export class SimBucket implements Bucket, StoreListener {
     this.lookAgain();
   }
 
-  /** Finds out sooner or later that the data is gone, if it is and the store can be reached. */
+  /** Detects a wipe after a random delay, provided that the store is reachable. */
   lookAgain(): void {
     if (this.#noticing || !this.#isBetweenLives) return;
     this.#noticing = true;
@@ -126,7 +126,7 @@ export class SimBucket implements Bucket, StoreListener {
     for (const watch of [...this.#watches]) watch.lost();
   }
 
-  /** A call belongs to the life in which it was made: the store knows which that was, and so does who gets the answer. */
+  /** Binds a call to the current generation. It fails if the store or the client has moved to a new one. */
   #request<T>(what: string, carryOut: () => T): Promise<T> {
     if (this.#isBetweenLives) return Promise.reject(lostError(this.name));
     const generation = this.#generation;

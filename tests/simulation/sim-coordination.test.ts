@@ -6,7 +6,7 @@ import { SimCoordination } from "./sim-coordination.ts";
 import { type SimNode, Simulation } from "./sim-runtime.ts";
 import { calmStore, hostileStore, SimStore, type StoreFaults } from "./sim-store.ts";
 
-/** The contract waits in real time: the virtual clock follows it. */
+/** The contract suite waits in real time, so the virtual clock follows the real one. */
 coordinationContract("simulation", async () => {
   const sim = new Simulation(1);
   const store = new SimStore(sim);
@@ -44,7 +44,7 @@ function settle<T>(promise: Promise<T>): Promise<T> {
   return sim.settle(promise, 60_000);
 }
 
-/** What became of a call: `written`, `refused`, or the code that it failed with. */
+/** A call's outcome: `written`, `refused` or its error code. */
 async function outcome(call: Promise<WriteResult>): Promise<string> {
   const result = await settle(call.catch((error: { code: string }) => error.code));
   return typeof result === "string" ? result : result.written ? "written" : "refused";
@@ -130,7 +130,7 @@ describe("staleness", () => {
     expect([...seen].sort()).toEqual(["new", "old"]);
     await pass(1_000);
     expect(text((await settle(bucket.get("k")))?.value)).toBe("new");
-    // A compare-and-set is never fooled.
+    // A compare-and-set always sees the latest revision.
     expect(await outcome(bucket.update("k", bytes("x"), revision))).toBe("refused");
   });
 

@@ -21,13 +21,13 @@ import type { Answering, SimStore, StoreClient } from "./sim-store.ts";
 import type { SimWatch } from "./sim-watch.ts";
 
 const requestTimeoutMsDefault = 1_000;
-/** How long the store takes at most to notice that a client is gone: one whose process has ended, or that is cut off. */
+/** The maximum time for the store to notice that a client has crashed, or has been cut off. */
 const crashNoticeMsMax = 5;
 const cutNoticeMsMax = 1_000;
-/** How long a client takes at most to notice that its connection is dead, and to have a new one. */
+/** The maximum time for a client to notice a dead connection, and to reconnect. */
 const noticeMsMax = 1_000;
 const reconnectMsMax = 300;
-/** So many requests in a row for the same key may get no answer while the store can be reached. */
+/** The maximum number of consecutive unanswered requests for one key while the store is reachable. */
 const unansweredMax = 2;
 
 export class SimCoordination implements Coordination, StoreClient, Answering {
@@ -41,19 +41,22 @@ export class SimCoordination implements Coordination, StoreClient, Answering {
   readonly #listeners = new Set<(status: CoordinationStatus) => void>();
   readonly #watches = new Set<SimWatch>();
   readonly #buckets = new Set<SimBucket>();
-  /** Calls under way: how each of them fails. */
+  /** The reject function of each pending call. */
   readonly #calls = new Set<(error: RingcacheError) => void>();
-  /** Per key how many requests in a row got no answer: a hostile store is not a dead one. */
+  /**
+   * Consecutive unanswered requests by key. They are limited, so that a faulty store doesn't act like a dead
+   * one.
+   */
   readonly #unanswered = new Map<string, number>();
-  /** What the client keeps to send once it is connected again. */
+  /** Requests buffered until the client reconnects. */
   #unsent: (() => void)[] = [];
   #status: CoordinationStatus = "connected";
   #cutOff = false;
-  /** Bytes pass: neither cut off, nor still busy reconnecting. */
+  /** Whether traffic flows: the client is neither cut off nor still reconnecting. */
   #passes = true;
-  /** The store knows of this client: it may have lost it though both live. */
+  /** Whether the store still has this client's subscription. It can be lost while both are running. */
   #isSubscribed = true;
-  /** Grows with every change of the connection, so that what was planned for an older one is dropped. */
+  /** Incremented on every connection change, which cancels events scheduled for an earlier connection. */
   #connection = 0;
 
   constructor(node: SimNode, store: SimStore, options: { requestTimeoutMs?: number } = {}) {
@@ -101,7 +104,7 @@ export class SimCoordination implements Coordination, StoreClient, Answering {
     });
   }
 
-  /** Without faults of its own: nothing that is promised rests on it. */
+  /** Channels have no faults of their own, because no guarantee depends on them. */
   openChannel(name: string, receive: (message: Uint8Array) => void): Channel {
     requireBucketName(name);
     const receivers = this.store.channels.get(name) ?? new Set();
@@ -132,7 +135,7 @@ export class SimCoordination implements Coordination, StoreClient, Answering {
     };
   }
 
-  /** Plain requests need no leader, and a store that is slow to write is quick to say who is there. */
+  /** Presence uses plain request/reply, which needs no leader and stays fast while writes are slow. */
   seek(name: string, timeoutMs: number): Promise<Presence> {
     requireBucketName(name);
     const { node, store } = this;
@@ -190,7 +193,7 @@ export class SimCoordination implements Coordination, StoreClient, Answering {
   serverLost(): void {
     if (this.#status === "closed") return;
     this.#passes = false;
-    // Also an attempt to connect that is under way comes to nothing.
+    // This also cancels a connection attempt in progress.
     const connection = ++this.#connection;
     this.node.after(this.store.random.between(0, noticeMsMax), () => {
       if (connection === this.#connection) this.#setStatus("disconnected");
@@ -236,7 +239,10 @@ export class SimCoordination implements Coordination, StoreClient, Answering {
     this.#watches.delete(watch);
   }
 
-  /** Has `carryOut` done by the store, at most once, and gives its answer unless that is lost or late. */
+  /**
+   * Runs `carryOut` on the store at most once, and resolves with its result unless the response is lost or
+   * late.
+   */
   request<T>(what: string, carryOut: () => T): Promise<T> {
     const { store, node } = this;
     return new Promise<T>((resolve, reject) => {
@@ -279,21 +285,21 @@ export class SimCoordination implements Coordination, StoreClient, Answering {
     });
   }
 
-  /** Brings a request to the store, sooner, later or never. */
+  /** Delivers a request to the store promptly, late or never. */
   #send(what: string, spared: boolean, run: () => void): void {
     const { store } = this;
     const { lostRequest, late, lateMsMax } = store.faults;
     store.sim.schedule(store.delayMs(), () => {
       const isLate = !spared && store.random.chance(late);
       if (!this.passes) {
-        // A client keeps what it couldn't send, and sends it when it is connected again.
+        // A client may buffer an unsent request and send it after reconnecting.
         if (isLate || store.random.chance(0.5)) this.#unsent.push(run);
         return;
       }
       if (!spared && store.random.chance(lostRequest)) return;
       const gapMs = store.gapEndsAtMs - store.sim.nowMs;
       if (gapMs > 0) {
-        // What reached the old leader may come out of the new one's log.
+        // The new leader may still commit a request that reached the old one.
         if (store.random.chance(0.3)) this.#later(what, gapMs + store.random.between(0, 50), run);
         return;
       }

@@ -1,4 +1,7 @@
-/** What is left of a disk without power: the simulator is only as good as what it takes away. */
+/**
+ * Tests what the simulated disk loses in a power failure. The simulator can find durability bugs only if
+ * unsynced data is really lost.
+ */
 import { expect, test } from "vitest";
 import { systemRuntime } from "../../src/base/runtime.ts";
 import type { Disk } from "../../src/disk/disk.ts";

@@ -1,6 +1,7 @@
 /**
- * A disk of one machine. What its processes have written and not synced is kept, lost or torn when power fails, sector by sector and name by
- * name. Calls take their time, fail and go astray as its faults say.
+ * One machine's simulated disk. On power loss, each unsynced sector is kept, lost or torn, and each unsynced
+ * directory change is kept or lost. Calls take time, and can fail or write to the wrong offset according to
+ * {@link DiskFaults}.
  */
 
 import type { Runtime } from "../../src/base/runtime.ts";
@@ -15,7 +16,7 @@ export interface DiskFaults {
   readonly failedRead: number;
   readonly failedWrite: number;
   readonly failedSync: number;
-  /** A write lands at another place of its file. */
+  /** A write goes to the wrong offset in its file. */
   readonly misdirected: number;
 }
 
@@ -28,7 +29,7 @@ export const calmDisk: DiskFaults = {
   misdirected: 0,
 };
 
-/** A change of the names in a folder that may not last yet. */
+/** A directory change that is not yet durable. */
 interface NameChange {
   readonly folder: string;
   apply(names: Map<string, SimFile>): void;
@@ -36,19 +37,18 @@ interface NameChange {
 
 export class SimDisk {
   faults: DiskFaults;
-  /** Of all files together. */
+  /** The limit for all files together. */
   capacityBytes = Number.POSITIVE_INFINITY;
   readonly random: Random;
-  /** As processes see them. */
+  /** The files by path, as processes see them. */
   names = new Map<string, SimFile>();
   readonly folders = new Set([""]);
-  /** As they would be without power, and what of the changes since isn't in there. */
+  /** The durable files by path, and the directory changes not yet applied to them. */
   #kept = new Map<string, SimFile>();
   #changes: NameChange[] = [];
   readonly #processes = new Set<SimDiskProcess>();
-  /** Who has the folder. */
+  /** The process that holds the folder's lock. */
   claimedBy: SimDiskProcess | undefined;
-  /** How often its machine was started anew. */
   reboots = 0;
   /** The most descriptors that a process had at a time. */
   descriptorsMax = 0;
@@ -60,7 +60,7 @@ export class SimDisk {
     this.faults = faults;
   }
 
-  /** The disk as another process sees it. */
+  /** Opens the disk for a new process. */
   mount(runtime: Runtime): SimDiskProcess {
     const process = new SimDiskProcess(this, runtime);
     this.#processes.add(process);
@@ -83,7 +83,9 @@ export class SimDisk {
     this.#changes.push({ folder, apply });
   }
 
-  /** The returned function makes the changes last that the folder had when this was called. */
+  /**
+   * Starts a directory sync. The returned function makes the changes that were pending at the start durable.
+   */
   beginFolderSync(folder: string): () => void {
     const synced = new Set(this.#changes.filter((change) => change.folder === folder));
     return () => {
@@ -92,7 +94,7 @@ export class SimDisk {
     };
   }
 
-  /** Ends all processes; of what wasn't synced about that share is kept. */
+  /** Kills all processes and keeps about `share` of the unsynced data. */
   cutPower(share: number): void {
     for (const process of this.#processes) process.kill();
     this.#processes.clear();
@@ -111,7 +113,7 @@ export class SimDisk {
     return copy;
   }
 
-  /** Puts a file there, which lasts. */
+  /** Creates a file durably. */
   put(path: string, bytes: Uint8Array): void {
     const file = new SimFile();
     file.write(bytes, 0);
@@ -163,7 +165,7 @@ export class SimDiskProcess implements Disk {
     return this.#isDead;
   }
 
-  /** Nothing that it has called ever ends; some of it takes effect. */
+  /** Pending calls never complete, but some of them still take effect. */
   kill(): void {
     if (this.#isDead) return;
     this.#isDead = true;
@@ -172,7 +174,10 @@ export class SimDiskProcess implements Disk {
     if (this.#disk.claimedBy === this) this.#disk.claimedBy = undefined;
   }
 
-  /** Runs `effect` when the call ends; `whenKilled`: what may be left of it if the process dies before. */
+  /**
+   * Runs `effect` when the call completes. `whenKilled` is the partial effect that may remain if the process
+   * dies first.
+   */
   call<T>(effect: () => T, whenKilled = (): void => {}, ms = this.#disk.faults.callMs): Promise<T> {
     return new Promise((resolve, reject) => {
       this.#underWay.add(whenKilled);
@@ -189,7 +194,7 @@ export class SimDiskProcess implements Disk {
     });
   }
 
-  /** Takes a descriptor, or gives it back. */
+  /** Counts an opened or closed file descriptor. */
   count(by: 1 | -1): void {
     this.#descriptors += by;
     this.#disk.descriptorsMax = Math.max(this.#disk.descriptorsMax, this.#descriptors);

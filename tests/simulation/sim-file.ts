@@ -1,9 +1,12 @@
-/** One file of a {@link file://./sim-disk.ts}: what processes see of it, and what would be left of that without power. */
+/**
+ * One file of a {@link file://./sim-disk.ts}, with the contents that processes see and the contents that
+ * survive a power loss.
+ */
 import type { Random } from "./random.ts";
 
 const sectorBytes = 512;
 
-/** Bytes that grow; what was never written is zero. */
+/** A growable buffer whose unwritten bytes are zero. */
 class Content {
   bytes: Buffer = Buffer.alloc(0);
   sizeBytes = 0;
@@ -24,7 +27,7 @@ class Content {
     this.sizeBytes = sizeBytes;
   }
 
-  /** The sector of that number, as far as the file goes. */
+  /** One sector, truncated at the end of the file. */
   sector(number: number): Buffer {
     return this.bytes.subarray(number * sectorBytes, Math.min((number + 1) * sectorBytes, this.sizeBytes));
   }
@@ -41,7 +44,7 @@ export class SimFile {
     return this.#seen.sizeBytes;
   }
 
-  /** Returns how many there were. */
+  /** Returns the number of bytes read. */
   read(bytes: Buffer, at: number): number {
     return this.#seen.bytes.copy(bytes, 0, at, Math.min(at + bytes.length, this.#seen.sizeBytes));
   }
@@ -57,8 +60,8 @@ export class SimFile {
   }
 
   /**
-   * The returned function ends the sync: `share` of the sectors that were dirty when it began are written. The kernel takes none of them for dirty any
-   * more, whether it has written them or not.
+   * Starts a sync. The returned function completes it, writing `share` of the sectors that were dirty at the
+   * start. Like the kernel, it marks them clean even if they weren't written.
    */
   beginSync(): (share: number, random?: Random) => void {
     const sectors = [...this.#dirty].map(([number, write]) => ({
@@ -76,7 +79,7 @@ export class SimFile {
     };
   }
 
-  /** Of what wasn't synced, each sector is kept with that probability, else lost or torn. */
+  /** Keeps each unsynced sector with probability `share`. The others are lost or torn. */
   cutPower(random: Random, share: number): void {
     const kept = this.#kept;
     const sizeBytes = random.chance(share) ? this.#seen.sizeBytes : kept.sizeBytes;
@@ -86,14 +89,15 @@ export class SimFile {
       else if (random.chance(0.2))
         kept.write(sector.subarray(0, random.integer(0, sector.length)), number * sectorBytes);
     }
-    // The file may have become longer, without what was written there; or not, and then that is gone.
+    // The size persists independently of the data: a file may grow without its new contents, or lose them by
+    // not growing.
     kept.truncate(sizeBytes);
     this.#dirty.clear();
     this.#seen.truncate(0);
     this.#seen.write(kept.bytes.subarray(0, sizeBytes), 0);
   }
 
-  /** Flips a bit of what is kept; false: there is nothing. */
+  /** Flips a bit in the durable contents. Returns false if they are empty. */
   rot(random: Random): boolean {
     if (this.#kept.sizeBytes === 0) return false;
     const at = random.integer(0, this.#kept.sizeBytes - 1);

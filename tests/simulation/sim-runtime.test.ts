@@ -38,7 +38,7 @@ describe("the virtual clock", () => {
     void (async () => {
       for (let i = 0; i < 3; i++) {
         await sleep(node.runtime, 3_600_000);
-        // Several ticks deep, and still before what is due at the same time.
+        // Even nested microtasks run before the next event that is due at the same time.
         await Promise.resolve().then(() => Promise.resolve());
         heard.push(`slept ${i}`);
       }

@@ -1,19 +1,21 @@
 /**
- * A virtual clock that many nodes share, and one `Runtime` per node that reads it. Nothing happens but by events of
- * this queue; the same seed gives the same run, which the running hash shows.
+ * The simulator's core: an event queue with a shared virtual clock, and one `Runtime` per process. Everything
+ * happens through this queue, so the same seed gives the same run, which a running hash verifies.
  */
 import type { Runtime, Timer } from "../../src/base/runtime.ts";
 import { EventQueue } from "./event-queue.ts";
 import { Random } from "./random.ts";
 
-/** How long a turn of an event loop takes: with none at all, two nodes that answer each other would stop the clock. */
+/**
+ * The duration of an event-loop tick. If it were zero, two nodes replying to each other would stop the clock.
+ */
 const turnMs = 0.005;
-/** The wall clock at the begin of every run, in milliseconds since 1970. */
+/** The wall clock at the start of every run, in Unix milliseconds. */
 const wallStartMs = 1_750_000_000_000;
 const traceLinesMax = 200_000;
-/** Events, and timers that were cancelled, between two turns of the real event loop. */
+/** Events, including cancelled timers, processed per tick of the real event loop. */
 const turnSteps = 1_000;
-/** So many of these turns in a row at one moment of the virtual clock, and something goes round in circles. */
+/** This many real ticks without virtual time advancing indicate a livelock. */
 const stillTurnsMax = 100;
 
 class SimEvent {
@@ -35,26 +37,26 @@ class SimEvent {
 }
 
 export interface NodeOptions {
-  /** Seconds of its monotonic clock per second; drawn if absent, so that no two differ by more than the bound. */
+  /** The speed of the node's monotonic clock. Default: random within the drift bound. */
   readonly clockRate?: number;
-  /** What it adds to the time of day; drawn if absent. */
+  /** The offset of the node's wall clock. Default: random. */
   readonly wallSkewMs?: number | undefined;
 }
 
-/** The fastest clock is then 1.98 % faster than the slowest: within the 2 % that the nodes reckon with. */
+/** The fastest clock is 1.98% faster than the slowest, just within the 2% that nodes assume. */
 const clockRateMin = 0.9902;
 const clockRateMax = 1.0098;
-/** Nobody sets the time of day on every machine; on others it is nearly right. */
+/** The maximum wall-clock error of an unsynchronized machine, and of a nearly correct one. */
 const wrongMsMax = 3_600_000;
 const nearlyMsMax = 900;
 
-/** Often one of the ends, where what doesn't reckon with drift is found out. */
+/** Biased towards the extremes, which expose code that ignores drift. */
 function drawClockRate(random: Random): number {
   const at = random.between(-0.5, 1.5);
   return clockRateMin + (clockRateMax - clockRateMin) * Math.min(Math.max(at, 0), 1);
 }
 
-/** In milliseconds: for half of all numbers from -1 to 1 a clock that is nearly right. */
+/** Maps a number in [-1, 1] to a skew in milliseconds. Half of the range gives a nearly correct clock. */
 function wallSkewOf(at: number): number {
   if (Math.abs(at) < 0.5) return Math.round(2 * at * nearlyMsMax);
   return Math.round(2 * (at - Math.sign(at) * 0.5) * wrongMsMax);
@@ -68,7 +70,7 @@ export class SimNode {
   readonly #sim: Simulation;
   readonly #onCrash: (() => void)[] = [];
   #held: SimEvent[] | undefined;
-  /** Events that were held and are about to run: nothing overtakes them. */
+  /** The number of events deferred by a pause that have yet to run. New events must not overtake them. */
   #behind = 0;
   #pausedAtMs: number | undefined;
   #crashed = false;
@@ -90,7 +92,7 @@ export class SimNode {
     };
   }
 
-  /** When it could do something for the last time. */
+  /** The last time at which the process was able to run. */
   get activeMs(): number {
     return this.#pausedAtMs ?? this.#sim.nowMs;
   }
@@ -103,25 +105,25 @@ export class SimNode {
     return this.#crashed;
   }
 
-  /** Runs `fn` in this process, `delayMs` of the common clock from now. */
+  /** Runs `fn` in this process after `delayMs` on the global clock. */
   after(delayMs: number, fn: () => void): Timer {
     return this.#sim.schedule(delayMs, fn, this);
   }
 
-  /** Runs `fn` in this process within the present event, or, if it is stopped, when it goes on; never once it crashed. */
+  /** Runs `fn` in this process immediately, or on resume if it is paused. Does nothing after a crash. */
   run(fn: () => void): void {
     if (this.#held === undefined && this.#behind === 0) {
       if (!this.#crashed) fn();
     } else this.after(0, fn);
   }
 
-  /** Runs `fn` in this process at the end of the present event; if it is stopped, when it goes on. */
+  /** Runs `fn` in this process at the end of the current tick, or on resume if it is paused. */
   atTurnEnd(fn: () => void): void {
     if (this.#held !== undefined || this.#behind > 0) this.after(0, fn);
     else this.#sim.atTurnEnd(fn, this);
   }
 
-  /** SIGSTOP: the process does nothing, its clocks go on, what reaches it waits. */
+  /** SIGSTOP: the process stops running, its clocks keep advancing, and its events are deferred. */
   pause(): void {
     if (this.#crashed || this.isPaused) return;
     this.#held = [];
@@ -138,7 +140,7 @@ export class SimNode {
     this.#sim.trace(this.host, "resumed");
     this.#behind += held.length;
     for (const event of held) {
-      // Under its own name, so that it can still be cancelled.
+      // Call through the original event, so that it can still be cancelled.
       this.#sim.schedule(
         0,
         () => {
@@ -159,7 +161,7 @@ export class SimNode {
     for (const listener of this.#onCrash) listener();
   }
 
-  /** For what stands for the kernel and the network: they notice at once. */
+  /** For the simulated kernel and network, which notice a crash immediately. */
   onCrash(listener: () => void): void {
     this.#onCrash.push(listener);
   }
@@ -174,11 +176,11 @@ export class SimNode {
 export class Simulation {
   readonly seed: number;
   readonly random: Random;
-  /** The last lines only, once there are too many. */
+  /** The trace. Old lines are dropped once there are too many. */
   lines: string[] = [];
-  /** A line is also written as it comes. For `--trace`. */
+  /** Receives each trace line as it is written. Used by `--trace`. */
   onLine: ((line: string) => void) | undefined;
-  /** Called after every event and what followed from it, with how many there were. */
+  /** Called with the event count after each event and its follow-up work. */
   onEvent: ((events: number) => void) | undefined;
   readonly #queue = new EventQueue<SimEvent>();
   readonly #atTurnEnd: (() => void)[] = [];
@@ -191,9 +193,9 @@ export class Simulation {
   #hash = 0x811c9dc5;
   #running = false;
   #stillTurns = 0;
-  /** The last event's turn isn't over. */
+  /** The last event's end-of-tick callbacks have yet to run. */
   #endsTurn = true;
-  /** {@link onEvent} hasn't been told of the last event. */
+  /** {@link onEvent} has yet to be called for the last event. */
   #hasRun = false;
 
   constructor(seed: number) {
@@ -211,7 +213,7 @@ export class Simulation {
     return this.#events;
   }
 
-  /** Of every event's time and every line of the trace: equal in two runs only if they were the same. */
+  /** A hash of all event times and trace lines, which shows whether two runs were identical. */
   get hash(): string {
     return `${this.#events}-${(this.#hash >>> 0).toString(16).padStart(8, "0")}`;
   }
@@ -229,7 +231,7 @@ export class Simulation {
     return event;
   }
 
-  /** Runs `fn` when the present event and what followed from it are over, unless the process has crashed by then. */
+  /** Runs `fn` after the current event and its microtasks, unless the process has crashed by then. */
   atTurnEnd(fn: () => void, node: SimNode): void {
     this.#atTurnEnd.push(fn);
     this.#ofNode.push(node);
@@ -243,13 +245,16 @@ export class Simulation {
     this.onLine?.(line);
   }
 
-  /** Runs every event up to `untilMs`, which is the time afterwards. */
+  /** Runs every event up to `untilMs` and advances the clock to that time. */
   async run(untilMs: number): Promise<void> {
     await this.#run(untilMs, () => false);
     this.#nowMs = Math.max(this.#nowMs, untilMs);
   }
 
-  /** Runs until `reached` says true, asked after every event. False: it didn't within `limitMs`, or nothing was left. */
+  /**
+   * Runs until `reached` returns true, checking after every event. Returns false if `limitMs` passes or no
+   * events remain.
+   */
   runUntil(reached: () => boolean, limitMs: number): Promise<boolean> {
     return this.#run(this.#nowMs + limitMs, reached);
   }
@@ -273,8 +278,8 @@ export class Simulation {
     this.#running = true;
     try {
       for (;;) {
-        // Now and then the real event loop gets its turn: signals, messages of the parent process. At the begin, too: what
-        // the caller set going before must have reached the queue.
+        // Yield to the real event loop periodically, for signals and IPC messages. Also yield at the start,
+        // so that work that the caller began has reached the queue.
         await macrotask();
         this.#endsTurn = true;
         const fromMs = this.#nowMs;
@@ -289,8 +294,8 @@ export class Simulation {
   }
 
   /**
-   * Runs the next event, or what was to follow the last one at the end of its turn. Before the next step every promise that can go on
-   * does so. Undefined: there is more to do.
+   * Runs the next event, or the previous event's end-of-tick callbacks. Microtasks drain between steps.
+   * Returns undefined while there is more to do.
    */
   #step(untilMs: number, reached: () => boolean): boolean | undefined {
     if (this.#endsTurn) {
@@ -319,10 +324,10 @@ export class Simulation {
     return undefined;
   }
 
-  /** False: there was nothing to do. */
+  /** Runs the end-of-tick callbacks. Returns false if there were none. */
   #endTurn(): boolean {
     if (this.#atTurnEnd.length === 0) return false;
-    // What is added meanwhile is run too.
+    // Callbacks added during the loop run too.
     for (let i = 0; i < this.#atTurnEnd.length; i++) {
       if (!this.#ofNode[i]!.isCrashed) this.#atTurnEnd[i]!();
     }
@@ -337,14 +342,14 @@ export class Simulation {
   }
 }
 
-/** A macrotask of the real event loop: by the time it runs, every promise that could go on has done so. */
+/** Waits for a macrotask of the real event loop, by which time all microtasks have run. */
 function macrotask(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }
 
 /**
- * Calls `step` until it gives something, at most {@link turnSteps} times. Each call is an immediate of its own, between which Node runs
- * promises' reactions; all of them together take one turn of the event loop.
+ * Calls `step` until it returns a value, at most {@link turnSteps} times. Each call is a separate immediate,
+ * so Node.js drains microtasks between them, yet all of them fit in one tick of the event loop.
  */
 function steps<T>(step: () => T | undefined): Promise<T | undefined> {
   return new Promise((resolve, reject) => {

@@ -1,10 +1,13 @@
-/** What Node's servers and sockets are to the Redis door, over the simulated network. */
+/**
+ * The parts of `net.Server` and `net.Socket` that the Redis server uses, implemented on the simulated
+ * network.
+ */
 import type { AddressInfo, ListenOptions } from "node:net";
 import type { PortServer } from "../../src/net/listening.ts";
 import type { ByteStream, Listener, StreamHandlers, Transport } from "../../src/peers/transport.ts";
 import type { ClientSocket, CreateServer } from "../../src/redis/resp/client-socket.ts";
 
-/** What the kernel takes of a process at once; the rest waits in the process. */
+/** The size of the kernel's send buffer. Further bytes queue in the process. */
 const kernelBytes = 16 * 1024;
 
 export function simServer(transport: Transport): CreateServer {
@@ -76,7 +79,7 @@ class SimSocket implements ClientSocket, StreamHandlers {
   readonly #onData: ((chunk: Buffer) => void)[] = [];
   readonly #onClose: (() => void)[] = [];
   #isPaused = false;
-  /** What has come while it is paused. */
+  /** Data received while paused. */
   #unread: Buffer[] = [];
 
   constructor(stream: ByteStream) {
@@ -109,7 +112,7 @@ class SimSocket implements ClientSocket, StreamHandlers {
 
   write(bytes: Buffer, written?: (error?: Error | null) => void): void {
     this.bytesWritten += bytes.length;
-    // Whoever writes may use the bytes again once nothing is left: the kernel has its copy then.
+    // The writer may reuse its buffer once `writableLength` is 0, so copy the bytes as the kernel would.
     const isTaken = this.#stream.queuedBytes + bytes.length <= kernelBytes;
     this.#stream.write([isTaken ? Buffer.from(bytes) : bytes], written && (() => written()));
   }

@@ -11,23 +11,23 @@ import {
 import { Random } from "./random.ts";
 import type { Simulation } from "./sim-runtime.ts";
 
-/** What goes wrong, as probabilities per request, and how far; times in milliseconds. */
+/** Store faults. Probabilities are per request, and times are in milliseconds. */
 export interface StoreFaults {
-  /** One way. */
+  /** One-way latency. */
   readonly delayMs: readonly [min: number, max: number];
   /** The request never arrives. */
   readonly lostRequest: number;
-  /** It is carried out, the answer never arrives. */
+  /** The request executes, but its response is lost. */
   readonly lostAnswer: number;
-  /** It is carried out at some time within `lateMsMax`, for the most part after its client gave up. */
+  /** The request executes at a random time within `lateMsMax`, usually after the client has timed out. */
   readonly late: number;
   readonly lateMsMax: number;
-  /** A `get`, or the begin of a watch, shows what was there up to `staleMsMax` ago. */
+  /** A `get` or a watch's initial values are up to `staleMsMax` old. */
   readonly stale: number;
   readonly staleMsMax: number;
   /** A watch learns of a change up to this much later. */
   readonly watchLagMsMax: number;
-  /** At a reconnection a watch is told again what it knows. */
+  /** After a reconnect, a watch receives values that it has already seen. */
   readonly redelivery: number;
 }
 
@@ -64,11 +64,11 @@ interface Stored {
 
 export interface StoreListener {
   push(change: Change): void;
-  /** The bucket has lost all its data and begins another life. */
+  /** The bucket has lost all its data and starts a new generation. */
   wiped(): void;
 }
 
-/** Within which an expiry becomes known to a node, whatever else the store does to it. */
+/** The maximum delay of an expiry notification, regardless of the configured faults. */
 const expiryLagMsMax = 1_000;
 
 const notWritten: WriteResult = { written: false };
@@ -80,7 +80,7 @@ export class SimBucketState {
   readonly #random: Random;
   readonly #ttlMs: number;
   readonly #staleMsMax: () => number;
-  /** Per key the last value, and before it what a stale read may still see. */
+  /** By key, the latest value and the earlier ones that a stale read may still return. */
   readonly #history = new Map<string, Stored[]>();
   #revision = 0;
   #generation = 1;
@@ -93,18 +93,18 @@ export class SimBucketState {
     this.#staleMsMax = staleMsMax;
   }
 
-  /** Which life of the bucket this is. */
+  /** Incremented by each wipe. */
   get generation(): number {
     return this.#generation;
   }
 
-  /** What was there at that time; an expired entry isn't, and nobody is told. */
+  /** The key's entry at `atMs`. An expired entry is treated as absent, without notifying watchers. */
   at(key: string, atMs: number): Stored | undefined {
     const stored = this.#history.get(key)?.findLast((each) => each.atMs <= atMs);
     return stored !== undefined && stored.atMs + this.#ttlMs > atMs ? stored : undefined;
   }
 
-  /** The value, or removal, at that time of every key that watches are told of, in the order of the revisions. */
+  /** The value or removal of every non-quiet key at `atMs`, in revision order. */
   allAt(atMs: number): Change[] {
     const changes: Change[] = [];
     for (const key of this.#history.keys()) {
@@ -119,7 +119,7 @@ export class SimBucketState {
     return this.#latest(key)?.value === undefined ? this.#write(key, value) : notWritten;
   }
 
-  /** With no value: remove. */
+  /** An undefined value removes the key. */
   replace(key: string, value: Uint8Array | undefined, revision: number): WriteResult {
     return this.#latest(key)?.revision === revision ? this.#write(key, value) : notWritten;
   }
@@ -129,7 +129,7 @@ export class SimBucketState {
     if (latest?.revision === revision && latest.value === undefined) this.#history.delete(key);
   }
 
-  /** Somebody writes what is of no use to anyone. */
+  /** Overwrites the key with garbage. */
   spoil(key: string): void {
     this.#write(key, Buffer.from("colour=red"));
   }
@@ -162,7 +162,7 @@ export class SimBucketState {
     const history = this.#history.get(key) ?? [];
     this.#history.set(key, history);
     history.push({ value, revision, atMs: nowMs });
-    // The newest of those that are too old is what the stalest read sees.
+    // Keep the newest value outside the staleness window, because the stalest read returns it.
     while (history.length > 1 && history[1]!.atMs <= nowMs - this.#staleMsMax()) history.shift();
     this.#sim.trace(
       "kv",
@@ -176,7 +176,10 @@ export class SimBucketState {
     return { written: true, revision };
   }
 
-  /** As current servers do, on buckets that are set so: a marker says that the value is gone, sooner to one than to another. */
+  /**
+   * Publishes an expiry marker, as recent NATS servers do for buckets configured that way. Each listener gets
+   * it after a different delay.
+   */
   #expire(key: string, revision: number): void {
     if (this.#history.get(key)?.at(-1)?.revision !== revision) return;
     const marker = { key, value: undefined, revision: ++this.#revision };
@@ -191,15 +194,15 @@ export class SimBucketState {
   }
 }
 
-/** Somebody whom others may look for through the store. */
+/** A client that responds to presence queries. */
 export interface Answering {
   /** The server still has its subscription. */
   readonly isSubscribed: boolean;
-  /** Runs `answer` in its process, unless what is sent to it doesn't arrive. */
+  /** Runs `answer` in the client's process, unless the client is unreachable. */
   asked(answer: () => void): void;
 }
 
-/** What a store tells those who are connected to it. */
+/** Connection events that the store sends to its clients. */
 export interface StoreClient {
   serverLost(): void;
   serverBack(): void;
@@ -208,14 +211,14 @@ export interface StoreClient {
 }
 
 export class SimStore {
-  /** Change it at any time. */
+  /** May be changed at any time. */
   faults: StoreFaults;
   readonly sim: Simulation;
   readonly random: Random;
   readonly clients = new Set<StoreClient>();
-  /** Who has each channel open. */
+  /** Subscribers by channel. */
   readonly channels = new Map<string, Set<(message: Uint8Array) => void>>();
-  /** Who answers under each name. */
+  /** Presence responders by name. */
   readonly answering = new Map<string, Answering>();
   readonly #buckets = new Map<string, SimBucketState>();
   #gapEndsAtMs = Number.NEGATIVE_INFINITY;
@@ -227,7 +230,7 @@ export class SimStore {
     this.random = sim.random.fork();
   }
 
-  /** Nobody answers until then, although every connection stands. */
+  /** The end of the current leader election. Until then, connections stay open but requests go unanswered. */
   get gapEndsAtMs(): number {
     return this.#gapEndsAtMs;
   }
@@ -250,12 +253,12 @@ export class SimStore {
     return bucket;
   }
 
-  /** For checkers: the latest value, as no client can know it. */
+  /** For checkers: the true latest value, without latency or staleness. */
   peek(bucket: string, key: string): Uint8Array | undefined {
     return this.#buckets.get(bucket)?.at(key, this.sim.nowMs)?.value;
   }
 
-  /** All data is gone; the buckets are there again, empty, at once. */
+  /** Deletes all data. The buckets are immediately available again, empty. */
   wipe(): void {
     this.sim.trace("kv", "lost all data");
     for (const bucket of this.#buckets.values()) bucket.wipe();
@@ -277,7 +280,7 @@ export class SimStore {
     this.#buckets.get(name)?.wipe();
   }
 
-  /** The cluster elects a leader: 4 to 9 seconds if no time is given. */
+  /** Makes the store unavailable for a leader election, by default for 4 to 9 seconds. */
   leaderGap(durationMs: number = this.random.between(4_000, 9_000)): void {
     this.#gapEndsAtMs = Math.max(this.#gapEndsAtMs, this.sim.nowMs + durationMs);
     this.sim.trace("kv", `no leader for ${durationMs.toFixed(0)} ms`);
@@ -303,7 +306,7 @@ export class SimStore {
     for (const client of this.clients) client.serverBack();
   }
 
-  /** One way between a client and the store. */
+  /** A random one-way latency between a client and the store. */
   delayMs(): number {
     return this.random.between(...this.faults.delayMs);
   }

@@ -1,8 +1,8 @@
-/** One end of a simulated TCP connection, with what its kernel does. */
+/** One end of a simulated TCP connection, including the kernel's buffering and flow control. */
 import type { ByteStream, CloseReason, StreamHandlers } from "../../src/peers/transport.ts";
 import type { SimNode } from "./sim-runtime.ts";
 
-/** Sent and not yet read by the other process: what the two kernels hold between them. */
+/** The most bytes that can be sent but not yet read: both kernels' buffers combined. */
 const windowBytes = 256 * 1024;
 
 export const closedWell: CloseReason = { refused: false, error: undefined };
@@ -11,9 +11,9 @@ export function failure(code: string, refused = false): CloseReason {
   return { refused, error: Object.assign(new Error(code), { code }) };
 }
 
-/** What a stream needs of the network. */
+/** The network operations that a stream uses. */
 export interface Wire {
-  /** The same bytes in pieces, in order; they are given away. */
+  /** Splits the bytes into chunks, in order. Takes ownership of the buffer. */
   cut(bytes: Buffer): Buffer[];
   /** Runs `arrive` at the other end once `sizeBytes` have travelled there, after all that this end sent before. */
   carry(from: SimStream, sizeBytes: number, arrive: (other: SimStream) => void): void;
@@ -21,10 +21,10 @@ export interface Wire {
   forget(stream: SimStream): void;
 }
 
-/** What was written and hasn't been sent. */
+/** Bytes that were written but not yet sent. */
 interface Pending {
   bytes: Buffer;
-  /** Of the last part of a write: to be called once it is taken. */
+  /** Set on the last part of a write. Called once the kernel has taken that part. */
   written: (() => void) | undefined;
 }
 
@@ -46,12 +46,12 @@ export class SimStream implements ByteStream {
   #finSent = false;
   #finReceived = false;
   #closed = false;
-  /** When the last piece sent arrives: the next one can't be earlier. */
+  /** The arrival time of the last chunk sent. The next one can't arrive earlier. */
   arrivesAtMs = 0;
-  /** How many pieces were sent, and up to which of them they are lost. */
+  /** The number of chunks sent, and the serial number up to which undelivered ones are lost. */
   sent = 0;
   lostUpTo = 0;
-  /** Pieces that wait for a cut to heal, in order. */
+  /** Chunks waiting for a cut to heal, in order. */
   readonly stuck: (() => void)[] = [];
 
   constructor(network: Wire, node: SimNode, remoteHost: string, port: number) {
@@ -75,7 +75,7 @@ export class SimStream implements ByteStream {
     this.pump();
   }
 
-  /** A turn takes no time here, so nobody needs more than one for what was read. */
+  /** Ticks take no simulated time, so a reader never needs more than one to process its input. */
   pause(): void {}
 
   resume(): void {}
@@ -92,13 +92,15 @@ export class SimStream implements ByteStream {
     this.close(closedWell);
   }
 
-  /** Both kernels know of the connection. */
+  /** Called when the TCP handshake has completed. */
   opened(): void {
     this.#open = true;
     this.pump();
   }
 
-  /** Hands what was written to the network once this turn ends, all of it together, if the stream is open and the other side reads. */
+  /**
+   * Sends all queued bytes together at the end of this tick, if the stream is open and the window has room.
+   */
   pump(): void {
     if (this.#pumping || this.#closed || !this.#open) return;
     this.#pumping = true;
@@ -130,7 +132,9 @@ export class SimStream implements ByteStream {
     }
   }
 
-  /** The next bytes, copied only now, as a kernel may: whoever reuses what it wrote is found out. */
+  /**
+   * Copies the next bytes as late as a kernel may, which exposes a writer that reuses its buffer too early.
+   */
   #take(sizeBytes: number): Buffer {
     const taken = Buffer.allocUnsafe(sizeBytes);
     let filled = 0;
@@ -158,7 +162,7 @@ export class SimStream implements ByteStream {
     this.pump();
   }
 
-  /** Tells the other side, behind what is on its way already. */
+  /** Closes the other end after the data already in flight. */
   sendClose(reason: CloseReason): void {
     this.#network.carry(this, 0, (other) => other.close(reason));
   }

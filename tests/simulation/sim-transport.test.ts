@@ -4,7 +4,7 @@ import { Random } from "./random.ts";
 import { type SimNode, Simulation } from "./sim-runtime.ts";
 import { SimNetwork } from "./sim-transport.ts";
 
-/** One end of a stream and all that it heard. */
+/** One end of a stream, with a record of its events. */
 class End {
   readonly heard: string[] = [];
   readonly pieces: Buffer[] = [];
@@ -162,7 +162,7 @@ describe("streams", () => {
     const end = connect(a, "b");
     end.stream.write([Buffer.alloc(20_000)]);
     expect(await sim.runUntil(() => accepted[0]?.text.length === 20_000, 10_000)).toBe(true);
-    // There for the connection, back, there again, and 200 ms of bytes.
+    // The handshake's round trip, one more trip for the data, and 200 ms of transmission time.
     expect(sim.nowMs - fromMs).toBeGreaterThan(300);
     expect(sim.nowMs - fromMs).toBeLessThan(400);
   });
@@ -235,7 +235,7 @@ describe("faults", () => {
     near.stream.write([Buffer.from("anybody there?")]);
     await pass(10);
     expect(near.closes[0]?.error).toMatchObject({ code: "ECONNRESET" });
-    // Nobody tells the host, until it sends something once the way is free.
+    // The host finds out only when it sends something after the rejection has ended.
     expect(far.closes).toEqual([]);
     const [rejected, own] = [connect(a, "b"), connect(b, "b")];
     await pass(10);

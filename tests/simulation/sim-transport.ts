@@ -1,6 +1,6 @@
 /**
- * A simulated network: TCP as processes see it, between hosts whose links are slow, cut or reset at will. What is
- * written arrives in order and whole, or the stream closes; a cut link is silent and delivers late, as TCP does.
+ * A simulated TCP network whose links can be slowed, cut or reset. Data arrives complete and in order, or the
+ * stream closes. As with real TCP, a cut link reports no error and delivers the data once it heals.
  */
 import { RingcacheError } from "../../src/base/errors.ts";
 import type { ByteStream, Listener, StreamHandlers, Transport } from "../../src/peers/transport.ts";
@@ -11,7 +11,7 @@ import { closedWell, failure, SimStream, type Wire } from "./sim-stream.ts";
 /** How bytes travel from one host to another. */
 export interface LinkProfile {
   readonly delayMs: number;
-  /** Up to this much is added at random to every piece. */
+  /** The maximum random delay added to each chunk. */
   readonly jitterMs: number;
   readonly bytesPerMs: number;
 }
@@ -28,23 +28,23 @@ interface Bound {
 export class SimNetwork implements Wire {
   /** For links without a profile of their own. */
   profile: LinkProfile = fastLink;
-  /** The probability that a process that crashes takes with it what a connection of its was sending. */
+  /** The probability, per connection, that a crash loses the data in flight from that process. */
   lossAtCrash = 0;
-  /** Into how many pieces at most a write is split. */
+  /** The maximum number of chunks into which a write is split at random. */
   splitsMax = 3;
   readonly #sim: Simulation;
   readonly #random: Random;
   readonly #bound = new Map<string, Bound>();
   readonly #streams = new Set<SimStream>();
-  /** Streams, closed ones too, with something that a cut holds back. */
+  /** Streams, including closed ones, with data held back by a cut. */
   readonly #stuck = new Set<SimStream>();
   readonly #profiles = new Map<string, LinkProfile>();
   readonly #cuts = new Set<string>();
-  /** Hosts whose firewall answers for them: nobody listens. */
+  /** Hosts whose firewall rejects traffic as if the port were closed. */
   readonly #rejecting = new Set<string>();
-  /** Hosts whose address is another machine's for each of the others: its own, as 127.0.0.1 is. */
+  /** Hosts whose address leads every other machine to itself, as 127.0.0.1 does. */
   readonly #astray = new Set<string>();
-  /** What waits for a path to be whole again, that no stream keeps: attempts to connect. */
+  /** Connection attempts waiting for a cut to heal. */
   #waiting: { readonly path: string; readonly run: () => void }[] = [];
   #nextPort = 40_000;
 
@@ -53,7 +53,9 @@ export class SimNetwork implements Wire {
     this.#random = sim.random.fork();
   }
 
-  /** What a process on this host uses. It listens on its own host, whatever address it asks for. */
+  /**
+   * The transport for one process. It always listens on the process's host, whatever address is requested.
+   */
   transportOf(node: SimNode): Transport {
     node.onCrash(() => this.#crashed(node));
     return {
@@ -97,7 +99,9 @@ export class SimNetwork implements Wire {
     for (const { path, run } of waiting) this.#whenWhole(path, run);
   }
 
-  /** Breaks every stream between the two hosts, as a firewall that forgot them does. What was under way is lost. */
+  /**
+   * Resets every stream between the two hosts, like a firewall that lost its state. Data in flight is lost.
+   */
   reset(a: string, b: string): void {
     this.#sim.trace("net", `reset ${a}-${b}`);
     for (const stream of [...this.#streams]) {
@@ -108,8 +112,8 @@ export class SimNetwork implements Wire {
   }
 
   /**
-   * From now on all that others send to the host is answered with a reset, as if nobody listened. What the host itself sends still
-   * arrives, and it isn't told: of a stream over which nothing comes to it neither side knows anything.
+   * Answers all traffic to the host with a reset, as if the port were closed. The host isn't notified and its
+   * own traffic still arrives, so a stream with no traffic towards it looks healthy at both ends.
    */
   reject(host: string): void {
     this.#rejecting.add(host);
@@ -119,7 +123,7 @@ export class SimNetwork implements Wire {
     this.#rejecting.delete(host);
   }
 
-  /** From now on the others reach themselves when they mean this host. */
+  /** Makes other hosts connect to themselves when they use this host's address. */
   leadAstray(host: string): void {
     this.#astray.add(host);
     this.#breakAll(host);
@@ -148,7 +152,7 @@ export class SimNetwork implements Wire {
       const size = splits > 0 ? this.#random.integer(1, leftBytes) : leftBytes;
       splits--;
       const to = from + Math.min(size, pieceBytesMax);
-      // A buffer of its own: the receiver may do with it what it likes.
+      // Copy, because the receiver may modify its buffer.
       pieces.push(Buffer.from(bytes.subarray(from, to)));
       from = to;
     }
@@ -164,7 +168,7 @@ export class SimNetwork implements Wire {
     }
     const { delayMs, jitterMs, bytesPerMs } = this.#profileOf(from.node.host, other.node.host);
     const nowMs = this.#sim.nowMs;
-    // The link is busy with what went before; the delay of several pieces overlaps.
+    // Chunks queue for the link's bandwidth, but their propagation delays overlap.
     const travelMs = delayMs + this.#random.between(0, jitterMs);
     from.arrivesAtMs = Math.max(nowMs + travelMs, from.arrivesAtMs) + sizeBytes / bytesPerMs;
     const serial = ++from.sent;
@@ -181,7 +185,7 @@ export class SimNetwork implements Wire {
     });
   }
 
-  /** The machine at the other end knows nothing of the connection any more, and says so, if that arrives. */
+  /** Answers data for a closed connection with a reset, if the return path works. */
   #answerStray(from: SimStream, other: SimStream): void {
     const [there, here] = [other.node.host, from.node.host];
     if (from.isClosed || this.#isRejected(there, here) || this.isCut(there, here)) return;
@@ -211,7 +215,7 @@ export class SimNetwork implements Wire {
     const near = new SimStream(this, node, host, port);
     near.handlers = handlers;
     this.#streams.add(near);
-    // The kernels make the connection between them, also for a process that is stopped just then.
+    // The kernels complete the handshake even if a process is paused.
     this.#after(node.host, host, () => {
       this.#whenWhole(`${node.host}>${host}`, () => {
         const bound = this.#isRejected(node.host, host) ? undefined : this.#bound.get(`${host}:${port}`);
@@ -232,7 +236,7 @@ export class SimNetwork implements Wire {
       far.handlers = bound.accept(far);
       far.opened();
     });
-    // Before all that the other side may send.
+    // The open event must precede any data from the other side.
     this.carry(far, 0, () => {
       near.opened();
       near.handlers?.open?.();
@@ -275,7 +279,7 @@ export class SimNetwork implements Wire {
     for (const [key, bound] of [...this.#bound]) if (bound.node === node) this.#bound.delete(key);
     for (const stream of [...this.#streams]) {
       if (stream.node !== node || stream.isClosed) continue;
-      // A kernel that still has something to be read when it closes resets the connection, and what it was sending is lost.
+      // Closing a socket with unread data resets the connection and discards its outgoing data.
       const isReset = this.#random.chance(this.lossAtCrash);
       if (isReset) stream.lostUpTo = stream.sent;
       stream.sendClose(isReset ? failure("ECONNRESET") : closedWell);

@@ -1,4 +1,7 @@
-/** A watch that lags, leaves intermediate revisions out and tells some things twice, but never goes back on a key. */
+/**
+ * A watch that lags, skips intermediate revisions and delivers duplicates, but never delivers an older
+ * revision of a key after a newer one.
+ */
 
 import type { RingcacheError } from "../../src/base/errors.ts";
 import type { Change, Watch, WatchHandlers } from "../../src/coordination/coordination.ts";
@@ -13,14 +16,14 @@ export class SimWatch implements Watch {
   /** Per key the newest change that hasn't been sent. */
   readonly #pending = new Map<string, Change>();
   readonly #deliveredRevision = new Map<string, number>();
-  /** Keys of the first values, until all of them have been delivered. */
+  /** The keys of initial values that are still undelivered. Undefined once the watch is current. */
   #initial: Set<string> | undefined;
   #flushing = false;
   #over = false;
   #paused = false;
-  /** The bucket has lost its data, and its user hasn't been told yet. */
+  /** The bucket has lost its data, and the `lost` handler has yet to be called. */
   #suspended = false;
-  /** Counts the lives of the bucket: what was on its way in an earlier one is void. */
+  /** Counts bucket generations. Deliveries in flight from an earlier one are discarded. */
   #life = 0;
   #arrivesAtMs = 0;
 
@@ -38,7 +41,7 @@ export class SimWatch implements Watch {
     this.#initial = new Set(initial.map((change) => change.key));
     for (const change of initial) this.#pending.set(change.key, change);
     this.#schedule();
-    // What a stale beginning left out comes later, by itself.
+    // Changes missing from a stale initial snapshot are delivered later.
     if (ageMs > 0) {
       const life = this.#life;
       this.#client.node.after(faults.staleMsMax, () => {
@@ -55,14 +58,14 @@ export class SimWatch implements Watch {
     this.#schedule();
   }
 
-  /** Nothing more of what was there, until {@link lost}. */
+  /** Discards pending changes and delivers nothing until {@link lost}. */
   suspend(): void {
     this.#suspended = true;
     this.#life++;
     this.#pending.clear();
   }
 
-  /** In the turn in which the loss becomes known to this node. */
+  /** Called in the tick in which this node detects the data loss. */
   lost(): void {
     if (!this.#suspended || this.#over) return;
     this.#suspended = false;
@@ -75,7 +78,7 @@ export class SimWatch implements Watch {
     this.#schedule();
   }
 
-  /** Whatever held the deliveries back may be over. */
+  /** Retries delivery, because the store may be available again. */
   kick(): void {
     this.#schedule();
   }
@@ -110,7 +113,7 @@ export class SimWatch implements Watch {
   end(error: RingcacheError): void {
     if (this.#over) return;
     this.#onEnd();
-    // Not within the call that ended it, and not if it was stopped before it could be told.
+    // Call `ended` asynchronously, and not at all if the watch is stopped first.
     this.#pending.clear();
     this.#client.node.runtime.soon(() => {
       if (this.#over) return;
@@ -119,7 +122,7 @@ export class SimWatch implements Watch {
     });
   }
 
-  /** Takes up the present values again, those that `wanted` says. */
+  /** Queues the current values that match `wanted` again. */
   #again(wanted: (change: Change) => boolean): void {
     for (const change of this.#bucket.allAt(this.#client.store.sim.nowMs)) {
       if (wanted(change)) this.push(change);

@@ -1,4 +1,4 @@
-/** Slot locks in virtual time: who waits for them, and for how long. */
+/** Tests in virtual time which operations wait for slot locks, and for how long. */
 import { beforeEach, expect, test } from "vitest";
 import { Code, ofKey, operation } from "../../src/cache/keyspace/operation.ts";
 import { type HeldLocks, holdLocks } from "../support/held-locks.ts";

@@ -1,7 +1,7 @@
-/** Tables in a transcript. */
+/** Formats partition maps for the trace. */
 import type { Row, Table } from "../../src/ring/partition-map/partition-map.ts";
 
-/** Who the members are, and the rows that have changed. */
+/** Lists the members and the assignments that changed. */
 export function describeTable({ epoch, members, rows }: Table, before: Table | undefined): string {
   const states = members.map(
     ({ id, dead, leaving }) => `${id}${leaving ? " leaving" : ""}${dead && ` ${dead}`}`,

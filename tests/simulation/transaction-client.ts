@@ -16,8 +16,10 @@ export const items = ["ash", "birch", "cedar", "elm", "fir", "oak"];
 export const lists = ["list0", "list1", "list2"];
 export const sets = ["set0", "set1", "set2"];
 
-/** Executes the commands in its argument, and returns their replies. */
-/** Its second argument is a number of commands that do nothing, and make it a long script. */
+/**
+ * Executes the commands in its first argument and returns their replies. The second argument is a number of
+ * no-op commands, which can make it a long script.
+ */
 const script = `
 for i = 1, ARGV[2] do redis.call("ping") end
 local replies = {}
@@ -215,7 +217,7 @@ export class TransactionClient {
     return (await this.#send([["MULTI"], ...commands, ["EXEC"]])).at(-1);
   }
 
-  /** `reply`: like that of EXEC. */
+  /** `reply` has the shape of an EXEC reply. */
   #record(
     kind: Outcome["kind"],
     commands: readonly Command[],

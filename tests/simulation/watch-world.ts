@@ -1,6 +1,7 @@
 /**
- * Applications that watch entries which are written once, while one node is disturbed: what a watcher isn't told of then, be it by a gap, it never hears of. In other worlds the
- * next change, or the gap that the next fault brings, makes good what was missed.
+ * Simulates watchers of write-once entries during a single fault. A watcher that gets neither the change nor
+ * a gap event misses the entry permanently. In other simulations, a later change or the gap from a later
+ * fault would hide that bug.
  */
 
 import { sleep } from "../../src/base/runtime.ts";
@@ -15,14 +16,14 @@ const nodes = 3;
 const startMsMax = 60_000;
 const noticesMax = 300;
 const everyMs = 1;
-/** Watchers know what was there before. */
+/** Time for the watchers to catch up before the writes begin. */
 const beginMs = 1_000;
-/** A lease is over by then, and owners have told all. */
+/** Long enough for a lease to expire and for owners to deliver all notifications. */
 const calmMs = 8_000;
 const readMsMax = 60_000;
 const pauseMs = 300;
 const retryMs = 20;
-/** Of a key: who doesn't take them soon gets more than is kept for it. */
+/** A key length that makes a slow watcher's buffer overflow. */
 const longLength = 8_000;
 
 export class WatchWorld {
@@ -44,7 +45,7 @@ export class WatchWorld {
     this.#cluster.network.lossAtCrash = 0.5;
   }
 
-  /** Resolves with what must not have happened. */
+  /** Resolves with the violations found. */
   async run(): Promise<readonly string[]> {
     const { sim } = this;
     const cluster = this.#cluster;
@@ -77,7 +78,7 @@ export class WatchWorld {
   #post(name: string): void {
     this.#names.push(name);
     const node = this.#random.pick(this.#cluster.up);
-    // It may not come about, or nobody hears whether it has.
+    // The write may fail or have an unknown outcome.
     node.process.run(() => void node.library!.set(name, "").catch(() => {}));
   }
 
@@ -120,7 +121,7 @@ class Reader {
     return missed.length === 0 || this.#node.state !== "up" ? "" : `${this.#node.id} wasn't told of ${names}`;
   }
 
-  /** Those that are there and that it doesn't know. */
+  /** Finds the keys that exist but that this watcher hasn't seen. */
   async #find(): Promise<readonly string[]> {
     const found: string[] = [];
     let names = this.#names.filter((name) => !this.#known.has(name));

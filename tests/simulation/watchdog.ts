@@ -1,4 +1,7 @@
-/** What must hold in a cluster at every moment, looked at from outside of it. */
+/**
+ * Continuously checks cluster-wide invariants from outside the nodes, such as a single owner per partition,
+ * consistent replicas and increasing epochs.
+ */
 import type { CopyState } from "../../src/cache/host/cache-host.ts";
 import { hasDisk } from "../../src/ring/partition-map/disks.ts";
 import {
@@ -18,18 +21,18 @@ import type { Hooks } from "./hooks.ts";
 import type { Rollback } from "./rollbacks.ts";
 import { describeTable } from "./table-text.ts";
 
-/** Nothing tells of every change of who serves, so now and then all is looked at. */
+/** Not every change of who serves emits an event, so all nodes are also checked periodically. */
 const lookEveryEvents = 64;
 const compareEveryEvents = 256;
-/** What one request may add, and the copies that it goes to. */
+/** The allowed overshoot of the memory limit: one request and its replicated writes. */
 const overBytesMax = 80 * 1024;
 
 export interface WatchdogOptions {
   readonly cluster: Cluster;
-  /** No more fails than the cluster is to survive, so nothing may be lost. */
+  /** Failures stay within what the cluster tolerates, so no data may be lost. */
   readonly careful: boolean;
   readonly hooks: Hooks | undefined;
-  /** Nodes that are full refuse what they are given; else they evict. */
+  /** Full nodes refuse writes instead of evicting. */
   readonly refusesWhenFull: boolean;
   violation(kind: string, what: string): void;
 }
@@ -37,16 +40,16 @@ export interface WatchdogOptions {
 export class Watchdog {
   /** How often a partition was handed from one node to another. */
   handoffs = 0;
-  /** How often a backup became the owner. */
+  /** How often a replica became the owner. */
   promotions = 0;
-  /** Partitions of which a table said that they begin anew without data. */
+  /** Partitions that a map has restarted empty. */
   readonly lost = new Set<number>();
-  /** Partitions that went on from a disk that had lost power. */
+  /** Partitions that resumed from a disk after a power loss. */
   readonly rollbacks: Rollback[] = [];
   health: Health | undefined;
   readonly #cluster: Cluster;
   readonly #options: WatchdogOptions;
-  /** Who served in a reign: the partition and the epoch at which it began. */
+  /** The incarnation that served each ownership epoch, keyed by partition and starting epoch. */
   readonly #reigns = new Map<string, string>();
   readonly #tables = new Map<string, Table>();
   #published: Table | undefined;
@@ -68,12 +71,12 @@ export class Watchdog {
     };
   }
 
-  /** The latest table that there is, though perhaps no node has seen it yet. */
+  /** The latest map in the store, even if no node has seen it yet. */
   get published(): Table | undefined {
     return this.#published;
   }
 
-  /** What keeps the cluster from being at rest; undefined once it is. */
+  /** Why the cluster isn't stable yet, or undefined if it is. */
   restless(): string | undefined {
     const { nodes, up } = this.#cluster;
     const table = this.#published;
@@ -88,7 +91,7 @@ export class Watchdog {
     return this.#unbalanced(table, expected) ?? this.#wrongAbout(table);
   }
 
-  /** A copy that nobody needs. */
+  /** Describes a replica that is kept although the map doesn't list it, if there is one. */
   needlessCopy(): string | undefined {
     for (const [partition, row] of (this.#published?.rows ?? []).entries()) {
       const kept = this.#cluster.up.find(({ id, cache }) => !namedIn(row, id) && cache!.copy(partition));
@@ -98,7 +101,10 @@ export class Watchdog {
     return undefined;
   }
 
-  /** A copy that isn't what its owner has. While nobody writes there is one only for a moment: owners remove what expires. */
+  /**
+   * Describes a replica that differs from its owner, if there is one. Without client writes, only expiry
+   * causes a difference, and only briefly.
+   */
   unequalCopy(): string | undefined {
     let found: string | undefined;
     this.#eachCopy((partition, owner, id, copy) => {
@@ -120,7 +126,7 @@ export class Watchdog {
     });
   }
 
-  /** Undefined: it was written over. */
+  /** Returns undefined if the stored map is corrupt. */
   #read(value: Uint8Array): Table | undefined {
     const { platform, store } = this.#cluster;
     try {
@@ -152,7 +158,7 @@ export class Watchdog {
     mark();
   }
 
-  /** One owner: no two processes would carry an operation out on the same partition. And every queue within its bound. */
+  /** Checks that no two processes serve the same partition, and that every queue is within its bound. */
   #look(): void {
     this.#dirty = false;
     const { nodes, partitions } = this.#cluster;
@@ -190,7 +196,10 @@ export class Watchdog {
     }
   }
 
-  /** A backup that follows its owner's reign is never ahead of it, and the same whenever it is as far. */
+  /**
+   * A replica in its owner's ownership epoch must never be ahead of the owner, and must match it at the same
+   * LSN.
+   */
   #lookAtCopies(): void {
     this.#eachCopy((partition, owner, id, copy) => {
       if (copy === undefined || copy.since !== owner.since || copy.lsn < owner.lsn) return;
@@ -205,7 +214,7 @@ export class Watchdog {
     });
   }
 
-  /** Of the partitions that are served by who is to serve them, the backups' copies. */
+  /** Visits the replicas of every partition that its assigned owner is serving. */
   #eachCopy(
     look: (partition: number, owner: CopyState, id: string, copy: CopyState | undefined) => void,
   ): void {
@@ -232,14 +241,14 @@ export class Watchdog {
       this.#reigns.clear();
       return;
     }
-    // Once the data was lost, a member may still write a table back that another has written back before.
+    // After a wipe, epochs may skip: a member may restore a map that another member has already restored.
     if (table.epoch !== before.epoch + 1 && !(this.#everWiped && table.epoch > before.epoch)) {
       this.#violation("epoch", `epoch ${before.epoch} was followed by ${table.epoch}`);
     }
     this.#neverBack(before, table, "as published");
     const lost = lostPartitions(table, before);
     if (this.#cluster.disks !== undefined) {
-      // Nothing of them was on a disk yet, or what clients were told shows that they were lost.
+      // Either none of their data was on a disk yet, or the history check will detect the loss.
       for (const partition of lost) this.#lostWithDisks(partition, before);
     } else for (const partition of lost) this.lost.add(partition);
     if (lost.length > 0 && this.#options.careful && this.#cluster.disks === undefined) {
@@ -251,7 +260,10 @@ export class Watchdog {
     if (this.#options.careful) for (const member of before.members) this.#death(member, table);
   }
 
-  /** If what the store lost had been seen by nobody who runs: the table before it, from which `table` was restored. */
+  /**
+   * If no running node saw the last maps before the wipe, returns the earlier map from which this one was
+   * restored.
+   */
   #unseen({ history }: Table): Table | undefined {
     if (history === undefined) return undefined;
     const { id, restoredFrom } = history;
@@ -262,7 +274,7 @@ export class Watchdog {
     return isSeen ? undefined : this.#tables.get(nameOf({ epoch: restoredFrom, history }));
   }
 
-  /** Whether anybody is left who can know of the tables before the store lost its data. */
+  /** Whether any member from before the wipe is still running, and so can know the earlier maps. */
   #survived({ members }: Table): boolean {
     return this.#cluster.nodes.some(({ cache }) =>
       members.some(({ incarnation }) => incarnation === cache?.ring.incarnation),
@@ -271,7 +283,7 @@ export class Watchdog {
 
   #rowChanged(was: Row, row: Row, partition: number, before: Table, table: Table): void {
     const what = `partition ${partition} in table ${table.epoch}`;
-    // Nobody reigns whose disk is only waited for.
+    // No ownership epoch begins for a dead owner whose disk is being waited for.
     const isAwaited = memberOf(table, row.owner)?.dead !== "";
     const reign = (row.owner !== was.owner && !isAwaited) || row.since !== was.since;
     if (row.owner !== was.owner || reign || row.backups.join() !== was.backups.join()) {
@@ -283,7 +295,7 @@ export class Watchdog {
         this.handoffs++;
         this.#handedOver(was, partition, before);
       } else this.promotions++;
-      // A restarted holder resumes the partition, or a node that joins with it and has an even newer copy.
+      // A restarted holder resumes the partition, or a node that joins at the same time with even newer data.
       const joins = (id: string): boolean =>
         memberOf(table, id)?.dead === "" &&
         memberOf(table, id)!.incarnation !== memberOf(before, id)?.incarnation;
@@ -300,7 +312,7 @@ export class Watchdog {
     }
     const gone = lostCopies(was, row, before, table);
     if (gone.length === 0) return;
-    // Who may be cut off from some of the others does what it can with the rest.
+    // A node that may be cut off from some peers is allowed to continue with the rest.
     const excused = (id: string): boolean => this.health?.isSound(id) === false || !this.#runs(id);
     const complete = was.wanted.every((id) => [row.owner, ...row.backups].includes(id));
     if (!complete && !excused(was.owner) && !gone.every(excused)) {
@@ -311,14 +323,14 @@ export class Watchdog {
   #lostWithDisks(partition: number, { members, rows }: Table): void {
     const holders = holdersOf(rows[partition]!);
     this.#rolledBack(partition, holders);
-    // Only the memory of those had it, which can go at any time.
+    // If all holders' disks have failed, the data was only in memory and may be lost.
     const isLost = holders.every((id) => this.#cluster.disks!.hasFailed(id));
     if (isLost && !members.some((member) => holders.includes(member.id) && hasDisk(member))) {
       this.lost.add(partition);
     }
   }
 
-  /** It goes on from what one of those has on its disk. */
+  /** Records that the partition resumes from the disk of one of `ids`. */
   #rolledBack(partition: number, ids: readonly string[]): void {
     const { disks, sim } = this.#cluster;
     for (const id of ids) {
@@ -326,17 +338,17 @@ export class Watchdog {
     }
   }
 
-  /** From now on `onOwn` may run at the next owner. */
+  /** Checks that `onRelease` has finished, because the next owner may now run `onOwn`. */
   #handedOver({ owner }: Row, partition: number, before: Table): void {
     const node = this.#cluster.nodes.find(({ id }) => id === owner);
-    // Its application is told later if the node was taken for dead.
+    // If the node was declared dead, its `onRelease` runs later.
     const isSame = memberOf(before, owner)?.incarnation === node?.cache?.ring.incarnation;
     if (isSame && node !== undefined && this.#options.hooks?.has(node, partition) === true) {
       this.#violation("hooks", `partition ${partition} went on before onRelease of ${owner} had ended`);
     }
   }
 
-  /** Nobody is taken for dead who was only slow. */
+  /** Checks that a node that was merely slow isn't declared dead. */
   #death(member: Member, table: Table): void {
     const now = memberOf(table, member.id);
     if (member.dead !== "" || member.leaving) return;
@@ -418,7 +430,7 @@ function sameZone(a: string, b: string): boolean {
   return a !== "" && a === b;
 }
 
-/** The living who held a copy and, still living, hold none any more. */
+/** The live members that held the partition before this change and no longer do. */
 function lostCopies(was: Row, row: Row, before: Table, table: Table): string[] {
   if (was.owner === "") return [];
   return [was.owner, ...was.backups].filter((id) => {
@@ -428,7 +440,10 @@ function lostCopies(was: Row, row: Row, before: Table, table: Table): string[] {
   });
 }
 
-/** No member could take one from another and still have fewer for its memory. With equal limits, they differ by one at most. */
+/**
+ * Whether no member could take a partition from another and still have fewer relative to its memory. With
+ * equal limits, counts differ by at most one.
+ */
 function isInProportion(counts: number[], limits: number[], countMax = Number.POSITIVE_INFINITY): boolean {
   const highest = Math.max(...counts.map((count, i) => count / limits[i]!));
   return counts.every((count, i) => count === countMax || (count + 1) / limits[i]! >= highest);
