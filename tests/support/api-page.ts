@@ -1,10 +1,10 @@
-/** `docs/api.md`: the declarations of the library as the build has them, with what their comments say. */
+/** Generates `docs/api.md` from the library's built type declarations and their doc comments. */
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 
 const comment = String.raw`(?:/\*\*((?:(?!\*/)[\s\S])*)\*/\n *)?`;
 
-/** As a sentence of the page. */
+/** Converts a doc comment to a line of Markdown. */
 function textOf(commented: string | undefined): string {
   return (commented ?? "")
     .replace(/^\s*\* ?/gm, "")
@@ -26,7 +26,7 @@ function code(text: string): string {
   return text.includes("`") ? `\`\` ${text.trim()} \`\`` : `\`${text.trim()}\``;
 }
 
-/** Of a class or an interface: each member with its comment. */
+/** Yields a list item for each member of a class or interface, with its comment. */
 function* membersOf(body: string): Generator<string> {
   const pattern = new RegExp(String.raw`^ {4}${comment}(\S.*(?:\n {5,}.*|\n {4}\}.*)*)`, "gm");
   for (const [, commented, declaration] of body.matchAll(pattern)) {
@@ -38,7 +38,7 @@ function* membersOf(body: string): Generator<string> {
 
 function chapterOf(name: string, source: string): string[] {
   const start = String.raw`^${comment}export (?:declare )?(class|interface|type|function|const) ${name}\b`;
-  // It ends in front of the next line that isn't indented, or of the end.
+  // A declaration ends before the next unindented line or at the end of the file.
   const found = new RegExp(`${start}([\\s\\S]*?)(?=\\n(?:/|export|declare|$(?![\\s\\S])))`, "m").exec(source);
   if (found === null) throw new Error(`${name} isn't declared where it is exported from`);
   const [, commented, kind, rest] = found as unknown as [string, string | undefined, string, string];
@@ -70,7 +70,7 @@ const leading = [
   "LoadOptions",
 ];
 
-/** `root`: of the project, which is built. */
+/** `root` is the project folder, which must be built. */
 export function apiPage(root: string): string {
   const read = (path: string): string => readFileSync(join(root, "build", path), "utf8");
   const exported = [

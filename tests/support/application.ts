@@ -32,7 +32,7 @@ export class Dashboard extends Program {
     super(["dashboard", "--nats", nats, "--http", "127.0.0.1:0", ...args]);
   }
 
-  /** Resolves once it is printed. */
+  /** Resolves with the dashboard's URL once the process has printed it. */
   url(): Promise<string> {
     return this.until(
       () => /^The dashboard .*: (http\S+)\n/m.exec(this.stdout)?.[1],

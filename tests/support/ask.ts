@@ -1,4 +1,4 @@
-/** Has a node carry out one request, for tests. */
+/** Executes one request on a node and returns the result as plain values. */
 import type { CacheService } from "../../src/cache/cache-service.ts";
 import type { Request } from "../../src/cache/keyspace/operation.ts";
 import { isFailure, type Result } from "../../src/cache/keyspace/result.ts";
@@ -15,7 +15,7 @@ export function plain(result: Result): Plain {
   return (result as { word: string }).word;
 }
 
-/** Rejects with the error that the request ends with. */
+/** Rejects if the request fails. */
 export function ask(
   node: Pick<CacheService, "execute">,
   request: Request,

@@ -1,4 +1,7 @@
-/** A real Chromium for tests of the dashboard, headless; what a page complains about fails the test. */
+/**
+ * A real headless Chromium for dashboard tests. Console errors and warnings are recorded so that they can
+ * fail the test.
+ */
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -10,16 +13,16 @@ const artefacts = fileURLToPath(new URL("../../.artefacts/browser/", import.meta
 export function launchBrowser(): Promise<Browser> {
   // Chromium throttles hidden pages on a busy machine.
   const args = ["--disable-renderer-backgrounding"];
-  // It is read from the disk first, which may be slow.
+  // Loading Chromium from disk may be slow.
   return chromium.launch({ executablePath: programPath("chromium"), args, timeout: 60_000 });
 }
 
-/** An open page, with what it said, asked for and failed at. */
+/** An open page with a record of its console problems and requests. */
 export class Watched {
   readonly page: Page;
-  /** Errors and warnings of its console, and exceptions that nobody caught. */
+  /** Console errors and warnings, and uncaught exceptions. */
   readonly complaints: string[] = [];
-  /** Origins of all that it has asked for. */
+  /** The origins of all requests that the page has made. */
   readonly origins: Set<string> = new Set();
 
   constructor(page: Page) {
@@ -31,7 +34,7 @@ export class Watched {
     page.on("request", (request) => this.origins.add(new URL(request.url()).origin));
   }
 
-  /** Kept beside the results of the tests. */
+  /** Saves a screenshot with the other test artefacts. */
   async screenshot(name: string, fullPage = false): Promise<void> {
     mkdirSync(artefacts, { recursive: true });
     await this.page.screenshot({ path: join(artefacts, `${name}.png`), fullPage });
@@ -51,8 +54,8 @@ export async function openPage(
 }
 
 /**
- * Resolves once an expression has held in the page, which looks twenty times a second. Call it before what brings that about, and await it
- * afterwards.
+ * Resolves once the expression is true in the page, which polls it every 50 ms. Call this before the action
+ * that makes it true, and await it afterwards.
  */
 export function whenHolds(page: Page, expression: string): Promise<void> {
   const noted = page.evaluate<void>(
@@ -60,7 +63,7 @@ export function whenHolds(page: Page, expression: string): Promise<void> {
       while (!(${expression})) await new Promise((resolve) => setTimeout(resolve, 50));
     })()`,
   );
-  // Until it is awaited, a page that is closed meanwhile is no unhandled rejection.
+  // Avoid an unhandled rejection if the page closes before this is awaited.
   noted.catch(() => {});
   return noted;
 }

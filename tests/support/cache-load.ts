@@ -1,6 +1,6 @@
 /**
- * Clients that use a cache as applications do: each asks for a key and, if it isn't there, stores it; of far more than there is room
- * for. Keys are asked for by Zipf's law, values are 100 bytes to 60 KB, and of every eighth key they expire.
+ * Cache-aside clients with a working set far larger than the cache: each gets a key and stores it on a miss.
+ * Keys follow a Zipf distribution, values range from 100 bytes to 60 KB, and every eighth key has a TTL.
  */
 import { existsSync, readFileSync } from "node:fs";
 import { HttpClient } from "./http-client.ts";
@@ -8,7 +8,7 @@ import type { NodeProcess } from "./node-process.ts";
 
 const valueBytesMin = 100;
 const valueBytesMax = 60_000;
-/** Flatter than most: what there is no room for is asked for soon. */
+/** Flatter than usual, so that the requested keys soon exceed the cache's capacity. */
 const exponent = 0.8;
 const ttlEvery = 8;
 const ttlSeconds = 5;
@@ -16,9 +16,9 @@ const filler = "x".repeat(valueBytesMax);
 
 export interface CacheLoadOptions {
   readonly keyCount: number;
-  /** Requests under way at once. */
+  /** Requests in flight. */
   readonly lanes: number;
-  /** Every so many hits one stores its key anew; 0: none does. */
+  /** Every nth hit rewrites its key. 0 disables that. */
   readonly renewEvery?: number;
 }
 
@@ -57,18 +57,18 @@ export class CacheLoad {
     for (const { http } of this.#doors) http.close();
   }
 
-  /** Resolves when so many more requests have been answered. */
+  /** Resolves after `requests` more requests have completed, or at the first failure. */
   async pass(requests: number): Promise<void> {
     const target = this.requests + requests;
     while (this.requests < target && this.failures.length === 0) await pause(20);
   }
 
-  /** The node is one of the doors from now on. */
+  /** Adds the node to the rotation. */
   enter(node: NodeProcess): void {
     this.#doors.push({ node, http: new HttpClient(node.httpPort, this.#options.lanes), underWay: 0 });
   }
 
-  /** The node is none of the doors any more; resolves when no request is under way there. */
+  /** Removes the node from the rotation and waits for its pending requests. */
   async leave(node: NodeProcess): Promise<void> {
     const at = this.#doors.findIndex((door) => door.node === node);
     const [door] = this.#doors.splice(at, 1);
@@ -121,7 +121,7 @@ export class CacheLoad {
   }
 }
 
-/** Its size says nothing about how often the key is asked for. */
+/** The size is independent of the key's popularity. */
 function valueFor(number: number): string {
   const share = (Math.imul(number + 1, 0x9e3779b1) >>> 8) / 2 ** 24;
   return `${number}:${filler.slice(0, valueBytesMin + Math.floor(share * (valueBytesMax - valueBytesMin)))}`;

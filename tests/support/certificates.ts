@@ -1,4 +1,4 @@
-/** Certificates of an authority that lives as long as a test file, made as `ringcache cert` makes them. */
+/** A temporary certificate authority for one test file. It issues certificates as `ringcache cert` does. */
 import { execFileSync } from "node:child_process";
 import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -23,7 +23,7 @@ export class TestAuthority {
     this.dir = dir;
   }
 
-  /** For this machine if no names are given. The second for a name takes the place of the first. */
+  /** Issues a certificate, by default for localhost. A second certificate for a name overwrites the first. */
   make(...names: readonly string[]): Promise<CertificatePaths> {
     return makeCertificate(this.dir, names.length === 0 ? ["localhost", "127.0.0.1", "::1"] : names);
   }
@@ -33,7 +33,7 @@ export class TestAuthority {
   }
 }
 
-/** What a client of `node:tls` takes. */
+/** Reads the files into `node:tls` client options. */
 export async function contentsOf({
   ca,
   cert,

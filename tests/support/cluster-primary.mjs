@@ -1,4 +1,7 @@
-/** The primary of a `node:cluster`, as PM2's cluster mode has one: each worker is a node. Arguments: how many, then the nodes' own. */
+/**
+ * A `node:cluster` primary, as in PM2's cluster mode, whose workers are nodes. Arguments: the worker count,
+ * then the nodes' arguments.
+ */
 import cluster from "node:cluster";
 import { fileURLToPath } from "node:url";
 

@@ -1,6 +1,6 @@
 /**
- * Preloaded into a node: at SIGUSR2 it collects all garbage and says what memory it has then, in bytes. Without it V8 has some more
- * or less megabytes of it by chance.
+ * Preloaded into a node. On SIGUSR2 it forces garbage collection and prints the RSS in bytes, which would
+ * otherwise vary by several megabytes of garbage.
  */
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";

@@ -4,7 +4,7 @@ import { text } from "node:stream/consumers";
 import { run } from "../../src/cli/run.ts";
 import type { Terminal } from "../../src/cli/terminal/terminal.ts";
 
-/** What a process with these arguments would write, and its exit code. */
+/** Runs a command and returns its output and exit code. */
 export async function ask(
   args: readonly string[],
   env: Terminal["env"] = {},

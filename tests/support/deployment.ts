@@ -85,7 +85,7 @@ export async function deploy({ onTestFinished }: TestContext, members = ids, com
       return { code, text: stdout + stderr };
     },
     save(name: string) {
-      // A volume snapshot is atomic; a copy is only while nothing writes.
+      // A volume snapshot is atomic, but a file copy is consistent only while nothing writes.
       const node = nodes.find(({ id }) => id === name);
       node?.signal("SIGSTOP");
       copy(name, `${name}.saved`);

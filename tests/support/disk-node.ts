@@ -1,4 +1,7 @@
-/** A node that has nothing but a data folder, on a simulated disk and a clock that a test moves. Its partitions are few keys and values. */
+/**
+ * A minimal node with only a data folder, a simulated disk and a manual clock. Its partitions are small
+ * string maps.
+ */
 import type { CheckpointContent, Chunk } from "../../src/disk/checkpoints.ts";
 import { DataFolder, type DataFolderOptions } from "../../src/disk/data-folder.ts";
 import type { PartitionLoader } from "../../src/disk/recovery.ts";
@@ -10,10 +13,10 @@ export class DiskNode implements PartitionLoader {
   readonly runtime: ManualRuntime;
   readonly process: SimDiskProcess;
   folder!: DataFolder;
-  /** `key=value` of each partition. */
+  /** Each partition's entries. */
   readonly partitions = new Map<number, Map<string, string>>();
   readonly failures: unknown[] = [];
-  /** The events of errors. */
+  /** The event names of logged errors. */
   readonly logged: string[] = [];
   readonly #options: Partial<DataFolderOptions>;
 
@@ -51,7 +54,7 @@ export class DiskNode implements PartitionLoader {
     return this;
   }
 
-  /** What a partition has, as `key=value` in the order of the keys; undefined: it isn't here. */
+  /** A partition's entries as sorted `key=value` pairs, or undefined if this node doesn't have it. */
   text(partition: number): string | undefined {
     const entries = this.partitions.get(partition);
     return (
@@ -63,13 +66,13 @@ export class DiskNode implements PartitionLoader {
     );
   }
 
-  /** The partition begins empty. */
+  /** Creates an empty partition. */
   open(partition: number): void {
     this.partitions.set(partition, new Map());
     this.folder.checkpoints.begin(partition);
   }
 
-  /** Resolves when it is safe. */
+  /** Resolves when the fsync policy allows the write to be acknowledged. */
   set(partition: number, key: string, value: string): Promise<void> {
     this.partitions.get(partition)!.set(key, value);
     const { journal } = this.folder;

@@ -1,4 +1,4 @@
-/** A bucket whose next writes and reads go wrong in the ways that a NATS store may. */
+/** A bucket wrapper that injects the read and write faults that NATS can produce. */
 
 import { RingcacheError } from "../../src/base/errors.ts";
 import type {
@@ -10,29 +10,29 @@ import type {
 } from "../../src/coordination/coordination.ts";
 
 export type Fault =
-  /** The write is carried out and answered. */
+  /** The write executes and is acknowledged. */
   | "none"
-  /** Answered as a conflict, though nothing else was written. */
+  /** The write reports a conflict, although nothing else was written. */
   | "conflict"
-  /** Carried out, but no answer comes. */
+  /** The write executes, but times out. */
   | "stored-unanswered"
-  /** Not carried out, and no answer comes. */
+  /** The write times out without executing. */
   | "lost"
-  /** No answer comes, and it is carried out when {@link FaultyBucket.deliverLate} is called. */
+  /** The write times out, and executes when {@link FaultyBucket.deliverLate} is called. */
   | "late"
-  /** Neither carried out nor answered before {@link FaultyBucket.release} is called. */
+  /** The write stays pending until {@link FaultyBucket.release} is called. */
   | "held";
 
 export class FaultyBucket implements Bucket {
-  /** Each write takes the next one; without one it goes well. */
+  /** Each write consumes the next fault. Writes succeed when none are left. */
   readonly faults: Fault[] = [];
-  /** Each get answers the next one instead of what is there. */
+  /** Each get returns the next of these instead of the stored entry. */
   readonly staleGets: (Entry | undefined)[] = [];
   /** As if this node were cut off: neither reads nor writes get an answer or take effect. */
   cutOff = false;
   /**
-   * Watches deliver nothing while this is true, and the last change of each key after it. A loss of data is told first;
-   * until then nothing gets an answer.
+   * While true, watches deliver nothing. Afterwards they deliver any data loss first, then the last change of
+   * each key. All calls time out while a data loss is undelivered.
    */
   #deaf = false;
   writes = 0;
@@ -40,7 +40,7 @@ export class FaultyBucket implements Bucket {
   #late: (() => Promise<WriteResult>)[] = [];
   #held: (() => void)[] = [];
   #untold: (() => void)[] = [];
-  /** By watch and key, what it hasn't delivered. */
+  /** Undelivered changes by watch and key. */
   readonly #missed = new Map<WatchHandlers, Map<string, () => void>>();
 
   constructor(bucket: Bucket) {
@@ -63,7 +63,7 @@ export class FaultyBucket implements Bucket {
     this.#deaf = deaf;
     if (deaf) return;
     for (const tell of this.#untold.splice(0)) tell();
-    // A loss of data that is about to be told makes them void.
+    // Defer delivery, because a data loss that is about to be reported discards the missed changes.
     setImmediate(() => {
       if (this.#deaf) return;
       const missed = [...this.#missed.values()].flatMap((changes) => [...changes.values()]);
@@ -107,7 +107,7 @@ export class FaultyBucket implements Bucket {
         missed.set(change.key, () => handlers.change(change));
       },
       lost: () => {
-        // What was under way is of the life before.
+        // Pending writes and changes belong to the previous generation.
         this.#late = [];
         this.#missed.delete(handlers);
         if (this.deaf) this.#untold.push(() => handlers.lost());
@@ -154,7 +154,7 @@ export class FaultyBucket implements Bucket {
   async #hold(run: () => Promise<WriteResult>): Promise<WriteResult> {
     const { generation } = this;
     await new Promise<void>((resolve) => this.#held.push(resolve));
-    // It was meant for the bucket before.
+    // The write was meant for the previous generation.
     if (generation !== this.generation) throw noAnswer();
     return run();
   }

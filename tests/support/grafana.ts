@@ -1,4 +1,4 @@
-/** The queries of a Grafana dashboard, as Prometheus gets them once Grafana has put its variables in. */
+/** Extracts the PromQL queries of a Grafana dashboard, with Grafana's variables substituted. */
 
 interface Dashboard {
   readonly panels: readonly { readonly targets?: readonly { readonly expr: string }[] }[];

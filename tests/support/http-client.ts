@@ -1,4 +1,4 @@
-/** JSON over HTTP on keep-alive connections of its own, as an application's client has them. */
+/** A JSON-over-HTTP client with its own keep-alive connections, like an application's. */
 import { Agent, request } from "node:http";
 import { Agent as HttpsAgent, request as httpsRequest } from "node:https";
 
@@ -6,7 +6,7 @@ export interface JsonAnswer {
   readonly status: number;
   /** The parsed body; undefined if it is empty. */
   readonly body: unknown;
-  /** The server asks to take the next request elsewhere: this connection ends. */
+  /** The response has `Connection: close`, which tells the client to use another node. */
   readonly closes: boolean;
 }
 
@@ -17,7 +17,7 @@ export class HttpClient {
 
   readonly #request: typeof request;
 
-  /** `ca`: whom to trust; the server speaks TLS then. */
+  /** With a `ca` bundle, the client uses HTTPS. */
   constructor(port: number, socketsMax = 16, host = "127.0.0.1", ca?: Buffer) {
     this.port = port;
     this.#host = host;
@@ -26,7 +26,7 @@ export class HttpClient {
     this.#request = ca === undefined ? request : httpsRequest;
   }
 
-  /** Rejects when no whole answer comes: refused, reset, cut off. */
+  /** Rejects if the connection is refused or reset, or the response is truncated. */
   request(
     method: string,
     path: string,

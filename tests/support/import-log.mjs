@@ -1,4 +1,4 @@
-/** In a process that is started with `--import` of this, every import by a file is a line in $IMPORTS_FILE: `what by whom`. */
+/** Preload with `--import` to append every import to $IMPORTS_FILE, as `SPECIFIER by IMPORTER`. */
 import { register } from "node:module";
 
 const hooks = `

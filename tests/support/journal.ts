@@ -1,4 +1,4 @@
-/** A journal on a simulated disk, whose clock a test moves; and what is read back of it. */
+/** A test harness that writes and recovers a journal on a simulated disk with a manual clock. */
 
 import { FrameKind } from "../../src/disk/frames.ts";
 import { Journal } from "../../src/disk/journal.ts";
@@ -24,7 +24,7 @@ export class JournalBench {
   journal!: Journal;
   files!: JournalFiles;
   reserve!: Reserve;
-  /** What was confirmed later than in its turn. */
+  /** The LSNs confirmed asynchronously, after the tick of their write. */
   readonly confirmed: number[] = [];
   readonly failures: unknown[] = [];
   readonly #fsync: Fsync;
@@ -48,7 +48,7 @@ export class JournalBench {
     return promise;
   }
 
-  /** Another process reads the journal, with all that the disk has, and goes on with it. */
+  /** Simulates a process restart: reads the journal, including unsynced data, and reopens it for writing. */
   async start(durable = 0): Promise<Found> {
     this.process?.kill();
     const process = this.disk.mount(this.runtime);
@@ -57,7 +57,7 @@ export class JournalBench {
     return this.settle(this.#start(process, found, durable));
   }
 
-  /** True: it is safe after the next `flush`. */
+  /** Returns true if the write may be acknowledged after the next `flush`. */
   write(lsn: number, body = `${lsn};`): boolean {
     const { journal } = this;
     const at = journal.room(body.length);

@@ -1,9 +1,9 @@
 /**
- * An application of its own that uses the library by its package name. It is told what to do by lines of JSON,
- * `[id, method, ...arguments]`, and answers `[id, result]` or `[id, null, error]`.
+ * A child application that imports the library by its package name. It reads commands as JSON lines, `[id,
+ * method, ...arguments]`, and replies with `[id, result]` or `[id, null, error]`.
  *
- * Arguments: `cache` or `ring`, the options, and for a ring the file in which the hooks write down what they do and
- * for how many milliseconds they take their time.
+ * Arguments: `cache` or `ring`, the options, and for a ring the hooks' log file and their duration in
+ * milliseconds.
  */
 import { appendFileSync } from "node:fs";
 import { createInterface } from "node:readline";
@@ -26,13 +26,15 @@ function keyOf(partition) {
   return keys.get(partition);
 }
 
-/** A slow hook that writes down when it starts and ends, and whether the node says meanwhile that it owns a key. */
+/**
+ * A slow hook that logs its start and end, with the partitions that the node claims to own at those times.
+ */
 function hook(name) {
   return async (partitions) => {
     const note = (what) => {
       const owned =
         ring === undefined ? [] : partitions.filter((partition) => ring.ownsKey(keyOf(partition)));
-      // One small write at the end of the file: what several processes write stays in the order of the writes.
+      // One small append, so that lines from several processes stay in order.
       appendFileSync(hooksFile, `${JSON.stringify([what, options.node, partitions, owned])}\n`);
     };
     note(`${name} starts`);
@@ -60,12 +62,12 @@ async function openRing() {
 const target = kind === "cache" ? await createCache(options) : await openRing();
 const own = {
   events: () => events,
-  /** Begins to make a value that never gets ready; answers once it is this process that makes it. */
+  /** Starts a load that never finishes. Replies once its factory is running in this process. */
   hold: (key) =>
     new Promise((resolve) => {
       void target.getOrSet(key, () => new Promise(() => resolve()));
     }),
-  /** How it protects its peer links. */
+  /** How this node's peer links are secured. */
   links: () => target.node.ring.table.members.find(({ id }) => id === target.node.ring.nodeId).about.links,
   stats: () => (kind === "cache" ? target.node.stats() : target.stats()),
 };

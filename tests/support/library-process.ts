@@ -1,4 +1,4 @@
-/** The other side of `library-child.mjs`: an application in a process of its own, told what to do. */
+/** Starts `library-child.mjs` and sends it commands. */
 import { fileURLToPath } from "node:url";
 import { Program } from "./node-process.ts";
 
@@ -7,14 +7,14 @@ const answerMsMax = 30_000;
 
 export interface ChildOptions {
   readonly kind: "cache" | "ring";
-  /** What `createCache` or `joinRing` gets. */
+  /** The options for `createCache` or `joinRing`. */
   readonly options: Readonly<Record<string, unknown>>;
-  /** Where the hooks of a ring write down what they do. */
+  /** The file to which a ring's hooks log their calls. */
   readonly hooksFile?: string;
   readonly hookMs?: number;
 }
 
-/** What the child threw. */
+/** An error thrown in the child process. */
 export class ChildError extends Error {
   readonly code: string;
   readonly outcome: string;

@@ -1,30 +1,30 @@
 /**
- * A client under load that knows what every one of its keys must hold: keys of its own, one operation at a time on
- * each of them, so that each answer can be checked to the letter.
+ * A load generator that verifies every response. It uses its own keys, with one operation at a time on each,
+ * so it always knows the expected value.
  */
 import { HttpClient, type JsonAnswer } from "./http-client.ts";
 import type { NodeProcess } from "./node-process.ts";
 
 const keysMax = 400;
-/** Operations under way at once, on different keys. */
+/** Operations in flight, each on a different key. */
 const lanes = 2;
 const longTtlSeconds = 3_600;
 const briefTtlSeconds = 0.5;
-/** Between two operations of a lane: steady load instead of as much as the machine can take. */
+/** The pause between a lane's operations, which keeps the load steady instead of saturating the machine. */
 const pauseMs = 2;
 
 export class LoadClient {
   readonly name: string;
   readonly errors: string[] = [];
   operations = 0;
-  /** How often the node that was used said that it was leaving. */
+  /** How often the client switched nodes because its node was shutting down. */
   movedAway = 0;
   longestMs = 0;
-  /** Where to go when the node says that it is about to leave. */
+  /** Picks the next node when the current one is shutting down. */
   readonly #another: () => NodeProcess;
   #node: NodeProcess;
   #http: HttpClient;
-  /** Per key, the acknowledged value; absent: it must not be there. */
+  /** The acknowledged value of each key. Keys not listed must be absent. */
   readonly #expected = new Map<string, string>();
   readonly #touched = new Set<string>();
   #version = 0;
@@ -57,7 +57,7 @@ export class LoadClient {
     this.#http.close();
   }
 
-  /** The next operations go to `node`; resolves when none is under way on the one before. */
+  /** Sends further operations to `node`. Resolves when none are pending on the previous node. */
   async moveTo(node: NodeProcess): Promise<void> {
     const before = this.#http;
     this.#node = node;
@@ -67,7 +67,7 @@ export class LoadClient {
     before.close();
   }
 
-  /** Asks `node` for every key that was ever touched; what isn't as acknowledged. */
+  /** Reads every key ever written from `node`, and lists those that differ from their acknowledged state. */
   async readBack(node: NodeProcess): Promise<string[]> {
     const wrong: string[] = [];
     const keys = [...this.#touched];
@@ -112,7 +112,10 @@ export class LoadClient {
     }
   }
 
-  /** A node that is about to leave ends its connections with an answer: the next operation goes to another one. */
+  /**
+   * A node that is shutting down replies with `Connection: close`, so the next operation goes to another
+   * node.
+   */
   async #sent(http: HttpClient, sent: Promise<JsonAnswer>): Promise<JsonAnswer> {
     const answer = await sent;
     if (answer.closes && http === this.#http) {
@@ -130,7 +133,10 @@ export class LoadClient {
     else this.#error(key, `set: ${JSON.stringify(answer)}`);
   }
 
-  /** An entry that expires soon, perhaps while its partition moves. When it goes isn't exactly known: nobody asks. */
+  /**
+   * Writes an entry that expires soon, perhaps while its partition moves. It is never read, because its exact
+   * expiry time is unknown.
+   */
   async #setBrief(http: HttpClient, i: number): Promise<void> {
     const key = `${this.name}:brief:${i}`;
     const answer = await this.#sent(http, http.set(key, "brief", briefTtlSeconds));

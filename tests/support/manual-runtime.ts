@@ -7,7 +7,7 @@ interface Pending {
   readonly fn: () => void;
 }
 
-/** Event-loop turns after which promises and `soon` callbacks that follow from one another have run. */
+/** Enough event-loop ticks for chains of promises and `soon` callbacks to finish. */
 const settleTurns = 12;
 
 export class ManualRuntime implements Runtime {

@@ -1,4 +1,7 @@
-/** A real nats-server of a test's own: a free port, a directory of its own, gone when the test or its process ends. */
+/**
+ * A private nats-server with a free port and its own directory. It is removed when the test or its process
+ * ends.
+ */
 import { type ChildProcess, spawn } from "node:child_process";
 import {
   existsSync,
@@ -26,7 +29,7 @@ export interface NatsServerOptions {
   readonly args?: readonly string[];
   /** The text of a configuration file. */
   readonly config?: string;
-  /** What the command line begins with, like `ip netns exec NAME`: something that becomes the server. */
+  /** A command prefix that execs the server, such as `ip netns exec NAME`. */
   readonly launcher?: readonly string[];
 }
 
@@ -34,22 +37,25 @@ export interface NatsServer {
   readonly url: string;
   readonly port: number;
   readonly pid: number;
-  /** The end of what all its processes so far have logged. */
+  /** The tail of the server's log, across restarts. */
   readonly output: string;
-  /** SIGTERM, or SIGKILL after 10 s; the temporary directory is removed. Twice is once. */
+  /** Sends SIGTERM, or SIGKILL after 10 s, and removes the temporary directory. Idempotent. */
   stop(): Promise<void>;
   /** SIGKILL; the data stay. */
   kill(): Promise<void>;
   /** SIGTERM, or SIGKILL after 10 s; the data stay. */
   terminate(): Promise<void>;
-  /** Starts again on the same port and data; ends the running one first (SIGTERM). `config`: in place of the one before. */
+  /**
+   * Restarts with the same port and data, after SIGTERM if it is running. `config` replaces the
+   * configuration.
+   */
   restart(config?: string): Promise<void>;
   /** Deletes the data of a server that isn't running. */
   wipe(): void;
   /** Resolves when the server is stopped: until then it may still answer. */
   pause(): Promise<void>;
   resume(): void;
-  /** Has the running server take another configuration than {@link NatsServerOptions.config}. */
+  /** Replaces {@link NatsServerOptions.config} and reloads the running server. */
   reload(config: string): Promise<void>;
 }
 
@@ -149,7 +155,7 @@ async function launch(
   const script = 'read -r _; kill -9 "$0" 2>/dev/null; if [ -n "$1" ]; then rm -rf "$1"; fi';
   const watchdog = spawn("sh", ["-c", script, String(child.pid), isTemporary ? storeDir : ""], {
     stdio: ["pipe", "ignore", "ignore"],
-    // A Ctrl-C in the terminal goes to the whole group; the watchdog is to outlive it.
+    // Ctrl-C goes to the whole process group, and the watchdog must survive it.
     detached: true,
   });
   const running = { child, watchdog, exited, output: () => output };
@@ -177,12 +183,15 @@ async function end(running: Running, signal: "SIGTERM" | "SIGKILL"): Promise<voi
   watchdog.kill("SIGKILL");
 }
 
-/** A signal takes its time to reach every thread. Other systems than Linux don't say it of each: they get a moment. */
+/**
+ * Waits until SIGSTOP has reached every thread. Only Linux exposes thread states, so other systems get a
+ * fixed delay.
+ */
 async function untilStopped(pid: number): Promise<void> {
   const tasks = `/proc/${pid}/task`;
   if (!existsSync(tasks)) return pause(100);
   const giveUpAt = performance.now() + readyMsMax;
-  // Behind the name, which is in brackets: the state, T if stopped.
+  // The state follows the name in parentheses. T means stopped.
   const isStopped = (task: string): boolean =>
     /^T/.test(readFileSync(`${tasks}/${task}/stat`, "utf8").replace(/^.*\) /, ""));
   while (!readdirSync(tasks).every(isStopped)) {

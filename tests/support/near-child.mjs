@@ -1,6 +1,8 @@
 /**
- * An application that keeps near copies, writes and reads a few keys that others use too, and writes down what it did, one line of JSON for each call: `["begin", id, key, value]` before a
- * write, and `["end", id, key, kind, value, invokedAt, completedAt, isNear]` after any, in milliseconds on the machine's monotonic clock. Arguments: the options of `createCache`, and how many keys there are.
+ * An application with a near cache that reads and writes a few shared keys. It prints JSON lines: `["begin",
+ * id, key, value, invokedAt]` before a write, and `["end", id, key, kind, value, invokedAt, completedAt,
+ * isNear]` after every call. Times are milliseconds on the machine's monotonic clock. Arguments: the
+ * `createCache` options and the number of keys.
  */
 import { createCache } from "ringcache";
 

@@ -13,7 +13,7 @@ export interface Exit {
   readonly signal: NodeJS.Signals | null;
 }
 
-/** One line of a node's log; `msg` and the event's own fields beside what every line has. */
+/** One line of a node's log: the common fields plus those of its event. */
 export interface LogLine {
   readonly level: string;
   readonly time: string;
@@ -22,7 +22,10 @@ export interface LogLine {
   readonly [field: string]: unknown;
 }
 
-/** A program of this project, run as its users run it: its output, its end, and a watchdog that ends it with the test. */
+/**
+ * Runs one of this project's programs as a user would, and captures its output and exit. A watchdog kills it
+ * when the test process ends.
+ */
 export class Program {
   readonly script: string;
   readonly exited: Promise<Exit>;
@@ -36,8 +39,8 @@ export class Program {
   readonly #listeners = new Set<() => void>();
 
   /**
-   * `launcher`: what the command line begins with, like `ip netns exec NAME`: something that becomes the program. `binary`: the Node.js that
-   * runs it.
+   * `launcher` is a command prefix that execs the program, such as `ip netns exec NAME`. `binary` is the
+   * Node.js executable.
    */
   constructor(
     args: readonly string[],
@@ -52,7 +55,7 @@ export class Program {
       stdio: ["pipe", "pipe", "pipe"],
       env: { ...process.env, NODE_OPTIONS: "" },
     });
-    // Its end of the pipe closes when this process ends, however it does.
+    // The watchdog's stdin closes when this process exits for any reason.
     const untilClosed = 'read -r _; kill -9 "$0" 2>/dev/null';
     this.#watchdog = spawn("sh", ["-c", untilClosed, String(this.#child.pid)], {
       stdio: ["pipe", "ignore", "ignore"],
@@ -99,7 +102,7 @@ export class Program {
     this.#child.stdin?.write(text);
   }
 
-  /** Resolves with the first value that `find` gives for what the program has written so far. */
+  /** Calls `find` whenever there is new output, and resolves with its first defined result. */
   async until<T>(find: () => T | undefined, what: string, waitMs: number): Promise<T> {
     const giveUpAt = performance.now() + waitMs;
     for (;;) {
@@ -142,19 +145,19 @@ export interface NodeOptions {
   readonly nats: string;
   /** Default `127.0.0.1:0`. */
   readonly http?: string;
-  /** More of the command line, as it would be typed. */
+  /** Additional command-line arguments. */
   readonly args?: readonly string[];
   /** See {@link Program}. */
   readonly launcher?: readonly string[];
   readonly binary?: string;
-  /** That of another release; by default the one of this tree. */
+  /** The entry point of another release. Default: this tree's build. */
   readonly script?: string;
 }
 
 /** One `ringcache start`. */
 export class NodeProcess extends Program {
   readonly id: string;
-  /** Whom its clients trust, if its doors speak TLS. */
+  /** The CA bundle for clients, if the node's servers use TLS. */
   readonly #ca: Buffer | undefined;
   #readLength = 0;
   readonly #lines: LogLine[] = [];
@@ -171,7 +174,7 @@ export class NodeProcess extends Program {
     void this.exited.then(() => this.#client?.close());
   }
 
-  /** What it has logged, oldest first. */
+  /** The node's log lines, oldest first. */
   get log(): readonly LogLine[] {
     const end = this.stdout.lastIndexOf("\n") + 1;
     for (const line of this.stdout.slice(this.#readLength, end).split("\n")) {
@@ -190,13 +193,13 @@ export class NodeProcess extends Program {
     return this.until(() => this.events(event).find(matches), `${this.id} logs "${event}"`, waitMs);
   }
 
-  /** Resolves once it says that it serves. */
+  /** Resolves once the node logs `serving`. */
   async serving(waitMs = servingMsMax): Promise<this> {
     await this.logged("serving", waitMs);
     return this;
   }
 
-  /** The port of its HTTP door, as it says itself. */
+  /** The HTTP port from the node's `serving` log line. */
   get httpPort(): number {
     return Number(this.#httpAddress[1]);
   }
@@ -267,7 +270,10 @@ export class Cluster {
   }
 }
 
-/** Awaits `holds`, asking again every few milliseconds; the last error or answer shows when it never does. */
+/**
+ * Polls `ask` until its result satisfies `holds`. On timeout, the error includes the last result or
+ * exception.
+ */
 export async function eventually<T>(
   ask: () => Promise<T>,
   holds: (answer: T) => boolean,
@@ -292,7 +298,10 @@ export async function eventually<T>(
   }
 }
 
-/** Resolves when every node's table has exactly these members, each partition an owner and its copies, none on the move. */
+/**
+ * Resolves when every node's map has exactly these members, and all partitions are owned, fully replicated
+ * and not moving.
+ */
 export async function settled(
   nodes: readonly NodeProcess[],
   waitMs = 20_000,
@@ -303,7 +312,7 @@ export async function settled(
     JSON.stringify(status.members.map((member) => member.id).sort()) === JSON.stringify(ids);
   for (const node of nodes) {
     await eventually(() => node.status(), isSettled, `${node.id} sees ${ids.join(", ")} settled`, waitMs);
-    // The table is one thing, that the node itself has taken up its partitions another.
+    // The map may assign partitions that the node has yet to activate.
     await eventually(
       () => node.stats(),
       (stats) => stats.partition_count === (stats.ring.partitions_by_node[node.id] ?? 0),

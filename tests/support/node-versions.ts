@@ -9,16 +9,19 @@ const folder = fileURLToPath(new URL("../../.artefacts/node-versions/", import.m
 const fetchMsMax = 240_000;
 const run = promisify(execFile);
 
-/** The binary of Node.js with that major version: the one that runs this, or else the newest as of when it was fetched. */
+/**
+ * The Node.js binary for a major version: the running one if it matches, otherwise the latest release at
+ * download time.
+ */
 export async function nodeBinary(major: number): Promise<string> {
   if (Number.parseInt(process.versions.node, 10) === major) return process.execPath;
   const kept = join(folder, String(major));
   const binary = join(kept, "package", "bin", "node");
   if (existsSync(binary)) return binary;
-  // Moved into place only when it is whole.
+  // Unpack into a temporary folder, and rename it only when it is complete.
   const fresh = `${kept}.${process.pid}`;
   mkdirSync(fresh, { recursive: true });
-  // The package `node` picks such a one for the machine when it is installed, which costs twice the time.
+  // Fetch the package for this OS and CPU directly. Going through the `node` package takes twice as long.
   const name = `node-${process.platform}-${process.arch}@${major}`;
   const packed = await run("npm", ["pack", "--silent", "--pack-destination", fresh, name], {
     timeout: fetchMsMax,

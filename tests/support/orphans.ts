@@ -1,10 +1,10 @@
-/** Fragments that no collection has: nobody would ever meet them, or remove them. */
+/** Finds leaked fragments. They belong to no collection, so they would never be read or removed. */
 import { dropFragments } from "../../src/cache/keyspace/fragments.ts";
 import { isLarge } from "../../src/storage/extension.ts";
 import { PartitionStore } from "../../src/storage/partition-store.ts";
 import { keyOf } from "../../src/storage/span.ts";
 
-/** How many there are. */
+/** Counts the store's orphaned fragments. */
 export function orphansIn(store: PartitionStore): number {
   if (store.fragments === 0) return 0;
   const copy = new PartitionStore({ seed: store.seed });

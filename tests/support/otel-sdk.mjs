@@ -1,4 +1,4 @@
-/** Sets OpenTelemetry up in a process that is started with `--import` of this; every span that ends is a line in $SPANS_FILE. */
+/** Preload with `--import` to set up OpenTelemetry and append every finished span to $SPANS_FILE. */
 import { appendFileSync } from "node:fs";
 import { NodeTracerProvider, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-node";
 
@@ -7,7 +7,7 @@ const exporter = {
     for (const span of spans) {
       const { name, kind, attributes, parentSpanContext } = span;
       const line = { name, kind, attributes, parent: parentSpanContext?.spanId, ...span.spanContext() };
-      // One small write at the end of the file: what several processes write stays whole.
+      // One small append, so that lines from several processes don't interleave.
       appendFileSync(process.env.SPANS_FILE, `${JSON.stringify(line)}\n`);
     }
     done({ code: 0 });

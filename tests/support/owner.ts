@@ -1,4 +1,7 @@
-/** One node's ownership over a store that may go wrong, a planner that publishes what a test says, and a keeper. */
+/**
+ * A harness for one node's `Ownership`, with a faulty coordination store, a test-controlled planner and a
+ * fake partition host.
+ */
 import { MemoryCoordination, MemoryStore } from "../../src/coordination/memory.ts";
 import type { PeerIdentity } from "../../src/peers/messages.ts";
 import type { OwnersChanges } from "../../src/ring/ownership/gathered-changes.ts";
@@ -28,12 +31,12 @@ interface End {
   reject(error: Error): void;
 }
 
-/** Writes down what it is told. Its steps succeed at once, but those that are `manual` wait for the test. */
+/** Records its calls. Steps succeed immediately, except those in `manual`, which wait for the test. */
 export class FakeKeeper implements PartitionHost {
   readonly manual = new Set<Step>();
-  /** Ids of backups that say that they have no copy. */
+  /** The IDs of replicas that report not having the partition's data. */
   readonly broken = new Set<string>();
-  /** A copy that is forgotten goes on until it is ended. */
+  /** If true, `forget` doesn't abort a replica sync, which stays pending until the test ends it. */
   forgetsLate = false;
   readonly #events: string[];
   readonly #ends = new Map<string, End[]>();
@@ -84,7 +87,7 @@ export class FakeKeeper implements PartitionHost {
     return this.broken.has(id);
   }
 
-  /** Waits until the step is asked for, then ends every one of its name. */
+  /** Waits until the step has been called, then completes all of its pending calls. */
   async end(step: string, error?: Error): Promise<void> {
     await until(() => this.#ends.has(step), step);
     for (const { resolve, reject } of this.#take(step)) {
@@ -93,7 +96,7 @@ export class FakeKeeper implements PartitionHost {
     }
   }
 
-  /** As {@link end}, but only the one that was asked for first. */
+  /** Like {@link end}, but completes only the oldest call. */
   async endFirst(step: string): Promise<void> {
     await until(() => this.#ends.has(step), step);
     this.#ends.get(step)?.shift()?.resolve();
@@ -127,14 +130,14 @@ export class Owner {
   waitMs = 0;
   isLeased = true;
   hasLeft = false;
-  /** Of a large cluster, the way to the coordinator. */
+  /** Sends an owner's changes to the coordinator, as in a large cluster. */
   gather: (asked: OwnersChanges) => Promise<void> = () => Promise.reject(new Error("nobody coordinates"));
   readonly bucket: FaultyBucket;
   readonly tables: MapStore;
   readonly planner: MapStore;
   readonly ownership: Ownership;
 
-  /** Node `a`. */
+  /** Starts the harness as node `a`. */
   static async start({ keeps = true, partitions = 4 } = {}): Promise<Owner> {
     const runtime = new ManualRuntime();
     const store = new MemoryStore(runtime);
@@ -188,14 +191,14 @@ export class Owner {
     return this.tables.table.rows[partition]!;
   }
 
-  /** What has been written down since the last call. */
+  /** Returns and clears the recorded events. */
   taken(): string[] {
     return this.events.splice(0);
   }
 
   /**
-   * Publishes a table in which the named rows are changed, as of the newest one, and waits until this node has it. A row
-   * whose owner changes has a new `since`, one whose owner or backups change a new `term`, unless it is given.
+   * Publishes the latest map with the given assignments changed, and waits until this node has it. Unless
+   * specified, `since` advances when the owner changes, and `term` when the owner or replicas change.
    */
   async publish(
     rows: Record<number, Partial<Row>>,
@@ -220,7 +223,7 @@ export class Owner {
     await this.runtime.settle();
   }
 
-  /** Hooks that are only written down. */
+  /** Adds hooks that only record their calls. */
   noteHooks(): void {
     this.own.push((of) => void this.events.push(`own ${of.join()}`));
     this.release.push((of) => void this.events.push(`release ${of.join()}`));

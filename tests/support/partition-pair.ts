@@ -1,4 +1,7 @@
-/** What operations do to an owner's entries, and what they make of a backup's: the two must hold the same. */
+/**
+ * Executes operations on an owner's store and replicates their effects, asserting that owner and replica stay
+ * identical.
+ */
 import { expect } from "vitest";
 import { decodeEffects, encodeEffects } from "../../src/cache/keyspace/effects.ts";
 import { Keyspace } from "../../src/cache/keyspace/keyspace.ts";
@@ -26,21 +29,21 @@ export function encodedResult(result: Result): Buffer {
   return buffer;
 }
 
-/** The same bytes as they lie in what a client has sent: whatever is around them isn't theirs. */
+/** Embeds the bytes in a larger buffer, as in a client's request, to catch reads outside the span. */
 function amidOthers({ buffer }: Span): Span {
   const around = bytes("\n");
   return new Span().of(Buffer.concat([around, buffer, around]), 1, 1 + buffer.length);
 }
 
-/** An owner's store and a backup's, which gets what the owner's runs have changed. */
+/** An owner's store, and a replica's store that receives the effects of each atomic batch. */
 export class PartitionPair {
   readonly owner = testStores().create({ low: 1, high: 2 });
   readonly backup = testStores().create({ low: 3, high: 4 });
   readonly #space = new Keyspace(this.owner);
   nowMs = 1_000;
-  /** Whether the backup knows patches. */
+  /** Whether the replica supports patch effects. */
   mayPatch = true;
-  /** Of the values that the last run has sent to the backup. */
+  /** The size of the values that the last batch sent to the replica. */
   effectBytes = 0;
   #lsn = 0;
 
@@ -58,7 +61,7 @@ export class PartitionPair {
     for (const effect of effects) expect(isApplicable(copy, effect, true)).toBe(true);
     applyEffects(copy, effects, this.#lsn);
     expect(this.backup.digest()).toBe(this.owner.digest());
-    // As to a copy that is being made, which had the last of it from an image.
+    // Apply the effects again, as on a syncing replica whose snapshot already includes them.
     applyEffects(copy, effects, this.#lsn);
     expect(this.backup.digest()).toBe(this.owner.digest());
     this.effectBytes = effects.reduce((sum, { value }) => sum + value.length, 0);

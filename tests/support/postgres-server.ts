@@ -1,4 +1,4 @@
-/** A real PostgreSQL server or PgBouncer of a test's own, on a free port and in a temporary folder. */
+/** A private PostgreSQL server or PgBouncer, on a free port and in a temporary folder. */
 import { execFileSync } from "node:child_process";
 import { existsSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -7,7 +7,7 @@ import type { CertificatePaths } from "./certificates.ts";
 import { freePort } from "./nats-server.ts";
 import { ServerFolder } from "./unprivileged-server.ts";
 
-/** Of the role `app`, which owns the database `app` and is no superuser. */
+/** The password of the role `app`, which owns the database `app` and is not a superuser. */
 export const password = "s3cret-of-app";
 
 export interface PostgresServerOptions {

@@ -1,4 +1,7 @@
-/** A real Prometheus of a test's own: a free port, its data in a temporary folder, gone when the test or its process ends. */
+/**
+ * A private Prometheus with a free port and a temporary data folder. It is removed when the test or its
+ * process ends.
+ */
 import { spawn, spawnSync } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -77,7 +80,7 @@ export class Prometheus {
         resolve();
       });
     });
-    // Its end of the pipe closes when this process ends, however it does.
+    // The watchdog's stdin closes when this process exits for any reason.
     const untilClosed = 'read -r _; kill -9 "$0" 2>/dev/null; rm -rf "$1"';
     const watchdog = spawn("sh", ["-c", untilClosed, String(child.pid), folder], {
       stdio: ["pipe", "ignore", "ignore"],
@@ -117,7 +120,7 @@ export class Prometheus {
     return (await this.#get<{ activeTargets: readonly Target[] }>("targets")).activeTargets;
   }
 
-  /** The present values of an instant query, each under the labels that it has. */
+  /** Runs an instant query and returns each series' labels and value. */
   async query(expression: string): Promise<readonly { labels: Record<string, string>; value: number }[]> {
     interface Vector {
       readonly result: readonly { metric: Record<string, string>; value: [number, string] }[];

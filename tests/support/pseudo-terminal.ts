@@ -1,4 +1,4 @@
-/** `ringcache` in a real terminal: a pseudo one, which `script` makes, that of util-linux or of BSD. */
+/** Runs `ringcache` in a pseudo-terminal created by `script`, from util-linux or BSD. */
 import { execFileSync, spawnSync } from "node:child_process";
 import { stripVTControlCharacters } from "node:util";
 import { Program } from "./node-process.ts";
@@ -10,13 +10,13 @@ export class PseudoTerminal extends Program {
   /** When the program has ended, its exit code and the terminal's modes are printed. */
   constructor(args: readonly string[], columns: number, rows: number) {
     const size = `stty cols ${columns} rows ${rows}`;
-    // The words that follow the launcher, without anything in them that a shell would read otherwise.
+    // `$*` is the command that follows the launcher. It must not contain shell metacharacters.
     const inner = `${size}; echo tty=\\$(tty); $*; echo exit=\\$?; stty -a`;
     const script = isUtilLinux ? `script -qfec "${inner}" /dev/null` : `script -q /dev/null sh -c "${inner}"`;
     super(args, undefined, ["sh", "-c", `TERM=xterm exec ${script}`, "sh"]);
   }
 
-  /** What is on the screen: what was written since it was last drawn from its top. */
+  /** The screen's text: the output since the cursor last moved to the top left. */
   get screen(): string {
     const from = this.stdout.lastIndexOf(home);
     return stripVTControlCharacters(from === -1 ? this.stdout : this.stdout.slice(from + home.length));

@@ -2,7 +2,10 @@ import { keyFor } from "../../src/ring/partition-map/map-bases.ts";
 import { parseTable, sameName } from "../../src/ring/partition-map/map-wire.ts";
 import type { Table } from "../../src/ring/partition-map/partition-map.ts";
 
-/** The table that the store has; `get`: what it has under another key. Throws if it isn't a table, and if its base isn't there. */
+/**
+ * Decodes a stored partition map, using `get` to read its base from another key. Throws if the value is
+ * invalid or the base is missing.
+ */
 export function publishedTable(value: Uint8Array, get: (key: string) => Uint8Array | undefined): Table {
   const { base, read } = parseTable(value);
   if (base === undefined) return read();

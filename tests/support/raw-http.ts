@@ -11,12 +11,12 @@ export interface RawAnswer {
 export class RawClient {
   readonly socket: Socket;
   #chunks: Buffer[] = [];
-  /** Don't look before this many bytes are here: a large answer isn't joined anew with each of its chunks. */
+  /** Parsing waits for this many bytes, so that a large response isn't concatenated again for every chunk. */
   #neededBytes = 0;
   #ended = false;
   #wake: (() => void) | undefined;
 
-  /** `localAddress`: where it comes from. */
+  /** `localAddress` is the connection's source address. */
   constructor(port: number, localAddress = "127.0.0.1") {
     this.socket = connect({ port, host: "127.0.0.1", localAddress, noDelay: true });
     this.socket.on("data", (chunk) => {
@@ -38,7 +38,10 @@ export class RawClient {
     return new Promise((resolve) => this.socket.write(bytes, () => resolve()));
   }
 
-  /** The next answer. `head`: it answers a HEAD request, so that no body follows. Throws if the server closes first. */
+  /**
+   * Reads the next response. `head` means that it answers a HEAD request and has no body. Throws if the
+   * server closes first.
+   */
   async answer(head = false): Promise<RawAnswer> {
     for (;;) {
       const parsed = this.#take(head);
@@ -52,7 +55,7 @@ export class RawClient {
     }
   }
 
-  /** Resolves with what came beyond the answers that were read, once the server has closed its side. */
+  /** Waits for the server to close the connection, and resolves with the unread data. */
   async untilClosed(): Promise<string> {
     while (!this.#ended) await this.#more();
     return this.#joined().toString("latin1");
@@ -62,7 +65,7 @@ export class RawClient {
     this.socket.destroy();
   }
 
-  /** The chunks of the next body, each taken away as soon as it is here. */
+  /** Reads a chunked body, consuming each chunk as it arrives. */
   async #chunkedBody(): Promise<Buffer> {
     const parts: Buffer[] = [];
     for (;;) {

@@ -1,4 +1,4 @@
-/** What tests of the coordination layer watch and wait with. */
+/** Helpers that record and await watch events in coordination tests. */
 import type { Bucket, Change, Watch, WriteResult } from "../../src/coordination/coordination.ts";
 
 const waitMsMax = 15_000;
@@ -7,7 +7,7 @@ export const bytes = (text: string): Uint8Array => new TextEncoder().encode(text
 export const text = (value: Uint8Array | undefined): string | undefined =>
   value === undefined ? undefined : new TextDecoder().decode(value);
 
-/** Awaits `condition`, asking again whenever the event loop has turned a little. */
+/** Polls `condition` until it holds. Throws after `waitMs`. */
 export async function until(
   condition: () => boolean | Promise<boolean>,
   what: string,
@@ -20,7 +20,7 @@ export async function until(
   }
 }
 
-/** A watch that writes down what it is told. */
+/** A watch that records its events. */
 export class Recorder {
   readonly changes: Change[] = [];
   readonly events: string[] = [];

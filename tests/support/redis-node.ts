@@ -1,4 +1,4 @@
-/** A real node in this process with a Redis door, for tests of one file. */
+/** A real in-process node with a Redis server, for the tests of one file. */
 import { connect, type Socket } from "node:net";
 import { afterEach } from "vitest";
 import { systemRuntime as runtime } from "../../src/base/runtime.ts";
@@ -34,7 +34,7 @@ export async function startMemoryNode(own: Partial<NodeConfig> = {}): Promise<Ca
   return node;
 }
 
-/** It ends with the test. */
+/** The node and its server are closed after the test. */
 export async function startRedisNode(own: Partial<NodeConfig> = {}): Promise<RedisServer> {
   const node = await startMemoryNode(own);
   opened.node = node;
@@ -49,7 +49,7 @@ function encode(args: readonly string[]): string {
   return `*${args.length}\r\n${args.map((arg) => `$${arg.length}\r\n${arg}\r\n`).join("")}`;
 }
 
-/** Sends all at once; resolves with the lines of what comes back, up to the last reply. */
+/** Pipelines the requests and resolves with the lines of all their replies. */
 export async function askRedis(port: number, requests: readonly (readonly string[])[]): Promise<string[]> {
   const socket = connect({ port, host: "127.0.0.1" });
   opened.sockets.push(socket);

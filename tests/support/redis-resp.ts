@@ -1,15 +1,15 @@
-/** The Redis protocol as bytes: a connection that hands back every reply exactly as it came, and a way to look into one. */
+/** A byte-level RESP client that returns replies unmodified, and a parser to inspect them. */
 import { connect, type Socket } from "node:net";
 
 export type Argument = string | Buffer;
 
-/** A reply taken apart. `text` of lengths and counts is left out: what is compared byte by byte is the raw reply. */
+/** A parsed reply. Lengths and counts are omitted, because exact comparisons use the raw bytes. */
 export interface Node {
-  /** The byte it begins with: `+ - : $ *`, and of RESP3 `_ , # ( = % ~ > !`. */
+  /** The type byte: `+ - : $ *`, or in RESP3 also `_ , # ( = % ~ > !`. */
   readonly type: string;
-  /** Of what isn't an aggregate: its text, one character per byte. Undefined for null. */
+  /** The text of a non-aggregate reply, one character per byte. Undefined for null. */
   readonly text: string | undefined;
-  /** Of an aggregate: its elements; of a map, keys and values in turn. */
+  /** The elements of an aggregate. For a map, alternating keys and values. */
   readonly elements: readonly Node[] | undefined;
 }
 
@@ -22,7 +22,7 @@ export function encode(args: readonly Argument[]): Buffer {
   return Buffer.concat(parts);
 }
 
-/** The reply that begins at `at`, and where it ends; undefined while it isn't there whole. */
+/** Parses the reply at `at` and returns it with its end offset. Undefined if it is incomplete. */
 export function decode(bytes: Buffer, at = 0): { node: Node; end: number } | undefined {
   const lineEnd = bytes.indexOf("\r\n", at);
   if (lineEnd === -1) return undefined;
@@ -52,7 +52,7 @@ export function decode(bytes: Buffer, at = 0): { node: Node; end: number } | und
   return { node: { type, text: undefined, elements }, end };
 }
 
-/** One to show in a failure: as JSON, with what isn't printable escaped. */
+/** Formats a reply for a failure message, as a JSON string with control characters escaped. */
 export function shown(reply: Buffer): string {
   return JSON.stringify(reply.toString("latin1").slice(0, 2_000));
 }
@@ -89,7 +89,7 @@ export class RespConnection {
     });
   }
 
-  /** `byByte`: every byte in a write and a turn of its own. */
+  /** With `byByte`, each byte is sent in its own write and tick. */
   async send(bytes: Buffer, byByte = false): Promise<void> {
     if (!byByte) {
       this.#socket.write(bytes);
@@ -124,7 +124,7 @@ export class RespConnection {
     return this.reply();
   }
 
-  /** All that comes until the other side closes. */
+  /** Reads everything until the server closes the connection. */
   async rest(): Promise<Buffer> {
     const giveUpAt = performance.now() + replyMsMax;
     while (!this.#closed) {

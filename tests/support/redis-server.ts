@@ -1,4 +1,7 @@
-/** A real redis-server of a test's own: a free port, nothing on disk that stays, gone when the test or its process ends. */
+/**
+ * A private redis-server with a free port and no lasting files. It is removed when the test or its process
+ * ends.
+ */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { mkdtempSync, rmSync } from "node:fs";
 import { connect } from "node:net";
@@ -16,19 +19,19 @@ export interface RedisServer {
 
 const readyMsMax = 20_000;
 
-/** `inCluster`: as a node of a Redis Cluster that is yet to be made. */
+/** `inCluster` enables cluster mode, without joining a cluster yet. */
 export async function startRedisServer(
   inCluster = false,
   args: readonly string[] = [],
   program = "redis-server",
 ): Promise<RedisServer> {
   for (let attempt = 1; ; attempt++) {
-    // The bus listens 10,000 above the client's port unless told otherwise, which may be no port at all.
+    // The bus port defaults to the client port plus 10,000, which may exceed 65,535.
     const bus = inCluster ? ["--cluster-enabled", "yes", "--cluster-port", String(await freePort())] : [];
     try {
       return await launch(program, [...bus, ...args]);
     } catch (error) {
-      // A port that was free a moment ago may be somebody's by now.
+      // Another process may have taken the port since it was found free.
       if (attempt === 5 || !String(error).includes("Address already in use")) throw error;
     }
   }
@@ -46,7 +49,7 @@ async function launch(program: string, args: readonly string[]): Promise<RedisSe
     dir,
     "--save",
     "",
-    // As CONFIG GET says here: it decides what OBJECT answers.
+    // Match the policy that ringcache's CONFIG GET reports, because it determines OBJECT's replies.
     "--maxmemory-policy",
     "allkeys-lfu",
     "--daemonize",
@@ -68,7 +71,7 @@ async function launch(program: string, args: readonly string[]): Promise<RedisSe
       resolve();
     });
   });
-  // Its end of the pipe closes when this process ends, however it does.
+  // The watchdog's stdin closes when this process exits for any reason.
   const script = 'read -r _; kill -9 "$0" 2>/dev/null; rm -rf "$1"';
   const watchdog = spawn("sh", ["-c", script, String(child.pid), dir], {
     stdio: ["pipe", "ignore", "ignore"],

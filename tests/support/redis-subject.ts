@@ -1,6 +1,6 @@
 /**
- * What the tests of `tests/redis` talk to: three nodes of this project in processes of their own, each with its Redis
- * door; or, to check the tests themselves, `REDIS_SUBJECT=redis-server`: the real thing.
+ * The server under test for `tests/redis`: three ringcache processes, each with a Redis server. Set
+ * `REDIS_SUBJECT=redis-server` to validate the tests themselves against real Redis.
  */
 
 import { startNatsServer } from "./nats-server.ts";
@@ -9,20 +9,20 @@ import { startRedisCluster, startRedisServer } from "./redis-server.ts";
 
 export interface RedisSubject {
   readonly kind: "ringcache" | "redis-server";
-  /** Doors for a client that knows of no cluster; what is written through one is read through the others. */
+  /** Ports for non-cluster clients. All three serve the same data. */
   readonly ports: readonly [number, number, number];
-  /** Doors for a client that does. */
+  /** Ports for Redis Cluster clients. */
   readonly clusterPorts: readonly [number, number, number];
   end(): Promise<void>;
 }
 
-/** Three nodes with their doors open, that hold all partitions between them. */
+/** Three serving nodes that hold all partitions between them. */
 export interface RedisNodes extends RedisSubject {
   readonly cluster: Cluster;
   readonly nodes: readonly [NodeProcess, NodeProcess, NodeProcess];
 }
 
-/** `args`: more of the nodes' command line. */
+/** `args` are additional command-line arguments for the nodes. */
 export function startRedisSubject(args: readonly string[] = []): Promise<RedisSubject> {
   const kind = process.env.REDIS_SUBJECT || "ringcache";
   if (kind === "redis-server") return startRealRedis();
@@ -43,7 +43,7 @@ async function startRealRedis(): Promise<RedisSubject> {
   };
 }
 
-/** The port of a node's Redis door, as it says itself. */
+/** A Redis port from the node's `serving` log line. */
 export function redisPort(node: NodeProcess, door: "redis" | "redisCluster" = "redis"): number {
   const address = node.events("serving")[0]?.[door];
   if (typeof address !== "string") throw new Error(`${node.id} says nothing of a Redis door`);

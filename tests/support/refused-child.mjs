@@ -1,4 +1,7 @@
-/** An application whose cache and ring can't join. It says why and goes on: if nothing of the two is left open, it ends by itself. */
+/**
+ * An application whose cache and ring both fail to join. It prints the error codes, and exits by itself only
+ * if neither leaked a handle.
+ */
 import { createCache } from "ringcache";
 import { joinRing } from "ringcache/ring";
 

@@ -17,7 +17,7 @@ export class ServedPartition {
   readonly router: Router;
   readonly #partitions: Partitions;
 
-  /** `ring`: what the test has of one. */
+  /** `ring` is a stub with the members that the test needs. */
   constructor(ring: object) {
     const runtime = new ManualRuntime();
     this.#partitions = new Partitions(runtime, 1);
@@ -27,7 +27,7 @@ export class ServedPartition {
     this.router = new Router(ring as Ring, runtime, this.#partitions);
   }
 
-  /** A backup that confirms when it is told to. */
+  /** Adds a replica whose confirmations the test controls. */
   addBackup(): ReplicaStream {
     const link = { unconfirmedBytes: 0, add: () => {} } as unknown as ReplicaLink;
     const stream = new ReplicaStream(this.owned, 1, b, link);

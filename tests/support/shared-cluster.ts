@@ -1,4 +1,3 @@
-/** What the tests of a file share. */
 import { afterAll, beforeAll } from "vitest";
 import { type NatsServer, startNatsServer } from "./nats-server.ts";
 import { Cluster } from "./node-process.ts";
@@ -8,7 +7,10 @@ export interface SharedCluster {
   readonly cluster: Cluster;
 }
 
-/** A nats-server and the processes that tests start on it. To be used once tests run; no process outlives the file. */
+/**
+ * A nats-server and node processes shared by the tests of a file. Available once tests are running, and
+ * stopped after the file.
+ */
 export function shareCluster(): SharedCluster {
   let nats: NatsServer | undefined;
   let cluster: Cluster | undefined;

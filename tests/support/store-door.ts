@@ -1,4 +1,4 @@
-/** A door with one store behind it: everything a front door's test needs of a node, without a ring. */
+/** A fake `CacheService` backed by one store and no ring, for testing the HTTP and Redis servers. */
 
 import { createHash } from "node:crypto";
 import { RingcacheError } from "../../src/base/errors.ts";
@@ -24,14 +24,14 @@ import { testStores } from "./stores.ts";
 
 export class StoreDoor implements CacheService {
   readonly nodeId: string;
-  /** Where it says that its HTTP door is reached. */
+  /** The HTTP address that it reports. */
   http = "";
   ready = true;
   /** The next operations fail with this. */
   failure: RingcacheError | undefined;
   /** How many operations were carried out. */
   executed = 0;
-  /** What an export says of the store. */
+  /** The ancestors that an export reports. */
   ancestors: readonly Ancestor[] = [];
   featureLevel = 4;
   readonly #runtime: Runtime;
@@ -209,7 +209,7 @@ export class StoreDoor implements CacheService {
     return [this.http];
   }
 
-  /** All in one piece. */
+  /** Exports the whole store as one chunk. */
   async exportPartition(): Promise<Buffer> {
     if (this.failure !== undefined) throw this.failure;
     const { store } = this.#space;

@@ -1,4 +1,4 @@
-/** A certificate for `localhost` that signs itself, valid until 2126. It protects nothing: its key is here for all to read. */
+/** A self-signed certificate for `localhost`, valid until 2126. For tests only: its private key is public. */
 export const privateKey = `-----BEGIN PRIVATE KEY-----
 MIGHAgEAMBMGByqGSM49AgEGCCqGSM49AwEHBG0wawIBAQQgHYEpCMra/lXb3Ldy
 VMEUiTwaESwKiB95MPzPXhR8exahRANCAATE3H6YXhf+C3X8j0xHiAt9uGa28aCE

@@ -1,4 +1,7 @@
-/** A process with nothing but links over TLS, to be killed. It tells its port, and keeps a link to the node at the port that it is given. */
+/**
+ * A process with only TLS peer links, for tests that kill it. It reports its port and keeps a link to the
+ * node at the port in its argument.
+ */
 
 import { systemRuntime as runtime } from "../../build/base/runtime.js";
 import { Peers } from "../../build/peers/peers.js";

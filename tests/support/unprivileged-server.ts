@@ -129,7 +129,7 @@ function nobody(): { uid: number; gid: number } {
   return { uid: id("-u"), gid: id("-g") };
 }
 
-/** Of unpacked libraries, relative to the tools folder. */
+/** The folders of unpacked shared libraries, relative to the tools folder. */
 function libraryFolders(): string[] {
   return ["lib", "usr/lib"]
     .filter((parent) => existsSync(join(toolsFolder, parent)))
