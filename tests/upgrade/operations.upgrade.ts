@@ -1,6 +1,6 @@
 /**
- * Random commands, the same to a real redis-server and to a cluster whose nodes go from the release before to this one and back: whichever
- * release a client asks, has the key, or its copy, every reply is the same.
+ * Sends the same random commands to a real redis-server and to a cluster whose nodes are being upgraded and
+ * rolled back. Replies must match, whichever release receives the request, owns the key or replicates it.
  */
 import fc from "fast-check";
 import { afterAll, afterEach, beforeAll, test } from "vitest";
@@ -40,7 +40,7 @@ test.each(releases)("a cluster mixed with $version replies as Redis does", async
   await playThrough(first, exchange([first], [second, old], ["old", "new"]));
 });
 
-/** Stops one node after the other, and starts one of that release in its place. */
+/** Restarts the nodes in `others` one at a time, each on the corresponding release. */
 async function exchange(
   stay: readonly NodeProcess[],
   others: NodeProcess[],
@@ -65,7 +65,7 @@ async function playThrough(node: NodeProcess, changes: Promise<void>): Promise<v
     for (let played = 0; !isOver; played++) {
       const manner = manners[played % manners.length]!;
       const sequence = manner === "steps" ? stringsOfTwo : stringsOfOne;
-      // What fails while nodes come and go need not fail again, so nothing is shrunk: the first failure is the one.
+      // A failure during a restart may not reproduce, so report the first one without shrinking.
       await fc.assert(
         fc.asyncProperty(sequence, (steps) => play(steps, sides, played % 4 < 2 ? 2 : 3, manner)),
         { seed: played, numRuns: 5, endOnFailure: true },

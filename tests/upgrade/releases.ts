@@ -1,4 +1,4 @@
-/** Other releases than that of this tree, as programs to run. */
+/** Builds other releases for upgrade tests to run. */
 import { execFileSync } from "node:child_process";
 import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
@@ -24,7 +24,7 @@ export function programOf(commit: string): string {
   return join(folderOf(commit), "dist", "cli", "main.js");
 }
 
-/** This tree as a release that says something else of itself: one that is yet to come, say. */
+/** A copy of this tree's build that claims to be another release, such as a future one. */
 export function releaseThatSays(about: About): string {
   const folder = join(root, ".artefacts", "upgrade", about.release, "dist");
   cpSync(join(root, "dist"), folder, { recursive: true });

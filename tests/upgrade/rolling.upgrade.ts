@@ -1,4 +1,4 @@
-/** A cluster of each earlier release, under load all the time, goes over to this one node by node, and not without a step back. */
+/** Upgrades a cluster from each earlier release, node by node under constant load, including a rollback. */
 import { expect, test } from "vitest";
 import { thisRelease } from "../../src/config/release.ts";
 import type { Door } from "../chaos/load.ts";
@@ -6,7 +6,7 @@ import { onStage, type Stage } from "../chaos/stage.ts";
 import { eventually, type NodeProcess, Program, settled } from "../support/node-process.ts";
 import { programOf, releases, releaseThatSays } from "./releases.ts";
 
-/** Tells a partition that hangs from one on a busy machine. */
+/** Only distinguishes a hung partition from a busy machine. */
 const gapMsMax = 10_000;
 const readyMsMax = 40_000;
 const firstRelease = programOf(releases[0].commit);
@@ -17,11 +17,12 @@ test.each(releases)("a rolling upgrade from $version under load", async ({ versi
   await onStage(options, async (stage) => {
     const [first, second, third] = stage.doors as [Door, Door, Door];
     await replace(stage, first);
-    // One of the old ones dies beside it: copies of the one release take over from the other's.
+    // Kill an old node in the mixed cluster, so that replicas on one release take over from an owner on the
+    // other.
     await stage.kill(second);
     await begin(stage, second, previousRelease);
     await replace(stage, second);
-    // Something about the new release isn't liked.
+    // Roll one node back, then upgrade it again.
     await replace(stage, first, previousRelease);
     await replace(stage, first);
     expect((await ringcache(stage, "upgrade")).stdout).toMatch(
@@ -44,7 +45,10 @@ test.each(releases)("a rolling upgrade from $version under load", async ({ versi
   });
 });
 
-/** Stops the node in good order; its clients find out by its answers and go elsewhere until it is back. */
+/**
+ * Restarts the node gracefully. Its clients detect the shutdown from its responses and use other nodes until
+ * it is back.
+ */
 async function replace(stage: Stage, door: Door, script?: string): Promise<void> {
   if (door.node.script === firstRelease) await takeOutOfRotation(door);
   await door.node.terminate();
@@ -61,7 +65,7 @@ async function takeOutOfRotation(door: Door): Promise<void> {
 async function begin(stage: Stage, door: Door, script?: string): Promise<void> {
   const node = await stage.spawn(door.id, script).serving();
   door.reopen(node);
-  // As in any rolling restart: the next one when this one is ready.
+  // As in any rolling restart, wait until this node is ready before restarting the next.
   if (script === undefined) await node.logged("ready", readyMsMax);
   // 0.1.0 doesn't log that event.
   else await settled(stage.nodes, readyMsMax);
@@ -79,7 +83,10 @@ async function refusesFirstRelease(stage: Stage, script: string): Promise<void> 
   await node.kill();
 }
 
-/** Nodes that are too old or too new end with one sentence that names both releases, and the cluster doesn't notice. */
+/**
+ * A node that is too old or too new exits with a one-line error that names both releases, without affecting
+ * the cluster.
+ */
 async function refusesOthers(stage: Stage, previousRelease: string, version: string): Promise<void> {
   const { epoch } = await stage.nodes[0]!.status();
   const said = /runs ringcache (\S+?),? .*ringcache (\S+) /;
