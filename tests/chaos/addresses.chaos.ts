@@ -54,7 +54,7 @@ const surroundings: readonly (readonly [string, NetworkOptions])[] = [
 ];
 
 for (const [title, options] of surroundings) {
-  test(`${title}: nodes find each other without being told where`, async (context) => {
+  test(`${title}: nodes find each other without --advertise`, async (context) => {
     const why = whyNoNetwork();
     if (why !== undefined) context.skip(why);
     await open(options);
@@ -95,7 +95,7 @@ test("a first node that reaches NATS through a tunnel keeps its entries when a s
  * nothing listens on that port.
  */
 for (const advertised of ["127.0.0.1", "cache-3.example"]) {
-  test(`a newcomer that advertises ${advertised} doesn't disturb a healthy pair, and is told what to do`, async (context) => {
+  test(`a joining node that advertises ${advertised} is refused with advice and doesn't disturb a healthy pair`, async (context) => {
     const why = whyNoNetwork();
     if (why !== undefined) context.skip(why);
     await open();

@@ -68,7 +68,7 @@ function redisOf(node: NodeProcess): Promise<RespConnection> {
   return RespConnection.connect(Number(String(node.events("serving")[0]!.redis).split(":")[1]));
 }
 
-test("one full disk of three: what lies there takes nothing more, reads, deletes and the rest go on, and all does once enough was deleted", async (context) => {
+test("one full disk of three blocks only writes to its partitions, allows reads and deletes, and recovers once space is freed", async (context) => {
   needsRoot(context);
   const args = ["--partitions", "16", "--redis", "127.0.0.1:0"];
   // The 64 MiB reserve is created only if twice that is free. After the deletes, that much must fit beside
@@ -123,7 +123,7 @@ async function refused(node: string, ...args: string[]): Promise<{ code: number 
   return { code, said: process.stderr };
 }
 
-test("a data folder of another process or node isn't touched, and a node that reads its own isn't ready and says how far it is", async (context) => {
+test("a node refuses another process's or node's data folder, and reports NOT_READY with progress while loading its own", async (context) => {
   needsRoot(context);
   const args = ["--data", folder];
   const node = await cluster.start("node-1", { args });
@@ -160,7 +160,7 @@ test("a data folder of another process or node isn't touched, and a node that re
   expect(again.events("disk-loaded")).toMatchObject([{ entries: 200 }]);
 });
 
-test("damaged files are set aside and named, and the others have what was in them", async () => {
+test("damaged files are set aside and logged, and their data is restored from another node", async () => {
   const start = (id: string): Promise<NodeProcess> =>
     cluster.start(id, { args: ["--partitions", "16", "--data", join(folder, id)] });
   const one = await start("node-1");
@@ -233,7 +233,7 @@ const thinkMs = 20;
 /** The fifth and all later syncs fail with EIO. */
 const brokenSyncs = withFault("fdatasync", "error=EIO:when=5+");
 
-test("a disk that fails: its node hands over and ends with exit code 74, and clients see nothing of it", async (context) => {
+test("a node whose disk fails hands over its partitions and exits with code 74, without client errors", async (context) => {
   needsRoot(context);
   const one = await cluster.start("node-1", { args: ["--data", join(folder, "node-1")] });
   const args = ["--data", join(folder, "node-2")];
@@ -252,7 +252,7 @@ test("a disk that fails: its node hands over and ends with exit code 74, and cli
   expect(found.map(({ body }) => (body as { value?: string }).value)).toEqual(found.map((_, i) => `${i}`));
 });
 
-test("a disk that stalls: the status of other nodes names it, its node steps aside, and no acknowledged write is lost", async (context) => {
+test("a node whose disk stalls appears in other nodes' warnings and exits without losing an acknowledged write", async (context) => {
   needsRoot(context);
   const args = (id: string) => ["--data", join(folder, id), "--partitions", "8"];
   const sound = await Promise.all(ids.slice(0, 2).map((id) => cluster.start(id, { args: args(id) })));
@@ -293,7 +293,7 @@ test("a disk that stalls: the status of other nodes names it, its node steps asi
   for (let i = 0; i < 50; i++) expect((await sound[0]!.http.set(`later:${i}`, "v")).status).toBe(200);
 });
 
-test("a disk that fails, with --disk-error go-on: its node serves on from memory, and says so", async (context) => {
+test("with --disk-error go-on, a node whose disk fails keeps serving from memory and reports a warning", async (context) => {
   needsRoot(context);
   const args = ["--data", folder, "--disk-error", "go-on"];
   const node = cluster.spawn("node-1", { args, launcher: brokenSyncs });
@@ -313,7 +313,7 @@ test("a disk that fails, with --disk-error go-on: its node serves on from memory
   );
 });
 
-test("a disk that hangs for some seconds holds writes up, and none fails", async (context) => {
+test("a disk that hangs for a few seconds delays writes without failing them", async (context) => {
   needsRoot(context);
   const launcher = withFault("fdatasync", "delay_enter=4000000:when=6");
   // On a busy machine, the four-second delay could exceed the default deadline of five.

@@ -59,7 +59,7 @@ async function expectWarnings(stage: Stage, cause: string): Promise<void> {
   }
 }
 
-test("the folder is deleted again and again", async () => {
+test("the cluster survives repeated deletion of the coordination folder", async () => {
   await onStage(optionsOf("the coordination folder is deleted"), async (stage) => {
     for (let round = 1; round <= 3; round++) {
       const remove = async () => rmSync(cluster.nats, { recursive: true });

@@ -30,7 +30,7 @@ test.each<[string, Operation[], (string | undefined)[]]>([
   ["an unknown one long before", [set("a", 1), set("b", 3, 4)], ["a", "b"]],
   ["only an unknown one", [set("a", 1)], ["a", undefined]],
   ["a read that came later", [set("a", 1, 2), get("a", 3, 4)], ["a"]],
-])("what a key may hold: %s", (_, history, expected) => {
+])("admissible final values of a key: %s", (_, history, expected) => {
   expect([...admissible(history)].sort()).toEqual([...expected].sort());
 });
 

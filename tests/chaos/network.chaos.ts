@@ -130,7 +130,7 @@ const settleMs = 5_000;
 const pairCutMs = 14_000;
 const soonMs = 5_000;
 
-test.concurrent("two nodes that can't reach each other serve and keep copies by way of the third, and reach each other soon after the cut", async (context) => {
+test.concurrent("two nodes that can't reach each other keep serving and replicating through a third, and reconnect soon after the cut heals", async (context) => {
   const title = "two nodes are cut off from each other only";
   await inNetwork(context, title, async (stage, network) => {
     const [one, other, third] = stage.nodes as [NodeProcess, NodeProcess, NodeProcess];

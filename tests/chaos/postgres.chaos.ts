@@ -62,7 +62,7 @@ async function killOne(stage: Stage): Promise<{ survivors: NodeProcess[]; proof:
   return { survivors, proof: death!.proof };
 }
 
-test.concurrent("restarts, a crash and a standstill of the server", async () => {
+test.concurrent("no node is declared dead when PostgreSQL restarts, crashes or freezes", async () => {
   const server = await startPostgresStore();
   await scenario("restarts, a crash and a standstill", server, async (stage) => {
     await server.restart();

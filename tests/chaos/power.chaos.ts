@@ -91,7 +91,7 @@ const rounds = [
   { fsync: "always", loadMs: 3_000 },
 ] as const;
 
-test("all nodes lose their power at once, first with --fsync everysec and then with always: what comes back is what was promised", async (context) => {
+test("a power loss on all nodes loses only the last seconds with --fsync everysec, and nothing with always", async (context) => {
   if (!hasLazyFs()) context.skip("lazyfs is not installed");
   disk = await LazyDisk.mount(folder);
   let nodes = await startAll(rounds[0].fsync);

@@ -34,7 +34,7 @@ async function expectNobodyDead(stage: Stage): Promise<void> {
   }
 }
 
-test.concurrent("NATS stands still", async () => {
+test.concurrent("clients don't notice when NATS freezes", async () => {
   const server = await startNatsStore();
   const options = { title: "NATS stands still (SIGSTOP)", thinkMs, gapMsMax, store: async () => server };
   await onStage(options, async (stage) => {
@@ -46,15 +46,18 @@ test.concurrent("NATS stands still", async () => {
   });
 });
 
-test.concurrent.each(backends)("the store is away: $name", async ({ name, start }) => {
-  await onStage({ title: `the store is away: ${name}`, thinkMs, gapMsMax, store: start }, async (stage) => {
-    await stage.store.terminate();
-    await Promise.all([pause(awayMs), expectDisconnected(stage)]);
-    await stage.store.restart();
-    await expectNobodyDead(stage);
-    return stage.nodes;
-  });
-});
+test.concurrent.each(backends)(
+  "clients don't notice an outage of the coordination store: $name",
+  async ({ name, start }) => {
+    await onStage({ title: `the store is away: ${name}`, thinkMs, gapMsMax, store: start }, async (stage) => {
+      await stage.store.terminate();
+      await Promise.all([pause(awayMs), expectDisconnected(stage)]);
+      await stage.store.restart();
+      await expectNobodyDead(stage);
+      return stage.nodes;
+    });
+  },
+);
 
 test.each(backends)("the store fails and comes back without its data: $name", async ({ name, start }) => {
   const title = `the store fails and comes back without its data: ${name}`;

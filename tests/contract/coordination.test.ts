@@ -38,7 +38,7 @@ describe("over one nats-server", () => {
     },
   }));
 
-  it("makes buckets that keep one revision, on disk, and let no replica answer", async () => {
+  it("creates file-backed buckets with one revision per key and no direct reads from replicas", async () => {
     const coordination = await connectNats({ url: server.url, runtime, log });
     await coordination.openBucket("made", { ttlMs: 5_000 });
     const connection = await connect({ servers: server.url });
@@ -55,7 +55,7 @@ describe("over one nats-server", () => {
     await coordination.close();
   });
 
-  it("sends each change of a bucket to a node once, however many watch it there", async () => {
+  it("shares one consumer among all of a node's watches of a bucket", async () => {
     const coordination = await connectNats({ url: server.url, runtime, log });
     const bucket = await coordination.openBucket("shared");
     const watches = [new Recorder(bucket), new Recorder(bucket), new Recorder(bucket)];
@@ -69,7 +69,7 @@ describe("over one nats-server", () => {
     await coordination.close();
   });
 
-  it("refuses what is larger than the server takes, and says what to change", async () => {
+  it("rejects a value above the server's max_payload and names that setting", async () => {
     const coordination = await connectNats({ url: server.url, runtime, log });
     const bucket = await coordination.openBucket("large");
     await expect(bucket.create("a", new Uint8Array(2 * 1024 * 1024))).rejects.toMatchObject({
@@ -163,7 +163,7 @@ describe("nats, when the server fails", () => {
     await writer.close();
   });
 
-  it("begins anew when the server comes back without its data, for all nodes alike", async () => {
+  it("starts the same new generation on all nodes when the server returns without its data", async () => {
     const bucket = await coordination.openBucket("b", { ttlMs: 60_000 });
     const second = await connectNats({ url: server.url, runtime, log });
     const theirs = await second.openBucket("b", { ttlMs: 60_000 });
@@ -195,7 +195,7 @@ describe("nats, when the server fails", () => {
     await connection.close();
   });
 
-  it("notices a loss by calls that fail, before its watch would", async () => {
+  it("detects data loss from a failed call before the watch would", async () => {
     const bucket = await coordination.openBucket("b");
     const seen = await new Recorder(bucket).isCurrent();
     await deleteStream(server.url, "KV_b");
@@ -204,7 +204,7 @@ describe("nats, when the server fails", () => {
     written(await bucket.create("a", bytes("1")));
   });
 
-  it("uses a bucket that somebody made with the nats tool", async () => {
+  it("uses a bucket created with the nats CLI", async () => {
     const connection = await connect({ servers: server.url });
     const manager = await jetstream(connection).jetstreamManager();
     await manager.streams.add({ name: "KV_tool", subjects: ["$KV.tool.>"], max_msgs_per_subject: 1 });
@@ -215,7 +215,7 @@ describe("nats, when the server fails", () => {
     await connection.close();
   });
 
-  it("answers COORDINATION_TIMEOUT while the server is stopped, and goes on after it", async () => {
+  it("fails with COORDINATION_TIMEOUT while the server is paused, and recovers afterwards", async () => {
     const bucket = await coordination.openBucket("b");
     const revision = written(await bucket.create("a", bytes("1")));
     const seen = await new Recorder(bucket).isCurrent();
@@ -238,7 +238,7 @@ describe("nats, when the server fails", () => {
     expect(seen.currents).toBe(1);
   });
 
-  it("answers COORDINATION_TIMEOUT while the server is away, with the outcome known", async () => {
+  it("fails with COORDINATION_TIMEOUT and outcome none while the server is down", async () => {
     const bucket = await coordination.openBucket("b");
     await server.kill();
     await until(() => coordination.status === "disconnected", "disconnected");
@@ -254,7 +254,7 @@ describe("nats, when the server fails", () => {
     expect(text((await bucket.get("b"))?.value) ?? "1").toBe("1");
   });
 
-  it("can't say who is there while the server is away, and finds them again afterwards", async () => {
+  it("reports presence as unknown while the server is down, and as present afterwards", async () => {
     const other = await connectNats({ url: server.url, runtime, log });
     other.answerAs("other");
     const sees = async (presence: Presence): Promise<void> => {
@@ -274,7 +274,7 @@ describe("nats, when the server fails", () => {
     await other.close();
   });
 
-  it("closes while the server is away", async () => {
+  it("closes while the server is down", async () => {
     const bucket = await coordination.openBucket("b");
     const seen = await new Recorder(bucket).isCurrent();
     await server.kill();
@@ -287,7 +287,7 @@ describe("nats, when the server fails", () => {
   });
 });
 
-it("a server of a cluster isn't the only one: who is absent there may be connected elsewhere", async () => {
+it("a clustered NATS server isn't reported as the only one, since an absent node may be connected to another", async () => {
   const routes = [await freePort(), await freePort()];
   const start = (i: number) =>
     startNatsServer({
@@ -312,7 +312,7 @@ it("a server of a cluster isn't the only one: who is absent there may be connect
 });
 
 describe("nats, at start", () => {
-  it("names the URL, without its password, and the way out when no server is there", async () => {
+  it("reports the URL without its password and suggests a fix when no server is listening", async () => {
     const port = await freePort();
     const url = `nats://me:secret@127.0.0.1:${port}`;
     const error = await connectNats({ url, runtime, log }).catch((thrown: unknown) => thrown);
@@ -325,7 +325,7 @@ describe("nats, at start", () => {
     expect(message).not.toContain("\n");
   });
 
-  it("gives a server that accepts and says nothing no more than its time", async () => {
+  it("times out on a server that accepts the connection but never responds", async () => {
     const server = await startNatsServer();
     await server.pause();
     try {
@@ -366,7 +366,7 @@ describe("nats, at start", () => {
     }
   });
 
-  it("knows which clustered servers to warn of", () => {
+  it("identifies the server versions that need a clustering warning", () => {
     for (const version of ["2.9.10", "2.12.2", "2.11.9", "1.99.99", "unknown", ""]) {
       expect(isOlder(version, [2, 12, 3])).toBe(true);
     }

@@ -57,7 +57,7 @@ export function coordinationContract(
     });
 
     describe("compare-and-set", () => {
-      it("creates what isn't there, once", async () => {
+      it("creates a key only if it doesn't exist", async () => {
         const revision = written(await bucket.create("a", bytes("1")));
         expect(revision).toBeGreaterThan(0);
         expect(await other.create("a", bytes("2"))).toEqual({ written: false });
@@ -75,7 +75,7 @@ export function coordinationContract(
         expect(text((await bucket.get("a"))?.value)).toBe("2");
       });
 
-      it("doesn't update what was never there", async () => {
+      it("doesn't update a key that never existed", async () => {
         expect(await bucket.update("a", bytes("1"), 1)).toEqual({ written: false });
         expect(await bucket.get("a")).toBeUndefined();
       });
@@ -102,7 +102,7 @@ export function coordinationContract(
         expect(written(await other.create("a", bytes("3")))).toBeGreaterThan(again);
       });
 
-      it("creates over a removed key, again and again", async () => {
+      it("recreates a removed key repeatedly", async () => {
         let last = 0;
         for (let round = 0; round < 3; round += 1) {
           const created = written(await bucket.create("a", bytes(String(round))));
@@ -135,14 +135,14 @@ export function coordinationContract(
         expect(text((await other.get("a"))?.value)).toBe(String(winners[0]));
       });
 
-      it("grows its revisions over all keys of a bucket", async () => {
+      it("assigns increasing revisions across all keys of a bucket", async () => {
         const revisions = [];
         for (const key of ["a", "b", "c"]) revisions.push(written(await bucket.create(key, bytes(key))));
         revisions.push(written(await other.update("a", bytes("2"), revisions[0] ?? 0)));
         expect(revisions).toEqual([...new Set(revisions)].sort((a, b) => a - b));
       });
 
-      it("refuses a revision that can't be, and a key that NATS couldn't hold", async () => {
+      it("rejects invalid revisions and keys that are invalid in NATS", async () => {
         await expect(bucket.update("a", bytes("1"), 0)).rejects.toMatchObject({ code: "INTERNAL" });
         await expect(bucket.remove("a", -1)).rejects.toMatchObject({ code: "INTERNAL" });
         for (const key of ["", "a b", "a*", ">", "ä"]) {
@@ -152,7 +152,7 @@ export function coordinationContract(
     });
 
     describe("values and keys", () => {
-      it("keeps any bytes, none included", async () => {
+      it("stores arbitrary bytes and empty values", async () => {
         const all = Uint8Array.from({ length: 256 }, (_, n) => n);
         const empty = written(await bucket.create("empty", new Uint8Array(0)));
         await bucket.create("all", all);
@@ -164,7 +164,7 @@ export function coordinationContract(
         written(await other.update("empty", all, empty));
       });
 
-      it("copies what it is given", async () => {
+      it("copies the value, so the caller can reuse its buffer", async () => {
         const value = bytes("before");
         const writing = bucket.create("a", value);
         value.fill(0);
@@ -172,7 +172,7 @@ export function coordinationContract(
         expect(text((await bucket.get("a"))?.value)).toBe("before");
       });
 
-      it("takes letters, digits, - _ and dots anywhere", async () => {
+      it("accepts letters, digits, hyphens, underscores and dots anywhere in a key", async () => {
         const keys = ["node-1", "node_1", "Node.1", ".a", "a.", "a..b", "-", "_", "0", "x".repeat(64)];
         for (const key of keys) written(await bucket.create(key, bytes(key)));
         for (const key of keys) expect(text((await other.get(key))?.value)).toBe(key);
@@ -189,8 +189,8 @@ export function coordinationContract(
       });
     });
 
-    describe("opening", () => {
-      it("is the same bucket for all who open it at once", async () => {
+    describe("opening a bucket", () => {
+      it("gives concurrent callers the same bucket", async () => {
         const name = `contract-${serial}-c`;
         const buckets = await Promise.all(
           Array.from({ length: 8 }, (_, n) => (n % 2 === 0 ? one : two).openBucket(name)),
@@ -200,7 +200,7 @@ export function coordinationContract(
         expect(buckets[0]?.name).toBe(name);
       });
 
-      it("refuses a name that NATS couldn't hold", async () => {
+      it("rejects names that are invalid in NATS", async () => {
         for (const name of ["", "a.b", "a b", "*"]) {
           await expect(one.openBucket(name)).rejects.toMatchObject({ code: "INTERNAL" });
         }
@@ -230,7 +230,7 @@ export function coordinationContract(
     });
 
     describe("watching", () => {
-      it("delivers what is there, then current, then every change in order", async () => {
+      it("delivers existing entries, then `current`, then every change in order", async () => {
         const a = written(await bucket.create("a", bytes("1")));
         const b = written(await bucket.create("b", bytes("1")));
         const seen = await new Recorder(other).isCurrent();
@@ -247,7 +247,7 @@ export function coordinationContract(
         expect(seen.currents).toBe(1);
       });
 
-      it("is current for an empty bucket too, once", async () => {
+      it("reports `current` exactly once for an empty bucket", async () => {
         const seen = await new Recorder(other).isCurrent();
         expect(seen.events).toEqual(["current"]);
         await bucket.create("a", bytes("1"));
@@ -255,7 +255,7 @@ export function coordinationContract(
         expect(seen.events).toEqual(["current", "a=1"]);
       });
 
-      it("says nothing before the call returned", async () => {
+      it("calls no handler before watch() returns", async () => {
         await bucket.create("a", bytes("1"));
         const seen = new Recorder(bucket);
         expect(seen.events).toEqual([]);
@@ -281,7 +281,7 @@ export function coordinationContract(
         for (const seen of all) await seen.sees("a=1");
       });
 
-      it("tells one who comes later all that is there, and the others nothing twice", async () => {
+      it("sends existing entries to a later watcher without repeating them to earlier ones", async () => {
         const first = await new Recorder(other).isCurrent();
         await bucket.create("a", bytes("1"));
         await first.sees("a=1");
@@ -292,7 +292,7 @@ export function coordinationContract(
         expect(later.events).toEqual(["a=1", "current", "b=1"]);
       });
 
-      it("tells nothing of quiet keys, which can be written and read like all others", async () => {
+      it("omits quiet keys, which can still be read and written", async () => {
         const seen = await new Recorder(other).isCurrent();
         expect((await bucket.create("quiet.a.b", bytes("1"))).written).toBe(true);
         expect((await bucket.create("quiet.a.b", bytes("2"))).written).toBe(false);
@@ -320,7 +320,7 @@ export function coordinationContract(
         expect(later.events.filter((event) => event !== "a=-")).toEqual(["current"]);
       });
 
-      it("is told once it is resumed what has changed since it was paused", async () => {
+      it("delivers the changes missed during a pause on resume", async () => {
         const first = written(await bucket.create("a", bytes("1")));
         written(await bucket.create("b", bytes("1")));
         const seen = await new Recorder(other).isCurrent();
@@ -364,7 +364,7 @@ export function coordinationContract(
     });
 
     describe("losing all data", () => {
-      it("tells every watch, then delivers what is in the bucket that comes after it", async () => {
+      it("notifies every watch, then delivers the contents of the new bucket", async () => {
         written(await bucket.create("a", bytes("1")));
         written(await bucket.create("b", bytes("1")));
         const seen = [bucket, other, other].map((each) => new Recorder(each));
@@ -387,7 +387,7 @@ export function coordinationContract(
         expect(late.events).toEqual(["a=2", "current"]);
       });
 
-      it("is told to paused watches, too, at the latest when something is written", async () => {
+      it("is reported to paused watches by the next write at the latest", async () => {
         const revision = written(await bucket.create("a", bytes("1")));
         const seen = await new Recorder(bucket).isCurrent();
         seen.watch.pause();
@@ -402,7 +402,7 @@ export function coordinationContract(
         expect(seen.events).toEqual(["a=1", "current", "lost", "a=3"]);
       });
 
-      it("is noticed although another node made the bucket anew and its revisions have grown past the known", async () => {
+      it("is detected even if another node recreated the bucket and passed the last known revision", async () => {
         const first = written(await bucket.create("a", bytes("1")));
         const revision = written(await bucket.update("a", bytes("2"), first));
         const seen = await new Recorder(other).isCurrent();
@@ -419,7 +419,7 @@ export function coordinationContract(
         await third.close();
       });
 
-      it("lets no write of before take effect after it, whatever revision the key has there", async () => {
+      it("rejects writes based on the old bucket, even if the revision matches in the new one", async () => {
         let revision = written(await bucket.create("a", bytes("1")));
         revision = written(await bucket.update("a", bytes("2"), revision));
         let lost = 0;
@@ -449,7 +449,7 @@ export function coordinationContract(
         expect(seen.events).toEqual(["a=new", "current"]);
       });
 
-      it("takes part in everything afterwards, again and again", async () => {
+      it("keeps writes and watches working through repeated losses", async () => {
         const seen = await new Recorder(other).isCurrent();
         for (let round = 1; round <= 3; round += 1) {
           written(await bucket.create("a", bytes(String(round))));
@@ -467,7 +467,7 @@ export function coordinationContract(
     });
 
     describeWithChannels("channels", () => {
-      it("bring what is sent to all others, in order, whole, and not back", async () => {
+      it("deliver messages intact and in order to all subscribers except the sender", async () => {
         const three = await setup.connect();
         const heard: string[][] = [[], [], []];
         const channels = [one, two, three].map((coordination, i) =>
@@ -489,7 +489,7 @@ export function coordinationContract(
         await three.close();
       });
 
-      it("of other names and closed ones are silent; what is too long is refused", async () => {
+      it("deliver nothing across names or after close, and reject oversized messages", async () => {
         const heard: string[] = [];
         const listen = (coordination: Coordination, name: string) =>
           coordination.openChannel!(`${name}-${serial}`, (message) => heard.push(`${name} ${text(message)}`));
@@ -510,7 +510,7 @@ export function coordinationContract(
       });
     });
 
-    describe("who is there", () => {
+    describe("presence", () => {
       /** Polls, because a node that has just left takes a moment to be reported absent. */
       const seen = async (name: string, presence: Presence): Promise<void> => {
         while ((await two.seek(name, 1_000)) !== presence)
@@ -538,7 +538,7 @@ export function coordinationContract(
         expect(() => one.answerAs(name)()).not.toThrow();
       });
 
-      it("sees that from one server, and has an address towards it", async () => {
+      it("reports one shared server as the vantage point, and a local address that reaches it", async () => {
         expect(two.vantage).toEqual(one.vantage);
         expect(one.vantage.isOnly).toBe(true);
         expect(one.vantage.server).not.toBe("");
@@ -547,7 +547,7 @@ export function coordinationContract(
     });
 
     describe("closing", () => {
-      it("ends every watch, and says so", async () => {
+      it("ends every watch and reports the closed status once", async () => {
         const seen = await new Recorder(bucket).isCurrent();
         const statuses: string[] = [];
         one.onStatus((status) => statuses.push(status));
@@ -586,7 +586,7 @@ export function coordinationContract(
         }
       });
 
-      it("ends a status listener on request", async () => {
+      it("doesn't notify a status listener that was removed", async () => {
         const statuses: string[] = [];
         const stop = one.onStatus((status) => statuses.push(status));
         stop();

@@ -35,7 +35,7 @@ export function diskContract(name: string, setUp: () => Promise<DiskSetup>): voi
       return bytes.toString("latin1", 0, have);
     }
 
-    it.each(["write", "synced"] as const)("reads back what was written, wherever (%s)", async (mode) => {
+    it.each(["write", "synced"] as const)("reads back data written at any offset (%s)", async (mode) => {
       const file = await disk.open("a", mode);
       await file.write(text("0123456789"), 0);
       file.writeNow(text("abc"), 8);
@@ -54,7 +54,7 @@ export function diskContract(name: string, setUp: () => Promise<DiskSetup>): voi
       expect(await readAt("a")).toBe("now");
     });
 
-    it("opens a new file in place of the old one, and reads none that isn't there", async () => {
+    it("replaces a file opened for writing, and fails with ENOENT for a missing file or folder", async () => {
       await written("a", "long ago");
       await written("a", "new");
       expect(await readAt("a")).toBe("new");
@@ -62,7 +62,7 @@ export function diskContract(name: string, setUp: () => Promise<DiskSetup>): voi
       await expect(disk.open("folder/b", "write")).rejects.toMatchObject({ code: "ENOENT" });
     });
 
-    it("changes a part of a file that there is", async () => {
+    it("modifies part of an existing file", async () => {
       await expect(disk.open("a", "change")).rejects.toMatchObject({ code: "ENOENT" });
       await written("a", "0123456789");
       const file = await disk.open("a", "change");
@@ -88,7 +88,7 @@ export function diskContract(name: string, setUp: () => Promise<DiskSetup>): voi
       expect(await disk.list("")).toEqual([{ name: "top", sizeBytes: 2 }]);
     });
 
-    it("renames in place of another file", async () => {
+    it("renames over an existing file", async () => {
       await disk.makeFolder("folder");
       await written("folder/old", "old");
       await written("new", "new");
@@ -98,7 +98,7 @@ export function diskContract(name: string, setUp: () => Promise<DiskSetup>): voi
       await expect(disk.rename("new", "other")).rejects.toMatchObject({ code: "ENOENT" });
     });
 
-    it("removes, also what isn't there, and what is open stays readable", async () => {
+    it("removes files, ignores missing ones, and keeps open files readable", async () => {
       await written("a", "still");
       await written("b", "b");
       const file = await disk.open("a", "read");
@@ -113,11 +113,11 @@ export function diskContract(name: string, setUp: () => Promise<DiskSetup>): voi
       await file.close();
     });
 
-    it("knows how much is free", async () => {
+    it("reports free space", async () => {
       expect(await disk.freeBytes()).toBeGreaterThan(0);
     });
 
-    it("is claimed by one process at a time, and tells where", async () => {
+    it("can be claimed by one process at a time, and returns the same location to each", async () => {
       const other = await setup.mount();
       const place = await disk.claim();
       expect(place).not.toBeUndefined();

@@ -242,7 +242,7 @@ describe("a server that", () => {
     expect(statuses).toEqual(["disconnected", "connected"]);
   });
 
-  it("stands still makes a write's outcome unknown, and is then treated as disconnected", async () => {
+  it("freezes makes a write's outcome unknown, and is then treated as disconnected", async () => {
     const pausing = await own(PostgresServer.start());
     const coordination = await connect(pausing.url, { requestTimeoutMs: 2_000 });
     const bucket = await coordination.openBucket("b");

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { AppWorld } from "./simulator.ts";
 
-test("applications are never told what was changed, ended or cleared before they asked", async () => {
+test("applications never read a value that was changed, invalidated or cleared before the read began", async () => {
   for (let seed = 1; seed <= 3; seed++) expect(await new AppWorld(seed).run(), `seed ${seed}`).toEqual([]);
 });

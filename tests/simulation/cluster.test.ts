@@ -11,7 +11,7 @@ const seeds = (length: number): number[] =>
     4,
   );
 
-test.each(seeds(40))("everything at once: seed %i", async (seed) => {
+test.each(seeds(40))("all faults combined: seed %i", async (seed) => {
   const report = await runScenario(seed);
   expect(report.violations).toEqual([]);
 });
@@ -21,7 +21,7 @@ test.each(seeds(6))("with too little memory: seed %i", async (seed) => {
   expect(report.violations).toEqual([]);
 });
 
-test.each(seeds(6))("runs of steps: seed %i", async (seed) => {
+test.each(seeds(6))("appends and atomic batches: seed %i", async (seed) => {
   const report = await runScenario(seed, { profile: profiles.runs });
   expect(report.violations).toEqual([]);
 });

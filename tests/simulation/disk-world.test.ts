@@ -9,7 +9,7 @@ test.each([
   ["always", true],
   ["everysec", true],
 ] as const)(
-  "%s, on a disk that damages what it has: %s: what comes back is what was, with all that may not be lost",
+  "recovers a past state with all durable writes (fsync: %s, corruption: %s)",
   async (fsync, rots) => {
     const seen = { partitions: 0, writes: 0, lostWrites: 0 };
     for (let seed = 1; seed <= 10; seed++) {

@@ -9,7 +9,7 @@ import { Simulation } from "./sim-runtime.ts";
 const keys = Array.from({ length: 20 }, (_, i) => `key:${i}`);
 
 test.each(["everysec", "always"] as const)(
-  "with --fsync %s writes wait for a moment when a disk fails, and then nothing begins with what that disk has",
+  "with --fsync %s, a disk failure delays writes only briefly, and no partition later resumes from that disk",
   async (fsync) => {
     const wrong: string[] = [];
     const sim = new Simulation(1);

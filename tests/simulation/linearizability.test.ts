@@ -90,7 +90,7 @@ describe("histories whose verdict is known", () => {
     expect(checkLinearizability(history).ok).toBe(false);
   });
 
-  test("a failure names the key, what was explained and what doesn't fit", () => {
+  test("a failure reports the key, the longest valid order and the operations that can't follow it", () => {
     const history = [set([1, 2], "a"), set([3, 4], "b"), get([5, 6], "a")];
     const verdict = checkLinearizability(history);
     expect(verdict).toEqual({
@@ -102,12 +102,12 @@ describe("histories whose verdict is known", () => {
     expect(describeVerdict(verdict)).toContain("[5..6] c get k: a");
   });
 
-  test("an initial value is one that may be read", () => {
+  test("reads must see the configured initial value", () => {
     expect(checkLinearizability([get([1, 2], "a")], { initial: "a" }).ok).toBe(true);
     expect(checkLinearizability([get([1, 2], undefined)], { initial: "a" }).ok).toBe(false);
   });
 
-  test("an append that is done twice, or not at all, shows", () => {
+  test("detects a duplicated or lost append", () => {
     const history = [set([1, 2], "a"), append([3, 4], "b", 2), get([5, 6], "ab")];
     expect(checkLinearizability(history).ok).toBe(true);
     expect(checkLinearizability([...history, get([7, 8], "abb")]).ok).toBe(false);
@@ -115,7 +115,7 @@ describe("histories whose verdict is known", () => {
     expect(checkLinearizability([set([1, 2], "a"), append([3, 4], "b", 1)]).ok).toBe(false);
   });
 
-  test("what may be evicted may be gone at any moment, and doesn't come back", () => {
+  test("with eviction, an entry may vanish at any time but must not reappear", () => {
     const history = [set([1, 2], "a"), get([3, 4], "a"), get([5, 6], undefined)];
     expect(checkLinearizability(history).ok).toBe(false);
     expect(checkLinearizability(history, { evicts: true }).ok).toBe(true);
@@ -129,7 +129,7 @@ describe("histories whose verdict is known", () => {
   });
 });
 
-describe("what lives for a time", () => {
+describe("an entry with a TTL", () => {
   const brief = { ...call([0, 10]), kind: "set", value: "a", ttlMs: 100 } as const;
   const expire = (span: Span, ttlMs: number, result: boolean): Operation => ({
     ...call(span),
@@ -148,11 +148,11 @@ describe("what lives for a time", () => {
     ["lives for ever if it is told so", true, [brief, expire([50, 51], 0, true), get([300, 301], "a")]],
     ["can't be told so twice", false, [brief, expire([50, 51], 0, true), expire([52, 53], 0, true)]],
     ["goes on living when it is changed", false, [brief, append([50, 51], "b", 2), get([300, 301], "ab")]],
-  ])("%s: %s", (_, isGood, history) => {
+  ])("%s (linearizable: %s)", (_, isGood, history) => {
     expect(checkLinearizability(history).ok).toBe(isGood);
   });
 
-  test("may end early or late by as much as clocks may differ", () => {
+  test("may expire early or late within the clock tolerance", () => {
     const slack = { earlyMs: 20, lateMs: 50 };
     expect(checkLinearizability([brief, get([81, 82], undefined)], { slack }).ok).toBe(true);
     expect(checkLinearizability([brief, get([78, 79], undefined)], { slack }).ok).toBe(false);
@@ -168,20 +168,20 @@ describe("several keys that are one object", () => {
   const seen = (span: Span, x: Value, y: Value): Operation =>
     run(span, { on: "x", kind: "get", result: x }, { on: "y", kind: "get", result: y });
 
-  test("are written and read at one moment", () => {
+  test("are written and read atomically", () => {
     expect(checkLinearizability([both, seen([1, 2], undefined, undefined)]).ok).toBe(true);
     expect(checkLinearizability([both, seen([1, 2], "1", "1")]).ok).toBe(true);
     expect(checkLinearizability([both, seen([1, 2], "1", undefined)]).ok).toBe(false);
   });
 
-  test("may each be gone by itself", () => {
+  test("may be evicted independently", () => {
     expect(checkLinearizability([both, seen([3, 4], "1", undefined)], { evicts: true }).ok).toBe(true);
     const back = [both, seen([3, 4], "1", undefined), seen([5, 6], "1", "1")];
     expect(checkLinearizability(back, { evicts: true }).ok).toBe(false);
   });
 });
 
-test("what a connection has sent before was carried out before", () => {
+test("operations pipelined on one connection must take effect in order", () => {
   const first = set([1, 10], "a");
   const second: Operation = { ...set([2, 11], "b"), after: [first] };
   expect(checkLinearizability([first, second, get([12, 13], "b")]).ok).toBe(true);
@@ -250,7 +250,7 @@ const operation = fc
   });
 
 describe("any small history", () => {
-  test("gets the verdict of the definition", () => {
+  test("gets the same verdict as a brute-force search", () => {
     const verdicts = { yes: 0, no: 0 };
     fc.assert(
       fc.property(fc.array(operation, { maxLength: 6 }), (history) => {
@@ -298,13 +298,13 @@ function trueHistory(random: Random, clients: number, operations: number, unknow
 }
 
 describe("long histories", () => {
-  test.each([1, 2, 3, 4])("of a true register are found to be linearizable (seed %i)", (seed) => {
+  test.each([1, 2, 3, 4])("of a correct register are linearizable (seed %i)", (seed) => {
     // An exhaustive search would never finish, so termination is what this tests.
     const history = trueHistory(new Random(seed), 6, 400, 0.005);
     expect(describeVerdict(checkLinearizability(history))).toBe("linearizable");
   });
 
-  test.each([1, 2, 3, 4])("with one read too old aren't (seed %i)", (seed) => {
+  test.each([1, 2, 3, 4])("with one stale read are not linearizable (seed %i)", (seed) => {
     const history = trueHistory(new Random(seed), 4, 200, 0);
     const last = Math.max(...history.map((each) => each.completedAt!));
     history.push(set([last + 1, last + 2], "final"), set([last + 3, last + 4], "after"));

@@ -286,15 +286,18 @@ describe("with unequal limits", () => {
   test.each([
     { backups: 1, shares: [1, 0.7] },
     { backups: 2, shares: [1, 1, 0.4] },
-  ])("a node that is only somewhat smaller says so too: $shares", async ({ backups, shares }) => {
-    const { cluster, start, fill, warnings } = world({ eviction: "s3-fifo", backups, partitions: 64 });
-    for (const [i, share] of shares.entries()) {
-      cluster.memoryBytes = Math.round(share * limitBytes);
-      await start(`n${i + 1}`);
-    }
-    await fill(200);
-    expect(warnings()).toEqual([expect.stringMatching(`^n${shares.length} limits the size of the cache`)]);
-  });
+  ])(
+    "a node that is only somewhat smaller also warns that it limits the cache: $shares",
+    async ({ backups, shares }) => {
+      const { cluster, start, fill, warnings } = world({ eviction: "s3-fifo", backups, partitions: 64 });
+      for (const [i, share] of shares.entries()) {
+        cluster.memoryBytes = Math.round(share * limitBytes);
+        await start(`n${i + 1}`);
+      }
+      await fill(200);
+      expect(warnings()).toEqual([expect.stringMatching(`^n${shares.length} limits the size of the cache`)]);
+    },
+  );
 
   test("full nodes whose shares are in proportion don't warn", async () => {
     const { start, fill, warnings } = world({

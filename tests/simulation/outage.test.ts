@@ -15,7 +15,7 @@ test.each([
   ["a minute", 60_000, []],
   ["an hour", hourMs, []],
   ["a minute, and a node starts again meanwhile", 60_000, [fault("restart", 20_000, 500)]],
-] as const)("NATS is away for %s", async (_, awayMs, others) => {
+] as const)("the cluster survives when NATS is down for %s", async (_, awayMs, others) => {
   const schedule = [fault("join", 0), fault("store-stop", 5_000, awayMs), ...others];
   const report = await runScenario(3, { profile, schedule });
   expect(report.settings.backups).toBe(1);
@@ -25,7 +25,7 @@ test.each([
   expect(report.operations).toBeGreaterThan(100);
 });
 
-test("a table that only one of two has seen when NATS goes away gets to the other", async () => {
+test("a partition map that only one node saw before a NATS outage is passed to its peer", async () => {
   // Responses to the handovers' compare-and-sets are lost, watches lag, and then the store is down for 12 s.
   const schedule = parseSchedule(`
     100 join size=1
@@ -55,7 +55,7 @@ test("a node that leaves and hasn't seen the others' records yet hands over firs
   expect(report.violations).toEqual([]);
 });
 
-test("a node that leaves and hasn't heard of those that came since hands over first", async () => {
+test("a leaving node that is unaware of newly joined nodes still hands over first", async () => {
   const schedule = parseSchedule(`
     1210 leave node=299 other=283
     1438 cut-store node=318 other=458 for=226

@@ -105,7 +105,7 @@ async function withDivergedFolder() {
   return { ...made, disk: made.cluster.disks!.of("n1") };
 }
 
-test("copies that don't fit in the attic stay on the disk, unserved, across a restart and until there is room", async () => {
+test("partitions that don't fit in the attic stay on disk, unserved, across a restart and until there is room", async () => {
   const { disk, start, killAll, logged, wait, read } = await withDivergedFolder();
   disk.capacityBytes = disk.usedBytes + 80_000;
   await start("n1");
@@ -192,7 +192,7 @@ test("a node that agrees with a rolled-back NATS serves nothing while other fold
   expect(await read()).toEqual(["new"]);
 });
 
-test("a copy from a later epoch isn't deleted for having as many writes as the resumed one", async () => {
+test("a replica from a later epoch isn't deleted just because it has as many writes as the resumed one", async () => {
   const { cluster, start, write, wait, killAll } = world("everysec", []);
   await start("n1");
   await start("n2");

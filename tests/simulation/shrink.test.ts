@@ -7,13 +7,13 @@ import { shrink } from "./shrink.ts";
 const schedule = drawSchedule(new Random(3), { ...everything, faultsMs: [60_000, 60_000] });
 
 describe("a schedule", () => {
-  test("comes from the seed alone", () => {
+  test("depends only on the seed", () => {
     expect(drawSchedule(new Random(3), { ...everything, faultsMs: [60_000, 60_000] })).toEqual(schedule);
     expect(drawSchedule(new Random(4), everything)).not.toEqual(schedule);
     expect(schedule.length).toBeGreaterThan(10);
   });
 
-  test("comes back from its text as it was", () => {
+  test("survives a round trip through its text format", () => {
     expect(parseSchedule(`# a comment\n\n${formatSchedule(schedule)}`)).toEqual(schedule);
   });
 
@@ -29,7 +29,7 @@ describe("shrinking", () => {
   const has = (faults: readonly Fault[], ...wanted: Fault[]): boolean =>
     wanted.every(({ atMs, kind }) => faults.some((fault) => fault.atMs === atMs && fault.kind === kind));
 
-  test("finds the two faults that it takes, wherever they are", async () => {
+  test("finds the two necessary faults at any position", async () => {
     for (const [i, j] of [
       [0, 1],
       [2, schedule.length - 1],
@@ -44,7 +44,7 @@ describe("shrinking", () => {
     }
   });
 
-  test("shortens how long they last", async () => {
+  test("shortens fault durations", async () => {
     const pause: Fault = { atMs: 1, kind: "pause", node: 0, other: 0, forMs: 8_000, size: 0 };
     const fails = async (faults: readonly Fault[]): Promise<boolean> => (faults[0]?.forMs ?? 0) >= 3_000;
     const shrunk = await shrink([pause], { fails, runsMax: 100 });
@@ -56,7 +56,7 @@ describe("shrinking", () => {
     expect(shrunk).toEqual({ schedule: [], runs: 1 });
   });
 
-  test("ends with what it has when its runs are used up", async () => {
+  test("returns the best schedule so far when it reaches its run limit", async () => {
     const fails = async (faults: readonly Fault[]): Promise<boolean> => has(faults, schedule[0]!);
     const shrunk = await shrink(schedule, { fails, runsMax: 4 });
     expect(shrunk.runs).toBe(4);

@@ -62,20 +62,20 @@ async function begin(faults: StoreFaults, seed = 1): Promise<void> {
 beforeEach(() => begin(calmStore));
 
 describe("ambiguous writes", () => {
-  test("one whose request is lost times out and changes nothing", async () => {
+  test("a write whose request is lost times out and changes nothing", async () => {
     store.faults = { ...calmStore, lostRequest: 1 };
     expect(await outcome(bucket.create("k", bytes("1")))).toBe("COORDINATION_TIMEOUT");
     await pass(20_000);
     expect(store.peek("b", "k")).toBeUndefined();
   });
 
-  test("one whose answer is lost times out and is stored", async () => {
+  test("a write whose response is lost times out but is stored", async () => {
     store.faults = { ...calmStore, lostAnswer: 1 };
     expect(await outcome(bucket.create("k", bytes("1")))).toBe("COORDINATION_TIMEOUT");
     expect(text(store.peek("b", "k"))).toBe("1");
   });
 
-  test("a late one is stored after it timed out, unless another was first", async () => {
+  test("a late write is stored after its timeout, unless another write came first", async () => {
     store.faults = { ...calmStore, late: 1, lateMsMax: 8_000 };
     let later = 0;
     for (let i = 0; i < 20; i++) {
@@ -94,7 +94,7 @@ describe("ambiguous writes", () => {
     expect(text(store.peek("b", "raced"))).toBe("early");
   });
 
-  test("in a leader gap everything times out, and some of it is stored when the gap ends", async () => {
+  test("all calls time out during a leader election, and some writes are stored when it ends", async () => {
     store.leaderGap();
     const seen: Change[] = [];
     bucket.watch({ lost: () => {}, change: (change) => seen.push(change) });
@@ -119,7 +119,7 @@ async function outcomeOf(call: Promise<unknown>): Promise<string> {
 }
 
 describe("staleness", () => {
-  test("a get may show the past, but not a past older than stated", async () => {
+  test("a get may be stale, but by no more than staleMsMax", async () => {
     store.faults = { ...calmStore, stale: 1, staleMsMax: 1_000 };
     await settle(bucket.create("k", bytes("old")));
     await pass(2_000);
@@ -135,7 +135,7 @@ describe("staleness", () => {
   });
 
   test.each([1, 2, 3, 4, 5])(
-    "a watch never goes back on a key and ends with the last value (seed %i)",
+    "a watch delivers each key's revisions in order and ends with the last value (seed %i)",
     async (seed) => {
       await begin({ ...hostileStore, lostRequest: 0, lostAnswer: 0, late: 0 }, seed);
       const watcher = new SimCoordination(sim.node("w"), store, { requestTimeoutMs: 60_000 });
@@ -182,7 +182,7 @@ function latestRevision(key: string): number {
 }
 
 describe("connections", () => {
-  test("a node that is cut off hears and says nothing, notices, and catches up", async () => {
+  test("a node that is cut off can't send or receive, detects the disconnect and catches up afterwards", async () => {
     const statuses: CoordinationStatus[] = [];
     client.onStatus((status) => statuses.push(status));
     const seen: string[] = [];
@@ -201,7 +201,7 @@ describe("connections", () => {
     expect(other.status).toBe("connected");
   });
 
-  test("a store that stops is lost to all, and its data is there afterwards", async () => {
+  test("a stopped store is unreachable and keeps its data across a restart", async () => {
     const revision = await settle(bucket.create("k", bytes("1")));
     store.stop();
     expect(await outcome(bucket.create("l", bytes("1")))).toBe("COORDINATION_TIMEOUT");
@@ -211,7 +211,7 @@ describe("connections", () => {
     expect((await settle(bucket.get("k")))?.revision).toBe(revision.written && revision.revision);
   });
 
-  test("present values may be delivered again", async () => {
+  test("current values may be delivered again after a reconnect", async () => {
     store.faults = { ...calmStore, redelivery: 1 };
     await settle(bucket.create("k", bytes("1")));
     const revisions: number[] = [];
@@ -224,7 +224,7 @@ describe("connections", () => {
     expect(revisions).toEqual([1, 1]);
   });
 
-  test("what a crashed node had sent may be stored, and it hears nothing more", async () => {
+  test("a crashed node's pending write may be stored, and none of its callbacks run", async () => {
     let heard = 0;
     bucket.watch({ lost: () => {}, change: () => heard++ });
     void outcomeOf(bucket.create("k", bytes("1"))).then(() => heard++);
@@ -236,7 +236,7 @@ describe("connections", () => {
   });
 });
 
-describe("compare-and-set under everything at once", () => {
+describe("compare-and-set under all faults combined", () => {
   test.each([11, 12, 13])("every `written` was applied, once, on its revision (seed %i)", async (seed) => {
     await begin(hostileStore, seed);
     const writers = Array.from({ length: 4 }, (_, i) => new SimCoordination(sim.node(`n${i}`), store));

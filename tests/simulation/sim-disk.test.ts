@@ -14,7 +14,7 @@ async function read(disk: Disk, path: string): Promise<string> {
   return bytes.toString("latin1", 0, await file.read(bytes, 0));
 }
 
-test("what was synced, its name too, is there after a loss of power; the rest is gone", async () => {
+test("a power loss keeps synced data and directory entries, and discards the rest", async () => {
   const disk = new SimDisk(new Random(1));
   const before = disk.mount(systemRuntime);
   const file = await before.open("a", "write");
@@ -31,7 +31,7 @@ test("what was synced, its name too, is there after a loss of power; the rest is
   expect(await after.list("")).toHaveLength(1);
 });
 
-test("the death of a process takes nothing back", async () => {
+test("a process crash loses no unsynced data", async () => {
   const disk = new SimDisk(new Random(1));
   const before = disk.mount(systemRuntime);
   const file = await before.open("a", "write");
@@ -40,7 +40,7 @@ test("the death of a process takes nothing back", async () => {
   expect(await read(disk.mount(systemRuntime), "a")).toBe("not synced");
 });
 
-test("of many sectors that weren't synced some are kept, some lost and some torn", async () => {
+test("a power loss keeps some unsynced sectors, loses some and tears others", async () => {
   const disk = new SimDisk(new Random(7));
   const before = disk.mount(systemRuntime);
   const file = await before.open("a", "write");
@@ -76,7 +76,7 @@ test("a rename that wasn't synced leaves the old file or the new one, whole", as
   expect([...found].sort()).toEqual(["new", "old"]);
 });
 
-test("after a failed sync another one succeeds and writes nothing of what the first one had to", async () => {
+test("a sync after a failed sync succeeds without writing the sectors that were lost", async () => {
   const disk = new SimDisk(new Random(3), { ...calmDisk, failedSync: 1 });
   const before = disk.mount(systemRuntime);
   const file = await before.open("a", "write");
@@ -92,7 +92,7 @@ test("after a failed sync another one succeeds and writes nothing of what the fi
   expect(bytes.replaceAll("\0", "").length).toBeLessThan(20 * 512);
 });
 
-test("a full disk takes what has room and refuses the rest", async () => {
+test("a full disk writes the bytes that fit and fails with ENOSPC", async () => {
   const disk = new SimDisk(new Random(1));
   disk.capacityBytes = 1_000;
   const process = disk.mount(systemRuntime);

@@ -4,8 +4,8 @@ import { EventQueue } from "./event-queue.ts";
 import { Random } from "./random.ts";
 import { Simulation } from "./sim-runtime.ts";
 
-describe("the queue", () => {
-  test("gives the earliest first, equals in the order of their coming", () => {
+describe("the event queue", () => {
+  test("pops events in time order, and ties in insertion order", () => {
     const random = new Random(1);
     const queue = new EventQueue<{ atMs: number; serial: number }>();
     const all = Array.from({ length: 2_000 }, (_, serial) => ({ atMs: random.integer(0, 50), serial }));
@@ -16,8 +16,8 @@ describe("the queue", () => {
   });
 });
 
-describe("chance", () => {
-  test("comes from the seed alone, and evenly", () => {
+describe("the random generator", () => {
+  test("is deterministic for a seed and uniformly distributed", () => {
     const a = new Random(7);
     const b = new Random(7);
     const values = Array.from({ length: 10_000 }, () => a.next());
@@ -31,7 +31,7 @@ describe("chance", () => {
 });
 
 describe("the virtual clock", () => {
-  test("passes without waiting, and promises go on before the next event", async () => {
+  test("advances without real waiting, and drains microtasks before the next event", async () => {
     const sim = new Simulation(1);
     const node = sim.node("a", { clockRate: 1 });
     const heard: string[] = [];
@@ -50,7 +50,7 @@ describe("the virtual clock", () => {
     expect(sim.nowMs).toBe(2 * 3_600_000);
   });
 
-  test("goes faster or slower on each node", async () => {
+  test("runs at each node's own rate", async () => {
     const sim = new Simulation(1);
     const fast = sim.node("fast", { clockRate: 1.01 });
     const from = fast.runtime.monotonicMs();
@@ -92,7 +92,7 @@ describe("the virtual clock", () => {
     expect(rounds).toBeGreaterThan(100);
   });
 
-  test("what an event throws comes out of the run", async () => {
+  test("an exception in an event rejects the run", async () => {
     const sim = new Simulation(1);
     sim.schedule(1, () => {
       throw new Error("a defect");
@@ -100,7 +100,7 @@ describe("the virtual clock", () => {
     await expect(sim.run(2)).rejects.toThrow("a defect");
   });
 
-  test("settle gives a promise's outcome, or says that there was none in time", async () => {
+  test("settle returns a promise's outcome, or throws at the time limit", async () => {
     const sim = new Simulation(3);
     const { runtime } = sim.node("a", { clockRate: 1 });
     expect(
@@ -115,7 +115,7 @@ describe("the virtual clock", () => {
 });
 
 describe("processes", () => {
-  test("a paused one holds what comes, in order, until it is resumed", async () => {
+  test("a paused process defers its events and runs them in order on resume", async () => {
     const sim = new Simulation(1);
     const node = sim.node("a");
     const heard: string[] = [];
@@ -128,7 +128,7 @@ describe("processes", () => {
     expect(heard).toEqual(["10 at 25", "20 at 25", "30 at 30"]);
   });
 
-  test("a crashed one never runs again, not even what it held", async () => {
+  test("a crashed process never runs again, not even its deferred events", async () => {
     const sim = new Simulation(1);
     const node = sim.node("a");
     let ran = 0;
@@ -145,14 +145,14 @@ describe("processes", () => {
 });
 
 describe("a run", () => {
-  test("fails if something goes round in circles without the clock going on", async () => {
+  test("fails on a livelock in which the clock doesn't advance", async () => {
     const sim = new Simulation(1);
     const again = (): void => void sim.schedule(0, again);
     sim.schedule(5, again);
     await expect(sim.run(100)).rejects.toThrow("the clock stands still at 5 ms");
   });
 
-  test("ends a turn before the next event: what is asked for meanwhile too, but not in a process that crashed", async () => {
+  test("runs end-of-tick callbacks, including nested ones, before the next event, except in a crashed process", async () => {
     const sim = new Simulation(1);
     const [a, b] = [sim.node("a"), sim.node("b")];
     const heard: string[] = [];
@@ -171,7 +171,7 @@ describe("a run", () => {
     expect(heard).toEqual(["event", "reaction", "end of a", "another end", "next event"]);
   });
 
-  test("ends the turn of a stopped process when that goes on", async () => {
+  test("runs a paused process's end-of-tick callbacks when it resumes", async () => {
     const sim = new Simulation(1);
     const node = sim.node("a");
     const atMs: number[] = [];
@@ -185,7 +185,7 @@ describe("a run", () => {
   });
 });
 
-describe("the hash", () => {
+describe("the run hash", () => {
   async function wander(seed: number): Promise<string> {
     const sim = new Simulation(seed);
     const nodes = ["a", "b", "c"].map((host) => sim.node(host));
@@ -202,7 +202,7 @@ describe("the hash", () => {
     return sim.hash;
   }
 
-  test("is the same for the same seed and another for another", async () => {
+  test("is equal for the same seed and differs between seeds", async () => {
     const first = await wander(42);
     expect(await wander(42)).toBe(first);
     expect(await wander(43)).not.toBe(first);

@@ -70,7 +70,7 @@ beforeEach(() => {
 });
 
 describe("streams", () => {
-  test("carry bytes both ways, in order, in pieces of any size", async () => {
+  test("carry bytes both ways, in order, in chunks of any size", async () => {
     const [near, far] = await pair();
     const random = new Random(1);
     const sent = Array.from({ length: 200 }, () => random.bytes(random.integer(0, 5_000)));
@@ -87,7 +87,7 @@ describe("streams", () => {
     expect(far.pieces.some((piece) => !sizes.has(piece.length))).toBe(true);
   });
 
-  test("what is written before it is open arrives too", async () => {
+  test("deliver data written before they are open", async () => {
     await listen(b);
     const near = connect(a, "b");
     near.stream.write([Buffer.from("early")]);
@@ -95,7 +95,7 @@ describe("streams", () => {
     expect(accepted[0]!.text).toBe("early");
   });
 
-  test("what the accepting side writes at once comes after open", async () => {
+  test("deliver the accepting side's first data after the open event", async () => {
     await network.transportOf(b).listen("", 7000, (stream) => {
       stream.write([Buffer.from("hello")]);
       return new End().handlers;
@@ -123,7 +123,7 @@ describe("streams", () => {
     expect([network.openStreams(a), network.openStreams(b)]).toEqual([0, 0]);
   });
 
-  test("destroy drops what wasn't sent, closes both, each once", async () => {
+  test("destroy drops unsent data and closes each end once", async () => {
     const [near, far] = await pair();
     near.stream.write([Buffer.from("lost")]);
     near.stream.destroy();
@@ -133,7 +133,7 @@ describe("streams", () => {
     expect([near.heard, far.heard]).toEqual([["open", "close"], ["close"]]);
   });
 
-  test("one that was destroyed before it opened closes, and the other side too", async () => {
+  test("destroy before open closes both ends", async () => {
     await listen(b);
     const near = connect(a, "b");
     await pass(0.15);
@@ -143,7 +143,7 @@ describe("streams", () => {
     expect(accepted.flatMap((end) => end.heard)).toEqual(accepted.map(() => "close"));
   });
 
-  test("a reader that doesn't read lets bytes queue, and they go once it does", async () => {
+  test("queue bytes while the reader is paused, and deliver them when it resumes", async () => {
     const [near, far] = await pair();
     b.pause();
     for (let i = 0; i < 100; i++) near.stream.write([Buffer.alloc(10_000)]);
@@ -155,7 +155,7 @@ describe("streams", () => {
     expect(Buffer.concat(far.pieces)).toHaveLength(100 * 10_000);
   });
 
-  test("a slow link takes its time", async () => {
+  test("are delayed by the latency and bandwidth of a slow link", async () => {
     network.setLink("a", "b", { delayMs: 50, jitterMs: 10, bytesPerMs: 100 });
     await listen(b);
     const fromMs = sim.nowMs;
@@ -169,7 +169,7 @@ describe("streams", () => {
 });
 
 describe("connecting", () => {
-  test("is refused where nobody listens, or no longer", async () => {
+  test("is refused if there is no listener or it has crashed", async () => {
     const nobody = connect(a, "b");
     await listen(b);
     b.crash();
@@ -192,7 +192,7 @@ describe("connecting", () => {
     expect(network.openStreams(again)).toBe(1);
   });
 
-  test("two listeners of a host can't have one port; 0 is any", async () => {
+  test("a port takes only one listener, and port 0 picks a free one", async () => {
     await listen(b);
     await expect(listen(b)).rejects.toMatchObject({ code: "PORT_UNUSABLE" });
     const any = await network.transportOf(b).listen("", 0, () => new End().handlers);
@@ -201,7 +201,7 @@ describe("connecting", () => {
     await listen(b, any.port);
   });
 
-  test("opens to a stopped process, which hears of it when it goes on", async () => {
+  test("succeeds to a paused process, which accepts the connection on resume", async () => {
     await listen(b);
     b.pause();
     const near = connect(a, "b");
@@ -216,7 +216,7 @@ describe("connecting", () => {
 });
 
 describe("faults", () => {
-  test("a crash closes the other ends in the regular way, after what was on its way", async () => {
+  test("a crash closes the remote ends cleanly after the data in flight", async () => {
     const [near, far] = await pair();
     far.stream.write([Buffer.from("last words")]);
     await pass(0.01);
@@ -227,7 +227,7 @@ describe("faults", () => {
     expect(far.heard).toEqual([]);
   });
 
-  test("a host that rejects, or whose address leads elsewhere, refuses others though it listens", async () => {
+  test("a host that rejects traffic or is misrouted refuses connections although it is listening", async () => {
     const [near, far] = await pair();
     network.reject("b");
     await pass(10);
@@ -251,7 +251,7 @@ describe("faults", () => {
     expect(home.heard).toEqual(["open"]);
   });
 
-  test("a one-way cut is silent in that direction alone, and what was sent arrives after it", async () => {
+  test("a one-way cut blocks only that direction, and held data arrives after it heals", async () => {
     const [near, far] = await pair();
     network.cutOneWay("a", "b");
     near.stream.write([Buffer.from("1")]);
@@ -266,7 +266,7 @@ describe("faults", () => {
     expect([near.closes, far.closes]).toEqual([[], []]);
   });
 
-  test("across a partition nothing opens, is refused or is heard to have crashed, until it heals", async () => {
+  test("a network partition delays connects, refusals and closes until it heals", async () => {
     const [near] = await pair();
     const c = sim.node("c");
     network.partition(["a"], ["b", "c"]);
@@ -299,7 +299,7 @@ describe("faults", () => {
     expect(again.heard).toEqual(["open"]);
   });
 
-  test("bytes that are reused before they are written spoil what arrives", async () => {
+  test("reusing a buffer before its write completes corrupts the received data", async () => {
     const [near, far] = await pair();
     const bytes = Buffer.from("right");
     near.stream.write([bytes], () => bytes.fill("x"));

@@ -62,7 +62,7 @@ test.each(["everysec", "always"] as const)(
 );
 
 test.each([[["n1"]], [["n1", "n2"]], [["n1", "n2", "n3"]]])(
-  "no disk is given up if all of %j stall together",
+  "no disk is marked as failed if all of %j stall together",
   async (ids) => {
     const { sim, nodes, stall, heal, wait, write, read, failed, logged } = await running(ids);
     for (const id of ids) stall(id, 40_000);
