@@ -1,32 +1,37 @@
-/** Places between the members of a sorted set: what `ranks.ts` looks for. */
+/** Positions between the members of a sorted set, used as search targets by `ranks.ts`. */
 import { Span } from "../../storage/span.ts";
 import { compareNames } from "./names.ts";
 import type { Members } from "./packed.ts";
 
 const other = new Span();
 
-/** Where members begin for which something holds: once it does, it holds for all that follow. */
+/**
+ * A monotonic predicate over ordered members: once a member is after the boundary, so are all that follow.
+ */
 export interface Boundary {
-  /** All members with a lower score are in front of it. */
+  /** All members with a lower score are before the boundary. */
   readonly score?: number;
   isBehind(member: Members): boolean;
-  /** True: it holds for all with that score, and higher ones; false: for none with it, and lower ones; undefined: it depends on names. */
+  /**
+   * True if all members with this score or a higher one are after the boundary, false if all with this score
+   * or a lower one are before it, and undefined if the member's name decides.
+   */
   isBehindScore(score: number): boolean | undefined;
 }
 
-/** In front of the members with that score, or behind them. */
+/** The boundary just before or just after the members with this score. */
 export function boundaryAtScore(score: number, isInFront: boolean): Boundary {
   return new ScoreBoundary(score, isInFront, undefined);
 }
 
-/** In front of that member, whether it is there or not. */
+/** The boundary just before this member, whether or not it exists. */
 export function boundaryAt(score: number, name: Span): Boundary {
   return new ScoreBoundary(score, undefined, name);
 }
 
 class ScoreBoundary implements Boundary {
   readonly score: number;
-  /** For members with the same score; undefined: the name decides. */
+  /** Whether the boundary precedes members with an equal score. If undefined, the name decides. */
   readonly #isInFront: boolean | undefined;
   readonly #name: Span | undefined;
 

@@ -1,32 +1,47 @@
-/** A run's changes and answer as one write to the backups: they get all of it or nothing. All integers are big-endian. */
+/**
+ * Effects are the changes that a request makes to entries. The effects and result of an atomic batch are
+ * encoded as one write, so a replica receives all of them or none. All integers are big-endian.
+ */
 import { copyBytes, Key, Span, spanOf } from "../../storage/span.ts";
 import type { Operation } from "./operation.ts";
 
 /** How an entry has changed. The numbers are on the wire. */
 export const EffectKind = {
-  /** It has this value and expiry now. */
+  /** Sets the entry's value and expiry. */
   set: 1,
   delete: 2,
-  /** It has another expiry. The value is empty, or {@link again} if an earlier effect of the same write has changed the entry. */
+  /**
+   * Changes the expiry. The value is empty, or {@link again} if an earlier effect of the same write changed
+   * the entry.
+   */
   touch: 3,
   // 4: see `runKind`.
-  /** A part of its value has changed: see {@link patchOf}. Its expiry stays. From feature level {@link patchLevel} on. */
+  /**
+   * Changes part of the value and keeps the expiry: see {@link patchOf}. Requires feature level
+   * {@link patchLevel}.
+   */
   patch: 5,
-  /** As `set`, of an entry that has flags: u32 in front of the value. From feature level 2 on. */
+  /** Like `set`, for an entry with flags, which precede the value as a u32. Requires feature level 2. */
   setFlagged: 6,
-  /** As `patch`, of an entry that an earlier effect of the same write has changed. */
+  /** Like `patch`, for an entry that an earlier effect of the same write changed. */
   patchMore: 8,
-  /** Many entries are no more, or stale; see `storage/invalidations.ts`. About no key. From feature level 2 on. */
+  /**
+   * Removes many entries or marks them stale: see `storage/invalidations.ts`. Has no key. Requires feature
+   * level 2.
+   */
   invalidate: 7,
 } as const;
 
 export const again: Span = spanOf(Buffer.of(1));
 
-/** The feature level from which on a follower may be told of a part instead of a whole value. */
+/** The lowest feature level at which followers may be sent a patch instead of the whole value. */
 export const patchLevel = 2;
 export const patchHeaderBytes = 8;
 
-/** The value of a patch: u32 place of the first byte that has changed, u32 how many from there on are no more, then those in their place. */
+/**
+ * Encodes a patch: u32 offset of the first changed byte, u32 number of bytes removed, then the replacement
+ * bytes.
+ */
 export function patchSpan(place: number, removed: number, { bytes, from, to }: Span): Span {
   const patch = Buffer.allocUnsafe(patchHeaderBytes + to - from);
   patch.writeUInt32BE(place, 0);
@@ -35,7 +50,7 @@ export function patchSpan(place: number, removed: number, { bytes, from, to }: S
   return spanOf(patch);
 }
 
-/** Puts `bytes` in place of `removed` bytes from `place` on. */
+/** Replaces `removed` bytes at offset `place` with `bytes`. */
 export interface Patch {
   readonly place: number;
   readonly removed: number;
@@ -57,18 +72,20 @@ export function patchOf({ buffer }: Span): Patch {
   return { place, removed, bytes: buffer.subarray(patchHeaderBytes) };
 }
 
-/** A change of one entry, with what it results in. Its bytes are those of the operation: valid in its turn. */
+/**
+ * A change to one entry, with the resulting data. It borrows the operation's bytes, so it is valid only in
+ * the current tick.
+ */
 export interface Effect {
-  /** Of {@link EffectKind}. */
+  /** An {@link EffectKind}. */
   readonly kind: number;
   readonly key: Key;
   readonly value: Span;
   readonly expiresAtMs: number;
-  /** What has made it, where it was made; absent: the node itself. Not on the wire. */
+  /** The operation that caused the change; absent if the node itself did. Not sent over the wire. */
   readonly by?: Operation;
 }
 
-/** The entry is no more. */
 export function deletionOf(key: Key): Effect {
   return { kind: EffectKind.delete, key, value: nothing, expiresAtMs: 0 };
 }
@@ -78,7 +95,7 @@ const nothing = new Span();
 /** u8 kind, u32 key length, u32 value length, f64 expiry; key, value. */
 const headerBytes = 17;
 
-/** u32 length of the answer, the answer, then the effects. */
+/** Format: u32 length of the encoded result, the result, then the effects. */
 export function encodeEffects(answer: Buffer, effects: readonly Effect[]): Buffer {
   let sizeBytes = 4 + answer.length;
   for (const { key, value } of effects) sizeBytes += headerBytes + key.length + value.length;
@@ -98,7 +115,7 @@ export function encodeEffects(answer: Buffer, effects: readonly Effect[]): Buffe
   return bytes;
 }
 
-/** Spans of `bytes`. Throws a RangeError if it ends within an effect. */
+/** Returns views into `bytes`. Throws a RangeError if an effect is truncated. */
 export function decodeEffects(bytes: Buffer): { answer: Buffer; effects: Effect[] } {
   let at = 4 + bytes.readUInt32BE(0);
   const answer = bytes.subarray(4, at);

@@ -1,4 +1,4 @@
-/** An entry that was found: what it has beyond its value is looked at only if it is asked for. */
+/** A view of a stored entry. Its metadata (the extension) is decoded lazily. */
 import { inflateRawSync } from "node:zlib";
 import { mutants } from "../../base/mutants.ts";
 import type { PlacedEntry } from "../../storage/access.ts";
@@ -18,23 +18,23 @@ import {
 } from "../../storage/extension.ts";
 import { type Span, spanOf } from "../../storage/span.ts";
 
-/** In front of what the store has, wherever an entry with flags goes. */
+/** Size of the flags that precede the stored bytes whenever an entry with flags is serialized. */
 export const flagsBytes = 4;
 
-/** Ways to compress a value; the numbers are in entries. */
+/** Compression algorithms. The numbers are stored in entries. */
 export const Compression = { none: 0, deflate: 1 } as const;
 
-/** What an entry is made of. */
+/** The stored fields that an {@link Entry} is built from. */
 type Placed = Pick<PlacedEntry, "value" | "valueBytes" | "expiresAtMs" | "version" | "flags" | "first">;
 
-/** Its bytes are valid until the partition changes. */
+/** An entry's bytes are valid until the partition changes. */
 export class Entry {
   readonly flags: number;
-  /** When it is kept no longer, stale or not; 0: never. */
+  /** When the entry is removed, after any stale period; 0 means never. */
   readonly endsAtMs: number;
-  /** The number of the write that changed it last. */
+  /** The LSN of the last write that changed the entry. */
   readonly version: number;
-  /** It is beyond its life, and kept for those who take such ones. */
+  /** The entry has expired, but is kept for readers that accept stale values. */
   readonly isStale: boolean;
   readonly #stored: Placed;
   #raw: Buffer | undefined;
@@ -48,7 +48,9 @@ export class Entry {
     this.#stored = stored;
   }
 
-  /** What the store has: the extension in front of the value. Of a large entry it takes time to put it together. */
+  /**
+   * The stored bytes: the extension, then the value. Expensive for a large entry, which must be reassembled.
+   */
   get raw(): Buffer {
     this.#raw ??= this.#stored.value;
     return this.#raw;
@@ -64,7 +66,10 @@ export class Entry {
     return this.flags & Flag.length;
   }
 
-  /** The number of the write that stored it: that it was used changes nothing in it. */
+  /**
+   * The LSN of the write that stored the value. Unlike `version`, it is unaffected by renewals of a sliding
+   * expiry.
+   */
   get writtenAt(): number {
     return (!mutants.useIsChange && this.extension.writtenAt) || this.version;
   }
@@ -73,7 +78,7 @@ export class Entry {
     return this.extension.staleMs;
   }
 
-  /** When its life ends, after which it may be kept as a stale one; 0: never. */
+  /** When the entry expires, after which it may be kept as stale; 0 means never. */
   get expiresAtMs(): number {
     if (isTimed(this.flags)) return keyExpiryOf(this.#stored.first(timeBytes));
     return this.endsAtMs && this.endsAtMs - this.staleMs;
@@ -83,12 +88,12 @@ export class Entry {
     return this.#stored.valueBytes - this.extensionBytes;
   }
 
-  /** As it was stored: perhaps compressed. */
+  /** The value as stored, which may be compressed. */
   get stored(): Buffer {
     return this.raw.subarray(this.extensionBytes);
   }
 
-  /** As every door shows it. */
+  /** The uncompressed value, as every API returns it. */
   get value(): Buffer {
     return this.flags === 0 ? this.raw : plainOf(spanOf(this.stored), this).buffer;
   }
@@ -98,26 +103,26 @@ export class Entry {
     return typeOf(this.flags);
   }
 
-  /** Whether that is its value. */
+  /** Whether the entry is a string equal to `value`. */
   holds(value: Uint8Array): boolean {
     if (this.type !== Type.string) return false;
     const mayBe = compressionOf(this.flags) !== Compression.none || this.storedBytes === value.length;
     return mayBe && this.value.equals(value);
   }
 
-  /** Whether its value means nothing byte by byte. */
+  /** Whether the value is encoded, so that byte-level operations make no sense on it. */
   get isOpaque(): boolean {
     return (this.flags & opaqueFlags) !== 0;
   }
 
-  /** When it is kept no longer if it is used now. */
+  /** The removal time that the entry gets if it is accessed at `nowMs`, given its sliding expiry. */
   usedUntilMs(nowMs: number): number {
     const { idleMs, staleMs, endsAtMs } = this.extension;
     if (idleMs === 0) return this.endsAtMs;
     return Math.min(Math.floor(nowMs) + idleMs, endsAtMs || Number.POSITIVE_INFINITY) + staleMs;
   }
 
-  /** The same entry, which no later change touches. */
+  /** A copy that stays valid when the partition changes. */
   copy(): Entry {
     const { flags, endsAtMs, version } = this;
     const value = Buffer.from(this.raw);
@@ -125,18 +130,24 @@ export class Entry {
     return new Entry({ flags, expiresAtMs: endsAtMs, version, value, valueBytes: value.length, first });
   }
 
-  /** What it becomes when that write gives it the value. Where each use is a write, too, it says itself which one was the last to change it. */
+  /**
+   * Serializes the entry with a new value written at LSN `version`. With sliding expiry, renewals are writes
+   * too, so the extension records which write last changed the value.
+   */
   writtenBy(version: number, value: Uint8Array): Buffer {
     return this.flagged(value, this.extension.idleMs === 0 ? undefined : { writtenAt: version });
   }
 
-  /** As `Keyspace.setFlagged` takes it; `changed`: of its extension. */
+  /** Serializes the entry for `Keyspace.setFlagged`. `changed` overrides fields of the extension. */
   flagged(value: Uint8Array = this.stored, changed?: Partial<Extension>): Buffer {
     return flaggedBytes(this.flags, { ...this.extension, ...changed }, value);
   }
 }
 
-/** u32 flags, the extension and the value: in one piece, as the store and all who follow the partition take it. */
+/**
+ * Concatenates u32 flags, the extension and the value, the format that the store and the partition's
+ * followers expect.
+ */
 export function flaggedBytes(flags: number, extension: Extension, value: Uint8Array): Buffer {
   const encoded = encodeExtension(extension);
   const bytes = Buffer.allocUnsafe(flagsBytes + encoded.length + value.length);
@@ -146,7 +157,9 @@ export function flaggedBytes(flags: number, extension: Extension, value: Uint8Ar
   return bytes;
 }
 
-/** `value` of that entry, as it was before it was compressed. Throws if it isn't what the entry says. */
+/**
+ * Decompresses the entry's `value` if necessary. Throws if it is corrupt or longer than the entry declares.
+ */
 export function plainOf(value: Span, entry: Entry): Span {
   if (compressionOf(entry.flags) === Compression.none) return value;
   const { plainBytes } = entry.extension;

@@ -1,10 +1,13 @@
 /**
- * Where a large collection lies: its members are in *fragments*, small collections that are entries of their own, and under its key is a *head*, which says how many there
- * are. Fragments are found through their head only: no client can name one, no scan or count has them, and none is evicted alone. Whatever ends the head ends them
- * in the same write. To backups, fills and disks they are entries like any other.
+ * Storage layout of large collections. The members are stored in *fragments*: small collections that are
+ * separate entries. The collection's key holds a *head*, which records the number of fragments. Fragments are
+ * reachable only through their head: clients can't name them, scans and counts skip them, and they are never
+ * evicted individually. A write that removes the head also removes its fragments. Replication, replica sync
+ * and persistence treat them as ordinary entries.
  *
- * The hash of a member's name says in which fragment it is, by linear hashing (Litwin, "Linear hashing: a new tool for file and table addressing", VLDB'80). Each
- * fragment has the names whose hashes share some of their highest bits. When there is to be one more, the next in turn is split in two.
+ * A member's fragment is chosen by linear hashing of its name (Litwin, "Linear hashing: a new tool for file
+ * and table addressing", VLDB'80). Each fragment holds the names whose hashes share a prefix of high bits. To
+ * add a fragment, the next one in round-robin order is split in two.
  */
 
 import { putUint32, putUint48, uint32At, uint48At } from "../../storage/big-endian.ts";
@@ -13,28 +16,35 @@ import type { PartitionStore } from "../../storage/partition-store.ts";
 import { allocate, copyBytes, equalBytes, Key, Span } from "../../storage/span.ts";
 import type { UndoLog } from "./undo-log.ts";
 
-/** Where a collection ends to be one entry, and what a fragment has on average, in bytes. The simulator makes both small. */
+/**
+ * The largest collection stored as a single entry, and the average fragment size. The simulator lowers both.
+ */
 export const fragmentation = { packedBytesMax: 8 * 1_024, fragmentBytes: 2 * 1_024 };
-/** With more than so many, each becomes larger: all go together, and each takes a few microseconds. */
+/**
+ * Beyond this count, fragments grow instead: they are all deleted together, and each takes a few
+ * microseconds.
+ */
 const fragmentsMax = 8_192;
 
-/** What a fragment of that collection has on average. */
+/** The target average fragment size for a collection. */
 export function fragmentBytesOf({ sizeBytes }: Pick<Head, "sizeBytes">): number {
   return Math.max(fragmentation.fragmentBytes, Math.ceil(sizeBytes / fragmentsMax));
 }
 
-/** No text in UTF-8 begins like that. */
+/** The prefix of fragment keys. No valid UTF-8 text starts with it. */
 const prefix = Buffer.from("ff72696e67667267", "hex");
 export const idBytes = 10;
-/** What a branch of `ranks.ts` has of each child; first comes u32 the number of its fragment. */
+/**
+ * Size of one child record in a branch of `ranks.ts`. The record starts with the child's u32 fragment number.
+ */
 export const childBytes = 16;
 
 /** The key of a fragment. */
 export class Fragment extends Key {
-  /** Of its collection. */
+  /** The collection's ID. */
   id: Buffer | undefined;
   number = 0;
-  /** By how much its members have grown in the present change. */
+  /** How much the fragment has grown in the current change. */
   grownBytes = 0;
 }
 
@@ -43,35 +53,43 @@ export function reservedKey(name: string): Buffer {
   return Buffer.concat([prefix, Buffer.from(name)]);
 }
 
-/** Whether the key is one that only fragments have. */
+/** Whether the key has the prefix reserved for fragments. */
 export function isReserved({ bytes, from, to }: Span): boolean {
-  // Nearly no key gets further.
+  // Fast path for almost all keys.
   if (bytes[from] !== prefix[0] || to - from < prefix.length) return false;
   for (let i = 1; i < prefix.length; i++) if (bytes[from + i] !== prefix[i]) return false;
   return true;
 }
 
-/** What is under the key of a large collection. */
+/** The value stored at the key of a large collection. */
 export interface Head {
-  /** Of the collection, whatever its key: u48 number of the write that made it, u32 which change of that write. */
+  /**
+   * Identifies the collection independently of its key: u48 LSN of the write that created it, u32 index of
+   * the change within that write.
+   */
   readonly id: Buffer;
   count: number;
-  /** Of all members, as they are packed. */
+  /** Total packed size of all members. */
   sizeBytes: number;
-  /** Those with members by their hashes; they are numbered from 0 on. One without members isn't there. A list has none. */
+  /**
+   * The number of hashed fragments, which are numbered from 0. Empty fragments aren't stored. 0 for a list.
+   */
   fragments: number;
-  /** Of a sorted set or a list, see `ranks.ts`: the number of the root, how many branches are above each leaf, and the number of the next node. */
+  /**
+   * The B+ tree of a sorted set or list (see `ranks.ts`): the root's number, the number of branch levels, and
+   * the next node number to allocate.
+   */
   root: number;
   height: number;
   next: number;
 }
 
-/** About how many fragments there are; the second ones of a sorted set aren't counted. */
+/** The approximate number of fragments, not counting the tree nodes of a sorted set. */
 export function fragmentsOf(head: Head): number {
   return head.fragments || Math.ceil(head.sizeBytes / fragmentBytesOf(head));
 }
 
-/** Nodes are numbered from here on. */
+/** The first fragment number used for tree nodes. */
 export const nodesFrom = 65_536;
 const headBytes = idBytes + 25;
 
@@ -98,7 +116,7 @@ export function encodeHead(head: Head): Span {
 /** Consecutive operations are often on the same collection. */
 let lastId = Buffer.alloc(idBytes);
 
-/** Throws a RangeError if that is none. */
+/** Throws a RangeError if the head is truncated. */
 export function decodeHead({ bytes, from, length }: Span): Head {
   if (length < headBytes) throw new RangeError("truncated collection head");
   const at = from + idBytes;
@@ -131,16 +149,21 @@ export function fragmentOf({ id }: Head, number: number): Fragment {
   return fragment;
 }
 
-/** What a fragment has, until the next change; empty if it isn't there. As its head is there, nothing can have ended it. */
+/**
+ * The fragment's bytes, valid until the next change; empty if it isn't stored. No expiry check is needed,
+ * because its head is live.
+ */
 export function storedIn(store: PartitionStore, fragment: Fragment): Span {
   const { access } = store;
   const ref = access.locate(store.hash(fragment), fragment);
   return ref === 0 ? new Span() : access.valueInto(new Span(), ref);
 }
 
-/** The head of the large collection under the key, alive or not; undefined: there is none. */
+/**
+ * The head of the large collection at the key, even if expired or invalidated; undefined if there is none.
+ */
 export function headUnder(store: PartitionStore, key: Key): Head | undefined {
-  // Nearly always.
+  // The common case.
   if (store.fragments === 0) return undefined;
   const { access } = store;
   const ref = access.refOf(store.hash(key), key);
@@ -149,7 +172,10 @@ export function headUnder(store: PartitionStore, key: Key): Head | undefined {
     : decodeHead(access.valueInto(new Span(), ref));
 }
 
-/** Removes the fragments of what is under the key, alive or not, and returns their keys. May be called while the store evicts or sweeps. */
+/**
+ * Removes the fragments of the collection at the key, even if it is expired or invalidated, and returns their
+ * keys. Safe to call while the store evicts or sweeps.
+ */
 export function dropFragments(store: PartitionStore, key: Key, undo?: UndoLog): Key[] {
   const head = headUnder(store, key);
   if (head === undefined) return noKeys;
@@ -173,7 +199,7 @@ function dropNodes(
 ): void {
   if (height > 0) {
     const children = store.peek(fragmentOf(head, number).buffer, Number.NEGATIVE_INFINITY)?.value;
-    // To remove entries moves none.
+    // Removing entries doesn't move others, so `children` stays valid.
     for (let at = 0; at < (children?.length ?? 0); at += childBytes) {
       dropNodes(store, head, children!.readUInt32BE(at), height - 1, drop);
     }
@@ -183,7 +209,7 @@ function dropNodes(
 
 const noKeys: Key[] = [];
 
-/** The number of the fragment that has names with that hash, an unsigned one. */
+/** The number of the fragment that holds names with this unsigned hash. */
 export function numberOf({ fragments }: Head, hash: number): number {
   const bits = reversed(hash);
   const round = roundOf(fragments);
@@ -191,7 +217,7 @@ export function numberOf({ fragments }: Head, hash: number): number {
   return number < fragments ? number : bits & (round - 1);
 }
 
-/** The hashes that belong to a fragment: from the first one up to the end. */
+/** The range of hashes, `[first, end)`, that belongs to a fragment. */
 export function hashesOf({ fragments }: Head, number: number): { first: number; end: number } {
   const round = roundOf(fragments);
   const isSplit = number >= round || number + round < fragments;
@@ -199,17 +225,17 @@ export function hashesOf({ fragments }: Head, number: number): { first: number; 
   return { first, end: first + 2 ** 32 / (isSplit ? 2 * round : round) };
 }
 
-/** The fragment that was split to make this one, which isn't the first. */
+/** The fragment that was split to create this one. `number` must not be 0. */
 export function originOf(number: number): number {
   return number - roundOf(number);
 }
 
-/** The highest power of two that isn't above `n`: when so many fragments were there, all had the same share of the hashes. */
+/** The largest power of two not above `n`. At that fragment count, all fragments cover equal hash ranges. */
 function roundOf(n: number): number {
   return 1 << (31 - Math.clz32(n));
 }
 
-/** 32 bits, the last one first. */
+/** Reverses the bits of a 32-bit integer. */
 function reversed(bits: number): number {
   let n = bits;
   n = ((n >>> 1) & 0x5555_5555) | ((n & 0x5555_5555) << 1);

@@ -5,7 +5,7 @@ test("each key has a name of its own, short enough for V8 to hash all of it", ()
   const long = [16_383, 16_384, 65_536].flatMap((size) =>
     ["k", "l"].map((last) => Buffer.alloc(size, "k").fill(last, size - 1)),
   );
-  // And keys that are what stands for those.
+  // Also test keys whose bytes equal the names of the long keys.
   const encodings = ["latin1", "utf8"] as const;
   const meant = long.slice(2).flatMap((buffer) => encodings.map((as) => Buffer.from(nameOf({ buffer }), as)));
   const names = [...long, ...meant].map((buffer) => nameOf({ buffer }));

@@ -2,13 +2,16 @@ import { isUtf8 } from "node:buffer";
 import { createHash } from "node:crypto";
 import type { Key } from "../../storage/span.ts";
 
-/** V8 hashes longer strings by their length alone: among thousands of them each look-up would compare it with all others. */
+/**
+ * V8 hashes longer strings by length alone, so a lookup among thousands of them would compare against every
+ * one.
+ */
 const hashedCharsMax = 16_383;
 
-/** What stands for a key in a `Map` or a `Set`: no two keys have the same. */
+/** A unique string that represents the key in a `Map` or `Set`. */
 export function nameOf({ buffer }: Pick<Key, "buffer">): string {
   if (buffer.length <= hashedCharsMax) return buffer.toString("latin1");
-  // No text in Latin-1 begins like it.
+  // U+0100 is outside Latin-1, so this can't collide with a short key.
   return `\u0100${createHash("sha256").update(buffer).digest("hex")}`;
 }
 

@@ -1,4 +1,7 @@
-/** A partition's entries as operations see them. What they change is applied at once, and noted for whoever follows the partition. */
+/**
+ * The interface through which operations read and write a partition's entries. Changes are applied to the
+ * store immediately and recorded as effects for the partition's followers (replicas, the disk and watchers).
+ */
 
 import {
   compressionOf,
@@ -34,7 +37,7 @@ import { type Flight, SingleFlight, type Waiter } from "./single-flight.ts";
 import { withKeyExpiry } from "./timed-hash.ts";
 import type { UndoLog } from "./undo-log.ts";
 
-/** Who waited for what a request has ended, and what they are told. */
+/** The waiters of a load that a request has completed, and the result to send them. */
 export interface Landed {
   readonly waiters: readonly Waiter[];
   readonly result: Result;
@@ -57,46 +60,52 @@ function isSet(kind: number): boolean {
 
 export class Keyspace {
   readonly store: PartitionStore;
-  /** Where versions begin again: see `Partition.born`. */
+  /**
+   * The epoch since which no acknowledged write was lost. Versions restart when it changes. See
+   * `Partition.born`.
+   */
   readonly born: number;
-  /** The epoch at which the present owner became that. */
+  /** The epoch at which the current owner took ownership. */
   readonly reign: number;
-  /** Of those who keep near copies: see `PartitionReaders`. */
+  /** Tracks the readers that hold near-cache entries: see `PartitionReaders`. */
   readonly readers: { register(session: number, key: Key): number } | undefined;
   readonly flights = new SingleFlight();
   readonly absent = new AbsentKeys();
   readonly scriptClock = new ScriptClock();
   /** The owning node. */
   host: { readonly scripts?: ScriptRunner } | undefined;
-  /** What the scripts of the current request have used. */
+  /** Resources used by the scripts of the current request. */
   scriptSteps = 0;
   scriptReplyBytes = 0;
-  /** Where the present request saves entries before it changes them. */
+  /** Where the current request saves entries before it changes them. */
   undo: UndoLog | undefined;
-  /** For what the present request has to wait, and how long at most: a value that is being made, or the end of the entry with that name. */
+  /**
+   * What the current request must wait for, and the timeout: a load in progress, or the removal of the named
+   * key.
+   */
   awaited: { readonly what: Flight | string; readonly waitMs: number } | undefined;
-  /** Who waited for what the present request has ended, and what they are told. */
+  /** The loads that the current request has completed, whose waiters must be notified. */
   landed: readonly Landed[] = noLanded;
-  /** Keys that were looked up and there, or not there, ever. */
+  /** Cumulative lookup counters. */
   hits = 0;
   misses = 0;
   /** Milliseconds since 1970, by the partition's clock. */
   nowMs = 0;
-  /** How many entries the present request has changed. */
+  /** The number of changes made by the current request. */
   changes = 0;
-  /** About how many bytes it has added. */
+  /** Approximate bytes added by the current request. */
   addedBytes = 0;
-  /** What has become of them; empty if nobody follows the partition. */
+  /** The current request's changes. Empty if the partition has no followers. */
   effects: Effect[] = [];
-  /** Entries that live on because the present request has asked for them, and until when. */
+  /** Entries whose sliding expiry the current request renews, with their new expiry. */
   used: { readonly key: Key; readonly expiresAtMs: number }[] = [];
-  /** Of the write that the present request becomes, if it changes something. */
+  /** The LSN that the current request gets if it changes anything. */
   version = 0;
-  /** What is being carried out; undefined: the node changes something itself. */
+  /** The operation being executed; undefined if the node itself makes the change. */
   by: Operation | undefined;
   #isFollowed = false;
   #mayPatch = false;
-  /** What {@link read} has found. */
+  /** The result of the last {@link read}. */
   readonly #value = new Span();
   #ref = 0;
 
@@ -107,7 +116,10 @@ export class Keyspace {
     this.readers = readers;
   }
 
-  /** Another request begins. `version`: the number of the write that it becomes if it changes something; `mayPatch`: whoever follows knows patches. */
+  /**
+   * Starts a request. `version` is the LSN that it gets if it changes anything. `mayPatch` says whether all
+   * followers support patches.
+   */
   begin(nowMs: number, version: number, isFollowed: boolean, mayPatch = false): void {
     this.nowMs = nowMs;
     this.changes = 0;
@@ -125,14 +137,17 @@ export class Keyspace {
     this.#mayPatch = mayPatch;
   }
 
-  /** The request is answered: what it has read or written is kept from here no longer. */
+  /** Ends the request, dropping references to the buffers that it read or wrote. */
   end(): void {
     this.by = undefined;
     if (this.#value.isOwn) this.#value.of(nothing.bytes);
     this.effects = noEffects;
   }
 
-  /** A look-up, counted as one and as a use of the entry: its value, until the next one or a change; or null. */
+  /**
+   * Returns the value, or null. Counts as a hit or miss and as an access. The span is valid until the next
+   * lookup or change.
+   */
   read(key: Key): Span | null {
     const { access } = this.store;
     this.#ref = access.get(this.hash(key), key, this.nowMs, this.#value);
@@ -159,7 +174,10 @@ export class Keyspace {
     return access.valueInto(this.#value, ref);
   }
 
-  /** As {@link read}, without the value, which takes time if it is large: see {@link valueBytes} and {@link part}. */
+  /**
+   * Like {@link read}, but doesn't fetch the value, which is expensive if it is large. See {@link valueBytes}
+   * and {@link part}.
+   */
   lookUp(key: Key): boolean {
     const { access } = this.store;
     this.#ref = access.lookUp(this.hash(key), key, this.nowMs);
@@ -172,40 +190,45 @@ export class Keyspace {
     return true;
   }
 
-  /** Of the value that was looked up last. */
+  /** Size of the value that was looked up last. */
   get valueBytes(): number {
     const { access } = this.store;
     return access.valueBytes(this.#ref) - (access.flags & Flag.length);
   }
 
-  /** Bytes `[from, to)` of that value, until the next look-up or a change. */
+  /** Bytes `[from, to)` of the value that was looked up last. Valid until the next lookup or change. */
   part(from: number, to: number): Span {
     const { access } = this.store;
     const first = access.flags & Flag.length;
     return this.#value.of(access.segments.partOf(this.#ref, first + from, first + to));
   }
 
-  /** Whether the value that was looked up last means nothing byte by byte. */
+  /**
+   * Whether the value that was looked up last is encoded, so that byte-level operations make no sense on it.
+   */
   get isOpaque(): boolean {
     return this.#ref !== 0 && (this.store.access.flags & opaqueFlags) !== 0;
   }
 
-  /** Of the entry that was looked up last: see `Type`. */
+  /** The `Type` of the entry that was looked up last. */
   get type(): number {
     return this.#ref === 0 ? Type.string : typeOf(this.store.access.flags);
   }
 
-  /** Some fields of the hash that was looked up last expire: see `timed-hash.ts`. */
+  /** Whether the entry that was looked up last is a hash with field expiry: see `timed-hash.ts`. */
   get isTimed(): boolean {
     return this.#ref !== 0 && isTimed(this.store.access.flags);
   }
 
-  /** What was looked up last is the head of a large collection: see `cache/operations/types/large.ts`. */
+  /**
+   * Whether the entry that was looked up last is the head of a large collection: see
+   * `cache/operations/types/large.ts`.
+   */
   get isLarge(): boolean {
     return this.#ref !== 0 && isLarge(this.store.access.flags);
   }
 
-  /** How long what {@link read} has found lives yet, in milliseconds; 0 for ever. */
+  /** The remaining TTL of the entry found by {@link read}; 0 if it has no expiry. */
   get ttlMs(): number {
     const { access } = this.store;
     const staleMs = access.flags === 0 ? 0 : access.staleMs(this.#ref);
@@ -213,7 +236,7 @@ export class Keyspace {
     return ttlMsAt(expiresAtMs === 0 ? 0 : expiresAtMs - staleMs, this.nowMs);
   }
 
-  /** The whole entry. Counts neither as a look-up nor as a use. */
+  /** Returns the whole entry, without counting a hit, a miss or an access. */
   peek(key: Key): Entry | undefined {
     const { access } = this.store;
     const ref = access.find(this.hash(key), key, this.nowMs);
@@ -227,7 +250,7 @@ export class Keyspace {
     return ref !== 0 && !access.isOver(ref, this.nowMs);
   }
 
-  /** As {@link peek}, but also one that is stale, or stands for nothing. */
+  /** Like {@link peek}, but also returns stale entries and negative ones (cached misses). */
   peekAny(key: Key): Entry | undefined {
     const { access } = this.store;
     const ref = access.refOf(this.hash(key), key);
@@ -235,7 +258,7 @@ export class Keyspace {
     return new Entry(access.entry(ref), access.isStale(ref, this.nowMs));
   }
 
-  /** As {@link peekAny}, but counted as a look-up, and as a use. */
+  /** Like {@link peekAny}, but counts as a hit or miss and as an access. */
   find(key: Key): Entry | undefined {
     const { access } = this.store;
     const ref = access.refOf(this.hash(key), key);
@@ -250,7 +273,7 @@ export class Keyspace {
     return entry;
   }
 
-  /** `expiresAtMs` that is over deletes. */
+  /** An `expiresAtMs` in the past deletes the key. */
   set(key: Key, value: Span, expiresAtMs: number): void {
     if (expiresAtMs !== 0 && expiresAtMs <= this.nowMs) {
       this.delete(key);
@@ -262,7 +285,10 @@ export class Keyspace {
     this.changed(EffectKind.set, key, value, expiresAtMs);
   }
 
-  /** As {@link set}, of an entry with flags: `value` has them in front, as {@link EffectKind.setFlagged} has, and then its extension. */
+  /**
+   * Like {@link set}, for an entry with flags. `value` starts with the flags and the extension, as in
+   * {@link EffectKind.setFlagged}.
+   */
   setFlagged(key: Key, value: Buffer, expiresAtMs: number): void {
     if (expiresAtMs !== 0 && expiresAtMs <= this.nowMs) {
       this.delete(key);
@@ -275,19 +301,19 @@ export class Keyspace {
     this.changed(EffectKind.setFlagged, key, spanOf(value), expiresAtMs);
   }
 
-  /** Stores an entry under another key, with all that it has. */
+  /** Stores an entry under another key, with all its metadata. */
   setEntry(key: Key, entry: Entry): void {
     if (entry.flags === 0) this.set(key, spanOf(entry.raw), entry.expiresAtMs);
     else this.setFlagged(key, entry.writtenBy(this.version, entry.stored), entry.endsAtMs);
   }
 
-  /** Gives an entry that there is another value, or stores one without anything else. */
+  /** Replaces an existing entry's value and keeps its metadata, or creates a plain entry. */
   setValue(key: Key, entry: Entry | undefined, value: Buffer): void {
     if (entry === undefined || entry.flags === 0) this.set(key, spanOf(value), entry?.expiresAtMs ?? 0);
     else this.setFlagged(key, entry.writtenBy(this.version, value), entry.usedUntilMs(this.nowMs));
   }
 
-  /** Puts `bytes` in place of `removed` bytes of an entry's value, from byte `place` on. Returns its length then. */
+  /** Replaces `removed` bytes of the value at offset `place` with `bytes`. Returns the new length. */
   patch(key: Key, place: number, removed: number, bytes: Span): number {
     const { access } = this.store;
     const hash = this.hash(key);
@@ -332,34 +358,42 @@ export class Keyspace {
     this.by = by;
   }
 
-  /** Of integers of up to 15 digits; NaN, with nothing changed, if the value or the sum is another one. */
+  /**
+   * Increments an integer of up to 15 digits. Returns NaN and changes nothing if the value or the sum isn't
+   * such an integer.
+   */
   addSmall(key: Key, delta: number): number {
     this.undo?.save(key);
-    // What has expired is replaced.
+    // An expired collection is about to be overwritten.
     if (this.store.fragments > 0 && !this.has(key)) this.#dropFragments(key);
     const sum = this.store.access.add(this.hash(key), key, delta, this.nowMs, this.version);
     if (!Number.isNaN(sum)) this.#stored(key);
     return sum;
   }
 
-  /** Whether there was one. `isMoved`: it goes under another key, with its fragments. */
+  /**
+   * Returns whether the key existed. With `isMoved`, the fragments are kept because the entry moves to
+   * another key.
+   */
   delete(key: Key, isMoved = false): boolean {
     if (!this.flights.isEmpty) this.flights.removed(nameOf(key));
     return this.remove(key, isMoved);
   }
 
-  /** As {@link delete}, of what is gone for everybody already: it overtakes nobody. */
+  /** Like {@link delete}, for an entry that clients already can't see, so loads in progress stay valid. */
   remove(key: Key, isMoved = false): boolean {
     this.undo?.save(key);
     if (!isMoved) this.#dropFragments(key);
     const { size } = this.store;
     const found = this.store.delete(key.buffer, this.nowMs);
-    // One that had expired is removed too, and must go everywhere.
+    // An expired entry is removed too, and that removal must be replicated.
     if (this.store.size !== size) this.changed(EffectKind.delete, key, nothing, 0);
     return found;
   }
 
-  /** Gives the entry another expiry (0: none); whether there was one. One that is over deletes. */
+  /**
+   * Sets the expiry (0 for none) and returns whether the key existed. An expiry in the past deletes the key.
+   */
   touch(key: Key, expiresAtMs: number): boolean {
     if (expiresAtMs !== 0 && expiresAtMs <= this.nowMs) return this.delete(key);
     const entry = this.peek(key);
@@ -370,7 +404,7 @@ export class Keyspace {
       return true;
     }
     if (entry.flags !== 0 && entry.extension.idleMs !== 0) {
-      // From now on it ends then, used or not.
+      // The fixed expiry replaces the sliding one.
       const value = entry.flagged(entry.stored, { idleMs: 0 });
       const write = (): void => this.setFlagged(key, value, expiresAtMs && expiresAtMs + entry.staleMs);
       this.flights.voidingUpTo(nameOf(key), 0, write);
@@ -380,7 +414,10 @@ export class Keyspace {
     return true;
   }
 
-  /** Ends entries, or forgets those invalidations up to `lsn` that have nothing left to end. */
+  /**
+   * Invalidates entries or, with `Invalidation.forget`, drops the invalidations up to `lsn`, which no longer
+   * match any entry.
+   */
   invalidate(kind: Invalidation, name: Uint8Array, lsn: number = this.version): void {
     for (let log = this.undo; log !== undefined; log = log.outer) log.discard();
     const encoded = encodeInvalidation(kind, name, lsn);
@@ -394,7 +431,7 @@ export class Keyspace {
     this.changed(EffectKind.invalidate, noKey, spanOf(encoded), 0);
   }
 
-  /** Ends the life of an entry that there is: it is kept as a stale one if it was stored to be, and else removed. */
+  /** Expires an existing entry now. It stays as stale if it has a stale period, and is removed otherwise. */
   outdate(key: Key): void {
     const { access } = this.store;
     const staleMs = access.staleMs(access.refOf(this.hash(key), key));
@@ -402,7 +439,7 @@ export class Keyspace {
     else this.retime(key, Math.floor(this.nowMs) + staleMs);
   }
 
-  /** Gives an entry that there is another end: when it is kept no longer. */
+  /** Sets an existing entry's removal time, which includes any stale period. */
   retime(key: Key, endsAtMs: number): void {
     this.undo?.savePart(key);
     const { access } = this.store;
@@ -420,7 +457,7 @@ export class Keyspace {
     const { flags } = this.store.access;
     const length = flags & Flag.length;
     const isUse = length !== 0 && hasIdleAt(bytes, from - length);
-    // Of most entries nothing else is asked for.
+    // Fast path: most entries need neither renewal nor decompression.
     if (!isUse && compressionOf(flags) === Compression.none) return this.#value;
     return plainOf(this.#value, this.#useFlagged(key));
   }
@@ -431,7 +468,10 @@ export class Keyspace {
     return entry;
   }
 
-  /** It lives on. What is the same for all copies is told them only now and then. */
+  /**
+   * Renews a sliding expiry. Renewals must be replicated, so those that gain less than an eighth of the idle
+   * time are skipped.
+   */
   #used(key: Key, entry: Entry): void {
     const endsAtMs = entry.usedUntilMs(this.nowMs);
     if (endsAtMs - entry.endsAtMs < entry.extension.idleMs / 8) return;
@@ -453,12 +493,15 @@ export class Keyspace {
   }
 
   #note(effect: Effect): void {
-    // Nearly always there is one: a list that grows takes room for many.
+    // There is almost always just one effect, and pushing to an empty array would allocate room for many.
     if (this.effects.length === 0) this.effects = [effect];
     else this.effects.push(effect);
   }
 
-  /** Notes what the entry has become, whole: a number takes no more than a patch would. */
+  /**
+   * Records the whole entry as the effect. For a short value such as a counter, that is no larger than a
+   * patch.
+   */
   #stored(key: Key): void {
     this.changes++;
     if (!this.flights.isEmpty) this.flights.overtaken(nameOf(key));

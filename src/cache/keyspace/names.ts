@@ -1,22 +1,22 @@
-/** Names that are looked for in a collection: one pass over it does for all. */
+/** A set of member names to search for, so that one pass over a collection finds them all. */
 import { type HashSeed, hashOf } from "../../storage/hash.ts";
 import type { Span } from "../../storage/span.ts";
 import type { Members } from "./packed.ts";
 
-/** With so many names each is compared: to hash them takes longer. */
+/** Up to this many names, a linear search is faster than hashing. */
 const comparedMax = 8;
 
 export class Names {
   readonly length: number;
-  /** By the number of a name: that of the last one that is the same, for the first of them; -1 for the others. */
+  /** By name index: for a name's first occurrence, the index of its last occurrence; -1 for repeats. */
   readonly last: number[];
   readonly #spans: readonly Span[];
   readonly #step: number;
   readonly #seed: HashSeed;
-  /** By hash, the number of a name and 1; 0: there is none. */
+  /** An open-addressing hash table of name index + 1; 0 marks an empty slot. */
   readonly #table: Int32Array | undefined;
 
-  /** Every `step`th of the spans is a name. */
+  /** Every `step`th span is a name. */
   constructor(spans: readonly Span[], seed: HashSeed, step = 1) {
     this.#spans = spans;
     this.#step = step;
@@ -40,14 +40,16 @@ export class Names {
     return this.#spans[i * this.#step]!;
   }
 
-  /** How many different ones there are. */
+  /** The number of distinct names. */
   get count(): number {
     let count = 0;
     for (let i = 0; i < this.length; i++) if (this.last[i]! >= 0) count++;
     return count;
   }
 
-  /** Goes on to the next member that has one of these names. Returns the number of the first such name; -1: there is no more. */
+  /**
+   * Advances to the next member with one of these names. Returns the name's first index, or -1 at the end.
+   */
   next(all: Members): number {
     if (this.length === 1) return all.find(this.at(0)) ? 0 : -1;
     while (all.next()) {
@@ -57,7 +59,7 @@ export class Names {
     return -1;
   }
 
-  /** The number of the first name that these bytes are; -1: none. */
+  /** The index of the first name equal to these bytes, or -1. */
   indexOf(bytes: Uint8Array, from: number, to: number): number {
     const table = this.#table;
     if (table !== undefined) return table[this.#slotOf(table, bytes, from, to)]! - 1;
@@ -65,7 +67,7 @@ export class Names {
     return -1;
   }
 
-  /** For each name what there is for the first one that is the same. */
+  /** Maps each name to the result found for its first occurrence. */
   eachOf<T>(found: readonly T[]): readonly T[] {
     if (this.length === 1) return found;
     return found.map((_, i) => {
@@ -82,14 +84,16 @@ export class Names {
   }
 }
 
-/** Whether the span has these bytes. Names that go together differ at their ends. */
+/**
+ * Whether the span equals these bytes. Compares backwards, because related names tend to differ at the end.
+ */
 export function isSame(span: Span, bytes: Uint8Array, from: number, to: number): boolean {
   if (span.to - span.from !== to - from) return false;
   for (let i = span.to - 1, at = to - 1; at >= from; i--, at--) if (span.bytes[i] !== bytes[at]) return false;
   return true;
 }
 
-/** As `memcmp`, and the shorter one first: below 0 if `a` comes before `b`. */
+/** Compares like `memcmp`, with a prefix sorting first. Negative if `a` comes before `b`. */
 export function compareNames(a: Span, b: Span): number {
   const length = Math.min(a.length, b.length);
   for (let i = 0; i < length; i++) {

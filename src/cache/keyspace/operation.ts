@@ -1,12 +1,12 @@
 /**
- * What a client asks of the entries of one partition, whatever door it came in by. What each operation does is in the table
- * ({@link file://../operations/table.ts}).
+ * An operation is a request on the entries of one partition, independent of the API that received it. The
+ * operation table ({@link file://../operations/table.ts}) defines what each one does.
  */
 
 import { type Key, keyOf, type Span, spanOf } from "../../storage/span.ts";
 import type { Kind } from "../../telemetry/metrics/operations.ts";
 
-/** The number of an operation's kind, on the wire too: it never changes. */
+/** Operation codes. They are sent over the wire, so they must never change. */
 export const Code = {
   get: 1,
   set: 2,
@@ -35,10 +35,10 @@ export const Code = {
   script: 25,
   limit: 26,
   compareAndSet: 27,
-  /** A value, and how long it lives yet. */
+  /** Reads a value and its remaining TTL. */
   entry: 28,
   setEach: 29,
-  /** An entry with all that it can have: see `cache/operations/types/entries.ts`. */
+  /** Operations on entries with full metadata: see `cache/operations/types/entries.ts`. */
   put: 30,
   find: 31,
   outdate: 32,
@@ -46,7 +46,7 @@ export const Code = {
   /** See `cache/operations/types/loads.ts`. */
   load: 34,
   abandon: 35,
-  /** As `find`, by a reader that keeps a copy: see `cache/near/`. */
+  /** Like `find`, for a reader that keeps the result in its near cache: see `cache/near/`. */
   nearFind: 36,
   /** See `cache/operations/types/dumps.ts`. */
   dump: 37,
@@ -115,14 +115,17 @@ export const Code = {
   unlock: 101,
   token: 102,
   rollback: 103,
-  /** First in a run: if an operation exceeds a limit, the run is undone and its results are 0 and that failure. */
+  /**
+   * Comes first in an atomic batch. If an operation exceeds a limit, the batch is rolled back and its results
+   * are 0 and that failure.
+   */
   atomic: 104,
   /** As `version`, but a missing key has a version too. */
   watch: 105,
   /** A Lua script. Values: its SHA-1, its source, its arguments. */
   evaluate: 110,
   evaluateWithoutAdding: 111,
-  /** To another database. */
+  /** Moves a key to another database. */
   move: 115,
   /** See `cache/operations/types/label.ts`. */
   label: 120,
@@ -136,32 +139,35 @@ export const Code = {
 } as const;
 export type Code = (typeof Code)[keyof typeof Code];
 
-/** In place of a code: see {@link Run}. */
+/** The `code` of a {@link Run}. */
 export const runCode = 0;
 
 export interface Operation {
   readonly code: Code;
-  /** All of them in one partition. Each has 1 to `keySizeBytesMax` bytes, plus its database's prefix. */
+  /** All keys belong to one partition. Each has 1 to `keySizeBytesMax` bytes, plus its database's prefix. */
   readonly keys: readonly Key[];
-  /** Bytes that it is given. */
+  /** Byte string arguments. */
   readonly values: readonly Span[];
   readonly numbers: readonly number[];
-  /** Conditions and options: bits, of the kind's own. */
+  /** Bits for conditions and options. Their meaning depends on the code. */
   readonly flags: number;
 }
 
-/** Operations that are carried out in one turn, one after the other, with nothing in between, as one write and once. */
+/**
+ * Operations that execute in order within one tick, with nothing in between. They form one write and are
+ * applied at most once.
+ */
 export interface Run {
-  /** How the node that received it counts it, if not as a run. Not sent to peers. */
+  /** The kind that the receiving node counts it as in metrics, if not as a batch. Not sent to peers. */
   readonly kind?: Kind;
   readonly code: typeof runCode;
   readonly parts: readonly Operation[];
   readonly keys: readonly Key[];
-  /** For one that is about no key: where. Absent: the first key's. */
+  /** The target partition of a batch without keys. Defaults to the first key's partition. */
   readonly partition?: number;
 }
 
-/** What a partition is given to carry out. */
+/** The unit of work that a partition executes. */
 export type Request = Operation | Run;
 
 export interface Given {
@@ -178,7 +184,7 @@ export function operation(code: Code, keys: readonly Uint8Array[], given: Given 
   return { code, keys: keys.map(keyOf), values: values?.map(spanOf) ?? noSpans, numbers, flags };
 }
 
-/** One without anything but a key. */
+/** An operation whose only argument is a key. */
 export function ofKey(code: Code, key: Uint8Array): Operation {
   return { code, keys: [keyOf(key)], values: noSpans, numbers: noNumbers, flags: 0 };
 }
@@ -192,7 +198,7 @@ export function setOf(key: Uint8Array, value: Uint8Array, expiry = 0, flags = 0)
   return { code: Code.set, keys: [keyOf(key)], values: [spanOf(value)], numbers: [expiry], flags };
 }
 
-/** `partition`: where, if they are about no key. */
+/** `partition` is the target if the operations have no keys. */
 export function runOf(parts: readonly Operation[], partition?: number): Run {
   const keys = parts.find((part) => part.keys.length > 0)?.keys ?? [];
   return partition === undefined ? { code: runCode, parts, keys } : { code: runCode, parts, keys, partition };

@@ -1,9 +1,10 @@
 /**
- * How a collection lies in the value of its entry: one member after the other, in the order in which they came; those of a sorted set by score
- * and name. Integers are big-endian.
+ * The packed encoding of a collection in an entry's value. Members are concatenated in insertion order or, in
+ * a sorted set, by score and name. Integers are big-endian.
  *
- * A member is: of a sorted set its score, 8 bytes; length and bytes of its name; of a hash length and bytes of its value. A length has 1 byte, or
- * from 128 on 4 with the highest bit set. Scores are written so that their bytes have the order of the numbers.
+ * Each member consists of an 8-byte score (sorted sets only), the name's length and bytes, and the value's
+ * length and bytes (hashes only). A length below 128 takes 1 byte; others take 4, with the highest bit set.
+ * Scores are encoded so that byte order matches numeric order.
  */
 
 import { int32At, putUint32, uint32At } from "../../storage/big-endian.ts";
@@ -14,7 +15,10 @@ import { valueSizeBytesMax } from "./limits.ts";
 import { isSame } from "./names.ts";
 import type { Failure } from "./result.ts";
 
-/** Of members that one operation stores, or reads to store them elsewhere: with as many as that can be, it takes some ten milliseconds. */
+/**
+ * Limits the members that one operation stores, or reads in order to store them elsewhere. The worst case
+ * takes on the order of 10 ms.
+ */
 export const storedBytesMax = 1024 * 1024;
 export const tooLarge: Failure = {
   failure: `ERR OPERATION_TOO_LARGE at most ${storedBytesMax} bytes of members can be stored, moved or given an expiry at a time`,
@@ -24,17 +28,17 @@ export const sortedNameBytesMax: number = valueSizeBytesMax / 4;
 export const memberTooLarge: Failure = {
   failure: `ERR OPERATION_TOO_LARGE a member and those stored next to it are limited to ${valueSizeBytesMax} bytes, and a member of a sorted set to ${sortedNameBytesMax}`,
 };
-/** Of the members that an operation answers with: to write so many takes some 50 ms. */
+/** Limits the members that one operation returns. Writing a reply of this size takes about 50 ms. */
 export const answerBytesMax = 16 * 1024 * 1024;
 export const answerMembersMax = 262_144;
 export const tooMany: Failure = { failure: "ERR OPERATION_TOO_LARGE ask for fewer members at a time" };
 
-/** {@link answerBytesMax} for so many packed members. Scores don't count, because most replies omit them. */
+/** {@link answerBytesMax} for `count` packed members. Scores don't count, because most replies omit them. */
 export function answerBytesMaxOf(type: number, count: number): number {
   return answerBytesMax + (type === Type.sortedSet ? scoreBytes * count : 0);
 }
 
-/** The value of an entry of that type, as `Keyspace.setFlagged` takes it. */
+/** Prefixes packed members with the flags for `type`, as `Keyspace.setFlagged` expects. */
 export function flagged(type: number, members: Uint8Array, isFragment = false): Buffer {
   const value = Buffer.allocUnsafe(flagsBytes + members.length);
   value.writeUInt32BE(((type << 16) | (isFragment ? Flag.fragment : 0)) >>> 0, 0);
@@ -42,7 +46,7 @@ export function flagged(type: number, members: Uint8Array, isFragment = false): 
   return value;
 }
 
-/** Of an edit, from one to the next. */
+/** The largest buffer that an {@link Edit} keeps between uses. */
 const keptBytesMax = 16 * 1_024;
 const shortMax = 0x7f;
 const longLengthBytes = 4;
@@ -50,19 +54,19 @@ export const scoreBytes = 8;
 const wanted = Buffer.allocUnsafeSlow(scoreBytes);
 const timeMsMax = 2 ** (8 * timeBytes) - 1;
 
-/** Goes through a collection. Throws a RangeError if it ends within a member. */
+/** A cursor over a packed collection. Throws a RangeError if a member is truncated. */
 export class Members {
   readonly bytes: Uint8Array;
-  /** Where the present member begins and ends, and its parts. */
+  /** Offsets of the current member and its parts. */
   from: number;
   end: number;
   nameFrom = 0;
   nameTo = 0;
-  /** Of a hash: of the value's length. */
+  /** Offset of the value's length prefix (hashes only). */
   valueAt = 0;
   valueFrom = 0;
   readonly #to: number;
-  /** In front of the name's length: a score or an expiry. */
+  /** Size of the score or expiry that precedes the name's length. */
   readonly #frontBytes: number;
   readonly #hasValues: boolean;
 
@@ -79,7 +83,7 @@ export class Members {
     this.#hasValues = type === Type.hash;
   }
 
-  /** The next one; false: there is none. */
+  /** Advances to the next member. Returns false at the end. */
   next(): boolean {
     const { bytes } = this;
     this.from = this.end;
@@ -111,8 +115,8 @@ export class Members {
   }
 
   /**
-   * Passes so many members, as far as there are, or ends in front of one whose name has that length, and that last byte if one is given. Returns how many. It takes a
-   * fraction of the time of {@link next}.
+   * Skips up to `countMax` members and returns how many it skipped. Stops before a member whose name is
+   * `nameBytes` long and, if given, ends in `lastByte`. Much faster than {@link next}.
    */
   skip(countMax: number, nameBytes = -1, lastByte = -1): number {
     const { bytes } = this;
@@ -142,7 +146,7 @@ export class Members {
     return count;
   }
 
-  /** Passes the members of a sorted set that have a lower score. Returns how many. */
+  /** Skips the members of a sorted set that have a lower score, and returns their count. */
   skipBelow(score: number): number {
     writeScore(wanted, 0, score);
     // With the sign bit flipped, signed integers compare as the bytes do.
@@ -162,7 +166,7 @@ export class Members {
     return count;
   }
 
-  /** Goes to the member of that name; false: there is none from here on. */
+  /** Advances to the named member. Returns false if it isn't among the remaining members. */
   find(name: Span): boolean {
     const { length } = name;
     const lastByte = length === 0 ? -1 : name.bytes[name.to - 1]!;
@@ -177,19 +181,19 @@ export class Members {
     return scoreAt(this.bytes, this.from);
   }
 
-  /** Of the name's length. */
+  /** Offset of the name's length prefix. */
   get nameAt(): number {
     return this.from + this.#frontBytes;
   }
 }
 
-/** Of a hash some of whose fields expire: see `timed-hash.ts`. */
+/** A cursor over a hash with field expiry: see `timed-hash.ts`. */
 export class TimedMembers extends Members {
   constructor(fields: Span) {
     super(Type.hash, fields, timeBytes);
   }
 
-  /** Of the present field; 0: never. */
+  /** The current field's expiry; 0 means never. */
   get expiresAtMs(): number {
     let ms = 0;
     for (let i = 0; i < timeBytes; i++) ms = ms * 256 + this.bytes[this.from + i]!;
@@ -206,7 +210,10 @@ export function countOf(type: number, value: Span): number {
   return new Members(type, value).skip(value.length);
 }
 
-/** Why one operation can't store these members. The largest doesn't count as work, because it is only copied. */
+/**
+ * Returns a failure if one operation can't store these members. The largest doesn't count as work, because it
+ * is only copied.
+ */
 export function storeRefusal(type: number, members: Span): Failure | undefined {
   if (members.length <= storedBytesMax) return undefined;
   let largestBytes = 0;
@@ -218,7 +225,7 @@ export function storeRefusal(type: number, members: Span): Failure | undefined {
   return members.length > valueSizeBytesMax ? memberTooLarge : undefined;
 }
 
-/** Where each member begins, and where the last one ends. */
+/** The start offset of each member, followed by the end of the last one. */
 export function placesOf(type: number, found: Span): number[] {
   const all = new Members(type, found);
   const places: number[] = [];
@@ -233,11 +240,14 @@ function longLengthAt(bytes: Uint8Array, at: number): number {
 
 const double = Float64Array.of(1);
 const words = new Int32Array(double.buffer);
-/** It depends on the machine's byte order. */
+/** Depends on the machine's byte order. */
 const highWord = words[0] === 0 ? 1 : 0;
 const signBit = 1 << 31;
 
-/** Those below zero have all bits turned, the others the highest: so bytes compare as numbers do. */
+/**
+ * Negative scores are stored with all bits inverted, and others with only the sign bit inverted, so that byte
+ * order matches numeric order.
+ */
 export function scoreAt(bytes: Uint8Array, at: number): number {
   const high = int32At(bytes, at);
   const turned = ~high >> 31;
@@ -247,7 +257,7 @@ export function scoreAt(bytes: Uint8Array, at: number): number {
 }
 
 export function writeScore(bytes: Uint8Array, at: number, score: number): void {
-  // There is no -0 among scores.
+  // Adding 0 normalizes -0.
   double[0] = score + 0;
   const high = words[highWord]!;
   const turned = high >> 31;
@@ -255,11 +265,12 @@ export function writeScore(bytes: Uint8Array, at: number, score: number): void {
 }
 
 /**
- * One change of a collection, put together from replacements in the order of their places: what lies between two of them comes along. One for
- * all: it is used in one turn.
+ * Builds one patch to a collection from replacements made in ascending offset order. The unchanged bytes
+ * between two replacements become part of the patch. An instance can be shared, because each use ends within
+ * one tick.
  */
 export class Edit {
-  /** Counted from the beginning of the collection. */
+  /** Offset of the patch from the start of the collection. */
   place = 0;
   removed = 0;
   bytes: Buffer = Buffer.allocUnsafeSlow(keptBytesMax);
@@ -281,19 +292,19 @@ export class Edit {
     return this.#isEmpty;
   }
 
-  /** Of the collection, once it is changed. */
+  /** The collection's size after the edit. */
   get lengthAfter(): number {
     return this.#old.length - this.removed + this.size;
   }
 
-  /** The collection, once it is changed. */
+  /** The whole collection after the edit. */
   get whole(): Buffer {
     const { buffer } = this.#old;
     const added = this.bytes.subarray(0, this.size);
     return Buffer.concat([buffer.subarray(0, this.place), added, buffer.subarray(this.place + this.removed)]);
   }
 
-  /** What follows takes the place of `[from, to)`, as `Members` counts. */
+  /** Starts a replacement: the bytes written next replace `[from, to)`, given as `Members` offsets. */
   replace(from: number, to: number): void {
     const { bytes, from: first } = this.#old;
     if (this.#isEmpty) this.place = from - first;
@@ -308,7 +319,7 @@ export class Edit {
     this.size += to - from;
   }
 
-  /** With its length in front. */
+  /** Writes length-prefixed bytes. */
   putText({ bytes, from, to }: Span): void {
     const length = to - from;
     this.#reserve(longLengthBytes);
@@ -323,7 +334,7 @@ export class Edit {
     this.size += scoreBytes;
   }
 
-  /** What is later than the year 10,889 becomes that. */
+  /** Clamps times after the year 10889. */
   putTime(ms: number): void {
     this.#reserve(timeBytes);
     this.size = this.bytes.writeUIntBE(Math.min(ms, timeMsMax), this.size, timeBytes);

@@ -1,8 +1,12 @@
 /**
- * The members of a large sorted set or list in their order: a B+ tree whose branches know how many members are below them, so that a rank is found as quickly as a score.
- * (Bayer and McCreight, "Organization and maintenance of large ordered indexes", 1972) Its nodes are fragments. A leaf is a small sorted set or list. A branch has, of each
- * child, u32 its number, u32 how many members it has, and a score as `packed.ts` writes it: none of its members has a lower one, and none of those before it a higher
- * one. The score of the first child says nothing, and in a list none does.
+ * Keeps the members of a large sorted set or list in order. It is a B+ tree (Bayer and McCreight,
+ * "Organization and maintenance of large ordered indexes", 1972) whose branches store subtree counts, so
+ * lookup by rank is as fast as lookup by score.
+ *
+ * Nodes are fragments. A leaf is a packed sorted set or list. For each child, a branch holds its u32 fragment
+ * number, its u32 member count and a separator score, encoded as in `packed.ts`. No member of the child has a
+ * lower score, and no earlier member has a higher one. The first child's score is unused, as are all scores
+ * in a list.
  */
 
 import { putUint32, uint32At } from "../../storage/big-endian.ts";
@@ -23,28 +27,28 @@ import {
 import type { Keyspace } from "./keyspace.ts";
 import { Edit, flagged, Members, scoreAt, scoreBytes } from "./packed.ts";
 
-/** Branches are no collections. */
+/** Branches aren't collections, so they have no collection type. */
 const branchType = 0;
 const nothing = new Span();
 const edit = new Edit();
 const encodedCount = spanOf(Buffer.allocUnsafeSlow(4));
 
-/** A branch on the way to a leaf, and which child the way goes on with. */
+/** A branch on the path to a leaf, and the index of the child that the path follows. */
 interface Step {
   readonly branch: Fragment;
   readonly child: number;
 }
 
-/** A place among the members: in a leaf, behind so many of its bytes. */
+/** A position among the members: a leaf and a byte offset in it. */
 interface Place {
   readonly path: readonly Step[];
   readonly leaf: Fragment;
   readonly place: number;
-  /** How many members of the leaf are in front of it. */
+  /** The number of members before this position in the leaf. */
   readonly before: number;
 }
 
-/** What was removed. */
+/** The number and size of removed members. */
 interface Taken {
   readonly count: number;
   readonly sizeBytes: number;
@@ -61,7 +65,7 @@ export class Ranks {
     this.#type = type;
   }
 
-  /** Begins with these members, which are in their order. */
+  /** Builds the initial tree from members that are already in order. */
   fill(members: Span): void {
     const { fragmentBytes } = fragmentation;
     const all = new Members(this.#type, members);
@@ -86,7 +90,7 @@ export class Ranks {
     this.#head.root = children[0]!.readUInt32BE();
   }
 
-  /** How many members are before it. */
+  /** The number of members before the boundary. */
   before(boundary: Boundary): number {
     const { path, before } = this.#seek(boundary);
     let rank = before;
@@ -97,7 +101,7 @@ export class Ranks {
     return rank;
   }
 
-  /** Of those with these ranks, one behind the other, until they have so many bytes. */
+  /** Copies `count` packed members starting at rank `first`. Stops early once they exceed `bytesMax`. */
   slice(first: number, count: number, bytesMax: number = Number.POSITIVE_INFINITY): Span {
     const parts: Span[] = [];
     let sizeBytes = 0;
@@ -134,7 +138,10 @@ export class Ranks {
     return spanOf(joined);
   }
 
-  /** As {@link slice} without a copy, valid until the next change. Undefined unless they are in one leaf. */
+  /**
+   * Like {@link slice} without copying, valid until the next change. Undefined if the range spans several
+   * leaves.
+   */
   view(first: number, count: number): Span | undefined {
     const { leaf, before, size } = this.#leafAt(first);
     return before + count <= size ? this.#partOf(this.#span(leaf), before, before + count) : undefined;
@@ -148,7 +155,7 @@ export class Ranks {
     return leaf.of(leaf.bytes, start, all.end);
   }
 
-  /** How many members come before that one, whether it is there or not. */
+  /** The number of members before this one, whether or not it exists. */
   rankOf(score: number, name: Span): number {
     return this.before(boundaryAt(score, name));
   }
@@ -163,16 +170,16 @@ export class Ranks {
     if (length > 2 * fragmentBytesOf(this.#head)) this.#splitLeaf(path, leaf);
   }
 
-  /** Removes that member, which is there. */
+  /** Removes a member, which must exist. */
   removeOne(score: number, name: Span): void {
     const { path, leaf, place } = this.#seek(boundaryAt(score, name));
     const stored = this.#span(leaf);
-    // Behind the last one of a leaf comes the first one of the next.
+    // A position at the end of a leaf means that the member is the first of the next leaf.
     if (place === stored.length) this.remove(this.rankOf(score, name), 1);
     else this.#take(path, leaf, stored, place, 1);
   }
 
-  /** Puts members of a list behind so many others. */
+  /** Inserts list elements at `rank`. */
   insert(rank: number, members: Span): void {
     const all = new Members(this.#type, members);
     for (let [from, count, at] = [members.from, 1, rank]; all.next(); count++) {
@@ -187,7 +194,7 @@ export class Ranks {
     }
   }
 
-  /** Removes so many members from that rank on. Returns how many bytes they had. */
+  /** Removes `count` members starting at rank `first`. Returns their size in bytes. */
   remove(first: number, count: number): number {
     let sizeBytes = 0;
     for (let left = count; left > 0; ) {
@@ -200,7 +207,10 @@ export class Ranks {
     return sizeBytes;
   }
 
-  /** Removes leaves of one branch as wholes, from where the path ends, as long as that makes no more than so many members. Undefined: there is no such leaf. */
+  /**
+   * Removes whole leaves of one branch, starting at the end of `path`, up to a total of `countMax` members.
+   * Returns undefined if no leaf can be removed whole.
+   */
   #dropLeaves(path: readonly Step[], countMax: number): Taken | undefined {
     const step = path.at(-1);
     if (step === undefined) return undefined;
@@ -223,7 +233,7 @@ export class Ranks {
     return { count, sizeBytes };
   }
 
-  /** Removes up to so many members from a leaf, from a place on. */
+  /** Removes up to `countMax` members from a leaf, starting at offset `place`. */
   #take(path: readonly Step[], leaf: Fragment, stored: Span, place: number, countMax: number): Taken {
     const all = new Members(this.#type, new Span().of(stored.bytes, stored.from + place, stored.to));
     const count = all.skip(countMax);
@@ -241,7 +251,7 @@ export class Ranks {
     for (let level = this.#head.height; level > 0; level--) {
       const branch = fragmentOf(this.#head, number);
       const { bytes, from, length } = this.#span(branch);
-      // The last one that may begin before the boundary.
+      // Binary search for the last child that may start before the boundary.
       let low = 0;
       for (let high = length / childBytes - 1; low < high; ) {
         const middle = (low + high + 1) >>> 1;
@@ -268,14 +278,17 @@ export class Ranks {
     return { path, leaf, place: this.#placeIn(leaf, before), before };
   }
 
-  /** Behind so many members. */
+  /** The byte offset after the leaf's first `count` members. */
   #placeIn(leaf: Fragment, count: number): number {
     const all = new Members(this.#type, spanOf(this.#read(leaf)));
     all.skip(count);
     return all.end;
   }
 
-  /** Where the member with that rank is, and how many are in front of it there. `size`: the leaf's members. */
+  /**
+   * Finds the leaf that holds `rank`. `before` is the index within the leaf, and `size` is the leaf's member
+   * count.
+   */
   #leafAt(rank: number): Omit<Place, "place"> & { readonly size: number } {
     const { height } = this.#head;
     const path = new Array<Step>(height);
@@ -305,7 +318,7 @@ export class Ranks {
     return all;
   }
 
-  /** There are so many more members below those branches. */
+  /** Adds `more` to the subtree counts along the path. */
   #count(path: readonly Step[], more: number): void {
     for (const { branch, child } of path) {
       const at = child * childBytes + 4;
@@ -320,7 +333,7 @@ export class Ranks {
     const all = new Members(this.#type, spanOf(stored));
     let [before, place, count] = [0, 0, 0];
     for (; all.next(); count++) {
-      // A large one may have all of the half.
+      // The first member always stays, even if it alone exceeds half of the leaf.
       if (count > 0 && all.end > stored.length / 2) continue;
       before++;
       place = all.end;
@@ -328,7 +341,7 @@ export class Ranks {
     if (before < count) this.#split(path, leaf, this.#type, place, [before, count - before]);
   }
 
-  /** What lies behind `place` gets a node of its own. `counts`: how many members both have then. */
+  /** Moves the bytes after `place` to a new node. `counts` are the resulting member counts of both nodes. */
   #split(
     path: readonly Step[],
     node: Fragment,
@@ -358,7 +371,7 @@ export class Ranks {
     this.#split(path.slice(0, -1), branch, branchType, half, sums);
   }
 
-  /** A node without members goes, and with it a branch that has no other. */
+  /** Removes an empty node, and any ancestor left without children. */
   #drop(path: readonly Step[], node: Fragment): void {
     this.#space.remove(node);
     const step = path.at(-1);
@@ -368,23 +381,23 @@ export class Ranks {
     else this.#space.patch(branch, child * childBytes, childBytes, nothing);
   }
 
-  /** Returns the number of the new node; `value`: as `Keyspace.setFlagged` takes it. */
+  /** Stores a new node and returns its number. `value` is in the format of `Keyspace.setFlagged`. */
   #add(value: Buffer): number {
     const head = this.#head;
     let node = fragmentOf(head, head.next);
-    // A list that is never empty may have had all numbers.
+    // Numbers can wrap around in a list that never empties, so skip those still in use.
     while (this.#read(node).length > 0) node = fragmentOf(head, numberAfter(node.number));
     head.next = numberAfter(node.number);
     this.#space.setFlagged(node, value, 0);
     return node.number;
   }
 
-  /** Of the members in a new leaf. */
+  /** Bytes that start with the lowest score of a new leaf. */
   #firstScore(leaf: Buffer): Uint8Array {
     return this.#type === Type.sortedSet ? leaf.subarray(flagsBytes) : noScore;
   }
 
-  /** Until the next change. */
+  /** The node's bytes, valid until the next change. */
   #span(node: Fragment): Span {
     return storedIn(this.#space.store, node);
   }
@@ -394,7 +407,7 @@ export class Ranks {
   }
 }
 
-/** `score`: bytes that begin with it. */
+/** `score` must start with an encoded score; further bytes are ignored. */
 function encodeChild(number: number, count: number, score: Uint8Array): Buffer {
   const child = Buffer.allocUnsafe(childBytes);
   child.writeUInt32BE(count, child.writeUInt32BE(number));
@@ -408,7 +421,7 @@ function numberAfter(number: number): number {
   return number < 2 ** 32 - 1 ? number + 1 : nodesFrom;
 }
 
-/** Of all members below these children. */
+/** The total number of members under these children. */
 function countOf(children: Buffer): number {
   let count = 0;
   for (let at = 4; at < children.length; at += childBytes) count += children.readUInt32BE(at);

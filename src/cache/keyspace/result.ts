@@ -1,9 +1,9 @@
-/** What an operation results in, in memory and as bytes between nodes. All integers are big-endian. */
+/** The results of operations, and their wire encoding between nodes. All integers are big-endian. */
 import { RingcacheError } from "../../base/errors.ts";
 import { int32At, putUint32, uint32At } from "../../storage/big-endian.ts";
 import { allocate, copyBytes, equalBytes, Span, spanOf } from "../../storage/span.ts";
 
-/** A word such as `OK`. */
+/** A status reply such as `OK`. */
 export interface Word {
   readonly word: string;
 }
@@ -13,12 +13,12 @@ export interface Failure {
   readonly failure: string;
 }
 
-/** `null`: there is nothing. Bytes are a span, which names them until the partition changes: see {@link kept}. */
+/** `null` means no value. A span is valid only until the partition changes: see {@link kept}. */
 export type Result = null | number | bigint | Span | Word | Failure | readonly Result[];
 
 export const ok: Word = { word: "OK" };
 
-/** Operations on values of one type answer it for those of another. */
+/** Returned when an operation finds a value of another type. */
 export const wrongType: Failure = {
   failure: "WRONGTYPE Operation against a key holding the wrong kind of value",
 };
@@ -27,7 +27,7 @@ export function isWrongType(result: Result): boolean {
   return isFailure(result) && result.failure === wrongType.failure;
 }
 
-/** The same for those who know values only. */
+/** {@link wrongType} as an error, for APIs that support only plain values. */
 export function wrongTypeError(): RingcacheError {
   return new RingcacheError("WRONG_TYPE", "the key holds a hash, list, set or sorted set, not a plain value");
 }
@@ -57,7 +57,7 @@ export function isOverScriptLimit(result: Result): result is Failure {
   return isFailure(result) && result.failure.startsWith(scriptLimitPrefix);
 }
 
-/** The same result, which no later change touches. */
+/** Copies a result so that it stays valid when the partition changes. */
 export function kept(result: Result): Result {
   if (!(result instanceof Span)) return Array.isArray(result) ? result.map(kept) : result;
   const { bytes, from, to, length, isOwn } = result;
@@ -70,7 +70,7 @@ export function kept(result: Result): Result {
 const okBytes = spanOf(Buffer.from(ok.word));
 const Tag = { null: 0, number: 1, bytes: 2, word: 3, failure: 4, list: 5 } as const;
 
-/** Of what {@link putResult} writes. */
+/** The number of bytes that {@link putResult} writes. */
 export function resultSizeBytes(result: Result): number {
   if (result === null) return 1;
   if (typeof result === "number" || typeof result === "bigint") return 9;
@@ -83,7 +83,10 @@ export function resultSizeBytes(result: Result): number {
   return sizeBytes;
 }
 
-/** u8 {@link Tag}; number: i64; bytes, word and failure: u32 length and bytes; list: u32 count and its items. Returns where it ends. */
+/**
+ * Writes a u8 {@link Tag}, followed by an i64 for a number; a u32 length and the bytes for a span, word or
+ * failure; or a u32 count and the items for a list. Returns the end offset.
+ */
 export function putResult(bytes: Buffer, at: number, result: Result): number {
   if (result === null) return bytes.writeUInt8(Tag.null, at);
   if (typeof result === "number" || typeof result === "bigint") {

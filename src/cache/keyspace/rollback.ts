@@ -103,8 +103,9 @@ export function compensate(space: Keyspace, log: UndoLog, pageKeys = Number.POSI
 }
 
 /**
- * A failure may end the rollback after any page. So large collections return in one page, because a head must match its
- * fragments. Deleted keys return first and created ones go last, so that a renamed value is never missing from both keys.
+ * A failure may interrupt the rollback after any page. Large collections are therefore restored in one page,
+ * because a head must match its fragments. Deleted keys are restored first and created keys removed last, so
+ * that a renamed value is never missing from both keys.
  */
 function* pagesOf(
   store: PartitionStore,

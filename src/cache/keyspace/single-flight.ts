@@ -1,65 +1,79 @@
 /**
- * Who is loading what: while one caller makes the value of a key, all others in the cluster wait for it or take the stale one. All of it is in the memory of the partition's
- * owner only: with another owner everybody asks anew. A value counts only if nothing has overtaken it since its maker was told to make it.
+ * Single-flight loads, which prevent cache stampedes: while one caller loads a key's value, all other callers
+ * in the cluster wait for it or take the stale value. This state exists only in the memory of the partition's
+ * owner, so callers retry after an ownership change. A loaded value is stored only if no write or
+ * invalidation has superseded it since the load began.
  */
 import { mutants } from "../../base/mutants.ts";
 import type { Result } from "./result.ts";
 
-/** Of one partition. */
+/** Limits per partition. */
 export const flightsMax = 16_384;
 export const waitersMax = 16_384;
-/** Past so many invalidated tags none is told from another any more. */
+/**
+ * Beyond this many invalidated tags, they are no longer tracked individually, and all earlier loads with tags
+ * count as invalidated.
+ */
 export const invalidatedMax = 4_096;
 
 export interface Waiter {
-  /** It began to wait after {@link Flight.isLate}. */
+  /** Whether it started waiting after {@link Flight.isLate} was set. */
   readonly isLate: boolean;
   /** On the monotonic clock. */
   readonly untilMs: number;
-  /** Called once, with what the flight has brought, or what else there is to do. */
+  /** Called once, with the load's result or an instruction such as to retry. */
   told(result: Result): void;
 }
 
 export interface Flight {
   readonly id: number;
   readonly name: string;
-  /** The incarnation that makes the value, and its number for this call. */
+  /** The incarnation that loads the value, and its ID for this call. */
   readonly holder: string;
   readonly call: number;
-  /** The last write before it began. */
+  /** The LSN of the last write before the load began. */
   readonly from: number;
   readonly untilMs: number;
-  /** Its key was written to since: the value is for those only who wait already. */
+  /**
+   * The key was written after the load began, so the value is only returned to existing waiters and not
+   * stored.
+   */
   isVoid: boolean;
-  /** A tag was invalidated since. Nobody knows yet whether it is one of the value's: if so, who has asked since must ask again. */
+  /**
+   * A tag was invalidated after the load began. The value's tags aren't known yet; if they include that tag,
+   * callers that arrived since must retry.
+   */
   isLate: boolean;
   waiters: Waiter[];
 }
 
 export class SingleFlight {
-  /** On the monotonic clock, when {@link expire} was called last. */
+  /** The monotonic time of the last call to {@link expire}. */
   nowMs = 0;
   #ids = 0;
   #waiting = 0;
   readonly #byId = new Map<number, Flight>();
   /** The loads that aren't void, oldest first, by their keys as Latin-1. Only forced loads give a key more than one. */
   readonly #current = new Map<string, Flight[]>();
-  /** Nobody tries to load these before that time, as long as there is a stale value. */
+  /**
+   * Backoff after a failed load: these keys aren't loaded again before the given time, as long as they have a
+   * stale value.
+   */
   readonly #resting = new Map<string, number>();
-  /** The last invalidations of tags, while somebody may bring a value that was made before. */
+  /** The LSN of each tag's last invalidation, kept while an earlier load may still complete. */
   readonly #invalidated = new Map<string, number>();
-  /** Who waits until a key's entry is removed, by its name. */
+  /** Callers waiting for a key to be removed, by key name. */
   readonly #watched = new Map<string, Waiter[]>();
   #freed: Waiter[] = none;
-  /** Values with tags count only if they were begun after this write. */
+  /** Values with tags are stored only if their load began after this LSN. */
   #floor = 0;
 
-  /** Nobody loads anything or waits, and nobody has failed to load lately. */
+  /** Whether there are no loads, no waiters and no recent load failures. */
   get isEmpty(): boolean {
     return this.#byId.size === 0 && this.#resting.size === 0 && this.#watched.size === 0;
   }
 
-  /** Those who waited for an entry's end, and are to be told of it: each is named once. */
+  /** Takes the waiters whose key was removed and that must be notified. Each is returned only once. */
   get freed(): readonly Waiter[] {
     const freed = this.#freed;
     if (freed.length > 0) this.#freed = none;
@@ -80,7 +94,7 @@ export class SingleFlight {
     return (this.#resting.get(name) ?? 0) > this.nowMs;
   }
 
-  /** Undefined: there are too many. `lsn`: the last write. */
+  /** Starts a load, or returns undefined if there are too many. `lsn` is the LSN of the last write. */
   begin(name: string, holder: string, call: number, lifeMs: number, lsn: number): Flight | undefined {
     if (this.#byId.size >= flightsMax) return undefined;
     if (this.#byId.size === 0) this.#invalidated.clear();
@@ -101,7 +115,7 @@ export class SingleFlight {
     return flight;
   }
 
-  /** Too many wait already. */
+  /** Whether the limit on waiters has been reached. */
   get isFull(): boolean {
     return this.#waiting >= waitersMax;
   }
@@ -117,7 +131,7 @@ export class SingleFlight {
     this.#watched.set(name, [...(this.#watched.get(name) ?? none), waiter]);
   }
 
-  /** Its maker is done: the flight is over. Undefined: there is none, or not any more. */
+  /** Ends a load and returns it, or undefined if it is unknown or has already ended. */
   end(id: number): Flight | undefined {
     const flight = this.#byId.get(id);
     if (flight === undefined) return undefined;
@@ -127,19 +141,19 @@ export class SingleFlight {
     return flight;
   }
 
-  /** Whether what was made in that flight may be stored. */
+  /** Whether the loaded value may be stored. */
   counts(flight: Flight, tags: readonly Buffer[]): boolean {
     return (!flight.isVoid || mutants.ignoreOvertaken) && !this.isOutdated(flight, tags);
   }
 
-  /** Whether an invalidation of one of these tags has overtaken the flight. */
+  /** Whether one of these tags was invalidated after the load began. */
   isOutdated({ from }: Flight, tags: readonly Buffer[]): boolean {
     if (tags.length === 0 || mutants.ignoreInvalidated) return false;
     if (from < this.#floor && !mutants.ignoreFloor) return true;
     return tags.some((tag) => from < (this.#invalidated.get(tag.toString("latin1")) ?? 0));
   }
 
-  /** The key was written to. */
+  /** Call when the key is written. Voids its loads and clears its backoff. */
   overtaken(name: string): void {
     for (const flight of this.#current.get(name) ?? []) flight.isVoid = true;
     this.#current.delete(name);
@@ -162,7 +176,10 @@ export class SingleFlight {
     }
   }
 
-  /** As {@link overtaken}, and there is no entry any more. One of those who wait for that is told: what it may do next, only one can. */
+  /**
+   * Like {@link overtaken}, for a removed key. Wakes only one of the callers waiting for the removal, because
+   * only one can claim the key.
+   */
   removed(name: string): void {
     this.overtaken(name);
     const [first, ...others] = this.#watched.get(name) ?? none;
@@ -173,14 +190,14 @@ export class SingleFlight {
     this.#freed = [...this.#freed, first];
   }
 
-  /** All keys that begin like that were cleared. */
+  /** Call when all keys with this prefix are cleared. */
   cleared(prefix: string): void {
     for (const name of [...this.#current.keys(), ...this.#resting.keys(), ...this.#watched.keys()]) {
       if (name.startsWith(prefix)) this.removed(name);
     }
   }
 
-  /** By write `lsn`. */
+  /** Records that the write at `lsn` invalidated the tag. */
   invalidated(tag: string, lsn: number): void {
     if (this.#byId.size === 0) return;
     for (const flight of this.#byId.values()) flight.isLate = true;
@@ -195,7 +212,10 @@ export class SingleFlight {
     if (restMs > 0 && this.#resting.size < flightsMax) this.#resting.set(name, this.nowMs + restMs);
   }
 
-  /** Ends what has taken too long, and gives back who has waited long enough or has nobody to wait for any more: each asks anew. */
+  /**
+   * Ends the loads that have timed out. Returns their waiters and those that timed out themselves; all of
+   * them must retry.
+   */
   expire(nowMs: number): Waiter[] {
     this.nowMs = nowMs;
     if (this.isEmpty) return none;
@@ -208,7 +228,7 @@ export class SingleFlight {
       .concat(late);
   }
 
-  /** This node owns the partition no more: whoever waits has to ask another one. */
+  /** Call when this node loses the partition. Returns all waiters, which must retry on the new owner. */
   close(): Waiter[] {
     const watchers = [...this.#watched.values()].flat();
     this.#watched.clear();
@@ -216,7 +236,7 @@ export class SingleFlight {
     return [...this.review(() => false), ...watchers];
   }
 
-  /** Ends the flights of those who are gone; returns who waited for them. */
+  /** Ends the loads of nodes that have left the cluster, and returns their waiters. */
   review(isMember: (incarnation: string) => boolean): Waiter[] {
     if (this.#byId.size === 0) return none;
     const gone = [...this.#byId.values()].filter(({ holder }) => !isMember(holder));

@@ -1,25 +1,26 @@
 /**
- * How a hash lies in the value of its entry if some of its fields expire: first the expiry of its key; then, of each field, its own expiry and what `packed.ts` says
- * of a hash. An expiry is a u48, milliseconds since 1970; 0: none.
+ * The encoding of a hash with field expiry: the key's expiry, then for each field its expiry and the field as
+ * in `packed.ts`. An expiry is a u48 in milliseconds since 1970, or 0 for none.
  *
- * The entry ends when its key does, or the last of its fields if all expire. So it is gone for every count and scan, too, and the sweeper frees it. Who only reads
- * gets the hash as any other, without the fields that have expired.
+ * The entry expires with its key or, if all fields have an expiry, with its last field. Counts and scans
+ * therefore skip it, and the sweeper frees it. Read-only operations see an ordinary hash without the expired
+ * fields.
  */
 import { Type, timeBytes, timedHash } from "../../storage/extension.ts";
 import { Span, spanOf } from "../../storage/span.ts";
 import { Edit, flagged, type Members, TimedMembers } from "./packed.ts";
 
 const nothing = new Span();
-/** One for all: each is used in one turn. */
+/** Shared, because each use ends within one tick. */
 const plain = new Edit();
 const timed = new Edit();
 
-/** Through all fields, also those that have expired. */
+/** A cursor over all fields, including expired ones. */
 export function fieldsOf({ bytes, from, to }: Span): TimedMembers {
   return new TimedMembers(new Span().of(bytes, from + timeBytes, to));
 }
 
-/** What there is at that time, as an ordinary hash. */
+/** The fields that are live at `nowMs`, packed as an ordinary hash. */
 export function liveFieldsOf(value: Span, nowMs: number): Span {
   const all = fieldsOf(value);
   plain.of(nothing);
@@ -27,13 +28,13 @@ export function liveFieldsOf(value: Span, nowMs: number): Span {
   return spanOf(Buffer.from(plain.bytes.subarray(0, plain.size)));
 }
 
-/** What to store, as `Keyspace.setFlagged` takes it. */
+/** The arguments for `Keyspace.setFlagged`. */
 export interface Stored {
   readonly value: Buffer;
   readonly endsAtMs: number;
 }
 
-/** Puts such a hash together, field by field; one at a time. */
+/** Builds a hash with field expiry, field by field. Instances share a buffer, so use only one at a time. */
 export class TimedHash {
   readonly #keyExpiresAtMs: number;
   readonly #edit = timed.of(nothing);
@@ -54,7 +55,7 @@ export class TimedHash {
     return this.#edit.size;
   }
 
-  /** A field of another hash. */
+  /** Copies the current field of another hash. */
   keep({ bytes, nameAt, end }: Members, expiresAtMs: number): void {
     this.#begin(expiresAtMs);
     this.#edit.put(bytes, nameAt, end);
@@ -73,7 +74,7 @@ export class TimedHash {
     this.#edit.putTime(expiresAtMs);
   }
 
-  /** An ordinary one if no field expires. */
+  /** Encodes the result, as an ordinary hash if no field expires. */
   stored(): Stored {
     const { bytes, size } = this.#edit;
     const value = bytes.subarray(0, size);
@@ -93,7 +94,7 @@ function soonerOf(keyMs: number, lastMs: number): number {
   return keyMs === 0 ? lastMs : Math.min(keyMs, lastMs);
 }
 
-/** The same hash with another expiry of its key. */
+/** Re-encodes the hash with a new key expiry. */
 export function withKeyExpiry(value: Span, keyExpiresAtMs: number): Stored {
   const hash = new TimedHash(keyExpiresAtMs);
   const all = fieldsOf(value);

@@ -9,7 +9,10 @@ import { nameOf } from "./key-name.ts";
 const undoBytesMax = 48 * 1024 * 1024;
 /** Heap overhead per image. */
 const imageBytes = 256;
-/** What the images may take apart from their values, before scripts are stopped while they can still be rolled back. */
+/**
+ * When the images use this much memory apart from their values, scripts are stopped while they can still be
+ * rolled back.
+ */
 const overheadBytesMax = 32 * 1024 * 1024;
 /** A smaller value is saved whole, which then covers all its later changes. */
 const reversedBytesMin = 16 * 1024;
@@ -34,7 +37,7 @@ export interface Reversal {
   readonly version: number;
 }
 
-/** The memory of all logs that share it. */
+/** Memory accounting shared by several undo logs. */
 export class UndoMemory {
   sizeBytes = 0;
   overheadBytes = 0;
@@ -46,8 +49,8 @@ export class UndoLog {
   /** The log of the enclosing transaction, which needs the same images. */
   readonly outer: UndoLog | undefined;
   /**
-   * If set, it takes the place of images for changes of a part. Apply it backwards, after the images. It requires that no
-   * entry changes without this log, which holds only within one request.
+   * If set, partial changes are recorded here instead of as images. Apply them in reverse, after the images.
+   * This requires that no entry changes without this log, which holds only within one request.
    */
   reversals: Reversal[] | undefined;
   readonly store: PartitionStore;
@@ -71,7 +74,7 @@ export class UndoLog {
     return this.#images.size;
   }
 
-  /** What it may still save. */
+  /** The remaining memory budget. */
   get freeBytes(): number {
     return undoBytesMax - this.#memory.sizeBytes;
   }
