@@ -1,4 +1,4 @@
-/** A run's operations as bytes between nodes. All integers are big-endian. */
+/** The wire encoding of an atomic batch's operations. All integers are big-endian. */
 import { unknownRequest } from "../../peers/frames.ts";
 import { copyBytes, Key, Span } from "../../storage/span.ts";
 import { Code, type Operation } from "../keyspace/operation.ts";
@@ -6,14 +6,14 @@ import { table } from "./table.ts";
 import { asTime } from "./types/keys.ts";
 import { deltaOf, integerBytes } from "./types/strings.ts";
 
-/** In the first byte. */
+/** Flags in the first byte. */
 const changesFlag = 1;
 const addsFlag = 2;
 
 const headerBytes = 5;
 const operationBytes = 9;
 
-/** Of what {@link putOperations} writes. */
+/** The number of bytes that {@link putOperations} writes. */
 export function operationsSizeBytes(operations: readonly Operation[]): number {
   let sizeBytes = headerBytes;
   for (const operation of operations) {
@@ -21,7 +21,7 @@ export function operationsSizeBytes(operations: readonly Operation[]): number {
     for (const key of operation.keys) sizeBytes += 4 + key.length;
     for (const { length } of operation.values) sizeBytes += 4 + length;
     const form = formOf(operation);
-    // What `i` stands for is either a number or a value of the same size.
+    // An `i` argument is held as either a number or a value; both have the same encoded size.
     if (form !== "i") sizeBytes += 12 * operation.numbers.length + (form.includes("f") ? 5 : 0);
     else if (operation.values.length === 0) sizeBytes += 12;
   }
@@ -29,8 +29,8 @@ export function operationsSizeBytes(operations: readonly Operation[]): number {
 }
 
 /**
- * u8 flags, u32 number of operations; of each: u8 code, u32 number of keys, u32 number of arguments; each of them: u32 length, bytes. Returns where
- * it ends.
+ * Writes u8 flags and the u32 operation count. Each operation is a u8 code, u32 key count and u32 argument
+ * count, followed by each key and argument as a u32 length and bytes. Returns the end offset.
  */
 export function putOperations(bytes: Buffer, from: number, operations: readonly Operation[]): number {
   bytes[from] = flagsOf(operations);
@@ -89,8 +89,8 @@ function putSpan(bytes: Buffer, at: number, span: Span): number {
 }
 
 /**
- * What {@link putOperations} wrote, as spans of `bytes`. Throws a RangeError if they end within an operation, and METHOD_UNKNOWN if one is of a
- * later release: then none of them is to be carried out.
+ * Decodes the output of {@link putOperations} as views into `bytes`. Throws a RangeError if an operation is
+ * truncated, and METHOD_UNKNOWN if one comes from a later release, in which case none may be executed.
  */
 export function decodeOperations(bytes: Buffer): Operation[] {
   const count = bytes.readUInt32BE(1);

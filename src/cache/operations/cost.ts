@@ -1,4 +1,4 @@
-/** What operations write and answer at most, in bytes, worked out before they change anything. */
+/** Upper bounds on the bytes that operations write and return, computed before they change anything. */
 
 import { Flag, tagBytesMax, tagsMax } from "../../storage/extension.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
@@ -15,25 +15,28 @@ import { isDumpOfString } from "./types/dumps.ts";
 import { touchedMax } from "./types/large.ts";
 import { rangeOf, SetFlag } from "./types/strings.ts";
 
-/** Of a result and a change, beside keys and values; an operation that fails says why. */
+/** Overhead of a result and an effect, apart from keys and values. It allows for an error message. */
 export const headerBytes = 100;
-/** Of a number, whole or with a fraction, that an operation makes. */
+/** The longest integer or decimal that an operation can produce. */
 const numberBytesMax = 5_000;
-/** Of the keys that an operation finds by itself: it ends early where there are more. */
+/** Limits the keys that an operation such as a scan finds by itself; it stops early if there are more. */
 const foundBytesMax = 2 * 1024 * 1024;
 
-/** What lies in a fragment, or is moved when one is split: far less, unless members are large. */
+/**
+ * Allowance for a fragment's size, or the bytes moved by a split. The real amount is far less unless members
+ * are large.
+ */
 const splitBytes = 16 * 1_024;
 
-/** How long the values will be that the operations so far have left behind. */
+/** Predicts the length of each value after the operations estimated so far. */
 export class Lengths {
   readonly #store: PartitionStore;
   readonly #nowMs: number;
   #changed: Map<string, number> | undefined;
-  /** Changes that nobody has asked for: a run that only writes needs none of them by key. */
+  /** Changes not yet indexed by key. Indexing is lazy, because a write-only batch never looks them up. */
   #keys: Key[] = [];
   #lengths: number[] = [];
-  /** Of the members that the operations so far have stored. */
+  /** The largest member stored by the operations so far. */
   largestMemberBytes = 0;
   /** Whether all writes so far have set bits, so that lengths are exact and extensions unchanged. */
   hasOnlySetBits = true;
@@ -43,12 +46,12 @@ export class Lengths {
     this.#nowMs = nowMs;
   }
 
-  /** 0 if there is none. */
+  /** The value's predicted length; 0 if the key doesn't exist. */
   of(key: Key): number {
     return this.#changedTo(key) ?? this.#store.valueLength(key.buffer, this.#nowMs);
   }
 
-  /** Undefined: it is as it was. */
+  /** Undefined if the key is unchanged. */
   #changedTo(key: Key): number | undefined {
     if (this.#keys.length > 0) {
       this.#changed ??= new Map();
@@ -59,7 +62,10 @@ export class Lengths {
     return this.#changed?.get(nameOf(key));
   }
 
-  /** The same; 0 if the entry has nothing beyond its value. One with more may be written anew when it is given another expiry. */
+  /**
+   * Like {@link of}, but 0 for an entry without flags. An entry with flags may be rewritten whole when its
+   * expiry changes.
+   */
   ofFlagged(key: Key): number {
     const length = this.of(key);
     const isChanged = this.#changed?.has(nameOf(key)) === true;
@@ -67,7 +73,10 @@ export class Lengths {
     return isChanged || (entry?.flags ?? 0) !== 0 ? length : 0;
   }
 
-  /** What a change of bits up to `endBytes` replicates besides them: new zeros, or the whole of an entry with an extension. */
+  /**
+   * The extra bytes replicated when bits up to `endBytes` change: the zero padding, or the whole entry if it
+   * has an extension.
+   */
   ofGrowth(key: Key, endBytes: number): number {
     const { access } = this.#store;
     const ref = access.find(this.#store.hash(key), key, this.#nowMs);
@@ -77,12 +86,12 @@ export class Lengths {
     return this.change(key, Math.max(before, endBytes)) - before;
   }
 
-  /** The same; of a large collection all its members. */
+  /** Like {@link of}, but includes all members of a large collection. */
   ofWhole(key: Key): number {
     return this.#changedTo(key) ?? headUnder(this.#store, key)?.sizeBytes ?? this.of(key);
   }
 
-  /** Of a collection those members that an operation on these looks at. */
+  /** The size of the part of a collection that an operation on `names` reads. */
   ofSome(key: Key, names: readonly Span[]): number {
     const changed = this.#changedTo(key);
     const stored = this.#inFragments(key, names);
@@ -93,7 +102,7 @@ export class Lengths {
     );
   }
 
-  /** Undefined: it is not a large collection. */
+  /** Undefined if the key doesn't hold a large collection. */
   #inFragments(key: Key, names: readonly Span[]): number | undefined {
     const head = headUnder(this.#store, key);
     if (head === undefined) return undefined;
@@ -106,13 +115,13 @@ export class Lengths {
     return length;
   }
 
-  /** What it takes to tell that the fragments are no more that a collection has had before. */
+  /** The cost of replicating the removal of the collection's existing fragments. */
   ofFragments(key: Key): number {
     const head = headUnder(this.#store, key);
     return head === undefined ? 0 : headerBytes * fragmentsOf(head);
   }
 
-  /** The value becomes so long; returns what the change takes on its way to the backups. */
+  /** Records the value's new length, and returns the cost of replicating the change. */
   change(key: Key, length: number): number {
     this.#keys.push(key);
     this.#lengths.push(length);
@@ -120,7 +129,7 @@ export class Lengths {
   }
 }
 
-/** Beside {@link headerBytes}. */
+/** An operation's cost in bytes, in addition to {@link headerBytes}. */
 export type Cost = (lengths: Lengths, operation: Operation) => number;
 
 const restoreWork = 32;
@@ -154,21 +163,21 @@ export const ofSet: Cost = (lengths, { keys, values, flags }) => {
   return lengths.change(keys[0]!, after) + ((flags & SetFlag.get) === 0 ? 0 : before);
 };
 
-/** What is there may stay. All members are looked at, which takes far longer than to copy them. */
+/** The existing value may stay. All members are validated, which takes far longer than copying them. */
 export const ofRestore: Cost = (lengths, { keys, values }) => {
   const { length } = values[0]!;
   const work = isDumpOfString(values[0]!) ? 0 : restoreWork * length;
   return work + lengths.change(keys[0]!, Math.max(lengths.of(keys[0]!), length));
 };
 
-/** With what an entry has beside value and tags. */
+/** Includes the entry's metadata as well as its value and tags. */
 export const ofPut: Cost = (lengths, { keys, values }) => {
   let length = headerBytes;
   for (const value of values) length += 1 + value.length;
   return lengths.change(keys[0]!, Math.max(lengths.of(keys[0]!), length));
 };
 
-/** An answer names each tag, and a dozen numbers. */
+/** The result includes each tag and about a dozen numbers. */
 export const ofFind: Cost = (lengths, { keys }) =>
   512 + Math.max(lengths.of(keys[0]!), Math.min(lengths.ofWhole(keys[0]!), storedBytesMax));
 
@@ -184,7 +193,7 @@ export const ofAppend: Cost = (lengths, { keys, values }) => {
 export const ofGetRange: Cost = (lengths, { keys, numbers }) => {
   const length = lengths.of(keys[0]!);
   const [first, last] = [numbers[0]!, numbers[1]!];
-  // From its end to a place counted from its beginning, a shorter value may have more.
+  // With a negative start and a non-negative end, a shorter value may return more bytes.
   if (first < 0 && last >= 0) return Math.min(length, -first, last + 1);
   const { from, to } = rangeOf(length, numbers);
   return to - from;
@@ -193,7 +202,7 @@ export const ofGetRange: Cost = (lengths, { keys, numbers }) => {
 export const ofSetRange: Cost = (lengths, { keys, values, numbers }) => {
   const end = numbers[0]! + values[0]!.length;
   const isRefused = values[0]!.length === 0 || end > valueSizeBytesMax;
-  // Of an entry with an extension, that stays in front.
+  // An entry's extension stays in front of the value and adds to its length.
   return isRefused
     ? 0
     : lengths.change(keys[0]!, Math.max(lengths.of(keys[0]!), end + lengths.ofFlagged(keys[0]!)));
@@ -216,7 +225,7 @@ export const ofCopy: Cost = (lengths, { keys }) => {
   );
 };
 
-/** What it takes beside so many bytes of members to lay them out in fragments, and perhaps to remove those again. */
+/** The overhead of splitting `sizeBytes` of members into fragments, and possibly removing those again. */
 function fragmented(sizeBytes: number): number {
   const { fragmentBytes, packedBytesMax } = fragmentation;
   return sizeBytes <= packedBytesMax ? 0 : 2 * headerBytes * Math.ceil(sizeBytes / fragmentBytes);
@@ -233,13 +242,13 @@ export const ofSetEach: Cost = (lengths, { keys, values }) => {
 export const ofSetAll: Cost = (lengths, { keys, values }) => {
   let sizeBytes = 0;
   for (const [i, key] of keys.entries()) {
-    // Nothing is set if one of them is there.
+    // Nothing is set if any of the keys exists.
     sizeBytes += headerBytes + lengths.change(key, Math.max(lengths.of(key), values[i]!.length));
   }
   return sizeBytes;
 };
 
-/** What reads collections answers with what it looks at, and for each name with some of that at most. */
+/** A read of a collection returns at most the bytes that it inspects, once for each name. */
 export const ofMembers: Cost = (lengths, { keys, values }) => {
   let sizeBytes = 0;
   for (const key of keys)
@@ -247,7 +256,7 @@ export const ofMembers: Cost = (lengths, { keys, values }) => {
   return repeated(sizeBytes, values.length);
 };
 
-/** A page of them. */
+/** One page of a member scan. */
 export const ofMemberPage: Cost = (lengths, { keys }) =>
   Math.min(lengths.ofWhole(keys[0]!), storedBytesMax + valueSizeBytesMax);
 
@@ -259,10 +268,10 @@ function repeated(sizeBytes: number, times: number): number {
   return sizeBytes + Math.min(repeatedBytes, answerBytesMax);
 }
 
-/** What changes collections may copy what it looks at, and answer with what it has taken out. */
+/** A change to a collection may copy the bytes that it inspects, and return the members that it removes. */
 export const ofMemberChange: Cost = (lengths, { keys, values }) => {
   let [sizeBytes, wholeBytes] = [0, 0];
-  // With lengths and a score, or a number that the operation makes.
+  // 16 bytes allow for length prefixes and a score, or for a number that the operation produces.
   for (const { length } of values) {
     sizeBytes += 16 + length;
     lengths.largestMemberBytes = Math.max(lengths.largestMemberBytes, length);
@@ -280,13 +289,13 @@ export const ofMemberChange: Cost = (lengths, { keys, values }) => {
   return changedBytes + fragmented(sizeBytes) + Math.min(wholeBytes, splitBytes);
 };
 
-/** Of the first of several sorted sets that is there. */
+/** Only the first existing sorted set is changed, so the cost is the maximum over the keys. */
 export const ofSortedPop: Cost = (lengths, operation) => {
   const costs = operation.keys.map((key) => ofMemberChange(lengths, { ...operation, keys: [key] }));
   return costs.reduce((most, cost) => Math.max(most, cost), 0);
 };
 
-/** What comes into a list, and what is laid out anew for it. */
+/** The elements added to a list, plus the fragments rewritten to hold them. */
 export const ofListChange: Cost = (lengths, { keys, values }) => {
   const addedBytes = values.reduce((sum, { length }) => sum + 16 + length, 0);
   const wholeBytes = lengths.ofWhole(keys[0]!) + addedBytes;
@@ -295,7 +304,7 @@ export const ofListChange: Cost = (lengths, { keys, values }) => {
   return 8 * headerBytes + 2 * changedBytes + fragmented(changedBytes);
 };
 
-/** What goes may be a member here and there, or many fragments. */
+/** The removal may affect scattered elements or many whole fragments. */
 export const ofListCut: Cost = (lengths, operation) => {
   const { keys, values, numbers } = operation;
   const removedMax = Math.min(Math.abs(numbers[0]!) || touchedMax, touchedMax);
@@ -303,7 +312,7 @@ export const ofListCut: Cost = (lengths, operation) => {
   return ofListChange(lengths, operation) + 2 * (headerBytes * changes + lengths.ofFragments(keys[0]!));
 };
 
-/** Of the first of several lists that is there; what is moved is one member. */
+/** Elements are taken from the first existing list. A move takes one element. */
 export const ofListTake: Cost = (lengths, operation) => {
   const [count = 1] = operation.numbers;
   let takenBytes = 0;
@@ -320,7 +329,7 @@ export const ofListTake: Cost = (lengths, operation) => {
 export const ofListFind: Cost = (lengths, { keys }) =>
   9 * Math.min(lengths.ofWhole(keys[0]!), answerMembersMax);
 
-/** Each field, of two bytes at least, gets six more. */
+/** Each field is at least two bytes long and gains a six-byte expiry. */
 export const ofFieldExpiry: Cost = (lengths, { keys, values }) => {
   const sizeBytes =
     headerBytes + 4 * Math.max(lengths.of(keys[0]!), Math.min(lengths.ofWhole(keys[0]!), storedBytesMax));
@@ -342,7 +351,7 @@ export const ofBitFieldsWritten: Cost = (lengths, { keys, values }) =>
   values.length * (headerBytes + keys[0]!.length) +
   lengths.ofGrowth(keys[0]!, Math.min(endOfWrites(values), valueSizeBytesMax));
 
-/** What is scanned counts as work. */
+/** Scanned bytes count as work. */
 export const ofBitScan: Cost = (lengths, { keys }) => Math.min(lengths.of(keys[0]!), scannedBytesMax);
 
 export const ofBitLogic: Cost = (lengths, { keys: [to, ...sources] }) => {
@@ -372,7 +381,10 @@ export const ofSketchUnion: Cost = (_, { keys }) => sketchWorkBytes * keys.lengt
 export const ofSketchMerge: Cost = (lengths, operation) =>
   ofSketchUnion(lengths, operation) + ofSketchChange(lengths, operation);
 
-/** It answers with the values at most, and changes them to numbers and arguments, a few times. */
+/**
+ * Assumes that a script returns at most its keys' values, and overwrites them a few times with numbers or its
+ * arguments.
+ */
 export const ofScript: Cost = (lengths, { keys, values }) => {
   const given = values.reduce((sum, { length }) => sum + headerBytes + length, numberBytesMax);
   let sizeBytes = 0;

@@ -1,4 +1,7 @@
-/** Carries out what a partition was given, one operation or a run of them, and says beforehand whether that is too much. */
+/**
+ * Executes a request (one operation or an atomic batch) on a partition, and checks beforehand whether it
+ * exceeds the limits.
+ */
 
 import { messageOf } from "../../base/errors.ts";
 import { payloadSizeBytesMax } from "../../peers/frames.ts";
@@ -14,25 +17,30 @@ import { headerBytes, Lengths } from "./cost.ts";
 import { table } from "./table.ts";
 
 const mib = 1024 * 1024;
-/** What a message may have beside a run's changes and results: its headers, a key and the context of a trace. */
+/**
+ * Space reserved in a message apart from a batch's changes and results: headers, a key and the trace context.
+ */
 const otherBytesMax = 192 * 1024;
 
-/** What one run may write and answer: 64 MiB, as far as a message between nodes can carry it. */
+/** The most that one atomic batch may write and return: 64 MiB, capped by the size of a peer message. */
 export const runSizeBytesMax: number = Math.min(64 * mib, payloadSizeBytesMax - otherBytesMax);
 
-/** A run takes a few microseconds for each of its operations, and nothing else goes on meanwhile: about 16 ms, more until the code is warm. */
+/**
+ * An atomic batch blocks the event loop for a few microseconds per operation: about 16 ms at this limit, and
+ * more before JIT warm-up.
+ */
 export const runOperationsMax = 4_096;
-/** So many fragments are removed in the time of one operation. */
+/** Removing this many fragments takes as long as one operation. */
 const fragmentsPerOperation = 8;
 const reserved: Failure = { failure: "ERR this key prefix is reserved for internal use" };
-/** So many of the others take as long as one sum of numbers with fractions. */
+/** One floating-point increment takes as long as this many other operations. */
 const operationsPerSum = 16;
 
 export function partsOf(request: Request): readonly Operation[] {
   return request.code === runCode ? request.parts : [request];
 }
 
-/** How the request is counted. */
+/** The kind that the request is counted as in metrics. */
 export function kindOf(request: Request): Kind {
   return request.code === runCode ? (request.kind ?? Kind.run) : (table[request.code]?.kind ?? Kind.run);
 }
@@ -49,7 +57,7 @@ export function mayAdd(request: Request): boolean {
   return table[request.code]?.may === "add";
 }
 
-/** Carries it out. Its result is valid until the next request; a run's is a list. */
+/** The result is valid until the next request. The result of an atomic batch is a list. */
 export function execute(space: Keyspace, request: Request): Result {
   return request.code === runCode ? executeRun(space, request) : executeOne(space, request);
 }
@@ -62,8 +70,8 @@ function executeOne(space: Keyspace, operation: Operation): Result {
 }
 
 /**
- * The result of each operation. One that fails changes nothing, and those after it are carried out, as in Redis; a `guard` that fails ends
- * the run, and so does a `limit` that is reached.
+ * Returns each operation's result. As in Redis, a failed operation changes nothing and later ones still
+ * execute. A failed `guard` or an exhausted `limit` ends the batch.
  */
 function executeRun(space: Keyspace, run: Run): Result[] {
   const results: Result[] = [];
@@ -83,7 +91,7 @@ function executeRun(space: Keyspace, run: Run): Result[] {
       result = { failure: `ERR ${messageOf(error)}` };
     }
     if (savepoint !== undefined && isOverLimit(result) && savepoint.rollBack()) return [0, result];
-    // What is only read stays where it is; the span that names it is used again.
+    // In a read-only batch the bytes don't move, so only the span, which is reused, must be copied.
     if (isStill && result instanceof Span) results.push(new Span().of(result.bytes, result.from, result.to));
     else results.push(kept(result));
     if (part.code === Code.guard && result !== 1) break;
@@ -94,11 +102,12 @@ function executeRun(space: Keyspace, run: Run): Result[] {
 }
 
 /**
- * Whether the request has no more than {@link runOperationsMax} operations, and writes and answers no more than
- * {@link runSizeBytesMax}: it can't end half-way, all its changes go to the backups as one write, and its results back in one answer.
+ * Whether the request has at most {@link runOperationsMax} operations, and writes and returns at most
+ * {@link runSizeBytesMax}. This is checked in advance because a request can't stop halfway, its changes are
+ * replicated as one write, and its results return in one reply.
  */
 export function fits(request: Request, store: PartitionStore, nowMs: number): boolean {
-  // Nearly always: one value in or out.
+  // The common case: one value is read or written.
   if (request.code !== runCode && request.keys.length <= 1) return true;
   const parts = partsOf(request);
   // One operation has the same limits whether it is local, routed or under a lock.
@@ -120,7 +129,7 @@ export function fits(request: Request, store: PartitionStore, nowMs: number): bo
   return costOf(parts, store, nowMs) <= runSizeBytesMax;
 }
 
-/** In bytes, at most; counted no further than {@link runSizeBytesMax}, and up to a limit. */
+/** An upper bound in bytes. Counting stops above {@link runSizeBytesMax} or at a `limit` operation. */
 export function costOf(parts: readonly Operation[], store: PartitionStore, nowMs: number): number {
   const lengths = new Lengths(store, nowMs);
   let sizeBytes = 0;

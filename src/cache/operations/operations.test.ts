@@ -182,7 +182,7 @@ describe("on keys", () => {
         operation(Code.guard, keys, { numbers }),
         operation(Code.set, [bytes("k")], { values: [bytes("2")], numbers: [0] }),
       );
-    // All was lost meanwhile, and the same versions came again.
+    // Simulates data loss, after which the same version numbers are reused.
     expect(guarded([...before.slice(0, 2), before[2]! + 1])).toEqual([0]);
     expect(guarded(before)).toEqual([1, OK]);
     expect(guarded(before)).toEqual([0]);
@@ -226,7 +226,7 @@ test("operations and results come back as they were written; bytes that end with
       fc.array(tie("result"), { maxLength: 4 }),
     ),
   }));
-  // What each kind is given, by the letters of its form.
+  // Generates each operation's arguments from the letters of its form.
   const given = fc.constantFrom(...Object.values(Code)).chain((code) => {
     const form = table[code]!.form;
     const count = (letter: string): number => [...form].filter((one) => one === letter).length;

@@ -1,4 +1,4 @@
-/** Every kind of operation: a new one is a row here and a function. */
+/** The definitions of all operations. To add one, add an entry here and the function that executes it. */
 import { Kind } from "../../telemetry/metrics/operations.ts";
 import { Code } from "../keyspace/operation.ts";
 import { getBitFields, setBitFields } from "./bitmaps/bit-fields.ts";
@@ -28,22 +28,28 @@ import * as sortedSets from "./types/sorted-sets.ts";
 import * as staging from "./types/staging.ts";
 import * as strings from "./types/strings.ts";
 
-/** What an operation may do to entries: nothing; change them, without needing memory for it; or whatever it likes. */
+/**
+ * What an operation may do to entries: only `read` them, change them without needing memory (`free`), or
+ * `add` data.
+ */
 type May = "read" | "free" | "add";
 
 export interface Row {
   readonly name: string;
   readonly may: May;
   /**
-   * What it is given beside its keys, in the order of the wire: `f` flags, as u8; `n` a number, as f64; `v` a value; `i` what `add` takes, as
-   * i64. The last letter holds for all that follow.
+   * The arguments after the keys, in wire order: `f` is the flags (u8), `n` a number (f64), `v` a value, and
+   * `i` the increment of `add` (i64). The last letter applies to all further arguments.
    */
   readonly form: string;
-  /** How it is counted. */
+  /** The kind that it is counted as in metrics. */
   readonly kind: Kind;
   readonly cost: cost.Cost;
   readonly execute: strings.Execute;
-  /** The feature level that brought it into runs; absent: every release knows it there. See `config/release.ts`. */
+  /**
+   * The feature level needed to use it in an atomic batch; absent if every release supports it. See
+   * `config/release.ts`.
+   */
   readonly level?: number;
 }
 
@@ -57,7 +63,7 @@ function row(
   return { may, form, kind, cost: of, execute };
 }
 
-/** Until all members know collections, there are none. */
+/** Collections are unavailable until all members support them. */
 export const collectionsLevel = 2;
 
 function ofCollection(
@@ -85,7 +91,10 @@ function withBitmaps(may: May, form: string, execute: strings.Execute, of: cost.
   return { ...row(may, form, execute, of), level: bitmapsLevel };
 }
 
-/** The first operation of a run, on which the partition or the run acts. */
+/**
+ * An operation that does nothing itself. It comes first in an atomic batch, and the partition or the batch
+ * executor acts on it.
+ */
 function marker(form: string): Omit<Row, "name"> {
   return { ...row("read", form, () => 1), level: transactionsLevel };
 }
@@ -119,7 +128,7 @@ const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
   size: row("read", "v", keys.size),
   script: row("add", "v", script, cost.ofScript),
   limit: row("read", "n", () => null),
-  // Alone these two have forms of their own, which are older.
+  // Outside a batch, these two have their own, older wire formats.
   compareAndSet: {
     ...row("add", "nv", strings.compareAndSet, cost.ofCompareAndSet, Kind.compareAndSet),
     level: 2,
@@ -200,7 +209,7 @@ const rows: Readonly<Record<keyof typeof Code, Omit<Row, "name">>> = {
   watch: { ...row("read", "", keys.watch, cost.ofKeys), level: transactionsLevel },
 };
 
-/** By code; undefined: a later release's, which never gets further than to its decoding. */
+/** Indexed by code. A missing code belongs to a later release, and is rejected during decoding. */
 export const table: readonly (Row | undefined)[] = Object.entries(Code).reduce<(Row | undefined)[]>(
   (all, [name, code]) => {
     all[code] = { name, ...rows[name as keyof typeof Code] };

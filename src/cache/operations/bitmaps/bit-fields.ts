@@ -6,14 +6,14 @@ import { valueSizeBytesMax } from "../../keyspace/limits.ts";
 import { stringTooLong, wrongType } from "../../keyspace/result.ts";
 import type { Execute } from "../types/strings.ts";
 
-/** The numbers of both are on the wire. */
+/** The values of both enums are sent over the wire. */
 export const Action = { get: 0, set: 1, increment: 2 } as const;
 export const Overflow = { wrap: 0, saturate: 1, fail: 2 } as const;
 
 export interface FieldAccess {
-  /** Of {@link Action}. */
+  /** An {@link Action}. */
   readonly action: number;
-  /** Of {@link Overflow}. */
+  /** An {@link Overflow}. */
   readonly overflow: number;
   readonly isSigned: boolean;
   readonly bits: number;
@@ -53,13 +53,16 @@ export function endOfWrites(values: readonly Span[]): number {
   return end;
 }
 
-/** Values: encoded accesses, all reads. The value of each field. */
+/** Values: encoded accesses, all reads. Returns the value of each field. */
 export const getBitFields: Execute = (space, { keys, values }) => {
   const draft = Draft.of(space, keys[0]!);
   return draft === undefined ? wrongType : values.map((value) => draft.read(decodeAccess(value)));
 };
 
-/** Values: encoded accesses. For each the field's value, which for a `set` is the old one; or null if it overflowed and failed. */
+/**
+ * Values: encoded accesses. Returns each field's value (the old one for a `set`), or null if it overflowed
+ * and failed.
+ */
 export const setBitFields: Execute = (space, { keys, values }) => {
   const draft = Draft.of(space, keys[0]!);
   if (draft === undefined) return wrongType;
@@ -109,7 +112,7 @@ class Draft {
   readonly #key: Key;
   /** Undefined: there is no entry. */
   readonly #length: number | undefined;
-  /** Bytes by their place. */
+  /** Changed bytes by offset. */
   readonly #changed = new Map<number, number>();
 
   /** Valid until the next look-up. Undefined: the key holds no plain string. */
@@ -156,7 +159,7 @@ class Draft {
     else if (added.length > 0) this.#space.set(this.#key, spanOf(added), 0);
   }
 
-  /** As one big-endian number, with zeros beyond the value. */
+  /** Reads the bytes as one big-endian number, with zeros beyond the end of the value. */
   #bytesIn(first: number, end: number): bigint {
     const storedEnd = Math.min(end, this.#length ?? 0);
     const stored = first < storedEnd ? this.#space.part(first, storedEnd).bytes : undefined;

@@ -13,7 +13,7 @@ export class BitCombination {
   readonly result: Buffer;
   readonly #logic: number;
 
-  /** `lengths`: of all sources, in bytes. */
+  /** `lengths` are the sizes of all sources, in bytes. */
   constructor(logic: number, lengths: readonly number[]) {
     this.#logic = logic;
     this.result = Buffer.alloc(lengths.reduce((a, b) => Math.max(a, b)));
@@ -26,7 +26,7 @@ export class BitCombination {
       );
   }
 
-  /** `part`: a source's bytes from `place` on, which is a multiple of 4. */
+  /** `part` holds a source's bytes starting at offset `place`, which is a multiple of 4. */
   add(part: Buffer, place: number): void {
     const target = this.result.subarray(place, place + part.length);
     const rest = part.length & ~3;
@@ -44,7 +44,10 @@ function combine(logic: number, to: Int32Array, from: Int32Array): void {
   else for (let i = 0; i < length; i++) to[i]! ^= from[i]!;
 }
 
-/** Keys: the destination, then the sources. Flags: a {@link Logic}. The length of the result; an empty one deletes the destination. */
+/**
+ * Keys: the destination, then the sources. Flags: a {@link Logic}. Returns the result's length. An empty
+ * result deletes the destination.
+ */
 export const combineBits: Execute = (space, { keys: [to, ...keys], flags }) => {
   const sources: Buffer[] = [];
   let sizeBytes = 0;

@@ -4,10 +4,16 @@ import type { Operation } from "../../keyspace/operation.ts";
 import { type Failure, limitPrefix, wrongType } from "../../keyspace/result.ts";
 import type { Execute } from "../types/strings.ts";
 
-/** `inBits`: the range is in bits, not bytes. Of {@link findBit} only: `one` is the bit to find, and without `hasEnd` zeros follow the value. */
+/**
+ * `inBits`: the range is in bits, not bytes. For {@link findBit} only: `one` searches for a set bit, and
+ * without `hasEnd` the value counts as padded with zeros.
+ */
 export const BitFlag = { inBits: 1, one: 2, hasEnd: 4 } as const;
 
-/** What one operation scans, in a few milliseconds. A command that needs more runs in chunks. */
+/**
+ * The most that one operation scans, which takes a few milliseconds. A command that needs more runs in
+ * chunks.
+ */
 export const scannedBytesMax = 1024 * 1024;
 export const scanTooLong: Failure = {
   failure: `${limitPrefix}at most ${scannedBytesMax} bytes of bitmaps can be read at a time`,
@@ -15,7 +21,7 @@ export const scanTooLong: Failure = {
 /** A search reads this much at a time, because it usually ends early. */
 const searchedBytes = 64 * 1024;
 
-/** In bits: the first one, and the one after the last. */
+/** A half-open range of bit offsets. */
 export type BitRange = readonly [first: number, end: number];
 
 /** Numbers: the first and the last byte or bit, from the end if negative. */
@@ -30,7 +36,7 @@ export function bitRangeOf(lengthBytes: number, { numbers, flags }: Operation): 
   return first < end ? [first * unit, end * unit] : [0, 0];
 }
 
-/** Numbers: as of {@link bitRangeOf}; {@link BitFlag}s. How many bits are set. */
+/** Numbers: see {@link bitRangeOf}. Flags: {@link BitFlag}. Returns the number of set bits. */
 export const countBits: Execute = (space, operation) => {
   if (!space.lookUp(operation.keys[0]!)) return 0;
   if (space.isOpaque) return wrongType;
@@ -65,7 +71,10 @@ function onesOf(word: number): number {
   return Math.imul((nibbles + (nibbles >>> 4)) & 0x0f0f_0f0f, 0x0101_0101) >>> 24;
 }
 
-/** Numbers: as of {@link bitRangeOf}; {@link BitFlag}s. The offset of the first such bit, or -1. */
+/**
+ * Numbers: see {@link bitRangeOf}. Flags: {@link BitFlag}. Returns the offset of the first matching bit, or
+ * -1.
+ */
 export const findBit: Execute = (space, operation) => {
   const bit = (operation.flags & BitFlag.one) === 0 ? 0 : 1;
   if (!space.lookUp(operation.keys[0]!)) return bit === 1 ? -1 : 0;

@@ -44,7 +44,7 @@ function fold(word: Word64): void {
   word.low ^= word.high >>> 15;
 }
 
-/** By the factor, modulo 2^64. */
+/** Multiplies by the Murmur constant, modulo 2^64. */
 function multiply(word: Word64): void {
   const { high, low } = word;
   // Both products are below 2^48, so they are exact.

@@ -78,7 +78,7 @@ function sigma(share: number): number {
   }
 }
 
-/** Corrects for the registers that are saturated; `share`: of the others. */
+/** Corrects for saturated registers. `share` is the fraction that isn't saturated. */
 function tau(share: number): number {
   if (share === 0 || share === 1) return 0;
   for (let [root, weight, sum] = [share, 0.5, 1 - share]; ; weight /= 2) {

@@ -1,4 +1,4 @@
-/** Operations on HyperLogLogs. Their results and failures are those of the Redis commands that they stand for. */
+/** Operations on HyperLogLogs. Results and failures match the corresponding Redis commands. */
 import { type Key, spanOf } from "../../../storage/span.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { type Failure, ok, wrongType } from "../../keyspace/result.ts";
@@ -38,7 +38,7 @@ export class Union {
   }
 }
 
-/** Value: updates, see `registers.ts`. 1 if the sketch is new or has changed, else 0. */
+/** Value: updates, see `registers.ts`. Returns 1 if the sketch is new or has changed, else 0. */
 export const sketchAdd: Execute = (space, { keys, values }) => {
   const updates = values[0]!.buffer;
   const before = sketchUnder(space, keys[0]!);
@@ -68,7 +68,7 @@ export const sketchCount: Execute = (space, { keys }) => {
   const cardinality = estimate(union.registers);
   const bytes = Buffer.allocUnsafe(headerBytes - cardinalityAt);
   bytes.writeBigInt64LE(cardinality);
-  // It sends no keyspace notification.
+  // Caching the cardinality sends no keyspace notification.
   space.by = undefined;
   space.patch(keys[0]!, cardinalityAt, bytes.length, spanOf(bytes));
   return cardinality;
@@ -80,7 +80,7 @@ export const sketchUnion: Execute = (space, { keys }) => {
   return union instanceof Union ? spanOf(union.encode()) : union;
 };
 
-/** Stores the union of all keys under the first. Values: further sketches. OK. */
+/** Stores the union of all keys at the first. Values: further sketches. Returns OK. */
 export const sketchMerge: Execute = (space, { keys, values }) => {
   const union = unionOf(space, keys);
   if (!(union instanceof Union)) return union;
@@ -101,7 +101,10 @@ function unionOf(space: Keyspace, keys: readonly Key[]): Union | Failure {
   return union;
 }
 
-/** Valid until the next change; undefined if there is none. Of an overlong value, only enough to see that it is corrupt. */
+/**
+ * The sketch at the key, valid until the next change; undefined if there is none. An overlong value is read
+ * only far enough to show that it is corrupt.
+ */
 function sketchUnder(space: Keyspace, key: Key): Buffer | Failure | undefined {
   if (!space.lookUp(key)) return undefined;
   if (space.isOpaque) return wrongType;

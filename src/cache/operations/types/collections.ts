@@ -1,4 +1,4 @@
-/** What hashes, sets, sorted sets and lists have in common. `flags` of these operations are the `Type` that there must be. */
+/** Operations shared by hashes, sets, sorted sets and lists. Their `flags` hold the expected `Type`. */
 import { Type } from "../../../storage/extension.ts";
 import { type Key, Span, spanOf } from "../../../storage/span.ts";
 import { Fragment, fragmentation } from "../../keyspace/fragments.ts";
@@ -26,8 +26,8 @@ const nothing: Span = new Span();
 const changed = new Span();
 
 /**
- * The collection under the key, until the next look-up or a change; empty if there is none. Undefined: it is of another type. Of a large one (`Keyspace.isLarge`) it
- * is only the head.
+ * The packed collection at the key, valid until the next lookup or change. Empty if the key is missing, and
+ * undefined if it has another type. For a large collection (`Keyspace.isLarge`), this is only the head.
  */
 export function collectionOf(space: Keyspace, key: Key, type: number): Span | undefined {
   const value = space.read(key);
@@ -36,13 +36,16 @@ export function collectionOf(space: Keyspace, key: Key, type: number): Span | un
   return space.isTimed ? liveFieldsOf(value, space.nowMs) : value;
 }
 
-/** The same, but of a large one the fragment in which a member of that name is, if it is anywhere. */
+/** Like {@link collectionOf}, but for a large collection returns the fragment that would hold `name`. */
 export function collectionWith(space: Keyspace, key: Key, type: number, name: Span): Span | undefined {
   const found = collectionOf(space, key, type);
   return found !== undefined && space.isLarge ? Large.of(space, key, type, found).with(name) : found;
 }
 
-/** Gives the key these members and no others, as `cache/keyspace/packed.ts` has them; there is one at least. An expiry that is over deletes. */
+/**
+ * Replaces the key's value with these packed members, of which there must be at least one. An expiry in the
+ * past deletes the key.
+ */
 export function storeCollection(
   space: Keyspace,
   key: Key,
@@ -50,7 +53,7 @@ export function storeCollection(
   members: Span,
   endsAtMs = 0,
 ): Failure | undefined {
-  // A list isn't hashed: a large one takes no longer than others of that size.
+  // List elements aren't hashed, so a large list takes no longer to store than any value of that size.
   const refusal =
     type === Type.list && members.length <= valueSizeBytesMax ? undefined : storeRefusal(type, members);
   if (refusal !== undefined) return refusal;
@@ -60,7 +63,10 @@ export function storeCollection(
   return undefined;
 }
 
-/** Changes the collection that {@link collectionOf} has found; without members it is removed. What is too large stays as it was. */
+/**
+ * Applies an edit to the collection returned by {@link collectionOf}, and removes it if it becomes empty. If
+ * it would be too large, returns a failure and changes nothing.
+ */
 export function change(
   space: Keyspace,
   key: Key,
@@ -69,11 +75,11 @@ export function change(
   edit: Edit,
 ): Failure | undefined {
   const { bytes, size, place, removed, lengthAfter } = edit;
-  // Of a fragment whoever has named it has made sure of that.
+  // For a fragment, the caller has already checked the size.
   if (key instanceof Fragment) key.grownBytes += lengthAfter - before.length;
   else if (lengthAfter > fragmentation.packedBytesMax) {
     const entry = space.peek(key);
-    // What has been imported with more than that stays one entry.
+    // A collection that was imported with an extension stays a single entry.
     if ((entry?.extensionBytes ?? 0) === 0) {
       const whole = spanOf(edit.whole);
       const refusal = size > storedBytesMax ? storeRefusal(type, whole) : undefined;
@@ -88,20 +94,19 @@ export function change(
   return undefined;
 }
 
-/** All members, as `cache/keyspace/packed.ts` has them; empty if there are none. */
+/** Returns all members, packed; empty if the key is missing. */
 export const members: Execute = (space, { keys, flags }) => {
   const found = collectionOf(space, keys[0]!, flags);
   return found === undefined ? wrongType : wholeOf(space, keys[0]!, flags, found);
 };
 
-/** How many members there are. */
 export const countMembers: Execute = (space, { keys, flags }) => {
   const found = collectionOf(space, keys[0]!, flags);
   if (found === undefined) return wrongType;
   return space.isLarge ? Large.of(space, keys[0]!, flags, found).head.count : countOf(flags, found);
 };
 
-/** Values: names. Of each 1 if there is such a member, else 0. */
+/** Values: names. Returns 1 for each one that is a member, else 0. */
 export const hasMembers: Execute = (space, operation) => {
   const { keys, values, flags } = operation;
   const found = collectionOf(space, keys[0]!, flags);
@@ -118,7 +123,7 @@ export const hasMembers: Execute = (space, operation) => {
   return names.eachOf(results);
 };
 
-/** Values: names. How many of them were members; they are none any more. */
+/** Values: names. Returns the number of members removed. */
 export const removeMembers: Execute = (space, operation) => {
   const { keys, values, flags } = operation;
   const found = collectionOf(space, keys[0]!, flags);

@@ -11,9 +11,9 @@ export type Combination = (typeof Combination)[keyof typeof Combination];
 export const Aggregate = { sum: 0, min: 1, max: 2 } as const;
 export type Aggregate = (typeof Aggregate)[keyof typeof Aggregate];
 
-/** Of all that are combined, together. */
+/** Limits the total size of the inputs. */
 export const combinedBytesMax = 4 * 1024 * 1024;
-/** It takes up to a microsecond for each of their members, and nothing else goes on meanwhile. */
+/** Limits the total members of the inputs. Each blocks the event loop for up to a microsecond. */
 export const combinedMembersMax = 32_768;
 
 const edit = new Edit();
@@ -21,9 +21,9 @@ const edit = new Edit();
 export interface Combined {
   /** `Type.set` or `Type.sortedSet`: the scores of a set's members are 1. */
   readonly type: number;
-  /** As `cache/keyspace/packed.ts` has them; empty if there is none. */
+  /** The packed members; empty if the key is missing. */
   readonly members: Span;
-  /** By which its scores are multiplied. */
+  /** The multiplier for this input's scores. */
   readonly weight: number;
 }
 
@@ -37,7 +37,7 @@ export function mayCombine(inputs: readonly Combined[]): boolean {
   return count <= combinedMembersMax;
 }
 
-/** The members of the result, as `cache/keyspace/packed.ts` has them: a sorted set if `aggregate` is given, else a set. */
+/** Returns the packed result: a sorted set if `aggregate` is given, else a set. */
 export function combine(
   kind: Combination,
   inputs: readonly Combined[],
@@ -52,7 +52,7 @@ export function combine(
   }
   const names = new Names(spans, seed);
   const scores = new Float64Array(spans.length);
-  /** In how many of the inputs each is. */
+  /** The number of inputs that contain each name. */
   const counts = new Uint32Array(spans.length);
   for (const { type, members, weight } of aggregate === undefined ? inputs : smallestFirst(inputs)) {
     const all = new Members(type, members);

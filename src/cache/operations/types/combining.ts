@@ -19,13 +19,15 @@ import {
 import { Large, wholeOf } from "./large.ts";
 import type { Execute } from "./strings.ts";
 
-/** How it is said: a {@link Combination}, and for sorted sets an {@link Aggregate} and 1, times this. */
+/**
+ * The flags are a {@link Combination}, plus, for sorted sets, this constant times ({@link Aggregate} + 1).
+ */
 export const aggregateFlag = 4;
 
-/** Numbers: for sorted sets a weight for each key. The members of what comes out, as `cache/keyspace/packed.ts` has them. */
+/** Numbers: a weight per key, for sorted sets. Returns the packed members of the result. */
 export const combineSets: Execute = (space, operation) => combinedOf(space, operation, operation.keys);
 
-/** The same, but the first key is given what comes out, whatever it had. How many members that has. */
+/** Like {@link combineSets}, but overwrites the first key with the result. Returns its member count. */
 export const storeCombined: Execute = (space, operation) => {
   const result = combinedOf(space, operation, operation.keys.slice(1));
   return result instanceof Span ? storeMembers(space, operation.keys[0]!, typeOf(operation), result) : result;
@@ -49,7 +51,7 @@ function combinedOf(space: Keyspace, { flags, numbers }: Operation, keys: readon
     const isSet = type === Type.set || (type === Type.sortedSet && flags >= aggregateFlag);
     if (found !== null && !isSet) return wrongType;
     if (space.isLarge && Large.of(space, key, type, found!).head.count > combinedMembersMax) return tooMany;
-    // The next look-up names another place.
+    // The next lookup reuses the span, so a new one is made below.
     const whole =
       found === null ? new Span() : wholeOf(space, key, type, found, combinedBytesMax - sizeBytes);
     if (!(whole instanceof Span)) return whole;
@@ -64,7 +66,7 @@ function combinedOf(space: Keyspace, { flags, numbers }: Operation, keys: readon
   return spanOf(combine(kind, inputs, space.store.seed, aggregate));
 }
 
-/** Gives the key these members and no others; how many there are. */
+/** Replaces the key's value with these members, and returns their count. */
 export function storeMembers(space: Keyspace, key: Key, type: Type, members: Span): Result {
   if (members.length === 0) {
     space.delete(key);

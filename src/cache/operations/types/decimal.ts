@@ -1,21 +1,22 @@
 /**
- * Sums of numbers with fractions, as INCRBYFLOAT of Redis makes them: both become binary numbers with 64 digits (the `long double`
- * of x86), and the sum is written with 17 places. So 0.1 + 3000 is 3000.10000000000000009.
+ * Floating-point addition that matches Redis's INCRBYFLOAT: both operands are rounded to a 64-bit mantissa
+ * (the x86 `long double`), and the sum is printed with 17 decimal places. So 0.1 + 3000 is
+ * 3000.10000000000000009.
  */
 
 const mantissaBits = 64;
-/** Places behind the point that are written. */
+/** Decimal places in the output. */
 const places = 17n;
-/** Of the largest number, as a power of two. */
+/** The binary exponent of the largest number. */
 const exponentMax = 16_384;
-/** What is longer counts as no number, as with Redis. */
+/** As in Redis, longer strings aren't valid numbers. */
 export const decimalBytesMax: number = 5 * 1024;
-/** Half of the smallest number, as a power of two: what is smaller would be 0. */
+/** The binary exponent of half the smallest number. Anything smaller would round to 0. */
 const exponentMin = -16_446;
-/** Beyond this power of ten, in either direction, there is no such number. */
+/** Decimal exponents beyond this, in either direction, are out of range. */
 const powerMax = 4_951;
 
-/** Undefined if one of them isn't a number, or is out of range; `infinite` if the sum is too large. */
+/** Returns undefined if an operand is invalid or out of range, and `infinite` if the sum overflows. */
 export function addDecimals(one: string, other: string): string | "infinite" | undefined {
   const a = parse(one);
   const b = parse(other);
@@ -49,11 +50,11 @@ function parse(text: string): Binary | "infinite" | undefined {
   return isInRange ? number : undefined;
 }
 
-/** The nearest such number to `dividend` / `divisor` × 2^`exponent`; of two that are as near, the even one. */
+/** Rounds `dividend` / `divisor` × 2^`exponent` to a 64-bit mantissa, with ties to even. */
 function rounded(dividend: bigint, divisor: bigint, exponent: number): Binary | "infinite" {
   if (dividend === 0n) return { digits: 0n, exponent: 0 };
   const size = dividend < 0n ? -dividend : dividend;
-  // Two more binary digits than are kept, at least; what is left behind them only matters as being there or not.
+  // Compute at least two guard bits; the remainder becomes a sticky bit.
   const shift = mantissaBits + 2 + bitsOf(divisor) - bitsOf(size);
   const [over, under] = shift > 0 ? [size << BigInt(shift), divisor] : [size, divisor << BigInt(-shift)];
   const quotient = (over / under) * 2n + (over % under === 0n ? 0n : 1n);
@@ -64,7 +65,7 @@ function rounded(dividend: bigint, divisor: bigint, exponent: number): Binary | 
   return { digits: dividend < 0n ? -digits : digits, exponent: lowest };
 }
 
-/** `value` / 2^`bits`, to the nearest; of two, the even one. */
+/** `value` / 2^`bits`, rounded to nearest with ties to even. */
 function halved(value: bigint, bits: number): bigint {
   const unit = 1n << BigInt(bits);
   const whole = value >> BigInt(bits);

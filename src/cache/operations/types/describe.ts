@@ -33,7 +33,10 @@ export type Description = readonly [
 
 const damaged: Failure = { failure: "The value is damaged: it cannot be decompressed." };
 
-/** Numbers: how many bytes of a string to return; the {@link State}s to find, absent: fresh. Null, or a {@link Description}. */
+/**
+ * Numbers: how many bytes of a string to return, and the {@link State}s to find (default: fresh). Returns a
+ * {@link Description} or null.
+ */
 export const describe: Execute = (space, { keys, numbers }) => {
   const [valueBytes, states] = numbers as readonly [number, number?];
   const entry = space.peekAny(keys[0]!);

@@ -53,7 +53,7 @@ test("fields keep their expiries, and what has expired meanwhile isn't restored"
   expect(pair.one(Code.hashExpiry, ["copy"], { flags: 1, values: all("a", "b") })).toEqual([-2, -1]);
 });
 
-/** With a right checksum: whoever can write may know how to make one. */
+/** Sets a valid checksum, which any client could compute. */
 function sealed(payload: Buffer): Buffer {
   const copy = Buffer.from(payload);
   copy.writeUInt32BE(crc32(copy.subarray(4)), 0);

@@ -1,9 +1,12 @@
 /**
- * DUMP and RESTORE: a value as bytes that clients keep. The form is this project's own. Integers are big-endian:
+ * DUMP and RESTORE. The payload format is specific to ringcache. Integers are big-endian:
  *
- * u32 checksum of what follows (CRC-32) | u8 {@link version} | u8 type, see `Type` | a string's bytes, or members as `cache/keyspace/packed.ts` and `cache/keyspace/timed-hash.ts` have them
+ * - u32 CRC-32 of the rest
+ * - u8 {@link version}
+ * - u8 type, see `Type`
+ * - a string's bytes, or members encoded as in `cache/keyspace/packed.ts` or `cache/keyspace/timed-hash.ts`
  *
- * Whoever can write may have made the bytes, so nothing in them is taken for granted.
+ * Any client with write access can forge a payload, so it is fully validated.
  */
 
 import { crc32 } from "node:zlib";
@@ -23,17 +26,16 @@ import type { Execute } from "./strings.ts";
 
 const version = 1;
 const checksumBytes = 4;
-/** In front of the value. */
 const headerBytes = checksumBytes + 2;
 
 const wrongPayload: Failure = { failure: "ERR DUMP payload version or checksum are wrong" };
 export const wrongFormat: Failure = { failure: "ERR Bad data format" };
 const isBusy: Failure = { failure: "BUSYKEY Target key name already exists." };
 
-/** Of a value that is restored: to look at all of them takes some 30 ms. */
+/** Validating this many members takes about 30 ms. */
 export const restoredMembersMax = 65_536;
 
-/** Null, or the bytes. */
+/** Returns the payload, or null if the key is missing. */
 export const dump: Execute = (space, { keys }) => {
   const found = space.read(keys[0]!);
   if (found === null) return null;
@@ -49,7 +51,10 @@ export const dump: Execute = (space, { keys }) => {
   return spanOf(bytes);
 };
 
-/** Value: what {@link dump} has made; number: an expiry, see `cache/keyspace/expiry.ts`; flags: {@link replaces}. OK. */
+/**
+ * Value: a payload from {@link dump}. Number: an expiry, see `cache/keyspace/expiry.ts`. Flags:
+ * {@link replaces}. Returns OK.
+ */
 export const restore: Execute = (space, { keys, values, numbers, flags }) => {
   const [key] = keys as readonly [(typeof keys)[0]];
   if (flags !== replaces && space.peek(key) !== undefined) return isBusy;
@@ -99,7 +104,10 @@ export function isDumpOfString({ buffer }: Span): boolean {
   return buffer[checksumBytes + 1] === Type.string;
 }
 
-/** Whether those are members as operations on that type leave them: whole, each once but in a list, those of a sorted set in their order. */
+/**
+ * Whether the members are valid for the type: not truncated, unique except in a list, and ordered in a sorted
+ * set.
+ */
 function isWellFormed(space: Keyspace, type: number, body: Span): boolean | "too many" {
   const isHash = type === Type.hash || type === timedHash;
   if (!isHash && type !== Type.set && type !== Type.sortedSet && type !== Type.list) return false;

@@ -27,7 +27,7 @@ beforeEach(() => {
   lsn = 0;
 });
 
-/** Carries it out, and sees to it that a copy has the same afterwards. */
+/** Executes the operation, replicates its effects, and checks that the replica matches. */
 function run(request: Operation): Result {
   space.begin(nowMs, lsn + 1, true, true);
   const result = kept(execute(space, request));

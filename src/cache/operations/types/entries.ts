@@ -1,4 +1,4 @@
-/** Operations on entries with all that they have beyond a value: the library's way in, and that of imports. */
+/** Operations on entries with their full metadata, used by the library and by imports. */
 import { mutants } from "../../../base/mutants.ts";
 import {
   type Extension,
@@ -35,36 +35,45 @@ import { Large } from "./large.ts";
 import { land, type Token } from "./load-completion.ts";
 import type { Execute } from "./strings.ts";
 
-/** Grows with every change of a key, over losses and failovers too. */
+/** Increases with every change of a key, even across data loss and failovers. */
 export interface Version {
-  /** The epoch since which nothing that was acknowledged was lost. */
+  /** The epoch since which no acknowledged write was lost. */
   readonly since: number;
   readonly lsn: number;
-  /** Its life has ended since: that changes it, too. */
+  /** Whether the entry is stale. Becoming stale counts as a change of version. */
   readonly isStale?: boolean;
 }
 
-/** What an entry is to have. All times in milliseconds; 0: none. */
+/** Options for storing an entry. All times are in milliseconds, and 0 means none. */
 export interface Put extends Partial<Pick<Extension, "staleMs" | "idleMs" | "plainBytes">> {
   /** See `cache/keyspace/expiry.ts`. */
   readonly expiry?: number;
   /** `serializer`, `compression`, `pinned` and `nothing` of {@link Flag}. */
   readonly flags?: number;
   readonly tags?: readonly Uint8Array[];
-  /** Only if there is none, one, one of that version, or one with that value; with `value` undefined, none. */
+  /**
+   * Stores only if the key is absent, is present, has this version or has this value. An undefined `value`
+   * means absent.
+   */
   readonly if?: "absent" | "present" | Version | { readonly value: Uint8Array | undefined };
-  /** It was made for everybody who waits for it, and counts only if nothing has overtaken it: see `loads.ts`. */
+  /**
+   * Completes a single-flight load. The value is passed to the waiters, and stored unless the key was written
+   * or invalidated meanwhile: see `loads.ts`.
+   */
   readonly token?: Token;
-  /** It is to be known how old its value is. */
+  /** Records when the value was stored, so that readers can tell its age. */
   readonly isDated?: boolean;
-  /** It is never evicted, and counts against the exempt share. Ignored below feature level {@link exemptLevel}. */
+  /**
+   * The entry is never evicted, and counts against the exempt share. Ignored below feature level
+   * {@link exemptLevel}.
+   */
   readonly isExempt?: boolean;
 }
 
 /** The feature level from which every member knows `Flag.exempt` and the messages about the exempt share. */
 export const exemptLevel = 4;
 
-/** Whether the entry is to have anything that only {@link put} can give it. */
+/** Whether the options need {@link put} rather than a plain set. */
 export function hasMore({ flags = 0, idleMs = 0, staleMs = 0, tags = [], isExempt }: Put): boolean {
   return flags !== 0 || idleMs !== 0 || staleMs !== 0 || tags.length > 0 || isExempt === true;
 }
@@ -76,7 +85,7 @@ const PutFlag = {
   ofToken: 8,
   dated: 16,
   ifStale: 32,
-  /** The value that there must be is in front of the tags. */
+  /** The expected value precedes the tags. */
   ifValue: 64,
   exempt: 128,
 } as const;
@@ -123,13 +132,16 @@ function putFlags({ if: condition, token, isDated }: Put): number {
   return (condition === "absent" ? PutFlag.ifAbsent : PutFlag.ifPresent) | dated;
 }
 
-/** The result of {@link put}: whether it was stored, and the version of what is there then, 0 and 0 if nothing is. */
+/**
+ * Decodes the result of {@link put}: whether the value was stored, and the key's version afterwards (zeros if
+ * it is missing).
+ */
 export function storedOf(result: Result): Version & { readonly stored: boolean } {
   const [stored, since, lsn] = result as readonly [number, number, number];
   return { stored: stored === 1, since, lsn };
 }
 
-/** See {@link Put}, which {@link putOf} makes an operation of. */
+/** Executes an operation built by {@link putOf}. See {@link Put} for the options. */
 export const put: Execute = (space, { keys, values, numbers, flags }) => {
   const key = keys[0]!;
   const value = values[0]!;
@@ -175,7 +187,7 @@ function storedFlags(given: number, putFlags: number): number {
   return ((given & givenFlags) | ((putFlags & PutFlag.exempt) === 0 ? 0 : Flag.exempt)) >>> 0;
 }
 
-/** Whether the condition in the flags holds for what there is. `lsn`: of the version that it names. */
+/** Whether the existing entry meets the condition in `flags`. `lsn` is that of the expected version. */
 function holds(before: Entry | undefined, flags: number, expected: Span | undefined, lsn: number): boolean {
   if (expected !== undefined) return before?.holds(expected.buffer) === true;
   if ((flags & PutFlag.ifVersion) === 0) return (before === undefined) === ((flags & PutFlag.ifAbsent) !== 0);
@@ -196,7 +208,7 @@ function store(
 ): void {
   const { staleMs, idleMs, plainBytes, tags } = given;
   if (isTimed(flags)) {
-    // It has the expiry of its key within itself, and nothing else in front.
+    // A hash with field expiry embeds its key's expiry and has no extension.
     const timed = withKeyExpiry(spanOf(value), lifeEndsAtMs);
     space.setFlagged(key, timed.value, timed.endsAtMs);
     return;
@@ -229,38 +241,44 @@ export function wasRemoved(result: Result): boolean {
   return (result as readonly Result[])[1] === 1;
 }
 
-/** What {@link find} finds, with what it has. */
+/** An entry and its metadata, as returned by {@link find}. */
 export interface Found {
-  /** As it was stored: see `flags`. */
+  /** The stored bytes; `flags` says how they are encoded. */
   readonly value: Buffer;
   /** `serializer`, `compression`, `pinned` and `nothing` of {@link Flag}. */
   readonly flags: number;
   readonly version: Version;
   readonly isStale: boolean;
-  /** How long it lives yet, in milliseconds; 0 for ever. Of a stale one: how long it is kept. */
+  /** The remaining TTL, or 0 if there is no expiry. For a stale entry, the time until it is removed. */
   readonly ttlMs: number;
-  /** How long ago its value was stored, in milliseconds; undefined if it has nothing beyond its value. */
+  /** The time since the value was stored; undefined if the entry has no metadata. */
   readonly ageMs: number | undefined;
   readonly plainBytes: number;
   readonly tags: readonly Buffer[];
-  /** How long it lives yet however often it is used, in milliseconds; 0 for ever. */
+  /** The time until the absolute expiry, which sliding expiry can't extend; 0 if there is none. */
   readonly lifeMs: number;
   readonly idleMs: number;
   readonly staleMs: number;
-  /** It was stored with {@link Put.isExempt}. */
+  /** Whether the entry was stored with {@link Put.isExempt}. */
   readonly isExempt?: boolean;
-  /** By which a reader that keeps a copy will be told to drop it: see `cache/near/`. Undefined: it may not keep one. */
+  /**
+   * The number by which invalidations refer to the reader's near-cache entry: see `cache/near/`. Undefined if
+   * the reader may not cache it.
+   */
   readonly place?: number | undefined;
 }
 
-/** Null, or all that there is to know of the entry, stale ones and those that stand for nothing included: {@link foundOf} reads it. */
+/**
+ * Returns the entry with all its metadata, or null. Includes stale and negative entries. {@link foundOf}
+ * decodes the result.
+ */
 export const find: Execute = (space, { keys }) => {
   const entry = space.find(keys[0]!);
   if (entry === undefined) return null;
   return resultOf(space, isLarge(entry.flags) ? asOne(space, keys[0]!, entry) : entry);
 };
 
-/** A large collection as it would be in one entry, if that may be so large; else only its head. */
+/** Packs a large collection into a single entry. Returns just the head if it is too large. */
 function asOne(space: Keyspace, key: Operation["keys"][0], head: Entry): Entry {
   const { type, endsAtMs, version } = head;
   const large = Large.of(space, key, type, spanOf(head.stored));
@@ -277,14 +295,17 @@ function asOne(space: Keyspace, key: Operation["keys"][0], head: Entry): Entry {
   });
 }
 
-/** As {@link find}, for a reader that is going to keep a copy of what it finds. Null also if there is only a stale one, or one that stands for nothing. */
+/**
+ * Like {@link find}, for a reader that will keep the result in its near cache. Returns null for stale and
+ * negative entries.
+ */
 export const nearFind: Execute = (space, { keys, numbers }) => {
   const entry = space.find(keys[0]!);
   if (entry === undefined || entry.isStale || (entry.flags & Flag.nothing) !== 0) return null;
   return resultOf(space, entry, space.readers?.register(numbers[0]!, keys[0]!));
 };
 
-/** `place`: see {@link Found}; -1: it may not be kept. */
+/** For `place`, see {@link Found}; -1 means that the entry may not be cached. */
 export function resultOf(space: Keyspace, entry: Entry, place = -1): Result {
   const { extension, endsAtMs, expiresAtMs, writtenAt, isStale } = entry;
   const { storedAtMs, staleMs, idleMs, plainBytes, tags } = extension;
@@ -305,12 +326,12 @@ export function resultOf(space: Keyspace, entry: Entry, place = -1): Result {
   ];
 }
 
-/** As {@link find}, of what somebody has just made. */
+/** A result in the format of {@link find}, for a value that was just loaded. */
 function foundResult(value: Span, flags: number, plainBytes: number): Result {
   return [value, flags, 0, 0, 0, 0, 0, plainBytes, [], 0, 0, 0];
 }
 
-/** Its bytes are valid as long as the result's. */
+/** Decodes the result of {@link find}. The bytes are valid only as long as the result's. */
 export function foundOf(result: Result): Found | undefined {
   if (result === null) return undefined;
   const [value, flags, since, lsn, isStale, ttlMs, ageMs, plainBytes, tags, lifeMs, idleMs, staleMs, place] =
@@ -337,7 +358,10 @@ export function copyOfFound(found: Found): Found {
   return { ...found, value: Buffer.from(found.value), tags: found.tags.map((tag) => Buffer.from(tag)) };
 }
 
-/** Ends the entry's life now: it is kept as a stale one if it was stored to be, and else removed. 1 if there was one, else 0. */
+/**
+ * Expires the entry now. It stays as stale if it has a stale period, and is removed otherwise. Returns 1 if
+ * it existed, else 0.
+ */
 export const outdate: Execute = (space, { keys }) => {
   const entry = space.peek(keys[0]!);
   space.flights.removed(nameOf(keys[0]!));

@@ -13,14 +13,17 @@ import { hashExpire, persists } from "./field-expiry.ts";
 import { hashGetEach, setFields } from "./hashes.ts";
 import type { Execute } from "./strings.ts";
 
-/** Of {@link hashSetExpire}. The conditions are about all fields. */
+/** Flags of {@link hashSetExpire}. The conditions apply to all fields together. */
 export const FieldFlag = { ifNone: 1, ifAll: 2, keepExpiry: 4 } as const;
 
-/** Values: fields. The value of each, or null. They are removed. */
+/** Values: fields. Removes them and returns the value of each, or null. */
 export const hashGetDelete: Execute = (space, { keys, values }) =>
   getThen(space, keys[0]!, values, true, (found) => remove(space, keys[0]!, found));
 
-/** Values: fields; number: their expiry, see `cache/keyspace/expiry.ts`; flags: 0 or {@link persists}. The value of each, or null. */
+/**
+ * Values: fields. Number: their expiry, see `cache/keyspace/expiry.ts`. Flags: 0 or {@link persists}. Returns
+ * the value of each, or null.
+ */
 export const hashGetExpire: Execute = (space, { keys, values, numbers, flags }) => {
   const expiry = numbers[0]!;
   const isRemoved = flags !== persists && isOver(space, expiry);
@@ -29,7 +32,10 @@ export const hashGetExpire: Execute = (space, { keys, values, numbers, flags }) 
   );
 };
 
-/** Values: fields, each followed by its value; number: their expiry, 0 for none; {@link FieldFlag}s. 1, or 0 if the condition doesn't hold. */
+/**
+ * Values: field-value pairs. Number: their expiry, 0 for none. Flags: {@link FieldFlag}. Returns 1, or 0 if
+ * the condition isn't met.
+ */
 export const hashSetExpire: Execute = (space, operation) => {
   const { keys, values, numbers, flags } = operation;
   const [key, expiry] = [keys[0]!, numbers[0]!];

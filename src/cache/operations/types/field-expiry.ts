@@ -1,4 +1,4 @@
-/** Fields of hashes that expire: giving them an expiry, and changing such hashes. */
+/** Hash field expiry: setting and reading it, and changing hashes that use it. */
 import { Type } from "../../../storage/extension.ts";
 import { type Key, Span, spanOf } from "../../../storage/span.ts";
 import { expiryAt, ttlMsAt } from "../../keyspace/expiry.ts";
@@ -11,10 +11,10 @@ import { asTime, ExpireFlag } from "./keys.ts";
 import { Large, readEach, touchedMax, wholeOf } from "./large.ts";
 import type { Execute } from "./strings.ts";
 
-/** Of {@link hashExpire}: from now on the fields don't expire. */
+/** Flag of {@link hashExpire} that removes the fields' expiry. */
 export const persists = 16;
 
-/** What is answered for each field. */
+/** Per-field result codes. */
 const noField = -2;
 const noExpiry = -1;
 const refused = 0;
@@ -22,15 +22,18 @@ const done = 1;
 const removed = 2;
 
 /**
- * Values: fields; number: their expiry, see `cache/keyspace/expiry.ts`; flags: {@link ExpireFlag}s, or {@link persists}. For each field -2 if there is none, 0 if a condition wasn't met, 1 if it has the expiry
- * now, 2 if it has expired at once. With {@link persists} -2, -1 if it didn't expire, else 1.
+ * Values: fields. Number: their expiry, see `cache/keyspace/expiry.ts`. Flags: {@link ExpireFlag} or
+ * {@link persists}.
+ *
+ * Returns, per field, -2 if it is missing, 0 if a condition wasn't met, 1 if the expiry was set, or 2 if it
+ * expired immediately. With {@link persists}: -2 if it is missing, -1 if it had no expiry, else 1.
  */
 export const hashExpire: Execute = (space, operation) => {
   const { keys, values, numbers, flags } = operation;
   const value = space.read(keys[0]!);
   if (value === null) return values.map(() => noField);
   if (space.type !== Type.hash) return wrongType;
-  // With fields that expire it is one entry, so a large one has no expiry to remove.
+  // A hash with field expiry is always a single entry, so a large hash has no expiry to remove.
   if (space.isLarge && flags === persists && values.length <= touchedMax) {
     return readEach(Large.of(space, keys[0]!, Type.hash, value), hashExpiry, operation);
   }
@@ -58,7 +61,10 @@ export const hashExpire: Execute = (space, operation) => {
   return store(space, keys[0]!, hash, found.length) ?? results;
 };
 
-/** `before`: when the field expires; 0: never; undefined: there is none. */
+/**
+ * The result code for one field. `before` is its current expiry: 0 for none, undefined if the field is
+ * missing.
+ */
 function judge(before: number | undefined, expiresAtMs: number, flags: number, nowMs: number): number {
   if (before === undefined) return noField;
   if (flags === persists) return before === 0 ? noExpiry : done;
@@ -69,7 +75,10 @@ function judge(before: number | undefined, expiresAtMs: number, flags: number, n
   return expiresAtMs <= nowMs ? removed : done;
 }
 
-/** Values: fields. For each -2 if there is none, -1 if it doesn't expire, else how many milliseconds it lives yet; `asTime`: when that ends. */
+/**
+ * Values: fields. Returns, per field, -2 if it is missing, -1 if it has no expiry, else its TTL in
+ * milliseconds or, with `asTime`, its expiry time.
+ */
 export const hashExpiry: Execute = (space, operation) => {
   const { keys, values, flags } = operation;
   const found = space.read(keys[0]!);
@@ -86,7 +95,7 @@ export const hashExpiry: Execute = (space, operation) => {
   });
 };
 
-/** By the number of a name: when the field expires. */
+/** Each field's expiry, by name index. */
 function expiriesOf(fields: Fields, names: Names): (number | undefined)[] {
   const expiries = new Array<number | undefined>(names.length).fill(undefined);
   fields.each((all, expiresAtMs) => {
@@ -96,7 +105,7 @@ function expiriesOf(fields: Fields, names: Names): (number | undefined)[] {
   return expiries;
 }
 
-/** Those of the hash that was looked up last, without what has expired. */
+/** The unexpired fields of the hash that was looked up last. */
 class Fields {
   readonly #found: Span;
   readonly #isTimed: boolean;
@@ -120,7 +129,7 @@ class Fields {
   }
 }
 
-/** As `change` of collections: what has kept it from being stored. */
+/** Stores the hash, or deletes it if it is empty. Returns a failure if it would grow too large. */
 function store(space: Keyspace, key: Key, hash: TimedHash, beforeBytes: number): Failure | undefined {
   if (hash.sizeBytes > storedBytesMax && hash.sizeBytes > beforeBytes) return tooLarge;
   const { value, endsAtMs } = hash.stored();
@@ -129,7 +138,10 @@ function store(space: Keyspace, key: Key, hash: TimedHash, beforeBytes: number):
   return undefined;
 }
 
-/** Removes fields of the hash that was looked up last, some of whose fields expire. Returns how many weren't there. */
+/**
+ * Removes fields from the hash that was looked up last, which must use field expiry. Returns how many were
+ * missing.
+ */
 export function removeTimed(space: Keyspace, key: Key, names: Names): number {
   const entry = space.peek(key)!;
   const found = spanOf(entry.stored);
@@ -143,14 +155,16 @@ export function removeTimed(space: Keyspace, key: Key, names: Names): number {
   return left;
 }
 
-/** What is set, beside the fields and their values. */
 export interface SetOptions {
   readonly onlyIfNew: boolean;
-  /** A field that there is keeps its expiry. */
+  /** An existing field keeps its expiry. */
   readonly keepsExpiry: boolean;
 }
 
-/** Sets fields of such a hash. Every second value is a field's. Returns how many are new. */
+/**
+ * Sets fields of a hash with field expiry. `values` holds field-value pairs. Returns the number of new
+ * fields.
+ */
 export function setTimed(
   space: Keyspace,
   key: Key,

@@ -39,7 +39,7 @@ test("patterns are Redis's", () => {
   }
 });
 
-/** What the stars and question marks of a pattern mean, as a regular expression. */
+/** Translates a pattern's `*` and `?` to a regular expression. */
 function expressionOf(pattern: string): RegExp {
   return new RegExp(`^${pattern.replaceAll("*", ".*").replaceAll("?", ".")}$`);
 }
@@ -53,7 +53,7 @@ test("pieces of any length are found where a regular expression finds them", () 
   const key = fc.array(fc.constantFrom("a", "a", "b"), { maxLength: 150 }).map((all) => all.join(""));
   fc.assert(
     fc.property(stated, key, fc.boolean(), (some, other, isMade) => {
-      // Chance alone hardly ever finds a key for a long pattern.
+      // A random key almost never matches a long pattern, so also derive keys from the pattern.
       const text = isMade ? some.replaceAll("*", other).replaceAll("?", "a") : other;
       expect(matches(some, text)).toBe(expressionOf(some).test(text));
     }),
@@ -66,11 +66,11 @@ test("the worst pattern takes a few milliseconds for the longest key", () => {
   const half = "a".repeat(patternSizeBytesMax / 2 - 3);
   for (const pattern of [`*${half}b*${half}c*`, "*a".repeat(patternSizeBytesMax / 2), `*[^${half}]b*`]) {
     const matchesKey = globOf(bytes(pattern));
-    // Of the processor's time: on the clock it takes longer where the machine is busy.
+    // Measure CPU time, because wall time grows on a busy machine.
     const before = process.cpuUsage();
     for (let i = 0; i < 10; i++) matchesKey(key);
     const { user, system } = process.cpuUsage(before);
-    // Going back to the last star took 40 ms and more for each.
+    // Backtracking to the last star takes 40 ms or more per match.
     expect((user + system) / 10_000, pattern.slice(0, 20)).toBeLessThan(100);
   }
 });

@@ -1,10 +1,11 @@
 /**
- * Patterns as Redis has them: `*`, `?`, `[ab]`, `[^ab]`, `[a-c]`, and `\` before what is meant as itself. On bytes. A pattern is compiled
- * to the pieces between its stars; each is looked for with one bit for each of its places (Baeza-Yates and Gonnet, "A new approach to text searching",
- * 1992), so the time grows with the length of the key and never with its square.
+ * Redis glob patterns on bytes: `*`, `?`, `[ab]`, `[^ab]`, `[a-c]`, and `\` as the escape. A pattern is
+ * compiled into the chunks between its stars. Each chunk is found by bit-parallel search (Baeza-Yates and
+ * Gonnet, "A new approach to text searching", 1992), so matching time is linear in the key's length, never
+ * quadratic.
  */
 
-/** A longer pattern is refused by whoever takes one from a client. */
+/** Callers must reject longer patterns from clients. */
 export const patternSizeBytesMax = 1_024;
 
 const star = 0x2a;
@@ -22,7 +23,7 @@ export function globOf(pattern: Buffer): (key: Buffer) => boolean {
   return (key) => matches(pieces, key);
 }
 
-/** About how many steps it takes to hold keys of so many bytes against the pattern. */
+/** The approximate number of steps needed to match `keyBytes` of keys against the pattern. */
 export function globWork(pattern: Buffer, keyBytes: number): number {
   return keyBytes * (1 + (pattern.length >> 5));
 }
@@ -34,7 +35,7 @@ function matches(pieces: readonly Piece[], key: Buffer): boolean {
   const end = key.length - last.length;
   if (end < first.length || !first.isAt(key, 0) || !last.isAt(key, end)) return false;
   let at = first.length;
-  // The earliest place of a piece leaves the most room for those behind it.
+  // The earliest match of a chunk leaves the most room for later chunks.
   for (let i = 1; i < pieces.length - 1; i++) {
     at = pieces[i]!.endIn(key, at, end);
     if (at === -1) return false;
@@ -42,12 +43,12 @@ function matches(pieces: readonly Piece[], key: Buffer): boolean {
   return true;
 }
 
-/** What stands between two stars: for each place the bytes that fit there. */
+/** The part of a pattern between two stars: a set of accepted bytes for each position. */
 class Piece {
   readonly length: number;
-  /** Of 32 places each. */
+  /** The number of 32-bit words in a mask of positions. */
   readonly #words: number;
-  /** By byte: a bit for each place that it fits. */
+  /** For each byte value, the mask of positions that accept it. */
   readonly #fitting: Int32Array;
   readonly #state: Int32Array;
 
@@ -69,7 +70,7 @@ class Piece {
     return true;
   }
 
-  /** Where its first occurrence between `from` and `to` ends; -1 if there is none. */
+  /** The end offset of the first match between `from` and `to`, or -1. */
   endIn(key: Buffer, from: number, to: number): number {
     const { length } = this;
     const words = this.#words;
@@ -79,7 +80,7 @@ class Piece {
     const lastBit = (length - 1) & 31;
     for (let at = from; at < to; at++) {
       const row = key[at]! * words;
-      // A bit says that the places up to its own fit what ends here.
+      // Bit i of the state is set if positions 0 to i match the bytes that end here.
       let carry = 1;
       for (let word = 0; word < words; word++) {
         const before = state[word]!;
@@ -112,7 +113,9 @@ function piecesOf(pattern: Buffer): Piece[] {
 
 const everyByte = Uint8Array.from({ length: 256 }, (_, byte) => byte);
 
-/** The bytes that fit what begins at `at`, and where the pattern goes on. */
+/**
+ * Parses the pattern element at `at`. Returns the bytes that it accepts and the offset of the next element.
+ */
 function placeAt(pattern: Buffer, at: number): { bytes: Uint8Array; next: number } {
   const first = pattern[at]!;
   if (first === question) return { bytes: everyByte, next: at + 1 };

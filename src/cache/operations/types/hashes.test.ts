@@ -111,7 +111,7 @@ test("pages of a scan have every field that is there throughout, whatever comes 
     const members = new Members(Type.hash, { bytes: bytes(page), from: 0, to: page.length } as never);
     while (members.next()) found.add(page.slice(members.nameFrom, members.nameTo));
     cursor = next;
-    // Odd ones go, others come.
+    // Remove odd fields and add new ones during the scan.
     pair.one(Code.removeMembers, ["k"], { flags: Type.hash, values: all(field(2 * step + 1)) });
     set(10_000 + step);
   }

@@ -1,4 +1,4 @@
-/** Operations on hashes. Their results and failures are those of the Redis commands that they stand for. */
+/** Operations on hashes. Results and failures match the corresponding Redis commands. */
 import { Type } from "../../../storage/extension.ts";
 import { integerOf, smallIntegerAt, sumOf } from "../../../storage/integer.ts";
 import { type Key, Span, spanOf } from "../../../storage/span.ts";
@@ -12,12 +12,12 @@ import { type SetOptions, setTimed } from "./field-expiry.ts";
 import { changeEach, Large, readEach } from "./large.ts";
 import type { Execute } from "./strings.ts";
 
-/** Of {@link hashSet}: only those that there aren't. */
+/** Flag of {@link hashSet}: set only fields that don't exist. */
 export const onlyIfNewField = 1;
 
 const edit = new Edit();
 
-/** Values: fields, each with its value behind it. How many of the fields are new. */
+/** Values: field-value pairs. Returns the number of new fields. */
 export const hashSet: Execute = (space, { keys, values, flags }) =>
   setFields(space, keys[0]!, values, { onlyIfNew: flags === onlyIfNewField, keepsExpiry: false });
 
@@ -70,10 +70,10 @@ function setOne(space: Keyspace, key: Key, found: Span, field: Span, value: Span
   return change(space, key, Type.hash, found, edit) ?? (isThere ? 0 : 1);
 }
 
-/** Value: a field. Its value, or null. */
+/** Value: a field. Returns its value, or null. */
 export const hashGet: Execute = (space, { keys, values }) => fieldOf(space, keys[0]!, values[0]!);
 
-/** The same: how many bytes its value has, or null. */
+/** Value: a field. Returns the length of its value in bytes, or null. */
 export const hashLength: Execute = (space, { keys, values }) => {
   const value = fieldOf(space, keys[0]!, values[0]!);
   return value instanceof Span ? value.length : value;
@@ -83,11 +83,11 @@ function fieldOf(space: Keyspace, key: Key, field: Span): Span | Failure | null 
   const found = collectionWith(space, key, Type.hash, field);
   if (found === undefined) return wrongType;
   const all = new Members(Type.hash, found);
-  // What was found may name a place that the next look-up names anew.
+  // `found` may be a shared span, so the result is valid only until the next lookup.
   return all.find(field) ? found.of(all.bytes, all.valueFrom, all.end) : null;
 }
 
-/** Values: fields. The value of each, or null. */
+/** Values: fields. Returns the value of each, or null. */
 export const hashGetEach: Execute = (space, operation) => {
   const { keys, values } = operation;
   const found = collectionOf(space, keys[0]!, Type.hash);
@@ -107,7 +107,7 @@ export const hashGetEach: Execute = (space, operation) => {
   return sizeBytes > answerBytesMax ? tooMany : each;
 };
 
-/** Value: a field, and what to add to its value, in decimal digits. The sum. */
+/** Values: a field and a decimal integer increment. Returns the sum. */
 export const hashAdd: Execute = (space, { keys, values }) => {
   const value = fieldOf(space, keys[0]!, values[0]!);
   if (value !== null && !(value instanceof Span)) return value;
@@ -119,7 +119,7 @@ export const hashAdd: Execute = (space, { keys, values }) => {
   return setField(space, keys[0]!, values[0]!, `${sum}`) ?? sum;
 };
 
-/** As {@link hashAdd}, of decimal numbers with fractions; the sum as bytes. */
+/** Like {@link hashAdd}, for floating-point numbers. Returns the sum as a string. */
 export const hashAddFloat: Execute = (space, { keys, values }) => {
   const value = fieldOf(space, keys[0]!, values[0]!);
   if (value !== null && !(value instanceof Span)) return value;
@@ -136,7 +136,7 @@ function smallIntegerOf({ bytes, from, to }: Span): number {
 
 const notAFloat: Failure = { failure: "ERR hash value is not a float" };
 
-/** What has kept it from being stored. */
+/** Returns a failure if the field couldn't be stored. */
 function setField(space: Keyspace, key: Key, field: Span, value: string): Failure | undefined {
   const result = setFields(space, key, [field, spanOf(Buffer.from(value, "latin1"))], {
     onlyIfNew: false,

@@ -17,43 +17,52 @@ import { globOf, globWork } from "./glob.ts";
 import { Large } from "./large.ts";
 import type { Execute } from "./strings.ts";
 
-/** Conditions of {@link expire}. No expiry counts as one that never comes. */
+/** Conditions of {@link expire}. A key without expiry counts as having an infinite TTL. */
 export const ExpireFlag = { ifNone: 1, ifAny: 2, ifLater: 4, ifSooner: 8 } as const;
-/** Of {@link rename} and {@link copy}: only if there is none at the second key, and: in place of what is there. Of {@link expiry}: as a time. */
+/**
+ * Flags. `onlyIfNew`: {@link rename} only if the destination is missing. `replaces`: {@link copy} overwrites
+ * the destination. `asTime`: {@link expiry} returns a timestamp.
+ */
 export const onlyIfNew = 1;
 export const replaces = 1;
 export const asTime = 1;
 
-/** Of keys that one operation finds or removes. */
+/** Limits the total size of the keys that one operation returns or removes. */
 const foundBytesMax = 1024 * 1024;
-/** Entries that one operation looks at. */
+/** Limits the entries that one operation visits. */
 const entriesMax = 1_000;
 const randomPageEntries = 64;
 const randomPagesMax = 16;
-/** Pages of a scan that nothing but fragments or other databases are on; with those it takes a few milliseconds. */
+/**
+ * Limits the pages that a scan skips because they hold only fragments or other databases. This many take a
+ * few milliseconds.
+ */
 const fragmentPagesMax = 64;
-/** What a fragment takes beside its members: its key, its header and its place in the index. */
+/** Overhead per fragment: its key, header and index slot. */
 const fragmentBytes = 50;
-/** Of {@link globWork}: about a millisecond. */
+/** The {@link globWork} budget, about a millisecond. */
 const workMax = 1_000_000;
 
 const noSuchKey: Result = { failure: "ERR no such key" };
 
-/** How many of the keys there were. */
+/** Returns the number of keys that existed. */
 export const remove: Execute = (space, { keys }) => {
   let count = 0;
   for (const key of keys) if (space.delete(key)) count++;
   return count;
 };
 
-/** How many of the keys there are; one that is named twice counts twice. */
+/** Returns the number of keys that exist. A repeated key counts each time. */
 export const exists: Execute = (space, { keys }) => {
   let count = 0;
   for (const key of keys) if (space.lookUp(key)) count++;
   return count;
 };
 
-/** Number: expiry, 0: none any more, see `cache/keyspace/expiry.ts`; {@link ExpireFlag}s. 1 if it was given, else 0. */
+/**
+ * Number: the expiry (see `cache/keyspace/expiry.ts`), or 0 to remove it. Flags: {@link ExpireFlag}. Returns
+ * 1 if it was applied, else 0.
+ */
 export const expire: Execute = (space, { keys, numbers, flags }) => {
   if (mutants.touchRevives) revive(space, keys[0]!);
   const entry = space.peek(keys[0]!);
@@ -69,7 +78,7 @@ export const expire: Execute = (space, { keys, numbers, flags }) => {
   return 1;
 };
 
-/** Only if that bug is planted. */
+/** Used only by the `touchRevives` mutant. */
 function revive(space: Keyspace, key: Key): void {
   const { access } = space.store;
   const ref = access.refOf(space.hash(key), key);
@@ -77,8 +86,8 @@ function revive(space: Keyspace, key: Key): void {
 }
 
 /**
- * -2 if there is no entry, -1 if it doesn't expire, else how many milliseconds it lives yet; {@link asTime}: when that ends,
- * milliseconds since 1970.
+ * Returns -2 if the key is missing, -1 if it has no expiry, else its TTL in milliseconds or, with
+ * {@link asTime}, its expiry time in milliseconds since 1970.
  */
 export const expiry: Execute = (space, { keys, flags }) => {
   const entry = space.peek(keys[0]!);
@@ -87,7 +96,9 @@ export const expiry: Execute = (space, { keys, flags }) => {
   return flags === asTime ? entry.expiresAtMs : ttlMsAt(entry.expiresAtMs, space.nowMs);
 };
 
-/** Keys: from, to. OK; with {@link onlyIfNew} 1, or 0 if there is one at `to`. */
+/**
+ * Keys: source, destination. Returns OK. With {@link onlyIfNew}, returns 1, or 0 if the destination exists.
+ */
 export const rename: Execute = (space, { keys, flags }) => {
   const [from, to] = keys as [Key, Key];
   const entry = space.peek(from);
@@ -101,11 +112,14 @@ export const rename: Execute = (space, { keys, flags }) => {
   return flags === onlyIfNew ? 1 : ok;
 };
 
-/** Keys: from, to. 1 if it was moved; 0 if there was nothing, or something at `to`. */
+/** Keys: source, destination. Returns 1 if moved, or 0 if the source is missing or the destination exists. */
 export const move: Execute = (space, operation) =>
   rename(space, { ...operation, flags: onlyIfNew }) === 1 ? 1 : 0;
 
-/** Keys: from, to. 1 if it was copied; 0 if there was nothing, or, without {@link replaces}, something at `to`. */
+/**
+ * Keys: source, destination. Returns 1 if copied, or 0 if the source is missing or, without {@link replaces},
+ * the destination exists.
+ */
 export const copy: Execute = (space, { keys, flags }) => {
   const entry = space.peek(keys[0]!);
   if (entry === undefined) return 0;
@@ -119,20 +133,23 @@ export const copy: Execute = (space, { keys, flags }) => {
   return 1;
 };
 
-/** A value for each key. 1 if all were set, 0 if one of the keys was there and so none was. */
+/** MSETNX. Values: one per key. Returns 1 if all were set, or 0, setting none, if any key exists. */
 export const setAll: Execute = (space, { keys, values }) => {
   if (keys.some((key) => space.peek(key) !== undefined)) return 0;
   for (const [i, key] of keys.entries()) space.set(key, values[i]!, 0);
   return 1;
 };
 
-/** A value for each key, whatever there was. OK. */
+/** MSET. Values: one per key. Returns OK. */
 export const setEach: Execute = (space, { keys, values }) => {
   for (let i = 0; i < keys.length; i++) space.set(keys[i]!, values[i]!, 0);
   return ok;
 };
 
-/** What {@link guard} compares: of each key the number of the write that stored its entry, 0 if there is none; and since when nothing was lost. */
+/**
+ * Returns the versions that {@link guard} compares: for each key the LSN of the write that stored it (0 if
+ * missing), then the epoch since which no write was lost.
+ */
 export const version: Execute = (space, { keys }) => [
   ...keys.map((key) => space.peek(key)?.writtenAt ?? 0),
   space.born,
@@ -148,13 +165,17 @@ function watchedVersion(space: Keyspace, key: Key): number {
   return space.peek(key)?.writtenAt ?? space.absent.versionOf(space.hash(key), space.version);
 }
 
-/** Undoes the writes under the run's slot lock. From feature level 4, a number gives the keys per page. Results in a {@link Compensated}. */
+/**
+ * Undoes the writes made under the batch's slot lock. From feature level 4, a number gives the keys per page.
+ * Returns a {@link Compensated}.
+ */
 export const rollback: Execute = (space, { numbers }) =>
   space.undo === undefined ? Compensated.impossible : compensate(space, space.undo, numbers[0]);
 
 /**
- * Numbers: the version of each key; and, if there is one more, since when nothing was lost: after a loss versions begin again. 1 if all are as they were; 0 if not, and
- * nothing behind it in the run is carried out.
+ * Numbers: each key's version and, optionally, the epoch since which no write was lost, because versions
+ * restart after a loss. Returns 1 if all are unchanged. Otherwise it returns 0, and the rest of the batch is
+ * skipped.
  */
 export const guard: Execute = (space, { keys, numbers }) => {
   const since = numbers[keys.length] ?? space.born;
@@ -163,7 +184,10 @@ export const guard: Execute = (space, { keys, numbers }) => {
   return since === space.born && keys.every(isSame) ? 1 : 0;
 };
 
-/** Null, or: bytes of the value, how often it was used lately (0 to 3), bytes of memory that the entry takes, its `Type`. */
+/**
+ * Returns null, or the value's size in bytes, its recent access frequency (0 to 3), the entry's memory in
+ * bytes, and its `Type`.
+ */
 export const inspect: Execute = (space, { keys }) => {
   const found = space.store.inspect(keys[0]!.buffer, space.nowMs);
   if (found === undefined) return null;
@@ -171,15 +195,20 @@ export const inspect: Execute = (space, { keys }) => {
   const head = headUnder(space.store, keys[0]!);
   if (head === undefined) return [valueBytes, frequency, recordBytes, type];
   const membersBytes = head.sizeBytes + fragmentsOf(head) * fragmentBytes;
-  // A sorted set has them twice: see `cache/keyspace/ranks.ts`.
+  // A sorted set stores its members twice: see `cache/keyspace/ranks.ts`.
   const times = type === Type.sortedSet ? 2 : 1;
   return [head.sizeBytes, frequency, recordBytes + times * membersBytes, type];
 };
 
 /**
- * Numbers: cursor, 0 at first; about how many. Values: a glob pattern, empty: all; the `Type` of entries, one byte, absent or empty: any;
- * the database, one byte, absent: 0; the `State`s of entries, one byte, absent: fresh. The next cursor, {@link cursorEnd} at the end, and the keys without its prefix.
- * There may be fewer than asked for: a pattern holds some back, and long keys or patterns end it early.
+ * Numbers: the cursor (0 to start) and an approximate count. Values:
+ * - a glob pattern; empty matches all
+ * - one byte for the `Type`; absent or empty matches any
+ * - one byte for the database; default 0
+ * - one byte for the `State`s; default fresh
+ *
+ * Returns the next cursor ({@link cursorEnd} at the end) and the keys without their database prefix. There
+ * may be fewer than requested, because the pattern filters them and long keys or patterns end the page early.
  */
 export const scan: Execute = (space, { numbers, values }) => {
   const [cursor, count] = numbers as [number, number];
@@ -193,7 +222,7 @@ export const scan: Execute = (space, { numbers, values }) => {
     const entry = space.peekAny(keyOf(stored));
     return entry !== undefined && (stateOf(entry) & states) !== 0;
   };
-  // At that time the store hides no entry.
+  // With a time of -Infinity, the store hides no entry.
   const nowMs = states === undefined ? space.nowMs : Number.NEGATIVE_INFINITY;
   const matches = globOf(pattern);
   const found: Span[] = [];
@@ -214,7 +243,7 @@ export const scan: Execute = (space, { numbers, values }) => {
   return [next, found];
 };
 
-/** Numbers: cursor; about how many. Removes entries from there on; the next cursor. */
+/** Numbers: the cursor and an approximate count. Removes one page of entries and returns the next cursor. */
 export const flush: Execute = (space, { numbers }) => {
   const [cursor, count] = numbers as [number, number];
   const found: Buffer[] = [];
@@ -226,7 +255,7 @@ export const flush: Execute = (space, { numbers }) => {
     (key, entry) => {
       found.push(Buffer.from(key));
       sizeBytes += key.length;
-      // It may take as long as all others.
+      // Removing a large collection may take as long as the rest of the page.
       return sizeBytes < foundBytesMax && !isLarge(entry.flags);
     },
   );
@@ -235,8 +264,8 @@ export const flush: Execute = (space, { numbers }) => {
 };
 
 /**
- * Number: from 0 to 1. A key from about there in the order of the hashes, or null if there is none, or if very many in a row have
- * expired and weren't removed yet. Only releases before 0.3.0 send it.
+ * Number: a position in hash order, from 0 to 1. Returns a key near it. Returns null if there are no keys, or
+ * if very many consecutive ones have expired and await removal. Only releases before 0.3.0 send it.
  */
 export const randomKey: Execute = (space, { numbers }) => {
   const start = Math.floor(numbers[0]! * cursorEnd);
@@ -254,12 +283,16 @@ export const randomKey: Execute = (space, { numbers }) => {
   return found;
 };
 
-/** Value: the database, one byte, absent: 0. How many entries it has, expired ones that weren't removed yet included. */
+/**
+ * Value: one byte for the database, default 0. Returns its entry count, including expired entries not yet
+ * removed.
+ */
 export const size: Execute = (space, { values }) => space.store.count(values[0]?.buffer[0] ?? 0);
 
 /**
- * Value: a tag, a database, or the beginning of keys, empty for all; flags: an {@link Invalidation}. Ends all entries that it is about, however many, and none that is stored
- * later. 1 if there may have been some, else 0. Not in a run with writes.
+ * Value: a tag, a database, or a key prefix (empty for all keys). Flags: an {@link Invalidation}. Invalidates
+ * all matching entries, however many, but none that is stored later. Returns 1 if any may have matched, else
+ * 0. Must not be combined with writes in an atomic batch.
  */
 export const invalidate: Execute = (space, { values, flags }) => {
   const [name] = values as readonly [Span];

@@ -6,12 +6,12 @@ import type { Execute } from "./strings.ts";
 /** Event names; an empty one sends nothing. */
 export type Events = readonly [ifWritten: string, ifDeleted: string];
 
-/** Follows a write in its run. Without `events`, the write keeps its own. */
+/** Follows a write in its atomic batch. Without `events`, the write keeps its own notifications. */
 export function labelOf({ keys }: Operation, events?: Events): Operation {
   return { ...operation(Code.label, [], { values: events?.map((name) => Buffer.from(name)) ?? [] }), keys };
 }
 
-/** Values: {@link Events}, or none. Results in the number of changes that the run has made. */
+/** Values: {@link Events}, or none. Returns the number of changes that the batch has made. */
 export const label: Execute = (space, by) => {
   if (by.values.length > 0) {
     space.effects = space.effects.map((effect) => (isReserved(effect.key) ? effect : { ...effect, by }));

@@ -174,7 +174,7 @@ test("a large collection goes with its fragments, whatever ends it or takes its 
   expect([count("c"), count("d")]).toEqual([0, 30]);
   pair.one(Code.expire, ["d"], { numbers: [pair.nowMs + 5] });
   pair.nowMs += 10;
-  // What has expired is still there until it is swept, or replaced.
+  // An expired collection stays in the store until it is swept or overwritten.
   expect(pair.one(Code.add, ["d"], deltaOf(1n))).toBe(1);
   expect([pair.owner.size, pair.backup.size]).toEqual([2, 2]);
 });

@@ -1,5 +1,6 @@
 /**
- * Collections that have outgrown one entry: see `cache/keyspace/fragments.ts`. Each fragment is a small collection, and changed and read as one, so an operation costs what it touches.
+ * Collections that have outgrown one entry: see `cache/keyspace/fragments.ts`. Each fragment is read and
+ * changed as a small collection, so an operation's cost depends only on the fragments that it touches.
  */
 import { Flag, largeFlagsOf, Type } from "../../../storage/extension.ts";
 import { copyBytes, type Key, type Span, spanOf } from "../../../storage/span.ts";
@@ -38,7 +39,7 @@ import { Ranks } from "../../keyspace/ranks.ts";
 import type { Failure, Result } from "../../keyspace/result.ts";
 import type { Execute } from "./strings.ts";
 
-/** Of all members of one. */
+/** Limits the total size of a collection's members. */
 const largeBytesMax = 256 * 1024 * 1024;
 const isFull: Failure = {
   failure: `ERR OPERATION_TOO_LARGE a hash, set or sorted set is limited to ${largeBytesMax} bytes`,
@@ -48,7 +49,10 @@ const hashes = 2 ** 32;
 export const touchedMax = 4_096;
 /** Members over this size get more than one fragment each, so that they rarely share one. */
 const sparseBytes = 16 * 1_024;
-/** What one write moves between fragments. After a very large member, later writes do the rest. */
+/**
+ * Limits the bytes that one write moves between fragments. After a very large member, later writes do the
+ * rest.
+ */
 const resizedBytesMax = 2 * storedBytesMax;
 /** Rewriting a fragment takes about as long as moving this much. */
 const rewriteBytes = 1_024;
@@ -65,7 +69,7 @@ export class Large {
   readonly #key: Key;
   readonly type: number;
 
-  /** `head`: what is under the key. */
+  /** `head` is the value stored at the key. */
   static of(space: Keyspace, key: Key, type: number, head: Span): Large {
     return new Large(space, key, type, decodeHead(head));
   }
@@ -77,7 +81,7 @@ export class Large {
     this.head = head;
   }
 
-  /** Puts members, as `cache/keyspace/packed.ts` has them, in place of what there is under the key. */
+  /** Replaces the key's value with a large collection of these packed members. */
   static store(space: Keyspace, key: Key, type: number, members: Span, endsAtMs: number): void {
     const sizeBytes = members.length;
     const count = countOf(type, members);
@@ -91,7 +95,7 @@ export class Large {
       next: nodesFrom,
     };
     const large = new Large(space, key, type, head);
-    // What changes now may be where they come from.
+    // Copy the members first, because they may point into an entry that is about to change.
     const fragmentsWith = head.fragments === 0 ? [] : large.#divided(members);
     const ordered = large.#hasRanks ? spanOf(Buffer.from(members.buffer)) : undefined;
     if (ordered !== undefined) large.ranks.fill(ordered);
@@ -99,7 +103,7 @@ export class Large {
     for (const [number, value] of fragmentsWith) space.setFlagged(fragmentOf(head, number), value, 0);
   }
 
-  /** Of a sorted set or a list: its members in their order. Those of a list are nowhere else. */
+  /** The ordered tree of a sorted set or list. A list stores its elements only here. */
   get ranks(): Ranks {
     return new Ranks(this.space, this.head, this.type);
   }
@@ -108,21 +112,21 @@ export class Large {
     return this.type === Type.sortedSet || this.type === Type.list;
   }
 
-  /** The members of the fragment in which one of that name is, if it is anywhere. */
+  /** The members of the fragment that would hold this name. */
   with({ bytes, from, to }: Span): Span {
     return this.near(this.space.store.access.hash(bytes, from, to) >>> 0);
   }
 
   /**
-   * Has `visit` do its work in each fragment that these values are about, with those values. `step`: how many belong together; the first of them is a name. Their places
-   * are told, too.
+   * Groups the values by fragment, and calls `visit` for each fragment with its values and their indexes.
+   * Values come in tuples of `step`, each starting with a member name.
    */
   each(
     values: readonly Span[],
     step: number,
     visit: (fragment: Fragment, values: readonly Span[], places: readonly number[]) => void,
   ): void {
-    // These look-ups aren't the client's.
+    // Internal lookups must not count as hits or misses.
     const { space } = this;
     const { hits, misses } = space;
     if (values.length === step) visit(fragmentOf(this.head, this.#numberOf(values[0]!)), values, [0]);
@@ -143,7 +147,10 @@ export class Large {
     space.misses = misses;
   }
 
-  /** Whether every fragment still fits in an entry once these members are stored. `step`: as of {@link each}. */
+  /**
+   * Whether every fragment still fits in an entry once these members are stored. For `step`, see
+   * {@link each}.
+   */
   hasRoomFor(values: readonly Span[], step: number): boolean {
     if (this.head.sizeBytes + packedBytesOf(values) <= valueSizeBytesMax) return true;
     let hasRoom = true;
@@ -157,7 +164,7 @@ export class Large {
     return hasRoom;
   }
 
-  /** Has members of a sorted set lose their ranks, before they are removed. */
+  /** Removes members of a sorted set from its tree. Call it before removing them from their fragments. */
   removeRanks(values: readonly Span[]): void {
     const names = new Names(values, this.space.store.seed);
     for (let i = 0; i < names.length; i++) {
@@ -167,7 +174,7 @@ export class Large {
     }
   }
 
-  /** Members were changed in fragments: so many more there are now, with so many more bytes. */
+  /** Updates the head after fragments have changed. `count` and `grownBytes` are deltas. */
   changed(count: number, grownBytes: number): void {
     const { head } = this;
     head.count += count;
@@ -182,7 +189,7 @@ export class Large {
     this.space.patch(this.#key, idBytes, encoded.length, encoded);
   }
 
-  /** All members, one behind the other, those of a sorted set or a list in their order. */
+  /** All members, packed. Sorted sets and lists are in order. */
   whole(): Span {
     if (this.#hasRanks) return this.ranks.slice(0, this.head.count);
     const parts: Buffer[] = [];
@@ -190,7 +197,7 @@ export class Large {
     return spanOf(Buffer.concat(parts, this.head.sizeBytes));
   }
 
-  /** All members in parts of about that size, in no order. Not of a list. */
+  /** Yields all members in chunks of about `sizeBytes`, in no particular order. Not for lists. */
   *parts(sizeBytes: number): Generator<Buffer> {
     let part: Buffer[] = [];
     let partBytes = 0;
@@ -205,8 +212,8 @@ export class Large {
   }
 
   /**
-   * Calls `visit` with members whose hashes are from the cursor on, fragment by fragment, while it `goesOn`. Returns the hash from which on the next call is to go on;
-   * 2^32: there are no more.
+   * Visits the members whose hashes are at or above the cursor, fragment by fragment, while `goesOn` returns
+   * true. Returns the next cursor, which is 2^32 at the end.
    */
   scan(cursor: number, visit: (all: Members) => void, goesOn: () => boolean): number {
     let from = cursor;
@@ -241,7 +248,7 @@ export class Large {
     return this.space.store.access.hash(bytes, nameFrom, nameTo) >>> 0;
   }
 
-  /** By the numbers of fragments, the members that belong in each, as `Keyspace.setFlagged` takes them. */
+  /** Groups members by fragment number, each group in the format of `Keyspace.setFlagged`. */
   #divided(members: Span): Map<number, Buffer> {
     const numbers: number[] = [];
     const ends = new Map<number, number>();
@@ -318,7 +325,7 @@ export class Large {
     this.space.setFlagged(fragmentOf(head, to), joined, 0);
   }
 
-  /** A fragment with these members, and room for so many bytes more, as `Keyspace.setFlagged` takes it. */
+  /** A fragment with these members and `moreBytes` of spare room, in the format of `Keyspace.setFlagged`. */
   #packed(parts: readonly Uint8Array[], moreBytes = 0): Buffer {
     const sizeBytes = parts.reduce((sum, { length }) => sum + length, flagsBytes);
     const value = Buffer.allocUnsafe(sizeBytes + moreBytes);
@@ -344,7 +351,7 @@ function packedBytesOf(values: readonly Span[]): number {
   return values.reduce((sum, { length }) => sum + lengthBytesMax + length, 0);
 }
 
-/** All of the collection that was looked up last, or what says that it is too large for that. */
+/** All members of the collection that was looked up last, or a failure if there are too many. */
 export function wholeOf(
   space: Keyspace,
   key: Key,
@@ -358,7 +365,10 @@ export function wholeOf(
   return count > answerMembersMax || sizeBytes > bytesMax ? tooMany : large.whole();
 }
 
-/** Carries an operation out in each fragment that its names are about; the result for each name, in their order. */
+/**
+ * Executes a read in each fragment that holds one of its names. Returns a result per name, in the original
+ * order.
+ */
 export function readEach(large: Large, execute: Execute, operation: Operation): Result[] | Failure {
   if (operation.values.length > touchedMax) return tooMany;
   const results: Result[] = [];
@@ -369,7 +379,10 @@ export function readEach(large: Large, execute: Execute, operation: Operation): 
   return results;
 }
 
-/** Has members changed in each fragment that the values are about; `sign`: whether they are added. How many there are more, or fewer. */
+/**
+ * Calls `change` for each affected fragment. `sign` is 1 to add members and -1 to remove them. Returns how
+ * many were added or removed.
+ */
 export function changeEach(
   large: Large,
   values: readonly Span[],
@@ -392,7 +405,7 @@ export function changeEach(
     count += change(fragment, some) as number;
     grownBytes += fragment.grownBytes;
   });
-  // Also if they take as many bytes as before: the head's version is the collection's.
+  // Update the head even if the size is unchanged, because its version is the collection's version.
   if (space.changes > changes) large.changed(sign * count, grownBytes);
   return count;
 }

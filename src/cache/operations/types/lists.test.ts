@@ -33,7 +33,7 @@ function textsOf(packed: unknown): string[] {
 const ask = (code: Code, given: Given = {}, keys = ["l"]): unknown => pair.one(code, keys, given);
 const all = (key = "l"): string[] => textsOf(ask(Code.listRange, { numbers: [0, -1] }, [key]));
 
-/** Few, so that some are there several times; one that is larger than a fragment. */
+/** Few distinct values, so that duplicates occur, and one that is larger than a fragment. */
 const value = fc.oneof(
   { weight: 9, arbitrary: fc.constantFrom("", "a", "b", "some more", "as long as a name may be") },
   { weight: 1, arbitrary: fc.constant("long".repeat(40)) },
@@ -42,7 +42,7 @@ const values = fc.array(value, { minLength: 1, maxLength: 12 });
 const place = fc.integer({ min: -40, max: 40 });
 const end = fc.constantFrom(0, last);
 
-/** What is done to a list, and what an array becomes by it. */
+/** A random list operation, applied to both the list and an array model. */
 const step: fc.Arbitrary<(model: string[]) => void> = fc.oneof(
   {
     weight: 4,

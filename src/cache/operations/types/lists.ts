@@ -1,4 +1,4 @@
-/** Operations on lists. Their results and failures are those of the Redis commands that they stand for. */
+/** Operations on lists. Results and failures match the corresponding Redis commands. */
 import { Type } from "../../../storage/extension.ts";
 import { type Key, Span, spanOf } from "../../../storage/span.ts";
 import type { Keyspace } from "../../keyspace/keyspace.ts";
@@ -20,26 +20,29 @@ import { Large, touchedMax } from "./large.ts";
 import { ranksIn } from "./sorted-ranges.ts";
 import type { Execute } from "./strings.ts";
 
-/** `last`: at the end of the list, else at its beginning; `ifPresent`: only if there is one; `toLast`: the same as `last`, of the list that a member is moved to. */
+/**
+ * `last`: use the tail instead of the head. `ifPresent`: only if the list exists. `toLast`: like `last`, for
+ * the destination of a move.
+ */
 export const ListFlag = { last: 1, ifPresent: 2, toLast: 4 } as const;
 
-/** Of all members: then a backup file has a list in one piece. */
+/** Limits a list's total size, so that a backup file can hold it as one record. */
 const listBytesMax = valueSizeBytesMax;
-/** To look at so many takes some 10 ms. */
+/** Scanning this many elements takes about 10 ms. */
 const membersMax = 2 ** 20;
 const isFull: Failure = {
   failure: `ERR OPERATION_TOO_LARGE a list is limited to ${membersMax} members and ${listBytesMax} bytes`,
 };
-/** Members that are looked at in one go. */
+/** Elements read at a time during a search. */
 const pageMembers = 8_192;
 
 const edit = new Edit();
 const nothing = new Span();
 
-/** Ranks: the first one, and the one behind the last. */
+/** A half-open range of ranks. */
 type Range = readonly [first: number, end: number];
 
-/** What there is under a key, until the next look-up or a change. */
+/** A view of the list at a key, valid until the next lookup or change. */
 class List {
   readonly count: number;
   readonly #space: Keyspace;
@@ -47,7 +50,7 @@ class List {
   readonly #found: Span;
   readonly #large: Large | undefined;
 
-  /** Without members if there is nothing; undefined: it isn't a list. */
+  /** Returns an empty list if the key is missing, and undefined if it has another type. */
   static under(space: Keyspace, key: Key): List | undefined {
     const found = collectionOf(space, key, Type.list);
     return found && new List(space, key, found);
@@ -65,7 +68,7 @@ class List {
     return this.#large !== undefined;
   }
 
-  /** The members with these ranks, as `cache/keyspace/packed.ts` has them. */
+  /** The packed elements with ranks `[first, end)`. */
   slice(first: number, end: number): Span {
     if (end <= first) return nothing;
     if (this.#large !== undefined) return this.#large.ranks.slice(first, end - first);
@@ -74,7 +77,10 @@ class List {
     return new Span().of(all.bytes, from, placeOf(all, end - first));
   }
 
-  /** The ranks of those members that are the value, from the last one on if `isReverse`; looks at `countMax` members. */
+  /**
+   * Yields the ranks of elements equal to `value`, from the tail if `isReverse`. Examines at most `countMax`
+   * elements.
+   */
   *find(value: Span, isReverse: boolean, countMax: number = this.count): Generator<number> {
     const all = Math.min(this.count, countMax);
     for (let seen = 0; seen < all; seen += pageMembers) {
@@ -90,7 +96,10 @@ class List {
     }
   }
 
-  /** Takes out the members in these ranges, which are in their order, and puts the values where the first one begins. */
+  /**
+   * Removes the elements in `ranges`, which must be ascending, and inserts `values` at the start of the first
+   * range.
+   */
   splice(ranges: readonly Range[], values: readonly Span[] = []): Failure | undefined {
     const removed = ranges.reduce((sum, [first, end]) => sum + end - first, 0);
     if (removed === 0 && values.length === 0) return undefined;
@@ -106,7 +115,7 @@ class List {
     if (grownBytes > storedBytesMax && values.length > 1) return tooLarge;
     const isTooLarge = head.sizeBytes + grownBytes > listBytesMax || this.count + values.length > membersMax;
     if (grownBytes > 0 && isTooLarge) return isFull;
-    // First: a tree always has a member.
+    // Insert first, because the tree must never be empty.
     if (grownBytes > 0) ranks.insert(ranges[0]![0], new Span().of(edit.bytes, 0, edit.size));
     for (const [first, end] of [...ranges].reverse()) {
       grownBytes -= ranks.remove(first + values.length, end - first);
@@ -128,13 +137,13 @@ class List {
   }
 }
 
-/** Where so many members further the next one begins. */
+/** Skips `count` elements and returns the offset of the next one. */
 function placeOf(all: Members, count: number): number {
   all.skip(count);
   return all.end;
 }
 
-/** Values: what is put in, one after the other; {@link ListFlag}s. How many members there are then. */
+/** Values: the elements to push, in order. Flags: {@link ListFlag}. Returns the new length. */
 export const listPush: Execute = (space, { keys, values, flags }) => {
   const list = List.under(space, keys[0]!);
   if (list === undefined) return wrongType;
@@ -145,7 +154,7 @@ export const listPush: Execute = (space, { keys, values, flags }) => {
   return list.splice([[at, at]], isLast ? values : [...values].reverse()) ?? count + values.length;
 };
 
-/** Numbers: the first and the last rank; negative ones are counted from the end. The members, as `cache/keyspace/packed.ts` has them. */
+/** Numbers: the first and last index; negative ones count from the tail. Returns the packed elements. */
 export const listRange: Execute = (space, { keys, numbers }) => {
   const list = List.under(space, keys[0]!);
   if (list === undefined) return wrongType;
@@ -153,7 +162,7 @@ export const listRange: Execute = (space, { keys, numbers }) => {
   return end - first > answerMembersMax ? tooMany : list.slice(first, end);
 };
 
-/** The same: they stay, and all others go. OK. */
+/** Numbers: a range as for {@link listRange}. Removes all elements outside it. Returns OK. */
 export const listTrim: Execute = (space, { keys, numbers }) => {
   const list = List.under(space, keys[0]!);
   if (list === undefined) return wrongType;
@@ -165,8 +174,8 @@ export const listTrim: Execute = (space, { keys, numbers }) => {
 };
 
 /**
- * Number: how many; {@link ListFlag}s. Takes members out of the first of these lists that is there. Null if none is, else which one, and the members, as `cache/keyspace/packed.ts` has
- * them.
+ * Number: a count. Flags: {@link ListFlag}. Pops elements from the first existing list. Returns that key's
+ * index and the packed elements, or null if no list exists.
  */
 export const listTake: Execute = (space, { keys, numbers, flags }) => {
   for (const [i, key] of keys.entries()) {
@@ -183,7 +192,7 @@ export const listTake: Execute = (space, { keys, numbers, flags }) => {
   return null;
 };
 
-/** Number: a rank; value: what is put in place of the member there. OK. */
+/** Number: an index. Value: the element that replaces the one there. Returns OK. */
 export const listSet: Execute = (space, { keys, values, numbers }) => {
   const list = List.under(space, keys[0]!);
   if (list === undefined) return wrongType;
@@ -193,7 +202,10 @@ export const listSet: Execute = (space, { keys, values, numbers }) => {
   return list.splice([[rank, rank + 1]], values) ?? ok;
 };
 
-/** Values: a member, and what is put in front of the first such one, or with {@link ListFlag} `last` behind it. How many there are then, 0 if there is no list, -1 if no such member. */
+/**
+ * Values: a pivot, and the element to insert before its first occurrence (or after it, with `ListFlag.last`).
+ * Returns the new length, 0 if the list is missing, or -1 if the pivot is.
+ */
 export const listInsert: Execute = (space, { keys, values, flags }) => {
   const list = List.under(space, keys[0]!);
   if (list === undefined) return wrongType;
@@ -204,7 +216,10 @@ export const listInsert: Execute = (space, { keys, values, flags }) => {
   return list.splice([[at, at]], values.slice(1)) ?? count + 1;
 };
 
-/** Value: members that go; number: how many at most, 0 for all; if it is negative, the last ones. How many they were. */
+/**
+ * Value: the element to remove. Number: the maximum count; 0 removes all occurrences, and a negative count
+ * starts at the tail. Returns how many were removed.
+ */
 export const listRemove: Execute = (space, { keys, values, numbers }) => {
   const list = List.under(space, keys[0]!);
   if (list === undefined) return wrongType;
@@ -219,8 +234,8 @@ export const listRemove: Execute = (space, { keys, values, numbers }) => {
 };
 
 /**
- * Value: a member; numbers: with which of its places to begin, negative ones counted from the end; how many are wanted, 0 for all; how many members to look at, 0 for all.
- * Their ranks.
+ * LPOS. Value: the element. Numbers: the occurrence to start at (from the tail if negative), how many to
+ * return (0 for all), and how many elements to examine (0 for all). Returns the indexes of the matches.
  */
 export const listFind: Execute = (space, { keys, values, numbers }) => {
   const list = List.under(space, keys[0]!);
@@ -237,7 +252,10 @@ export const listFind: Execute = (space, { keys, values, numbers }) => {
   return ranks;
 };
 
-/** Keys: from, to; {@link ListFlag}s. Takes a member from the one and puts it into the other, which may be the same. The member, or null if there is none. */
+/**
+ * Keys: source and destination, which may be the same. Flags: {@link ListFlag}. Moves one element and returns
+ * it, or null if the source is missing.
+ */
 export const listMove: Execute = (space, operation) => {
   const [from, to] = operation.keys as readonly [Key, Key];
   const list = List.under(space, from);
@@ -249,7 +267,7 @@ export const listMove: Execute = (space, operation) => {
   member.next();
   const value = spanOf(Buffer.from(member.bytes.subarray(member.nameFrom, member.nameTo)));
   const flags = (operation.flags & ListFlag.toLast) === 0 ? 0 : ListFlag.last;
-  // First, as in Redis: a list that had only this member stays what it is.
+  // Push first, as Redis does, so that rotating a one-element list doesn't delete the key.
   const pushed = carryOut(space, listPush, {
     code: Code.listPush,
     keys: [to],
@@ -262,7 +280,7 @@ export const listMove: Execute = (space, operation) => {
   return value;
 };
 
-/** As what its changes are told. */
+/** Executes a sub-operation and attributes the changes to it, for keyspace notifications. */
 function carryOut(space: Keyspace, execute: Execute, operation: Operation): Result {
   space.by = operation;
   return execute(space, operation);

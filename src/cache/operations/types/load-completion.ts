@@ -1,4 +1,7 @@
-/** The end of a flight: what its maker brings goes to everybody who waits, and to the store if nothing has overtaken it. */
+/**
+ * Completion of single-flight loads: the loaded value is sent to all waiters, and stored unless the key was
+ * written or invalidated meanwhile.
+ */
 import { mutants } from "../../../base/mutants.ts";
 import type { Key, Span } from "../../../storage/span.ts";
 import { nameOf } from "../../keyspace/key-name.ts";
@@ -6,30 +9,32 @@ import type { Keyspace } from "../../keyspace/keyspace.ts";
 import { kept, type Result } from "../../keyspace/result.ts";
 import type { Flight, Waiter } from "../../keyspace/single-flight.ts";
 
-/** The right to make the value of a key for everybody. It is good for as long as its owner's reign. */
+/**
+ * The right to load a key's value for the whole cluster. Valid only in the ownership epoch that issued it.
+ */
 export interface Token {
   readonly reign: number;
   readonly id: number;
 }
 
-/** How a load goes on; the numbers are on the wire. */
+/** The outcome of a load request. The numbers are sent over the wire. */
 export const Status = {
-  /** There is a value. */
+  /** The value is cached. */
   hit: 0,
-  /** The caller is to make it. */
+  /** The caller must load the value. */
   granted: 1,
-  /** Somebody else does, or has failed to a moment ago: the stale one has to do. */
+  /** Another caller is loading the value, or recently failed to. Use the stale value, if any. */
   others: 2,
-  /** It was made while the caller waited. */
+  /** The value was loaded while the caller waited. */
   made: 3,
-  /** There is none: whoever was to make it says so. */
+  /** The loading caller reported that there is no value. */
   nothing: 4,
   failed: 5,
-  /** Too many wait: the caller has to do without the others. */
+  /** There are too many waiters, so the caller must load independently. */
   full: 6,
-  /** Ask again. */
+  /** The caller must retry. */
   again: 7,
-  /** As `others`, but a tag was invalidated since they began: see {@link Flight.isLate}. */
+  /** Like `others`, but a tag was invalidated after that load began: see {@link Flight.isLate}. */
   late: 8,
 } as const;
 export type Status = (typeof Status)[keyof typeof Status];
@@ -73,7 +78,10 @@ export function land(
   return flight.isVoid && entry?.isStale !== true ? [0, space.born, entry?.writtenAt ?? 0] : notStored;
 }
 
-/** Tells all who wait for it what has become of the flight. `isOutdated`: those who came late have to ask again. */
+/**
+ * Queues the load's result for its waiters. With `isOutdated`, those that arrived after the invalidation must
+ * retry instead.
+ */
 export function tellAll(space: Keyspace, { waiters }: Flight, result: Result, isOutdated: boolean): void {
   if (waiters.length === 0) return;
   const isTold = ({ isLate }: Waiter): boolean => !isOutdated || !isLate || mutants.shareOutdated;

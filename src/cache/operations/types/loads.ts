@@ -1,5 +1,6 @@
 /**
- * One load for the whole cluster: {@link load} finds an entry, or says who makes it; its maker brings it by a {@link put} with the token, or gives up by
+ * The operations of a cluster-wide single-flight load. {@link load} returns the entry or decides which caller
+ * loads it. That caller delivers the value with a {@link put} that carries its token, or gives up with
  * {@link abandon}.
  */
 import { Flag } from "../../../storage/extension.ts";
@@ -15,32 +16,38 @@ import { askAgain, Status, type Token, tellAll } from "./load-completion.ts";
 import type { Execute } from "./strings.ts";
 
 export interface Load {
-  /** The caller's incarnation, and its own number for this call: who asks again gets the same token. */
+  /** The caller's incarnation and its ID for this call, so that a retry gets the same token. */
   readonly holder: string;
   readonly call: number;
-  /** How long the value may take, should this caller have to make it; 0: it only waits for others. */
+  /** The load's timeout if this caller is chosen. With 0, it only waits for other callers. */
   readonly lifeMs: number;
-  /** How long it waits for somebody else's value; 0: not at all. */
+  /** How long to wait for another caller's load; 0 means don't wait. */
   readonly waitMs: number;
-  /** The part of an entry's life, in thousandths, after which one caller makes a new one; 0: none does. */
+  /**
+   * Early refresh: the fraction of the TTL, in thousandths, after which one caller reloads the value. 0
+   * disables it.
+   */
   readonly eager: number;
-  /** It waits though there is a stale value. */
+  /** Wait for the load even if there is a stale value. */
   readonly isPatient: boolean;
   /** The caller loads even if there is a fresh value, or a running load. Needs {@link forcedLoadLevel}. */
   readonly isForced?: boolean;
-  /** The session of a reader that is going to keep a copy of what it finds; absent: it keeps none. */
+  /** The session of a reader that will keep the result in its near cache; absent otherwise. */
   readonly reader?: number | undefined;
 }
 
 export interface Loaded {
   readonly status: Status;
-  /** With `others`: of whoever makes the value; its `id` is 0 if nobody does. */
+  /** With `others`, the token of the load in progress. Its `id` is 0 if there is none. */
   readonly token: Token;
-  /** With `others`: whoever has asked before can have been told what this caller mustn't be. */
+  /**
+   * With `others`: an invalidation followed the start of the load, so a value that is valid for earlier
+   * callers may not be valid for this one.
+   */
   readonly isLate: boolean;
-  /** Also with `granted` and `others`: a stale one, or one that is to be replaced soon. */
+  /** The entry. With `granted` and `others`, it is stale or due for an early refresh. */
   readonly found: Found | undefined;
-  /** Why it has failed. */
+  /** Why the load failed. */
   readonly message: string;
   /** What the factory threw, as its caller encoded it; undefined if it didn't. */
   readonly cause: string | undefined;
@@ -55,7 +62,7 @@ export function loadOf(key: Uint8Array, load: Load): Operation {
   });
 }
 
-/** Its bytes are valid as long as the result's. */
+/** Decodes the result of {@link load}. The bytes are valid only as long as the result's. */
 export function loadedOf(result: Result): Loaded {
   const [status, reign, id, found, message, cause] = result as readonly [
     Status,
@@ -75,13 +82,16 @@ export function loadedOf(result: Result): Loaded {
   };
 }
 
-/** In place of `isPatient` in the flags. */
+/** Further values of the flags, where 1 means `isPatient`. */
 const whileThere = 2;
 const forced = 3;
 /** Owners of a lower feature level would treat a forced load as an ordinary one. */
 export const forcedLoadLevel = 3;
 
-/** Waits until the entry is removed or its life ends, and at most `waitMs`; makes nothing. Of many who wait, one is told of a removal. */
+/**
+ * Waits up to `waitMs` for the entry to be removed or to expire, without loading. A removal wakes only one
+ * waiter.
+ */
 export function waitWhileThere(key: Uint8Array, waitMs: number): Operation {
   return operation(Code.load, [key], {
     flags: whileThere,
@@ -95,12 +105,12 @@ export function mayBlock(request: Request): boolean {
   return blockingMsOf(request) > 0;
 }
 
-/** How long it may wait there. */
+/** How long the request may wait at the owner. */
 export function blockingMsOf(request: Request): number {
   return request.code === Code.load ? request.numbers[2]! : 0;
 }
 
-/** {@link loadOf} makes one, and {@link loadedOf} reads what it results in. */
+/** {@link loadOf} builds the operation, and {@link loadedOf} decodes its result. */
 export const load: Execute = (space, { keys, numbers, values, flags }) => {
   const key = keys[0]!;
   const [call, lifeMs, waitMs, eager, reader] = numbers as readonly [number, number, number, number, number];
@@ -114,7 +124,7 @@ export const load: Execute = (space, { keys, numbers, values, flags }) => {
   const found = entry === undefined ? null : resultOf(space, entry);
   const { flights } = space;
   const name = nameOf(key);
-  // Its answer was lost on the way.
+  // A retry of a call whose reply was lost gets the same token.
   const granted = flights.grantedTo(name, holder, call);
   if (granted !== undefined) return [Status.granted, space.reign, granted.id, found];
   const flight = flags === forced ? undefined : flights.of(name);
@@ -139,14 +149,14 @@ function awaitChange(space: Keyspace, key: Key, waitMs: number): Result {
   return null;
 }
 
-/** So much of its life is over that somebody should make a new one, before all miss it. */
+/** Whether enough of the TTL has passed for one caller to refresh the entry before all callers miss. */
 function isOld(space: Keyspace, { extension, expiresAtMs, flags }: Entry, eager: number): boolean {
   const { storedAtMs } = extension;
   if (eager === 0 || storedAtMs === 0 || expiresAtMs === 0 || (flags & Flag.nothing) !== 0) return false;
   return space.nowMs - storedAtMs >= ((expiresAtMs - storedAtMs) * eager) / 1_000;
 }
 
-/** What its maker says when it brings no value: there is none, it has failed, or it has one that the cluster doesn't take. */
+/** Why a load delivers no value: none exists, the factory failed, or the cluster rejects the value. */
 const Outcome = { nothing: 0, failed: 1, refused: 2 } as const;
 const statusOf = [Status.nothing, Status.failed, Status.full] as const;
 
@@ -158,7 +168,7 @@ export interface Abandonment {
   readonly message?: string;
   /** See {@link Loaded.cause}. Needs {@link failureCauseLevel}. */
   readonly cause?: string | undefined;
-  /** For this long nobody tries again, if there is a stale value. */
+  /** Backoff before the next load, which applies only while there is a stale value. */
   readonly restMs?: number;
 }
 
@@ -171,7 +181,7 @@ export function abandonOf(key: Uint8Array, token: Token, abandonment: Abandonmen
   });
 }
 
-/** See {@link abandonOf}. 1 if the token was good, else 0. */
+/** See {@link abandonOf}. Returns 1 if the token was valid, else 0. */
 export const abandon: Execute = (space, { keys, numbers, values, flags }) => {
   const [reign, id, restMs] = numbers as readonly [number, number, number];
   const flight = reign === space.reign ? space.flights.end(id) : undefined;
@@ -180,7 +190,7 @@ export const abandon: Execute = (space, { keys, numbers, values, flags }) => {
   const entry = space.peekAny(keys[0]!);
   const found = flags === Outcome.nothing || entry === undefined ? null : resultOf(space, entry);
   const reason = values.map(({ buffer }) => new Span().of(buffer));
-  // What has no value tells no tags.
+  // A load without a value reports no tags, so any invalidation may have affected it.
   const isOutdated = flags === Outcome.nothing && flight.isLate;
   tellAll(space, flight, [statusOf[flags as 0] ?? Status.again, 0, 0, found, ...reason], isOutdated);
   return 1;

@@ -1,4 +1,4 @@
-/** Members of a collection that chance chooses. */
+/** Random sampling of a collection's members. */
 import { Type } from "../../../storage/extension.ts";
 import { type Span, spanOf } from "../../../storage/span.ts";
 import { inRedisOrder } from "../../keyspace/integer-sets.ts";
@@ -9,14 +9,13 @@ import { Large } from "./large.ts";
 import type { Execute } from "./strings.ts";
 
 const hashes = 2 ** 32;
-/** Of members that are asked for again and again. */
+/** Limits the sample size when members may repeat. */
 const repeatedMax = 100_000;
-/** Of a large collection: each takes one or two microseconds. */
+/** Limits the sample size from a large collection. Each member takes one or two microseconds. */
 export const drawnMax = 16_384;
 
 /**
- * Numbers: how many, if negative any member any number of times; and what chance has drawn, from 0 to 1. Some of the members, as `cache/keyspace/packed.ts` has
- * them.
+ * Numbers: the count (negative to allow repeats), and a random seed from 0 to 1. Returns the packed sample.
  */
 export const randomMembers: Execute = (space, { keys, numbers, flags }) => {
   const found = collectionOf(space, keys[0]!, flags);
@@ -42,7 +41,10 @@ function choose(type: number, found: Span, count: number, drawn: number): Span |
   return spanOf(Buffer.concat(parts, sizeBytes));
 }
 
-/** The same of a large collection: it looks at members near places that chance has chosen, and at all only if half of them are wanted. */
+/**
+ * Samples a large collection from randomly chosen fragments. Reads all of it only if at least half of the
+ * members are wanted.
+ */
 export function drawFrom(large: Large, count: number, drawn: number): Span | Failure {
   const { head, type } = large;
   if (2 * count >= head.count) {
@@ -69,11 +71,11 @@ export function drawFrom(large: Large, count: number, drawn: number): Span | Fai
   return spanOf(Buffer.concat(parts));
 }
 
-/** Numbers below `all`: as many different ones as `count` says, or, if that is negative, so many of which some may be the same. */
+/** Chooses `count` distinct indexes below `all`. A negative count allows repeats. */
 export function chosenOf(all: number, count: number, drawn: number): number[] {
   const next = chance(drawn);
   if (count < 0) return Array.from({ length: -count }, () => next(all));
-  // The first steps of a shuffle; what has moved is remembered. (Fisher and Yates)
+  // A partial Fisher-Yates shuffle that stores only the swapped positions.
   const moved = new Map<number, number>();
   return Array.from({ length: count }, (_, i) => {
     const place = i + next(all - i);
@@ -83,7 +85,7 @@ export function chosenOf(all: number, count: number, drawn: number): number[] {
   });
 }
 
-/** Whole numbers below a bound, all from one drawn between 0 and 1. (Mulberry32, Tommy Ettinger) */
+/** A generator of integers below a bound, seeded by a number from 0 to 1 (Mulberry32, by Tommy Ettinger). */
 function chance(drawn: number): (below: number) => number {
   let state = Math.floor(drawn * hashes) | 0;
   return (below) => {

@@ -14,12 +14,15 @@ export const restoreLogKey: Key = keyOf(reservedKey("restored"));
 /** Counted from the last restore. Without the log, a later restore reports conflicts that it could have resolved. */
 const keptMs = 30 * 24 * 3_600_000;
 
-/** `version`: of the log that is replaced; 0 if there is none. `born`: see `Partition.born`. */
+/** `version` is that of the log being replaced, or 0 if there is none. For `born`, see `Partition.born`. */
 export function logRestoreOf(log: Uint8Array, version: number, born: number): Operation {
   return operation(Code.logRestore, [], { numbers: [version, born], values: [log] });
 }
 
-/** The version of this write, or 0 if the log has changed. Like a failed guard, 0 ends the run. */
+/**
+ * Returns the version of this write, or 0 if the log has changed. Like a failed guard, 0 ends the atomic
+ * batch.
+ */
 export const logRestore: Execute = (space, { numbers: [version, born], values }) => {
   if (born !== space.born || version !== (space.peek(restoreLogKey)?.version ?? 0)) return 0;
   space.setFlagged(restoreLogKey, flagged(Type.string, values[0]!.buffer, true), space.nowMs + keptMs);

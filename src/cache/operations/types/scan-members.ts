@@ -1,4 +1,4 @@
-/** Going through a collection page by page, and what Redis would keep it in. */
+/** Cursor-based scans of a collection, and OBJECT ENCODING. */
 import { Type } from "../../../storage/extension.ts";
 import { integerBytesMax, integerOf } from "../../../storage/integer.ts";
 import { Span, spanOf } from "../../../storage/span.ts";
@@ -14,20 +14,25 @@ import { globOf, globWork } from "./glob.ts";
 import { Large } from "./large.ts";
 import type { Execute } from "./strings.ts";
 
-/** A page of a scan has at least so many members, and a 64th of all but of a large collection; see {@link scanMembers}. */
+/**
+ * A page has at least this many members and, unless the collection is large, at least 1/64 of them. See
+ * {@link scanMembers}.
+ */
 const pageMembersMin = 512;
 const pagesMax = 64;
 const pageBytesMax = 1024 * 1024;
-/** Of {@link globWork}: about a millisecond. */
+/** The {@link globWork} budget, about a millisecond. */
 const workMax = 1_000_000;
 const hashes = 2 ** 32;
 const listpackBytesMax = 8 * 1024;
 
 /**
- * Numbers: cursor, 0 at first; about how many. Value: a glob pattern, empty: all. The next cursor, 0 at the end, and members, as `cache/keyspace/packed.ts`
- * has them: those whose hashes lie between the two cursors, so whatever changes meanwhile, who is there throughout comes. A small collection
- * comes whole, whatever the cursor, as Redis does it. A second value names the one {@link Column} of a hash that is wanted; owners before
- * 0.4.0 ignore it.
+ * Numbers: the cursor (0 to start) and an approximate count. Values: a glob pattern (empty matches all) and,
+ * optionally, the one {@link Column} of a hash to return, which owners before 0.4.0 ignore.
+ *
+ * Returns the next cursor (0 at the end) and the packed members whose hashes lie between the two cursors. A
+ * member that exists throughout the scan is therefore always returned. As in Redis, a small collection is
+ * returned whole, whatever the cursor.
  */
 export const scanMembers: Execute = (space, operation) => {
   const page = pageOf(space, operation);
@@ -79,7 +84,7 @@ function scanLarge(large: Large, cursor: number, wanted: number, pattern: Buffer
   return [next === hashes || count === large.head.count ? 0 : next, spanOf(Buffer.concat(parts))];
 }
 
-/** Null, or a word: what Redis would keep the value in as it is. */
+/** Returns the name of the encoding that Redis would use for the value, or null. */
 export const encoding: Execute = (space, { keys }) => {
   const value = space.read(keys[0]!);
   if (value === null) return null;
@@ -96,13 +101,13 @@ export const encoding: Execute = (space, { keys }) => {
   return { word: word === "listpack" ? "listpackex" : word };
 };
 
-/** Of a string that was set at once. */
+/** The encoding that Redis uses for a string written by a single SET. */
 export function encodingOfValue(value: Span): string {
   if (value.length <= integerBytesMax && integerOf(value.buffer) !== undefined) return "int";
   return value.length <= 44 ? "embstr" : "raw";
 }
 
-/** With the usual settings of Redis 7.4. */
+/** Assumes the default settings of Redis 7.4. */
 function encodingOfMembers(type: number, value: Span): string {
   const all = new Members(type, value);
   let [count, longest, isWhole] = [0, 0, type === Type.set];
@@ -111,7 +116,7 @@ function encodingOfMembers(type: number, value: Span): string {
     longest = Math.max(longest, nameTo - nameFrom, type === Type.hash ? end - valueFrom : 0);
     isWhole &&= nameTo - nameFrom <= integerBytesMax && integerOf(textOf(all)) !== undefined;
   }
-  // A byte for each tells where it begins when the list is read backwards.
+  // A listpack has an extra byte per element, for traversing it backwards.
   if (type === Type.list) return value.length + count <= listpackBytesMax ? "listpack" : "quicklist";
   if (isWhole && count <= integerSetMembersMax) return "intset";
   if (count <= (type === Type.hash ? 512 : 128) && longest <= 64) return "listpack";

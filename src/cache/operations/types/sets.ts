@@ -1,4 +1,4 @@
-/** Operations on sets. Their results and failures are those of the Redis commands that they stand for. */
+/** Operations on sets. Results and failures match the corresponding Redis commands. */
 import { Type } from "../../../storage/extension.ts";
 import { type Key, Span, spanOf } from "../../../storage/span.ts";
 import { inRedisOrder } from "../../keyspace/integer-sets.ts";
@@ -14,7 +14,7 @@ import type { Execute } from "./strings.ts";
 
 const edit = new Edit();
 
-/** Values: names. How many of them are new members. */
+/** Values: names. Returns the number of new members. */
 export const setAdd: Execute = (space, { keys, values }) => addMembers(space, keys[0]!, values);
 
 function addMembers(space: Keyspace, key: Key, values: readonly Span[]): number | Failure {
@@ -40,7 +40,7 @@ function addMembers(space: Keyspace, key: Key, values: readonly Span[]): number 
   return change(space, key, Type.set, found, edit) ?? added;
 }
 
-/** Numbers: how many, and what chance has drawn, from 0 to 1. Takes members out, and answers with them, as `cache/keyspace/packed.ts` has them. */
+/** Numbers: the count, and a random seed from 0 to 1. Removes random members and returns them packed. */
 export const setPop: Execute = (space, { keys, numbers }) => {
   const found = collectionOf(space, keys[0]!, Type.set);
   if (found === undefined) return wrongType;
@@ -80,7 +80,7 @@ function popFrom(large: Large, key: Key, count: number, drawn: number): Result {
   return popped;
 }
 
-/** Keys: from, to. Value: a name. 1 if it was a member of the one and is one of the other now, else 0. */
+/** Keys: source, destination. Value: a name. Returns 1 if the member was moved, else 0. */
 export const setMove: Execute = (space, operation) => {
   const [from, to] = operation.keys as readonly [Key, Key];
   const { values } = operation;

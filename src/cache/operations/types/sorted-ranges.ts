@@ -1,4 +1,7 @@
-/** Members of a sorted set that follow one another: by rank, by score or by name. They lie together, so a range is a part of the set's bytes. */
+/**
+ * Range operations on sorted sets, by rank, score or name. Members are stored in order, so a range is a
+ * contiguous slice of the set's bytes.
+ */
 import { Type } from "../../../storage/extension.ts";
 import { type Key, Span, spanOf } from "../../../storage/span.ts";
 import { boundaryAtScore } from "../../keyspace/boundaries.ts";
@@ -20,7 +23,10 @@ import { storeMembers } from "./combining.ts";
 import { changeEach, Large, touchedMax } from "./large.ts";
 import type { Execute } from "./strings.ts";
 
-/** By what the members are chosen, else by rank; `reverse`: ranks and limits count from the last; `count`: only how many there are is wanted. */
+/**
+ * Ranges are by rank unless `byScore` or `byName` is set. `reverse`: ranks and limits count from the end.
+ * `aboveMin`, `belowMax`: exclusive score bounds. `count`: return only the number of members.
+ */
 export const RangeFlag = { byScore: 1, byName: 2, reverse: 4, aboveMin: 8, belowMax: 16, count: 32 } as const;
 
 const edit = new Edit();
@@ -31,9 +37,9 @@ interface Range {
 }
 
 /**
- * Numbers: the first and the last rank, negative ones counted from the end, or the lowest and the highest score, which {@link RangeFlag} may leave out; how many to
- * leave out at the beginning, and how many to take, all if negative. Values, by name: the bounds, as Redis has them. The members, as `cache/keyspace/packed.ts` has them, in their
- * order.
+ * Numbers: the first and last rank (from the end if negative) or the minimum and maximum score, which
+ * {@link RangeFlag} can make exclusive; then an offset and a count (all if negative). Values, for a range by
+ * name: the bounds in Redis syntax. Returns the packed members in ascending order.
  */
 export const sortedRange: Execute = (space, operation) => {
   const found = collectionOf(space, operation.keys[0]!, Type.sortedSet);
@@ -52,7 +58,7 @@ function sliceOf({ ranks }: Large, first: number, end: number): Span | Failure {
   return members.length > bytesMax ? tooMany : members;
 }
 
-/** The same, and takes them out. */
+/** Like {@link sortedRange}, but also removes the members. */
 export const sortedTake: Execute = (space, operation) => {
   const [key] = operation.keys;
   const found = collectionOf(space, key!, Type.sortedSet);
@@ -89,8 +95,8 @@ function takeFrom(large: Large, key: Key, operation: Operation): Result {
 }
 
 /**
- * Number: how many; {@link RangeFlag} `reverse`: the last ones. Takes members out of the first of these sorted sets that is there. Null if none is, else which one, and the
- * members, as `cache/keyspace/packed.ts` has them.
+ * Number: a count. Pops the lowest members, or with `RangeFlag.reverse` the highest, from the first existing
+ * sorted set. Returns that key's index and the packed members, or null if none exists.
  */
 export const sortedPop: Execute = (space, operation) => {
   for (const [i, key] of operation.keys.entries()) {
@@ -102,7 +108,10 @@ export const sortedPop: Execute = (space, operation) => {
   return null;
 };
 
-/** Keys: to, from. Gives the one those members of the other, and no others; how many there are. */
+/**
+ * Keys: destination, source. Replaces the destination with a range of the source, and returns its member
+ * count.
+ */
 export const storeSortedRange: Execute = (space, operation) => {
   const [to, from] = operation.keys;
   const found = collectionOf(space, from!, Type.sortedSet);
@@ -125,7 +134,7 @@ function rangeOf(found: Span, operation: Operation): Range {
   return { members: new Span().of(found.bytes, places[first]!, places[end]!), count: end - first };
 }
 
-/** Nobody has to know where each member lies. */
+/** Fast path that doesn't compute the offset of every member. */
 function rangeByRank(found: Span, operation: Operation): Range {
   const count = countOf(Type.sortedSet, found);
   const [first, end] = limited(ranksIn(operation.numbers, count, operation.flags), count, operation);
@@ -137,7 +146,7 @@ function rangeByRank(found: Span, operation: Operation): Range {
   return { members: new Span().of(found.bytes, from, all.end), count: end - first };
 }
 
-/** What is left of the ranks once so many are left out, and no more than so many are taken. */
+/** Applies the LIMIT offset and count to a range of ranks. */
 function limited(
   bounds: readonly [number, number],
   all: number,
@@ -159,7 +168,7 @@ function limited(
   return [first, Math.max(first, end)];
 }
 
-/** The ranks of the first one, and of the one behind the last. */
+/** The half-open range of ranks that the bounds select. */
 function boundsOf(
   found: Span,
   places: readonly number[],
@@ -184,7 +193,7 @@ function boundsOf(
   return [0, all];
 }
 
-/** The same of a large one, which isn't gone through. */
+/** Like {@link boundsOf} for a large sorted set, by searching its tree. */
 function largeBoundsOf({ ranks, head }: Large, { numbers, values, flags }: Operation): [number, number] {
   if ((flags & RangeFlag.byScore) !== 0) {
     const [low, high] = numbers as readonly [number, number];
@@ -204,7 +213,9 @@ function largeBoundsOf({ ranks, head }: Large, { numbers, values, flags }: Opera
   ];
 }
 
-/** Of so many members: the rank of the first one, and of the one behind the last, which may come before it. */
+/**
+ * Converts inclusive Redis indexes to a half-open range within `all` members. The end may precede the start.
+ */
 export function ranksIn(numbers: readonly number[], all: number, flags = 0): [number, number] {
   const min = numbers[0]!;
   const max = numbers[1]!;
@@ -213,7 +224,10 @@ export function ranksIn(numbers: readonly number[], all: number, flags = 0): [nu
   return (flags & RangeFlag.reverse) === 0 ? [first, end] : [all - end, all - first];
 }
 
-/** One name after the other, as Redis does: where members have different scores their names have no order, and it shows. */
+/**
+ * Searches linearly, as Redis does. If scores differ, names aren't sorted, so a binary search would give
+ * different results.
+ */
 function boundsByName(
   all: number,
   nameAt: (i: number) => Span,
@@ -235,7 +249,7 @@ function boundsByName(
   return [first, end];
 }
 
-/** No name is between the two. */
+/** Whether no name can lie between the two bounds. */
 function isNothing(min: Span, max: Span): boolean {
   const signs = [min.bytes[min.from], max.bytes[max.from]];
   if (signs.includes(lowest) || signs.includes(highest)) return false;
@@ -243,7 +257,7 @@ function isNothing(min: Span, max: Span): boolean {
   return order > 0 || (order === 0 && signs.includes(without));
 }
 
-/** The first number up to `all` from which on it holds. */
+/** Binary search for the first index at which the predicate holds; `all` if there is none. */
 function firstOf(all: number, holds: (i: number) => boolean): number {
   let [low, high] = [0, all];
   while (low < high) {
@@ -266,7 +280,9 @@ function nameReader(found: Span, places: readonly number[]): (i: number) => Span
 
 const [lowest, highest, without] = [..."-+("].map((sign) => sign.charCodeAt(0));
 
-/** How the name stands to that of a bound, which begins with a sign: above 0 if it comes behind. */
+/**
+ * Compares a name with a bound, which starts with `-`, `+`, `(` or `[`. Positive if the name comes after it.
+ */
 function against(name: Span, bound: Span): number {
   const sign = bound.bytes[bound.from];
   if (sign === lowest || sign === highest) return sign === lowest ? 1 : -1;

@@ -1,4 +1,7 @@
-/** Operations on sorted sets. Their results and failures are those of the Redis commands that they stand for; scores are bytes, as `cache/keyspace/packed.ts` has them. */
+/**
+ * Operations on sorted sets. Results and failures match the corresponding Redis commands. Scores are encoded
+ * as in `cache/keyspace/packed.ts`.
+ */
 import { Type } from "../../../storage/extension.ts";
 import { type Key, Span, spanOf } from "../../../storage/span.ts";
 import { boundaryAt } from "../../keyspace/boundaries.ts";
@@ -21,15 +24,15 @@ import { change, collectionOf } from "./collections.ts";
 import { changeEach, Large, readEach, touchedMax } from "./large.ts";
 import type { Execute } from "./strings.ts";
 
-/** Of {@link sortedAdd}: whom it is for, and what it answers with; `add`: the scores are added to those that there are. */
+/** Flags of {@link sortedAdd}: ZADD's NX, XX, GT, LT, CH and INCR. */
 export const AddFlag = { ifAbsent: 1, ifPresent: 2, ifGreater: 4, ifLess: 8, changed: 16, add: 32 } as const;
 
 const edit = new Edit();
 const notANumber: Failure = { failure: "ERR resulting score is not a number (NaN)" };
 
 /**
- * Values: names, each with its score behind it; {@link AddFlag}s. How many members are new, with `changed` those with another score too; with `add` the new
- * score, or null if the conditions don't hold.
+ * Values: name-score pairs. Flags: {@link AddFlag}. Returns the number of new members, plus updated ones with
+ * `changed`. With `add`, returns the new score, or null if the conditions aren't met.
  */
 export const sortedAdd: Execute = (space, { keys, values, flags }) => {
   const found = collectionOf(space, keys[0]!, Type.sortedSet);
@@ -46,13 +49,13 @@ export const sortedAdd: Execute = (space, { keys, values, flags }) => {
 interface Outcome {
   added: number;
   changed: number;
-  /** The conditions hold for some of them. */
+  /** Whether the conditions were met for at least one member. */
   isDone: boolean;
-  /** Of the first one, then. */
+  /** The resulting score of the first member. */
   score: number;
 }
 
-/** Returns who has another score now, or why nobody has. */
+/** Returns the members that were added or rescored, or a failure. */
 function addTo(
   space: Keyspace,
   key: Key,
@@ -89,7 +92,7 @@ function addTo(
   return change(space, key, Type.sortedSet, found, edit) ?? moved;
 }
 
-/** The same of one member, as most requests have. */
+/** Fast path of {@link addTo} for a single member, the common case. */
 function addOne(
   space: Keyspace,
   key: Key,
@@ -115,7 +118,7 @@ function addOne(
   return change(space, key, Type.sortedSet, found, edit) ?? [moved];
 }
 
-/** `end`: where it ends that is to move, if it is there. */
+/** `end` is the end offset of the member being moved, if it exists. */
 function placeOne(found: Span, moved: Moved, end: number): Edit {
   const boundary = boundaryAt(moved.score, moved.name);
   const all = new Members(Type.sortedSet, found);
@@ -144,7 +147,7 @@ function addToLarge(
   outcome: Outcome,
 ): Moved[] | Failure {
   const { space, ranks } = large;
-  // Each has a rank, too, which takes longer than all else: half as many as of other collections.
+  // Updating the rank tree dominates the cost, so the member limit is half that of other collections.
   if (values.length > touchedMax) return tooMany;
   if (values[0]!.length > sortedNameBytesMax) return memberTooLarge;
   let failure: Failure | undefined;
@@ -157,7 +160,7 @@ function addToLarge(
       return 0;
     }
     for (const { name, score, before } of moved) {
-      // First: one that has no other member is never empty.
+      // Add before removing, so that the tree is never empty.
       ranks.add(score, name);
       if (!Number.isNaN(before)) ranks.removeOne(before, name);
     }
@@ -166,7 +169,10 @@ function addToLarge(
   return failure ?? (typeof failed === "number" ? [] : failed);
 }
 
-/** NaN: there is no such member. Undefined: it stays as it is. */
+/**
+ * The member's new score, or undefined if a condition leaves it unchanged. `before` is NaN if the member is
+ * missing.
+ */
 function next(before: number, given: number, flags: number): number | undefined {
   const isThere = !Number.isNaN(before);
   if ((flags & (isThere ? AddFlag.ifAbsent : AddFlag.ifPresent)) !== 0) return undefined;
@@ -176,7 +182,7 @@ function next(before: number, given: number, flags: number): number | undefined 
   return score;
 }
 
-/** By the number of a name, its member's score, NaN if there is none, and where that begins, or -1. */
+/** By name index: the member's score (NaN if missing) and offset (-1 if missing). */
 function scoresOf(found: Span, names: Names): { scores: Float64Array; places: Int32Array } {
   const scores = new Float64Array(names.length).fill(Number.NaN);
   const places = new Int32Array(names.length).fill(-1);
@@ -193,13 +199,13 @@ function scoresOf(found: Span, names: Names): { scores: Float64Array; places: In
 interface Moved {
   readonly name: Span;
   readonly score: number;
-  /** Where it was; -1: nowhere. */
+  /** The member's previous offset; -1 if it is new. */
   readonly place: number;
-  /** NaN: none. */
+  /** The previous score; NaN if the member is new. */
   readonly before: number;
 }
 
-/** Takes members from where they were, and puts them where they belong. */
+/** Builds the edit that moves members to their sorted positions. */
 function place(found: Span, moved: Moved[]): Edit {
   const coming = moved.sort((a, b) => a.score - b.score || compareNames(a.name, b.name));
   const going = new Set(moved.map((one) => one.place));
@@ -215,7 +221,7 @@ function place(found: Span, moved: Moved[]): Edit {
   return edit;
 }
 
-/** In a fragment the order means nothing: members stay where they are, and others come last. */
+/** Hashed fragments are unordered, so scores are updated in place and new members appended. */
 function replaceScores(found: Span, moved: readonly Moved[]): Edit {
   edit.of(found);
   for (const { place: at, score } of moved.length > 1 ? moved.toSorted(byPlace) : moved) {
@@ -253,7 +259,7 @@ function scoreOf(score: number): Span {
   return spanOf(bytes);
 }
 
-/** Values: names. The score of each, or null. */
+/** Values: names. Returns the score of each, or null. */
 export const sortedScores: Execute = (space, operation) => {
   const { keys, values } = operation;
   const found = collectionOf(space, keys[0]!, Type.sortedSet);
@@ -271,7 +277,7 @@ export const sortedScores: Execute = (space, operation) => {
   return names.eachOf(scores);
 };
 
-/** Value: a name; flags 1: counted from the last. Its place among all, from 0, or null. */
+/** Value: a name. Flags: 1 to count from the end. Returns its zero-based rank, or null. */
 export const sortedRank: Execute = (space, { keys, values, flags }) => {
   const found = collectionOf(space, keys[0]!, Type.sortedSet);
   if (found === undefined) return wrongType;

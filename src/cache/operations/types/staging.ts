@@ -33,7 +33,7 @@ const adders: Readonly<Record<number, { readonly code: Code; readonly execute: E
   [Type.list]: { code: Code.listPush, execute: listPush },
 };
 
-/** The operation that adds packed members to a collection; to a list at its end. */
+/** The operation that adds packed members to a collection, or appends them to a list. */
 export function additionOf(key: Buffer, type: number, page: Span): Operation {
   const values: Span[] = [];
   for (const all = new Members(type, page); all.next(); ) {
@@ -65,7 +65,7 @@ export const stage: Execute = (space, { keys, flags: type, numbers: [offset], va
   if (!isStaged(space, staging, offset!)) return incomplete;
   const { hits, misses } = space;
   const result = adders[type]!.execute(space, additionOf(staging.buffer, type, page));
-  // These look-ups aren't the client's.
+  // Internal lookups must not count as hits or misses.
   [space.hits, space.misses] = [hits, misses];
   return isFailure(result) ? result : ok;
 };

@@ -1,4 +1,4 @@
-/** Operations on the value of one key. Their results and failures are those of the Redis commands that they stand for. */
+/** Operations on string values. Results and failures match the corresponding Redis commands. */
 
 import { Type } from "../../../storage/extension.ts";
 import { integerBytesMax, sumOf } from "../../../storage/integer.ts";
@@ -18,20 +18,23 @@ export const SetFlag = { ifAbsent: 1, ifPresent: 2, get: 4, keepExpiry: 8 } as c
 const notAnInteger: Result = { failure: "ERR value is not an integer or out of range" };
 const notAFloat: Result = { failure: "ERR value is not a valid float" };
 
-/** Value, or null. */
+/** Returns the value, or null. */
 export const get: Execute = (space, { keys }) => {
   const value = space.read(keys[0]!);
   return space.type === Type.string ? value : wrongType;
 };
 
-/** Value, and how many milliseconds it lives yet, 0 for ever; or null. */
+/** Returns the value and its TTL in milliseconds (0 for none), or null. */
 export const entry: Execute = (space, { keys }) => {
   const value = space.read(keys[0]!);
   if (space.type !== Type.string) return wrongType;
   return value === null ? null : [value, space.ttlMs];
 };
 
-/** Value; number: expiry, see `cache/keyspace/expiry.ts`; {@link SetFlag}s. OK, or null if a condition doesn't hold; with `get` the value before. */
+/**
+ * Value: the new value. Number: an expiry, see `cache/keyspace/expiry.ts`. Flags: {@link SetFlag}. Returns
+ * OK, or null if a condition isn't met. With `SetFlag.get`, returns the previous value.
+ */
 export const set: Execute = (space, { keys, values, numbers, flags }) => {
   const key = keys[0]!;
   const value = values[0]!;
@@ -51,7 +54,10 @@ export const set: Execute = (space, { keys, values, numbers, flags }) => {
   return (flags & SetFlag.get) === 0 ? ok : old;
 };
 
-/** Value, and the one that there must be; without the second there must be none. Number: expiry. 1 if it was stored, else 0. */
+/**
+ * Values: the new value and the expected one; without the latter, the key must be missing. Number: an expiry.
+ * Returns 1 if stored, else 0.
+ */
 export const compareAndSet: Execute = (space, { keys, values, numbers }) => {
   const [value, expected] = values as readonly [Span, Span | undefined];
   const before = space.peek(keys[0]!);
@@ -61,7 +67,7 @@ export const compareAndSet: Execute = (space, { keys, values, numbers }) => {
   return 1;
 };
 
-/** Value, or null. */
+/** Returns the deleted value, or null. */
 export const getDelete: Execute = (space, { keys }) => {
   const value = copyOf(space.read(keys[0]!)?.buffer);
   if (space.type !== Type.string) return wrongType;
@@ -69,7 +75,7 @@ export const getDelete: Execute = (space, { keys }) => {
   return value;
 };
 
-/** Number: expiry, 0: none any more; see `cache/keyspace/expiry.ts`. Value, or null. */
+/** Number: the new expiry (see `cache/keyspace/expiry.ts`), or 0 to remove it. Returns the value, or null. */
 export const getExpire: Execute = (space, { keys, numbers }) => {
   const value = copyOf(space.read(keys[0]!)?.buffer);
   if (space.type !== Type.string) return wrongType;
@@ -79,7 +85,7 @@ export const getExpire: Execute = (space, { keys, numbers }) => {
   return value;
 };
 
-/** Bytes to put behind the value. Its length then. */
+/** Value: the bytes to append. Returns the new length. */
 export const append: Execute = (space, { keys, values }) => {
   const length = space.lookUp(keys[0]!) ? space.valueBytes : undefined;
   if (space.isOpaque) return wrongType;
@@ -102,7 +108,9 @@ export const getRange: Execute = (space, { keys, numbers }) => {
   return space.part(from, to);
 };
 
-/** What the numbers of {@link getRange} mean for a value of `size` bytes: from `from` up to, but without, `to`. */
+/**
+ * Converts the indexes of {@link getRange} to the half-open range `[from, to)` in a value of `size` bytes.
+ */
 export function rangeOf(size: number, numbers: readonly number[]): { from: number; to: number } {
   let [first, last] = numbers as [number, number];
   if (first < 0 && last < 0 && first > last) return { from: 0, to: 0 };
@@ -112,7 +120,7 @@ export function rangeOf(size: number, numbers: readonly number[]): { from: numbe
   return first > last ? { from: 0, to: 0 } : { from: first, to: last + 1 };
 }
 
-/** Bytes to write; number: where, not negative. The value's length then. */
+/** Value: the bytes to write. Number: a non-negative offset. Returns the new length. */
 export const setRange: Execute = (space, { keys, values, numbers }) => {
   const place = numbers[0]!;
   const bytes = values[0]!;
@@ -124,7 +132,7 @@ export const setRange: Execute = (space, { keys, values, numbers }) => {
   if (before !== undefined && place <= length) {
     return space.patch(keys[0]!, place, Math.min(bytes.length, length - place), bytes);
   }
-  // Zeros fill what lies between.
+  // Pad the gap with zeros.
   const added = Buffer.alloc(place - length + bytes.length);
   added.set(bytes.buffer, place - length);
   if (before !== undefined) return space.patch(keys[0]!, length, 0, spanOf(added));
@@ -132,7 +140,10 @@ export const setRange: Execute = (space, { keys, values, numbers }) => {
   return added.length;
 };
 
-/** Number: what to add; or, if it has more than 15 digits, i64 in the value. The sum. */
+/**
+ * Number: the increment. If it has more than 15 digits, it is passed as an i64 value instead. Returns the
+ * sum.
+ */
 export const add: Execute = (space, { keys, values, numbers }) => {
   const [large] = values;
   if (large === undefined) {
@@ -149,7 +160,7 @@ export const add: Execute = (space, { keys, values, numbers }) => {
   return sum === "not-an-integer" ? notAnInteger : sum;
 };
 
-/** What {@link add} is given. */
+/** Builds the arguments of {@link add}. */
 export function deltaOf(delta: bigint): { numbers: number[]; values?: Buffer[] } {
   const isSmall = delta > -(10n ** 15n) && delta < 10n ** 15n;
   return isSmall ? { numbers: [Number(delta)] } : { numbers: [0], values: [integerBytes(delta)] };
@@ -161,7 +172,7 @@ export function integerBytes(value: bigint): Buffer {
   return bytes;
 }
 
-/** Value: a decimal number to add. The sum, as bytes. */
+/** Value: a decimal increment. Returns the sum as a string. */
 export const addFloat: Execute = (space, { keys, values }) => {
   space.lookUp(keys[0]!);
   const before = space.peek(keys[0]!);
@@ -179,7 +190,7 @@ export function copyOf(value: Uint8Array | undefined): Span | null {
   return value === undefined ? null : spanOf(Buffer.from(value));
 }
 
-/** A number that the wire takes: at most {@link expiresAtMsMax}. */
+/** Clamps a number to {@link expiresAtMsMax}, the largest that the wire accepts. */
 export function boundedNumber(value: number): number {
   return Math.min(value, expiresAtMsMax);
 }
