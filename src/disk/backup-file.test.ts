@@ -20,7 +20,7 @@ async function written(): Promise<Buffer> {
   return file;
 }
 
-/** What a reader makes of it; or its error, as text. */
+/** Everything that a reader visits, followed by its error message, if any. */
 async function read(file: Buffer): Promise<unknown[]> {
   const seen: unknown[] = [];
   const reader = new BackupReader("x.bak", {
@@ -43,7 +43,7 @@ test("everything comes back in its order", async () => {
 
 test("one that was cut anywhere, or has a flipped bit anywhere, is never taken for whole", async () => {
   const file = await written();
-  // Each byte of the frames' headers and of small bodies; of the large body some.
+  // Every byte of the frame headers and small bodies, and a sample of the large body.
   const places = [
     ...Array(480).keys(),
     ...Array.from({ length: 12 }, (_, i) => 900 + i * 99_000),

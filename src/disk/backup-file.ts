@@ -1,6 +1,7 @@
 /**
- * A backup: the partitions of a cluster in one file, each a checkpoint that is a state by itself, one behind the other. It is written and read from its beginning to its
- * end, so that it may come from a pipe and go to one. Its first frame says what it is of; its last one how much was in it, so that one that was cut is known.
+ * The backup file format: a cluster's partitions in one file, as a sequence of self-contained checkpoints. It
+ * is written and read sequentially, so it can be piped. The first frame describes the backup, and the last
+ * holds the partition count, so truncation is detected.
  */
 import { RingcacheError } from "../base/errors.ts";
 import { type CheckpointHeader, CheckpointWriter, readHeader } from "./checkpoint-file.ts";
@@ -8,9 +9,9 @@ import type { DiskFile } from "./disk.ts";
 import { FrameReader } from "./frame-reader.ts";
 import { BodyReader, FrameKind } from "./frames.ts";
 
-/** "ring". */
+/** "ring" in ASCII. */
 const mark = 0x72696e67;
-/** A later release may have another one. */
+/** The format version. A later release may raise it. */
 const format = 1;
 /** Far more than the first frame takes. */
 const aboutBytesMax = 16 * 1024;
@@ -18,9 +19,9 @@ const aboutBytesMax = 16 * 1024;
 export interface BackupAbout {
   readonly platform: string;
   readonly partitions: number;
-  /** Of ringcache, that wrote it. */
+  /** The ringcache release that wrote the backup. */
   readonly release: string;
-  /** When it was begun: milliseconds since 1970. */
+  /** When the backup began, in milliseconds since 1970. */
   readonly atMs: number;
 }
 
@@ -28,7 +29,7 @@ export class BackupWriter {
   readonly #writer: CheckpointWriter;
   #partitions = 0;
 
-  /** What `file` is given comes in order; it is synced after each partition. */
+  /** Writes to `file` are sequential, and it is synced after each partition. */
   constructor(file: Pick<DiskFile, "write" | "sync">) {
     this.#writer = new CheckpointWriter(file, mark);
   }
@@ -57,7 +58,7 @@ export class BackupWriter {
   }
 }
 
-/** Is told what is in a backup, in order; bytes are valid during the call. What it throws ends the reading. */
+/** Receives a backup's content in order. Buffers are valid only during the call. Throwing stops the read. */
 export interface BackupVisitor {
   begin?(about: BackupAbout): void;
   partition?(header: CheckpointHeader): void;
@@ -69,17 +70,19 @@ export class BackupReader {
   readonly #name: string;
   readonly #visitor: BackupVisitor;
   #about: BackupAbout | undefined;
-  /** How many are whole. */
+  /** The number of partitions read completely. */
   #partitions = 0;
   #isWhole = false;
 
-  /** `name`: of the file, for messages. */
+  /** `name` is the file's name, for error messages. */
   constructor(name: string, visitor: BackupVisitor) {
     this.#name = name;
     this.#visitor = visitor;
   }
 
-  /** `file` is read in order. Throws DATA_CORRUPT, and DATA_DIR_TOO_NEW for one of a later release. */
+  /**
+   * Reads `file` sequentially. Throws DATA_CORRUPT, or DATA_DIR_TOO_NEW for a backup from a later release.
+   */
   async read(file: Pick<DiskFile, "read">): Promise<void> {
     const reader = new FrameReader(file, Number.POSITIVE_INFINITY, mark);
     const bodies = new BodyReader((kind, _, body) => this.#visit(kind, body));
@@ -94,7 +97,7 @@ export class BackupReader {
     );
   }
 
-  /** Reads only the start of the file, in place of {@link read}. Throws as that does. */
+  /** Reads only the backup's description. Use it instead of {@link read}; it throws the same errors. */
   async readAbout(file: Pick<DiskFile, "read">): Promise<BackupAbout> {
     const bodies = new BodyReader((kind, _, body) => this.#visit(kind, body));
     const reader = new FrameReader(file, aboutBytesMax, mark);

@@ -1,9 +1,11 @@
 /**
- * A checkpoint: one partition in a file of its own, as frames. It is written while the partition changes, so its images are of different moments;
- * what the journal has from where the checkpoint was begun to where it ended makes one state of them.
+ * The checkpoint file format: a snapshot of one partition, as frames. Checkpoints are fuzzy: the partition
+ * keeps changing while one is written, so it is consistent only after replaying the journal from its start
+ * position to its end position.
  *
- * The header's body is u16 partition, f64 position at which it was begun, f64 when that was, and what the caller wants to know first. Receipts and
- * images follow. The footer's is f64 position at which it ended, and u8 whether something was written to the partition in between.
+ * The header's body is the u16 partition, f64 start position, f64 start time and the caller's metadata.
+ * Deduplication records and images follow. The footer's body is the f64 end position and a u8 that says
+ * whether the partition was written in between.
  */
 
 import { isRangeError } from "../base/errors.ts";
@@ -11,18 +13,20 @@ import type { Disk, DiskFile } from "./disk.ts";
 import { FrameReader } from "./frame-reader.ts";
 import { BodyReader, type Chain, FrameKind, FrameSlab, putBody } from "./frames.ts";
 
-/** So much is written before it is synced: else the journal's next sync would have to wait for all of it. */
+/**
+ * Checkpoints are synced at this interval, or the journal's next sync would have to wait for the whole file.
+ */
 const syncEveryBytes = 4 * 1024 * 1024;
 const headerBytes = 18;
 const footerBytes = 9;
 
 export interface CheckpointSpan {
-  /** The positions in the journal at which it was begun and ended. */
+  /** The journal positions at which the checkpoint began and ended. */
   readonly from: number;
   readonly to: number;
-  /** When it was begun: milliseconds since 1970. */
+  /** When the checkpoint began, in milliseconds since 1970. */
   readonly atMs: number;
-  /** Whether anything was written to the partition between them. */
+  /** Whether the partition was written between `from` and `to`. */
   readonly isChanged: boolean;
 }
 
@@ -40,19 +44,19 @@ export class CheckpointWriter {
     this.#mark = mark;
   }
 
-  /** `atMs`: now, since 1970. */
+  /** `atMs` is the current time, in milliseconds since 1970. */
   async begin(partition: number, from: number, atMs: number, about: Uint8Array): Promise<void> {
     const body = Buffer.allocUnsafe(headerBytes + about.length);
     body.set(about, body.writeDoubleBE(atMs, body.writeDoubleBE(from, body.writeUInt16BE(partition))));
     await this.add(FrameKind.header, body);
   }
 
-  /** `kind`: receipts or an image. */
+  /** Adds deduplication records or an image, as `kind` says. */
   async add(kind: number, body: Uint8Array): Promise<void> {
     await putBody(this.#slab, kind, body, () => this.#write());
   }
 
-  /** All of it is on the disk itself afterwards. */
+  /** Writes the footer and syncs the file. */
   async end(to: number, isChanged: boolean): Promise<void> {
     const body = Buffer.allocUnsafe(footerBytes);
     body.writeUInt8(isChanged ? 1 : 0, body.writeDoubleBE(to));
@@ -60,7 +64,7 @@ export class CheckpointWriter {
     await this.flush();
   }
 
-  /** What was added so far is on the disk itself afterwards. */
+  /** Writes and syncs everything added so far. */
   async flush(): Promise<void> {
     await this.#write();
     await this.#file.sync();
@@ -79,23 +83,22 @@ export class CheckpointWriter {
 }
 
 export interface CheckpointVisitor {
-  /** What {@link CheckpointWriter.begin} was given. */
+  /** Receives the metadata passed to {@link CheckpointWriter.begin}. */
   begin(about: Buffer): void;
   /** Bodies are valid during the call. */
   chunk(kind: number, body: Buffer): void;
 }
 
-/** What the header says. */
 export interface CheckpointHeader {
   readonly partition: number;
   /** See {@link CheckpointSpan}. */
   readonly from: number;
   readonly atMs: number;
-  /** What {@link CheckpointWriter.begin} was given; a view. */
+  /** A view of the metadata passed to {@link CheckpointWriter.begin}. */
   readonly about: Buffer;
 }
 
-/** Throws a RangeError if it is too short. */
+/** Throws a RangeError if the body is too short. */
 export function readHeader(body: Buffer): CheckpointHeader {
   return {
     partition: body.readUInt16BE(),
@@ -116,7 +119,10 @@ export class CheckpointReader {
     this.#visitor = visitor;
   }
 
-  /** Undefined: it isn't whole and sound, or the visitor has thrown a RangeError; what was visited is worth nothing. */
+  /**
+   * Returns undefined if the file is incomplete or corrupt, or the visitor threw a RangeError. Everything
+   * visited must then be discarded.
+   */
   async read(
     disk: Pick<Disk, "open">,
     path: string,

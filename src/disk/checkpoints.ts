@@ -1,7 +1,7 @@
 /**
- * Which partitions the disk has, and their checkpoints. A file of the journal is removed once everything in it is in a checkpoint: so the
- * partition whose checkpoint is the oldest is written anew, one at a time, and often enough that the journal stays within a share of what it
- * is there for.
+ * Tracks which partitions are on disk, and schedules their checkpoints. A journal file can be removed once
+ * checkpoints cover all its writes. The oldest checkpoint is therefore rewritten, one at a time, often enough
+ * to keep the journal within a fraction of the data's size.
  */
 import { mutants } from "../base/mutants.ts";
 import type { Runtime, Timer } from "../base/runtime.ts";
@@ -13,23 +13,26 @@ import type { JournalFiles } from "./journal-files.ts";
 import type { Reserve } from "./reserve.ts";
 
 export const partsFolder = "parts";
-/** Files that can't be used any more, for whoever wants to look into them. */
+/** Holds files that can no longer be used, for manual inspection. */
 export const atticFolder = "attic";
-/** The journal may have this share of what the checkpoints have. With less of it, more would be written in all. */
+/** The journal's target size relative to all checkpoints. A lower value increases write amplification. */
 const journalShare = 0.75;
 const lookEveryMs = 1_000;
 
 export interface Chunk {
   readonly kind: "receipts" | "image";
-  /** They must stay as they are until the next one is asked for. */
+  /** Must stay unchanged until the next chunk is requested. */
   readonly bytes: Uint8Array;
 }
 
-/** A partition as a checkpoint gets it. */
+/** A partition's data, as supplied for a checkpoint. */
 export interface CheckpointContent {
-  /** What whoever loads it must know first, as of the turn in which this was asked for. */
+  /** Metadata that the loader needs first, as of the tick in which the content was requested. */
   readonly about: Uint8Array;
-  /** Asked once per turn for some of what is there then, about 64 KiB. Not asked any more once the partition was dropped. */
+  /**
+   * Polled once per tick for about 64 KiB of the current data. No longer polled once the partition is
+   * dropped.
+   */
   readonly chunks: Iterator<Chunk>;
 }
 
@@ -40,27 +43,35 @@ export interface CheckpointsOptions {
   readonly files: JournalFiles;
   readonly reserve: Reserve;
   readonly mark: number;
-  /** The journal may have so many bytes in any case. */
+  /** The journal may always grow to this size. */
   readonly journalBytesMin: number;
-  /** By partition: the position from which on the journal has what its checkpoint lacks; -1: the disk doesn't have it. */
+  /**
+   * By partition: the journal position from which replay must start, or -1 if the partition isn't on disk.
+   */
   readonly from: Float64Array;
-  /** By partition, the position of the last frame that has something of it. */
+  /** By partition: the position of the last frame that mentions it. */
   readonly lastFrames: Float64Array;
-  /** Something is missing at the end of what the disk has of these: it stays as it is until the caller begins, drops or requests them. */
+  /**
+   * Partitions whose latest writes are missing on disk. Their files stay untouched until the caller begins,
+   * drops or requests them.
+   */
   readonly incomplete: Set<number>;
-  /** By partition, when {@link from} was the journal's end: milliseconds since 1970; for what this start has found without a checkpoint, its own time. */
+  /**
+   * By partition: when the journal ended at {@link from}, in milliseconds since 1970. For a partition
+   * recovered without a checkpoint, the startup time.
+   */
   readonly times: Float64Array;
-  /** Bytes of the checkpoints that are there, by partition. */
+  /** By partition: the size of its checkpoint in bytes. */
   readonly sizes: Map<number, number>;
-  /** Undefined: this node has no such partition, or it isn't whole. */
+  /** Returns undefined if this node doesn't hold the complete partition. */
   readonly content: (partition: number) => CheckpointContent | undefined;
   /** See {@link Journal}. */
   failed(error: unknown): void;
 }
 
-/** A checkpoint that has its name yet to get. */
+/** A checkpoint that has been written but not yet renamed into place. */
 interface Written {
-  /** The position in the journal at which it was begun, and when that was. */
+  /** The journal position and the time at which it began. */
   readonly from: number;
   readonly atMs: number;
   readonly sizeBytes: number;
@@ -72,11 +83,14 @@ export function checkpointPath(partition: number): string {
 
 export class Checkpoints {
   readonly #options: CheckpointsOptions;
-  /** Their checkpoints are void and have to go: until then the journal must say so. With what `from` is to be afterwards. */
+  /**
+   * Partitions whose checkpoints are obsolete and await removal, mapped to their next `from`. Until then, the
+   * journal must keep the frame that makes them obsolete.
+   */
   readonly #void = new Map<number, number>();
-  /** With whom to tell. */
+  /** Partitions with a requested checkpoint, and the callbacks to notify. */
   readonly #requested = new Map<number, ((isThere: boolean) => void)[]>();
-  /** Of which a checkpoint is being written; undefined: of none, or it was dropped meanwhile. */
+  /** The partition being checkpointed; undefined if there is none or it was dropped meanwhile. */
   #current: number | undefined;
   #work: Promise<void> | undefined;
   #isClosed = false;
@@ -87,7 +101,7 @@ export class Checkpoints {
     this.#timer = options.runtime.after(lookEveryMs, () => this.#look());
   }
 
-  /** The disk has the partition from now on, and it is empty. */
+  /** Records that the partition is on this disk from now on, starting empty. */
   begin(partition: number): void {
     const isThere = this.#has(partition);
     const position = this.#options.journal.add(FrameKind.begun, partition, noBytes);
@@ -97,14 +111,14 @@ export class Checkpoints {
     else this.#options.from[partition] = position;
   }
 
-  /** Of all that there are. */
+  /** The total size of all checkpoints. */
   get sizeBytes(): number {
     let sum = 0;
     for (const sizeBytes of this.#options.sizes.values()) sum += sizeBytes;
     return sum;
   }
 
-  /** How old the oldest one is whose partition has changed since, in milliseconds; 0: there is none. */
+  /** The age of the oldest checkpoint whose partition has changed since; 0 if there is none. */
   get ageMs(): number {
     const { from, lastFrames, runtime, times } = this.#options;
     const nowMs = runtime.wallMs();
@@ -116,7 +130,7 @@ export class Checkpoints {
     return nowMs - oldestMs;
   }
 
-  /** What the disk has of the partition is void from now on. */
+  /** Discards the partition's data on disk. */
   drop(partition: number): void {
     this.#tell(partition, false);
     if (!this.#has(partition)) return;
@@ -125,8 +139,8 @@ export class Checkpoints {
   }
 
   /**
-   * Writes a checkpoint soon; what is written to the partition must go to the journal already. Resolves with true when the disk has it, and with false if
-   * it was dropped or begun anew before.
+   * Schedules a checkpoint. The partition's writes must already be journaled. Resolves to true once the
+   * checkpoint is durable, or false if the partition is dropped or begun again first.
    */
   request(partition: number): Promise<boolean> {
     const asked = new Promise<boolean>((resolve) => {
@@ -136,7 +150,7 @@ export class Checkpoints {
     return asked;
   }
 
-  /** The one under way is given up. Nothing here touches the disk afterwards. */
+  /** Abandons the checkpoint in progress. This class doesn't touch the disk afterwards. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#current = undefined;
@@ -144,7 +158,10 @@ export class Checkpoints {
     await this.#work;
   }
 
-  /** Or may have: the checkpoint that is being written may have its name already. */
+  /**
+   * Whether the partition may be on disk. The checkpoint being written counts, because it may already have
+   * been renamed.
+   */
   #has(partition: number): boolean {
     return this.#options.from[partition] !== -1 || this.#current === partition || this.#void.has(partition);
   }
@@ -183,7 +200,7 @@ export class Checkpoints {
         await this.#write(partition);
       }
     } catch (error) {
-      // It is tried again: the reserve was kept for that.
+      // On a full disk, free the reserve so that the next attempt has room.
       if (isFullError(error)) reserve.release();
       else failed(error);
     }
@@ -216,7 +233,7 @@ export class Checkpoints {
       if (!(await this.#fill(writer, partition, from, atMs))) return;
       const isChanged = lastFrames[partition]! >= from;
       await writer.end(journal.boundary(), isChanged);
-      // Its images may have what the journal on the disk doesn't have yet.
+      // The images may contain writes that aren't yet durable in the journal.
       await journal.sync();
       const written = file;
       file = undefined;
@@ -229,7 +246,7 @@ export class Checkpoints {
     }
   }
 
-  /** False: the partition isn't here any more. */
+  /** Returns false if the partition is no longer on this node. */
   async #fill(writer: CheckpointWriter, partition: number, from: number, atMs: number): Promise<boolean> {
     const { content, runtime } = this.#options;
     if (this.#current !== partition) return false;
@@ -254,7 +271,7 @@ export class Checkpoints {
     await disk.rename(path, checkpointPath(partition));
     if (!mutants.removeBeforeFolderSync) await disk.syncFolder(partsFolder);
     if (this.#current !== partition) return;
-    // Only now: the files of the journal that the one before needed may go.
+    // Only now may the journal files that the previous checkpoint needed be removed.
     from[partition] = written.from;
     times[partition] = written.atMs;
     incomplete.delete(partition);
@@ -275,14 +292,17 @@ export class Checkpoints {
       sumBytes += files.written - position;
       if (oldest === undefined || position < from[oldest]!) oldest = partition;
     }
-    // Whatever was deleted gives its room back only by new checkpoints.
+    // Deleted entries free disk space only through new checkpoints.
     if (reserve.isFull) return oldest;
-    // Their checkpoints are of all ages up to that of the whole journal: on average of half of it.
+    // Checkpoints are spread over the whole journal, so on average each lags by half its length.
     const journalBytesMax = Math.max(journalBytesMin, this.sizeBytes * journalShare);
     return sumBytes / changed > journalBytesMax / 2 ? oldest : undefined;
   }
 
-  /** The journal's first position that some partition needs, or may come to need while files are removed. */
+  /**
+   * The earliest journal position that any partition needs, or may come to need while files are being
+   * removed.
+   */
   #needed(): number {
     const { files, from, lastFrames } = this.#options;
     return from.reduce(

@@ -7,7 +7,7 @@ import type { DataFolderOptions } from "./data-folder.ts";
 import { readTableFile } from "./data-folder.ts";
 import { writeJson } from "./json-file.ts";
 
-/** One machine, on which one process follows the other. */
+/** A simulated machine that runs one process after another on the same disk. */
 class Machine {
   readonly disk = new SimDisk(new Random(1));
   readonly runtime = new ManualRuntime();
@@ -19,7 +19,7 @@ class Machine {
     return this.#node.start();
   }
 
-  /** Flips a bit; in the middle of the file, unless it is told where. */
+  /** Flips a bit, by default in the middle of the file. */
   damage(path: string, at = this.disk.content(path).length >> 1): void {
     const bytes = this.disk.content(path);
     bytes[at]! ^= 1;
@@ -111,7 +111,7 @@ test("a base for others stays one, over restarts and new checkpoints, until it w
   for (let i = 0; i < 3; i++) {
     node = await machine.start();
     expect(node.folder.partitions.get(0)).toBe(false);
-    // The other one makes the journal move on.
+    // Writes to the other partition advance the journal.
     node.open(1);
     for (let j = 0; j < 300; j++) await node.settle(node.set(1, `key${j % 9}`, "x".repeat(50)));
     await machine.runtime.advance(3_000);
@@ -148,7 +148,7 @@ test("a checkpoint whose journal somebody has removed gives nothing back, if it 
 test("what a loss of power has voided never comes back, though the disk has it and damages what came instead", async () => {
   const machine = new Machine();
   let node = await machine.start({ fsync: "everysec" });
-  // The second keeps the journal's first file.
+  // The second partition prevents removal of the first journal file.
   for (const partition of [0, 1]) node.open(partition);
   await node.settle(node.folder.journal.sync());
   const from = machine.disk.content("journal/1.log").length;

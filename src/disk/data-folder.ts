@@ -1,24 +1,27 @@
 /**
- * The data folder of a node (`--data`). This layer knows nothing of the ring, and of partitions only their numbers; what is written of them are
- * bytes to it.
+ * A node's data folder (`--data`). This layer knows nothing about the ring. It identifies partitions by
+ * number and treats their data as opaque bytes.
  *
- * | file | what |
+ * | File | Content |
  * |---|---|
- * | `identity.json` | whose disk it is |
- * | `table.json` | what the caller wants to have at the next start |
- * | `journal/N.log` | every write, of all partitions, in frames (`frames.ts`, `journal.ts`) |
- * | `parts/P.ckpt` | the partition P as it was some time ago (`checkpoint-file.ts`, `checkpoints.ts`) |
- * | `attic/` | damaged checkpoints and journals, and backups of copies that can't be served (`cache/persistence/attic.ts`) |
- * | `reserve`, `lock` | room for when the disk is full; who uses the folder |
+ * | `identity.json` | The node and cluster that own the folder |
+ * | `table.json` | The partition map, saved for the next start |
+ * | `journal/N.log` | All partitions' writes, in frames (`frames.ts`, `journal.ts`) |
+ * | `parts/P.ckpt` | A snapshot of partition P (`checkpoint-file.ts`, `checkpoints.ts`) |
+ * | `attic/` | Damaged files, and backups of replicas that can't be served (`cache/persistence/attic.ts`) |
+ * | `reserve` | Space to free when the disk is full |
+ * | `lock` | The process that uses the folder |
  *
- * **A start**: {@link DataFolder.open} gives a {@link PartitionLoader} what the disk has: for each partition `begin`, its receipts and images, and then the
- * journal's writes by position. Afterwards {@link DataFolder.partitions} says which are whole.
+ * **Startup**: {@link DataFolder.open} feeds a {@link PartitionLoader}: for each partition `begin`, its
+ * deduplication records and its images, and then the journal's writes in order. Afterwards,
+ * {@link DataFolder.partitions} says which are complete.
  *
- * **A write** goes into the frame that is being filled, in place: `Journal.room`, `touched` for its partition, `filled`. That says whether it is safe
- * in this turn, once `flush` was called, or later, when the waiter is told.
+ * **Writes** are encoded directly into the open frame: call `Journal.room`, then `touched` for the partition,
+ * then `filled`. Its result says whether the write is safe after `flush` in this tick, or only when the
+ * waiter is notified.
  *
- * **Partitions** come and go: `Checkpoints.begin` for an empty one, `request` for one that has been filled, `drop` for one that isn't here any more, or
- * is made anew.
+ * **Partitions**: call `Checkpoints.begin` for a new empty one, `request` after a replica sync, and `drop`
+ * when one leaves this node or is rebuilt.
  */
 import { RingcacheError } from "../base/errors.ts";
 import type { Runtime } from "../base/runtime.ts";
@@ -46,14 +49,23 @@ export interface DataFolderOptions {
   readonly log: Log;
   readonly owner: DiskOwner;
   readonly fsync: Fsync;
-  /** The journal has at least so many bytes before a checkpoint is due, in files of half of it, and the reserve is as large as one; default: 128 MiB. */
+  /**
+   * The journal size below which no checkpoint is due. Each journal file, and the reserve, is half this size.
+   * Default: 128 MiB.
+   */
   readonly journalBytesMin?: number;
   /** See `RecoveryOptions`. */
   reading?(progress: ReadProgress): void;
   preserve?(files: readonly JournalFile[], folderBytes: number): Promise<void>;
-  /** The partition, for a checkpoint. Undefined: it isn't here, or isn't whole; then what the disk has of it is void. */
+  /**
+   * Supplies the partition for a checkpoint. Returns undefined if it is absent or incomplete, which discards
+   * its data on disk.
+   */
   content(partition: number): CheckpointContent | undefined;
-  /** The disk fails, or another process has taken the folder: nothing is written or confirmed from now on. Called once. */
+  /**
+   * Called once if the disk fails or another process takes the folder. Nothing is written or confirmed
+   * afterwards.
+   */
   failed(error: unknown): void;
   /** Called every second while {@link DataFolder.stalledMs} is not 0. */
   stalled?(): void;
@@ -72,7 +84,10 @@ interface Parts {
 
 export class DataFolder {
   readonly identity: Identity;
-  /** What the disk had at the start. False: something is missing at its end, so the partition is good for a delta, and for nothing else. */
+  /**
+   * The partitions found at startup. False means that the latest writes are missing, so the data can only be
+   * the base of a delta sync.
+   */
   readonly partitions: ReadonlyMap<number, boolean>;
   readonly journal: Journal;
   readonly checkpoints: Checkpoints;
@@ -96,7 +111,7 @@ export class DataFolder {
     this.#lock = parts.lock;
   }
 
-  /** Throws DATA_DIR_LOCKED, DATA_DIR_FOREIGN, DATA_DIR_TOO_NEW, DATA_CORRUPT, and Node's errors of a disk that fails. */
+  /** Throws DATA_DIR_LOCKED, DATA_DIR_FOREIGN, DATA_DIR_TOO_NEW, DATA_CORRUPT, or Node's I/O errors. */
   static async open(options: DataFolderOptions, loader: PartitionLoader): Promise<DataFolder> {
     const { disk, runtime } = options;
     let folder: DataFolder | undefined;
@@ -129,7 +144,7 @@ export class DataFolder {
     return this.#lock.endedBoot;
   }
 
-  /** The disk is full: refuse what adds something. */
+  /** Whether the disk is full, in which case writes that add data must be rejected. */
   get isFull(): boolean {
     return this.#reserve.isFull;
   }
@@ -142,7 +157,7 @@ export class DataFolder {
   read(): FolderReading {
     const { lagMs, freeBytes } = this.#watch;
     return {
-      // Without syncs nobody knows.
+      // The lag is unknown without syncs.
       lagMs: this.#fsync === "never" ? null : lagMs,
       syncs: this.#files.syncs.read(),
       checkpointAgeMs: this.checkpoints.ageMs,
@@ -153,12 +168,12 @@ export class DataFolder {
     };
   }
 
-  /** JSON. One at a time. */
+  /** Saves the partition map as JSON. Calls must not overlap. */
   saveTable(table: unknown): Promise<void> {
     return writeJson(this.#disk, tableName, table);
   }
 
-  /** Another process may have the folder afterwards. Rejects if not everything is on the disk itself. */
+  /** Releases the folder for other processes. Rejects if any write couldn't be made durable. */
   async close(): Promise<void> {
     try {
       await this.checkpoints.close();
@@ -171,7 +186,7 @@ export class DataFolder {
   }
 }
 
-/** What {@link DataFolder.saveTable} was given last; undefined: nothing, or the disk has damaged it. */
+/** The map last saved by {@link DataFolder.saveTable}; undefined if there is none or the file is corrupt. */
 export async function readTableFile(disk: Disk): Promise<unknown> {
   try {
     return await readJson(disk, tableName);
@@ -216,7 +231,8 @@ async function openParts(
   });
   await files.open();
   const journal = new Journal({ files, reserve, runtime, fsync, mark, journalEnd, lastFrames, failed });
-  // From now on the disk tells that everything which was read was there.
+  // Durably record that everything just read was on disk, so that later damage isn't mistaken for a torn
+  // write.
   await journal.sync();
   await files.removeVoid();
   const incomplete = new Set([...partitions.keys()].filter((partition) => !partitions.get(partition)));

@@ -19,7 +19,7 @@ test("the lag is the time since everything was on the disk itself, and 0 when it
   expect(watch.lagMs).toBe(5_000);
   files.durable = files.written;
   expect(watch.lagMs).toBe(0);
-  // Handed to no kernel yet.
+  // Data that hasn't reached the kernel counts too.
   journal.waitingBytes = 8;
   await runtime.advance(500);
   expect(watch.lagMs).toBe(500);

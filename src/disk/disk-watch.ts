@@ -1,11 +1,14 @@
-/** Looks once a second at how far the disk itself is behind what was written, whether it has stalled, and how much room it has. */
+/**
+ * Checks once a second how far syncs lag behind writes, whether the disk has stalled, and how much space is
+ * free.
+ */
 import type { Runtime, Timer } from "../base/runtime.ts";
 import type { Disk } from "./disk.ts";
 import type { Journal } from "./journal.ts";
 import type { JournalFiles } from "./journal-files.ts";
 
 const lookEveryMs = 1_000;
-/** While a sync hangs, writes soon wait for it too. */
+/** This is enough, because writes soon block behind a hung sync. */
 const marksMax = 100;
 
 export interface DiskWatchOptions {
@@ -13,20 +16,23 @@ export interface DiskWatchOptions {
   readonly runtime: Runtime;
   readonly journal: Pick<Journal, "waitingBytes">;
   readonly files: Pick<JournalFiles, "written" | "durable" | "pending">;
-  /** Called at every look while {@link DiskWatch.stalledMs} is not 0. */
+  /** Called at every check while {@link DiskWatch.stalledMs} is not 0. */
   stalled?(): void;
 }
 
 export class DiskWatch {
-  /** Of the file system, for this process; undefined: it has yet to say. */
+  /** File system space available to this process; undefined until it is known. */
   freeBytes: number | undefined;
-  /** How long the oldest write or sync has been in flight. Counted in looks, so that a paused process is no stall. */
+  /**
+   * How long the oldest write or sync has been in flight. Counted in checks, so that a paused process doesn't
+   * look like a stall.
+   */
   stalledMs = 0;
   #oldest: unknown;
   readonly #options: DiskWatchOptions;
-  /** Where the journal ended at some moments, on the monotonic clock; the oldest first. */
+  /** Samples of the journal's end position with their monotonic times, oldest first. */
   readonly #marks: { readonly position: number; atMs: number }[] = [];
-  /** Everything written until then is on the disk itself. */
+  /** Everything written before this time is durable. */
   #durableMs: number;
   #isAsking = false;
   #timer: Timer;
@@ -37,7 +43,7 @@ export class DiskWatch {
     this.#timer = this.#look();
   }
 
-  /** How long ago everything that had been written was on the disk itself, to a second; 0: all of it is. */
+  /** The age of the oldest write that isn't durable, to within a second; 0 if all are. */
   get lagMs(): number {
     const { files, runtime } = this.#options;
     this.#forget();
@@ -82,7 +88,7 @@ export class DiskWatch {
 
   async #ask(): Promise<void> {
     this.#isAsking = true;
-    // A file system that can't say it keeps its last answer.
+    // Keep the last value if the query fails.
     this.freeBytes = await this.#options.disk.freeBytes().catch(() => this.freeBytes);
     this.#isAsking = false;
   }

@@ -1,28 +1,33 @@
 /**
- * The few file operations that persistence needs, below one folder. `node-disk.ts` is the real one; the simulator has its own, which loses
- * what wasn't synced. Both pass one contract suite (`tests/contract/disk.ts`).
+ * The file operations that persistence needs, within one folder. `node-disk.ts` is the real implementation;
+ * the simulator has one that loses unsynced data. Both pass the same contract suite
+ * (`tests/contract/disk.ts`).
  *
- * What a caller may rely on, and no more:
- * - what was written is read back by this process and the next one, but survives a loss of power only once it was synced;
- * - a file's name, new or changed, survives a loss of power only once its folder was synced; a rename takes effect wholly or not at all;
- * - after a failed `sync` nothing is known of what was written since the one before, whatever later ones say.
+ * Callers may rely only on the following:
+ * - Written data is visible to this process and the next, but survives a power loss only once it is synced.
+ * - A new or changed file name survives a power loss only once its folder is synced. A rename is atomic.
+ * - After a failed `sync`, the state of all data written since the previous one is unknown, even if later
+ *   syncs succeed.
  *
- * Paths are relative to the folder, with forward slashes. Failures are Node's errors, with its `code`.
+ * Paths are relative to the folder, with forward slashes. Failures are Node errors with a `code`.
  */
 import { isError } from "../base/errors.ts";
 
 /**
- * `read` and `change`: a file that there is. `write`: a new one, in place of it; `synced`: the same, and what a `write` has written survives a loss of
- * power.
+ * `read` and `change` open an existing file. `write` creates or truncates one. `synced` is like `write`, but
+ * each completed write survives a power loss.
  */
 export type OpenMode = "read" | "change" | "write" | "synced";
 
 export interface DiskFile {
-  /** Fills `bytes` from that place on; fewer only at the file's end. Returns how many. */
+  /**
+   * Reads into `bytes` from offset `at`. Returns the number of bytes read, which is short only at the end of
+   * the file.
+   */
   read(bytes: Buffer, at: number): Promise<number>;
-  /** `bytes` must stay as they are until it has ended. After a failure some of them may be written. */
+  /** `bytes` must not change until the write completes. A failed write may be partly applied. */
   write(bytes: Uint8Array, at: number): Promise<void>;
-  /** The same, before it returns: then the death of this process takes nothing back. */
+  /** Writes synchronously. Once it returns, the data survives a crash of this process. */
   writeNow(bytes: Uint8Array, at: number): void;
   sync(): Promise<void>;
   close(): Promise<void>;
@@ -34,32 +39,34 @@ export interface ListedFile {
 }
 
 export interface Disk {
-  /** For messages. */
+  /** The folder's path, for messages. */
   readonly location: string;
   open(path: string, mode: OpenMode): Promise<DiskFile>;
   /** The files of a folder, in no order. The empty path is the folder itself. */
   list(folder: string): Promise<ListedFile[]>;
-  /** Does nothing if it is there. */
+  /** Does nothing if the folder exists. */
   makeFolder(folder: string): Promise<void>;
-  /** In place of a file that has that name. */
+  /** Replaces any existing file at `to`. */
   rename(from: string, to: string): Promise<void>;
-  /** Does nothing if there is none. */
+  /** Does nothing if the file is missing. */
   remove(path: string): Promise<void>;
-  /** The same, before it returns. */
+  /** Like {@link remove}, but synchronous. */
   removeNow(path: string): void;
-  /** The names of its files, present and removed, survive a loss of power. */
+  /** Makes the creation, renaming and removal of the folder's files durable. */
   syncFolder(folder: string): Promise<void>;
-  /** Undefined: the file system doesn't tell. */
+  /** Undefined if the file system doesn't report it. */
   freeBytes(): Promise<number | undefined>;
   /**
-   * Claims the folder among the processes that can see each other's claims; undefined: one that lives has it. Else it names where this was: who
-   * made an earlier claim at the same place is dead. Empty: nobody can see it. The claim ends with {@link unclaim}, or the process.
+   * Claims the folder exclusively among the processes that can see each other's claims. Returns undefined if
+   * a live process holds it. Otherwise returns the claim's scope: any earlier claimant with the same scope is
+   * dead. An empty scope means that no other process can see the claim. The claim lasts until {@link unclaim}
+   * or the end of the process.
    */
   claim(): Promise<string | undefined>;
   unclaim(): Promise<void>;
 }
 
-/** Whether the disk had no room for it. */
+/** Whether the error means that the disk is full or a quota is exceeded. */
 export function isFullError(error: unknown): boolean {
   const code = codeOf(error);
   return code === "ENOSPC" || code === "EDQUOT";

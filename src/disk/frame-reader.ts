@@ -1,4 +1,7 @@
-/** Reads the frames of one file, a window at a time. Nothing in the file makes it fail, and it holds no more than the window. */
+/**
+ * Reads a file's frames through a fixed-size window, which bounds its memory. Corrupt content never makes it
+ * throw.
+ */
 import type { DiskFile } from "./disk.ts";
 import {
   type Chain,
@@ -11,7 +14,7 @@ import {
 } from "./frames.ts";
 
 const windowBytes = 2 * frameBytesMax;
-/** What is lost where the disk can't read a place. */
+/** The amount of data lost to one read error. */
 const blockBytes = 4096;
 
 export class FrameReader {
@@ -19,11 +22,11 @@ export class FrameReader {
   readonly #mark: number;
   readonly #window: Buffer;
   #sizeBytes: number;
-  /** Where the window begins in the file, and where it ends. */
+  /** The window's start and end offsets in the file. */
   #from = 0;
   #to = 0;
 
-  /** `sizeBytes`: the file's. */
+  /** `sizeBytes` is the file's size. */
   constructor(file: Pick<DiskFile, "read">, sizeBytes: number, mark: number) {
     this.#file = file;
     this.#sizeBytes = sizeBytes;
@@ -32,8 +35,8 @@ export class FrameReader {
   }
 
   /**
-   * Visits the frames from `at` on, for as long as each follows the one before. Returns where in the file it stopped. Their bodies are views,
-   * valid during the call.
+   * Visits the frames from offset `at` while each continues the chain. Returns the offset at which it
+   * stopped. Bodies are views, valid only during the call.
    */
   async follow(at: number, chain: Chain, visit: (frame: Frame) => void): Promise<number> {
     let next = at;
@@ -48,7 +51,10 @@ export class FrameReader {
     return next;
   }
 
-  /** What there is from where {@link follow} has stopped: nothing, a part of a frame, or something else. */
+  /**
+   * Classifies the bytes after the point where {@link follow} stopped: none, a partial frame, or anything
+   * else.
+   */
   restAt(at: number): "nothing" | "part" | "other" {
     if (this.#to !== this.#sizeBytes) return "other";
     const leftBytes = this.#to - at;
@@ -58,7 +64,7 @@ export class FrameReader {
     return isPart ? "part" : "other";
   }
 
-  /** The first frame from `at` on that is sound by itself, and where it lies. `at` is a multiple of 8. */
+  /** Finds the first frame with a valid checksum at or after `at`, which must be a multiple of 8. */
   async find(at: number): Promise<{ readonly at: number; readonly frame: Frame } | undefined> {
     let next = at;
     while (await this.#load(next)) {
@@ -74,12 +80,12 @@ export class FrameReader {
     return frameAt(this.#window, at - this.#from, this.#to - this.#from, this.#mark);
   }
 
-  /** Whether all of a frame that begins there would be in the window. */
+  /** Whether any frame starting at `at` would lie entirely in the window. */
   #covers(at: number): boolean {
     return this.#to === this.#sizeBytes ? at < this.#to : at + frameBytesMax <= this.#to;
   }
 
-  /** Moves the window until it covers what begins there; false at the file's end. */
+  /** Moves the window to cover a frame at `at`. Returns false at the end of the file. */
   async #load(at: number): Promise<boolean> {
     if (at >= this.#sizeBytes) return false;
     if (at >= this.#from && this.#covers(at)) return true;
@@ -89,12 +95,14 @@ export class FrameReader {
     const have = await this.#file.read(rest, at + kept).catch(() => this.#readBlocks(rest, at + kept));
     this.#from = at;
     this.#to = at + kept + have;
-    // It is shorter than it was.
+    // The file is shorter than expected.
     if (have < rest.length) this.#sizeBytes = this.#to;
     return this.#to > at;
   }
 
-  /** What can't be read is as good as overwritten. */
+  /**
+   * Reads block by block and zeroes unreadable blocks, so that they are handled like any other corruption.
+   */
   async #readBlocks(bytes: Buffer, at: number): Promise<number> {
     for (let from = 0; from < bytes.length; from += blockBytes) {
       const block = bytes.subarray(from, from + blockBytes);

@@ -8,7 +8,7 @@ function put(slab: FrameSlab, kind: number, body: string): void {
   slab.end += slab.bytes.write(body, slab.end, "latin1");
 }
 
-/** Three frames that follow one another, as one piece of bytes. */
+/** Three chained frames in one buffer. */
 function threeFrames(chain: Chain): Buffer {
   const slab = new FrameSlab();
   put(slab, FrameKind.writes, "one");

@@ -1,66 +1,70 @@
 /**
- * Frames, of which the journal and the checkpoints consist. All integers are big-endian.
+ * The frame format of the journal and checkpoints. All integers are big-endian.
  *
- *     u32 mark | u32 checksum of what follows | u32 checksum of the frame before | u8 kind | u24 length of the body |
- *     f64 position | f64 durable | body | zeros up to a multiple of 8
+ *     u32 mark | u32 checksum of the rest | u32 checksum of the previous frame | u8 kind |
+ *     u24 body length | f64 position | f64 durable | body | zero padding to a multiple of 8
  *
- * The mark is the disk's own, drawn when it was made: so a frame of another disk isn't taken for one of this, and neither is one that lies in
- * somebody's value. The position counts the bytes of all frames before it. A body that is too long for one frame goes on in the next.
+ * The mark is a random number chosen when the data folder is created, so frames from another disk, or
+ * embedded in a user's value, aren't mistaken for this disk's. The position is the total size of all earlier
+ * frames. A body that is too long for one frame continues in the next.
  */
 import { crc32 } from "node:zlib";
 
 export const FrameKind = {
-  /** Writes of partitions, as they go to backups. */
+  /** Partition writes, in the replication format. */
   writes: 1,
-  /** What the caller wants to know about a partition: given back in order. */
+  /** The caller's metadata about a partition, replayed in order. */
   note: 2,
-  /** u16 partition: it is here from now on, and empty. */
+  /** u16 partition: it is on this disk from now on, starting empty. */
   begun: 3,
-  /** u16 partition: what there is of it is void. */
+  /** u16 partition: its earlier data is obsolete. */
   dropped: 4,
-  /** f64 position at which the journal had ended when this process began. */
+  /** f64 position at which the journal ended when this process started. */
   opened: 5,
-  /** The process ended in the regular way, with everything on the disk. */
+  /** The process shut down cleanly, with everything synced. */
   closed: 6,
-  /** Of a checkpoint, in this order; see `checkpoint-file.ts`. */
+  /** The frames of a checkpoint, in this order: see `checkpoint-file.ts`. */
   header: 7,
   receipts: 8,
   image: 9,
   footer: 10,
-  /** Of a backup: what it is of, and how much was in it; see `backup-file.ts`. */
+  /** The first and last frames of a backup file: see `backup-file.ts`. */
   backup: 11,
   end: 12,
 } as const;
 
 export const headerBytes = 32;
-/** Of a whole frame. */
+/** Includes the header. */
 export const frameBytesMax: number = 1024 * 1024;
 export const bodyBytesMax: number = frameBytesMax - headerBytes;
 
 const kindMask = 0x3f;
-/** Added to the kind: the body goes on in the next frame; it is that of the frame before that goes on. */
+/**
+ * Flags in the kind byte. `goesOn`: the body continues in the next frame. `isRest`: it continues the previous
+ * frame's body.
+ */
 export const goesOn = 0x40;
 export const isRest = 0x80;
 
-/** Which frame can follow. */
+/** The position and previous checksum that the next frame must have. */
 export interface Chain {
   position: number;
-  /** Of the frame before. */
+  /** The previous frame's checksum. */
   checksum: number;
 }
 
 export interface Frame {
-  /** Of {@link FrameKind}. */
+  /** A {@link FrameKind}. */
   readonly kind: number;
   readonly goesOn: boolean;
   readonly isRest: boolean;
   readonly position: number;
-  /** Everything before that position was on the disk when this was written. */
+  /** Everything before this position was durable when the frame was written. */
   readonly durable: number;
   readonly checksum: number;
-  /** Of the frame before. */
+  /** The previous frame's checksum. */
   readonly previous: number;
-  /** A view. */
+  /** A view into the read buffer. */
   readonly body: Buffer;
   readonly sizeBytes: number;
 }
@@ -69,7 +73,7 @@ export function frameBytesOf(length: number): number {
   return (headerBytes + length + 7) & ~7;
 }
 
-/** The frame that begins at `at`, if the bytes up to `end` have a whole and sound one there. */
+/** Parses the frame at `at`. Returns undefined unless it is valid and complete before `end`. */
 export function frameAt(bytes: Buffer, at: number, end: number, mark: number): Frame | undefined {
   if (at + headerBytes > end || bytes.readUInt32BE(at) !== mark) return undefined;
   const length = bytes.readUIntBE(at + 13, 3);
@@ -91,7 +95,7 @@ export function frameAt(bytes: Buffer, at: number, end: number, mark: number): F
   };
 }
 
-/** Whether the frame is what comes next; if so, the chain goes on behind it. */
+/** Whether the frame is next in the chain. If so, advances the chain past it. */
 export function follows(chain: Chain, frame: Frame): boolean {
   if (frame.position !== chain.position || frame.previous !== chain.checksum) return false;
   chain.position += frame.sizeBytes;
@@ -99,12 +103,12 @@ export function follows(chain: Chain, frame: Frame): boolean {
   return true;
 }
 
-/** Frames one behind the other, filled in place and written together. */
+/** A buffer of consecutive frames, built in place and written together. */
 export class FrameSlab {
   readonly bytes: Buffer;
   /** Where the next byte of the open frame's body goes. */
   end = 0;
-  /** Of the open frame; 0: none is open. */
+  /** The open frame's kind; 0 if none is open. */
   kind = 0;
   #from = 0;
 
@@ -117,12 +121,12 @@ export class FrameSlab {
     return this.#from;
   }
 
-  /** Whether a frame with a body of so many bytes can be added. */
+  /** Whether a frame with a body of `length` bytes fits. */
   hasRoom(length: number): boolean {
     return ((this.end + 7) & ~7) + frameBytesOf(length) <= this.bytes.length;
   }
 
-  /** Ends the open frame and opens another one, for which there is room. */
+  /** Closes the open frame and opens another. The caller must have checked that it fits. */
   open(kind: number): void {
     this.close();
     this.kind = kind;
@@ -142,7 +146,7 @@ export class FrameSlab {
     this.kind = 0;
   }
 
-  /** Closes the open frame, and puts all of them where the chain has ended, which goes on behind them. The bytes are ready to be written. */
+  /** Closes the open frame, links all frames to the chain and advances it. Returns the bytes to write. */
   seal(chain: Chain, mark: number, durable: number): Buffer {
     this.close();
     const { bytes, end } = this;
@@ -160,7 +164,7 @@ export class FrameSlab {
     return bytes.subarray(0, end);
   }
 
-  /** To be filled anew. */
+  /** Empties the slab for reuse. */
   clear(): void {
     this.end = 0;
     this.kind = 0;
@@ -186,7 +190,7 @@ export async function putBody(
   } while (from < body.length);
 }
 
-/** Puts bodies together that go on in other frames. */
+/** Reassembles bodies that span several frames. */
 export class BodyReader {
   readonly #visit: (kind: number, position: number, body: Buffer) => void;
   #parts: Buffer[] = [];
@@ -205,7 +209,7 @@ export class BodyReader {
         this.#visit(frame.kind, frame.position, frame.body);
         return;
       }
-      // Its begin is missing.
+      // Otherwise, skip a continuation whose first frame is missing.
     } else if (this.#parts.length === 0) return;
     this.#parts.push(Buffer.from(frame.body));
     if (frame.goesOn) return;
@@ -214,7 +218,7 @@ export class BodyReader {
     this.#visit(frame.kind, this.#position, body);
   }
 
-  /** What comes next doesn't follow the last frame. */
+  /** Discards a partial body, because the next frame doesn't follow the last one. */
   interrupt(): void {
     this.#parts = [];
   }

@@ -1,4 +1,4 @@
-/** Whose disk this is: `identity.json`. */
+/** `identity.json` records which node and cluster a data folder belongs to. */
 
 import { RingcacheError } from "../base/errors.ts";
 import type { Runtime } from "../base/runtime.ts";
@@ -8,12 +8,12 @@ import { journalFolder } from "./journal-reader.ts";
 import { readJson, writeJson } from "./json-file.ts";
 
 const fileName = "identity.json";
-/** Of all files in the folder. A later release may have another one. */
+/** The format version of all files in the folder. A later release may raise it. */
 const format = 1;
 /** Kept at a join, because an older partition map, restored from another node's disk, knows this disk by an earlier start. */
 const bootsKept = 16;
 
-/** What a disk belongs to, for good. */
+/** The node and cluster that a data folder is permanently bound to. */
 export interface DiskOwner {
   readonly node: string;
   readonly platform: string;
@@ -25,8 +25,8 @@ interface Content extends DiskOwner {
   /** 128 random bits, in hex. */
   readonly disk: string;
   /**
-   * One for each recent start, at least since the last one that became a member, in hex. An older image of this disk doesn't know the one by which the
-   * cluster knows it, however often it was started.
+   * The hex boot IDs of recent starts, going back at least to the last one that joined the cluster. An older
+   * image of this disk lacks the ID that the cluster knows it by, however often that image is started.
    */
   readonly boots: readonly string[];
   /** See {@link Identity.joined}. */
@@ -34,7 +34,7 @@ interface Content extends DiskOwner {
 }
 
 export class Identity {
-  /** The present start, in hex. */
+  /** The boot ID of the current start, in hex. */
   readonly boot: string;
   readonly #disk: Disk;
   #content: Content;
@@ -50,7 +50,7 @@ export class Identity {
     return (await read(disk, owner))?.boots ?? [];
   }
 
-  /** Adds the start that `boot` names, on the disk itself. Throws DATA_DIR_FOREIGN, DATA_DIR_TOO_NEW and DATA_CORRUPT. */
+  /** Durably adds the boot ID. Throws DATA_DIR_FOREIGN, DATA_DIR_TOO_NEW or DATA_CORRUPT. */
   static async open(disk: Disk, runtime: Runtime, owner: DiskOwner, boot: string): Promise<Identity> {
     const found = await read(disk, owner);
     if (found === undefined && (await disk.list(journalFolder)).length > 0) {
@@ -77,7 +77,7 @@ export class Identity {
     return this.#content.disk;
   }
 
-  /** By which its frames are known; see `frames.ts`. */
+  /** The number that identifies this disk's frames: see `frames.ts`. */
   get mark(): number {
     return Number.parseInt(this.disk.slice(0, 8), 16);
   }
@@ -86,12 +86,12 @@ export class Identity {
     return this.#content.boots;
   }
 
-  /** What the cluster was that it was a member of last; undefined: it never was. */
+  /** The description saved by the last {@link joined}; undefined if the node never joined. */
   get cluster(): unknown {
     return this.#content.cluster;
   }
 
-  /** This start has become a member. `cluster`: what a later start may want to know of it; JSON. */
+  /** Records that this start has joined the cluster. `cluster` is a JSON description for later starts. */
   joined(cluster: unknown): Promise<void> {
     return this.#change({ boots: this.boots.slice(-bootsKept), cluster });
   }

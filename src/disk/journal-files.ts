@@ -1,4 +1,4 @@
-/** The files that the journal is written to, one after the other, and what of them is on the disk itself. */
+/** Rotates the journal's files, and tracks how much of the journal is written and how much is durable. */
 
 import type { Runtime } from "../base/runtime.ts";
 import { Histogram } from "../telemetry/metrics/histogram.ts";
@@ -8,30 +8,30 @@ import { type JournalEnd, type JournalFile, journalFolder, journalPath } from ".
 interface CurrentFile {
   readonly number: number;
   readonly file: DiskFile;
-  /** The position at which it begins. */
+  /** The journal position at which the file begins. */
   from: number;
 }
 
-/** From a disk without a queue to one that hangs. */
+/** Histogram buckets, ranging from an idle disk to a hung one. */
 const syncBoundsMs = [0.1, 0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 10_000] as const;
 
 export interface JournalFilesOptions {
   readonly disk: Disk;
   readonly runtime: Runtime;
-  /** Each write ends when it is on the disk itself. */
+  /** Whether each write completes only once it is durable. */
   readonly syncsWrites: boolean;
-  /** What is there already. */
+  /** The files found at startup. */
   readonly before: readonly JournalFile[];
   readonly journalEnd: JournalEnd;
-  /** A new file begins when the last one has so many bytes. */
+  /** The size at which a new file is started. */
   readonly fileBytesMin: number;
 }
 
 export class JournalFiles {
-  /** Up to these positions the kernel has everything, and the disk itself. */
+  /** The positions up to which data has reached the kernel (`written`) and stable storage (`durable`). */
   written: number;
   durable: number;
-  /** How long it took until something was on the disk itself. */
+  /** Sync latency. */
   readonly syncs = new Histogram(syncBoundsMs);
   /** The writes and syncs that are in flight, oldest first. */
   readonly pending = new Set<Promise<void>>();
@@ -39,16 +39,16 @@ export class JournalFiles {
   readonly #runtime: Runtime;
   readonly #syncsWrites: boolean;
   readonly #fileBytesMin: number;
-  /** Of an earlier process, with nothing in them that counts. */
+  /** Files from an earlier process that contain no usable frames. */
   readonly #void: readonly number[];
-  /** Complete, the oldest first. */
+  /** Files that are no longer written to, oldest first. */
   readonly #complete: { readonly number: number; readonly end: number }[];
   /** The position at which the first file begins. */
   #begin: number;
-  /** The last of them, while it may not be on the disk itself. */
+  /** The last complete file, until it has been synced. */
   #unsynced: DiskFile | undefined;
   #current: CurrentFile | undefined;
-  /** Ready to be the current one. */
+  /** The next file, created in advance. */
   #next: CurrentFile | undefined;
   #isPreparing = false;
   #lastNumber: number;
@@ -66,28 +66,31 @@ export class JournalFiles {
     this.#begin = before.find(({ end }) => end > 0)?.start ?? this.written;
   }
 
-  /** To be called first. What an earlier process has written to stays as it is. */
+  /** Call this first. It starts a new file, so that those of earlier processes stay unchanged. */
   async open(): Promise<void> {
     this.#current = await this.#create();
   }
 
-  /** Of all files together. */
+  /** The total size of all files. */
   get sizeBytes(): number {
     return this.written - this.#begin;
   }
 
-  /** To be called once the journal's first frame is on the disk itself: it says where the journal goes on, whatever these contain. */
+  /**
+   * Removes the files without usable frames. Call it once this process's first frame is durable: that frame
+   * records where the journal continues, whatever these files contain.
+   */
   async removeVoid(): Promise<void> {
     for (const number of this.#void) await this.#disk.remove(journalPath(number));
     await this.#disk.syncFolder(journalFolder);
   }
 
-  /** A complete file isn't on the disk itself yet. */
+  /** Whether a complete file has yet to be synced. */
   get hasUnsynced(): boolean {
     return this.#unsynced !== undefined;
   }
 
-  /** `position`: {@link written}. */
+  /** `position` must equal {@link written}. */
   writeNow(bytes: Buffer, position: number): void {
     const { file, from } = this.#fileAt(position);
     file.writeNow(bytes, position - from);
@@ -104,7 +107,7 @@ export class JournalFiles {
     this.#synced(fromMs);
   }
 
-  /** What was written before this was called is on the disk itself when it has ended. After a failure none of the files may be used. */
+  /** Makes everything written before the call durable. After a failure, none of the files may be used. */
   async sync(): Promise<void> {
     const { written } = this;
     const fromMs = this.#runtime.monotonicMs();
@@ -122,11 +125,11 @@ export class JournalFiles {
 
   /** Removes the files that end before the position. */
   async release(needed: number): Promise<void> {
-    // The last frames stay in any case: they tell where the journal goes on.
+    // Always keep the last durable frames, which show where the journal continues.
     for (let first = this.#complete[0]; first !== undefined; first = this.#complete[0]) {
       if (first.end > needed || first.end >= this.durable) return;
       await this.#disk.remove(journalPath(first.number));
-      // One after the other: there must be no gap between those that are left.
+      // Sync each removal, so that a power loss can't leave a gap between the remaining files.
       await this.#disk.syncFolder(journalFolder);
       this.#complete.shift();
       this.#begin = first.end;
@@ -167,7 +170,7 @@ export class JournalFiles {
     return this.#current;
   }
 
-  /** If it fails, the current file goes on, and the next write tries again. */
+  /** Creates the next file. On failure, the current file stays in use and the next write retries. */
   async #prepare(): Promise<void> {
     if (this.#isPreparing) return;
     this.#isPreparing = true;
@@ -183,7 +186,7 @@ export class JournalFiles {
     const number = ++this.#lastNumber;
     const file = await this.#disk.open(journalPath(number), this.#syncsWrites ? "synced" : "write");
     try {
-      // Its name must last before anything in it is taken for durable.
+      // The directory entry must be durable before any data in the file counts as durable.
       await this.#disk.syncFolder(journalFolder);
     } catch (error) {
       await file.close();

@@ -1,8 +1,9 @@
 /**
- * Reads the journal back. Its frames form one chain through all files. Where the chain is broken, later frames tell whether that place was on
- * the disk once: then the disk has lost it, and what follows still counts. Else power failed while it was written, and the journal ends there,
- * though the disk may have kept some of what came later. The next process goes on behind all of that, so that no position is ever used twice,
- * and its first frame says where the journal had ended.
+ * Reads the journal at startup. Its frames form one chain across all files. Where the chain breaks, later
+ * frames show whether that position had been synced. If so, the disk has corrupted it, and the following
+ * frames still count. Otherwise it is a write torn by a power loss and the journal ends there, even if some
+ * later frames survived. The next process continues beyond all of them, so no position is ever reused, and
+ * its first frame records where the journal ended.
  */
 import { mutants } from "../base/mutants.ts";
 import type { Disk, ListedFile } from "./disk.ts";
@@ -12,11 +13,11 @@ import { BodyReader, type Chain, type Frame, FrameKind, frameBytesMax } from "./
 export const journalFolder = "journal";
 
 export interface JournalVisitor {
-  /** Where the journal begins now: files that nobody needed any more were removed. */
+  /** Reports the journal's first position. Earlier files were removed when they were no longer needed. */
   begins(position: number): void;
   /** `position`: where its frame began. The body is valid during the call. */
   frame(kind: number, position: number, body: Buffer): void;
-  /** The disk has lost what was between these positions. */
+  /** The data between these positions was synced, but is now corrupt or missing. */
   lost(from: number, to: number): void;
   /** An intact frame after the journal's end. It follows a torn write, or damage to one that wasn't known to be synced. */
   stray(kind: number, body: Buffer): void;
@@ -25,12 +26,12 @@ export interface JournalVisitor {
 export interface JournalFile {
   readonly number: number;
   readonly sizeBytes: number;
-  /** The positions at which it begins and ends, once it was read. Both 0: nothing in it counts. */
+  /** The file's range of journal positions, set once it is read. Both are 0 if it has no usable frames. */
   start: number;
   end: number;
 }
 
-/** `journal/N.log`, in their order. */
+/** Lists the `journal/N.log` files in order. */
 export async function journalFiles(disk: Pick<Disk, "list">): Promise<JournalFile[]> {
   const numbered = ({ name, sizeBytes }: ListedFile): JournalFile[] => {
     const number = Number(/^(\d{1,15})\.log$/.exec(name)?.[1]);
@@ -45,19 +46,22 @@ export function journalPath(number: number): string {
 
 export interface JournalEnd {
   readonly end: Readonly<Chain>;
-  /** The position at which the next process goes on, with a frame of the kind `opened`: nothing ever had it or a later one. */
+  /**
+   * The position at which the next process writes its `opened` frame. Neither it nor any later position has
+   * ever been used.
+   */
   readonly next: number;
 }
 
 interface Place {
-  /** Among the files. */
+  /** An index into the list of files. */
   readonly index: number;
   readonly at: number;
 }
 
 interface Next extends Place {
   readonly chain: Chain;
-  /** Nothing is missing before it. */
+  /** Whether the frame continues the journal without lost data. */
   readonly isNext: boolean;
 }
 
@@ -65,12 +69,12 @@ export interface JournalReaderOptions {
   readonly disk: Pick<Disk, "open">;
   /** See `frames.ts`. */
   readonly mark: number;
-  /** None of them empty. */
+  /** Must not include empty files. */
   readonly files: readonly JournalFile[];
   readonly visitor: JournalVisitor;
 }
 
-/** Of the first frame of a process: where the journal had ended before. */
+/** For the first frame of a process, the position at which the journal previously ended. */
 function endBefore({ kind, body }: Frame): number | undefined {
   return kind === FrameKind.opened && body.length === 8 ? body.readDoubleBE() : undefined;
 }
@@ -79,7 +83,7 @@ export class JournalReader {
   readonly #options: JournalReaderOptions;
   readonly #chain: Chain = { position: 0, checksum: 0 };
   readonly #bodies: BodyReader;
-  /** As the last frame says. */
+  /** The durable position recorded in the last frame read. */
   #durable = 0;
 
   constructor(options: JournalReaderOptions) {
@@ -87,7 +91,7 @@ export class JournalReader {
     this.#bodies = new BodyReader((kind, position, body) => options.visitor.frame(kind, position, body));
   }
 
-  /** `durable`: up to there everything was on the disk once. */
+  /** `durable` is a position up to which the journal is known to have been synced. */
   async read(durable: number): Promise<JournalEnd> {
     const { files, visitor } = this.#options;
     const chain = this.#chain;
@@ -133,14 +137,14 @@ export class JournalReader {
     }
   }
 
-  /** Files of which nothing can be read stay as long as those before them. */
+  /** Reports a gap. Completely unreadable files are kept as long as the files before them. */
   #lose(from: number, { index, chain: { position } }: Next): void {
     const { files, visitor } = this.#options;
     visitor.lost(this.#chain.position, position);
     for (const file of files.slice(from, index)) if (file.end === 0) file.start = file.end = position;
   }
 
-  /** Visits the frames from there on up to where the chain is broken, or the end. */
+  /** Visits frames until the chain breaks or the journal ends. */
   async #follow(from: Place): Promise<Place> {
     const { files } = this.#options;
     let { index, at } = from;
@@ -161,7 +165,7 @@ export class JournalReader {
     return { index, at: 0 };
   }
 
-  /** Where the journal goes on behind that place; undefined: it ends there. */
+  /** Finds where the journal continues after a break; undefined if it ends there. */
   async #next(from: Place, durable: number): Promise<Next | undefined> {
     const { position, checksum } = this.#chain;
     let first: Next | undefined;
@@ -187,8 +191,8 @@ export class JournalReader {
   }
 
   /**
-   * Puts on the disk what may not be there: a sync isn't enough, as the kernel takes what it had to write when one failed for written. What is
-   * read counts from now on.
+   * Rewrites and syncs the tail that may not be durable, because everything read is relied on from now on. A
+   * sync alone isn't enough: after a failed sync, the kernel marks the unwritten pages as clean.
    */
   async #writeAgain(durable: number): Promise<void> {
     const { disk, files } = this.#options;

@@ -1,12 +1,15 @@
-/** Has what was written to the journal put on the disk itself: every second, or when somebody waits for it. */
+/** Schedules the journal's syncs: every second, or when a caller waits for one. */
 import type { Runtime, Timer } from "../base/runtime.ts";
 import type { JournalFiles } from "./journal-files.ts";
 
-/** When a write is as safe as it gets; see `journal.ts`. */
+/** The durability policies: see `journal.ts`. */
 export const fsyncPolicies = ["always", "everysec", "never"] as const;
 export type Fsync = (typeof fsyncPolicies)[number];
 
-/** With `everysec`: how old a write may be when its sync begins, and when writes start to wait for it. */
+/**
+ * With `everysec`: the age of an unsynced write at which a sync starts, and the age at which new writes block
+ * on it.
+ */
 const syncAfterMs = 1_000;
 const lateAfterMs = 2_000;
 
@@ -20,17 +23,17 @@ export interface JournalSyncOptions {
   readonly files: JournalFiles;
   readonly runtime: Runtime;
   readonly fsync: Fsync;
-  /** A sync has ended. */
+  /** Called when a sync completes. */
   ended(): void;
   failed(error: unknown): void;
 }
 
 export class JournalSync {
-  /** With `everysec`: something was written two seconds ago, and isn't on the disk itself. */
+  /** With `everysec`: whether a write is still not durable after two seconds. */
   isLate = false;
   readonly #options: JournalSyncOptions;
   #timer: Timer | undefined;
-  /** When the first of the writes came for which no sync has begun; undefined: there are none. */
+  /** The time of the oldest write for which no sync has started; undefined if there is none. */
   #sinceMs: number | undefined;
   #isSyncing = false;
   #waits: Wait[] = [];
@@ -40,7 +43,7 @@ export class JournalSync {
     this.#options = options;
   }
 
-  /** Resolves when everything before the position is on the disk itself. */
+  /** Resolves when everything before `position` is durable. */
   until(position: number): Promise<void> {
     return new Promise((resolve, reject) => {
       this.#waits.push({ position, resolve, reject });
@@ -48,14 +51,14 @@ export class JournalSync {
     });
   }
 
-  /** The kernel has more than before. */
+  /** Call after more data has been passed to the kernel. */
   written(): void {
     this.#sinceMs ??= this.#options.runtime.monotonicMs();
     this.#syncLater();
     if (this.#waits.length > 0) this.#progressed();
   }
 
-  /** No sync begins any more, and those who wait are told. */
+  /** Stops starting syncs and rejects all waiters. */
   close(error: unknown): void {
     this.#isClosed = true;
     this.#timer?.cancel();
@@ -96,7 +99,7 @@ export class JournalSync {
       late.cancel();
       this.#isSyncing = false;
     }
-    // What came meanwhile may be as old.
+    // Writes made during the sync may already be overdue.
     const ageMs = this.#sinceMs === undefined ? 0 : runtime.monotonicMs() - this.#sinceMs;
     this.isLate = fsync === "everysec" && ageMs >= lateAfterMs;
     this.#syncLater();

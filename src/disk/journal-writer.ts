@@ -1,4 +1,4 @@
-/** Puts frames at the journal's end, in the order in which they are given. When the disk is full, it gives the reserve up, or waits. */
+/** Appends frames to the journal in order. When the disk is full, it frees the reserve or waits for space. */
 import { type Runtime, sleep } from "../base/runtime.ts";
 import { isFullError } from "./disk.ts";
 import { type Chain, FrameKind, FrameSlab, putBody } from "./frames.ts";
@@ -16,18 +16,21 @@ export interface JournalWriterOptions {
 }
 
 export class JournalWriter {
-  /** It gives up: nothing more is written. */
+  /** Once set, the writer stops retrying and writes nothing more. */
   isClosed = false;
   readonly #options: JournalWriterOptions;
   readonly #chain: Chain;
 
-  /** `chain`: what the first frame follows. */
+  /** `chain` is the state that the first frame continues. */
   constructor(options: JournalWriterOptions, chain: Chain) {
     this.#options = options;
     this.#chain = chain;
   }
 
-  /** The slab's frames are with the kernel when this returns. False: the disk is full, and the slab is as it was. */
+  /**
+   * Passes the slab's frames to the kernel synchronously. Returns false, keeping the slab's content, if the
+   * disk is full.
+   */
   writeNow(slab: FrameSlab): boolean {
     const { files, mark, reserve } = this.#options;
     const { position, checksum } = this.#chain;
@@ -45,7 +48,7 @@ export class JournalWriter {
     }
   }
 
-  /** `content`: frames, or writes that are too long for one. */
+  /** `content` is a slab of frames, or writes that are too long for one frame. */
   async write(content: FrameSlab | Buffer): Promise<void> {
     if (content instanceof FrameSlab) {
       await this.#writeSlab(content);

@@ -55,7 +55,7 @@ test("everysec: after two seconds without a finished sync writes wait for it", a
   expect(bench.write(3)).toBe(false);
   await bench.runtime.advance(1_800);
   expect(bench.write(4)).toBe(false);
-  // The sync ends, but the second write came after its begin, and is two seconds old too.
+  // The sync completes, but it didn't cover the second write, which is now two seconds old too.
   await bench.runtime.advance(200);
   expect(bench.write(5)).toBe(false);
   expect(bench.confirmed).toEqual([]);
@@ -133,7 +133,7 @@ test.each(["always", "everysec"] as const)(
     expect(count()).toBeGreaterThan(5);
     await bench.settle(bench.files.release(0));
     expect((await bench.start()).bodies.join("")).toBe(written(1, 300));
-    // Those of the process before go too.
+    // The previous process's files are removed too.
     await bench.settle(bench.files.release(Number.POSITIVE_INFINITY));
     expect(count()).toBe(1);
     expect(await bench.start()).toEqual({ bodies: [], lost: [] });

@@ -1,11 +1,14 @@
 /**
- * The journal: every write of the partitions that this disk follows, of all of them in one file after the other.
+ * The journal: one append-only log of the writes of all partitions on this disk, stored in a sequence of
+ * files.
  *
- * Whoever writes puts the bytes into the frame that is being filled, and is told at once or later when they are as safe as the policy promises:
- * - `always`: on the disk itself. One write is under way; what comes meanwhile goes with the next.
- * - `everysec`: with the kernel, so that the death of the process takes nothing back; on the disk itself within about a second. When the disk
- *   hasn't ended a sync for two seconds, writes wait for it.
- * - `never`: with the kernel.
+ * Callers encode writes directly into the open frame, and learn immediately or by callback when they are
+ * safe. What "safe" means depends on the fsync policy:
+ * - `always`: on stable storage. One disk write is in flight at a time, and writes that arrive meanwhile are
+ *   grouped into the next.
+ * - `everysec`: passed to the kernel, so they survive a process crash, and on stable storage within about a
+ *   second. If syncing falls two seconds behind, new writes wait for it.
+ * - `never`: passed to the kernel.
  */
 import { RingcacheError } from "../base/errors.ts";
 import type { Runtime } from "../base/runtime.ts";
@@ -16,9 +19,9 @@ import { type Fsync, JournalSync } from "./journal-sync.ts";
 import { JournalWriter } from "./journal-writer.ts";
 import type { Reserve } from "./reserve.ts";
 
-/** Whoever waits for writes of a partition, or for those of several. */
+/** Waits for the writes of one or more partitions to become safe. */
 export interface JournalWaiter {
-  /** Every write up to that one is safe. */
+  /** Called when every write up to `lsn` is safe. */
   confirmed(lsn: number): void;
 }
 
@@ -29,24 +32,24 @@ export interface JournalOptions {
   readonly fsync: Fsync;
   /** See `frames.ts`. */
   readonly mark: number;
-  /** What is there already. */
+  /** The end of the existing journal. */
   readonly journalEnd: JournalEnd;
-  /** By partition, the position of the last frame that has something of it. */
+  /** By partition: the position of the last frame that mentions it. */
   readonly lastFrames: Float64Array;
-  /** It can't be written any more: nothing is confirmed from now on. */
+  /** Called when the journal can no longer be written. Nothing is confirmed afterwards. */
   failed(error: unknown): void;
 }
 
-/** Frames that wait to be written, or writes that are too long for one. */
+/** A queued disk write: a slab of frames, or writes that are too long for one frame. */
 interface Batch {
   readonly content: FrameSlab | Buffer;
   readonly waiters: Map<JournalWaiter, number>;
 }
 
 export class Journal {
-  /** Where {@link room} is. */
+  /** The buffer in which {@link room} reserves space. */
   bytes: Buffer;
-  /** The position at which the frame begins that is being filled. */
+  /** The journal position of the open frame. */
   frame: number;
   readonly #options: JournalOptions;
   readonly #writer: JournalWriter;
@@ -55,18 +58,21 @@ export class Journal {
   #spare: FrameSlab | undefined;
   /** The position at which the slab will begin. */
   #position: number;
-  /** Of the slab. */
+  /** The waiters for writes in the current slab. */
   #waiters = new Map<JournalWaiter, number>();
-  /** The slab has writes that nobody waits for: it must be written before this turn's answers leave. */
+  /**
+   * The slab holds writes that were reported safe without a waiter, so it must be written before this tick's
+   * replies are sent.
+   */
   #isPromised = false;
-  /** It couldn't be. */
+  /** Such a slab couldn't be written in this tick. */
   #isBroken = false;
   /** Room for one write that is too long for a slab. */
   #large: Buffer | undefined;
   #queue: Batch[] = [];
-  /** The one that is being written. */
+  /** The batch being written. */
   #batch: Batch | undefined;
-  /** After a failure: who waits for writes that the disk may lack, and up to which. */
+  /** After a failure: the waiters whose writes may be missing on disk, each with its highest LSN. */
   readonly unsafe = new Map<JournalWaiter, number>();
   #isScheduled = false;
   #failure: unknown;
@@ -85,14 +91,14 @@ export class Journal {
     this.#flushLater();
   }
 
-  /** Bytes that the kernel hasn't got yet. */
+  /** Bytes not yet passed to the kernel. */
   get waitingBytes(): number {
     return this.#position + this.#slab.end - this.#options.files.written;
   }
 
   /**
-   * Room for writes in {@link bytes}, which may be another buffer afterwards: returns where it begins. To be filled at once, and followed by a
-   * call of {@link filled}.
+   * Reserves space for writes and returns its offset in {@link bytes}, which this call may replace. Write the
+   * data immediately, then call {@link filled}.
    */
   room(sizeBytes: number): number {
     const slab = this.#slab;
@@ -105,14 +111,15 @@ export class Journal {
     return 0;
   }
 
-  /** What is put into the room is of that partition, among others. */
+  /** Records that the reserved space includes a write of this partition. */
   touched(partition: number): void {
     this.#options.lastFrames[partition] = this.frame;
   }
 
   /**
-   * The room was filled up to `end`. True: it is safe once {@link flush} was called, which must happen before an answer leaves that rests on it.
-   * False: `waiter` is told when it is.
+   * Completes a reservation, which was written up to `end`. If it returns true, the write is safe after
+   * {@link flush}, which must be called before any reply that depends on it is sent. If false, `waiter` is
+   * notified once it is safe.
    */
   filled(end: number, waiter: JournalWaiter, lsn: number): boolean {
     this.#flushLater();
@@ -129,7 +136,7 @@ export class Journal {
     return false;
   }
 
-  /** Adds a frame of its own about that partition; returns the position at which it begins. */
+  /** Adds a separate frame about a partition, and returns its position. */
   add(kind: number, partition: number, body: Uint8Array): number {
     const at = this.#open(kind, 2 + body.length);
     this.bytes.set(body, this.bytes.writeUInt16BE(partition, at));
@@ -140,15 +147,15 @@ export class Journal {
     return this.frame;
   }
 
-  /** Ends the frame that is being filled; returns the position at which the next one will begin. */
+  /** Closes the open frame, and returns the position of the next one. */
   boundary(): number {
     this.#slab.close();
     return this.#position + this.#slab.end;
   }
 
   /**
-   * Hands over to the kernel, before it returns, what {@link filled} has said to be safe; begins to write the rest. False: the disk didn't take it, so
-   * no answer may leave that rests on it.
+   * Synchronously passes to the kernel the writes that {@link filled} reported safe, and starts writing the
+   * rest. Returns false if the disk rejected them; no reply that depends on them may then be sent.
    */
   flush(): boolean {
     if (this.#isPromised || this.#isPrompt()) this.#writeNow();
@@ -156,7 +163,7 @@ export class Journal {
     return !this.#isBroken;
   }
 
-  /** The disk hasn't taken what {@link filled} has called safe: in this turn, no answer leaves. */
+  /** If the disk rejected writes that {@link filled} reported safe, withholds all replies in this tick. */
   #break(): void {
     if (!this.#isPromised) return;
     this.#isBroken = true;
@@ -165,7 +172,7 @@ export class Journal {
     });
   }
 
-  /** Resolves when everything added so far is on the disk itself. Rejects if the journal fails. */
+  /** Resolves when everything added so far is durable. Rejects if the journal fails. */
   sync(): Promise<void> {
     if (this.#failure !== undefined) return Promise.reject(this.#failure);
     const synced = this.#sync.until(this.boundary());
@@ -184,7 +191,7 @@ export class Journal {
     this.#options.failed(error);
   }
 
-  /** Rejects if not everything is on the disk itself. */
+  /** Rejects if any write couldn't be made durable. */
   async close(): Promise<void> {
     try {
       await this.sync();
@@ -197,7 +204,7 @@ export class Journal {
     }
   }
 
-  /** What is written now is with the kernel before this turn's answers leave. */
+  /** Whether a write made now can reach the kernel before this tick's replies are sent. */
   #isPrompt(): boolean {
     return (
       this.#failure === undefined &&
@@ -227,7 +234,7 @@ export class Journal {
     return this.#slab.end;
   }
 
-  /** The slab is empty afterwards. */
+  /** Writes or queues the current slab, leaving an empty one. */
   #turnOver(): void {
     if (this.#slab.end === 0) return;
     if (this.#isPromised || this.#isPrompt()) this.#writeNow();
@@ -258,7 +265,7 @@ export class Journal {
     if (slab.end === 0) return;
     try {
       if (!this.#writer.writeNow(slab)) {
-        // The reserve was no help: it is written as soon as there is room.
+        // Freeing the reserve didn't help, so queue the slab until there is space.
         this.#break();
         this.#enqueueSlab();
         return;
@@ -275,7 +282,7 @@ export class Journal {
     this.#written(waiters);
   }
 
-  /** Writes what waits, in order, and what comes meanwhile. */
+  /** Writes the queued batches in order, including those added meanwhile. */
   async #write(): Promise<void> {
     if (this.#failure !== undefined) this.#forget();
     if (this.#batch !== undefined) return;
@@ -296,7 +303,7 @@ export class Journal {
     this.#batch = undefined;
   }
 
-  /** What those wait for is with the kernel, or, with `always`, on the disk itself. */
+  /** Confirms writes that have reached the kernel or, with `always`, stable storage. */
   #written(waiters: ReadonlyMap<JournalWaiter, number>): void {
     if (this.#failure !== undefined) return;
     this.#sync.written();

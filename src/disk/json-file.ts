@@ -1,11 +1,11 @@
-/** Small files that are always whole: they are replaced, never changed, and hold a checksum. */
+/** Small JSON files with a checksum. They are replaced atomically and never changed in place. */
 import { crc32 } from "node:zlib";
 import { RingcacheError } from "../base/errors.ts";
 import { type Disk, listIfPresent } from "./disk.ts";
 
 const sizeBytesMax = 64 * 1024 * 1024;
 
-/** Undefined: there is none. Throws DATA_CORRUPT. */
+/** Returns undefined if the file is missing. Throws DATA_CORRUPT. */
 export async function readJson(disk: Disk, name: string): Promise<unknown> {
   const found = (await listIfPresent(disk, "")).find((file) => file.name === name);
   if (found === undefined) return undefined;
@@ -26,7 +26,7 @@ export async function readJson(disk: Disk, name: string): Promise<unknown> {
   return JSON.parse(text);
 }
 
-/** It is on the disk itself afterwards. `content`: what JSON can say. */
+/** Replaces the file durably. `content` must be serializable as JSON. */
 export async function writeJson(disk: Disk, name: string, content: unknown): Promise<void> {
   const text = JSON.stringify(content);
   const file = await disk.open(`${name}.new`, "write");

@@ -7,7 +7,7 @@ import { Lock } from "./lock.ts";
 
 const runtime = new ManualRuntime();
 
-/** The folder as a container sees it that shares only the volume. */
+/** The folder as seen by a container that shares only the volume. */
 function container(disk: SimDisk, name: string): Disk {
   const process = disk.mount(runtime);
   return Object.assign(process, { claim: async () => name, unclaim: async () => {} });
@@ -30,7 +30,7 @@ test("containers that share a volume exclude each other, and a dead one is known
   await expect(settle(Lock.take(container(disk, "two"), runtime, () => {}))).rejects.toMatchObject({
     code: "DATA_DIR_LOCKED",
   });
-  // A regular end frees it at once.
+  // A clean shutdown frees the lock immediately.
   await settle(first.release());
   const fromMs = runtime.nowMs;
   const two = container(disk, "two");
@@ -41,7 +41,7 @@ test("containers that share a volume exclude each other, and a dead one is known
   Object.assign(two, { open: () => new Promise(() => {}) });
   const third = await settle(Lock.take(container(disk, "three"), runtime, () => lost.push("third")));
   expect(runtime.nowMs - fromMs).toBeGreaterThan(3_000);
-  // It may only hang.
+  // The previous holder might only be hung.
   expect(third.endedBoot).toBeUndefined();
   await runtime.advance(10_000);
   expect(lost).toEqual([]);
@@ -61,7 +61,7 @@ test("a copy of a folder proves nothing of the process that has the original, ho
   const disk = new SimDisk(new Random(1));
   const original = container(disk, "original");
   const living = await settle(Lock.take(original, runtime, () => {}));
-  // It goes on elsewhere.
+  // The original keeps running elsewhere.
   Object.assign(original, { open: () => new Promise(() => {}) });
   const copy = container(disk, "copy");
   const first = await settle(Lock.take(copy, runtime, () => {}));

@@ -1,6 +1,7 @@
 /**
- * Keeps a data folder to one process. Processes that see each other's claims exclude each other at once. Containers that share a volume don't: for
- * them there is a file that its holder changes every second.
+ * Restricts a data folder to one process. Processes that can see each other's claims (`Disk.claim`) exclude
+ * each other immediately. Containers that share a volume can't, so the holder also writes a heartbeat to a
+ * lock file every second.
  */
 import { RingcacheError } from "../base/errors.ts";
 import { type Runtime, sleep, type Timer } from "../base/runtime.ts";
@@ -8,21 +9,24 @@ import { codeOf, type Disk, type DiskFile } from "./disk.ts";
 
 const fileName = "lock";
 const beatMs = 1_000;
-/** A holder that changes nothing for so long is dead. */
+/** A holder without a heartbeat for this long is presumed dead. */
 const silentMs = 3_000;
-/** Within which one who began at the same time has written his name too. */
+/** Time for a process that started simultaneously to write its own ID, so that the race is detected. */
 const settleMs = 100;
 const sizeBytesMax = 1_024;
 
 export class Lock {
-  /** Names this start of a node, in hex. */
+  /** The boot ID of this start, in hex. */
   readonly boot: string;
-  /** The start that had the folder before, if its process has certainly ended. Undefined if it gave the folder up, or was only silent. */
+  /**
+   * The previous holder's boot ID, if its process has certainly ended. Undefined if it released the folder,
+   * or merely stopped its heartbeat.
+   */
   endedBoot: string | undefined;
   readonly #disk: Disk;
   readonly #runtime: Runtime;
   readonly #lost: (error: RingcacheError) => void;
-  /** The start, and where its process is; see `Disk.claim`. */
+  /** The boot ID and the claim's scope: see `Disk.claim`. */
   readonly #holder: string;
   #file: DiskFile | undefined;
   #beats = 0;
@@ -36,7 +40,10 @@ export class Lock {
     this.#holder = `${this.boot}\n${place}\n`;
   }
 
-  /** Throws DATA_DIR_LOCKED. `lost`: another process has taken the folder, as this one was silent for too long. */
+  /**
+   * Throws DATA_DIR_LOCKED. `lost` is called if another process takes the folder because this one's heartbeat
+   * stopped for too long.
+   */
   static async take(disk: Disk, runtime: Runtime, lost: (error: RingcacheError) => void): Promise<Lock> {
     const place = await disk.claim();
     if (place === undefined) throw locked(disk);
@@ -44,7 +51,7 @@ export class Lock {
     try {
       const before = await lock.#read();
       const [bootBefore, placeBefore] = before?.split("\n") ?? [];
-      // It had the claim that is this process's now.
+      // The previous holder had the claim that this process now holds, so it has ended.
       if (place !== "" && placeBefore === place) lock.endedBoot = bootBefore;
       else if (before !== undefined) {
         await sleep(runtime, silentMs);
@@ -76,7 +83,7 @@ export class Lock {
   }
 
   async #beat(): Promise<void> {
-    // What can't be read or written now may be the next time; a disk that fails is noticed by the journal.
+    // Ignore I/O errors, which may be transient. The journal detects a failing disk.
     const isHeld = await this.#isHeld().catch(() => true);
     if (this.#timer === undefined) return;
     if (!isHeld) {

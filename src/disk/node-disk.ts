@@ -38,7 +38,7 @@ const flags = {
   write: newFile,
   synced: newFile | constants.O_DSYNC,
 };
-/** Of what is in the folder: keys and values. */
+/** Owner-only, because the files contain keys and values. */
 const fileMode = 0o600;
 const folderMode = 0o700;
 
@@ -137,7 +137,7 @@ export class NodeDisk implements Disk {
   }
 
   async syncFolder(folder: string): Promise<void> {
-    // A folder can't be opened there; its changes are logged by the file system itself.
+    // Windows can't open a folder, and its file system journals directory changes itself.
     if (process.platform === "win32") return;
     const fd = await openFile(this.#path(folder), constants.O_RDONLY);
     try {
@@ -149,13 +149,13 @@ export class NodeDisk implements Disk {
 
   async freeBytes(): Promise<number | undefined> {
     const { bavail, blocks, bsize } = await promisify(statfs)(this.location);
-    // Some file systems don't tell.
+    // Some file systems don't report their size.
     return blocks === 0 ? undefined : bavail * bsize;
   }
 
   /**
-   * On Linux a socket that isn't in the file system: it is gone with its process. It is seen by whoever shares the network, which containers
-   * with one volume don't.
+   * On Linux, the claim is an abstract Unix socket, which disappears with its process. It is visible only
+   * within one network namespace, so not to other containers that share the volume.
    */
   async claim(): Promise<string | undefined> {
     if (process.platform !== "linux") return "";
@@ -170,7 +170,7 @@ export class NodeDisk implements Disk {
     this.#claim = server;
     try {
       const boot = await promisify(readFile)("/proc/sys/kernel/random/boot_id", "latin1");
-      // With the folder itself: a copy of it may say who has the original.
+      // Include the folder's inode, because a copied folder's lock file may name the holder of the original.
       return `${boot.trim()} ${await promisify(readlink)("/proc/self/ns/net")} ${dev}-${ino}`;
     } catch {
       return "";

@@ -1,6 +1,6 @@
 /**
- * What a disk gives back: of each partition its checkpoint, and then, by position, what the journal has of it since that was begun. Either
- * that is a state which the partition once had, or nothing is given back of it.
+ * Loads the data folder at startup: each partition's checkpoint, then the journal in order from where that
+ * checkpoint began. The result for each partition is either a state that it once had, or nothing.
  */
 
 import { isRangeError } from "../base/errors.ts";
@@ -18,39 +18,47 @@ import {
 } from "./journal-reader.ts";
 
 /**
- * What becomes of a write that follows damage. `continue`: it is added to the partition, which isn't whole anyway.
- * `separate`: the partition is served as it was before the write, which is kept apart.
+ * How to handle a write that follows damage. `continue`: add it to the partition, which is incomplete anyway.
+ * `separate`: serve the partition as it was before the write, and keep the write apart.
  */
 export type SalvageMode = "ignore" | "continue" | "separate";
 
-/** Takes the partitions as they come. Bytes are valid during the call. A RangeError is taken for damage of the disk, another error ends the start. */
+/**
+ * Receives partitions as they are read. Buffers are valid only during the call. A thrown RangeError counts as
+ * disk corruption; any other error aborts startup.
+ */
 export interface PartitionLoader {
-  /** It begins anew, whatever came of it before: empty, or with what its checkpoint's `about` says. */
+  /**
+   * Resets the partition, discarding anything loaded so far. `about` is its checkpoint's metadata, or
+   * undefined if it starts empty.
+   */
   begin(partition: number, about: Buffer | undefined): void;
   receipts(partition: number, bytes: Buffer): void;
   image(partition: number, bytes: Buffer): void;
   /**
-   * Writes of any partitions, one after the other. Only those count for whose partition `counts` says so, asked for each. One that doesn't follow the
-   * partition's last one isn't applied: `broken` is told instead.
+   * Applies a sequence of writes to any partitions. Call `counts` for each write, and skip it if that returns
+   * false. If a write doesn't follow its partition's last one, call `broken` instead of applying it.
    */
   writes(bytes: Buffer, counts: (partition: number) => boolean, broken: (partition: number) => void): void;
   /** The same frames again, once there is damage. Writes that were applied already must be skipped. */
   salvage(bytes: Buffer, modeOf: (partition: number) => SalvageMode): void;
   note(partition: number, bytes: Buffer): void;
-  /** There is nothing of it, after all. */
+  /** Discards everything loaded for the partition. */
   drop(partition: number): void;
 }
 
 interface Held {
-  /** From this position on the journal has what follows. */
+  /** The journal position from which writes are replayed. */
   readonly from: number;
-  /** Only with everything up to this position it is a state that the partition once had. 0: it is one as it is. */
+  /**
+   * The position up to which the journal must be replayed for a consistent state; 0 if it is already
+   * consistent.
+   */
   readonly to: number;
-  /** What follows isn't missing. */
+  /** False if later writes are missing. */
   isWhole: boolean;
 }
 
-/** What there is to read, and what was read of it by now. */
 export interface ReadProgress {
   readonly totalBytes: number;
   readonly readBytes: number;
@@ -62,7 +70,7 @@ export interface RecoveryOptions {
   readonly mark: number;
   readonly partitions: number;
   readonly loader: PartitionLoader;
-  /** Since 1970. */
+  /** Milliseconds since 1970. */
   readonly nowMs: number;
   /** Called once it is known how much there is to read. */
   reading(progress: ReadProgress): void;
@@ -79,18 +87,21 @@ export class Recovery implements JournalVisitor, ReadProgress {
   readonly sizes = new Map<number, number>();
   readonly #options: RecoveryOptions;
   readonly #held = new Map<number, Held>();
-  /** Their checkpoints are void, as the journal says now, but not for ever. */
+  /**
+   * Partitions whose checkpoints are obsolete. They must be removed, because the journal won't record that
+   * forever.
+   */
   readonly #void = new Set<number>();
-  /** Those of them whose checkpoint is void only because the journal lacks what completes it. */
+  /** The subset whose checkpoint is unusable only because the journal lacks the writes that complete it. */
   readonly #stranded = new Set<number>();
-  /** Their checkpoints are damaged. */
+  /** Partitions whose checkpoints are damaged. */
   readonly #unreadable = new Set<number>();
   /** The places where the disk has lost part of the journal. */
   readonly #gaps: { readonly from: number; readonly to: number }[] = [];
   #hasBrokenWrites = false;
   /** Some writes are intact, but follow a torn one. */
   #hasStrays = false;
-  /** Of the present frame. */
+  /** The position of the current frame. */
   #position = 0;
 
   constructor(options: RecoveryOptions) {
@@ -99,7 +110,10 @@ export class Recovery implements JournalVisitor, ReadProgress {
     this.times = new Float64Array(options.partitions).fill(options.nowMs);
   }
 
-  /** What the disk has; false: of that partition something is missing at the end, so it is good for a delta only. */
+  /**
+   * The partitions on disk. False means that the latest writes are missing, so the data can only be the base
+   * of a delta sync.
+   */
   get partitions(): ReadonlyMap<number, boolean> {
     return new Map([...this.#held].map(([partition, { isWhole }]) => [partition, isWhole]));
   }
@@ -121,7 +135,7 @@ export class Recovery implements JournalVisitor, ReadProgress {
     for (const { name, sizeBytes } of checkpoints) {
       const partition = Number(/^(\d{1,5})\.ckpt$/.exec(name)?.[1]);
       if (partition < partitions) durable = Math.max(durable, await this.#load(partition, sizeBytes));
-      // One that wasn't finished.
+      // An unfinished checkpoint.
       else await disk.remove(`${partsFolder}/${name}`);
     }
     const read = files.filter(({ sizeBytes }) => sizeBytes > 0);
@@ -150,7 +164,7 @@ export class Recovery implements JournalVisitor, ReadProgress {
   }
 
   begins(start: number): void {
-    // Nobody needs what was removed. So if it is missing all the same, somebody else has removed it.
+    // A node never removes journal files that are needed, so if one is missing, it was removed externally.
     for (const [partition, { from, to }] of this.#held) if (from < start && to > 0) this.#strand(partition);
   }
 
@@ -235,11 +249,11 @@ export class Recovery implements JournalVisitor, ReadProgress {
     return "continue";
   };
 
-  /** The journal is sound, but lacks writes of the partition somewhere before the present frame. */
+  /** Called when the journal is intact, but lacks writes of the partition before the current frame. */
   readonly #broken = (partition: number): void => {
     const held = this.#held.get(partition)!;
     this.#hasBrokenWrites = true;
-    // They may be some that its checkpoint needs.
+    // The missing writes may be ones that its checkpoint needs.
     if (held.to > 0) this.#strand(partition);
     else this.#end(partition, held, this.#position);
     this.#options.log.error(
@@ -248,7 +262,10 @@ export class Recovery implements JournalVisitor, ReadProgress {
     );
   };
 
-  /** What the journal has of it from `to` on doesn't count. The next process must see that too, so the gap before has to stay. */
+  /**
+   * Marks the partition incomplete, so that its writes from `to` on are ignored. The next process must reach
+   * the same result, so the journal file with the gap is kept.
+   */
   #end(partition: number, held: Held, to: number): void {
     held.isWhole = false;
     this.lastFrames[partition] = to;
@@ -284,7 +301,10 @@ export class Recovery implements JournalVisitor, ReadProgress {
     return path;
   }
 
-  /** Returns the position up to which the journal was on the disk when the checkpoint got its name; 0 if that isn't known. */
+  /**
+   * Loads a checkpoint. Returns the position up to which the journal was durable when the checkpoint was
+   * committed, or 0 if unknown.
+   */
   async #load(partition: number, sizeBytes: number): Promise<number> {
     const { disk, loader, log, mark } = this.#options;
     const path = checkpointPath(partition);

@@ -1,6 +1,6 @@
 /**
- * Room that is kept for when the disk is full: then deletes and checkpoints, which make room in the end, can go on. From there on nothing may
- * be added, until there is room for the reserve again.
+ * A file that reserves disk space. It is deleted when the disk is full, so that deletes and checkpoints,
+ * which eventually free space, can continue. No data may then be added until the reserve can be recreated.
  */
 import type { Runtime, Timer } from "../base/runtime.ts";
 import type { Disk } from "./disk.ts";
@@ -10,7 +10,7 @@ const chunkBytesMax = 1024 * 1024;
 const lookEveryMs = 1_000;
 
 export class Reserve {
-  /** So what is written now finds room, even on a full disk. */
+  /** Whether the reserve exists, so that a write will succeed even if the disk is full. */
   isThere = false;
   /** The disk is full: nothing may be added. */
   isFull = false;
@@ -25,19 +25,22 @@ export class Reserve {
     this.#sizeBytes = sizeBytes;
   }
 
-  /** Makes the reserve, now or once there is room for it. */
+  /** Creates the reserve, retrying until there is space. */
   async fill(): Promise<void> {
     try {
       this.isThere = await this.#make();
     } catch {
-      // A part of it would only be in the way.
+      // A partial reserve would only waste space.
       await this.#disk.remove(path).catch(() => {});
     }
     this.isFull = !this.isThere;
     if (this.isFull) this.#timer = this.#runtime.after(lookEveryMs, () => void this.fill());
   }
 
-  /** The disk had no room for a write. True: now it has some, unless somebody else takes it. */
+  /**
+   * Call when a write fails for lack of space. Returns true if space was freed, though another process may
+   * still take it.
+   */
   release(): boolean {
     this.isFull = true;
     if (!this.isThere) return false;
@@ -55,10 +58,10 @@ export class Reserve {
     const sizeBytes = this.#sizeBytes;
     const found = (await this.#disk.list("")).find(({ name }) => name === path);
     if (found?.sizeBytes === sizeBytes) return true;
-    // With less the disk would be full again at once.
+    // With less free space, the disk would be full again immediately.
     const freeBytes = await this.#disk.freeBytes();
     if (freeBytes !== undefined && freeBytes < 2 * sizeBytes) return false;
-    // Zeros, or what the disk has already, may take no room.
+    // Use random, distinct chunks, because a file system may compress zeros or deduplicate blocks.
     const chunk = this.#runtime.randomBytes(Math.min(chunkBytesMax, sizeBytes));
     const file = await this.#disk.open(path, "write");
     try {
