@@ -1,4 +1,4 @@
-/** Addresses of the network: which of them are this machine's own, and how people write them. */
+/** Classifies and formats network addresses. */
 import { BlockList } from "node:net";
 
 export interface Address {
@@ -6,7 +6,7 @@ export interface Address {
   readonly port: number;
 }
 
-/** Of a connection. Node's `Socket` fits. */
+/** The remote end of a connection. Node's `Socket` satisfies it. */
 export interface Ends {
   readonly remoteAddress?: string | undefined;
 }
@@ -15,21 +15,22 @@ const loopback = new BlockList();
 loopback.addSubnet("127.0.0.0", 8, "ipv4");
 loopback.addAddress("::1", "ipv6");
 
-/** Also of IPv4 addresses as a socket for both families shows them: `::ffff:127.0.0.1`. */
+/** Also accepts IPv4-mapped IPv6 addresses such as `::ffff:127.0.0.1`. */
 export function isLoopback(address: string): boolean {
   if (address === "") return false;
   return loopback.check(address, address.includes(":") ? "ipv6" : "ipv4");
 }
 
 /**
- * Whether a client comes from this very machine. Without users a door serves nobody else, as Redis in its protected mode. Only loopback addresses
- * count: where a container's port is passed on, everybody may come from the container's own address.
+ * Whether a client is on this machine. Without users, a server accepts only such clients, like Redis in
+ * protected mode. Only loopback addresses count, because with container port forwarding, remote clients may
+ * appear to come from the container's own address.
  */
 export function isOfThisMachine({ remoteAddress = "" }: Ends): boolean {
   return isLoopback(remoteAddress);
 }
 
-/** Whether who listens there can be reached from elsewhere. Empty: every address. */
+/** Whether a listener on this host is reachable from other machines. An empty host means all addresses. */
 export function isExposed(host: string): boolean {
   return host !== "localhost" && !isLoopback(host);
 }
@@ -39,17 +40,17 @@ export function formatAddress({ host, port }: Address): string {
   return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
 }
 
-/** An IPv4 address without what a socket for both families puts before it: `::ffff:192.0.2.7`. */
+/** Strips the prefix from an IPv4-mapped address such as `::ffff:192.0.2.7`. */
 export function plainAddress(address: string): string {
   return address.replace(/^::ffff:(?=\d+\.)/i, "");
 }
 
-/** One end of a connection as `host:port`; `?:0` once it has gone. */
+/** One end of a connection as `host:port`, or `?:0` after it has closed. */
 export function formatEnd(host: string | undefined, port = 0): string {
   return host === undefined ? "?:0" : formatAddress({ host: plainAddress(host), port });
 }
 
-/** Where a client is; empty once it has gone. */
+/** The client's IP address; empty after it has disconnected. */
 export function clientAddress({ remoteAddress = "" }: Ends): string {
   return plainAddress(remoteAddress);
 }

@@ -1,31 +1,37 @@
 /**
- * One bound for the memory of a node that isn't entries: requests being received, answers that nobody reads, queues. Whoever holds much
- * reports it; past the bound the client that holds the most is closed, as Redis does with `maxmemory-clients`.
+ * One limit for a node's memory other than entries: partly received requests, unsent replies and queues.
+ * Large holders report their usage. Above the limit, the client that holds the most is disconnected, as with
+ * Redis's `maxmemory-clients`.
  */
 
 import type { Runtime } from "../base/runtime.ts";
 import type { Log } from "../telemetry/log.ts";
 
-/** Something that holds memory: a client's connection, or a queue of the node's own. */
+/** A client connection or internal queue that holds memory. */
 export interface BufferHolder {
-  /** At this moment. */
   readonly heldBytes: number;
-  /** All bytes that it has received and sent: one that stands still is closed before one that moves. Absent: a queue, never closed. */
+  /**
+   * Total bytes received and sent, so that stalled clients are closed before active ones. Absent for a queue,
+   * which is never closed.
+   */
   readonly movedBytes?: number;
-  /** Gives everything back in this turn, and tells the client why if it can. */
+  /** Releases all buffers in this tick, and sends the client an error if possible. */
   closeForMemory?(): void;
 }
 
-/** Who holds less needn't report it; the room for that is beside the budget. */
+/** Holders below this size needn't report, and don't count against the budget. */
 export const unreportedBytesMax: number = 16 * 1024;
 const tellEveryMs = 10_000;
 
-/** Room for the largest request and the largest answer. */
+/** Enough for the largest request and the largest reply. */
 export const buffersBytesMin: number = 32 * 1024 * 1024;
-/** For those that are given none. */
+/** Used when no limit is configured. */
 export const defaultBuffersBytesMax: number = 64 * 1024 * 1024;
 
-/** `maxBuffersBytes`, or, if that is 0, a quarter of what a node has for entries, and at least {@link defaultBuffersBytesMax}. */
+/**
+ * `maxBuffersBytes` or, if that is 0, a quarter of the entry memory but at least
+ * {@link defaultBuffersBytesMax}.
+ */
 export function buffersBytesOf(maxBuffersBytes: number, maxMemoryBytes: number): number {
   return maxBuffersBytes || Math.max(Math.floor(maxMemoryBytes / 4), defaultBuffersBytesMax);
 }
@@ -33,7 +39,7 @@ export function buffersBytesOf(maxBuffersBytes: number, maxMemoryBytes: number):
 interface Report {
   bytes: number;
   moved: number;
-  /** When it was last seen to have moved something. */
+  /** When the holder was last seen to send or receive data. */
   movedAtMs: number;
 }
 
@@ -45,12 +51,12 @@ export interface BufferBudgetOptions {
 
 export class BufferBudget {
   readonly sizeBytesMax: number;
-  /** Clients that were closed, or whose request was refused, for want of room. */
+  /** Counts of clients closed, and of requests refused, because the budget was exhausted. */
   closed = 0;
   refused = 0;
   /**
-   * A client was closed in this turn of the event loop, and what it held comes back after it: until then no request is to be begun, as
-   * its answer may be large.
+   * A client was closed in this tick, and its memory is freed only afterwards. Until then no request may
+   * start, because its reply might be large.
    */
   isFreeing = false;
   readonly #runtime: Runtime;
@@ -67,25 +73,25 @@ export class BufferBudget {
     this.#log = log;
   }
 
-  /** Queues of the node's own: they needn't report, but are looked at whenever somebody does. */
+  /** Registers an internal queue. Queues don't report; they are measured whenever another holder does. */
   include(queue: BufferHolder): void {
     this.#queues.add(queue);
   }
 
-  /** What all hold just now. */
+  /** Measures all holders and returns their total. */
   get heldBytes(): number {
     this.#measureQueues();
     for (const holder of this.#reports.keys()) this.#measure(holder);
     return this.#sumBytes;
   }
 
-  /** By the last reports, so it costs nothing. */
+  /** Cheap, because it uses the last reported sizes. */
   get isHalfUsed(): boolean {
     return 2 * this.#sumBytes >= this.sizeBytesMax;
   }
 
   /**
-   * To be called when `holder` has come to hold more. May close clients, `holder` too. Costs next to nothing below
+   * Call when `holder` has grown. May close clients, including `holder`. Very cheap below
    * {@link unreportedBytesMax}.
    */
   grown(holder: BufferHolder): void {
@@ -99,15 +105,15 @@ export class BufferBudget {
     }
   }
 
-  /** To be called when it is gone. */
+  /** Call when `holder` has closed. */
   gone(holder: BufferHolder): void {
     this.#sumBytes -= this.#reports.get(holder)?.bytes ?? 0;
     this.#reports.delete(holder);
   }
 
   /**
-   * Whether there is room for `bytes` more, asked before they are taken. Closes clients that hold as much and stand still; false: the
-   * request is to be refused.
+   * Call before allocating `bytes`. To make room, it closes clients that hold at least half as much, stalled
+   * ones first. If it returns false, the request must be refused.
    */
   hasRoomFor(bytes: number): boolean {
     this.#measureQueues();
@@ -148,7 +154,7 @@ export class BufferBudget {
     report.movedAtMs = this.#runtime.monotonicMs();
   }
 
-  /** Of the clients that hold more than half as much as the largest: the one that has stood still for the longest. */
+  /** The longest-stalled client among those that hold more than half as much as the largest. */
   #largest(): BufferHolder | undefined {
     let mostBytes = 0;
     for (const [holder, { bytes }] of this.#reports) {

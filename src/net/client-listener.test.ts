@@ -88,7 +88,10 @@ test("the log has at most one line a minute, with the number of those refused", 
   expect(told[1]).toMatchObject({ refused: 9 });
 });
 
-/** Opens connections, says when the kernel has them all, sends a request on each, and tells how many were answered. */
+/**
+ * A worker that opens connections, sends a request on each, signals when all are connected, and reports how
+ * many were answered.
+ */
 const clients = `
   const { connect } = require("node:net");
   const { workerData: { port, count, opened }, parentPort } = require("node:worker_threads");

@@ -1,40 +1,44 @@
 /**
- * What every front door does alike with its connections. It takes in as many as it may have, so that descriptors are left for the coordination store, the other
- * nodes and files; a flood of connections that say nothing doesn't keep others out, as the oldest of those gives way. And it closes without
- * cutting anyone off.
+ * Connection management shared by the HTTP and Redis servers. It limits connections, so that file descriptors
+ * remain for the coordination store, peers and files. A flood of silent connections can't lock out other
+ * clients, because the oldest silent one is dropped first. On shutdown, it drains connections without cutting
+ * off requests.
  */
 
 import { keptAlive, type Runtime, sleep } from "../base/runtime.ts";
 import type { Log } from "../telemetry/log.ts";
 import { listenOn, type PortServer } from "./listening.ts";
 
-/** Connections that were refused and whose clients may still read why, as a share of all. Beyond it the oldest is closed at once. */
+/**
+ * Refused connections stay open briefly so that clients can read the error, up to this share of the
+ * connection limit. Beyond it, the oldest is closed immediately.
+ */
 const leavingShare = 1 / 4;
 const leavingMost = 64;
-/** In how many connections an idle one is looked for. */
+/** How many connections are examined to find an idle one. */
 const looksMax = 16;
 const tellEveryMs = 60_000;
-/** How often a door that closes looks at its connections. */
+/** How often a draining server checks its connections. */
 const sweepMs = 20;
 
 export interface ClientListenerOptions<C> {
   readonly door: "http" | "redis";
-  /** Begins the sentence that says why a port is no good. */
+  /** The server's name in error messages. */
   readonly who: string;
   readonly connectionsMax: number;
-  /** How long an operation may take that is under way when the door closes. */
+  /** How long operations in progress may take once draining starts. */
   readonly closeTimeoutMs: number;
-  /** A connection without anything under way stays open so long after the door was told to close. */
+  /** How long a quiet connection stays open while draining. */
   readonly closeGraceMs: number;
   readonly runtime: Runtime;
   readonly log: Log;
-  /** All bytes that have come from its client. */
+  /** Total bytes received from the client. */
   receivedBytes(connection: C): number;
-  /** Whether a connection that was used before may be closed for the sake of a new one. */
+  /** Whether a previously used connection may be closed to admit a new one. */
   isIdle(connection: C): boolean;
-  /** Something was asked and isn't answered, or an answer isn't sent. */
+  /** Whether the connection has an unanswered request or an unsent reply. */
   isBusy(connection: C): boolean;
-  /** Answers the client, and closes the connection soon. */
+  /** Sends the client an error, and closes the connection soon. */
   refuse(connection: C): void;
 }
 
@@ -44,15 +48,15 @@ export class ClientListener<C extends { destroy(): void }> {
   readonly #options: ClientListenerOptions<C>;
   readonly #leavingMax: number;
   readonly #servers: PortServer[] = [];
-  /** Each set is in the order of age. */
+  /** Admitted connections. Each of these sets is ordered oldest first. */
   readonly #inside = new Set<C>();
-  /** Those of them that had sent nothing when they were last looked at. */
+  /** Admitted connections that had sent nothing when last checked. */
   readonly #silent = new Set<C>();
-  /** Those that were refused, and are still open. */
+  /** Refused connections that are still open. */
   readonly #leaving = new Set<C>();
-  /** How many were accepted in all. */
+  /** The total number of accepted connections. */
   #accepted = 0;
-  /** Of those that were refused, how many the log has told. */
+  /** The number of refusals already logged. */
   #told = 0;
   #toldMs = Number.NEGATIVE_INFINITY;
   #drained: Promise<void> | undefined;
@@ -62,7 +66,7 @@ export class ClientListener<C extends { destroy(): void }> {
     this.#leavingMax = Math.min(leavingMost, Math.ceil(options.connectionsMax * leavingShare));
   }
 
-  /** All that are open. */
+  /** All open connections. */
   *connections(): Iterable<C> {
     yield* this.#inside;
     yield* this.#leaving;
@@ -76,7 +80,8 @@ export class ClientListener<C extends { destroy(): void }> {
   async open(server: PortServer, host: string, port: number): Promise<number> {
     const { who, door, log } = this.#options;
     const actualPort = await listenOn(server, who, host, port);
-    // For want of file descriptors, say: it concerns one connection, and the door goes on.
+    // An accept error, such as running out of file descriptors, affects only one connection, so the server
+    // keeps running.
     server.on("error", (error) =>
       log.error({ event: "door-failed", door, err: error }, `the ${who} port can't accept a connection`),
     );
@@ -84,7 +89,10 @@ export class ClientListener<C extends { destroy(): void }> {
     return actualPort;
   }
 
-  /** Takes a new connection in. If that is one too many, refuses one: a silent one, else an idle one, else the new one. */
+  /**
+   * Admits a connection. At the limit, it refuses a silent connection, or else an idle one, or else the new
+   * one.
+   */
   enter(connection: C): void {
     this.#accepted++;
     if (this.#inside.size >= this.#options.connectionsMax) {
@@ -96,7 +104,7 @@ export class ClientListener<C extends { destroy(): void }> {
     this.#silent.add(connection);
   }
 
-  /** To be called when a connection has closed. */
+  /** Call when a connection has closed. */
   left(connection: C): void {
     this.#inside.delete(connection);
     this.#silent.delete(connection);
@@ -116,7 +124,7 @@ export class ClientListener<C extends { destroy(): void }> {
     for (const connection of this.#inside) {
       if (this.#options.isIdle(connection)) return connection;
       if (++looks === looksMax) return undefined;
-      // The next search begins behind it.
+      // Move it to the end, so that the next search examines other connections.
       this.#inside.delete(connection);
       this.#inside.add(connection);
     }
@@ -149,8 +157,8 @@ export class ClientListener<C extends { destroy(): void }> {
   }
 
   /**
-   * Stops accepting, and closes every connection. A client may be sending on one that looks quiet from here: left open a moment longer, such
-   * a request is answered rather than cut off.
+   * Stops accepting, and closes every connection. A request may be in transit on a connection that looks
+   * quiet, so each stays open for a grace period in which it is still answered.
    */
   drain(): Promise<void> {
     this.#drained ??= this.#drain();
@@ -173,9 +181,9 @@ export class ClientListener<C extends { destroy(): void }> {
   }
 
   /**
-   * To their clients, connections that the kernel holds are open; it resets them when the port closes. Node accepts one for each port and
-   * turn, so a turn without any has found none left. What stays is a connection that comes in the microseconds between that look and the end
-   * of the port.
+   * Empties the kernel's accept backlog. Clients consider those connections open, but closing the port would
+   * reset them. Node accepts one per port and tick, so a tick without any means that the backlog is empty.
+   * Only a connection that arrives in the microseconds between that check and the close is still reset.
    */
   async #acceptAll(): Promise<void> {
     const { runtime, closeTimeoutMs } = this.#options;
@@ -189,7 +197,10 @@ export class ClientListener<C extends { destroy(): void }> {
     } while (this.#accepted > before && runtime.monotonicMs() < endMs);
   }
 
-  /** Closes each connection once it has been quiet for the grace, and all at the deadline. Returns what ends that. */
+  /**
+   * Closes each connection once it has been quiet for the grace period, and all of them at the deadline.
+   * Returns a function that stops the sweep.
+   */
   #sweep(deadlineMs: number): () => void {
     const { runtime, closeGraceMs, isBusy, receivedBytes } = this.#options;
     const seen = new WeakMap<C, { readonly bytes: number; readonly quietSinceMs: number }>();
@@ -205,7 +216,7 @@ export class ClientListener<C extends { destroy(): void }> {
         seen.set(connection, { bytes, quietSinceMs });
         if (nowMs >= deadlineMs || (isQuiet && nowMs - quietSinceMs >= closeGraceMs)) connection.destroy();
       }
-      // After the input of a turn has been read, so that what has come by then counts.
+      // Sweep after the tick's input has been read, so that newly arrived data counts.
       runtime.after(sweepMs, () => runtime.soon(sweep));
     };
     sweep();

@@ -1,4 +1,4 @@
-/** Listening for connections, the same way at every port of a node. */
+/** Opens listening sockets, with the same options and errors for all of a node's ports. */
 import type { AddressInfo, ListenOptions } from "node:net";
 import { messageOf, RingcacheError } from "../base/errors.ts";
 import { formatAddress } from "./addresses.ts";
@@ -7,7 +7,7 @@ import { formatAddress } from "./addresses.ts";
 export interface PortServer {
   listen(options: ListenOptions, listening: () => void): unknown;
   address(): AddressInfo | string | null;
-  /** `closed`: none of its connections is left. */
+  /** Calls `closed` once all connections have ended. */
   close(closed: () => void): unknown;
   on(name: "error", listener: (error: Error) => void): unknown;
   once(name: "error", listener: (error: Error) => void): unknown;
@@ -24,15 +24,16 @@ const reasons: Readonly<Record<string, string>> = {
 };
 
 /**
- * Resolves with the port: the one that was asked for, or a free one for 0. Throws PORT_UNUSABLE; `who` begins its sentence. The port is this
- * process's alone, also in a worker of `node:cluster`: shared, its connections would reach any of the workers, each of them another node.
+ * Resolves to the bound port; 0 picks a free one. Throws PORT_UNUSABLE, with a message that starts with
+ * `who`. The port is exclusive to this process, even in a `node:cluster` worker: each worker is a separate
+ * node, and a shared port would send connections to any of them.
  */
 export async function listenOn(server: PortServer, who: string, host: string, port: number): Promise<number> {
   await new Promise<void>((resolve, reject) => {
     const fail = (cause: unknown): void => reject(unusable(who, host, port, cause));
     server.once("error", fail);
     try {
-      // `host` empty: every address. As many connections may wait to be accepted as with Redis.
+      // An empty `host` means all addresses. The backlog matches Redis's default.
       server.listen({ host, port, exclusive: true, backlog: 511 }, () => {
         server.off("error", fail);
         resolve();

@@ -24,7 +24,7 @@ afterEach(() => {
   for (const files of open.splice(0)) files.close();
 });
 
-/** Some years from now, or ago. */
+/** A runtime whose wall clock is shifted by some years. */
 const runtimeAt = (offsetYears: number): Runtime => ({
   ...systemRuntime,
   wallMs: () => systemRuntime.wallMs() + offsetYears * 365 * 86_400_000,

@@ -1,4 +1,4 @@
-/** What TLS needs of files: a certificate with its private key, and whose signatures are trusted. */
+/** Loads and validates the TLS certificate, private key and CA bundle. */
 import { createPrivateKey, type KeyObject, X509Certificate } from "node:crypto";
 import { createSecureContext } from "node:tls";
 import { messageOf } from "../../base/errors.ts";
@@ -9,15 +9,15 @@ import { LiveFiles } from "./live-files.ts";
 
 /** All are paths of PEM files. */
 export interface CertificateFiles {
-  /** This node's certificate, followed by those that lead to its authority, if any. */
+  /** This node's certificate, followed by any intermediates. */
   readonly cert: string;
   /** Its private key, without a passphrase. */
   readonly key: string;
-  /** Certificates of the authorities that may sign those of others; absent or empty: whom this machine trusts. */
+  /** The CA bundle. If absent or empty, the system trust store is used. */
   readonly ca?: string;
 }
 
-/** As `node:tls` takes them; it ignores `expiries`. */
+/** Can be passed to `node:tls`, which ignores `expiries`. */
 export interface Certificates {
   readonly cert: Buffer;
   readonly key: Buffer;
@@ -25,7 +25,7 @@ export interface Certificates {
   readonly expiries: readonly CertificateExpiry[];
 }
 
-/** Throws OPTION_INVALID for files that are missing, don't go together or have expired. */
+/** Throws OPTION_INVALID if the files are missing, mismatched or expired. */
 export function openCertificates(
   files: CertificateFiles,
   runtime: Runtime,
@@ -44,7 +44,7 @@ function checked(files: CertificateFiles, contents: readonly Buffer[], nowMs: nu
   if (nowMs < wallMsOf(own.validFrom)) throw new Error(`${files.cert} isn't valid before ${own.validFrom}`);
   if (ca !== undefined) certificateIn(files.ca!, ca);
   const certificates = { cert, key, ...(ca !== undefined && { ca }) };
-  // Whatever else OpenSSL has to say against them, such as a key that is too weak.
+  // Surfaces any other OpenSSL error, such as a key that is too weak.
   createSecureContext(certificates);
   const authorities = ca === undefined ? [] : bundleExpiry(files.ca!, ca, nowMs);
   return { ...certificates, expiries: [...chainExpiry(files.cert, cert), ...authorities] };

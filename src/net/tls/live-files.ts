@@ -1,6 +1,6 @@
 /**
- * Small files that a running process reads again when they change: certificates, keys and secrets. What can't be used is told once, and what was
- * there before stays in force.
+ * Hot reloading of small files: certificates, keys and secrets. An invalid change is logged once, and the
+ * previous version stays in use.
  */
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
@@ -10,14 +10,19 @@ import { normalizeLines } from "../../input/text-file.ts";
 import type { Log } from "../../telemetry/log.ts";
 
 const fileSizeBytesMax = 1024 * 1024;
-/** Files that belong together are replaced one after the other: they count once two looks have found the same. */
+/**
+ * Related files are replaced one at a time, so a change applies only once two consecutive polls see the same
+ * contents.
+ */
 const lookEveryMs = 1_000;
 
-/** How their contents, in the order of the paths, become what is used. Throws a sentence for what can't be. */
+/**
+ * Parses the files' contents, given in the order of their paths. Throws a readable error if they are invalid.
+ */
 export type Parse<T> = (contents: readonly Buffer[]) => T;
 
 export interface LiveFilesOptions<T> {
-  /** What they are, for messages: "the certificate for TLS". */
+  /** Describes the files in messages, for example "the TLS certificate". */
   readonly what: string;
   readonly paths: readonly string[];
   readonly parse: Parse<T>;
@@ -27,7 +32,7 @@ export interface LiveFilesOptions<T> {
   readonly log: Log;
 }
 
-/** What was found: `text` tells one finding from another, an error included. */
+/** The result of reading the files. `text` identifies the contents or the error, for detecting changes. */
 interface Finding {
   readonly text: string;
   readonly contents: readonly Buffer[];
@@ -44,17 +49,17 @@ export class LiveFiles<T> {
   readonly #options: LiveFilesOptions<T>;
   readonly #listeners = new Set<(value: T) => void>();
   #value: T;
-  /** Of the last look. */
+  /** The `text` of the last poll. */
   #last: string;
-  /** Of what was last taken, or refused. */
+  /** The `text` that was last applied or rejected. */
   #judged: string;
   #timer: Timer | undefined;
   #isClosed = false;
   #isRefused = false;
-  /** What a pipe has given is there once. */
+  /** A path is a pipe, which can be read only once. */
   readonly #isOnce: boolean;
 
-  /** Throws OPTION_INVALID if they can't be read or used. */
+  /** Throws OPTION_INVALID if the files are unreadable or invalid. */
   static async open<T>(options: LiveFilesOptions<T>): Promise<LiveFiles<T>> {
     const found = await find(options.paths, true);
     return new LiveFiles(options, found, parsed(options, found));
@@ -73,17 +78,17 @@ export class LiveFiles<T> {
     return this.#value;
   }
 
-  /** Empty unless the present contents were refused. */
+  /** Empty unless the current contents were rejected. */
   warnings(): readonly string[] {
     return this.#isRefused ? [refusalWarning(this.#options.what)] : [];
   }
 
-  /** Calls `listener` with each value that comes into force from now on. */
+  /** Calls `listener` with each newly loaded value. */
   onChange(listener: (value: T) => void): void {
     this.#listeners.add(listener);
   }
 
-  /** Reads them now: whoever asks has replaced them all. */
+  /** Reloads immediately, assuming that all files have been replaced. */
   async reload(): Promise<void> {
     if (!this.#isOnce) this.#judge(await find(this.#options.paths));
   }
@@ -133,13 +138,13 @@ function parsed<T>({ what, parse, isRaw }: LiveFilesOptions<T>, { contents, erro
   }
 }
 
-/** `mayBePipe`: also what can be read only once, as a shell gives it with `<(…)`. */
+/** `mayBePipe` also allows pipes, such as those from the shell's `<(…)`. */
 async function find(paths: readonly string[], mayBePipe = false): Promise<Finding> {
   let isOnce = false;
   try {
     const contents: Buffer[] = [];
     for (const path of paths) {
-      // To open a pipe at whose other end nobody is takes for ever.
+      // Opening a pipe without a writer would block forever.
       const isFile = (await stat(path)).isFile();
       if (!isFile && !mayBePipe) throw new Error(`${path} isn't a regular file`);
       isOnce ||= !isFile;

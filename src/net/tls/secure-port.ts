@@ -1,6 +1,6 @@
 /**
- * A port that speaks TLS. Certificates change under open connections without touching them, and connections whose handshake isn't over are
- * few and short-lived: no door knows of them yet.
+ * A TLS listener. Certificates are reloaded without affecting open connections. Pending handshakes are
+ * limited in number and duration, because the server's connection limit doesn't cover them yet.
  */
 import type { Socket } from "node:net";
 import type { Server, TlsOptions } from "node:tls";
@@ -13,8 +13,8 @@ import type { Certificates } from "./certificates.ts";
 import type { LiveFiles } from "./live-files.ts";
 
 /**
- * Whether clients bring a certificate. `none`: nobody is asked for one. `request`: who brings one must bring a good one. `require`: nobody comes in
- * without.
+ * Client certificate policy. `none`: not requested. `request`: optional, but must be valid if presented.
+ * `require`: mandatory.
  */
 export const clientAuths = ["none", "request", "require"] as const;
 export type ClientAuth = (typeof clientAuths)[number];
@@ -25,11 +25,11 @@ export interface ServerTls {
 }
 
 const handshakeTimeout = 5_000;
-/** Beyond it the oldest makes room. */
+/** Beyond this, the oldest pending handshake is dropped. */
 const handshakesMax = 256;
 const tellEveryMs = 60_000;
 
-/** For a server that is then given to {@link securePort}. */
+/** Options for a server that is then passed to {@link securePort}. */
 export function serverOptions({ certificates, clientAuth }: ServerTls): TlsOptions {
   return {
     ...certificates.value,
@@ -46,16 +46,16 @@ export interface SecurePortOptions {
   readonly log: Log;
 }
 
-/** `server` as a front door opens and closes it. */
+/** Adapts a TLS server for use by a `ClientListener`. */
 export function securePort(server: Server, options: SecurePortOptions): PortServer {
   const { tls } = options;
   const endHandshakes = boundHandshakes(server);
   tellFailures(server, options);
   tls.certificates.onChange((certificates) => server.setSecureContext(certificates));
   server.on("secureConnection", (socket) => {
-    // Until version 26, Node leaves a connection open whose bytes are no good.
+    // Until version 26, Node leaves a connection open after receiving invalid TLS data.
     socket.on("error", () => socket.destroy());
-    // Where no certificate is required, Node lets one pass that nobody has signed.
+    // When certificates are optional, Node accepts an untrusted one.
     const isRefused = tls.clientAuth === "request" && !socket.authorized;
     if (isRefused && socket.getPeerX509Certificate() !== undefined) socket.destroy();
   });
@@ -72,9 +72,9 @@ export function securePort(server: Server, options: SecurePortOptions): PortServ
   };
 }
 
-/** Returns what ends all that are under way. */
+/** Returns a function that aborts all pending handshakes. */
 function boundHandshakes(server: Server): () => void {
-  /** By where they come from: Node tells of a connection before its handshake and after it by two objects. */
+  /** Keyed by remote address, because Node uses different socket objects before and after the handshake. */
   const underWay = new Map<string, Socket>();
   const origin = ({ remoteAddress, remotePort }: Socket): string => `${remoteAddress} ${remotePort}`;
   server.on("connection", (socket) => {
@@ -93,22 +93,22 @@ function boundHandshakes(server: Server): () => void {
   };
 }
 
-/** `reason`: OpenSSL's words, without its file names. */
+/** `reason` is OpenSSL's message, without its source file names. */
 interface TlsError extends NodeJS.ErrnoException {
   readonly reason?: string;
 }
 
 const plainCodes = new Set(["ERR_SSL_HTTP_REQUEST", "ERR_SSL_WRONG_VERSION_NUMBER"]);
 
-/** A client is told next to nothing of why it can't come in: whoever runs the node finds it in the log. */
+/** Logs failed handshakes for the operator, because the client learns little about the cause. */
 function tellFailures(server: Server, { door, runtime, log }: SecurePortOptions): void {
   let failures = 0;
   let toldMs = Number.NEGATIVE_INFINITY;
-  // An HTTPS server has a listener of its own, which takes what came for a request.
+  // An HTTPS server's own listener would treat the failure as a bad request.
   server.removeAllListeners("tlsClientError");
   server.on("tlsClientError", (error: TlsError, socket) => {
     socket.destroy();
-    // It went away by itself, as those do that only look whether the port is open.
+    // The client disconnected, as TCP health checks do.
     if (error.code === "ECONNRESET") return;
     failures++;
     if (runtime.monotonicMs() - toldMs < tellEveryMs) return;
