@@ -1,5 +1,6 @@
 /**
- * The look-ups and writes of one store, by hash and spans: no view and no object is made for them.
+ * The low-level lookups and writes of a store. They take hashes and spans, so they allocate no views or
+ * objects.
  */
 import type { Compactor } from "./compactor.ts";
 import { databaseOf } from "./databases.ts";
@@ -29,17 +30,17 @@ import { type LogQueue, Queue, type Segments } from "./segments.ts";
 import { copyBytes, type Key, Span } from "./span.ts";
 
 export interface StoredEntry {
-  /** With the extension in front, if the flags say that there is one. */
+  /** Starts with the extension, if the flags indicate one. */
   readonly value: Buffer;
   /** Milliseconds since 1970; 0 for never. */
   readonly expiresAtMs: number;
-  /** The number of the write that stored it; 0 to 2^48 - 1. */
+  /** The LSN of the write that stored the entry, from 0 to 2^48 - 1. */
   readonly version: number;
   /** See `extension.ts`. */
   readonly flags: number;
 }
 
-/** An entry where it lies: to be looked at before the store is changed. */
+/** A view of an entry in place. Valid only until the store changes. */
 export class PlacedEntry implements StoredEntry {
   readonly valueBytes: number;
   readonly expiresAtMs: number;
@@ -59,21 +60,21 @@ export class PlacedEntry implements StoredEntry {
     this.#ref = ref;
   }
 
-  /** A view. Of a large entry it is a copy, made whenever it is asked for. */
+  /** A view or, for a large entry, a new copy on every access. */
   get value(): Buffer {
     return this.#segments.partOf(this.#ref, 0, this.valueBytes);
   }
 
-  /** Its first bytes. */
+  /** The first `length` bytes of the value. */
   first(length: number): Buffer {
     return this.#segments.partOf(this.#ref, 0, length);
   }
 }
 
-/** Records that are looked at to make up for the ones that a write has killed. */
+/** The records that the compactor visits per write, to keep up with the dead records that writes create. */
 export const compactPerWrite = 8;
 const frequencyMax = 3;
-/** Where small values are put together: one for all stores. */
+/** A buffer for assembling small values, shared by all stores. */
 const scratch = Buffer.allocUnsafeSlow(8 * 1_024);
 const anyKey = { holds: (): boolean => true };
 const noTags: readonly Buffer[] = [];
@@ -82,7 +83,7 @@ export class Access {
   readonly index: KeyIndex;
   readonly segments: Segments;
   readonly invalidations: Invalidations;
-  /** Of the entry that {@link get} or {@link lookUp} has found last. */
+  /** The flags of the entry last found by {@link get} or {@link lookUp}. */
   flags = 0;
   readonly #entries: Entries;
   readonly #compactor: Compactor;
@@ -108,13 +109,16 @@ export class Access {
     return this.index.find(hash, this.segments, key);
   }
 
-  /** The same, but 0 if it has expired. */
+  /** Like {@link refOf}, but returns 0 for an expired entry. */
   find(hash: number, key: Span, nowMs: number): number {
     const ref = this.refOf(hash, key);
     return ref === 0 || this.isExpired(ref, nowMs) ? 0 : ref;
   }
 
-  /** As {@link refOf}, but a repeated call skips the index, so it is no basis for {@link store}. */
+  /**
+   * Like {@link refOf}, but a repeated call skips the index, so the result must not be passed to
+   * {@link store}.
+   */
   locate(hash: number, key: Key): number {
     const { generation } = this.index;
     if (key.generation !== generation || key.ref === 0) {
@@ -124,24 +128,27 @@ export class Access {
     return key.ref;
   }
 
-  /** Whether the entry isn't there for who asks for no more than that: `nowMs` of -Infinity finds all. */
+  /**
+   * Whether ordinary reads treat the entry as missing: it is expired, stale, negative or invalidated. A
+   * `nowMs` of -Infinity hides nothing.
+   */
   isExpired(ref: number, nowMs: number): boolean {
     const { segments } = this;
     const bytes = segments.bytesOf(ref);
     const at = segments.placeOf(ref);
     if (isExpiredAt(bytes, at, nowMs)) return true;
-    // Nearly always there is neither.
+    // The common case: no flags and no pending invalidations.
     if ((bytes[at]! & Mark.flags) === 0 && this.invalidations.last === 0) return false;
     return nowMs !== Number.NEGATIVE_INFINITY && this.#isHidden(ref, nowMs);
   }
 
-  /** Whether nobody finds the entry any more, not even those who take what is stale. */
+  /** Whether the entry is gone even for readers that accept stale values. */
   isOver(ref: number, nowMs: number): boolean {
     if (isExpiredAt(this.segments.bytesOf(ref), this.segments.placeOf(ref), nowMs)) return true;
     return this.invalidations.last !== 0 && this.verdict(ref) === Verdict.over;
   }
 
-  /** What an invalidation has made of the entry, if there was one since it was stored. */
+  /** The effect on the entry of any invalidations since it was stored. */
   verdict(ref: number): Verdict {
     const version = this.version(ref);
     if (version >= this.invalidations.last) return Verdict.alive;
@@ -154,14 +161,14 @@ export class Access {
     return verdict === Verdict.stale && !isKept ? Verdict.over : verdict;
   }
 
-  /** Whether the entry is beyond its life, and kept for those who take stale values. */
+  /** Whether the entry has expired, but is kept for readers that accept stale values. */
   isStale(ref: number, nowMs: number): boolean {
     const expiresAtMs = this.expiresAtMs(ref);
     if (expiresAtMs !== 0 && expiresAtMs - this.staleMs(ref) <= nowMs) return true;
     return this.invalidations.last !== 0 && this.verdict(ref) === Verdict.stale;
   }
 
-  /** How long the entry is kept beyond its life. */
+  /** How long the entry is kept after it expires. */
   staleMs(ref: number): number {
     const length = this.flagsOf(ref) & Flag.length;
     if (length === 0) return 0;
@@ -171,7 +178,7 @@ export class Access {
     return staleMsAt(bytes, at + headerBytesOf(bytes[at]!) + keyLengthAt(bytes, at));
   }
 
-  /** Whether the record has no flags, and holds its value itself. */
+  /** Whether the record has no flags and stores its value inline. */
   isPlain(ref: number): boolean {
     return (this.segments.bytesOf(ref)[this.segments.placeOf(ref)]! & (Mark.flags | Mark.own)) === 0;
   }
@@ -186,7 +193,7 @@ export class Access {
     return ((flags & Flag.length) !== 0 && this.isStale(ref, nowMs)) || this.isOver(ref, nowMs);
   }
 
-  /** It was asked for. */
+  /** Records an access, for the eviction policy. */
   use(ref: number): void {
     const { segments } = this;
     const bytes = segments.bytesOf(ref);
@@ -195,13 +202,13 @@ export class Access {
     if ((marks & Mark.frequency) < frequencyMax) bytes[at] = marks + 1;
   }
 
-  /** As {@link use}, of an entry with that hash, if there is one. */
+  /** Like {@link use}, for any entry with this hash. */
   useHash(hash: number): void {
     const ref = this.index.find(hash, anyKey, undefined);
     if (ref !== 0) this.use(ref);
   }
 
-  /** Whether the entry ends when nobody asks for it. */
+  /** Whether the entry has a sliding expiry. */
   isSliding(ref: number): boolean {
     if ((this.flagsOf(ref) & Flag.length) === 0) return false;
     const bytes = this.segments.bytesOf(ref);
@@ -211,8 +218,8 @@ export class Access {
   }
 
   /**
-   * The reference of the key's record, of which `value` then names the value, without the extension, until the store is changed; 0 if there is none. Counts as
-   * a use.
+   * Returns the reference of the key's record, or 0, and points `value` at its value without the extension.
+   * The span is valid until the store changes. Counts as an access.
    */
   get(hash: number, key: Key, nowMs: number, value: Span): number {
     const ref = this.locate(hash, key);
@@ -223,7 +230,7 @@ export class Access {
     return ref;
   }
 
-  /** The same without the value. */
+  /** Like {@link get}, without fetching the value. */
   lookUp(hash: number, key: Span, nowMs: number): number {
     const ref = this.find(hash, key, nowMs);
     if (ref === 0) return 0;
@@ -232,7 +239,7 @@ export class Access {
     return ref;
   }
 
-  /** Makes the span name the record's value, with the extension, until the store is changed. */
+  /** Points the span at the record's value, including the extension. Valid until the store changes. */
   valueInto(value: Span, ref: number): Span {
     const { segments } = this;
     const bytes = segments.bytesOf(ref);
@@ -247,18 +254,18 @@ export class Access {
     return value;
   }
 
-  /** Of a record, with the extension. */
+  /** Includes the extension. */
   valueBytes(ref: number): number {
     return valueLengthAt(this.segments.bytesOf(ref), this.segments.placeOf(ref));
   }
 
-  /** Of a record; 0 for never. */
+  /** 0 means never. */
   expiresAtMs(ref: number): number {
     const { segments } = this;
     return expiresAtMsAt(segments.bytesOf(ref), segments.placeOf(ref));
   }
 
-  /** Of a record: the number of the write that stored it. */
+  /** The LSN of the write that stored the record. */
   version(ref: number): number {
     const { segments } = this;
     return versionAt(segments.bytesOf(ref), segments.placeOf(ref));
@@ -275,8 +282,8 @@ export class Access {
   }
 
   /**
-   * As `PartitionStore.add`, of integers of up to 15 digits; `delta` is one, and not -0. NaN, with nothing changed, if the value
-   * isn't one, or the entry has flags.
+   * Like `PartitionStore.add`, for integers of up to 15 digits. `delta` must be such an integer, and not -0.
+   * Returns NaN and changes nothing if the value isn't one or the entry has flags.
    */
   add(hash: number, key: Span, delta: number, nowMs: number, version: number): number {
     const ref = this.refOf(hash, key);
@@ -297,7 +304,7 @@ export class Access {
     return sum;
   }
 
-  /** `ref`: of the key's record before, which the index has found last; 0 if there was none. */
+  /** `ref` is the key's existing record, or 0. It must come from the index's most recent lookup. */
   store(
     hash: number,
     ref: number,
@@ -333,7 +340,7 @@ export class Access {
       recordBytesOf(marks, key.length, value.length) === recordBytesAt(bytes, at)
     ) {
       if (expiresAtMs < expiresAtMsAt(bytes, at)) segments.due(segments.segmentOf(ref), expiresAtMs);
-      // What is counted for the head of a large collection depends on its value.
+      // The exempt size of a large collection depends on its head's value.
       if (flags !== 0) exemptions.subtract(ref);
       writeHeader(bytes, at, marks | frequency, key.length, value.length, version, expiresAtMs, flags);
       copyBytes(value.bytes, value.from, value.to, bytes, at + headerBytesOf(marks) + key.length);
@@ -353,7 +360,7 @@ export class Access {
     this.#compactor.step(compactPerWrite);
   }
 
-  /** As `PartitionStore.patch`, of the key's record. */
+  /** Like `PartitionStore.patch`. `ref` is the key's record. */
   patch(
     hash: number,
     ref: number,
@@ -386,7 +393,7 @@ export class Access {
     }
     const expiresAtMs = expiresAtMsAt(record, at);
     const flags = flagsAt(record, at);
-    // The record has room for it.
+    // Patch in place if the record keeps its layout and size.
     const after = marksOf(key.length, length, expiresAtMs, flags);
     if (
       after === (marks & ~Mark.frequency) &&
@@ -410,7 +417,7 @@ export class Access {
     return length;
   }
 
-  /** Of an entry in segments of its own: only the affected ones are written. */
+  /** Patches an entry that has its own segments, writing only the affected ones. */
   #patchLarge(hash: number, key: Span, place: number, removed: number, bytes: Span, version: number): void {
     const { segments } = this;
     // `index.replace` acts on the slot that was found last.

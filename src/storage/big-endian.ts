@@ -1,4 +1,7 @@
-/** As Buffer's methods, without their argument checks, which cost more than the access. Writers return where they end. */
+/**
+ * Like Buffer's methods, without their argument checks, which cost more than the access. Writers return the
+ * end offset.
+ */
 
 export function uint16At(bytes: Uint8Array, at: number): number {
   return (bytes[at]! << 8) | bytes[at + 1]!;

@@ -1,24 +1,28 @@
 /**
- * Takes back what dead records hold: copies the living ones out of the segments with the most dead bytes, a few at a time. How
- * much may be dead bounds the memory, and with it how often a byte is copied (Rosenblum and Ousterhout, "The design and
- * implementation of a log-structured file system", 1992: the greedy choice at a given use).
+ * Reclaims the memory of dead records by copying live ones, a few at a time, out of the segments with the
+ * most dead bytes. The allowed dead fraction bounds both the memory overhead and how often a byte is copied.
+ * This is the greedy policy in Rosenblum and Ousterhout, "The design and implementation of a log-structured
+ * file system" (1992).
  */
 import type { Entries } from "./entries.ts";
 import { Mark, recordBytesAt } from "./record.ts";
 import { type LogQueue, Queue, type Segment } from "./segments.ts";
 
-/** One of so many bytes may be dead before segments are compacted; fewer while memory is short. */
+/** Compaction starts when 1/`deadParts` of all bytes are dead, or sooner under memory pressure. */
 const deadParts = 6;
 const deadPartsIfShort = 16;
 const queues: readonly LogQueue[] = [Queue.small, Queue.main, Queue.kept, Queue.exempt];
-/** Segments that are compared to choose one. */
+/** The number of segments sampled to choose a victim. */
 const comparedMax = 128;
 
 export class Compactor {
   readonly #entries: Entries;
   #victim: Segment | undefined;
   #at = 0;
-  /** By queue, where living records go: next to where they were, so that the queue stays in the order of age. */
+  /**
+   * By queue, the segment that receives live records. It is inserted next to the victim, so the queue stays
+   * in age order.
+   */
   readonly #targets: (Segment | undefined)[] = [];
   #looked = 0;
 
@@ -26,7 +30,7 @@ export class Compactor {
     this.#entries = entries;
   }
 
-  /** Looks at up to `limit` records, if there is too much that is dead. Returns at how many. */
+  /** Visits up to `limit` records if compaction is needed. Returns how many it visited. */
   step(limit: number): number {
     let looked = 0;
     while (looked < limit) {
@@ -59,7 +63,7 @@ export class Compactor {
     return opened;
   }
 
-  /** The one with the largest dead share of some, if the whole has too much. */
+  /** Picks the sampled segment with the largest dead fraction, if the store has too many dead bytes. */
   #choose(): Segment | undefined {
     const { segments, memory } = this.#entries;
     const parts = memory.isShort ? deadPartsIfShort : deadParts;

@@ -1,4 +1,7 @@
-/** The index and the segments of one store, held in step. What isn't about one caller's operation is built on this. */
+/**
+ * Keeps a store's index, segments and counters consistent. Compaction, eviction, expiry and images build on
+ * it.
+ */
 import { invariant } from "../base/invariant.ts";
 import { type DatabaseSize, databaseOf } from "./databases.ts";
 import { Exemptions, type ExemptKeys } from "./exemptions.ts";
@@ -11,7 +14,7 @@ import { flagsAt, headerBytesOf, keyLengthAt, Mark } from "./record.ts";
 import { type LogQueue, type Segment, Segments } from "./segments.ts";
 import { Span } from "./span.ts";
 
-/** One for all stores: it keeps a segment in memory. */
+/** Shared by all stores, because a span keeps its last segment alive. */
 const keySpan = new Span();
 
 export class Entries {
@@ -21,12 +24,12 @@ export class Entries {
   readonly exemptions: Exemptions;
   readonly seed: HashSeed;
   readonly invalidations = new Invalidations();
-  /** How many have an expiry, and how many have flags. */
+  /** The numbers of entries with an expiry and with flags. */
   withTtl = 0;
   withFlags = 0;
-  /** How many are fragments. */
+  /** The number of entries that are fragments. */
   fragments = 0;
-  /** Of databases 1 to 15, if they have keys. Database 0 has the rest. */
+  /** The sizes of non-empty databases 1 to 15. Database 0 has the remaining keys. */
   readonly databases = new Map<number, DatabaseSize>();
 
   constructor(memory: StoreMemory, seed: HashSeed, segmentBytesMax?: number, exemptKeys?: ExemptKeys) {
@@ -41,7 +44,7 @@ export class Entries {
     return hashOf(key, 0, key.length, this.seed);
   }
 
-  /** Of the key of that record. */
+  /** The hash of the record's key. */
   hashAt(ref: number): number {
     const { segments } = this;
     const bytes = segments.bytesOf(ref);
@@ -52,7 +55,7 @@ export class Entries {
     return hashOf(bytes, from, from + keyLengthAt(bytes, at), this.seed);
   }
 
-  /** Of the key of that record. */
+  /** The database of the record's key. */
   databaseAt(ref: number): number {
     const bytes = this.segments.bytesOf(ref);
     const at = this.segments.placeOf(ref);
@@ -73,13 +76,13 @@ export class Entries {
     else this.databases.set(database, size);
   }
 
-  /** Moves a living record; see {@link Segments.move}. */
+  /** Moves a live record: see {@link Segments.move}. */
   move(ref: number, queue: LogQueue, frequency: number, target?: Segment): void {
     this.#seek(ref, this.hashAt(ref));
     this.index.replace(this.segments.move(ref, queue, frequency, target));
   }
 
-  /** Removes the entry of a living record. */
+  /** Removes the entry of a live record. */
   remove(ref: number, hash: number = this.hashAt(ref)): void {
     this.#seek(ref, hash);
     this.index.remove();
@@ -88,7 +91,10 @@ export class Entries {
     this.segments.kill(ref);
   }
 
-  /** Makes a record that lies in a segment already its key's entry, in place of one that there was. It has no segments of its own, and is not exempt. */
+  /**
+   * Indexes a record that is already in a segment, replacing any entry with the same key. The record must not
+   * be exempt or have its own segments.
+   */
   adopt(ref: number): void {
     const { index, segments } = this;
     const bytes = segments.bytesOf(ref);

@@ -1,7 +1,8 @@
 /**
- * Decides what goes when memory is short: S3-FIFO (Yang, Zhang, Qiu, Yue and Rashmi, "FIFO queues are all you need for cache
- * eviction", SOSP'23). New entries wait in the small queue; those that are asked for again there, or come back soon after they
- * were evicted, get to the main queue, whose oldest entry goes if it wasn't asked for since it was last looked at.
+ * Chooses entries to evict, using S3-FIFO (Yang, Zhang, Qiu, Yue and Rashmi, "FIFO queues are all you need
+ * for cache eviction", SOSP'23). New entries start in the small queue. They move to the main queue if they
+ * are accessed there, or return soon after being evicted. The main queue evicts its oldest entry unless it
+ * was accessed since the last pass.
  */
 import type { EvictionPolicy } from "../config/config.ts";
 import type { Entries } from "./entries.ts";
@@ -11,17 +12,20 @@ import { flagsAt, isExpiredAt, Mark, recordBytesAt } from "./record.ts";
 import { type LogQueue, Queue, type Segment } from "./segments.ts";
 import type { Span } from "./span.ts";
 
-/** What the small queue may have of all bytes, the paper's figure. */
+/** The small queue's share of all bytes, as in the paper. */
 const smallShare = 0.1;
-/** How often an entry must have been asked for in the small queue to get to the main one. */
+/** The accesses needed for promotion from the small queue to the main one. */
 const promotedFrom = 2;
-/** An entry is spared as often as it was asked for, three times at most. Who is asked for all the time must go, too, if nothing else can. */
+/**
+ * An entry survives one pass per access, up to three. After this many passes without an eviction, even a hot
+ * entry is evicted.
+ */
 const sparedRounds = 4;
 
-/** Between two stores that begin to remember what they evict; most of them share a clock and a memory. */
+/** The minimum interval between ghost allocations by stores that share a memory, and usually a clock. */
 const ghostEveryMs = 10;
 
-/** The queues that it goes through. */
+/** The queues that the evictor scans. */
 type Walked = typeof Queue.small | typeof Queue.main;
 
 function isWalked(queue: Queue): queue is Walked {
@@ -31,14 +35,14 @@ function isWalked(queue: Queue): queue is Walked {
 export class Evictor {
   readonly #entries: Entries;
   readonly #policy: EvictionPolicy;
-  /** Since the first eviction. */
+  /** Created at the first eviction. */
   #ghost: Ghost | undefined;
-  /** By queue, how far its oldest segment has been looked through. */
+  /** By queue, the scan position in its oldest segment. */
   readonly #hands: readonly [Hand, Hand] = [
     { segment: undefined, at: 0 },
     { segment: undefined, at: 0 },
   ];
-  /** Entries that were looked at since the last one went. */
+  /** The entries visited since the last eviction. */
   #spared = 0;
 
   constructor(entries: Entries, policy: EvictionPolicy) {
@@ -50,7 +54,7 @@ export class Evictor {
     return this.#ghost?.allocatedBytes ?? 0;
   }
 
-  /** Where a new entry goes. */
+  /** The queue for a new entry. */
   queueFor(hash: number, key: Span, flags: number): LogQueue {
     const apart = this.#queueApart(key, flags);
     if (apart !== undefined) return apart;
@@ -58,7 +62,7 @@ export class Evictor {
     return this.#ghost?.take(hash) === true ? Queue.main : Queue.small;
   }
 
-  /** Where an entry goes that gets another record. */
+  /** The queue for an entry that is rewritten as a new record. */
   queueAfter(queue: LogQueue, frequency: number, key: Span, flags: number): LogQueue {
     return (
       this.#queueApart(key, flags) ?? (frequency >= promotedFrom || !isWalked(queue) ? Queue.main : queue)
@@ -71,7 +75,10 @@ export class Evictor {
     return apart === undefined ? isWalked(queue) : apart === queue;
   }
 
-  /** Looks at up to `limit` records and returns at how many; 0 if there are none, or nothing may go. Stops at a pinned entry, which it requeues. */
+  /**
+   * Visits up to `limit` records and returns how many; 0 if there are none or eviction is disabled. Stops at
+   * a pinned entry, which it requeues.
+   */
   step(
     limit: number,
     nowMs: number,
@@ -104,7 +111,7 @@ export class Evictor {
     this.#ghost = undefined;
   }
 
-  /** Undefined: the entry may be evicted. */
+  /** The queue for an entry that is never evicted; undefined if it is evictable. */
   #queueApart(key: Span, flags: number): LogQueue | undefined {
     if (isKept(flags)) return Queue.kept;
     return this.#entries.exemptions.covers(key, flags) ? Queue.exempt : undefined;
@@ -138,7 +145,7 @@ export class Evictor {
     const frequency = bytes[at]! & Mark.frequency;
     const hasExpired = isExpiredAt(bytes, at, nowMs);
     this.#spared++;
-    // It came with a copy.
+    // A fragment or pinned entry that arrived in an adopted image.
     if (!hasExpired && isKept(flagsAt(bytes, at))) {
       this.#entries.move(ref, Queue.kept, frequency);
       return;
@@ -163,7 +170,8 @@ export class Evictor {
     const { memory } = this.#entries;
     const before = this.allocatedBytes;
     if (this.#ghost === undefined) {
-      // All stores begin to evict at nearly the same time. The memory of all ghosts at once would hold everything up.
+      // All stores start evicting at about the same time, and allocating all their ghosts at once would stall
+      // the node.
       if (Math.abs(nowMs - memory.ghostAtMs) < ghostEveryMs) return;
       memory.ghostAtMs = nowMs;
       this.#ghost = new Ghost(entries);

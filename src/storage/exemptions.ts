@@ -53,7 +53,7 @@ export class Exemptions {
     if (this.count > 0 && this.holds(ref)) this.#change(-1, -this.#sizeBytesOf(ref));
   }
 
-  /** What the record counts for; 0 if it isn't exempt. */
+  /** The bytes counted for the record; 0 if it isn't exempt. */
   sizeBytesOf(ref: number): number {
     return this.holds(ref) ? this.#sizeBytesOf(ref) : 0;
   }

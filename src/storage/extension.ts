@@ -1,16 +1,22 @@
 /**
- * What an entry has beyond key, value and expiry. The record's flags say what its value is, and how many bytes of it are the extension, which comes first. Integers
- * are big-endian.
+ * Entry metadata beyond key, value and expiry. The record's flags describe the value and give the length of
+ * the *extension*, which precedes it. Integers are big-endian.
  *
- * u8 {@link Has}, then what it says there is, in the order of its bits: u48 `staleMs`; u48 `storedAtMs`; u48 `idleMs`, u48 `endsAtMs` and u48 `writtenAt`; u32
- * `plainBytes`; u8 number of tags, of each u8 length and bytes. Whatever a later release adds follows, and is passed over.
+ * The extension is a u8 {@link Has} mask, then the fields that are present, in bit order:
+ * - u48 `staleMs`
+ * - u48 `storedAtMs`
+ * - u48 `idleMs`, u48 `endsAtMs` and u48 `writtenAt`
+ * - u32 `plainBytes`
+ * - u8 tag count, then each tag's u8 length and bytes
+ *
+ * Fields added by later releases follow, and are skipped.
  */
 
-/** The flags of a record. None: its value is bytes or text, as it was given. */
+/** The flags of a record. With none set, the value is plain bytes or text. */
 export const Flag = {
-  /** Bytes of the extension. */
+  /** The extension's length in bytes. */
   length: 0xffff,
-  /** By what the value was made into bytes: 0 for JSON, text and bytes themselves, or a {@link Type}. See {@link serializerOf}. */
+  /** The serializer's ID (0 for JSON, text and raw bytes), or a {@link Type}. See {@link serializerOf}. */
   serializer: 0xff_0000,
   /** Part of `serializer`: the value is a collection. */
   collection: 0x80_0000,
@@ -18,7 +24,7 @@ export const Flag = {
   compression: 0xf00_0000,
   /** A library lock. It is never evicted, and doesn't count as exempt. */
   pinned: 0x1000_0000,
-  /** Known to be nothing: only those who ask for it find it. */
+  /** A negative entry, which caches the absence of a value. Ordinary reads don't find it. */
   nothing: 0x2000_0000,
   /** A part of a large collection: scans and counts leave it out, and it is never evicted alone. */
   fragment: 0x4000_0000,
@@ -26,40 +32,43 @@ export const Flag = {
   exempt: 0x8000_0000,
 } as const;
 
-/** Whether the entry isn't evicted by itself. */
+/** Whether the evictor never picks the entry: it is pinned or a fragment. */
 export function isKept(flags: number): boolean {
   return (flags & (Flag.pinned | Flag.fragment)) !== 0;
 }
 
-/** What whoever stores an entry may say of it: all but the length of its extension, `fragment` and `exempt`. */
+/** The flags that a caller may set: all except the extension's length, `fragment` and `exempt`. */
 export const givenFlags = 0x3fff_0000;
-/** Only who has made such a value can read it byte by byte. */
+/** Flags of an encoded value, on which byte-level operations make no sense. */
 export const opaqueFlags = Flag.serializer | Flag.compression;
 
 export function serializerOf(flags: number): number {
   return (flags & Flag.serializer) >>> 16;
 }
 
-/** What a value is to Redis; collections are in the flags as serializers, and lie in the value as `cache/keyspace/packed.ts` says. */
+/**
+ * Redis data types. A collection's type is stored in the serializer bits, and its value is encoded as in
+ * `cache/keyspace/packed.ts`.
+ */
 export const Type = { string: 0, hash: 0x81, set: 0x82, sortedSet: 0x83, list: 0x85 } as const;
 export type Type = (typeof Type)[keyof typeof Type];
 
-/** A hash some of whose fields expire, which lies in its value in another way. To everybody it is a hash: see {@link typeOf}. */
+/** A hash with field expiry, which has its own encoding. {@link typeOf} reports it as a hash. */
 export const timedHash = 0x84;
 
-/** Added to the type of a collection that lies in fragments: see `cache/keyspace/fragments.ts`. */
+/** Added to the type of a collection that is stored in fragments: see `cache/keyspace/fragments.ts`. */
 const largeMark = 0x10;
 
 export function isLarge(flags: number): boolean {
   return (flags & Flag.collection) !== 0 && (serializerOf(flags) & largeMark) !== 0;
 }
 
-/** The flags of such a collection's head. */
+/** The flags of a large collection's head. */
 export function largeFlagsOf(type: number): number {
   return (type | largeMark) << 16;
 }
 
-/** As Redis calls them. */
+/** The names that Redis's TYPE returns. */
 const typeNames: Readonly<Record<string, Type>> = {
   string: Type.string,
   list: Type.list,
@@ -76,7 +85,7 @@ export function typeNamed(name: string): Type | undefined {
   return Object.hasOwn(typeNames, name) ? typeNames[name] : undefined;
 }
 
-/** One of {@link Type}; or that of a later release. */
+/** A {@link Type}, or a type from a later release. */
 export function typeOf(flags: number): number {
   if ((flags & Flag.collection) === 0) return Type.string;
   const type = serializerOf(flags);
@@ -87,7 +96,10 @@ export function isTimed(flags: number): boolean {
   return serializerOf(flags) === timedHash;
 }
 
-/** When the key of such a hash expires, whatever becomes of its fields; 0: never. It comes first in the value. Throws a RangeError if that is too short. */
+/**
+ * The key's own expiry (0 for none), which starts the value of a hash with field expiry. Throws a RangeError
+ * if the value is too short.
+ */
 export function keyExpiryOf(value: Buffer): number {
   return value.readUIntBE(0, timeBytes);
 }
@@ -100,16 +112,19 @@ const Has = { stale: 1, stored: 2, idle: 4, plain: 8, tags: 16 } as const;
 
 /** All times in milliseconds; 0: none. */
 export interface Extension {
-  /** How long the entry is kept beyond its life, for those who take stale values. */
+  /** How long the entry is kept after it expires, for readers that accept stale values. */
   readonly staleMs: number;
   /** When its value was stored, since 1970. */
   readonly storedAtMs: number;
-  /** It ends when nobody has asked for it for so long; in any case at `endsAtMs`. */
+  /** Sliding expiry: the entry expires after this long without an access, and at `endsAtMs` at the latest. */
   readonly idleMs: number;
   readonly endsAtMs: number;
-  /** The number of the write that stored an entry with `idleMs`: uses give its record higher ones. */
+  /**
+   * The LSN of the write that stored an entry with `idleMs`. Needed because renewals raise the record's
+   * version.
+   */
   readonly writtenAt: number;
-  /** Of the value before it was compressed. */
+  /** The value's size before compression. */
   readonly plainBytes: number;
   readonly tags: readonly Buffer[];
 }
@@ -127,10 +142,10 @@ export const noExtension: Extension = {
 export const tagsMax = 64;
 export const tagBytesMax = 255;
 
-/** Of a time, in milliseconds. */
+/** The encoded size of a time in milliseconds. */
 export const timeBytes = 6;
 
-/** Empty if there is nothing in it. */
+/** Returns an empty buffer if no field is set. */
 export function encodeExtension(extension: Extension): Buffer {
   const { staleMs, storedAtMs, idleMs, endsAtMs, writtenAt, plainBytes, tags } = extension;
   const has =
@@ -160,7 +175,7 @@ export function encodeExtension(extension: Extension): Buffer {
   return bytes.subarray(0, at);
 }
 
-/** Tags are views of `bytes`. Throws a RangeError if they end within it. */
+/** Tags are views of `bytes`. Throws a RangeError if the extension is truncated. */
 export function decodeExtension(bytes: Buffer): Extension {
   if (bytes.length === 0) return noExtension;
   const has = bytes[0]!;
@@ -181,17 +196,17 @@ export function decodeExtension(bytes: Buffer): Extension {
   };
 }
 
-/** Of an extension that there is: for every look-up. */
+/** Reads `staleMs` from a non-empty extension without decoding it, because every lookup needs it. */
 export function staleMsAt(bytes: Buffer, at: number): number {
   return (bytes[at]! & Has.stale) === 0 ? 0 : bytes.readUIntBE(at + 1, timeBytes);
 }
 
-/** Of an extension that there is: whether the entry ends when nobody asks for it. */
+/** Whether a non-empty extension specifies a sliding expiry. */
 export function hasIdleAt(bytes: Uint8Array, at: number): boolean {
   return (bytes[at]! & Has.idle) !== 0;
 }
 
-/** Views of the tags of an extension that there is. */
+/** Views of the tags in a non-empty extension. */
 export function tagsAt(bytes: Buffer, at: number): Iterable<Buffer> {
   const has = bytes[at]!;
   if ((has & Has.tags) === 0) return [];

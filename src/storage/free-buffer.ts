@@ -1,21 +1,30 @@
 /**
- * Gives the memory of a large buffer back at once. Left to the garbage collector, buffers that nobody needs any more pile up beyond every
- * budget, and it runs again and again to find a few of them.
+ * Frees large buffers immediately. If left to the garbage collector, unused buffers pile up beyond any budget
+ * and trigger repeated collections that each free only a few.
  */
 
-/** A closed port: what is transferred to it is gone. Source: the HTML standard, message ports; `ArrayBuffer.prototype.transfer` is not in Node 20. */
+/**
+ * Transferring a buffer to a closed port frees it (HTML standard, message ports). Node 20 lacks
+ * `ArrayBuffer.prototype.transfer`.
+ */
 const { port1: nowhere } = new MessageChannel();
 nowhere.close();
 
-/** Smaller ones aren't worth the microsecond that it takes. */
+/** Smaller buffers aren't worth the microsecond that freeing takes. */
 const freedBytesMin = 64 * 1024;
 
-/** Nobody may use the buffer any more, which is empty afterwards, nor any other view of its memory: so it must have that for itself, as `Buffer.allocUnsafeSlow` makes it. */
+/**
+ * Afterwards the buffer and all other views of its memory are empty and must not be used. It must therefore
+ * own its memory, as one from `Buffer.allocUnsafeSlow` does.
+ */
 export function freeBuffer(bytes: Buffer): void {
   if (bytes.length >= freedBytesMin) nowhere.postMessage(undefined, [bytes.buffer as ArrayBuffer]);
 }
 
-/** Whether these bytes are all that is in their memory, but for a header of up to 16 bytes. */
+/**
+ * Whether the buffer is worth freeing and spans its whole `ArrayBuffer`, apart from a header of up to 16
+ * bytes.
+ */
 export function isAlone(bytes: Buffer): boolean {
   return bytes.length >= freedBytesMin && bytes.buffer.byteLength - bytes.length <= 16;
 }

@@ -1,18 +1,18 @@
 /**
- * The keys that were evicted last, as fingerprints of their hashes: rows of eight, each its own queue. With a row's worth of
- * evictions per row it remembers about as many keys as there are entries, in 2 to 4 bytes each.
+ * The ghost queue of S3-FIFO: hash fingerprints of recently evicted keys, in buckets of eight that are each a
+ * FIFO. It remembers about as many keys as the store has entries, in 2 to 4 bytes each.
  */
 const rowPrints = 8;
-/** With more rows than this, what there is isn't copied when it grows, since that would take milliseconds, but forgotten. */
+/** Above this many buckets, growing discards the content, because copying would take milliseconds. */
 const copiedRowsMax = 65_536;
 
 export class Ghost {
   #prints: Uint16Array;
   #rows: number;
-  /** How many of a row's fingerprints count. */
+  /** How many fingerprints per bucket are checked. */
   #counted = rowPrints;
 
-  /** For about so many entries. */
+  /** `entries` is the store's approximate entry count. */
   constructor(entries: number) {
     this.#rows = 2 ** Math.max(Math.ceil(Math.log2(entries / rowPrints)), 0);
     this.#prints = printsFor(this.#rows);
@@ -26,7 +26,7 @@ export class Ghost {
   fit(entries: number): void {
     let perRow = Math.round(entries / this.#rows);
     if (perRow > rowPrints) {
-      // Rows `i` and `i + rows` begin with the same content: nothing is forgotten.
+      // Buckets `i` and `i + rows` start with the same content, so nothing is forgotten.
       const prints = printsFor(this.#rows * 2);
       if (this.#rows <= copiedRowsMax) {
         prints.set(this.#prints, 0);
@@ -51,7 +51,7 @@ export class Ghost {
     this.#prints[from] = printOf(hash);
   }
 
-  /** Whether the key was evicted lately; it is forgotten then. */
+  /** Whether the key was evicted recently. If so, removes its fingerprint. */
   take(hash: number): boolean {
     const from = (hash & (this.#rows - 1)) * rowPrints;
     const print = printOf(hash);
@@ -64,12 +64,15 @@ export class Ghost {
   }
 }
 
-/** Shared, for the reason that `StoreMemory` has: those of all partitions come into being at nearly the same time. */
+/**
+ * Uses a SharedArrayBuffer to avoid garbage collections, as `StoreMemory` does: all partitions create their
+ * ghosts at about the same time.
+ */
 function printsFor(rows: number): Uint16Array {
   return new Uint16Array(new SharedArrayBuffer(rows * rowPrints * Uint16Array.BYTES_PER_ELEMENT));
 }
 
-/** Never 0, which is an empty place. */
+/** Never 0, which marks an empty slot. */
 function printOf(hash: number): number {
   return hash >>> 16 || 1;
 }

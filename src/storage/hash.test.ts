@@ -51,9 +51,12 @@ function digestOfVectors(hash: (message: Uint8Array) => number): string {
 }
 
 const vectorKey = [0x03020100n, 0x07060504n] as const;
-/** Of `vectors_hsip32` in the authors' reference implementation (github.com/veorq/SipHash, vectors.h): HalfSipHash-2-4. */
+/**
+ * The digest of `vectors_hsip32` in the authors' reference implementation (github.com/veorq/SipHash,
+ * vectors.h): HalfSipHash-2-4.
+ */
 const digestOf24 = "1278fd35e24d66c6634d7d8b4daab8ca9016fbf61fe237f20e6e9abe7bc27323";
-/** Of the table for 32-bit machines in the Linux kernel's lib/tests/siphash_kunit.c: HalfSipHash-1-3. */
+/** The digest of the 32-bit test vectors in the Linux kernel's lib/tests/siphash_kunit.c: HalfSipHash-1-3. */
 const digestOf13 = "0e23982f6fe69843413df9284d15e77a65bf3158f26bb9706426076acc7929b6";
 
 test("the reference gives the published hashes", () => {

@@ -11,7 +11,7 @@ export interface HashSeed {
 
 export const seedBytes = 8;
 
-/** Of {@link seedBytes} random bytes. */
+/** Builds a seed from {@link seedBytes} random bytes. */
 export function seedOf(bytes: Buffer): HashSeed {
   return { low: bytes.readInt32LE(0), high: bytes.readInt32LE(4) };
 }

@@ -11,7 +11,7 @@ import { Mark, marksOf, recordBytesAt, recordBytesOf, writeHeader } from "./reco
 
 const seed = { low: 3, high: -4 };
 
-/** A store whose memory is its own, and by itself counted. */
+/** A store with private memory, so that its usage can be checked. */
 class Subject {
   readonly memory = new StoreMemory();
   readonly store: PartitionStore;
@@ -20,7 +20,7 @@ class Subject {
     this.store = new PartitionStore({ memory: this.memory, seed, segmentBytesMax });
   }
 
-  /** What it holds, as text; that its numbers agree is checked on the way. */
+  /** The store's entries as text. Also checks its memory accounting. */
   content(): string[] {
     const lines: string[] = [];
     const visit: Parameters<PartitionStore["scan"]>[3] = (key, { value, expiresAtMs, version, flags }) => {
@@ -34,7 +34,7 @@ class Subject {
   }
 
   checkSizes(): void {
-    // A scan passes over entries that stand for nothing.
+    // Count through images, because a scan skips negative entries.
     let count = 0;
     for (let cursor = 0; cursor < cursorEnd; ) {
       const { image, next } = this.store.image(cursor, 65_536);
@@ -94,7 +94,7 @@ test("images carry everything over, to stores of other segment sizes too, over w
       (entries, before, fromSize, toSize, sizeBytes) => {
         const [from, to] = [new Subject(fromSize), new Subject(toSize)];
         fill(from.store, entries);
-        // The same keys, and others that stay.
+        // The target starts with some matching entries, and some that must be overwritten.
         fill(to.store, before);
         fill(from.store, before);
         for (const { key } of entries.slice(0, 5)) to.store.set(Buffer.from(key), Buffer.from("old"), 9);
@@ -102,7 +102,7 @@ test("images carry everything over, to stores of other segment sizes too, over w
           const { image, next } = from.store.image(cursor, sizeBytes);
           expect(next).toBeGreaterThan(cursor);
           expect(image.length % 4).toBe(0);
-          // More than asked for only for the sake of a single record.
+          // An image exceeds the requested size only if it has a single record.
           if (image.length > sizeBytes) expect(recordBytesAt(image, 0)).toBe(image.length);
           to.store.apply(image);
           cursor = next;
@@ -124,14 +124,14 @@ test("a full image becomes a segment as it is", () => {
   const { image } = from.store.image(0, 65_536);
   expect(image.length).toBeGreaterThan(65_000);
   to.store.apply(image);
-  // The segment, and the index: none of it is empty.
+  // Only one full segment and the index are allocated.
   expect(to.store.allocatedBytes).toBeLessThan(65_536 + to.store.size * 8 * 4);
   expect(to.store.liveBytes).toBe(image.length);
 });
 
 test("keys of one hash come together, however small the image or the step of a scan", () => {
   const byHash = new Map<number, Buffer[]>();
-  // Of so many keys some pairs have the same hash.
+  // Enough keys to produce some hash collisions.
   for (let i = 0; i < 200_000; i++) {
     const key = Buffer.from(`k${i}`);
     const hash = hashOf(key, 0, key.length, seed);
@@ -170,7 +170,7 @@ test("the image changes with nothing that happens to the store later", () => {
   expect(image.equals(copy)).toBe(true);
 });
 
-/** Whether the store took it. If it refused, then with a RangeError, and nothing has changed. */
+/** Whether the store accepts the image. A rejection must be a RangeError and change nothing. */
 function isTaken(subject: Subject, image: Buffer): boolean {
   const before = subject.content();
   try {
@@ -217,7 +217,7 @@ test("an image that was cut off anywhere but between two records is refused as a
   }
 });
 
-/** A record of these lengths, with no more bytes behind its header than stated. */
+/** A record whose header claims these lengths, followed by only `contentBytes`. */
 function recordClaiming(keyLength: number, valueLength: number, contentBytes: number): Buffer {
   const record = Buffer.alloc(18 + contentBytes);
   writeHeader(record, 0, Mark.long, keyLength, valueLength, 0, 0, 0);
@@ -264,7 +264,7 @@ test("no garbage breaks a store: it is refused whole, or is entries", () => {
   });
   const garbage = fc.oneof(
     fc.uint8Array({ maxLength: 400, size: "max" }).map((bytes) => Buffer.from(bytes)),
-    // Mostly what a record may begin with.
+    // Mostly bytes that could start a record.
     fc
       .array(fc.constantFrom(0, 0, 0, 0, 1, 4, 8, 16, 28, 255), { maxLength: 3_000, size: "max" })
       .map((bytes) => Buffer.from(bytes)),
@@ -279,7 +279,7 @@ test("no garbage breaks a store: it is refused whole, or is entries", () => {
       const [one, other] = [new Subject(segmentBytesMax), new Subject(segmentBytesMax)];
       fill(one.store, allKinds);
       fill(other.store, allKinds);
-      // What lies beside the image doesn't matter: it isn't read.
+      // Bytes outside the image must not affect the result.
       const within = (byte: number): Buffer => {
         const bytes = Buffer.alloc(image.length + 128, byte);
         image.copy(bytes, 64);

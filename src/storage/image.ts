@@ -1,6 +1,6 @@
 /**
- * Entries on their way from one store to another: records as they lie in a segment, gathered in the order of the index, so that the
- * receiver can take an image over as a segment of its own.
+ * An *image* carries entries from one store to another. It holds records in segment format, in index order,
+ * so the receiver can adopt it as a segment.
  */
 import type { StoredEntry } from "./access.ts";
 import type { Entries } from "./entries.ts";
@@ -25,9 +25,9 @@ import {
 import { Queue, type Segments } from "./segments.ts";
 import { Span } from "./span.ts";
 
-/** Entries that are taken from the index at once. */
+/** Entries read from the index per call. */
 const entriesAtOnce = 64;
-/** Of a block; an image that would fill less of one is taken over record by record. */
+/** An image smaller than this share of a block is applied record by record instead of being adopted. */
 const filledShareMin = 0.75;
 
 /** See `PartitionStore.image`. */
@@ -45,8 +45,8 @@ export function imageOf(
 }
 
 /**
- * The records from the cursor on that go into an image of that size. Apart from copying them: so the processor waits for the memory of several of them
- * at once.
+ * Selects the records, starting at the cursor, for an image of that size. This is separate from copying them,
+ * so that the CPU can overlap their cache misses.
  */
 function chosen(
   index: KeyIndex,
@@ -61,7 +61,7 @@ function chosen(
     const next = index.range(from, entriesAtOnce, found);
     for (let i = 0; i < found.ref.length; i++) {
       const recordBytes = imageBytesAt(segments.bytesOf(found.ref[i]!), segments.placeOf(found.ref[i]!));
-      // Entries of one hash come together, so that no cursor lies between them.
+      // Entries with the same hash stay together, because a cursor can't point between them.
       const isFirstOfHash = i === 0 || found.hash[i] !== found.hash[i - 1];
       if (total > 0 && total + recordBytes > sizeBytes && isFirstOfHash)
         return { refs, total, next: found.hash[i]! };
@@ -73,12 +73,12 @@ function chosen(
   return { refs, total, next: cursorEnd };
 }
 
-/** What the record takes in an image. */
+/** The record's size in an image. */
 function imageBytesAt(bytes: Buffer, at: number): number {
   return recordBytesOf(bytes[at]! & ~Mark.own, keyLengthAt(bytes, at), valueLengthAt(bytes, at));
 }
 
-/** Copies the record to the image, a large entry with key and value in place; returns where it ends there. */
+/** Copies the record to the image, inlining a large entry's key and value. Returns the end offset. */
 function copyRecord(segments: Segments, ref: number, image: Buffer, to: number): number {
   const bytes = segments.bytesOf(ref);
   const at = segments.placeOf(ref);
@@ -117,20 +117,20 @@ export function imageWith(entries: readonly (StoredEntry & { readonly key: Buffe
 }
 
 /**
- * Calls `visit` with every entry of an image; key and value are views of it. Throws a RangeError, before any call, if it isn't one of whole, living
- * records.
+ * Calls `visit` with every entry of an image; keys and values are views. Throws a RangeError, before any
+ * call, unless all records are complete and live.
  */
 export function readImage(image: Buffer, visit: SetRecord): void {
   check(noSegments, image);
   visitRecords(image, visit);
 }
 
-/** An image that is only read needn't be good for any. */
+/** A placeholder, because an image that is only read needn't fit in a segment. */
 const noSegments = { sizeBytesMax: 0, isLarge: () => true };
 
 type SetRecord = (key: Buffer, value: Buffer, expiresAtMs: number, version: number, flags: number) => void;
 
-/** See `PartitionStore.apply`; `set` is that of the store. */
+/** See `PartitionStore.apply`. `set` stores one entry. */
 export function applyImage(entries: Entries, image: Buffer, set: SetRecord): void {
   const isWhole = check(entries.segments, image);
   if (isWhole && !mayHaveExempt(entries, image)) adopt(entries, image);
@@ -159,7 +159,10 @@ function visitRecords(image: Buffer, visit: SetRecord): void {
   }
 }
 
-/** Whether the image is good as a segment. Throws a RangeError if it isn't one of whole, living records. */
+/**
+ * Returns whether the image can be adopted as a segment. Throws a RangeError unless all records are complete
+ * and live.
+ */
 function check(segments: Pick<Segments, "sizeBytesMax" | "isLarge">, image: Buffer): boolean {
   const block = blockBytes.find((one) => one >= image.length) ?? Number.POSITIVE_INFINITY;
   let isWhole = block <= segments.sizeBytesMax && image.length >= block * filledShareMin;
@@ -175,7 +178,7 @@ function check(segments: Pick<Segments, "sizeBytesMax" | "isLarge">, image: Buff
       throw new RangeError("invalid expiry time in an image");
     }
     const contentBytes = keyLengthAt(image, at) + valueLengthAt(image, at);
-    // Before the record's size is asked for, which is an integer of 32 bits.
+    // Check this first, because the record's size is computed in 32 bits and could overflow.
     if (contentBytes > image.length - contentFrom) throw new RangeError("truncated record in an image");
     if ((marks & Mark.flags) !== 0) checkExtension(image, at);
     isWhole &&= !segments.isLarge(contentBytes);
@@ -185,7 +188,7 @@ function check(segments: Pick<Segments, "sizeBytesMax" | "isLarge">, image: Buff
   return isWhole;
 }
 
-/** Throws a RangeError if the value is shorter than its extension, or that isn't whole. */
+/** Throws a RangeError if the extension is truncated or longer than the value. */
 function checkExtension(image: Buffer, at: number): void {
   const length = flagsAt(image, at) & Flag.length;
   if (length > valueLengthAt(image, at)) throw new RangeError("truncated entry extension");

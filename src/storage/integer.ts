@@ -1,16 +1,19 @@
-/** Integers as a counter's value and as Redis's arguments write them. */
+/** Parses decimal integers, as used in counters and Redis arguments. */
 
 export const integerMax: bigint = 2n ** 63n - 1n;
 export const integerMin: bigint = -(2n ** 63n);
-/** With its sign. */
+/** Includes the sign. */
 export const integerBytesMax = 20;
 
-/** Numbers of so many digits, and their sums, are exact as a double. */
+/** Integers with this many digits, and their sums, are exact as doubles. */
 export const digitsMax = 15;
 export const minus = 0x2d;
 export const zero = 0x30;
 
-/** An integer of up to 15 digits as a value of Redis has it: without spaces, a plus or zeros in front. NaN if it isn't one. */
+/**
+ * Parses an integer of up to 15 digits in Redis's strict syntax: no spaces, plus sign or leading zeros.
+ * Returns NaN if invalid.
+ */
 export function smallIntegerAt(bytes: Uint8Array, from: number, to: number): number {
   let at = from;
   const isNegative = at < to && bytes[at] === minus;
@@ -27,7 +30,10 @@ export function smallIntegerAt(bytes: Uint8Array, from: number, to: number): num
   return isNegative ? -value : value;
 }
 
-/** 64 bits, signed, in decimal digits, without spaces, a plus or zeros in front; undefined if it isn't one. */
+/**
+ * Parses a signed 64-bit decimal integer without spaces, plus sign or leading zeros. Returns undefined if
+ * invalid.
+ */
 export function integerOf(bytes: Buffer): bigint | undefined {
   if (bytes.length === 0 || bytes.length > integerBytesMax) return undefined;
   const small = smallIntegerAt(bytes, 0, bytes.length);
@@ -38,7 +44,7 @@ export function integerOf(bytes: Buffer): bigint | undefined {
   return number > integerMax || number < integerMin ? undefined : number;
 }
 
-/** What a value of 64 bits, signed, becomes by adding to it; none is 0. */
+/** Adds `delta` to a signed 64-bit decimal value. A missing value counts as 0. */
 export function sumOf(value: Buffer | undefined, delta: bigint): bigint | "not-an-integer" | "out-of-range" {
   const number = value === undefined ? 0n : integerOf(value);
   if (number === undefined) return "not-an-integer";

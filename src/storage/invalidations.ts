@@ -1,7 +1,8 @@
 /**
- * What ends many entries at once: a tag, or the beginning of their keys. Each is noted with the number of the write that did it, and holds for entries that were stored
- * before it: so no entry is looked for, none comes back, and none that is stored later is touched. Whoever owns the partition removes what they have ended, piece by piece,
- * and then they are forgotten.
+ * Invalidates many entries at once, by tag, key prefix or database. Each invalidation is recorded with the
+ * LSN of its write, and applies to matching entries with lower LSNs. No search is needed, no entry can
+ * reappear, and later entries are unaffected. The partition's owner frees the invalidated entries lazily, in
+ * chunks, and then drops the record.
  */
 
 import { crc32 } from "node:zlib";
@@ -9,33 +10,36 @@ import { databaseOf } from "./databases.ts";
 
 /** The numbers are on the wire and on disks. */
 export const Invalidation = {
-  /** In place of one: those up to that write are forgotten. */
+  /** Drops all invalidations up to the given LSN. */
   forget: 0,
-  /** Entries with that tag are no more. */
+  /** Removes entries with the tag. */
   deleteTag: 1,
-  /** Entries with that tag are stale. */
+  /** Makes entries with the tag stale. */
   expireTag: 2,
-  /** Entries whose keys begin like that are no more; all of them, if that is empty. */
+  /** Removes entries with the key prefix, or all entries if it is empty. */
   clear: 3,
   /** Removes the entries of one database, named by one byte. From feature level 3. */
   clearDatabase: 4,
 } as const;
 export type Invalidation = (typeof Invalidation)[keyof typeof Invalidation];
 
-/** Past so many of one kind they hold for all tags, or for all keys: none is forgotten. */
+/**
+ * Beyond this many of one kind, they are merged into one that matches all tags or all keys, so that none is
+ * lost.
+ */
 export const invalidationsMax = 16_384;
 
-/** What has become of an entry. */
+/** An entry's state after applying the invalidations. */
 export const Verdict = { alive: 0, stale: 1, over: 2 } as const;
 export type Verdict = (typeof Verdict)[keyof typeof Verdict];
 
-/** u8 kind, u48 number of the write, u16 length of the name; the name. */
+/** u8 kind, u48 LSN and u16 name length, followed by the name. */
 const headerBytes = 9;
 
 export class Invalidations {
-  /** The last one; 0: there is none. */
+  /** The LSN of the latest invalidation; 0 if there is none. */
   last = 0;
-  /** By kind, and by what they are about, as Latin-1; empty: for all. */
+  /** LSNs by kind, and by tag, prefix or database as Latin-1. An empty name matches everything. */
   readonly #rows: ReadonlyMap<Invalidation, Map<string, number>> = new Map([
     [Invalidation.deleteTag, new Map<string, number>()],
     [Invalidation.expireTag, new Map<string, number>()],
@@ -43,7 +47,7 @@ export class Invalidations {
     [Invalidation.clearDatabase, new Map<string, number>()],
   ]);
 
-  /** Keys were cleared, and so perhaps nearly everything. */
+  /** Whether a prefix or database was cleared, which may affect almost all entries. */
   get hasCleared(): boolean {
     return (
       this.#rows.get(Invalidation.clear)!.size > 0 || this.#rows.get(Invalidation.clearDatabase)!.size > 0
@@ -71,7 +75,7 @@ export class Invalidations {
     this.last = Math.max(this.last, lsn);
   }
 
-  /** Of an entry that write `version` has stored. */
+  /** The state of an entry that was stored at LSN `version`. */
   judge(version: number, key: Buffer, tags: Iterable<Buffer>, isFragment = false): Verdict {
     if (version >= this.last) return Verdict.alive;
     for (const [prefix, lsn] of this.#rows.get(Invalidation.clear)!) {
@@ -92,13 +96,15 @@ export class Invalidations {
     return verdict;
   }
 
-  /** Takes the place of what there was. */
+  /** Replaces all invalidations with the encoded ones. */
   replace(encoded: Buffer): void {
     this.clear();
     this.apply(encoded);
   }
 
-  /** As {@link encode} and {@link encodeInvalidation} write them. Throws a RangeError if they end within one. */
+  /**
+   * Adds the output of {@link encode} or {@link encodeInvalidation}. Throws a RangeError if it is truncated.
+   */
   apply(encoded: Buffer): void {
     for (let at = 0; at < encoded.length; ) {
       const end = at + headerBytes + encoded.readUInt16BE(at + 7);
@@ -113,7 +119,7 @@ export class Invalidations {
     return Buffer.concat([...this.#encoded()]);
   }
 
-  /** The same for all that have the same, in whatever order it came. */
+  /** A checksum that doesn't depend on insertion order. */
   digest(): number {
     let sum = 0;
     for (const encoded of this.#encoded()) sum = (sum + crc32(encoded)) >>> 0;

@@ -1,4 +1,4 @@
-// `expect` is for what is looked at now and then: it takes a hundred times as long as an assertion of Node's own.
+// Hot loops use Node's assertions, because `expect` takes a hundred times as long.
 import { strictEqual } from "node:assert/strict";
 import fc from "fast-check";
 import { expect, test } from "vitest";
@@ -7,17 +7,17 @@ import { StoreMemory } from "./memory.ts";
 
 type Spread = "everywhere" | "few hashes" | "one page" | "mostly one page";
 
-/** Of the key with that number; the same key always has the same. */
+/** A deterministic hash of a numeric key. */
 function hashOfKey(key: number, spread: Spread): number {
   const mixed = Math.imul(key ^ (key >>> 7), 0x9e3779b1);
   if (spread === "few hashes") return [0, -1, 1, 0x7fffffff, -0x80000000][key % 5]!;
-  // Where one page was split often, the others' places in the directory are many.
+  // When one page is split often, each of the others has many directory slots.
   if (spread === "one page" || (spread === "mostly one page" && key % 3_000 < 2_000))
     return 0xabc00000 | ((mixed >>> 12) & 0xfffff);
   return mixed | 0;
 }
 
-/** The index with a plain twin; keys are numbers, and a reference leads to its key. */
+/** The index with a Map as its model. Keys are numbers, and each reference maps to its key. */
 class Pair {
   readonly memory = new StoreMemory();
   readonly index = new KeyIndex(this.memory);
@@ -93,7 +93,7 @@ class Pair {
   }
 }
 
-/** Of so many keys, one after the other. */
+/** An action applied to `count` consecutive keys. */
 interface Change {
   readonly what: "put" | "remove" | "seek and remove";
   readonly from: number;
@@ -155,11 +155,11 @@ test("going through it, what is there throughout comes exactly once, in one orde
           strictEqual(found.hash[at], pair.hash(key) >>> 0);
           strictEqual(found.hash[at]! >= cursor && found.hash[at]! < next, true);
         }
-        // More than the limit only for the sake of the last hash.
+        // A page exceeds the limit only to include all entries with the last hash.
         const beyond = found.hash.slice(limit - 1);
         expect(new Set(beyond).size).toBeLessThanOrEqual(1);
         cursor = next;
-        // After some steps nothing changes any more, or few keys a step would never end.
+        // Stop changing the index eventually, or a scan with small pages would never finish.
         if (i >= 40) continue;
         const few = spread === "few hashes";
         const made = { ...change, count: few ? Math.min(change.count, 20) : change.count };
@@ -182,7 +182,7 @@ test("pages are split when they are full, and no page is much larger than it mus
   pair.checkAll();
   for (let key = 0; key < 19_900; key++) pair.remove(key, false);
   pair.checkAll();
-  // Pages aren't joined again, but they have the least size that there is.
+  // Pages aren't merged, but they shrink to the minimum size.
   expect(pair.index.allocatedBytes).toBeLessThan(32 * 256);
 });
 

@@ -1,15 +1,15 @@
 /**
- * Where each key's record is: extendible hashing (Fagin et al., 1979) over pages of at most 1,156 entries, so that growing
- * is done page by page and no step touches more than one. A page is an open-addressed table with linear probing whose entries
- * lie in the order of their hashes; it grows by a quarter, so it is never much larger than it must be.
+ * The hash index from keys to records. It uses extendible hashing (Fagin et al., 1979) over pages of at most
+ * 1,156 entries, so it grows one page at a time. A page is an open-addressing table with linear probing, with
+ * its entries roughly in hash order. It grows by about a quarter at a time, so it wastes little space.
  */
 import { type StoreMemory, tableSlots } from "./memory.ts";
 
-/** Entries per slot beyond which a page grows. */
+/** The load factor at which a page grows. */
 const loadMax = 0.85;
 const slotBytes = 8;
 const slotsMax = tableSlots[tableSlots.length - 1]!;
-/** Below this depth a full page is split; at it, which takes a billion entries, it grows. */
+/** A full page is split below this depth. At this depth, which takes a billion entries, it grows instead. */
 const depthMax = 20;
 /** One more than the highest hash: a cursor at the end. */
 export const cursorEnd = 2 ** 32;
@@ -19,7 +19,7 @@ export interface Page {
   table: Int32Array;
   slots: number;
   count: number;
-  /** Entries at which it grows. */
+  /** The entry count at which the page grows. */
   room: number;
   /** How many of the highest bits all hashes in it share. */
   readonly depth: number;
@@ -31,9 +31,9 @@ export class KeyIndex {
   /** Changes whenever a reference becomes invalid. No two indexes share one. */
   generation: number = ++lastGeneration;
   readonly #memory: StoreMemory;
-  /** By the highest bits of a hash. */
+  /** The directory, indexed by the highest bits of a hash. */
   #pages: Page[];
-  /** How many bits that are. */
+  /** The number of hash bits that index the directory. */
   #depth = 0;
   #size = 0;
   #allocatedBytes = 0;
@@ -75,7 +75,7 @@ export class KeyIndex {
     }
   }
 
-  /** The page in which a key of that hash is, if anywhere. */
+  /** The page responsible for this hash. */
   pageOf(hash: number): Page {
     return this.#pages[(hash >>> 1) >>> (31 - this.#depth)]!;
   }
@@ -95,13 +95,13 @@ export class KeyIndex {
     return false;
   }
 
-  /** The entry that was found is elsewhere now. */
+  /** Points the slot found last at a new record. */
   replace(ref: number): void {
     this.generation = ++lastGeneration;
     this.#page.table[this.#slot * 2 + 1] = ref;
   }
 
-  /** Takes the pages that so many entries will need, if there are none yet: growing to them takes several times as long as inserting. */
+  /** Preallocates the pages of an empty index, because growing takes several times as long as inserting. */
   reserve(entries: number): void {
     if (this.#size > 0 || this.#pages[0] !== emptyPage) return;
     // Hashes aren't spread evenly.
@@ -112,7 +112,7 @@ export class KeyIndex {
     this.#pages = Array.from({ length: 2 ** depth }, () => this.#newPage(depth, perPage));
   }
 
-  /** A key that isn't here yet. */
+  /** The key must not be in the index yet. */
   insert(hash: number, ref: number): void {
     let page = this.#pages[(hash >>> 1) >>> (31 - this.#depth)]!;
     while (page.count >= page.room) {
@@ -124,7 +124,7 @@ export class KeyIndex {
     this.#size++;
   }
 
-  /** Removes the entry that was found: those behind it that it kept from their places move up. */
+  /** Removes the entry found last, using backward-shift deletion. */
   remove(): void {
     this.generation = ++lastGeneration;
     const page = this.#page;
@@ -136,7 +136,7 @@ export class KeyIndex {
       if (ref === 0) break;
       const hash = table[slot * 2]!;
       const home = homeOf(hash, page);
-      // It may go to the hole unless its home lies behind the hole and not behind itself, on the circle.
+      // An entry stays if its home slot lies cyclically in (hole, slot].
       const stays = hole <= slot ? home > hole && home <= slot : home > hole || home <= slot;
       if (stays) continue;
       table[hole * 2] = hash;
@@ -151,9 +151,9 @@ export class KeyIndex {
   }
 
   /**
-   * Appends hashes and references to `out` in the order of the unsigned hashes, from `cursor` on, until there are `limit` of
-   * them; those with the same hash come together. Returns where to go on, {@link cursorEnd} at the end. Which entries come
-   * depends on their hashes alone, whatever is inserted and removed in between.
+   * Appends up to `limit` hashes and references to `out` in unsigned hash order, starting at `cursor`.
+   * Entries with equal hashes are never split. Returns the next cursor, or {@link cursorEnd} at the end. The
+   * order depends only on hashes, so insertions and removals between calls don't disturb it.
    */
   range(cursor: number, limit: number, out: { hash: number[]; ref: number[] }): number {
     let from = cursor;
@@ -176,7 +176,7 @@ export class KeyIndex {
     return from;
   }
 
-  /** Forgets all, and gives the memory back. */
+  /** Removes all entries and frees the memory. */
   clear(): void {
     this.generation = ++lastGeneration;
     for (let i = 0; i < this.#pages.length; i++) {
@@ -236,7 +236,7 @@ export class KeyIndex {
       half.count++;
     }
     this.#giveTable(table);
-    // The page's places in the directory: half of them for each.
+    // Each new page takes half of the old page's directory slots.
     const places = 2 ** (this.#depth - page.depth);
     const first = Math.floor(((hash >>> 1) >>> (31 - this.#depth)) / places) * places;
     for (let i = 0; i < places; i++) this.#pages[first + i] = halves[i < places / 2 ? 0 : 1];
@@ -252,22 +252,25 @@ export class KeyIndex {
     this.#memory.giveTable(table);
   }
 
-  /** With room for so many entries and some more. */
+  /** A page for `entries` entries, with some headroom. */
   #newPage(depth: number, entries: number): Page {
     const slots = tableSlots.find((one) => one * loadMax * 0.9 > entries) ?? slotsMax;
     return { table: this.#takeTable(slots), slots, count: 0, room: Math.floor(slots * loadMax), depth };
   }
 }
 
-/** Of an index without entries: nothing is ever written to it. */
+/** Shared by all empty indexes, and never written. */
 const emptyPage: Page = { table: new Int32Array(2), slots: 1, count: 0, room: 0, depth: 0 };
 
-/** By the 16 bits of the hash that follow the page's own. */
+/** The home slot, chosen by the 16 hash bits that follow the page's prefix. */
 export function homeOf(hash: number, page: Page): number {
   return (((hash << page.depth) >>> 16) * page.slots) >>> 16;
 }
 
-/** The reference of the page's first entry with that hash, whichever key it has; 0 if there is none. `home`: that of {@link homeOf}. */
+/**
+ * The reference of the page's first entry with this hash, without comparing keys; 0 if there is none. `home`
+ * comes from {@link homeOf}.
+ */
 export function candidateIn({ table, slots }: Page, hash: number, home: number): number {
   for (let slot = home; ; ) {
     const ref = table[slot * 2 + 1]!;
@@ -286,12 +289,13 @@ function put(page: Page, hash: number, ref: number): void {
 
 const slotsFactor = 2 ** 20;
 
-/** What {@link entriesFrom} has found: hash and slot of each in one number. */
+/** The output of {@link entriesFrom}: each number packs a hash and a slot. */
 let sorted = new Float64Array(slotsMax);
 
 /**
- * Puts the page's entries with unsigned hashes from `cursor` on into {@link sorted}, in their order: at least `limit`, or all there are, which `isEnd` says.
- * A table is nearly in this order, so few have to move, and not far. Behind an empty slot come higher hashes only.
+ * Sorts the page's entries with unsigned hashes at or above `cursor` into {@link sorted}. Collects at least
+ * `limit`, or all of them, in which case `isEnd` is set. The page is nearly sorted, so insertion sort is
+ * fast. It can stop at an empty slot, because only higher hashes follow.
  */
 function entriesFrom(page: Page, cursor: number, limit: number): { count: number; isEnd: boolean } {
   const { table, slots } = page;
@@ -309,7 +313,7 @@ function entriesFrom(page: Page, cursor: number, limit: number): { count: number
       if (count >= limit) return { count, isEnd: false };
     } else if (hash >>> 0 >= cursor && homeOf(hash, page) <= slot) add(hash, slot);
   }
-  // Those that found no room at the table's end are at its beginning.
+  // Entries whose probes wrapped around are at the start of the page.
   for (let slot = 0; table[slot * 2 + 1] !== 0; slot++) {
     const hash = table[slot * 2]!;
     if (hash >>> 0 >= cursor && homeOf(hash, page) > slot) add(hash, slot);

@@ -113,7 +113,7 @@ test("tables of each size fill a block but for 2 %", () => {
 test("room that tables have left in their blocks counts as used, but for a twentieth of the limit", () => {
   const limitBytes = 32 * 1024 * 1024;
   const memory = new StoreMemory(limitBytes);
-  // Eight fill a block, but for 1,536 bytes.
+  // Eight fit in a block, leaving 1,536 bytes.
   const count = 8 * 512;
   const tables = Array.from({ length: count }, () => memory.takeTable(1_000));
   const usedBytes = count * 8_000;
@@ -142,11 +142,11 @@ test("blocks that were small are large again once all of their quarters are back
   for (const size of [1_024, 4_096, 65_536, 16_384, 1_024]) {
     const blocks = Array.from({ length: mib / size }, () => memory.take(size));
     expect(memory.usedBytes).toBe(mib);
-    // In another order than that in which they were taken.
+    // Free them in a different order from allocation.
     for (const block of blocks.filter((_, i) => i % 3 === 0)) memory.give(block);
     for (const block of blocks.filter((_, i) => i % 3 !== 0)) memory.give(block);
   }
-  // A piece is at most a quarter of what was there before, so a fifth of what is needed may be beyond it.
+  // A new chunk is at most a quarter of the previous total, so the total exceeds the need by at most 25%.
   expect(memory.pieceBytes).toBeLessThanOrEqual(1.25 * mib);
   const whole = Array.from({ length: 16 }, () => memory.take(65_536));
   whole.forEach((block, i) => {
@@ -161,7 +161,7 @@ test("quarters that nothing is in count as used, but for a twentieth of the limi
   const small = Array.from({ length: 1_024 }, () => memory.take(1_024));
   const objects = memory.costBytes - memory.usedBytes;
   expect(objects).toBeLessThan(0.25 * mib);
-  // One of each 64 stays: none of the blocks is whole again.
+  // Keep one in 64, so that no large block can be merged.
   for (const block of small.filter((_, i) => i % 64 !== 0)) memory.give(block);
   expect(memory.usedBytes).toBe(16 * 1_024);
   expect(memory.costBytes).toBeGreaterThan(0.9 * mib);

@@ -1,71 +1,77 @@
 /**
- * The memory of all stores of one node: blocks of four sizes, cut from a few large pieces outside V8's heap, given out, taken back
- * and given out again. Nothing here is left to the garbage collector, so what is in use is known to the byte.
+ * The allocator shared by all stores of a node. It cuts blocks of four sizes from a few large chunks outside
+ * the V8 heap, and recycles them. Nothing is left to the garbage collector, so usage is known to the byte.
  */
 
-/** Of so many parts of the limit one is kept free: below the limit, but short of memory, entries are evicted already. */
+/** Eviction starts when less than 1/`reserveParts` of the limit is free. */
 const reserveParts = 64;
 
-/** What V8 and the allocator need for a block beside its bytes, measured. */
+/** The measured overhead per block in V8 and its allocator. */
 export const blockObjectBytes = 224;
 /**
- * Of so many parts of the limit, one may be quarters that nothing is in, of blocks that are in use otherwise, and one the room in slabs, which
- * may be a block for each size of tables in any case. What there is more of them counts as in use: it takes memory, and large blocks can't be
- * made of it.
+ * Fragmentation allowance. Free quarters of split blocks may take 1/`idleParts` of the limit. So may free
+ * space in slabs, which is always allowed one block per table size. Any excess counts as used, because it
+ * occupies memory but can't form large blocks.
  */
 const idleParts = 20;
 
-/** Each is four of the one before. */
+/** Each size is four times the previous one. */
 export const blockBytes = [1_024, 4_096, 16_384, 65_536] as const;
-/** The largest block: what a segment of a large store is. */
+/** The largest block, and the segment size of a large store. */
 export const blockBytesMax = 65_536;
 const largest = blockBytes.length - 1;
 
-/** A piece is a quarter of what there is already, within these bounds. Pages that were never written to take no memory. */
+/**
+ * A new chunk is a quarter of the total so far, within these bounds. Pages that were never written use no
+ * physical memory.
+ */
 const pieceBytesMin = blockBytesMax;
 const pieceBytesMax = 4 * 1024 * 1024;
 
-/** A table's number of slots. A page of an index grows from one to the next; of each, as many as fit fill a slab but for 2 %. */
+/**
+ * The slot counts through which an index page grows. Each size packs into a slab with at most about 2% waste.
+ */
 export const tableSlots = [16, 32, 64, 128, 256, 384, 512, 680, 800, 1_000, 1_168, 1_360] as const;
 const slotBytes = 8;
 const slabOfEachBytes = tableSlots.length * blockBytesMax;
 
 /**
- * A block of the largest size, cut into tables of one size. The pages of all indexes grow at nearly the same time, as hashes are
- * spread evenly: so slabs of one size empty, and their blocks hold something else, where single tables would leave holes.
+ * A block of the largest size, cut into index tables of one size. Hashes are evenly spread, so the pages of
+ * all indexes grow at about the same time. Whole slabs therefore become free for reuse, whereas individually
+ * allocated tables would leave holes.
  */
 interface Slab {
   readonly block: Buffer;
-  /** Tables that came back. */
+  /** Tables that have been freed. */
   readonly free: Int32Array[];
-  /** Tables that were cut from it so far, and those that are given out. */
+  /** The numbers of tables cut from the slab so far, and of those in use. */
   cut: number;
   used: number;
 }
 
 export class StoreMemory {
-  /** In bytes; Infinity for none. What is in use may pass it: those who write look at {@link excessBytes}. */
+  /** Infinity for no limit. It isn't enforced here: writers must check {@link excessBytes}. */
   limitBytes: number;
-  /** When the last store got its ghost, by the clock that evictions go by: the next one gets its own later. */
+  /** When a store last allocated its ghost, on the eviction clock. Used to stagger those allocations. */
   ghostAtMs: number = Number.NEGATIVE_INFINITY;
-  /** What the entries that are exempt from eviction take, in all stores: see `exemptions.ts`. */
+  /** Memory used by entries that are exempt from eviction, in all stores: see `exemptions.ts`. */
   exemptBytes = 0;
   #usedBytes = 0;
   #peakBytes = 0;
   #blocks = 0;
   /** Bytes of the free blocks that aren't of the largest class. */
   #quarterBytes = 0;
-  /** Bytes in slabs that aren't given out. */
+  /** Free bytes in slabs. */
   #roomBytes = 0;
   #pieceBytes = 0;
-  /** Where each piece begins, as if they lay one behind the other. */
+  /** Each chunk's base address in a virtual contiguous address space. */
   readonly #bases = new Map<ArrayBufferLike, number>();
   readonly #pieces = new Map<ArrayBufferLike, Buffer>();
-  /** By class, and by where the block begins. */
+  /** Free blocks by size class and address. */
   readonly #free: Map<number, Buffer>[] = blockBytes.map(() => new Map());
-  /** By class, places at which blocks became free, the last one last; some of them aren't free any more. */
+  /** By size class, a stack of the addresses of freed blocks. Some may no longer be free. */
   readonly #places: number[][] = blockBytes.map(() => []);
-  /** By size of their tables, slabs with room for more, and all by where their blocks begin. */
+  /** Slabs with free space, by table size; and all slabs, by address. */
   readonly #roomy: Slab[][] = tableSlots.map(() => []);
   readonly #slabs = new Map<number, Slab>();
 
@@ -73,12 +79,12 @@ export class StoreMemory {
     this.limitBytes = limitBytes;
   }
 
-  /** Bytes of all pieces: of them, those that were ever written to take memory. */
+  /** The total size of all chunks. Only pages that were ever written use physical memory. */
   get pieceBytes(): number {
     return this.#pieceBytes;
   }
 
-  /** Bytes of the blocks and tables that are given out. */
+  /** The total size of allocated blocks and tables. */
   get usedBytes(): number {
     return this.#usedBytes;
   }
@@ -88,7 +94,7 @@ export class StoreMemory {
     return this.#peakBytes;
   }
 
-  /** What counts against the limit: {@link usedBytes}, and what memory they take beside that. */
+  /** The amount counted against the limit: {@link usedBytes} plus overhead and excess fragmentation. */
   get costBytes(): number {
     const idleBytesMax = this.limitBytes / idleParts;
     const quarterBytes = Math.max(this.#quarterBytes - idleBytesMax, 0);
@@ -96,7 +102,7 @@ export class StoreMemory {
     return this.#usedBytes + this.#blocks * blockObjectBytes + quarterBytes + roomBytes;
   }
 
-  /** Only the reserve is left: to write something, something else should go. */
+  /** Whether there is memory pressure: only the reserve is left, so writes should evict. */
   get isShort(): boolean {
     return this.costBytes > this.shortFromBytes;
   }
@@ -105,31 +111,31 @@ export class StoreMemory {
     return this.limitBytes - this.limitBytes / reserveParts;
   }
 
-  /** By how much the use passes the limit; negative: what is left. */
+  /** Usage above the limit; negative if there is room. */
   get excessBytes(): number {
     return this.costBytes - this.limitBytes;
   }
 
-  /** A block of one of the {@link blockBytes}; its content is arbitrary. */
+  /** Allocates an uninitialized block. The size must be one of {@link blockBytes}. */
   take(sizeBytes: number): Buffer {
     this.count(sizeBytes);
     this.#blocks++;
     return this.#block(classOf(sizeBytes));
   }
 
-  /** The block lies in it at its `byteOffset`. */
+  /** The chunk that contains the block, at the block's `byteOffset`. */
   pieceOf({ buffer }: Buffer): Buffer {
     return this.#pieces.get(buffer)!;
   }
 
-  /** Takes a block back, to be given out again at once: nothing may refer to it any more. */
+  /** Frees a block. It may be reused immediately, so no references to it may remain. */
   give(block: Buffer): void {
     this.#usedBytes -= block.length;
     this.#blocks--;
     this.#give(classOf(block.length), block);
   }
 
-  /** A table of so many slots, all zero. */
+  /** Allocates a zeroed index table. */
   takeTable(slots: number): Int32Array {
     this.count(slots * slotBytes);
     const roomy = this.#roomy[sizeOf(slots)];
@@ -162,7 +168,7 @@ export class StoreMemory {
     this.#give(largest, slab.block);
   }
 
-  /** Counts memory that was had elsewhere (negative: given back). */
+  /** Accounts for memory allocated elsewhere, or freed if negative. */
   count(sizeBytes: number): void {
     this.#usedBytes += sizeBytes;
     this.#peakBytes = Math.max(this.#peakBytes, this.#usedBytes);
@@ -189,7 +195,7 @@ export class StoreMemory {
     return Buffer.from(whole.buffer, whole.byteOffset, sizeBytes);
   }
 
-  /** A quarter whose three others are free too is joined with them again: else large blocks would run out. */
+  /** Merges four free quarters back into one block, so that large blocks don't run out. */
   #give(size: number, block: Buffer): void {
     const free = this.#free[size]!;
     const at = this.#placeOf(block);
@@ -219,8 +225,8 @@ export class StoreMemory {
   }
 
   /**
-   * Shared, though nobody shares it: V8 collects all its garbage for every 64 MiB of other buffers that are made, and that stops
-   * the process for milliseconds each time.
+   * Allocates a chunk. It is a SharedArrayBuffer, though never shared, because V8 runs a full garbage
+   * collection for every 64 MiB of ordinary buffers, pausing the process for milliseconds.
    */
   #piece(): Buffer {
     const quarter = Math.floor(this.#pieceBytes / 4 / blockBytesMax) * blockBytesMax;
@@ -237,7 +243,7 @@ function classOf(sizeBytes: number): number {
   return (21 - Math.clz32(sizeBytes)) >> 1;
 }
 
-/** The place among the {@link tableSlots}; -1: it is none of them. */
+/** The index in {@link tableSlots}, or -1. */
 function sizeOf(slots: number): number {
   return (tableSlots as readonly number[]).indexOf(slots);
 }

@@ -9,19 +9,19 @@ import { PartitionStore, type SetCondition } from "./partition-store.ts";
 
 const seed = { low: 0x01234567, high: -0x76543211 };
 
-/** The store under test, and what the commands share beside it. */
+/** The store under test, and the state that the commands share. */
 interface Real {
   checked: CheckedStore;
   readonly memory: StoreMemory;
   nowMs: number;
-  /** Of the next write. */
+  /** The version of the next write. */
   version: number;
 }
 
 /** The model is part of the {@link CheckedStore}: fast-check has no state of its own. */
 type Command = fc.Command<object, Real>;
 
-/** Commands with these arguments that do this. */
+/** Generates commands that call `run` with arbitrary arguments. */
 function command<T>(
   name: string,
   args: fc.Arbitrary<T>,
@@ -38,7 +38,7 @@ function command<T>(
   }));
 }
 
-/** Shown by length and byte: a counterexample is to be read. */
+/** Buffers of one repeated byte, which keep counterexamples readable. */
 const ofOneByte = (lengths: fc.Arbitrary<number>): fc.Arbitrary<Buffer> =>
   fc.tuple(lengths, fc.nat(255)).map(([length, byte]) => Buffer.alloc(length, byte));
 const allBytes = Buffer.from(Array.from({ length: 256 }, (_, i) => i));
@@ -73,7 +73,7 @@ const value: fc.Arbitrary<Buffer> = fc.oneof(
   { weight: 2, arbitrary: ofOneByte(fc.oneof(fc.nat(9_000), fc.constantFrom(65_535, 65_536, 150_000))) },
 );
 
-/** From now on; 0 for never. */
+/** 0 means no expiry. */
 const ttlMs = fc.constantFrom(0, 0, 0, 1, 2, 50, 300, 1_000, 2 ** 42, 2 ** 42);
 const flags = fc.constantFrom(0, 0, 0x1_0000, 0xff_0000);
 const condition: fc.Arbitrary<SetCondition> = fc.record(
@@ -92,7 +92,7 @@ function expiry(real: Real, ttlMs: number): number {
   return ttlMs === 0 ? 0 : real.nowMs + ttlMs;
 }
 
-/** Keys of their own, so that there are thousands of them. */
+/** A separate range of keys, so that the store can grow to thousands of entries. */
 const many = fc.record({
   from: fc.nat(2_000),
   count: fc.constantFrom(20, 20, 300, 2_500),
@@ -167,7 +167,7 @@ const commands: fc.Arbitrary<Command>[] = [
       const keys = manyKeys(many);
       let at = 0;
       real.checked.scan(limit, real.nowMs, () => {
-        // Few keys at a time, some set and some deleted; after these, only what is there is looked at.
+        // Set or delete a few keys between pages. Once they run out, the scan continues without changes.
         for (let i = 0; i < 5 && at < keys.length; i++, at++) {
           if (at % 3 === 0) real.checked.delete(keys[at]!, real.nowMs);
           else
@@ -228,7 +228,7 @@ test("is a map whose entries end at their time, in memory that is counted to the
   );
 }, 240_000);
 
-/** Empties the store in one of the ways there are. */
+/** Empties the store by the given method. */
 function end(real: Real, how: "clear" | "delete" | "evict" | "sweep"): void {
   const { checked } = real;
   if (how === "clear") return;
@@ -321,7 +321,7 @@ test("what was stored doesn't change with the buffer that it came in, nor the va
   value.fill(0);
   const found = store.get(Buffer.from("k"), 0)!.value;
   expect(found.toString()).toBe("before");
-  // Its own value, and a part of it: both are views of what is written over.
+  // The entry's own value, then a part of it: both are views of the record being overwritten.
   store.set(Buffer.from("k"), found, 5);
   store.set(Buffer.from("k"), store.get(Buffer.from("k"), 0)!.value.subarray(1), 5);
   expect(store.get(Buffer.from("k"), 0)!.value.toString()).toBe("efore");
@@ -367,7 +367,10 @@ test("an entry is there up to its last millisecond, by whichever operation one a
 
 test("a condition holds of an entry that is there, and its expiry is kept if so asked", () => {
   const [name, value, other] = ["k", "v", "w"].map((text) => Buffer.from(text)) as [Buffer, Buffer, Buffer];
-  /** Of an entry of that value, version 3, that expires at 100: whether it was set, and when it expires then. */
+  /**
+   * Runs `setIf` on an entry with version 3 that expires at 100. Returns whether it was set, and the
+   * resulting expiry.
+   */
   const outcome = (condition: SetCondition, nowMs: number): [boolean, number | undefined] => {
     const store = newStore();
     store.set(name, value, 100, 3, 0x9_0000);
@@ -491,7 +494,7 @@ test("what isn't evicted by itself stands in nobody's way, and goes once it may"
   evict(10);
   expect([evicted, store.size]).toEqual([["other"], 5_000]);
   expect(evict(10)).toBe(0);
-  // In place, as it is as long; then with another length.
+  // Overwrite one with the same length, and one with a different length.
   store.set(key(1), Buffer.alloc(20), 0, 1, Flag.nothing);
   store.set(key(3), Buffer.alloc(50), 0, 1);
   evict(10);

@@ -1,6 +1,7 @@
 /**
- * The entries of one partition: an index over segments of raw bytes. Knows nothing of nodes; keys and values are bytes, and no
- * object is kept per entry. Every step is short: growing, sweeping, compacting and evicting are done in pieces.
+ * The in-memory store of one partition: a hash index over segments of raw bytes. It knows nothing about
+ * nodes. Keys and values are bytes, with no object per entry. Growth, expiry, compaction and eviction are
+ * incremental, so every step is short.
  */
 import type { EvictionPolicy } from "../config/config.ts";
 import { Access, compactPerWrite, type PlacedEntry } from "./access.ts";
@@ -23,27 +24,30 @@ import { countOf, digestOf } from "./survey.ts";
 import { Sweeper } from "./sweeper.ts";
 
 export interface StoreOptions {
-  /** Of all stores of a node; default: this store's own, without a limit. */
+  /** Shared by all stores of a node. Default: a private, unlimited memory. */
   readonly memory?: StoreMemory;
   /** Stores with the same seed have their entries in the same order. */
   readonly seed: HashSeed;
-  /** What {@link PartitionStore.evict} takes; default `s3-fifo`. */
+  /** The policy of {@link PartitionStore.evict}. Default: `s3-fifo`. */
   readonly eviction?: EvictionPolicy;
   /** Never evicted, like entries with `Flag.exempt`. */
   readonly exemptKeys?: ExemptKeys | undefined;
-  /** Of one segment, in bytes: 1,024 to 65,536 (the default), a power of 4. An entry larger than an eighth gets its own. */
+  /**
+   * A power of 4 from 1,024 to 65,536 (the default). An entry larger than an eighth of it gets its own
+   * segments.
+   */
   readonly segmentBytesMax?: number;
 }
 
-/** When {@link PartitionStore.setIf} stores; all that are given must hold. */
+/** Conditions for {@link PartitionStore.setIf}. All that are given must hold. */
 export interface SetCondition {
   /** Only if there is no entry, or only if there is one. */
   readonly if?: "absent" | "present";
-  /** Only if there is one with this value. */
+  /** The entry must exist with this value. */
   readonly value?: Uint8Array;
-  /** Only if there is one of this version. */
+  /** The entry must exist with this version. */
   readonly version?: number;
-  /** An entry that there is keeps its expiry. */
+  /** An existing entry keeps its expiry. */
   readonly keepExpiry?: boolean;
 }
 
@@ -54,16 +58,19 @@ export interface Inspected {
   readonly type: number;
 }
 
-/** What an entry takes at the least. */
+/** The least memory that an entry can use. */
 const entryBytesMin = 20;
 
-/** Of the operation under way, in whichever store: one for each would keep what its last one was given, a large message perhaps. */
+/**
+ * Scratch spans shared by all stores. Per-store spans would each retain their last buffer, which may be a
+ * large message.
+ */
 const keySpan = new Span();
 const valueSpan = new Span();
 
 export class PartitionStore {
   readonly seed: HashSeed;
-  /** For whoever knows a key's hash already, or has many keys. */
+  /** The low-level API, for callers that already know a key's hash or handle many keys. */
   readonly access: Access;
   readonly #entries: Entries;
   readonly #compactor: Compactor;
@@ -85,7 +92,7 @@ export class PartitionStore {
     this.access = new Access(this.#entries, this.#compactor, this.#evictor);
   }
 
-  /** The key's hash here: worked out once, however often it is looked up. */
+  /** The key's hash under this store's seed, cached in the key. */
   hash(key: Key): number {
     if (key.seed !== this.seed) {
       key.hash = this.access.hash(key.bytes, key.from, key.to);
@@ -94,12 +101,12 @@ export class PartitionStore {
     return key.hash;
   }
 
-  /** Entries, fragments and expired ones that were not removed yet included. */
+  /** The number of entries, including fragments and expired entries not yet removed. */
   get size(): number {
     return this.#entries.index.size;
   }
 
-  /** How many of them are parts of large collections: see `Flag.fragment`. */
+  /** The number of entries that are parts of large collections: see `Flag.fragment`. */
   get fragments(): number {
     return this.#entries.fragments;
   }
@@ -108,12 +115,12 @@ export class PartitionStore {
     return this.#entries.withTtl;
   }
 
-  /** No entry expires before. */
+  /** No entry expires before this time. */
   get dueAtMs(): number {
     return this.#entries.segments.dueMs;
   }
 
-  /** Those with tags, and whatever else `extension.ts` has. */
+  /** The number of entries with tags or other metadata: see `extension.ts`. */
   get sizeWithFlags(): number {
     return this.#entries.withFlags;
   }
@@ -122,7 +129,7 @@ export class PartitionStore {
     return this.#entries.invalidations;
   }
 
-  /** It has keys outside database 0. */
+  /** Whether there are keys outside database 0. */
   get hasOtherDatabases(): boolean {
     return this.#entries.databases.size > 0;
   }
@@ -145,25 +152,27 @@ export class PartitionStore {
     return keys === 0 || this.invalidations.last === 0 ? keys : countOf(this.#entries, this.access, database);
   }
 
-  /** Bytes of memory that it takes, of its {@link StoreMemory}. */
+  /** This store's share of its {@link StoreMemory}. */
   get allocatedBytes(): number {
     const { index, segments } = this.#entries;
     return index.allocatedBytes + segments.allocatedBytes + this.#evictor.allocatedBytes;
   }
 
-  /** About what a new replica of it would count against a memory limit; 0 if it is empty. */
+  /**
+   * The approximate memory that a new replica of this store would count against its limit; 0 if it is empty.
+   */
   get replicaBytes(): number {
     const { index, segments } = this.#entries;
     return this.size === 0 ? 0 : index.allocatedBytes + segments.compactedBytes;
   }
 
-  /** Bytes of its entries, each with its header; what is dead, empty or index is not in it. */
+  /** The size of all entries with their headers, excluding dead records, free space and the index. */
   get liveBytes(): number {
     const { segments } = this.#entries;
     return this.#queuedBytes + segments.liveBytes(Queue.kept) + segments.liveBytes(Queue.exempt);
   }
 
-  /** Memory that the entries take which are exempt from eviction. */
+  /** Memory used by entries that are exempt from eviction. */
   get exemptBytes(): number {
     return this.#entries.exemptions.sizeBytes;
   }
@@ -188,7 +197,7 @@ export class PartitionStore {
     return ref !== 0 && exemptions.holds(ref);
   }
 
-  /** Never an entry after its expiry, whether it was removed or not. Counts as a use of the entry. */
+  /** Never returns an expired entry, even if it hasn't been removed yet. Counts as an access. */
   get(key: Buffer, nowMs: number): PlacedEntry | undefined {
     const ref = this.access.find(this.#entries.hash(key), keySpan.of(key), nowMs);
     if (ref === 0) return undefined;
@@ -203,13 +212,16 @@ export class PartitionStore {
     return true;
   }
 
-  /** Like {@link get}, but doesn't count as a use. */
+  /** Like {@link get}, but doesn't count as an access. */
   peek(key: Buffer, nowMs: number): PlacedEntry | undefined {
     const ref = this.access.find(this.#entries.hash(key), keySpan.of(key), nowMs);
     return ref === 0 ? undefined : this.access.entry(ref);
   }
 
-  /** Bytes of the value, with its extension; of one that is compressed, what it was before. 0 if there is none. Doesn't count as a use. */
+  /**
+   * The value's uncompressed size, including its extension; 0 if the key is missing. Doesn't count as an
+   * access.
+   */
   valueLength(key: Buffer, nowMs: number): number {
     const ref = this.access.refOf(this.#entries.hash(key), keySpan.of(key));
     if (ref === 0 || this.access.isOver(ref, nowMs)) return 0;
@@ -221,7 +233,10 @@ export class PartitionStore {
     return Math.max(length, extension.length + decodeExtension(extension).plainBytes);
   }
 
-  /** What the entry takes: bytes of its value and of its record; how often it was used lately, 0 to 3; and its {@link typeOf type}. */
+  /**
+   * The sizes of the entry's value and record, its recent access frequency (0 to 3), and its
+   * {@link typeOf type}.
+   */
   inspect(key: Buffer, nowMs: number): Inspected | undefined {
     const ref = this.access.find(this.#entries.hash(key), keySpan.of(key), nowMs);
     if (ref === 0) return undefined;
@@ -237,15 +252,16 @@ export class PartitionStore {
   }
 
   /**
-   * Copies the bytes. `expiresAtMs`: milliseconds since 1970, 0 for never. Throws a RangeError, and changes nothing, if key and
-   * value take more than some 16,000 segments: a gigabyte, and 16 million bytes if a segment has 1,024.
+   * Copies the bytes. `expiresAtMs` is in milliseconds since 1970, or 0 for never. Throws a RangeError and
+   * changes nothing if the key and value need more than about 16,000 segments: 1 GB by default, or 16 MB with
+   * 1 KiB segments.
    */
   set(key: Buffer, value: Uint8Array, expiresAtMs: number, version = 0, flags = 0): void {
     const hash = this.#entries.hash(key);
     this.#store(hash, this.access.refOf(hash, keySpan.of(key)), key, value, expiresAtMs, version, flags);
   }
 
-  /** Whether it was stored. */
+  /** Returns whether the value was stored. */
   setIf(
     condition: SetCondition,
     key: Buffer,
@@ -278,7 +294,10 @@ export class PartitionStore {
     return wasAlive;
   }
 
-  /** Removes an entry, whatever its state, and moves no other: so it may be called while others are evicted or swept. Whether there was one. */
+  /**
+   * Removes an entry in any state, and returns whether it existed. It moves no other entry, so it is safe
+   * during eviction or a sweep.
+   */
   drop(key: Key): boolean {
     const hash = this.hash(key);
     const ref = this.access.refOf(hash, key);
@@ -286,7 +305,7 @@ export class PartitionStore {
     return ref !== 0;
   }
 
-  /** Gives the entry another expiry; whether there was one. */
+  /** Changes the entry's expiry, and returns whether it existed. */
   touch(key: Buffer, expiresAtMs: number, nowMs: number, version = 0): boolean {
     const hash = this.#entries.hash(key);
     const ref = this.access.refOf(hash, keySpan.of(key));
@@ -295,7 +314,8 @@ export class PartitionStore {
     const bytes = segments.bytesOf(ref);
     const at = segments.placeOf(ref);
     if (((bytes[at]! & Mark.expires) !== 0) !== (expiresAtMs !== 0)) {
-      // Views of what is there stay valid until its record is dead, which is after the new one was written.
+      // The view of the old value stays valid, because its record is killed only after the new one is
+      // written.
       this.#store(hash, ref, key, segments.valueOf(ref), expiresAtMs, version, flagsAt(bytes, at));
       return true;
     }
@@ -309,8 +329,8 @@ export class PartitionStore {
   }
 
   /**
-   * Adds to a decimal number of 64 bits, signed; none is 0. The entry keeps its expiry. Returns the sum; changes nothing if the
-   * value isn't such a number, or the sum is none.
+   * Increments a signed 64-bit decimal integer and returns the sum. A missing key counts as 0, and the expiry
+   * is kept. Changes nothing if the value isn't such an integer or the sum overflows.
    */
   add(key: Buffer, delta: bigint, nowMs: number, version = 0): bigint | "not-an-integer" | "out-of-range" {
     const hash = this.#entries.hash(key);
@@ -324,8 +344,8 @@ export class PartitionStore {
   }
 
   /**
-   * Puts `bytes` in place of `removed` bytes of the value of an entry that there is, from byte `place` on. The entry keeps its expiry, which isn't looked at.
-   * Returns the length of the value in bytes.
+   * Replaces `removed` bytes at offset `place` of an existing entry's value with `bytes`. The expiry is
+   * neither checked nor changed. Returns the value's new length.
    */
   patch(key: Buffer, place: number, removed: number, bytes: Uint8Array, version = 0): number {
     const hash = this.#entries.hash(key);
@@ -334,9 +354,9 @@ export class PartitionStore {
   }
 
   /**
-   * Removes entries that have expired, and calls `expired` with the key of each (a view, valid during the call). Only segments in
-   * which something is due are looked at. Returns how many records it has looked at, up to `limit` and a segment's; 0 if nothing is
-   * due. An entry is due at the latest a quarter of a second after its expiry.
+   * Removes expired entries, calling `expired` with each key (a view, valid during the call). Only segments
+   * with entries due are scanned. Returns the number of records visited: at most `limit` plus one segment's,
+   * and 0 if nothing is due. An entry is due at most 250 ms after it expires.
    */
   sweep(nowMs: number, limit: number, expired: (key: Buffer) => void): number {
     const looked = this.#sweeper.step(nowMs, limit, expired);
@@ -345,8 +365,8 @@ export class PartitionStore {
   }
 
   /**
-   * Looks at up to `limit` of the oldest entries and removes those that are worth least, and calls `evicted` with the key of each (a
-   * view, valid during the call). Returns how many it has looked at; 0 if there are none.
+   * Visits up to `limit` of the oldest entries and evicts the least valuable, calling `evicted` with each key
+   * (a view, valid during the call). Returns the number visited; 0 if there are none.
    */
   evict(
     limit: number,
@@ -357,16 +377,22 @@ export class PartitionStore {
     return this.#evictor.step(limit, nowMs, evicted, isPinned);
   }
 
-  /** Takes memory back from what is dead; looks at up to `limit` records. Writes do it too, as far as they cause it. */
+  /**
+   * Reclaims the memory of dead records, visiting up to `limit` records. Writes also compact, in proportion
+   * to the dead records that they create.
+   */
   compact(limit: number): number {
     return this.#compactor.step(limit);
   }
 
   /**
-   * Calls `visit` with about `limit` entries from the cursor on (0: the first), expired ones and fragments left out, and returns the cursor to go
-   * on with; {@link cursorEnd} at the end. Key and value are views, valid during the call; once it returns false, the scan ends as soon
-   * as a cursor can name the next entry. An entry that is there throughout comes exactly once, whatever changes meanwhile, also if it
-   * goes on in another store with the same seed. `database`: only its entries; absent: all.
+   * Calls `visit` with about `limit` entries starting at the cursor (0 to start), skipping expired entries
+   * and fragments. Returns the next cursor, or {@link cursorEnd} at the end. Keys and values are views, valid
+   * during the call. If `visit` returns false, the scan stops before the next distinct hash. `database`
+   * restricts it to one database.
+   *
+   * An entry that exists throughout the scan is visited exactly once, despite concurrent changes, even if the
+   * scan continues in another store with the same seed.
    */
   scan(
     cursor: number,
@@ -388,7 +414,7 @@ export class PartitionStore {
     return next;
   }
 
-  /** As {@link scan}, also of what has expired, but calls `visit` with the keys of those only that a write after `version` has stored. */
+  /** Like {@link scan}, but visits only the keys written after LSN `version`, including expired ones. */
   changedAfter(version: number, cursor: number, limit: number, visit: (key: Buffer) => void): number {
     const { index, segments } = this.#entries;
     const found = { hash: [], ref: [] as number[] };
@@ -397,7 +423,7 @@ export class PartitionStore {
     return next;
   }
 
-  /** As {@link scan}, but calls `visit` with the keys of those only that an invalidation has made something of. */
+  /** Like {@link scan}, but visits only the keys affected by an invalidation. */
   invalidated(cursor: number, limit: number, visit: (key: Buffer, verdict: Verdict) => void): number {
     const { index, segments } = this.#entries;
     const found = { hash: [], ref: [] as number[] };
@@ -410,8 +436,9 @@ export class PartitionStore {
   }
 
   /**
-   * Records of about `sizeBytes`, and at least one, from the cursor on, in the form of a segment; expired ones too. A large entry
-   * comes alone. For {@link apply}; the cursor is as in {@link scan}. `space`: where to write it, of exactly that size.
+   * Exports about `sizeBytes` of records (at least one) in segment format, for {@link apply}. Expired entries
+   * are included, and an oversized entry gets an image to itself. The cursor works as in {@link scan}.
+   * `space` must return a buffer of exactly the requested size.
    */
   image(
     cursor: number,
@@ -421,31 +448,36 @@ export class PartitionStore {
     return imageOf(this.#entries, cursor, sizeBytes, space);
   }
 
-  /** Stores the entries of an image, in place of those with the same keys. Throws a RangeError if it isn't one. */
+  /**
+   * Stores the entries of an image, overwriting existing keys. Throws a RangeError if the image is malformed.
+   */
   apply(image: Buffer): void {
     applyImage(this.#entries, image, (key, value, expiresAtMs, version, flags) => {
       this.set(key, value, expiresAtMs, version, flags);
     });
   }
 
-  /** A number that two stores share if they hold the same, however they came to it; else by chance only, 1 in 2^32. */
+  /**
+   * A checksum of the content that doesn't depend on how it was written. Different contents collide with
+   * probability 1 in 2^32.
+   */
   digest(): number {
     return digestOf(this.#entries, this.access);
   }
 
-  /** So many entries are about to come, into a store without any: it gets ready for them. */
+  /** Preallocates the index of an empty store for this many entries. */
   reserve(entries: number): void {
     const { memory, index } = this.#entries;
     if (entries > 0) index.reserve(Math.min(entries, memory.limitBytes / entryBytesMin));
   }
 
-  /** Removes everything and gives all memory back at once. */
+  /** Removes all entries and frees all memory immediately. */
   clear(): void {
     this.#entries.clear();
     this.#evictor.clear();
   }
 
-  /** `ref`: of the key's record before, which the index has found last; 0 if there was none. */
+  /** `ref` is the key's existing record, or 0. It must come from the index's most recent lookup. */
   #store(
     hash: number,
     ref: number,

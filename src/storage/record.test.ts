@@ -25,7 +25,7 @@ const expiryMax = 8.64e15;
 const keyLengthMax = 65_536;
 const valueLengthMax = 16 * 1024 * 1024;
 
-/** Any number up to `max`, its bounds and those of the bytes that it is made of more often than chance would have it. */
+/** A number up to `max`, biased towards the bounds and byte boundaries. */
 function upTo(max: number): fc.Arbitrary<number> {
   const edges = [8, 16, 24, 31, 32, 40, 47, 48].flatMap((bits) => [2 ** bits - 1, 2 ** bits, 2 ** bits + 1]);
   return fc.oneof(fc.constantFrom(0, 1, max - 1, max, ...edges.filter((edge) => edge <= max)), fc.nat(max));

@@ -1,34 +1,40 @@
 /**
- * How an entry lies in a segment and in an image. Integers are little-endian; a record begins at a multiple of 4 bytes.
+ * The layout of an entry in a segment or image. Integers are little-endian, and records are aligned to 4
+ * bytes.
  *
- * u8 marks; then, short: u8 key length, u16 value length; or, long: 3 bytes 0, u32 key length, u32 value length; u48 version;
- * if it expires: u56 milliseconds since 1970; if it has flags: u32; key; value; up to 3 bytes of padding. Of a large entry, in
- * place of key and value: u32 how many segments of its own hold them, and the u32 number of each.
+ * - u8 marks
+ * - short form: u8 key length, u16 value length; long form: 3 zero bytes, u32 key length, u32 value length
+ * - u48 version
+ * - if it expires: u56 milliseconds since 1970
+ * - if it has flags: u32 flags
+ * - the key and the value; for a large entry, instead, the u32 count of the segments that hold them and each
+ *   one's u32 number
+ * - up to 3 bytes of padding
  */
 import { Flag } from "./extension.ts";
 
 export const Mark = {
-  /** How often it was asked for lately, 0 to 3. */
+  /** The recent access count, from 0 to 3. */
   frequency: 0b11,
   long: 0b100,
   expires: 0b1000,
   flags: 0b1_0000,
-  /** It was deleted, replaced or moved. */
+  /** The record was deleted, replaced or moved. */
   dead: 0b10_0000,
   /** Key and value are in segments of their own. */
   own: 0b100_0000,
-  /** It is a fragment, whose value grows often: its record has room behind it. */
+  /** The record has spare room at its end, because it is a fragment, whose value often grows. */
   roomy: 0b1000_0000,
 } as const;
 
 export const versionMax = 2 ** 48 - 1;
 
-/** The size of a roomy record is a multiple of it. */
+/** A roomy record's size is rounded up to a multiple of this. */
 const roomBytes = 256;
 const shortKeyMax = 0xff;
 const shortValueMax = 0xffff;
 
-/** A record's marks but for its frequency: two with the same marks and lengths have the same layout. */
+/** A record's marks, without the frequency. Records with equal marks and lengths have the same layout. */
 export function marksOf(keyLength: number, valueLength: number, expiresAtMs: number, flags: number): number {
   return (
     (keyLength > shortKeyMax || valueLength > shortValueMax ? Mark.long : 0) |
@@ -45,7 +51,7 @@ export function headerBytesOf(marks: number): number {
 
 export function recordBytesOf(marks: number, keyLength: number, valueLength: number): number {
   const sizeBytes = headerBytesOf(marks) + keyLength + valueLength;
-  // One that only names its segments doesn't grow.
+  // A record that only lists its segments needs no room to grow.
   const isRoomy = (marks & (Mark.roomy | Mark.own)) === Mark.roomy;
   return isRoomy ? (sizeBytes + roomBytes - 1) & -roomBytes : (sizeBytes + 3) & ~3;
 }
@@ -64,7 +70,7 @@ export function recordBytesAt(bytes: Uint8Array, at: number): number {
   return recordBytesOf(marks, 4, ownSegmentsAt(bytes, at) * 4);
 }
 
-/** How many segments of its own the large entry has; {@link ownSegmentAt} are their numbers. */
+/** The number of segments that hold a large entry. {@link ownSegmentAt} returns their numbers. */
 export function ownSegmentsAt(bytes: Uint8Array, at: number): number {
   return uint32At(bytes, at + headerBytesOf(bytes[at]!));
 }

@@ -1,7 +1,8 @@
 /**
- * The records of one store: append-only segments in two queues, each in the order of age, and apart from them those that are never evicted by themselves. What is replaced, deleted or moved is
- * marked dead where it lies, and a segment whose records are all dead is given back at once. (Segcache: Yang, Yue and Vinayak,
- * NSDI'21; the two queues are those of S3-FIFO: Yang et al., SOSP'23.)
+ * Log-structured storage for a store's records (Segcache: Yang, Yue and Vinayak, NSDI'21). Append-only
+ * segments form the two age-ordered queues of S3-FIFO (Yang et al., SOSP'23), plus separate queues for
+ * records that the evictor skips. A replaced, deleted or moved record is marked dead in place, and a fully
+ * dead segment is freed immediately.
  */
 import { blockBytes, blockBytesMax, blockObjectBytes, type StoreMemory } from "./memory.ts";
 import {
@@ -21,16 +22,19 @@ import {
 } from "./record.ts";
 import { copyBytes, equalBytes, Span, spanOf } from "./span.ts";
 
-/** Where a segment belongs; in `kept` are fragments and pinned entries, in `exempt` those of `exemptions.ts`, in `own` a part of one large entry, whose record names it. */
+/**
+ * The queue that a segment belongs to. `kept` holds fragments and pinned entries, and `exempt` those of
+ * `exemptions.ts`. An `own` segment holds part of one large entry, whose record refers to it.
+ */
 export const Queue = { small: 0, main: 1, kept: 2, exempt: 3, own: 4, free: 5 } as const;
 export type Queue = (typeof Queue)[keyof typeof Queue];
 export type LogQueue = Exclude<Queue, typeof Queue.own | typeof Queue.free>;
 
-/** A reference to a record is its segment's number and, in the lowest 14 bits, its place in units of 4 bytes. */
+/** A record reference is its segment's number and, in the lowest 14 bits, its offset in units of 4 bytes. */
 const placeBits = 14;
 const placeMask = 2 ** placeBits - 1;
 const numberMax = 2 ** (32 - placeBits) - 1;
-/** Of one entry: their numbers, and a header, must fit in a segment. */
+/** The limit per entry: the segment numbers and a header must fit in one segment. */
 const ownSegmentsMax = 16_000;
 
 export interface Segment {
@@ -39,9 +43,9 @@ export interface Segment {
   queue: Queue;
   usedBytes: number;
   deadBytes: number;
-  /** When the first of its entries expires, or earlier; Infinity: none does. */
+  /** A lower bound on the earliest expiry in the segment; Infinity if no entry expires. */
   dueMs: number;
-  /** The next younger one in its queue, and the next older one. */
+  /** The younger and older neighbours in the queue. */
   next: Segment | undefined;
   previous: Segment | undefined;
 }
@@ -60,34 +64,35 @@ export class Segments {
   readonly sizeBytesMax: number;
   /** By number; 0 is no segment. */
   readonly #segments: (Segment | undefined)[] = [undefined];
-  /** Lookups address a segment within its piece of memory: the few pieces' objects stay in the CPU cache. */
+  /**
+   * Lookups address a segment through its memory chunk, because the few chunk objects stay in the CPU cache.
+   */
   readonly #bytes: Buffer[] = [noBytes];
   readonly #offsets: number[] = [0];
   readonly #spare: number[] = [];
   readonly #lists: readonly [List, List, List, List] = [newList(), newList(), newList(), newList()];
   #allocatedBytes = 0;
-  /** No entry expires before. */
+  /** No entry expires before this time. */
   dueMs: number = Number.POSITIVE_INFINITY;
 
-  /** `sizeBytesMax`: of one segment; one of {@link blockBytes}. */
+  /** `sizeBytesMax` is the largest segment size, one of {@link blockBytes}. */
   constructor(memory: StoreMemory, sizeBytesMax: number = blockBytesMax) {
     this.#memory = memory;
     this.sizeBytesMax = sizeBytesMax;
   }
 
-  /** Bytes of memory that segments take. */
   get allocatedBytes(): number {
     return this.#allocatedBytes;
   }
 
-  /** What the segments count against the memory limit, without their dead records. */
+  /** The segments' cost against the memory limit, excluding dead records. */
   get compactedBytes(): number {
     const deadBytes = this.#lists.reduce((sum, list) => sum + list.deadBytes, 0);
     const blocks = this.#segments.length - 1 - this.#spare.length;
     return this.#allocatedBytes - deadBytes + blocks * blockObjectBytes;
   }
 
-  /** Bytes of records that aren't dead, and of what they have in segments of their own. */
+  /** The size of the queue's live records, including the segments of large entries. */
   liveBytes(queue: LogQueue): number {
     const { usedBytes, deadBytes, ownBytes } = this.#lists[queue];
     return usedBytes - deadBytes + ownBytes;
@@ -97,7 +102,7 @@ export class Segments {
     return this.#lists[queue];
   }
 
-  /** All that are in use, in no order. */
+  /** All segments in use, in no particular order. */
   *all(): Generator<Segment> {
     for (const segment of this.#segments) if (segment !== undefined) yield segment;
   }
@@ -112,7 +117,7 @@ export class Segments {
     return this.#segments.length;
   }
 
-  /** As a signed 32-bit integer; never 0. */
+  /** Builds a record reference: a signed 32-bit integer that is never 0. */
   refAt(number: number, at: number): number {
     return (number << placeBits) | (at >>> 2);
   }
@@ -121,7 +126,7 @@ export class Segments {
     return this.#bytes[ref >>> placeBits]!;
   }
 
-  /** Within {@link bytesOf}, not within the segment's own `bytes`. */
+  /** The record's offset within {@link bytesOf}, not within the segment's own `bytes`. */
   placeOf(ref: number): number {
     return this.#offsets[ref >>> placeBits]! + placeInSegment(ref);
   }
@@ -140,7 +145,7 @@ export class Segments {
     return equalBytes(bytes, at + headerBytesOf(marks), key);
   }
 
-  /** A view, or of a large entry a copy. */
+  /** Returns a view, or a copy for a large entry. */
   keyOf(ref: number): Buffer {
     const bytes = this.bytesOf(ref);
     const at = this.placeOf(ref);
@@ -151,12 +156,12 @@ export class Segments {
     return bytes.subarray(from, from + length);
   }
 
-  /** Its first `length` bytes, or all: a view, or of a large entry a copy. */
+  /** The value or its first `length` bytes. Returns a view, or a copy for a large entry. */
   valueOf(ref: number, length: number = valueLengthAt(this.bytesOf(ref), this.placeOf(ref))): Buffer {
     return this.partOf(ref, 0, length);
   }
 
-  /** The same of its bytes from `first` up to, but without, `end`. */
+  /** Like {@link valueOf}, for bytes `[first, end)`. */
   partOf(ref: number, first: number, end: number): Buffer {
     const bytes = this.bytesOf(ref);
     const at = this.placeOf(ref);
@@ -254,12 +259,15 @@ export class Segments {
     return this.refAt(segment.number, to);
   }
 
-  /** Whether an entry of so many bytes of key and value gets segments of its own. */
+  /** Whether an entry whose key and value total `contentBytes` gets its own segments. */
   isLarge(contentBytes: number): boolean {
     return contentBytes > this.sizeBytesMax >> 3;
   }
 
-  /** Copies the record to another queue, or into `target`, if it has room there; the old one is dead. */
+  /**
+   * Copies the record to the end of `queue`, or into `target`, which must have room. Marks the old record
+   * dead.
+   */
   move(ref: number, queue: LogQueue, frequency: number, target?: Segment): number {
     const from = this.segmentOf(ref);
     const at = placeInSegment(ref);
@@ -279,13 +287,13 @@ export class Segments {
     return this.refAt(to.number, place);
   }
 
-  /** An entry in this segment expires then. */
+  /** Records that an entry in this segment expires at `expiresAtMs`. */
   due(segment: Segment, expiresAtMs: number): void {
     if (expiresAtMs < segment.dueMs) segment.dueMs = expiresAtMs;
     if (expiresAtMs < this.dueMs) this.dueMs = expiresAtMs;
   }
 
-  /** The record's entry is no more, or is elsewhere. */
+  /** Marks a deleted or replaced record dead, and frees its own segments. */
   kill(ref: number): void {
     const segment = this.segmentOf(ref);
     const at = placeInSegment(ref);
@@ -298,7 +306,7 @@ export class Segments {
     this.#die(segment, at, recordBytesAt(bytes, at));
   }
 
-  /** Takes an image over as a segment, the youngest of the queue. None of its records is large. */
+  /** Copies an image into a new youngest segment of the queue. None of its records may be large. */
   adopt(queue: LogQueue, image: Buffer): Segment {
     const segment = this.#allocate(image.length, queue);
     segment.bytes.set(image, 0);
@@ -307,7 +315,7 @@ export class Segments {
     return segment;
   }
 
-  /** A segment of at least so many bytes, just before that one in its queue. */
+  /** Inserts a new segment of at least `sizeBytes` just before `segment` in its queue. */
   openBefore(segment: Segment, sizeBytes: number): Segment {
     const opened = this.#allocate(sizeBytes, segment.queue);
     const list = this.#lists[segment.queue as LogQueue];
@@ -319,13 +327,13 @@ export class Segments {
     return opened;
   }
 
-  /** Of the next segment: at most an eighth of what the queue has, so that little of it is empty. */
+  /** The size of the next segment: at most an eighth of the queue, so that little space is unused. */
   sizeBytesFor(queue: LogQueue): number {
     const most = Math.min(this.#lists[queue].usedBytes / 8, this.sizeBytesMax);
     return blockBytes.findLast((one) => one <= most) ?? blockBytes[0];
   }
 
-  /** Gives all memory back. */
+  /** Frees all segments. */
   clear(): void {
     for (const segment of this.#segments) {
       if (segment === undefined) continue;
@@ -341,7 +349,7 @@ export class Segments {
     this.dueMs = Number.POSITIVE_INFINITY;
   }
 
-  /** So many bytes at the end of the queue's youngest segment. */
+  /** Reserves space at the end of the queue's youngest segment, opening a new one if necessary. */
   #reserve(queue: LogQueue, sizeBytes: number): Segment {
     const list = this.#lists[queue];
     let segment = list.youngest;
@@ -381,11 +389,15 @@ export class Segments {
     this.#free(segment);
   }
 
-  /** Key and value, one after the other, in as few segments as waste less than the smallest of them. `kept`: segments that the entry has already. */
+  /**
+   * Writes a large entry's key and value to as few segments as possible while wasting less than the smallest
+   * block. `kept` is the number of segments that the entry already has.
+   */
   #writeOwn(key: Span, value: Span, kept = 0): number[] {
     const numbers: number[] = [];
     const contentBytes = key.length + value.length;
-    // Before anything is taken. Beside the largest segments there are at most three of each other size, and a rest.
+    // Check before allocating. Apart from the largest segments, there are at most three of each smaller size,
+    // plus a remainder.
     const count = Math.ceil(contentBytes / this.sizeBytesMax) + 9;
     if (kept + count > ownSegmentsMax || this.#segments.length - this.#spare.length + count > numberMax) {
       throw new RangeError(`an entry of ${contentBytes} bytes exceeds the segment limit`);

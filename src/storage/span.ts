@@ -1,11 +1,11 @@
 /**
- * Bytes that lie within others. A view of them is an object that costs more than a look-up does; a span is made once and names one
- * place after the other.
+ * A span is a reusable reference to a range of a buffer. Creating a Buffer view costs more than a lookup,
+ * whereas a span is created once and then repointed.
  */
 
 import type { HashSeed } from "./hash.ts";
 
-/** What is copied and compared byte by byte: for less, a call of a built-in, and the view that it takes, costs more. */
+/** Up to these sizes, a loop is faster than calling a built-in and creating the view that it needs. */
 const loopCopyBytesMax = 40;
 const loopCompareBytesMax = 160;
 
@@ -16,10 +16,10 @@ export class Span {
   bytes: Uint8Array = noBytes;
   from = 0;
   to = 0;
-  /** The bytes were made for this span alone: whoever is given it may keep them, and free them by `freeBuffer`. */
+  /** The span owns its buffer, so the receiver may keep it, or free it with `freeBuffer`. */
   isOwn = false;
 
-  /** From now on it names these. */
+  /** Repoints the span. */
   of(bytes: Uint8Array, from = 0, to: number = bytes.length): this {
     // Storing a young buffer in a reused span costs a write barrier.
     if (this.bytes !== bytes) this.bytes = bytes;
@@ -33,14 +33,14 @@ export class Span {
     return this.to - this.from;
   }
 
-  /** All of them as a view. */
+  /** The bytes as a Buffer view. */
   get buffer(): Buffer {
     const { bytes, from, to } = this;
     if (Buffer.isBuffer(bytes) && from === 0 && to === bytes.length) return bytes;
     return Buffer.from(bytes.buffer, bytes.byteOffset + from, to - from);
   }
 
-  /** What they say in UTF-8. */
+  /** The bytes decoded as UTF-8. */
   get text(): string {
     const { bytes, from, to } = this;
     return Buffer.isBuffer(bytes) ? bytes.toString("utf8", from, to) : this.buffer.toString("utf8");
@@ -52,7 +52,7 @@ export class Span {
     return Buffer.isBuffer(bytes) ? bytes.toString("latin1", from, to) : this.buffer.toString("latin1");
   }
 
-  /** A view of the bytes `[from, to)`, counted from the span's first. */
+  /** A view of bytes `[from, to)`, relative to the start of the span. */
   view(from: number, to: number): Uint8Array {
     return this.bytes.subarray(this.from + from, Math.min(this.from + to, this.to));
   }
@@ -62,12 +62,12 @@ export function spanOf(bytes: Uint8Array): Span {
   return new Span().of(bytes);
 }
 
-/** A key, with its hash in the store in which it was looked up last. */
+/** A key that caches its hash for the store in which it was last looked up. */
 export class Key extends Span {
   hash = 0;
-  /** Of that store; undefined: it wasn't looked up yet. */
+  /** The seed used for `hash`; undefined before the first lookup. */
   seed: HashSeed | undefined;
-  /** Its record, for as long as an index has this `generation`: see `Access.locate`. */
+  /** The cached record reference, valid while the index has this `generation`: see `Access.locate`. */
   ref = 0;
   generation = 0;
 
@@ -89,7 +89,9 @@ const slabBytes = 8 * 1024;
 let slab = Buffer.alloc(0);
 let slabUsedBytes = 0;
 
-/** Makes the span name new bytes. Unlike `Buffer.allocUnsafe`, it creates no view for a few. */
+/**
+ * Points the span at newly allocated bytes. Unlike `Buffer.allocUnsafe`, it creates no view for small sizes.
+ */
 export function allocate<S extends Span>(span: S, sizeBytes: number): S {
   if (sizeBytes > slabBytes / 2) return span.of(Buffer.allocUnsafeSlow(sizeBytes));
   if (slabUsedBytes + sizeBytes > slab.length) {
@@ -122,7 +124,10 @@ export function copyBytes(from: Uint8Array, start: number, end: number, to: Uint
   for (; i < end; i++, o++) to[o] = from[i]!;
 }
 
-/** Writes the text's UTF-8 to `to`, from `at` on, and returns where it ends: there must be room for three bytes for each of its `length`. */
+/**
+ * Writes the text as UTF-8 at offset `at`, and returns the end offset. There must be room for `3 *
+ * text.length` bytes.
+ */
 export function writeText(text: string, to: Buffer, at: number): number {
   const { length } = text;
   if (length > loopCopyBytesMax) return at + to.write(text, at);
@@ -134,7 +139,7 @@ export function writeText(text: string, to: Buffer, at: number): number {
   return at + length;
 }
 
-/** Whether `bytes` has those of the span, from `at` on. */
+/** Whether `bytes` matches the span at offset `at`. */
 export function equalBytes(bytes: Buffer, at: number, span: Span): boolean {
   const { bytes: other, from, to } = span;
   if (to - from > loopCompareBytesMax) return bytes.compare(other, from, to, at, at + to - from) === 0;

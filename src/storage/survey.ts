@@ -1,4 +1,4 @@
-/** What can be said of a store only by looking at all of its entries. */
+/** Store statistics that require visiting every entry. */
 import { crc32 } from "node:zlib";
 import type { Access } from "./access.ts";
 import type { Entries } from "./entries.ts";
@@ -17,7 +17,7 @@ function* refsOf({ index }: Entries): Generator<number, void> {
   }
 }
 
-/** How many the database has beside fragments and those that an invalidation has ended. */
+/** Counts the database's entries, excluding fragments and entries removed by an invalidation. */
 export function countOf(entries: Entries, access: Access, database: number): number {
   let count = 0;
   for (const ref of refsOf(entries)) {

@@ -1,9 +1,11 @@
-/** Removes what has expired, segment by segment, and looks only at segments in which something is due. */
+/**
+ * Active expiry: removes expired entries segment by segment, scanning only segments that have entries due.
+ */
 import type { Entries } from "./entries.ts";
 import { expiresAtMsAt, Mark, recordBytesAt } from "./record.ts";
 import { Queue, type Segment } from "./segments.ts";
 
-/** After its first expiry a segment is looked at at most this often: several of its entries are due then. */
+/** The minimum interval between sweeps of a segment, so that each sweep removes several entries. */
 export const sweepSlackMs = 250;
 
 export class Sweeper {

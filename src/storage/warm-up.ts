@@ -1,16 +1,16 @@
 /**
- * Asks for the memory that look-ups of many keys will need, before they are made. A look-up of a large store waits several times for
- * memory, each time to learn where to look next. Here one step is made for all keys before the next one: the processor asks for all
- * of a step at once and waits once, so that each key's part of the wait is a fraction of what it would be alone.
+ * Memory prefetching for a batch of lookups. A lookup in a large store takes several dependent cache misses.
+ * Here each step is done for all keys before the next, so the CPU overlaps their misses and each key pays
+ * only a fraction of the latency.
  */
 import type { Access } from "./access.ts";
 import { candidateIn, homeOf, type Page } from "./key-index.ts";
 
-/** Memory is loaded in lines of so many bytes; of a record the first few are asked for. */
+/** The CPU cache line size. The first few lines of each record are prefetched. */
 const lineBytes = 64;
 
 export class WarmUp {
-  /** Made of what was read: means nothing, but that it was read. */
+  /** Consumes the values read, so that the compiler can't eliminate the reads. */
   sum = 0;
   #count = 0;
   readonly #accesses: Access[] = [];
@@ -21,23 +21,23 @@ export class WarmUp {
   readonly #refs: Int32Array;
   readonly #bytes: Buffer[] = [];
 
-  /** For up to so many keys at a time. */
+  /** `keysMax` is the largest batch size. */
   constructor(keysMax: number) {
     this.#hashes = new Int32Array(keysMax);
     this.#homes = new Int32Array(keysMax);
     this.#refs = new Int32Array(keysMax);
   }
 
-  /** A key of that hash will be looked up in that store. */
+  /** Adds an upcoming lookup to the batch. */
   add(access: Access, hash: number): void {
     const i = this.#count++;
     this.#accesses[i] = access;
     this.#hashes[i] = hash;
   }
 
-  /** Reads for all keys that were added, and forgets them. */
+  /** Prefetches for all added keys, and resets the batch. */
   run(): void {
-    // One alone waits just as long when it is looked up.
+    // A single key gains nothing from prefetching.
     if (this.#count > 1) {
       this.#readSlots();
       this.#readRecords();
