@@ -1,6 +1,7 @@
 /**
- * Has passwords checked, a few at the same time: each takes a thread for a tenth of a second, and disks need some, too. The first attempts of
- * addresses come before the second ones, and so on. So whoever guesses from many addresses keeps nobody out who comes from another one with the right password.
+ * Limits concurrent password checks: each occupies a pool thread for about 100 ms, and disk I/O needs threads
+ * too. Every address's first attempt runs before any second attempt, and so on. An attacker who guesses from
+ * many addresses therefore can't lock out a client with the right password at another address.
  */
 import { RingcacheError } from "../base/errors.ts";
 import type { Attempt } from "./failures.ts";
@@ -10,7 +11,7 @@ const waitingMax = 100;
 
 interface Asker {
   readonly attempt: Pick<Attempt, "nth">;
-  /** Nobody waits for the answer any more. */
+  /** Whether the client has disconnected. */
   isGone(): boolean;
 }
 
@@ -23,17 +24,17 @@ export class Checks {
   #underWay = 0;
   #waiting: Waiting[] = [];
 
-  /** Throws what `check` throws, OVERLOADED, and CLOSED if the asker has gone. */
+  /** Throws the errors of `check`, OVERLOADED, or CLOSED if the client has disconnected. */
   async run(asker: Asker, check: () => Promise<boolean>): Promise<boolean> {
     if (this.#underWay >= checksMax) {
       await new Promise<void>((next, refused) => this.#wait({ ...asker, next, refused }));
     } else this.#underWay++;
     try {
-      // Who guesses may not wait for the answers, and is to keep nobody else from theirs.
+      // An attacker may disconnect without waiting, and those checks must not delay other clients.
       if (asker.isGone()) throw gone();
       return await check();
     } finally {
-      // Whoever comes next takes the place over.
+      // Hand the slot to the next waiter.
       const next = this.#inOrder().shift();
       if (next === undefined) this.#underWay--;
       else next.next();
@@ -47,7 +48,7 @@ export class Checks {
     this.#waiting.pop()!.refused(new RingcacheError("OVERLOADED", error));
   }
 
-  /** Those who still wait. */
+  /** Rejects disconnected waiters, and returns the rest in priority order. */
   #inOrder(): Waiting[] {
     for (const one of this.#waiting) if (one.isGone()) one.refused(gone());
     this.#waiting = this.#waiting.filter((one) => !one.isGone());

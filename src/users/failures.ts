@@ -1,7 +1,8 @@
 /**
- * Slows down whoever guesses passwords. Of an address a few attempts are looked at side by side, fewer with each that has failed, and in the end one at a time, a second after the
- * last failure. So many at once gain nothing, and who gives the right password waits for others of the same address, but isn't taken for one who guesses. Of those who wait
- * for too long, the ones go first who try a name that others try, too.
+ * Throttles password guessing per address. A few attempts are checked concurrently, one fewer after each
+ * failure, and finally one at a time, a second after the last failure. Parallel guessing therefore gains
+ * nothing. A client with the right password queues behind others at its address, but doesn't count as a
+ * failure. When the queue overflows, repeated attempts for the same user name are rejected first.
  */
 import { isIPv6 } from "node:net";
 import { RingcacheError } from "../base/errors.ts";
@@ -9,19 +10,19 @@ import type { Runtime } from "../base/runtime.ts";
 
 const freeFailures = 5;
 const pauseMs = 1_000;
-/** So long after its last failure an address begins anew. */
+/** An address's failure count resets this long after its last failure. */
 const forgottenMs = 60_000;
-/** Attempts of one address that wait for others; and while each takes a second. */
+/** Limits on queued attempts per address: normally, and while it is throttled to one per second. */
 const waitingMax = 1_000;
 const slowedMax = 10;
 const addressesMax = 10_000;
 
 interface Attempts {
-  /** In the last minute. */
+  /** Reset after a minute without failures. */
   failures: number;
-  /** 0: never, as far as is known. */
+  /** 0 if no failure is known. */
   failedAtMs: number;
-  /** Since a password was right. */
+  /** Attempts since the last correct password. */
   tries: number;
   underWay: number;
   waiting: Waiting[];
@@ -33,11 +34,11 @@ interface Waiting {
   refused(error: RingcacheError): void;
 }
 
-/** One that may be looked at now. */
+/** An attempt whose password may be checked now. */
 export interface Attempt {
-  /** It is the address's first since a password was right, or its second, and so on. */
+  /** Its ordinal among the address's attempts since the last correct password, starting at 1. */
   readonly nth: number;
-  /** `isRight` undefined: its password wasn't looked at. */
+  /** `isRight` is undefined if the password wasn't checked. */
   ended(isRight: boolean | undefined): void;
 }
 
@@ -50,12 +51,12 @@ export class Failures {
     this.#runtime = runtime;
   }
 
-  /** Resolves when it is the turn of that attempt. Throws TOO_MANY_FAILURES. */
+  /** Resolves when the attempt may proceed. Throws TOO_MANY_FAILURES. */
   async attempt(address: string, name: string): Promise<Attempt> {
     const attempts = this.#attemptsOf(networkOf(address));
     const nth = ++attempts.tries;
     if (attempts.underWay >= atOnce(attempts)) {
-      // Whoever ends hands its place on.
+      // A finishing attempt hands its slot to this one.
       await new Promise<void>((next, refused) => {
         attempts.waiting.push({ name, next, refused });
         refuseSome(attempts);
@@ -99,7 +100,7 @@ export class Failures {
   }
 }
 
-/** Those for whom there is no room. */
+/** Rejects the waiters that exceed the queue limit. */
 function refuseSome(attempts: Attempts): void {
   const room = roomFor(attempts);
   if (attempts.waiting.length <= room) return;
@@ -107,7 +108,7 @@ function refuseSome(attempts: Attempts): void {
   for (const { refused } of attempts.waiting.splice(room)) refused(tooMany());
 }
 
-/** The first of each name, then the second, and so on: whoever tries one name often keeps no other out. */
+/** Orders waiters round-robin by user name, so that many attempts for one name can't starve the others. */
 function fairly(waiting: readonly Waiting[]): Waiting[] {
   const counts = new Map<string, number>();
   const turns = waiting.map((one) => {
@@ -137,7 +138,7 @@ function tooMany(): RingcacheError {
   );
 }
 
-/** Of IPv6 the first 64 bits: a single machine has all the others to choose from. */
+/** IPv6 addresses are grouped by their /64 prefix, because one machine can use any address in it. */
 function networkOf(address: string): string {
   const plain = address.split("%")[0]!;
   if (!isIPv6(plain)) return plain;

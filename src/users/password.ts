@@ -1,12 +1,17 @@
-/** Passwords as they are stored: hashed by scrypt, in the PHC string format (https://github.com/P-H-C/phc-string-format). */
+/**
+ * Stored passwords are scrypt hashes in the PHC string format (https://github.com/P-H-C/phc-string-format).
+ */
 import { createHash, randomBytes, type ScryptOptions, scrypt, timingSafeEqual } from "node:crypto";
 
-/** The cost that OWASP names for 16 MiB of memory: https://cheatsheetseries.owasp.org/cheatsheets/Password_Storage_Cheat_Sheet.html */
+/**
+ * The cost that OWASP recommends for 16 MiB of memory:
+ * https://cheatsheetseries.owasp.org/cheatsheets/Password_Storage_Cheat_Sheet.html
+ */
 const cost = { ln: 14, r: 8, p: 5 };
 const saltBytes = 16;
 const keyBytes = 32;
 const memoryBytesMax = 128 * 1024 * 1024;
-/** Mixed blocks: about a second's work. */
+/** The limit on N × r × p, about a second of work. */
 const workMax = 2 ** 22;
 
 export const passwordBytesMax = 512;
@@ -19,14 +24,14 @@ export async function hashOf(password: Buffer): Promise<string> {
   return `$scrypt$ln=${cost.ln},r=${cost.r},p=${cost.p}$${unpadded(salt)}$${unpadded(key)}`;
 }
 
-/** Whether {@link isHashed} can be asked with it, at a cost within bounds. */
+/** Whether the text is a valid hash for {@link isHashed}, with a cost within bounds. */
 export function isHash(text: string): boolean {
   const [, ln = 0, r = 0, p = 0] = (form.exec(text) ?? []).map(Number);
   const blocks = 2 ** ln * r;
   return ln >= 10 && r >= 1 && p >= 1 && 128 * blocks <= memoryBytesMax && blocks * p <= workMax;
 }
 
-/** Whether it is the password of that hash. */
+/** Whether the password matches the hash. */
 export async function isHashed(password: Buffer, hash: string): Promise<boolean> {
   const [, ln, r, p, salt = "", key = ""] = form.exec(hash) ?? [];
   const given = await derive(password, Buffer.from(salt, "base64"), {
@@ -37,7 +42,7 @@ export async function isHashed(password: Buffer, hash: string): Promise<boolean>
   return timingSafeEqual(given, Buffer.from(key, "base64"));
 }
 
-/** Compares with a password that is at hand, in a time that tells nothing of it. */
+/** Compares two plaintext passwords in constant time. */
 export function isSame(password: Buffer, other: Buffer): boolean {
   return timingSafeEqual(digestOf(password), digestOf(other));
 }

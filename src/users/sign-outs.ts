@@ -1,7 +1,8 @@
 /**
- * The sign-ins that were ended before their time. Nodes tell each other through the bucket of their ring, which has a record for each group of users. A record keeps the
- * latest {@link keptMax}, by when they would have ended; any that would have ended before the first of those counts as ended, too. So records stay small whatever happens, and
- * what has ended stays ended.
+ * The revocation list for sign-in tokens. Nodes share it through the ring's bucket in the coordination store,
+ * with one record per group of users. A record keeps the {@link keptMax} revoked tokens that expire last.
+ * Once it is full, any token that expires before all of those counts as revoked too. Records therefore stay
+ * small, and a revoked token stays revoked.
  */
 import { createHash } from "node:crypto";
 import { messageOf, RingcacheError } from "../base/errors.ts";
@@ -11,30 +12,30 @@ import type { Log } from "../telemetry/log.ts";
 
 const prefix = "signed-out.";
 const keptMax = 64;
-/** Writes in a row that another node was ahead of. */
+/** The limit on consecutive compare-and-set conflicts. */
 const attemptsMax = 10;
 const pauseMs = 20;
-/** Until the store is tried again. */
+/** The delay before retrying a failed write to the coordination store. */
 const retryMs = 2_000;
 
 export const signInIdBytes = 12;
 
 export interface SignIn {
   readonly user: string;
-  /** Of {@link signInIdBytes}, in base64url. */
+  /** {@link signInIdBytes} bytes in base64url. */
   readonly id: string;
   readonly endSeconds: number;
 }
 
-/** As {@link textOf} makes it. */
+/** The format produced by {@link textOf}. */
 const form = /^\d{12}\.[A-Za-z0-9_-]{16}$/;
 
-/** In order; the last {@link keptMax}. */
+/** Revoked tokens sorted by expiry; only the last {@link keptMax} are kept. */
 type Ended = readonly string[];
 
 interface Group {
   ended: Ended;
-  /** What the store has at that revision; 0: nothing. */
+  /** The record in the coordination store at `revision`, which is 0 if there is none. */
   stored: Ended;
   revision: number;
   writing: Promise<void> | undefined;
@@ -49,7 +50,7 @@ export class SignOuts {
   readonly #log: Log;
   readonly #groups = new Map<string, Group>();
   readonly #listeners = new Set<() => void>();
-  /** Undefined: all nodes are in this process, and share this object. */
+  /** Undefined if all nodes are in this process and share this object. */
   #bucket: Bucket | undefined;
 
   constructor(runtime: Runtime, log: Log) {
@@ -62,7 +63,10 @@ export class SignOuts {
     return group !== undefined && includes(group.ended, textOf(signIn));
   }
 
-  /** Ends it: here at once, and everywhere when this resolves. Throws COORDINATION_UNAVAILABLE if other nodes can't be told yet. */
+  /**
+   * Revokes the token: immediately on this node, and cluster-wide when this resolves. Throws
+   * COORDINATION_UNAVAILABLE if the revocation can't be shared yet.
+   */
   async add(signIn: SignIn): Promise<void> {
     const key = keyOf(signIn);
     this.#learn(key, [textOf(signIn)]);
@@ -80,7 +84,7 @@ export class SignOuts {
     this.#listeners.add(listener);
   }
 
-  /** Shares them with the other nodes of that bucket. Resolves when theirs are known. */
+  /** Shares revocations with other nodes through the bucket. Resolves once theirs are loaded. */
   follow(bucket: Bucket): Promise<true> {
     this.#bucket = bucket;
     return new Promise((resolve, reject) => {
@@ -127,7 +131,9 @@ export class SignOuts {
     this.#share(key).catch(() => {});
   }
 
-  /** Sees to it that the store has all that is known here. A later release may keep more there. */
+  /**
+   * Ensures that the stored record covers all revocations known here. A later release may keep more in it.
+   */
   async #share(key: string): Promise<void> {
     const group = this.#groupOf(key);
     if (this.#bucket === undefined || isStored(group)) return;
@@ -154,12 +160,12 @@ export class SignOuts {
       this.#runtime.after(retryMs, () => this.#shareSoon(key));
       throw error;
     } finally {
-      // In the turn in which it is decided that nothing is left to write.
+      // Cleared synchronously with the check that nothing is left to write.
       group.writing = undefined;
     }
   }
 
-  /** Another node has written. */
+  /** Backs off and rereads the record after a conflict with another node. */
   async #lookAgain(bucket: Bucket, key: string, attempt: number): Promise<void> {
     if (attempt === attemptsMax)
       throw new RingcacheError("COORDINATION_TIMEOUT", "Too many concurrent logouts.");

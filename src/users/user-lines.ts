@@ -1,6 +1,6 @@
 /**
- * The file of users: one a line, as in `alice write $scrypt$… ~app:* &news:*`. `~` is before a pattern of keys and `&` before one of channels, as in Redis. Empty lines
- * and those that begin with `#` are passed over.
+ * The users file has one user per line, as in `alice write $scrypt$… ~app:* &news:*`. As in Redis ACLs, `~`
+ * starts a key pattern and `&` a channel pattern. Empty lines and lines that start with `#` are ignored.
  */
 import { RingcacheError } from "../base/errors.ts";
 import { isHash, isHashed } from "./password.ts";
@@ -23,7 +23,7 @@ export function userLine(name: string, { role, keys, channels }: Rights, hash: s
   ].join(" ");
 }
 
-/** Throws OPTION_INVALID with a sentence that names the line, and nothing of its text. */
+/** Throws OPTION_INVALID. The message gives the line number but never quotes the line. */
 export function usersOf(text: string): User[] {
   const users = new Map<string, User>();
   for (const [i, line] of text.split(/\r?\n/).entries()) {
@@ -36,12 +36,12 @@ export function usersOf(text: string): User[] {
       throw new RingcacheError("OPTION_INVALID", `there are more than ${usersMax} users`);
     }
   }
-  // A file that is being replaced is empty for a moment: that isn't to send everybody away.
+  // A file that is being replaced is briefly empty, and that must not sign out every user.
   if (users.size === 0) throw new RingcacheError("OPTION_INVALID", "it contains no users");
   return [...users.values()];
 }
 
-/** Or what is wrong with it. */
+/** Returns the user, or a description of the error. */
 function userOf(line: string): User | string {
   const [name = "", role = "", hash = "", ...patterns] = line.split(/\s+/);
   if (!isUserName(name))

@@ -1,28 +1,28 @@
-/** One of those who may use the doors: by what name, and for what. */
+/** A user of the Redis and HTTP APIs: name, role, and permitted keys and channels. */
 import { globOf, patternSizeBytesMax } from "../cache/operations/types/glob.ts";
 import { isSame } from "./password.ts";
 import { includes, type Role } from "./role.ts";
 
 export interface Rights {
   readonly role: Role;
-  /** As those of KEYS. */
+  /** Glob patterns, as for KEYS. */
   readonly keys: readonly string[];
   readonly channels: readonly string[];
 }
 
-/** Resolves with whether it is the user's password. */
+/** Resolves to whether the password is correct. */
 export type PasswordCheck = (password: Buffer) => Promise<boolean>;
 
-/** Of each kind. */
+/** Applies separately to key and channel patterns. */
 export const patternsMax = 100;
 
 const all = "*";
 
-/** With more than one `*` it would have to be searched for in the name, which may be long. */
+/** Allows at most one `*`. More would require searching through the name, which may be long. */
 export function isPattern(text: string): boolean {
   if (text.length > patternSizeBytesMax || !/^[!-~]+$/.test(text)) return false;
   if (text.indexOf("*") === text.lastIndexOf("*")) return true;
-  // Some may stand for themselves.
+  // Stars that are escaped or in a character class are literals.
   return text.replace(/\\.|\[(?:\\.|[^\]\\])*\]/g, "").split("*").length <= 2;
 }
 
@@ -43,9 +43,9 @@ export class User {
   /** May read and write every entry. */
   readonly hasAllEntries: boolean;
   readonly hasAllChannels: boolean;
-  /** About how many steps it takes to hold a name against all patterns, however long it is. */
+  /** The approximate number of steps to match a name of any length against all patterns. */
   readonly work: number;
-  /** Compiled when they are first needed: of many users few may ever come. */
+  /** Compiled lazily, because most users may never connect. */
   #keys: Matches | undefined;
   #channels: Matches | undefined;
 
@@ -70,20 +70,20 @@ export class User {
     return this.#keys(key);
   }
 
-  /** Publishes in the channel, or subscribes to it. */
+  /** Whether the user may publish or subscribe to the channel. */
   mayHear(channel: Buffer): boolean {
     if (this.hasAllChannels) return true;
     this.#channels ??= matchesOf(this.rights.channels);
     return this.#channels(channel);
   }
 
-  /** As in Redis, only what is among the user's own patterns can be subscribed to as a pattern. */
+  /** As in Redis, a pattern subscription must equal one of the user's own patterns. */
   mayHearAll(pattern: Buffer): boolean {
     return this.hasAllChannels || this.rights.channels.includes(pattern.toString("latin1"));
   }
 }
 
-/** Whoever comes in where there are no users. */
+/** The implicit user when no users are configured. */
 export const everybody: User = new User(
   "default",
   { role: "admin", keys: [all], channels: [all] },
@@ -91,7 +91,9 @@ export const everybody: User = new User(
   async () => true,
 );
 
-/** The only user of a door that has a password and no list of users. `version` must change with the password. */
+/**
+ * The only user of a server that has a password but no users file. `version` must change with the password.
+ */
 export function defaultUser(password: string, version = ""): User {
   const right = Buffer.from(password);
   return new User(everybody.name, everybody.rights, version, async (given) => isSame(given, right));

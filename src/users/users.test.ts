@@ -48,7 +48,7 @@ test("who guesses waits: a few attempts are free, then one a second is looked at
   expect(outcomes.filter((code) => code === "TOO_MANY_FAILURES").length).toBeGreaterThan(10);
   await runtime.advance(3_000);
   expect(checks).toHaveLength(8);
-  // Somebody elsewhere doesn't wait for that.
+  // A client at another address isn't throttled.
   await signIn("ann", "secret", "10.0.0.2");
   await runtime.advance(20_000);
   await Promise.all(guesses);
@@ -65,13 +65,13 @@ test("many who give the right password from one address are all let in, also onc
   expect(await Promise.all(names.map((name) => signIn(name, name)))).toHaveLength(30);
   users.replace([...all, userOf("one more", "x")]);
   await Promise.all(names.map((name) => signIn(name, name)));
-  // Only who has changed is asked anew.
+  // Unchanged users aren't verified again.
   expect(checks).toHaveLength(30);
 });
 
 test("who comes with the right password is let in at once, however many addresses guess", async () => {
   const guesses: Promise<unknown>[] = [];
-  // More than may wait.
+  // More than the queue can hold.
   for (let round = 0; round < 3; round++) {
     for (let i = 0; i < 200; i++) {
       guesses.push(signIn("ann", `${round} ${i}`, `10.1.0.${i}`).catch(({ code }) => code));

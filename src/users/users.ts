@@ -1,4 +1,4 @@
-/** Who may use the doors of this process, and whether somebody is one of them. */
+/** The users of this process's Redis and HTTP servers, and their authentication. */
 import { createHmac, randomBytes } from "node:crypto";
 import { RingcacheError } from "../base/errors.ts";
 import type { Runtime } from "../base/runtime.ts";
@@ -9,7 +9,7 @@ import { hashOf, isHashed } from "./password.ts";
 import { SignOuts } from "./sign-outs.ts";
 import type { User } from "./user.ts";
 
-/** Pairs of name and password that were right, so that a request needn't wait for scrypt. */
+/** The size of the cache of verified credentials, which saves requests from waiting for scrypt. */
 const rememberedMax = 10_000;
 const linesPerMinute = 10;
 
@@ -18,17 +18,17 @@ export interface Credentials {
   readonly password: Buffer;
 }
 
-/** Where they are shown. */
+/** The origin of a login attempt. */
 export interface From {
   readonly door: "http" | "redis";
   readonly address: string;
-  /** Nobody waits for the answer any more. */
+  /** Whether the client has disconnected. */
   isGone?(): boolean;
 }
 
 interface Check {
   readonly result: Promise<User>;
-  /** Those who wait for it. */
+  /** The clients waiting for the result. */
   readonly asked: From[];
 }
 
@@ -38,13 +38,13 @@ export class Users {
   readonly #log: Log;
   readonly #failures: Failures;
   #users: ReadonlyMap<string, User>;
-  /** By what {@link #nameOf} makes of both. */
+  /** Verified credentials, keyed by {@link #nameOf}. */
   readonly #remembered = new Map<string, User>();
   readonly #underWay = new Map<string, Check>();
-  /** So that what is remembered tells nothing to who reads this process's memory later. */
+  /** The HMAC key for cached credentials, so that passwords don't stay in this process's memory. */
   readonly #secret = randomBytes(32);
   readonly #checks = new Checks();
-  /** The hash of a password that nobody has. */
+  /** A dummy hash that is checked for unknown users. */
   #nobody: Promise<string> | undefined;
   readonly #listeners = new Set<() => void>();
   #minuteMs = Number.NEGATIVE_INFINITY;
@@ -67,10 +67,10 @@ export class Users {
     return this.#users.get(name);
   }
 
-  /** Who has changed is no longer signed in anywhere. */
+  /** Replaces all users. Changed users are signed out everywhere. */
   replace(users: readonly User[]): void {
     const before = this.#users;
-    // Who hasn't changed stays the same object, with what was compiled for it.
+    // An unchanged user keeps its object, and so its compiled patterns.
     const kept = users.map((user) => {
       const known = before.get(user.name);
       return known?.version === user.version ? known : user;
@@ -87,18 +87,18 @@ export class Users {
     for (const listener of this.#listeners) listener();
   }
 
-  /** Calls `listener` after each {@link replace}. Returns what ends that. */
+  /** Calls `listener` after each {@link replace}. Returns a function that unsubscribes. */
   onChange(listener: () => void): () => void {
     this.#listeners.add(listener);
     return () => void this.#listeners.delete(listener);
   }
 
-  /** Whether the user is still as it was. */
+  /** Whether the user still exists unchanged. */
   has(user: User): boolean {
     return this.#users.get(user.name)?.version === user.version;
   }
 
-  /** The user, if this password was right before. */
+  /** Returns the user if these credentials were verified before. */
   remembered(credentials: Credentials): User | undefined {
     return this.#remembered.get(this.#nameOf(credentials));
   }
@@ -108,7 +108,7 @@ export class Users {
     const name = this.#nameOf(credentials);
     const remembered = this.#remembered.get(name);
     if (remembered !== undefined) return remembered;
-    // An application opens many connections at once.
+    // Identical attempts share one check, because applications open many connections at once.
     const underWay = this.#underWay.get(name);
     if (underWay !== undefined) {
       underWay.asked.push(from);
@@ -137,10 +137,10 @@ export class Users {
     try {
       isRight = await this.#checks.run({ attempt, isGone }, () => this.#isPassword(user, password));
     } finally {
-      // Nobody has failed whose password wasn't looked at.
+      // An attempt whose password wasn't checked doesn't count as a failure.
       attempt.ended(isRight);
     }
-    // It may have changed meanwhile.
+    // The user may have changed during the check.
     if (user === undefined || !isRight || !this.has(user)) {
       if (!isRight) this.#tell(from, user);
       throw wrongPassword();
@@ -152,13 +152,13 @@ export class Users {
 
   async #isPassword(user: User | undefined, password: Buffer): Promise<boolean> {
     if (user !== undefined) return await user.isPassword(password);
-    // Who guesses names learns nothing from the time that it takes.
+    // Take the same time for unknown users, so that timing doesn't reveal which names exist.
     this.#nobody ??= hashOf(randomBytes(16));
     await isHashed(password, await this.#nobody);
     return false;
   }
 
-  /** What was given as a name is only logged if it is one: it may be a password. */
+  /** Logs a failed login. An unknown user name is omitted, because it might be a password. */
   #tell({ door, address }: From, user: User | undefined): void {
     const nowMs = this.#runtime.monotonicMs();
     if (nowMs - this.#minuteMs >= 60_000) {
