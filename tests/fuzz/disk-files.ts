@@ -1,7 +1,7 @@
 /**
- * Damaged journals and checkpoints for their readers. Whatever was done to the files, a reader ends. Of a journal it gives only what was written,
- * in its order, and tells of every gap; and it takes it for ended only where nothing that is left says that more was on the disk. A checkpoint is
- * whole, or none.
+ * Fuzzes the journal and checkpoint readers with damaged files. A reader must always terminate. The journal
+ * reader must return only written data, in order, report every gap, and end the journal only where no
+ * surviving frame shows that more was durable. The checkpoint reader must reject any damaged file.
  */
 import { CheckpointReader, CheckpointWriter } from "../../src/disk/checkpoint-file.ts";
 import {
@@ -19,7 +19,10 @@ import { MemoryDisk } from "./memory-disk.ts";
 
 const mark = 0xf0220001;
 const inputsPerJournal = 200;
-/** To read each one twice would take twice the time, and seldom show more. */
+/**
+ * The share of inputs that are also tested with a restart. Doing it for all would double the time and rarely
+ * find more.
+ */
 const goOnShare = 0.25;
 interface Body {
   readonly from: number;
@@ -29,7 +32,7 @@ interface Body {
 
 interface Written {
   readonly files: readonly Buffer[];
-  /** By where they begin. */
+  /** By start position. */
   readonly bodies: ReadonlyMap<number, Body>;
 }
 
@@ -48,20 +51,23 @@ export class DiskFuzzer {
   #inputs = 0;
   #journals = 0;
   readonly #slab = new FrameSlab(512);
-  /** A sound checkpoint. */
+  /** An undamaged checkpoint. */
   #sound: Buffer | undefined;
 
   constructor(seed: number) {
     this.#random = new Random(seed);
   }
 
-  /** A journal and a checkpoint in turn, as both are frames. Throws if a reader does something wrong. */
+  /**
+   * Tests one input, alternating between journals and checkpoints, which share the frame format. Throws if a
+   * reader misbehaves.
+   */
   async one(): Promise<void> {
     if (this.#inputs++ % 2 === 0) await this.#damagedJournal();
     else await this.#damagedCheckpoint();
   }
 
-  /** Every bit of a journal and a checkpoint flipped, and each cut at every length. */
+  /** Tests every single-bit flip and every truncation of a journal and a checkpoint. */
   async all(): Promise<void> {
     const written = writeJournal(this.#random);
     for (const [index, file] of written.files.entries()) {
@@ -123,7 +129,10 @@ export class DiskFuzzer {
     return this.#sound;
   }
 
-  /** Another process writes behind it: the next one must find the same, and that. */
+  /**
+   * Simulates a restart that appends to the journal. The next read must find the same frames plus the new
+   * ones.
+   */
   async #goOn(files: readonly Buffer[], { end, next, found, lost }: Result): Promise<void> {
     const slab = this.#slab;
     slab.clear();
@@ -142,7 +151,7 @@ export class DiskFuzzer {
   }
 }
 
-/** Some frames in some files; bodies of one to three frames. */
+/** Builds a random journal of a few files, with bodies of one to three frames. */
 function writeJournal(random: Random): Written {
   const files: Buffer[] = [];
   const bodies = new Map<number, Body>();
@@ -160,7 +169,7 @@ function writeJournal(random: Random): Written {
         const part = `${from}:${i}`.padEnd(random.integer(0, 60), "x");
         slab.end += slab.bytes.write(part, slab.end, "latin1");
         text += part;
-        // A sync has ended now and then.
+        // Simulate occasional syncs.
         if (random.chance(0.4)) durable = chain.position;
         parts.push(Buffer.from(slab.seal(chain, mark, durable)));
       }
@@ -180,7 +189,7 @@ function* damagedEverywhere(file: Buffer): Generator<Buffer> {
   for (let length = 0; length < file.length; length++) yield Buffer.from(file.subarray(0, length));
 }
 
-/** True: something may lie where it wasn't written. */
+/** Applies random damage. Returns true if data may have moved from where it was written. */
 function damage(random: Random, files: Buffer[]): boolean {
   const index = random.integer(0, files.length - 1);
   const file = files[index]!;
@@ -260,7 +269,7 @@ function check({ bodies }: Written, { start, end, found, lost }: Result): void {
   }
 }
 
-/** Nothing that is left may say that what is missing was on the disk. */
+/** No surviving frame may show that data after the journal's end was durable. */
 function checkEnd(files: readonly Buffer[], end: number): void {
   for (const file of files) {
     for (let at = 0; at < file.length; at += 8) {

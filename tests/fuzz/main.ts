@@ -2,8 +2,9 @@
  *     npm run fuzz:redis -- [--inputs N] [--seed N]
  *     npm run fuzz:disk -- [--inputs N] [--seed N]
  *
- * Reads mutated requests, or damaged files of a data folder; prints how many, what they led to and how the process's memory went. Exit code 1 for
- * an input that the reader can't cope with, which is printed with its seed, or if memory grows.
+ * Fuzzes the Redis parser with mutated requests, or the disk readers with damaged files. Prints the input
+ * count, the outcomes and the memory growth. Exits with code 1 if memory grows or an input fails, which is
+ * printed with its seed.
  */
 import { parseArgs } from "node:util";
 import { DiskFuzzer } from "./disk-files.ts";
@@ -21,7 +22,7 @@ if (!(Number.isInteger(inputs) && inputs > 0 && Number.isInteger(seed))) {
   process.exit(2);
 }
 
-/** What garbage collection and the compiler leave for later. */
+/** Allowance for uncollected garbage and compiled code. */
 const slackBytes = 64 * 1024 * 1024;
 const fuzzer = positionals[0] === "disk" ? new DiskFuzzer(seed) : new Fuzzer(seed);
 const startMs = performance.now();

@@ -1,4 +1,7 @@
-/** Files in memory that do what they are told, at once: a fuzzer reads millions of them. The simulator has one that fails. */
+/**
+ * In-memory files without faults or delays, because the fuzzer reads millions of them. The simulator has a
+ * disk that injects faults.
+ */
 import type { Disk, DiskFile } from "../../src/disk/disk.ts";
 
 const done = Promise.resolve();
@@ -37,7 +40,7 @@ class MemoryFile implements DiskFile {
 export class MemoryDisk implements Pick<Disk, "open"> {
   readonly #files = new Map<string, MemoryFile>();
 
-  /** The bytes are its own from now on. */
+  /** Takes ownership of the buffer. */
   put(path: string, bytes: Buffer): void {
     this.#files.set(path, new MemoryFile(bytes));
   }

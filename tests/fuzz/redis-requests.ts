@@ -1,11 +1,12 @@
 /**
- * Mutated requests for the parser of the Redis door. Each input is parsed twice, cut into chunks and whole, and must lead to the
- * same requests or the same error; whatever it is, the parser stops, holds no more than it was given, and throws nothing.
+ * Fuzzes the Redis request parser. Each mutated input is parsed twice, whole and in chunks, and must give the
+ * same requests or the same error. The parser must always terminate, never throw, and buffer no more than it
+ * was given.
  */
 import { defaultRedisLimits, type RedisLimits } from "../../src/redis/resp/limits.ts";
 import { Parsed, RequestParser } from "../../src/redis/resp/parser.ts";
 
-/** Small, so that inputs of some hundred bytes meet every bound. */
+/** Low limits, so that inputs of a few hundred bytes reach all of them. */
 const limits: RedisLimits = {
   ...defaultRedisLimits,
   protocolBulkBytesMax: 400,
@@ -64,7 +65,7 @@ const pieces = [
   ],
 ].map((text) => Buffer.from(text, "latin1"));
 
-/** Xorshift: a seed, whole numbers below a bound. Not 0. */
+/** A seeded xorshift generator of integers below a bound. Its state must not be 0. */
 export class Chance {
   #state: number;
 
@@ -80,7 +81,7 @@ export class Chance {
   }
 }
 
-/** What inputs led to: shows that they go everywhere. */
+/** Outcome counts, which show that the inputs cover all of the parser's paths. */
 export interface Seen {
   requests: number;
   refused: number;
@@ -97,7 +98,7 @@ export class Fuzzer {
     this.#chance = new Chance(seed);
   }
 
-  /** Makes and parses one input; throws an error that shows it if it leads to anything but requests and errors. */
+  /** Generates and parses one input. If the parser misbehaves, throws an error that includes the input. */
   one(): void {
     this.#make();
     // A copy: the parser keeps views of it.
@@ -187,7 +188,7 @@ export class Fuzzer {
     return chunks;
   }
 
-  /** All that was found, as one text. */
+  /** Returns all parsed requests and errors as one string. */
   #parse(chunks: readonly Buffer[], authenticated: boolean): string {
     const parser = new RequestParser(limits);
     parser.authenticated = authenticated;
