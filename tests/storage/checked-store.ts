@@ -1,6 +1,6 @@
 /**
- * A store beside its model: every operation is done on both, and what they answer must be equal; after each, so must be what they
- * count. Assertions are Node's own, since there are millions of them.
+ * A store checked against a model. Every operation runs on both, and their results and counters must match.
+ * It uses Node's assertions, because there are millions of them.
  */
 import { deepStrictEqual, ok, strictEqual } from "node:assert/strict";
 import type { StoredEntry } from "../../src/storage/access.ts";
@@ -25,7 +25,7 @@ export interface CheckedOptions extends StoreOptions {
   readonly segmentBytesMax: number;
 }
 
-/** Before every expiry: what has expired is shown as well. */
+/** A time before any expiry, at which expired entries are visible too. */
 const beforeAllMs = -1;
 const warmUp = new WarmUp(2);
 const counterMax = 2n ** 63n - 1n;
@@ -34,12 +34,12 @@ export class CheckedStore {
   readonly store: PartitionStore;
   readonly model: StoreModel;
   readonly options: CheckedOptions;
-  /** Being filled from this one; every write goes there too, in the order in which images are taken. */
+  /** A replica being synced from this store. It also receives every write, in order with the images. */
   #copy: CheckedStore | undefined;
   #copyCursor = 0;
-  /** During a scan: what nobody has removed since it began. */
+  /** During a scan, the keys that have existed since it began. */
   #throughout: Set<string> | undefined;
-  /** Since it was empty. */
+  /** The peak entry count since the store was last empty. */
   #sizeMax = 0;
 
   constructor(options: CheckedOptions) {
@@ -58,7 +58,7 @@ export class CheckedStore {
     const { access } = this.store;
     const [span, found] = [within(key), new Span()];
     const hash = access.hash(span.bytes, span.from, span.to);
-    // Asks for memory only: changes nothing, whether the key is there or not.
+    // Prefetching must change nothing, whether or not the key exists.
     for (let i = 0; i < 2; i++) warmUp.add(access, hash);
     warmUp.run();
     strictEqual(
@@ -126,7 +126,7 @@ export class CheckedStore {
     this.#changed(key);
   }
 
-  /** The way of small numbers: whether it was done by that one. */
+  /** Tries the fast path for small integers, and returns whether it applied. */
   #addSmall(key: Buffer, delta: bigint, nowMs: number, version: number, wanted: bigint | string): boolean {
     if (delta > 10n ** 15n || delta < -(10n ** 15n)) return false;
     const span = within(key);
@@ -137,7 +137,10 @@ export class CheckedStore {
     return true;
   }
 
-  /** Shares of the value, 0 to 1: how much stays in front, and how much of what follows goes. Does nothing if there is none. */
+  /**
+   * `share` is the fraction of the value before the patch, and `cut` the fraction of the rest that is
+   * removed. Does nothing if the key is missing.
+   */
   patch(key: Buffer, share: number, cut: number, bytes: Buffer, nowMs: number, version: number): void {
     const before = this.model.alive(key, nowMs);
     if (before === undefined) return;
@@ -182,9 +185,9 @@ export class CheckedStore {
     this.check();
   }
 
-  /** Compacts until there is nothing to be done, and asserts what may be left. */
+  /** Compacts fully, then asserts a bound on the remaining overhead. */
   drain(): void {
-    // Each time only some of the segments are compared.
+    // Repeat, because each call samples only some segments.
     for (let idle = 0; idle < 20; ) idle = this.store.compact(1_000) === 0 ? idle + 1 : 0;
     this.check();
     this.#checkBytes(1.5, 8);
@@ -214,14 +217,14 @@ export class CheckedStore {
     for (const name of throughout) ok(seen.has(name));
   }
 
-  /** Begins to fill a copy, if none is being filled. */
+  /** Starts a replica sync, unless one is in progress. */
   beginCopy(segmentBytesMax: number): void {
     if (this.#copy !== undefined) return;
     this.#copy = new CheckedStore({ ...this.options, segmentBytesMax });
     this.#copyCursor = 0;
   }
 
-  /** Brings the next image over. Returns the copy, which is this one's no more, once it is whole. */
+  /** Transfers the next image. Once the sync is complete, detaches the replica and returns it. */
   stepCopy(sizeBytes: number): CheckedStore | undefined {
     const copy = this.#copy;
     if (copy === undefined) return undefined;
@@ -246,7 +249,7 @@ export class CheckedStore {
     this.check();
   }
 
-  /** What can be asked after every operation. */
+  /** Cheap checks that run after every operation. */
   check(): void {
     const { store, model } = this;
     this.#sizeMax = model.size === 0 ? 0 : Math.max(this.#sizeMax, model.size);
@@ -256,7 +259,7 @@ export class CheckedStore {
     this.#checkBytes(2, 16);
   }
 
-  /** Everything, entry by entry. */
+  /** Compares every entry with the model. */
   audit(): void {
     const { store, model } = this;
     this.check();
@@ -283,8 +286,9 @@ export class CheckedStore {
   }
 
   /**
-   * What is allocated is: the blocks of large entries, to the byte; the index, less than 30 bytes for each entry and what its pages
-   * take at least; and segments, of whose bytes a stated part is live.
+   * Bounds the allocated memory by the sum of: the exact blocks of large entries; the index, at under 30
+   * bytes per entry plus its minimum page sizes; and segments, at `factor` times their live bytes plus some
+   * slack.
    */
   #checkBytes(factor: number, segmentsOfSlack: number): void {
     const { store, model, options } = this;
@@ -335,7 +339,7 @@ export class CheckedStore {
   }
 }
 
-/** What the stores of a memory take is all that it has given out. */
+/** Asserts that the stores account for all allocated memory. */
 export function checkMemory(memory: StoreMemory, stores: readonly CheckedStore[]): void {
   let allocatedBytes = 0;
   for (const { store, copy } of stores) {
@@ -344,10 +348,10 @@ export function checkMemory(memory: StoreMemory, stores: readonly CheckedStore[]
   strictEqual(memory.usedBytes, allocatedBytes);
 }
 
-/** Written otherwise than in the store: a number is what is spelled as JavaScript spells it. */
+/** Independent of the store's parser: a valid integer is one that JavaScript prints identically. */
 function sumOf(text: string, delta: bigint): bigint | "not-an-integer" | "out-of-range" {
   let number: bigint;
-  // The longest that may be one has 20 digits and sign.
+  // A valid integer has at most 20 characters, including the sign.
   if (text.length > 20) return "not-an-integer";
   try {
     number = BigInt(text);
@@ -360,7 +364,7 @@ function sumOf(text: string, delta: bigint): bigint | "not-an-integer" | "out-of
   return sum > counterMax || sum < -counterMax - 1n ? "out-of-range" : sum;
 }
 
-/** The bytes in the middle of others. */
+/** A span of the bytes inside a larger buffer. */
 function within(bytes: Uint8Array): Span {
   const around = Buffer.alloc(bytes.length + 5, 0x39);
   around.set(bytes, 3);

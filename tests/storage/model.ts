@@ -1,4 +1,4 @@
-/** What a store must hold and how many bytes that takes, kept plainly: a `Map`, and sums that every change corrects. */
+/** A simple reference model of a store's content and memory use: a `Map` and running totals. */
 import { Mark, marksOf, recordBytesOf } from "../../src/storage/record.ts";
 
 export interface ModelEntry {
@@ -10,9 +10,9 @@ export interface ModelEntry {
 
 interface Held extends ModelEntry {
   readonly marks: number;
-  /** Of the record. */
+  /** The record's size. */
   readonly sizeBytes: number;
-  /** Of key and value, if they are in segments of their own; else 0. */
+  /** The size of the key and value if they have their own segments, else 0. */
   readonly ownBytes: number;
 }
 
@@ -23,12 +23,15 @@ export class StoreModel {
   readonly #segmentBytesMax: number;
   /** By the key in latin1, one character for each byte. */
   readonly #entries = new Map<string, Held>();
-  /** Of the records in the logs. */
+  /** The total size of the records in the queues. */
   logBytes = 0;
-  /** Of keys and values in segments of their own, and what these segments take. */
+  /** The total size of large keys and values, and of the blocks that hold them. */
   ownBytes = 0;
   ownBlockBytes = 0;
-  /** Of records that are long, as they name many segments: where one doesn't fit any more, as much may stay empty. */
+  /**
+   * The total size of records that are long because they list many segments. One that doesn't fit can leave
+   * that much of a segment unused.
+   */
   longBytes = 0;
   sizeWithTtl = 0;
 
@@ -45,7 +48,7 @@ export class StoreModel {
     return this.logBytes + this.ownBytes;
   }
 
-  /** Expired ones too. */
+  /** Includes expired entries. */
   get entries(): ReadonlyMap<string, ModelEntry> {
     return this.#entries;
   }
@@ -62,7 +65,8 @@ export class StoreModel {
     const before = this.#entries.get(name);
     this.drop(name);
     let sizeBytes = recordBytesOf(marks, name.length, value.length);
-    // A record of the same layout and size is written over, whatever a new one would be.
+    // A record with the same layout and size is overwritten in place, even if a new one would get its own
+    // segments.
     const stays = before?.ownBytes === 0 && before.marks === marks && before.sizeBytes === sizeBytes;
     const isOwn = !stays && contentBytes > this.#largeBytes;
     if (isOwn) sizeBytes = recordBytesOf(marks | Mark.own, 4, this.#ownSegments(contentBytes) * 4);
@@ -75,7 +79,7 @@ export class StoreModel {
     if (expiresAtMs !== 0) this.sizeWithTtl++;
   }
 
-  /** Whether it was there, expired or not. */
+  /** Returns whether the entry existed, expired or not. */
   drop(key: Buffer | string): boolean {
     const name = nameOf(key);
     const entry = this.#entries.get(name);
@@ -109,7 +113,7 @@ export class StoreModel {
   }
 }
 
-/** The key as the model has it. */
+/** The key's representation in the model. */
 export function nameOf(key: Buffer | string): string {
   return typeof key === "string" ? key : key.toString("latin1");
 }

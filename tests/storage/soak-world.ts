@@ -1,4 +1,7 @@
-/** Random operations on several stores that share a memory with a limit, each beside its model: see {@link CheckedStore}. */
+/**
+ * Runs random operations on several stores that share a limited memory, each checked against its model: see
+ * {@link CheckedStore}.
+ */
 import { ok, strictEqual } from "node:assert/strict";
 import { type EvictionPolicy, evictionPolicies } from "../../src/config/config.ts";
 import { StoreMemory } from "../../src/storage/memory.ts";
@@ -7,19 +10,22 @@ import { type CheckedOptions, CheckedStore, checkMemory } from "./checked-store.
 import type { ModelEntry } from "./model.ts";
 
 const storeCount = 6;
-/** At first the smallest, which is reached after some 40,000 operations; then it changes now and then. */
+/**
+ * The limit starts at the smallest, which is reached after about 40,000 operations, and then changes
+ * occasionally.
+ */
 const limitsBytes = [1, 2, 4, 16].map((megabytes) => megabytes * 1024 * 1024);
-/** Values are parts of it, so that making them costs nothing. */
+/** Values are slices of a shared pool, so they are cheap to generate. */
 const poolBytes = 1024 * 1024;
-/** Records to look at, at a time, while memory is short; as a node does it. */
+/** Records visited per eviction step under memory pressure, as on a real node. */
 const evictPerStep = 16;
 const valueBytesMax = 200_000;
 
 interface Place {
   checked: CheckedStore;
-  /** Keys are drawn from so many. */
+  /** The number of distinct keys. */
   readonly keyCount: number;
-  /** Most values have at most so many bytes. */
+  /** The size that most values don't exceed. */
   readonly valueBytes: number;
   /** Chance that an entry is set to expire. */
   readonly ttlChance: number;
@@ -62,7 +68,7 @@ export class SoakWorld {
     return this.#places.reduce((sum, { checked }) => sum + checked.store.size, 0);
   }
 
-  /** So many operations, and what a node does beside them. Throws at the first difference. */
+  /** Runs operations, interleaved with a node's background work. Throws at the first mismatch. */
   run(operations: number): void {
     for (let i = 0; i < operations; i++) {
       const place = this.#random.pick(this.#places);
@@ -74,7 +80,7 @@ export class SoakWorld {
     checkMemory(this.#memory, this.#stores());
   }
 
-  /** All of it, entry by entry, and memory to the byte. */
+  /** Compares every entry, and the exact memory use, with the models. */
   audit(): void {
     for (const { checked } of this.#places) {
       checked.audit();
@@ -84,7 +90,7 @@ export class SoakWorld {
     this.counts.audits++;
   }
 
-  /** Compacts everything, asserts what may be left then, and gives all memory back. */
+  /** Compacts fully, checks the remaining overhead, and frees all memory. */
   end(): void {
     for (const { checked } of this.#places) {
       checked.drain();
@@ -141,7 +147,7 @@ export class SoakWorld {
     else checked.peek(key, nowMs);
   }
 
-  /** Few keys are asked for often. */
+  /** A skewed distribution in which a few keys are hot. */
   #key(keyCount: number): Buffer {
     const random = this.#random;
     const i = Math.floor(keyCount * random.next() ** 3);
@@ -189,7 +195,7 @@ export class SoakWorld {
     }
   }
 
-  /** The clock goes on, and with it what a node does from time to time. */
+  /** Advances the clock and runs a node's periodic work. */
   #tick(): void {
     const random = this.#random;
     this.#nowMs += random.integer(0, 20);

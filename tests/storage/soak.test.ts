@@ -10,7 +10,7 @@ test("stores that share a memory are equal to their models, to the byte, after s
   do world.run(5_000);
   while (performance.now() < endMs || world.counts.operations < operationsMin);
   world.audit();
-  // All of it did happen.
+  // Check that the run exercised eviction, expiry and moves.
   const { evicted, expired, moves } = world.counts;
   expect(Math.min(evicted, expired, moves)).toBeGreaterThan(0);
   world.end();

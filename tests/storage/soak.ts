@@ -1,6 +1,7 @@
 /**
- * `npm run soak -- --minutes 5 [--seed N]`: random operations on stores beside their models, at full speed, and every few seconds an
- * audit of everything. The same seed makes the same operations. Exit code 1 at the first difference.
+ * `npm run soak -- --minutes 5 [--seed N]` runs random operations on stores and their models at full speed,
+ * with a full audit every few seconds. The same seed gives the same operations. Exits with code 1 at the
+ * first mismatch.
  */
 import { parseArgs } from "node:util";
 import { SoakWorld } from "./soak-world.ts";
