@@ -1,4 +1,4 @@
-/** Puts a node together: the parts that it has beside the ring, and who of them tells whom. */
+/** Builds a cache node: creates its components and connects them to each other and to the ring. */
 
 import { type NearConsistency, thisRelease } from "../config/release.ts";
 import { BufferBudget, buffersBytesOf } from "../net/buffer-budget.ts";
@@ -32,29 +32,37 @@ import { Router } from "./routing/router.ts";
 import { OperationTraces } from "./routing/traces.ts";
 import { Watches } from "./watches/watches.ts";
 
-/** What a ring is joined with; the cache brings the keeper of the data itself. */
+/** The ring's options plus the cache's own. The cache supplies the partition host itself. */
 export interface CacheNodeOptions extends Omit<RingOptions, "keeper" | "closed"> {
-  /** Operations are counted and timed; true if absent. For benchmarks: it says what that costs. */
+  /**
+   * Whether operations are counted and timed. Default: true. Benchmarks turn it off to measure the overhead.
+   */
   readonly counts?: boolean;
-  /** From one sample of the node to the next; a second if absent. For the simulator, where nobody looks at them. */
+  /**
+   * Interval between samples of the node. Default: one second. For the simulator, which doesn't read the
+   * samples.
+   */
   readonly sampleEveryMs?: number;
   /** Lets CONFIG SET change the log level; absent if the application owns the logger. */
   readonly logControl?: LogControl;
-  /** Operations are traced by these; absent: they are not. */
+  /** Creates trace spans for operations. Default: no tracing. */
   readonly spans?: Spans | undefined;
-  /** Where it keeps its partitions; absent: in memory only. */
+  /** Where partitions are persisted. Default: in memory only. */
   readonly data?: DataOptions | undefined;
-  /** It keeps near copies of what it reads: see `cache/near/`. Absent: it doesn't. */
+  /** The consistency mode of the near cache (see `cache/near/`). Default: no near cache. */
   readonly near?: NearConsistency | undefined;
-  /** Counters that the library has begun to use before the node started; absent: new ones. */
+  /** Counters that the library began to use before the node started. Default: new counters. */
   readonly namespaces?: Namespaces;
-  /** What the node and its doors may hold beside entries; absent: one of its own. */
+  /** The budget for the buffers of the node and its servers, excluding entries. Default: a new budget. */
   readonly budget?: BufferBudget;
-  /** For the simulator, which raises the limit of a running node; absent: one with the configured limit. */
+  /**
+   * For the simulator, which raises the limit of a running node. Default: a new one with the configured
+   * limit.
+   */
   readonly memory?: StoreMemory;
   /** For the simulator: how much the process can still grow. Default: what its container or machine allows. */
   readonly spareBytes?: () => number;
-  /** About the secrets and certificates that the caller has opened and can't reload. */
+  /** Warnings about secret and certificate files that the caller has opened and can't reload. */
   readonly fileWarnings?: () => readonly string[];
 }
 
@@ -63,7 +71,7 @@ export interface Parts extends CountedParts {
   readonly tables: TablesSeen;
 }
 
-/** Joins the ring. Throws what {@link Ring.join} throws, and closes then what it has opened. */
+/** Joins the ring. Throws the same errors as {@link Ring.join}, after closing everything that it opened. */
 export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring; parts: Parts }> {
   const { config, runtime, log } = options;
   const partitions = new Partitions(runtime, config.partitions);
@@ -76,7 +84,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
   const parts: { current: Parts | undefined } = { current: undefined };
   const { startup = new Startup({ runtime, log, timeoutMs: config.startTimeoutMs }) } = options;
   let persistence: Persistence | undefined;
-  /** What may rest on a disk that has failed waits until the cluster knows. */
+  /** Writes that may depend on the failed disk wait until the cluster knows that this node is diskless. */
   const forsakeDisk = (): void =>
     void parts.current?.router.ring.withoutDisk().then(() => persistence?.forsake());
   try {
@@ -193,7 +201,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
           certificates: certificateWatchOf(options),
           fileWarnings: () => options.fileWarnings?.() ?? [],
         };
-        // It may have failed before there was anybody to tell.
+        // The disk may have failed before the ring existed to announce it.
         if (persistence?.isOn === false) runtime.soon(forsakeDisk);
         return keeper;
       },
@@ -202,7 +210,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
     return { ring, parts: parts.current! };
   } catch (error) {
     startup.close();
-    // Before the copies leave memory: a checkpoint that missed one would drop it from the disk.
+    // Close before the replicas leave memory: a checkpoint that missed one would drop it from the disk.
     const closed = persistence?.close();
     parts.current?.router.close();
     parts.current?.keeper.close();
@@ -231,7 +239,7 @@ function certificateWatchOf({
   });
 }
 
-/** Readers have answered for these keys from their near copies. */
+/** Marks keys as used, for eviction, after readers have served them from their near caches. */
 function usedAt(partitions: Partitions, ring: Ring, keys: readonly Buffer[]): void {
   for (const bytes of keys) {
     const store = partitions.find(ring.partitionFor(bytes))?.data.store;

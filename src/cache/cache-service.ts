@@ -1,4 +1,7 @@
-/** What every front door needs of a node. Keys and values are bytes from the socket to the store and back. */
+/**
+ * The interface between the client APIs and a node. Keys and values stay bytes from the socket to the store
+ * and back.
+ */
 
 import type { RingcacheError } from "../base/errors.ts";
 import type { Ring } from "../ring/ring.ts";
@@ -24,10 +27,10 @@ import type { Transactions } from "./transactions/transactions.ts";
 import type { Filter } from "./watches/change.ts";
 import type { Watcher } from "./watches/watcher.ts";
 
-/** What a front door needs of a node. {@link CacheNode} implements it. */
+/** The node as the Redis server, the HTTP server and the library use it. {@link CacheNode} implements it. */
 export interface CacheService {
   readonly nodeId: string;
-  /** Of the cluster. */
+  /** The number of partitions in the whole cluster. */
   readonly partitionCount: number;
   /** Undefined until the node has joined. */
   readonly transactions?: Transactions | undefined;
@@ -36,16 +39,22 @@ export interface CacheService {
   /** Undefined until the node has joined. */
   readonly runtimeConfig?: RuntimeConfig | undefined;
   /**
-   * Throws NOT_READY, with the reason, unless this node serves and, since it joined, had its share of the partitions while no copy was
-   * missing in the cluster.
+   * Throws NOT_READY, with the reason, unless this node is serving and, at some point since it joined, held
+   * its share of the partitions while no replica was missing in the cluster.
    */
   requireReady(): void;
   /**
-   * Carries the request out where its key is owned. Errors: DEADLINE_EXCEEDED, OVERLOADED, MEMORY_FULL, OPERATION_TOO_LARGE, CLOSED, LINK_LOST.
-   * `deadlineMs`: at most this long from now; absent: the node's request deadline. `via`: as whose it is counted; absent: the library's.
+   * Executes the request on the owner of its key. Errors: DEADLINE_EXCEEDED, OVERLOADED, MEMORY_FULL,
+   * OPERATION_TOO_LARGE, CLOSED, LINK_LOST.
+   *
+   * @param deadlineMs Relative to now. Default: the node's request deadline.
+   * @param via The API that the request is counted under. Default: the library.
    */
   execute(request: Request, done: Done, deadlineMs?: number, via?: Via): void;
-  /** For many requests of one turn, the caller's own; undefined if there is none (yet). `via` is as of {@link execute}. */
+  /**
+   * Creates a batch, owned by the caller, for executing many requests per tick. Undefined if batching isn't
+   * available (yet). For `via`, see {@link execute}.
+   */
   batch(via?: Via): Batch | undefined;
   /** Lets the node run Lua on its partitions. `setup` is called once it has joined. */
   serveScripts?(setup: ScriptSetup): void;
@@ -54,31 +63,43 @@ export interface CacheService {
   /** Undefined until the node has joined. */
   storageState(): StorageState | undefined;
   status(): StatusReport;
-  /** In Prometheus's text format: everything that this node counts. */
+  /** All of this node's metrics, in the Prometheus text format. */
   metrics(): Promise<string>;
-  /** The whole cluster; asks its other nodes, for up to a second. */
+  /** A report on the whole cluster. Waits up to a second for the other nodes. */
   cluster(): Promise<ClusterReport>;
   /** Reads, hits and loads per namespace, summed over all members and clients. */
   namespaceUsage(): Promise<NamespaceReport>;
   /** The warnings of all members and clients, and the members that don't answer. */
   clusterWarnings(): Promise<readonly string[]>;
-  /** The slow logs of all nodes, which it asks for up to a second. */
+  /** The slow logs of all nodes. Waits up to a second for the other nodes. */
   slowOperations(): Promise<SlowLogReport>;
-  /** Tells the watcher the state of the cluster, then what changes, until {@link unwatch}. Throws OVERLOADED and CLOSED. */
+  /**
+   * Sends the watcher the cluster's state and then its changes, until {@link unwatch}. Throws OVERLOADED or
+   * CLOSED.
+   */
   watch(watcher: ClusterWatcher): Promise<void>;
   unwatch(watcher: ClusterWatcher): void;
-  /** Tells what becomes of the entries whose keys begin like that, until it is closed. Throws UPGRADE_INCOMPLETE. */
+  /**
+   * Reports changes to the keys that match the filter, until the watcher is closed. Throws
+   * UPGRADE_INCOMPLETE.
+   */
   watchKeys(filter: Filter): Watcher;
-  /** What only nodes of this platform can make of the text; the first holds, others do for as long as the secret is being replaced. Throws NOT_READY. */
+  /**
+   * Signatures of the text that only nodes of this cluster can compute. The first is the current one; the
+   * others are valid while the secret is being rotated. Throws NOT_READY.
+   */
   sign(text: string): readonly Buffer[];
-  /** Where the HTTP doors of members are or were, as far as this node has seen: the last 1,024. */
+  /** The last 1,024 HTTP addresses of current and former members that this node has seen. */
   httpAddresses(): Iterable<string>;
   /**
-   * A piece of a partition, which `decodePiece` reads, from whichever node owns it. `id`: that of the piece before; undefined: from the beginning. Throws NOT_READY, and
-   * what `Ring.call` throws.
+   * Fetches the next chunk of a partition's export from its owner, to be decoded with `decodePiece`. `id`
+   * comes from the previous chunk; undefined starts a new export. Throws NOT_READY and the errors of
+   * `Ring.call`.
    */
   exportPartition(partition: number, id: string | undefined): Promise<Buffer>;
-  /** Where a key is and how long it lives; doesn't count as a use of it. Errors as of {@link execute}. */
+  /**
+   * Reports a key's location and TTL without counting as a use of the key. Same errors as {@link execute}.
+   */
   lookUp(key: Buffer, done: LookedUp): void;
 }
 

@@ -1,4 +1,6 @@
-/** Nodes whose wall clocks differ by hours: an entry lives as long as its client said, whoever is asked and wherever it moves. */
+/**
+ * TTLs must hold on every node and across partition moves, even if the nodes' wall clocks differ by hours.
+ */
 import { afterEach, expect, test } from "vitest";
 import { ask } from "../../tests/support/ask.ts";
 import { systemRuntime } from "../base/runtime.ts";
@@ -57,7 +59,7 @@ test("a ttl counts from when the owner has it, and goes on in every copy and at 
   for (const [i, key] of keys.entries()) {
     const node = nodes[i % 3]!;
     const bytes = Buffer.from(key);
-    // As the library, a step of the Redis door, and one that gives an entry its expiry later.
+    // Set the TTL either through the library, or with a separate expire operation as the Redis server does.
     if (i % 2 === 0)
       await new Cache(new Host({ node, runtime: systemRuntime, release: async () => {} }), {
         codec: new Codec({ serializer: jsonSerializer }),
@@ -70,14 +72,14 @@ test("a ttl counts from when the owner has it, and goes on in every copy and at 
     }
   }
   await expectMinutes(nodes);
-  // By a handover, and by a death.
+  // Move the partitions by a handover, then by a failover.
   await behind.leave();
   await expectMinutes([right, ahead]);
   const late = await start("late", 5 * hourMs);
   await late.whenReady();
   await right.close();
   await expectMinutes([ahead, late]);
-  // What has moved ends in time too.
+  // Entries that have moved also expire on time.
   const dying = keys.slice(0, 20);
   for (const key of dying) {
     const bytes = Buffer.from(key);

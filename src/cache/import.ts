@@ -26,7 +26,7 @@ import { ExpireFlag, onlyIfNew } from "./operations/types/keys.ts";
 import { AddFlag } from "./operations/types/sorted-sets.ts";
 import { SetFlag } from "./operations/types/strings.ts";
 
-/** An image of 64 KiB with the smallest possible entries. */
+/** The number of minimum-size entries in an image of 64 KiB. */
 const entriesMax = 8_192;
 /** Renewed by each batch, so the staging key of an interrupted restore removes itself. */
 const stagingTtlMs = 60_000;
@@ -40,7 +40,7 @@ export interface Imported {
 }
 
 export interface ImportOptions {
-  /** By the clock of the backup's expiry times. */
+  /** The current time on the clock that the backup's expiry times refer to. */
   readonly nowMs: number;
   readonly replace: boolean;
 }
@@ -147,7 +147,10 @@ export async function commitOf(
   ];
 }
 
-/** In the partition of `key`, which makes the rename atomic. A hash tag can't express every key. */
+/**
+ * Searches for a key in the same partition as `key`, which makes the rename atomic. A hash tag wouldn't work
+ * for every key.
+ */
 export function stagingKeyOf(key: Buffer, id: string, partitions: number): Buffer {
   const partition = partitionOf(slotOf(key), partitions);
   for (let suffix = 0; ; suffix++) {
@@ -227,7 +230,10 @@ const adders: Readonly<Record<number, { readonly code: Code; readonly keepFlag: 
   [Type.sortedSet]: { code: Code.sortedAdd, keepFlag: AddFlag.ifAbsent },
 };
 
-/** In one run if possible. The size of a run includes the existing values, which only the owner knows. */
+/**
+ * Uses one atomic batch if possible, and splits it if it is too large. Its size includes the existing values,
+ * which only the owner knows.
+ */
 async function executeAll(door: CacheService, operations: readonly Operation[]): Promise<readonly Result[]> {
   if (operations.length === 1) return [await execute(door, operations[0]!)];
   try {

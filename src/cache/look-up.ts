@@ -1,4 +1,6 @@
-/** Where a key is and how much of its life is left, without its value, and without counting as a use of it. */
+/**
+ * Reports a key's location, size and remaining TTL, without returning its value or counting as a use of it.
+ */
 
 import { slotOf } from "../ring/partition-map/slots.ts";
 import type { Ring } from "../ring/ring.ts";
@@ -10,7 +12,7 @@ export interface LookUpOptions {
   readonly execute: CacheService["execute"];
 }
 
-/** Calls `done` once. Errors: those of a read. */
+/** Calls `done` once. Fails with the same errors as a read. */
 export function lookUp({ ring, execute }: LookUpOptions, key: Buffer, done: LookedUp): void {
   execute(runOf([ofKey(Code.expiry, key), ofKey(Code.inspect, key)]), (error, results) => {
     if (error !== undefined) {

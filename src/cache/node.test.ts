@@ -61,7 +61,7 @@ test("entries move with their partitions when nodes join and leave, also those t
   const pause: PartitionsHook = () => new Promise((resolve) => void runtime.after(120, () => resolve()));
   const a = await start("a", { onOwn: pause, onRelease: pause });
   for (const key of keys) await set(a, key, `value of ${key}`);
-  // They end while partitions are sealed and their onRelease runs.
+  // These entries expire while partitions are sealed and onRelease is running.
   for (let i = 0; i < 400; i++) await set(a, `short ${i}`, "x", runtime.wallMs() + 100 + i * 3);
   const b = await start("b", { onOwn: pause, onRelease: pause });
   const c = await start("c");

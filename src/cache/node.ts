@@ -46,7 +46,7 @@ import { Transactions } from "./transactions/transactions.ts";
 import type { Filter } from "./watches/change.ts";
 import type { Watcher } from "./watches/watcher.ts";
 
-/** For backups to confirm the last writes of a node that leaves without handing over. */
+/** How long a node that leaves without a handover waits for replicas to acknowledge its last writes. */
 const settleMs = 1_000;
 const reviewEveryMs = 60_000;
 
@@ -69,7 +69,7 @@ export class CacheNode implements CacheService {
   #closed = false;
   #review: Timer;
 
-  /** Joins the ring; resolves when this node is a member. Throws what {@link Ring.join} throws. */
+  /** Joins the ring and resolves when this node is a member. Throws the same errors as {@link Ring.join}. */
   static async start(options: CacheNodeOptions): Promise<CacheNode> {
     const { ring, parts } = await keptAlive(options.runtime, assemble(options));
     return new CacheNode(ring, options, parts);
@@ -119,7 +119,7 @@ export class CacheNode implements CacheService {
     return this.ring.nodeId;
   }
 
-  /** What the application does in the namespaces of its cache. */
+  /** The library's usage counters per namespace. */
   get namespaces(): Namespaces {
     return this.#parts.namespaces;
   }
@@ -138,8 +138,9 @@ export class CacheNode implements CacheService {
   }
 
   /**
-   * Resolves when this node has its share of the partitions and no copy is missing in the cluster: then stopping another node loses
-   * nothing. After `readyTimeoutMs`, it is enough that no partition has a single copy; never if the node is closed before.
+   * Resolves when this node has its share of the partitions and no replica is missing in the cluster, so that
+   * stopping another node loses nothing. After `readyTimeoutMs`, it is enough that no partition has only one
+   * copy. Never resolves if the node is closed first.
    */
   whenReady(): Promise<void> {
     return this.#readiness.first;
@@ -194,17 +195,17 @@ export class CacheNode implements CacheService {
     return new Batch(this.#parts.router, via);
   }
 
-  /** Tells what becomes of entries in the whole cluster. Throws UPGRADE_INCOMPLETE. */
+  /** Watches key changes in the whole cluster. Throws UPGRADE_INCOMPLETE. */
   watchKeys(filter: Filter): Watcher {
     return this.#parts.watches.open(filter);
   }
 
-  /** Undefined: this node keeps no near copies. */
+  /** Undefined if this node has no near cache. */
   get near(): NearReader | undefined {
     return this.#parts.near;
   }
 
-  /** For the library's reads that need no message. */
+  /** For library reads that can be served locally. */
   ownReads(): OwnReads {
     return new OwnReads(this.#parts.router);
   }
@@ -298,8 +299,8 @@ export class CacheNode implements CacheService {
   }
 
   /**
-   * What this node knows of itself and has counted since its start; {@link ratesBetween} makes rates of two of them. It costs
-   * what a look at each partition costs: about 50 µs with 64 of them, 0.3 ms with 1,024.
+   * This node's state and its counters since startup. {@link ratesBetween} derives rates from two snapshots.
+   * Visits every partition, which takes about 50 µs with 64 partitions and 0.3 ms with 1,024.
    */
   snapshot(): NodeSnapshot {
     return snapshotOf(this, this.#parts, this.#runtime);
@@ -309,19 +310,20 @@ export class CacheNode implements CacheService {
     return expositionOf(this.snapshot());
   }
 
-  /** For those who check that copies are the same: two that follow one owner and have the same last write must be. */
+  /** For consistency checks: two replicas with the same owner and the same last write must be identical. */
   copy(partition: number): CopyState | undefined {
     return this.#parts.keeper.copy(partition);
   }
 
-  /** What waits on this node at the moment, and the bound of each. */
+  /** The current length and limit of each of this node's queues. */
   queues(): readonly Queue[] {
     return queuesOf(this.#parts);
   }
 
   /**
-   * Gives every partition up, and goes on to route operations to their new owners. A node with a disk hands nothing over: who has copies takes over at once,
-   * and what has none is served until {@link leave}.
+   * Gives up all partitions, but keeps routing operations to their new owners. A node with a disk performs no
+   * handovers: replicas take over immediately, and partitions without a replica are served until
+   * {@link leave}.
    */
   async drain(): Promise<void> {
     const { persistence } = this.#parts;
@@ -329,12 +331,18 @@ export class CacheNode implements CacheService {
     else if (this.ring.hasOthers) await this.#withdraw(persistence);
   }
 
-  /** As {@link drain}, but hands everything over though it has a disk: for a node that isn't to be back with that. */
+  /**
+   * Like {@link drain}, but hands everything over even if the node has a disk. For a node that won't return
+   * with that disk.
+   */
   async evacuate(): Promise<void> {
     await this.ring.drain();
   }
 
-  /** Finishes the operations in flight, drains and leaves the ring; nothing acknowledged is lost. Then as {@link close}. */
+  /**
+   * Finishes the operations in flight, drains, leaves the ring and calls {@link close}. No acknowledged write
+   * is lost.
+   */
   async leave(): Promise<void> {
     if (this.#closed) return;
     const { near, persistence } = this.#parts;
@@ -343,7 +351,8 @@ export class CacheNode implements CacheService {
     if (earlier.count > 0) await this.#briefly(earlier.idle(), this.#config.requestDeadlineMs);
     if (this.#closed) return;
     if (!this.transactions.isIdle) await this.#briefly(this.transactions.finished());
-    // Nobody who comes to own a partition asks whom the table doesn't name.
+    // Close the near cache before leaving: a new owner sends no invalidations to a node that isn't in the
+    // map.
     near?.close();
     this.#parts.router.replicas?.close();
     if (persistence?.isOn === true && this.ring.state === "open") await this.#withdraw(persistence);
@@ -351,7 +360,7 @@ export class CacheNode implements CacheService {
     await this.close();
   }
 
-  /** Stops at once: to the other nodes this one has died, and what only it held is gone. */
+  /** Stops immediately. The other nodes see this as a crash, and data that only this node held is lost. */
   async close(): Promise<void> {
     if (this.#closed) return;
     this.#closed = true;
@@ -359,7 +368,7 @@ export class CacheNode implements CacheService {
     const { keeper, near, partitions, persistence, readers, router, watches } = this.#parts;
     near?.close();
     watches.close();
-    // From this turn on nothing is kept, so nothing may be answered either.
+    // Nothing is persisted after this tick, so replies must stop in this tick too.
     const saved = persistence?.close();
     this.#view.close();
     this.#readiness.close();
@@ -380,7 +389,7 @@ export class CacheNode implements CacheService {
     await this.ring.withdraw(drainLocks, async () => {
       const settled = Promise.all([...partitions.all()].map((owned) => owned.until(() => owned.isSettled)));
       await settledWithin(this.#runtime, settled, settleMs);
-      // From here on this node confirms nothing that its disk doesn't have.
+      // Stop accepting replicated writes first, so that this node acknowledges nothing that its disk lacks.
       keeper.closeCopies();
       await persistence.close();
     });

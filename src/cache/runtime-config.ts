@@ -16,7 +16,7 @@ const overridesLevel = 4;
 const confirmMethod = "cache.confirmOverrides";
 const retryMs = 50;
 
-/** The names are stored in the map. */
+/** These property names are stored in the partition map. */
 export interface ClusterSettings {
   /** The letters of `notify-keyspace-events`. */
   readonly notify?: string | undefined;
@@ -29,7 +29,7 @@ export interface ClusterSettings {
 
 /** A property that is present but undefined returns to the nodes' own options. */
 export interface Settings extends ClusterSettings {
-  /** Of this node only, until it restarts. */
+  /** Applies only to this node, until it restarts. */
   readonly maxMemoryBytes?: number | undefined;
 }
 
@@ -79,7 +79,7 @@ export class RuntimeConfig {
     return this.#options.memory.limitBytes;
   }
 
-  /** In Redis's words. */
+  /** The log level, under its Redis name. */
   get logLevel(): string {
     const own = this.#options.logControl?.initial ?? "info";
     const names = { debug: "debug", info: "notice", warn: "warning", error: "warning", silent: "nothing" };
@@ -110,7 +110,8 @@ export class RuntimeConfig {
       throw new RingcacheError("UPGRADE_INCOMPLETE", why);
     }
     let isLate = false;
-    // Also if nothing seems to change: only a successful write proves that this node's map is the latest.
+    // Publish even if nothing seems to change: only a successful write proves that this node's map is the
+    // latest.
     const published = ring.publishOverrides((current) => (isLate ? undefined : merged(current, changes)));
     await unlessLate(runtime, published, ring.config.requestDeadlineMs, () => {
       isLate = true;
