@@ -36,12 +36,12 @@ async function read(file: Buffer): Promise<unknown[]> {
   return seen;
 }
 
-test("everything comes back in its order", async () => {
+test("a backup file is read back completely and in order", async () => {
   const expected = [about, [0, 6, "zero"], "a", "b", [1, 7, "one"], [2, 8, "two"], true];
   expect(await read(await written())).toEqual(expected);
 });
 
-test("one that was cut anywhere, or has a flipped bit anywhere, is never taken for whole", async () => {
+test("a backup file that is truncated or has a flipped bit is always rejected", async () => {
   const file = await written();
   // Every byte of the frame headers and small bodies, and a sample of the large body.
   const places = [
@@ -70,7 +70,7 @@ test("one that was cut anywhere, or has a flipped bit anywhere, is never taken f
   );
 });
 
-test("one of a later release says so", async () => {
+test("a backup file from a later release is rejected with that explanation", async () => {
   const parts: Buffer[] = [];
   const writer = new BackupWriter({
     write: async (bytes) => void parts.push(Buffer.from(bytes)),

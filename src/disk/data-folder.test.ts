@@ -27,7 +27,7 @@ class Machine {
   }
 }
 
-test("a restart has what was written, from checkpoints and the journal", async () => {
+test("a restart recovers all writes from the checkpoints and the journal", async () => {
   const machine = new Machine();
   let node = await machine.start();
   for (const partition of [0, 1, 2]) node.open(partition);
@@ -45,7 +45,7 @@ test("a restart has what was written, from checkpoints and the journal", async (
   expect([0, 1, 2].map((partition) => node.text(partition))).toEqual(["a=1,b=2", "c=3", undefined]);
 });
 
-test("checkpoints keep the journal short, and each partition's newest one is enough", async () => {
+test("checkpoints keep the journal short without losing data", async () => {
   const machine = new Machine();
   let node = await machine.start();
   for (const partition of [0, 1]) node.open(partition);
@@ -62,7 +62,7 @@ test("checkpoints keep the journal short, and each partition's newest one is eno
   expect([0, 1].map((partition) => node.text(partition))).toEqual(before);
 });
 
-test("a damaged checkpoint is set aside and named; the other partitions are there", async () => {
+test("a damaged checkpoint is moved to the attic and logged, and other partitions still load", async () => {
   const machine = new Machine();
   let node = await machine.start();
   for (const partition of [0, 1]) {
@@ -77,7 +77,7 @@ test("a damaged checkpoint is set aside and named; the other partitions are ther
   expect([...machine.disk.names.keys()].filter((path) => path === "attic/1.ckpt")).toHaveLength(1);
 });
 
-test("what the journal has lost makes a partition a base for others, or nothing, but never wrong", async () => {
+test("journal corruption marks the affected partitions incomplete, and never yields wrong data", async () => {
   const machine = new Machine();
   let node = await machine.start();
   for (const partition of [0, 1]) node.open(partition);
@@ -97,7 +97,7 @@ test("what the journal has lost makes a partition a base for others, or nothing,
   expect(node.logged).toEqual(["journal-damaged"]);
 });
 
-test("a base for others stays one, over restarts and new checkpoints, until it was brought up to date", async () => {
+test("an incomplete partition stays incomplete across restarts and other checkpoints until it is resynced", async () => {
   const machine = new Machine();
   let node = await machine.start();
   for (const partition of [0, 1]) {
@@ -123,7 +123,7 @@ test("a base for others stays one, over restarts and new checkpoints, until it w
   expect(node.text(0)).toBe("a=1");
 });
 
-test("a checkpoint whose journal somebody has removed gives nothing back, if it needs it", async () => {
+test("a checkpoint goes to the attic if a journal file that it needs was deleted", async () => {
   const machine = new Machine();
   let node = await machine.start();
   for (const partition of [0, 1]) {
@@ -145,7 +145,7 @@ test("a checkpoint whose journal somebody has removed gives nothing back, if it 
   expect(machine.disk.names.has("attic/0.ckpt")).toBe(true);
 });
 
-test("what a loss of power has voided never comes back, though the disk has it and damages what came instead", async () => {
+test("writes discarded after a power loss never return, even if later frames are corrupted", async () => {
   const machine = new Machine();
   let node = await machine.start({ fsync: "everysec" });
   // The second partition prevents removal of the first journal file.
@@ -170,7 +170,7 @@ test("what a loss of power has voided never comes back, though the disk has it a
   expect(node.text(0)).toBe("a=1,b=2");
 });
 
-test("a folder is one node's, one process's and one release's", async () => {
+test("a data folder rejects a second process, a different owner, a damaged identity and a newer format", async () => {
   const machine = new Machine();
   const owner = { node: "a", platform: "p", partitions: 8 };
   const node = await machine.start();
@@ -192,7 +192,7 @@ test("a folder is one node's, one process's and one release's", async () => {
   await expect(machine.start()).rejects.toMatchObject({ code: "DATA_DIR_TOO_NEW" });
 });
 
-test("a disk knows its recent starts, also after one has become a member", async () => {
+test("a data folder keeps its recent boot IDs, also after joining a cluster", async () => {
   const machine = new Machine();
   const boots: string[] = [];
   for (let i = 0; i < 3; i++) boots.push((await machine.start()).folder.identity.boot);
@@ -207,7 +207,7 @@ test("a disk knows its recent starts, also after one has become a member", async
   expect(node.folder.identity.boots).toEqual([...boots, boot, node.folder.identity.boot]);
 });
 
-test("a full disk takes no more, but what makes room goes on; with room all is as before", async () => {
+test("a full disk is reported, keeps writing with its reserve, and recovers when space returns", async () => {
   const machine = new Machine();
   machine.disk.capacityBytes = 40_000;
   let node = await machine.start({ fsync: "everysec" });
@@ -227,7 +227,7 @@ test("a full disk takes no more, but what makes room goes on; with room all is a
   expect(node.text(0)).toBe("a=1,b=3");
 });
 
-test("a disk that fails is told of once, and nothing is safe from then on", async () => {
+test("a disk failure is reported once, and no write is confirmed afterwards", async () => {
   const machine = new Machine();
   const node = await machine.start();
   node.open(0);
@@ -243,7 +243,7 @@ test("a disk that fails is told of once, and nothing is safe from then on", asyn
   await expect(node.settle(node.folder.close())).rejects.toMatchObject({ code: "EIO" });
 });
 
-test("the table is there at the next start, or nothing if the disk has damaged it", async () => {
+test("the saved partition map survives a power loss, and is ignored if corrupt", async () => {
   const machine = new Machine();
   let node = await machine.start();
   expect(await node.settle(readTableFile(node.process))).toBeUndefined();

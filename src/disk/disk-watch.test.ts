@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
 import { DiskWatch } from "./disk-watch.ts";
 
-test("the lag is the time since everything was on the disk itself, and 0 when it all is", async () => {
+test("the sync lag is the age of the oldest unsynced write, and 0 when all are durable", async () => {
   const runtime = new ManualRuntime();
   const files = { written: 0, durable: 0, pending: new Set<Promise<void>>() };
   const journal = { waitingBytes: 0 };

@@ -33,7 +33,7 @@ test("frames are read back as they were written, each at a multiple of 8", () =>
   expect(chain.position).toBe(800 + bytes.length);
 });
 
-test("a frame of which one bit is another, or which is cut off, is none", () => {
+test("a frame that is truncated or has a flipped bit is rejected", () => {
   const bytes = threeFrames({ position: 0, checksum: 0 });
   const { sizeBytes } = frameAt(bytes, 0, bytes.length, mark)!;
   for (let bit = 0; bit < sizeBytes * 8; bit++) {
@@ -47,7 +47,7 @@ test("a frame of which one bit is another, or which is cut off, is none", () => 
   expect(frameAt(bytes, 0, sizeBytes, mark)).toBeDefined();
 });
 
-test("only what was written behind it follows a frame", () => {
+test("a frame continues a chain only if its position and previous checksum match", () => {
   const chain = { position: 0, checksum: 0 };
   const first = threeFrames(chain);
   const frame = frameAt(threeFrames(chain), 0, first.length, mark)!;
@@ -56,7 +56,7 @@ test("only what was written behind it follows a frame", () => {
   expect(follows({ position: first.length, checksum: frame.previous }, frame)).toBe(true);
 });
 
-test("a slab knows whether a frame has room, to the last byte", () => {
+test("a slab reports whether a frame fits, exactly to the byte", () => {
   const slab = new FrameSlab();
   expect(slab.hasRoom(frameBytesMax - headerBytes)).toBe(true);
   expect(slab.hasRoom(frameBytesMax - headerBytes + 1)).toBe(false);

@@ -7,22 +7,19 @@ function written(from: number, to: number): string {
   return Array.from({ length: to - from + 1 }, (_, i) => `${from + i};`).join("");
 }
 
-test.each(["everysec", "never"] as const)(
-  "%s: what was flushed survives the death of the process",
-  async (fsync) => {
-    const bench = new JournalBench(fsync);
-    await bench.start();
-    for (let lsn = 1; lsn <= 3; lsn++) expect(bench.write(lsn)).toBe(true);
-    bench.journal.flush();
-    expect(bench.write(4)).toBe(true);
-    bench.journal.flush();
-    bench.write(5);
-    expect((await bench.start()).bodies).toEqual(["1;2;3;", "4;"]);
-    expect(bench.confirmed).toEqual([]);
-  },
-);
+test.each(["everysec", "never"] as const)("%s: flushed writes survive a process crash", async (fsync) => {
+  const bench = new JournalBench(fsync);
+  await bench.start();
+  for (let lsn = 1; lsn <= 3; lsn++) expect(bench.write(lsn)).toBe(true);
+  bench.journal.flush();
+  expect(bench.write(4)).toBe(true);
+  bench.journal.flush();
+  bench.write(5);
+  expect((await bench.start()).bodies).toEqual(["1;2;3;", "4;"]);
+  expect(bench.confirmed).toEqual([]);
+});
 
-test("everysec: what is a second old survives a loss of power", async () => {
+test("everysec: writes older than a second survive a power loss", async () => {
   const bench = new JournalBench("everysec");
   await bench.start();
   bench.write(1);
@@ -33,7 +30,7 @@ test("everysec: what is a second old survives a loss of power", async () => {
   expect((await bench.start()).bodies).toEqual(["1;"]);
 });
 
-test("never: what a sync was asked for survives a loss of power", async () => {
+test("never: explicitly synced writes survive a power loss", async () => {
   const bench = new JournalBench("never");
   await bench.start();
   bench.write(1);
@@ -44,7 +41,7 @@ test("never: what a sync was asked for survives a loss of power", async () => {
   expect((await bench.start()).bodies).toEqual(["1;"]);
 });
 
-test("everysec: after two seconds without a finished sync writes wait for it", async () => {
+test("everysec: writes block when syncing falls two seconds behind", async () => {
   const bench = new JournalBench("everysec");
   await bench.start();
   bench.disk.faults = { ...calmDisk, syncMs: [3_000, 3_000] };
@@ -66,7 +63,7 @@ test("everysec: after two seconds without a finished sync writes wait for it", a
   expect((await bench.start()).bodies.join("")).toBe(written(1, 6));
 });
 
-test("always: a write is confirmed once it survives a loss of power; what comes meanwhile goes with the next", async () => {
+test("always: a write is confirmed once durable, and writes that arrive meanwhile share the next sync", async () => {
   const bench = new JournalBench("always");
   await bench.start();
   expect(bench.write(1)).toBe(false);
@@ -85,7 +82,7 @@ test("always: a write is confirmed once it survives a loss of power; what comes 
 });
 
 test.each(["always", "everysec"] as const)(
-  "%s: a write of several MiB keeps its place among the others",
+  "%s: a write of several MiB stays in order with the others",
   async (fsync) => {
     const bench = new JournalBench(fsync);
     await bench.start();
@@ -104,7 +101,7 @@ test.each(["always", "everysec"] as const)(
   },
 );
 
-test("many writes of one turn are as many frames as they need", async () => {
+test("the writes of one tick are packed into as few frames as possible", async () => {
   const bench = new JournalBench("always");
   await bench.start();
   const body = "x".repeat(100_000);
@@ -119,7 +116,7 @@ test("many writes of one turn are as many frames as they need", async () => {
 });
 
 test.each(["always", "everysec"] as const)(
-  "%s: files follow one another, and go when nobody needs them",
+  "%s: journal files are rotated, and removed when no longer needed",
   async (fsync) => {
     const bench = new JournalBench(fsync, 2_000);
     await bench.start();
@@ -170,7 +167,7 @@ test("always: after a failed write nothing is confirmed any more", async () => {
   expect(bench.failures).toMatchObject([{ code: "EIO" }]);
 });
 
-test("a journal that was closed says so of all that is in it", async () => {
+test("closing the journal makes all its writes durable", async () => {
   const bench = new JournalBench("everysec");
   await bench.start();
   bench.write(1);

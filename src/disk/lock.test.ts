@@ -23,7 +23,7 @@ async function settle<T>(promise: Promise<T>): Promise<T> {
   return promise;
 }
 
-test("containers that share a volume exclude each other, and a dead one is known by its silence", async () => {
+test("containers that share a volume exclude each other until the holder's heartbeat stops", async () => {
   const disk = new SimDisk(new Random(1));
   const lost: string[] = [];
   const first = await settle(Lock.take(container(disk, "one"), runtime, () => lost.push("first")));
@@ -47,7 +47,7 @@ test("containers that share a volume exclude each other, and a dead one is known
   expect(lost).toEqual([]);
 });
 
-test("whoever finds that the process before it has ended doesn't wait for its silence", async () => {
+test("the lock is taken without waiting if the previous holder's process has ended", async () => {
   const disk = new SimDisk(new Random(1));
   const first = disk.mount(runtime);
   const { boot } = await settle(Lock.take(first, runtime, () => {}));
@@ -57,7 +57,7 @@ test("whoever finds that the process before it has ended doesn't wait for its si
   expect([second.endedBoot, runtime.nowMs - fromMs < 500]).toEqual([boot, true]);
 });
 
-test("a copy of a folder proves nothing of the process that has the original, however often it is started", async () => {
+test("starting from a copied folder never reports the original's process as ended", async () => {
   const disk = new SimDisk(new Random(1));
   const original = container(disk, "original");
   const living = await settle(Lock.take(original, runtime, () => {}));
@@ -74,7 +74,7 @@ test("a copy of a folder proves nothing of the process that has the original, ho
   expect(third.endedBoot).toBeUndefined();
 });
 
-test("of two that begin at the same time one gets the folder", async () => {
+test("exactly one of two processes that start simultaneously gets the lock", async () => {
   const disk = new SimDisk(new Random(1));
   const outcomes = await settle(
     Promise.allSettled(["four", "five"].map((name) => Lock.take(container(disk, name), runtime, () => {}))),

@@ -11,16 +11,16 @@ test.each([
   ["fd00::1", false],
   // The client is gone already.
   [undefined, false],
-])("a client at %s is of this machine: %s", (remoteAddress, isLocal) => {
+])("a client at %s counts as local: %s", (remoteAddress, isLocal) => {
   expect(isOfThisMachine({ remoteAddress })).toBe(isLocal);
 });
 
-test("only a door on a loopback address can't be reached from elsewhere", () => {
+test("a server counts as exposed unless it listens on a loopback address", () => {
   expect(["", "0.0.0.0", "::", "10.0.0.5", "example.com"].map(isExposed)).toEqual(Array(5).fill(true));
   expect(["localhost", "127.0.0.1", "::1"].map(isExposed)).toEqual([false, false, false]);
 });
 
-test("an address is written as it can be read: IPv6 in brackets, IPv4 as itself", () => {
+test("IPv6 addresses are formatted in brackets, and IPv4-mapped ones as plain IPv4", () => {
   expect(formatEnd("::ffff:192.0.2.7", 6379)).toBe("192.0.2.7:6379");
   expect(formatEnd("2001:db8::7", 6379)).toBe("[2001:db8::7]:6379");
   expect(formatEnd(undefined, undefined)).toBe("?:0");

@@ -40,7 +40,7 @@ beforeEach(() => {
   budget = new BufferBudget({ sizeBytesMax: 1_000 * kib, runtime, log });
 });
 
-test("the largest client is closed when all together hold too much, and no other", () => {
+test("only the largest client is closed when the buffer budget is exceeded", () => {
   new Client("a").hold(300 * kib);
   new Client("b").hold(600 * kib);
   new Client("c").hold(90 * kib);
@@ -50,7 +50,7 @@ test("the largest client is closed when all together hold too much, and no other
   expect([budget.heldBytes, budget.closed]).toEqual([410 * kib, 1]);
 });
 
-test("of clients that hold about as much the one goes that has stood still for the longest", async () => {
+test("among clients of similar size, the longest-stalled one is closed", async () => {
   const [moving, still] = [new Client("moving").hold(400 * kib), new Client("still").hold(390 * kib)];
   await runtime.advance(10);
   moving.movedBytes += 1;
@@ -58,7 +58,7 @@ test("of clients that hold about as much the one goes that has stood still for t
   expect(closed).toEqual([still.name]);
 });
 
-test("what has been given back meanwhile closes nobody", () => {
+test("no client is closed for memory that has already been released", () => {
   const client = new Client("a").hold(900 * kib);
   client.heldBytes = 100 * kib;
   new Client("b").hold(800 * kib);
@@ -67,7 +67,7 @@ test("what has been given back meanwhile closes nobody", () => {
   expect(budget.heldBytes).toBe(800 * kib);
 });
 
-test("queues of the node's own count and are never closed", () => {
+test("internal queues count against the buffer budget but are never closed", () => {
   const queue = { heldBytes: 0 };
   budget.include(queue);
   queue.heldBytes = 990 * kib;
@@ -77,7 +77,7 @@ test("queues of the node's own count and are never closed", () => {
   expect(budget.refused).toBe(1);
 });
 
-test("there is room for a request at the cost of clients that hold as much, not of smaller ones", () => {
+test("making room for a request closes clients of comparable size, but not much smaller ones", () => {
   for (let i = 0; i < 10; i++) new Client(`${i}`).hold(90 * kib);
   expect(budget.hasRoomFor(100 * kib)).toBe(true);
   expect(budget.hasRoomFor(150 * kib)).toBe(true);
@@ -87,7 +87,7 @@ test("there is room for a request at the cost of clients that hold as much, not 
   expect(closed).toEqual(["0"]);
 });
 
-test("many closed clients make few lines in the log, and each is counted", async () => {
+test("the buffers-full warning is rate-limited but counts every closed client", async () => {
   for (let i = 0; i < 50; i++) new Client(`${i}`).hold(600 * kib);
   expect(logged).toMatchObject([{ event: "buffers-full", closed: 1 }]);
   await runtime.advance(10_000);
@@ -96,7 +96,7 @@ test("many closed clients make few lines in the log, and each is counted", async
   expect(budget.closed).toBe(50);
 });
 
-test("what closed clients held comes back after the turn", async () => {
+test("the memory of a closed client counts as being freed until the tick ends", async () => {
   new Client("a").hold(600 * kib);
   expect(budget.isFreeing).toBe(false);
   new Client("b").hold(600 * kib);

@@ -39,7 +39,7 @@ function frontDoor(connectionsMax: number) {
   return { runtime, refused, told, guests };
 }
 
-test("a full door refuses the oldest connection that has sent nothing, then an idle one, then the newcomer", () => {
+test("a full server refuses the oldest silent connection, then an idle one, then the new one", () => {
   const { guests, refused } = frontDoor(4);
   const early = guest("early", { silent: true });
   guests.enter(early);
@@ -59,7 +59,7 @@ test("an idle connection is found however many busy ones are older", () => {
   expect(refused).toContain("idle");
 });
 
-test("a connection that has closed leaves its place to another", () => {
+test("a closed connection frees its slot", () => {
   const { guests, refused } = frontDoor(1);
   const first = guest("first");
   guests.enter(first);
@@ -68,7 +68,7 @@ test("a connection that has closed leaves its place to another", () => {
   expect(refused).toEqual([]);
 });
 
-test("of many refused connections that don't go, the oldest are closed at once", () => {
+test("when too many refused connections linger, the oldest are closed immediately", () => {
   const { guests, refused } = frontDoor(8);
   const many = Array.from({ length: 20 }, (_, i) => guest(`g${i}`, { silent: true }));
   for (const each of many) guests.enter(each);
@@ -78,7 +78,7 @@ test("of many refused connections that don't go, the oldest are closed at once",
   );
 });
 
-test("the log has at most one line a minute, with the number of those refused", async () => {
+test("refused connections are logged at most once a minute, with their count", async () => {
   const { guests, told, runtime } = frontDoor(1);
   for (let i = 0; i < 10; i++) guests.enter(guest(`g${i}`));
   expect(told).toEqual([{ event: "door-full", door: "http", connectionsMax: 1, refused: 1 }]);
@@ -109,7 +109,7 @@ const clients = `
   }
 `;
 
-test("clients that the kernel has let in when the door closes are answered", async () => {
+test("a draining server answers clients that are still in the accept backlog", async () => {
   const door = new ClientListener<Socket>({
     ...{ door: "http", who: "HTTP", connectionsMax: 1_000, runtime: systemRuntime, log: silentLog },
     ...{ closeTimeoutMs: 60_000, closeGraceMs: 100 },

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { StoreMemory } from "./memory.ts";
 import { PartitionStore } from "./partition-store.ts";
 
-test("stores that begin to evict together get the memory for their ghosts one after the other", () => {
+test("stores that start evicting together stagger the allocation of their ghost queues", () => {
   const memory = new StoreMemory();
   const stores = [1, 2, 3].map((low) => new PartitionStore({ memory, seed: { low, high: 0 } }));
   for (const store of stores) {

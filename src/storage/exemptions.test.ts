@@ -33,7 +33,7 @@ function evictAll(store: PartitionStore): number {
   return looked;
 }
 
-test("the evictor never visits exempt entries, also in a copy that alone has the pattern", () => {
+test("the evictor never visits exempt entries, even if only the replica has the exempt pattern", () => {
   const source = storeOf();
   for (let i = 0; i < 1_000; i++) {
     source.set(key(`flag:${i}`), Buffer.alloc(50), 0, 1, Flag.exempt);
@@ -46,7 +46,7 @@ test("the evictor never visits exempt entries, also in a copy that alone has the
   expect(store.evict(100, 1, () => {})).toBe(0);
 });
 
-test("an overwrite of the same size gives and takes the exemption", () => {
+test("an overwrite of the same size can add or remove the exemption", () => {
   const store = storeOf();
   const serialized = 1 << 16;
   const set = (name: string, flags: number): void => store.set(key(name), Buffer.alloc(8), 0, 1, flags);

@@ -59,7 +59,7 @@ const digestOf24 = "1278fd35e24d66c6634d7d8b4daab8ca9016fbf61fe237f20e6e9abe7bc2
 /** The digest of the 32-bit test vectors in the Linux kernel's lib/tests/siphash_kunit.c: HalfSipHash-1-3. */
 const digestOf13 = "0e23982f6fe69843413df9284d15e77a65bf3158f26bb9706426076acc7929b6";
 
-test("the reference gives the published hashes", () => {
+test("the reference implementation matches the published test vectors", () => {
   expect(digestOfVectors((message) => reference(message, vectorKey, 2, 4))).toBe(digestOf24);
   expect(digestOfVectors((message) => reference(message, vectorKey, 1, 3))).toBe(digestOf13);
 });
@@ -72,7 +72,7 @@ test("the hash is HalfSipHash-1-3", () => {
 const int32 = fc.integer({ min: -(2 ** 31), max: 2 ** 31 - 1 });
 const seeds: fc.Arbitrary<HashSeed> = fc.record({ low: int32, high: int32 });
 
-test("it is that of a part of the bytes, under any seed", () => {
+test("the hash of any byte range matches the reference, under any seed", () => {
   fc.assert(
     fc.property(
       fc.uint8Array({ maxLength: 600 }),
@@ -91,7 +91,7 @@ test("it is that of a part of the bytes, under any seed", () => {
   );
 });
 
-test("lengths around the words and around 256, where the length's byte wraps", () => {
+test("the hash matches the reference at word boundaries and where the length byte wraps", () => {
   const seed = { low: 0x12345678, high: -2 };
   for (const length of [0, 1, 2, 3, 4, 5, 7, 8, 255, 256, 257, 511, 512, 65_536]) {
     const message = Buffer.alloc(length, 0xff);
@@ -100,7 +100,7 @@ test("lengths around the words and around 256, where the length's byte wraps", (
   }
 });
 
-test("seeds with one bit of difference put the same keys in another order", () => {
+test("seeds that differ in one bit order the same keys differently", () => {
   const keys = Array.from({ length: 100 }, (_, i) => Buffer.from(`k${i}`));
   const order = (seed: HashSeed): string => {
     const hashes = keys.map((key) => hashOf(key, 0, key.length, seed) >>> 0);

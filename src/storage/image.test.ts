@@ -83,7 +83,7 @@ function fill(store: PartitionStore, entries: readonly Entry[]): void {
   }
 }
 
-test("images carry everything over, to stores of other segment sizes too, over what is there", () => {
+test("images transfer all entries and overwrite existing keys, whatever the segment sizes", () => {
   fc.assert(
     fc.property(
       fc.array(entry, { maxLength: 60, size: "max" }),
@@ -118,7 +118,7 @@ test("images carry everything over, to stores of other segment sizes too, over w
   );
 });
 
-test("a full image becomes a segment as it is", () => {
+test("a full image is adopted as one segment", () => {
   const [from, to] = [new Subject(65_536), new Subject(65_536)];
   for (let i = 0; i < 2_000; i++) from.store.set(Buffer.from(`k${i}`), Buffer.alloc(100, i), 0);
   const { image } = from.store.image(0, 65_536);
@@ -129,7 +129,7 @@ test("a full image becomes a segment as it is", () => {
   expect(to.store.liveBytes).toBe(image.length);
 });
 
-test("keys of one hash come together, however small the image or the step of a scan", () => {
+test("images and scans keep keys with equal hashes together, however small the page", () => {
   const byHash = new Map<number, Buffer[]>();
   // Enough keys to produce some hash collisions.
   for (let i = 0; i < 200_000; i++) {
@@ -159,7 +159,7 @@ test("keys of one hash come together, however small the image or the step of a s
   expect(seen.sort()).toEqual(same.flat().map(String).sort());
 });
 
-test("the image changes with nothing that happens to the store later", () => {
+test("an image is unaffected by later changes to the store", () => {
   const subject = new Subject(1_024);
   for (let i = 0; i < 100; i++) subject.store.set(Buffer.from(`k${i}`), Buffer.alloc(10, i), 0);
   const { image } = subject.store.image(0, 10_000);
@@ -201,7 +201,7 @@ const allKinds: readonly Entry[] = [0, 1_700_000_000_000].flatMap((expiresAtMs) 
   ),
 );
 
-test("an image that was cut off anywhere but between two records is refused as a whole", () => {
+test("an image truncated within a record is rejected entirely", () => {
   const image = imageOfAll(allKinds);
   const ends = new Set([0]);
   for (let at = 0; at < image.length; ends.add(at)) at += recordBytesAt(image, at);
@@ -224,7 +224,7 @@ function recordClaiming(keyLength: number, valueLength: number, contentBytes: nu
   return record;
 }
 
-test("lengths up to 4 GiB, and sums that pass 31, 32 and 33 bits, are refused", () => {
+test("an image is rejected if it claims lengths up to 4 GiB, including sums that overflow 32 bits", () => {
   const lengths = [2 ** 31 - 40, 2 ** 31 - 1, 2 ** 31, 2 ** 32 - 40, 2 ** 32 - 18, 2 ** 32 - 1, 70_000];
   for (const one of [0, 1, 4, ...lengths]) {
     for (const other of lengths) {
@@ -239,7 +239,7 @@ test("lengths up to 4 GiB, and sums that pass 31, 32 and 33 bits, are refused", 
   }
 });
 
-test("records that are dead, refer to segments or have marks of no meaning are refused", () => {
+test("an image is rejected if a record is dead, refers to segments or has inconsistent marks", () => {
   const image = imageOfAll(allKinds);
   for (const mark of [Mark.dead, Mark.own, 0x80]) {
     for (let at = 0; at < image.length; at += recordBytesAt(image, at)) {
@@ -250,14 +250,14 @@ test("records that are dead, refer to segments or have marks of no meaning are r
   }
 });
 
-test("an entry that expires does so at some time: 0 is refused", () => {
+test("an image is rejected if an expiring record has an expiry of 0", () => {
   const marks = marksOf(1, 1, 1, 0);
   const record = Buffer.alloc(recordBytesOf(marks, 1, 1));
   writeHeader(record, 0, marks, 1, 1, 0, 0, 0);
   expect(isTaken(new Subject(65_536), record)).toBe(false);
 });
 
-test("no garbage breaks a store: it is refused whole, or is entries", () => {
+test("a corrupt image is either rejected entirely or leaves the store consistent", () => {
   const damage = fc.array(fc.record({ at: fc.nat(), byte: fc.constantFrom(0, 1, 4, 8, 0x7f, 0x80, 0xff) }), {
     minLength: 1,
     maxLength: 6,

@@ -14,7 +14,7 @@ import { PartitionStore } from "./partition-store.ts";
 const bytes = (text: string): Buffer => Buffer.from(text, "latin1");
 const { deleteTag, expireTag, clear, forget } = Invalidation;
 
-test("what is stored after an invalidation is never touched by it, and what was before always", () => {
+test("an invalidation affects all matching earlier entries and no later ones", () => {
   const step = fc.record({
     kind: fc.constantFrom(deleteTag, expireTag, clear),
     name: fc.constantFrom("a", "ab", "b"),
@@ -42,7 +42,7 @@ test("what is stored after an invalidation is never touched by it, and what was 
   );
 });
 
-test("too many tags make all of them invalid, and none is forgotten before it was said so", () => {
+test("too many tag invalidations widen to all tags, and stay until explicitly dropped", () => {
   const all = new Invalidations();
   for (let i = 1; i <= invalidationsMax + 5; i++) all.add(deleteTag, `${i}`, i);
   for (const tag of ["1", "never named"]) {
@@ -53,7 +53,7 @@ test("too many tags make all of them invalid, and none is forgotten before it wa
   expect([all.last, all.encode().length]).toEqual([0, 0]);
 });
 
-test("a store shows nothing of what was invalidated, and counts none of it", () => {
+test("invalidated entries are hidden from lookups, scans and counts", () => {
   const store = new PartitionStore({ seed: { low: 1, high: 2 } });
   const large = Buffer.alloc(20_000, "x");
   for (let i = 0; i < 300; i++) {

@@ -116,7 +116,7 @@ function make(pair: Pair, { what, from, count }: Change): void {
 
 const spreads = fc.constantFrom<Spread>("everywhere", "few hashes", "one page", "mostly one page");
 
-test("is a map from keys to references, whatever their hashes", () => {
+test("the index maps keys to references under any hash distribution", () => {
   fc.assert(
     fc.property(spreads, fc.array(change, { maxLength: 30, size: "max" }), (spread, changes) => {
       const pair = new Pair(spread);
@@ -131,7 +131,7 @@ test("is a map from keys to references, whatever their hashes", () => {
   );
 });
 
-test("going through it, what is there throughout comes exactly once, in one order, and nothing comes twice", () => {
+test("an index scan returns each unchanged key once, in hash order, despite concurrent changes", () => {
   const steps = fc.array(fc.record({ limit: fc.integer({ min: 1, max: 700 }), change }), {
     minLength: 1,
     maxLength: 12,
@@ -186,7 +186,7 @@ test("pages are split when they are full, and no page is much larger than it mus
   expect(pair.index.allocatedBytes).toBeLessThan(32 * 256);
 });
 
-test("a page with many places in the directory is split into halves of them", () => {
+test("splitting a page with many directory slots divides them between its halves", () => {
   const pair = new Pair("mostly one page");
   for (let key = 0; key < 20_000; key++) pair.put(key);
   pair.checkAll();
@@ -194,7 +194,7 @@ test("a page with many places in the directory is split into halves of them", ()
   expect(pair.memory.usedBytes).toBe(0);
 });
 
-test("more entries of one hash than a page should have are found, gone through together and removed", () => {
+test("over a thousand entries with the same hash can be found, scanned together and removed", () => {
   const pair = new Pair("few hashes");
   for (let i = 0; i < 1_100; i++) pair.put(i * 5);
   pair.checkAll();
@@ -205,7 +205,7 @@ test("more entries of one hash than a page should have are found, gone through t
   expect(pair.memory.usedBytes).toBe(0);
 });
 
-test("an index without entries takes no memory, and gives all back when it is cleared", () => {
+test("an empty or cleared index uses no memory", () => {
   const pair = new Pair("everywhere");
   expect(pair.memory.usedBytes).toBe(0);
   expect(pair.index.find(7, pair, 7)).toBe(0);

@@ -10,7 +10,7 @@ const action = fc.oneof(
   fc.record({ count: fc.integer({ min: 0, max: 100_000 }) }),
 );
 
-test("what is given out is of the right size, nobody else's, and counted to the byte", () => {
+test("allocations have the right size, never overlap, and are counted exactly", () => {
   fc.assert(
     fc.property(fc.array(action, { maxLength: 120, size: "max" }), (actions) => {
       const memory = new StoreMemory(1_000_000);
@@ -57,7 +57,7 @@ test("what is given out is of the right size, nobody else's, and counted to the 
   );
 });
 
-test("a block that came back is given out again before another is made", () => {
+test("a freed block is reused before a new one is allocated", () => {
   const memory = new StoreMemory();
   for (const sizeBytes of blockBytes) {
     const block = memory.take(sizeBytes);
@@ -76,7 +76,7 @@ test("smaller blocks are cut from a larger one until it is used up", () => {
   expect(memory.take(1_024).buffer).not.toBe(taken[0]!.buffer);
 });
 
-test("a table that came back is given out again, empty", () => {
+test("a freed index table is reused, zeroed", () => {
   const memory = new StoreMemory();
   const [one, two] = [memory.takeTable(680), memory.takeTable(680)];
   one.fill(7);
@@ -87,7 +87,7 @@ test("a table that came back is given out again, empty", () => {
   expect(two.every((slot) => slot === 0)).toBe(true);
 });
 
-test("what tables of one size give up holds something else", () => {
+test("slabs freed by index tables of one size can be reused for other allocations", () => {
   const memory = new StoreMemory();
   for (const slots of tableSlots) {
     // More than fit in one block, whatever their size.
@@ -103,14 +103,14 @@ test("what tables of one size give up holds something else", () => {
   expect(blocks).toHaveLength(pieceBytes / 65_536);
 });
 
-test("tables of each size fill a block but for 2 %", () => {
+test("index tables of each size waste at most about 2% of a block", () => {
   for (const slots of tableSlots) {
     const tableBytes = slots * 8;
     expect((65_536 % tableBytes) / 65_536).toBeLessThan(0.025);
   }
 });
 
-test("room that tables have left in their blocks counts as used, but for a twentieth of the limit", () => {
+test("free space in slabs counts as used beyond 5% of the limit", () => {
   const limitBytes = 32 * 1024 * 1024;
   const memory = new StoreMemory(limitBytes);
   // Eight fit in a block, leaving 1,536 bytes.
@@ -136,7 +136,7 @@ test("without a limit there is never an excess, and the limit can be changed", (
   expect(memory.excessBytes).toBe(65_536 + 2 * objectBytes);
 });
 
-test("blocks that were small are large again once all of their quarters are back", () => {
+test("a split block is merged again once all its quarters are free", () => {
   const memory = new StoreMemory();
   const mib = 1024 * 1024;
   for (const size of [1_024, 4_096, 65_536, 16_384, 1_024]) {
@@ -155,7 +155,7 @@ test("blocks that were small are large again once all of their quarters are back
   expect(whole.every((block, i) => block.every((byte) => byte === i))).toBe(true);
 });
 
-test("quarters that nothing is in count as used, but for a twentieth of the limit", () => {
+test("free quarters of split blocks count as used beyond 5% of the limit", () => {
   const mib = 1024 * 1024;
   const memory = new StoreMemory(mib);
   const small = Array.from({ length: 1_024 }, () => memory.take(1_024));

@@ -206,7 +206,7 @@ const settings = fc.record({
   endsWith: fc.constantFrom("clear", "delete", "evict", "sweep"),
 });
 
-test("is a map whose entries end at their time, in memory that is counted to the byte", () => {
+test("the store behaves like a map with expiry, and accounts for its memory exactly", () => {
   fc.assert(
     fc.property(
       settings,
@@ -248,7 +248,7 @@ function newStore(
   return new PartitionStore({ seed, ...options });
 }
 
-test("the largest key with a value of 16 MiB takes whole blocks of its own, and comes back as it was", () => {
+test("the largest key with a 16 MiB value gets its own blocks and is read back intact", () => {
   for (const segmentBytesMax of [4_096, 65_536]) {
     const store = newStore({ segmentBytesMax });
     const name = Buffer.alloc(65_536, "k");
@@ -265,7 +265,7 @@ test("the largest key with a value of 16 MiB takes whole blocks of its own, and 
   }
 });
 
-test("an entry that is too large is refused, and nothing has changed", () => {
+test("an oversized entry is rejected without changing the store", () => {
   const memory = new StoreMemory();
   const store = newStore({ memory, segmentBytesMax: 1_024 });
   const name = Buffer.from("k");
@@ -287,7 +287,7 @@ test("an entry that is too large is refused, and nothing has changed", () => {
   }
 });
 
-test("the memory of what is gone comes back with the writes and sweeps that removed it, wherever that lay", () => {
+test("writes and sweeps reclaim the memory of removed entries, however scattered", () => {
   const value = Buffer.alloc(100);
   const keys = Array.from({ length: 6_000 }, (_, i) => Buffer.from(`key:${i}`));
   const removals: Record<string, (store: PartitionStore, key: Buffer, i: number) => void> = {
@@ -313,7 +313,7 @@ test("the memory of what is gone comes back with the writes and sweeps that remo
   }
 });
 
-test("what was stored doesn't change with the buffer that it came in, nor the value with what is its own", () => {
+test("set copies its arguments, even if the value is a view of the entry being overwritten", () => {
   const store = newStore();
   const [name, value] = [Buffer.from("k"), Buffer.from("before")];
   store.set(name, value, 0);
@@ -327,7 +327,7 @@ test("what was stored doesn't change with the buffer that it came in, nor the va
   expect(store.get(Buffer.from("k"), 0)!.value.toString()).toBe("efore");
 });
 
-test("keys are their bytes: two that are the same text in no encoding stay apart", () => {
+test("keys are compared as bytes, even if they decode to the same text", () => {
   const store = newStore();
   const names = [[0xff], [0xfe], [0xc3, 0xbf], [0xef, 0xbf, 0xbd], [], [0], [0, 0]].map((name) =>
     Buffer.from(name),
@@ -336,7 +336,7 @@ test("keys are their bytes: two that are the same text in no encoding stay apart
   expect(names.map((name) => store.get(name, 0)?.value[0])).toEqual([0, 1, 2, 3, 4, 5, 6]);
 });
 
-test("an entry is there up to its last millisecond, by whichever operation one asks", () => {
+test("every operation sees an entry until the exact millisecond of its expiry", () => {
   const asks: ((store: PartitionStore, name: Buffer, nowMs: number) => boolean)[] = [
     (store, name, nowMs) => store.get(name, nowMs) !== undefined,
     (store, name, nowMs) => store.peek(name, nowMs) !== undefined,
@@ -365,7 +365,7 @@ test("an entry is there up to its last millisecond, by whichever operation one a
   }
 });
 
-test("a condition holds of an entry that is there, and its expiry is kept if so asked", () => {
+test("setIf checks its conditions against unexpired entries only, and can keep the expiry", () => {
   const [name, value, other] = ["k", "v", "w"].map((text) => Buffer.from(text)) as [Buffer, Buffer, Buffer];
   /**
    * Runs `setIf` on an entry with version 3 that expires at 100. Returns whether it was set, and the
@@ -409,7 +409,7 @@ test("a condition holds of an entry that is there, and its expiry is kept if so 
   }
 });
 
-test("a counter adds in 64 bits, and refuses what is none", () => {
+test("a counter uses 64-bit arithmetic, and rejects overflow and non-integers", () => {
   const store = newStore();
   const name = Buffer.from("n");
   const [most, least] = [2n ** 63n - 1n, -(2n ** 63n)];
@@ -423,7 +423,7 @@ test("a counter adds in 64 bits, and refuses what is none", () => {
   }
 });
 
-test("what is used stays, what isn't goes; and by `none`, nothing does", () => {
+test("eviction keeps hot entries and drops cold ones, and the policy `none` drops nothing", () => {
   const kept = (eviction: EvictionPolicy): { hot: number; cold: number; looked: number } => {
     const store = newStore({ eviction, segmentBytesMax: 1_024 });
     const [hot, cold] = ["hot", "cold"].map((kind) =>
@@ -447,7 +447,7 @@ test("what is used stays, what isn't goes; and by `none`, nothing does", () => {
   expect(kept("none")).toEqual({ hot: 500, cold: 500, looked: 0 });
 });
 
-test("stores have the same digest if they hold the same, however they came to it", () => {
+test("stores with equal content have the same digest, whatever their history", () => {
   const [one, other] = [newStore(), newStore({ segmentBytesMax: 1_024 })];
   const [a, b, value] = ["a", "b", "v"].map((text) => Buffer.from(text)) as [Buffer, Buffer, Buffer];
   expect(one.digest()).toBe(other.digest());
@@ -466,7 +466,7 @@ test("stores have the same digest if they hold the same, however they came to it
 });
 
 test.each([1, 100, 20_000])(
-  "a store that expects %d entries has the same as one that doesn't, and takes no more memory",
+  "a store that reserves space for %d entries ends up with the same content and about the same memory",
   (count) => {
     const [ready, other] = [newStore(), newStore()];
     ready.reserve(count);
@@ -482,7 +482,7 @@ test.each([1, 100, 20_000])(
   },
 );
 
-test("what isn't evicted by itself stands in nobody's way, and goes once it may", () => {
+test("the evictor skips fragments and pinned entries until they lose that flag", () => {
   const store = newStore({ eviction: "s3-fifo" });
   const key = (i: number): Buffer => Buffer.from(`key:${i}`);
   for (let i = 0; i < 5_000; i++) {

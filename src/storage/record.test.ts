@@ -41,7 +41,7 @@ const header = fc.record({
   at: fc.nat(16).map((units) => units * 4),
 });
 
-test("every field comes back as it was written, up to its bounds, and nothing beside the header is touched", () => {
+test("every header field round-trips up to its bounds, and no byte outside the header changes", () => {
   fc.assert(
     fc.property(header, ({ keyLength, valueLength, version, expiresAtMs, flags, frequency, at }) => {
       const marks = marksOf(keyLength, valueLength, expiresAtMs, flags);
@@ -64,7 +64,7 @@ test("every field comes back as it was written, up to its bounds, and nothing be
   );
 });
 
-test("version and expiry can be written anew, and nothing else changes with them", () => {
+test("rewriting a record's version and expiry changes nothing else", () => {
   fc.assert(
     fc.property(
       header,
@@ -85,7 +85,7 @@ test("version and expiry can be written anew, and nothing else changes with them
   );
 });
 
-test("the layout is the one that the file describes", () => {
+test("record headers match the documented byte layout", () => {
   const write = (keyLength: number, valueLength: number, expiresAtMs: number, flags: number): string => {
     const marks = marksOf(keyLength, valueLength, expiresAtMs, flags);
     const bytes = Buffer.alloc(headerBytesOf(marks));
@@ -99,7 +99,7 @@ test("the layout is the one that the file describes", () => {
   expect(write(0, 65_536, 0, 0)).toBe("040000000000000000000100010203040506");
 });
 
-test("a record takes its header, key and value, in whole units of 4 bytes", () => {
+test("a record's size is its header, key and value, rounded up to 4 bytes", () => {
   const sizes = [0, 1, 2, 3, 4, 5, 6].map((valueLength) => recordBytesOf(0, 0, valueLength));
   expect(sizes).toEqual([12, 12, 12, 16, 16, 16, 16]);
   expect(recordBytesOf(marksOf(11, 100, 0, 0), 11, 100)).toBe(124);
@@ -108,7 +108,7 @@ test("a record takes its header, key and value, in whole units of 4 bytes", () =
   );
 });
 
-test("it has expired from its millisecond on, not before", () => {
+test("a record expires at exactly its expiry millisecond", () => {
   for (const expiresAtMs of [1, 2 ** 32 - 1, 2 ** 32, 1_780_000_000_000, expiryMax]) {
     const bytes = Buffer.alloc(32);
     writeHeader(bytes, 0, marksOf(0, 0, expiresAtMs, 0), 0, 0, 0, expiresAtMs, 0);

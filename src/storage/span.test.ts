@@ -4,7 +4,7 @@ import { copyBytes, equalBytes, Span } from "./span.ts";
 
 const span = new Span();
 
-test("bytes are copied and compared at every length, on both sides of where a built-in does it", () => {
+test("copyBytes and equalBytes work at lengths on both sides of the threshold for using built-ins", () => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200, size: "max" }), fc.nat(8), fc.nat(), (key, at, which) => {
       const bytes = Buffer.alloc(at + key.length + 8, 0xa5);

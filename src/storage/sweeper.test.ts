@@ -19,7 +19,7 @@ const neverCalled = (): never => {
   throw new Error("nothing is due");
 };
 
-test("what has expired is gone a quarter of a second and a period later, never before, whatever else changes", () => {
+test("an entry is swept within 250 ms plus one period of its expiry, and never early, despite other writes", () => {
   const write = fc.record({
     key: fc.nat(60),
     ttlMs: fc.oneof(fc.constantFrom(0, 1, 249, 250, 251), fc.nat(3_000)),
@@ -66,7 +66,7 @@ test("what has expired is gone a quarter of a second and a period later, never b
   );
 });
 
-test("nothing is looked at before something is due, and then only the segments in which it is", () => {
+test("the sweeper scans only segments that have entries due", () => {
   const store = newStore();
   // Some 18 records of 56 bytes to a segment.
   for (let i = 0; i < 5_000; i++) store.set(key(i), value, i >= 2_000 && i < 2_100 ? 1_000 : 1_000_000 + i);
@@ -80,7 +80,7 @@ test("nothing is looked at before something is due, and then only the segments i
   for (const nowMs of [1_000, 2_000, 999_999]) expect(store.sweep(nowMs, 100_000, neverCalled)).toBe(0);
 });
 
-test("a segment in which entries expire one after the other is looked at four times in a second, not at each of them", () => {
+test("a segment whose entries expire one by one is swept at most four times a second", () => {
   const store = newStore();
   for (let i = 0; i < 15; i++) store.set(key(i), value, 1_000 + i * 50);
   let looked = 0;
@@ -96,7 +96,7 @@ test("a segment in which entries expire one after the other is looked at four ti
   expect(looked).toBeLessThanOrEqual(4 * 15);
 });
 
-test("a step looks at no more than its limit and a segment, and the next one goes on", () => {
+test("a sweep visits at most its limit plus one segment, and the next sweep continues", () => {
   const store = newStore();
   for (let i = 0; i < 1_000; i++) store.set(key(i), value, 10);
   let gone = 0;
@@ -111,7 +111,7 @@ test("a step looks at no more than its limit and a segment, and the next one goe
   expect([store.liveBytes, store.allocatedBytes]).toEqual([0, 0]);
 });
 
-test("a shorter expiry counts at once, also in place, also after records were moved", () => {
+test("the sweeper honours a shortened expiry, also after an in-place update or compaction", () => {
   const store = newStore();
   for (let i = 0; i < 500; i++) store.set(key(i), value, 1_000_000);
   store.sweep(10, 1_000, neverCalled);

@@ -24,7 +24,7 @@ const signInOf = (user: string, i: number): SignIn => ({
   endSeconds: 1_800_000_000 + i,
 });
 
-test("who signs out at one node has signed out at the others, also at one that starts later, and nobody else has", async () => {
+test("a revocation reaches all nodes, including ones that start later, and affects no other token", async () => {
   const [one, two] = [await node(), await node()];
   const changed = vi.fn();
   two.onChange(changed);
@@ -37,7 +37,7 @@ test("who signs out at one node has signed out at the others, also at one that s
   }
 });
 
-test("many who sign out at the same time at several nodes are all taken down", async () => {
+test("concurrent revocations on several nodes are all stored", async () => {
   const nodes = [await node(), await node(), await node()];
   const all = Array.from({ length: 30 }, (_, i) => signInOf("ann", i));
   const added = Promise.all(all.map((one, i) => nodes[i % 3]!.add(one)));
@@ -47,7 +47,7 @@ test("many who sign out at the same time at several nodes are all taken down", a
   expect(all.filter((one) => !later.has(one))).toEqual([]);
 });
 
-test("a record stays small, and what has ended stays ended: of many the oldest take others with them that are older still", async () => {
+test("a revocation record stays small by treating all older tokens as revoked", async () => {
   const [one, two] = [await node(), await node()];
   for (let i = 1_000; i < 1_200; i++) await one.add(signInOf("ann", i));
   await runtime.settle();
@@ -60,7 +60,7 @@ test("a record stays small, and what has ended stays ended: of many the oldest t
   }
 });
 
-test("a store that has lost its data is told again", async () => {
+test("revocations are republished after the coordination store loses its data", async () => {
   const one = await node();
   await one.add(signInOf("ann", 1));
   store.destroyBucket("p-ring");

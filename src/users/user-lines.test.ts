@@ -4,7 +4,7 @@ import { userLine, usersOf } from "./user-lines.ts";
 
 const hash = await hashOf(Buffer.from("secret"));
 
-test("a line that was written says the same when it is read", async () => {
+test("a user line round-trips its name, rights and password", async () => {
   const rights = { role: "write", keys: ["app:*", "b?"], channels: ["news:*"] } as const;
   const text = `# ours\n\n${userLine("ann", rights, hash)}\r\n${userLine("bob", { ...rights, keys: [] }, hash)}\n`;
   const [ann, bob] = usersOf(text);
@@ -25,7 +25,7 @@ test.each([
   ["a hash of no cost", `ann read ${hash.replace("ln=14", "ln=1")} ~*`],
   ["a pattern without its mark", `ann read ${hash} app:*`],
   ["a second user of the name", `ann read ${hash}\nann read ${hash}`],
-])("%s is refused with the number of the line, and nothing of its text", (_, text) => {
+])("%s is rejected with the line number, without quoting the line", (_, text) => {
   let message = "";
   try {
     usersOf(text);
@@ -37,7 +37,7 @@ test.each([
   expect(message).not.toContain("$");
 });
 
-test("two hashes of a password differ, and both are of it", async () => {
+test("hashing a password again gives a different hash that still verifies", async () => {
   const other = await hashOf(Buffer.from("secret"));
   expect(other).not.toBe(hash);
   expect(await isHashed(Buffer.from("secret"), other)).toBe(true);

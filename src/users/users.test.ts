@@ -38,7 +38,7 @@ test("a password is checked once for many connections, and not again", async () 
   expect(users.remembered({ name: "ann", password: Buffer.from("secreT") })).toBeUndefined();
 });
 
-test("who guesses waits: a few attempts are free, then one a second is looked at, and those that would wait long are refused", async () => {
+test("after a few failures, an address gets one password check per second and excess attempts are rejected", async () => {
   const outcomes: string[] = [];
   const guesses = Array.from({ length: 30 }, (_, i) =>
     signIn("ann", `guess ${i}`).catch((error) => outcomes.push(error.code)),
@@ -58,7 +58,7 @@ test("who guesses waits: a few attempts are free, then one a second is looked at
   expect(checks).toHaveLength(before + 1);
 });
 
-test("many who give the right password from one address are all let in, also once the file was changed", async () => {
+test("many correct logins from one address all succeed, also after the users file changes", async () => {
   const names = Array.from({ length: 30 }, (_, i) => `user${i}`);
   const all = names.map((name) => userOf(name, name));
   users.replace(all);
@@ -69,7 +69,7 @@ test("many who give the right password from one address are all let in, also onc
   expect(checks).toHaveLength(30);
 });
 
-test("who comes with the right password is let in at once, however many addresses guess", async () => {
+test("a correct login from a new address takes priority over guesses from many others", async () => {
   const guesses: Promise<unknown>[] = [];
   // More than the queue can hold.
   for (let round = 0; round < 3; round++) {
@@ -84,7 +84,7 @@ test("who comes with the right password is let in at once, however many addresse
   expect(await Promise.all(guesses)).toContain("OVERLOADED");
 });
 
-test("who guesses one name keeps nobody of the same address out who has another", async () => {
+test("guesses for one user don't lock out another user at the same address", async () => {
   users.replace([userOf("ann", "secret"), userOf("bob", "b")]);
   for (let i = 0; i < 5; i++) await signIn("ann", `x${i}`).catch(() => {});
   const outcomes: string[] = [];
@@ -98,7 +98,7 @@ test("who guesses one name keeps nobody of the same address out who has another"
   expect(outcomes.filter((code) => code === "TOO_MANY_FAILURES").length).toBeGreaterThan(40);
 });
 
-test("who has gone takes nobody's time", async () => {
+test("passwords of disconnected clients aren't checked", async () => {
   const [many, few] = [50, 4];
   const gone = Array.from({ length: many }, (_, i) => {
     const credentials = { name: "ann", password: Buffer.from(`x${i}`) };
@@ -109,7 +109,7 @@ test("who has gone takes nobody's time", async () => {
   expect(checks.length).toBeLessThan(few);
 });
 
-test("of IPv6 addresses those of one network count as one", async () => {
+test("IPv6 addresses in the same /64 are throttled together", async () => {
   for (let i = 0; i < 5; i++) await signIn("ann", `x${i}`, `2001:db8::${i + 1}`).catch(() => {});
   const next = signIn("ann", "y", "2001:db8:0:0:ffff::1").catch(() => {});
   await runtime.settle();
@@ -120,7 +120,7 @@ test("of IPv6 addresses those of one network count as one", async () => {
   expect(checks).toHaveLength(7);
 });
 
-test("failures are logged ten times a minute, without what was given as a name if it is none", async () => {
+test("at most ten failed logins are logged per minute, without unknown user names", async () => {
   for (let i = 0; i < 15; i++) await signIn("hunter2", "x", `10.0.1.${i}`).catch(() => {});
   expect(lines).toHaveLength(10);
   expect(lines[0]).toMatchObject({ event: "auth-failed", door: "redis", address: "10.0.1.0", user: "" });
@@ -130,7 +130,7 @@ test("failures are logged ten times a minute, without what was given as a name i
   expect(lines.at(-1)).toMatchObject({ user: "ann", unlogged: 5 });
 });
 
-test("who has changed isn't signed in any more, and others are", async () => {
+test("a changed user is signed out, and unchanged users stay signed in", async () => {
   users.replace([userOf("ann", "secret"), userOf("bob", "b")]);
   const [ann, bob] = [await signIn("ann", "secret"), await signIn("bob", "b")];
   const changed = vi.fn();

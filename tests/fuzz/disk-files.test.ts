@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { DiskFuzzer } from "./disk-files.ts";
 
-test("damaged journals and checkpoints: what is read back was written, and every gap is told", async () => {
+test("damaged journals and checkpoints yield only written data, and every gap is reported", async () => {
   const fuzzer = new DiskFuzzer(20_260_118);
   const inputs = 15_000;
   for (let i = 0; i < inputs; i++) await fuzzer.one();
@@ -11,7 +11,7 @@ test("damaged journals and checkpoints: what is read back was written, and every
   for (const count of [gaps, cut, whole, checkpoints]) expect(count).toBeGreaterThan(inputs / 20);
 });
 
-test("every bit of a journal and a checkpoint flipped, and each cut at every length", async () => {
+test("the readers handle every bit flip and truncation of a journal and a checkpoint", async () => {
   const fuzzer = new DiskFuzzer(1);
   await fuzzer.all();
   expect(fuzzer.seen.checkpoints).toBeGreaterThan(1_000);

@@ -2,7 +2,7 @@
 import { expect, test } from "vitest";
 import { Fuzzer } from "./redis-requests.ts";
 
-test("mutated requests: every one ends, the same however it is cut, and memory stays", () => {
+test("mutated requests parse identically however they are chunked, in bounded time and memory", () => {
   const fuzzer = new Fuzzer(20_240_229);
   const untilMs = performance.now() + 3_000;
   let inputs = 0;

@@ -4,7 +4,7 @@ import { SoakWorld } from "./soak-world.ts";
 const soakMs = 5_000;
 const operationsMin = 100_000;
 
-test("stores that share a memory are equal to their models, to the byte, after seconds of everything", () => {
+test("stores that share a memory match their models exactly after seconds of random operations", () => {
   const world = new SoakWorld(1);
   const endMs = performance.now() + soakMs;
   do world.run(5_000);

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { nameOf } from "./key-name.ts";
 
-test("each key has a name of its own, short enough for V8 to hash all of it", () => {
+test("each key gets a unique name that is short enough for V8 to hash fully", () => {
   const long = [16_383, 16_384, 65_536].flatMap((size) =>
     ["k", "l"].map((last) => Buffer.alloc(size, "k").fill(last, size - 1)),
   );

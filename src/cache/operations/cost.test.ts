@@ -205,32 +205,35 @@ function carryOut(
 test.each([
   ["few", fragmentation],
   ["many", { packedBytesMax: 200, fragmentBytes: 100 }],
-])("no run writes and answers more than was worked out before it, with %s large collections", (_, sizes) => {
-  const usual = { ...fragmentation };
-  Object.assign(fragmentation, sizes);
-  onTestFinished(() => {
-    Object.assign(fragmentation, usual);
-  });
-  fc.assert(
-    fc.property(
-      fc.array(anyOperation),
-      fc.array(anyOperation, { minLength: 1, maxLength: 30 }),
-      (before, run) => {
-        const store = testStores().create();
-        carryOut(store, 1, before);
-        const cost = costOf(run, store, nowMs);
-        const { space, results } = carryOut(store, 2, run);
-        const answer = Buffer.alloc(resultSizeBytes(results));
-        expect(putResult(answer, 0, results)).toBe(answer.length);
-        expect(encodeEffects(answer, space.effects).length).toBeLessThanOrEqual(cost);
-        expect(orphansIn(store)).toBe(0);
-      },
-    ),
-    { numRuns: 500 },
-  );
-});
+])(
+  "an atomic batch never writes and returns more than its estimated cost, with %s large collections",
+  (_, sizes) => {
+    const usual = { ...fragmentation };
+    Object.assign(fragmentation, sizes);
+    onTestFinished(() => {
+      Object.assign(fragmentation, usual);
+    });
+    fc.assert(
+      fc.property(
+        fc.array(anyOperation),
+        fc.array(anyOperation, { minLength: 1, maxLength: 30 }),
+        (before, run) => {
+          const store = testStores().create();
+          carryOut(store, 1, before);
+          const cost = costOf(run, store, nowMs);
+          const { space, results } = carryOut(store, 2, run);
+          const answer = Buffer.alloc(resultSizeBytes(results));
+          expect(putResult(answer, 0, results)).toBe(answer.length);
+          expect(encodeEffects(answer, space.effects).length).toBeLessThanOrEqual(cost);
+          expect(orphansIn(store)).toBe(0);
+        },
+      ),
+      { numRuns: 500 },
+    );
+  },
+);
 
-test("one value of the largest size fits, together with the longest key; more than a message holds doesn't", () => {
+test("the largest value with the longest key fits in a request, but a batch larger than a message doesn't", () => {
   const store = testStores().create();
   const longest = Buffer.alloc(65_536, "k");
   const largest = Buffer.alloc(valueSizeBytesMax, "v");

@@ -9,7 +9,7 @@ const valueBytes = 1024 * 1024;
 const large = Buffer.from("large");
 const value = (bytes: Buffer | string): Given => ({ values: [Buffer.from(bytes)], numbers: [0] });
 
-test("an operation puts no more of a large value together than it answers", () => {
+test("an operation reassembles only the part of a large value that it returns", () => {
   const store = testStores().create({ low: 1, high: 2 });
   store.set(large, Buffer.alloc(valueBytes, "1"), 0);
   const parts = vi.spyOn(store.access.segments, "partOf");

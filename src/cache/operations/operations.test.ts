@@ -23,8 +23,8 @@ const bytes = (text: string): Buffer => Buffer.from(text, "latin1");
 
 const OK = "OK";
 
-describe("on values", () => {
-  test("a backup is sent the part of a large value that has changed, if it knows parts, and else the whole", () => {
+describe("string operations", () => {
+  test("a replica receives a patch of a large value if it supports patches, and otherwise the whole value", () => {
     const pair = new Pair();
     const sent = (...parts: Operation[]): number => {
       pair.run(...parts);
@@ -39,7 +39,7 @@ describe("on values", () => {
     expect([sent(append), sent(setRange)]).toEqual([1_003, 1_003]);
   });
 
-  test("set with its conditions", () => {
+  test("set honours its conditions and options", () => {
     const pair = new Pair();
     expect(pair.set("k", "1")).toEqual(OK);
     expect(pair.set("k", "2", SetFlag.ifAbsent)).toBeNull();
@@ -52,7 +52,7 @@ describe("on values", () => {
     expect(pair.get("k")).toBeNull();
   });
 
-  test("append, lengths and ranges", () => {
+  test("append, length, getRange and setRange behave as in Redis", () => {
     const pair = new Pair();
     expect(pair.one(Code.append, ["k"], { values: [bytes("Hello")] })).toBe(5);
     expect(pair.one(Code.append, ["k"], { values: [bytes(" World")] })).toBe(11);
@@ -82,7 +82,7 @@ describe("on values", () => {
     });
   });
 
-  test("counters keep their expiry, and refuse what is no number or leaves 64 bits", () => {
+  test("counters keep their expiry, and reject non-integers and 64-bit overflow", () => {
     const pair = new Pair();
     pair.set("k", "9223372036854775806", 0, 9_000);
     expect(pair.one(Code.add, ["k"], deltaOf(1n))).toBe(9223372036854775807n);
@@ -99,7 +99,7 @@ describe("on values", () => {
     }
   });
 
-  test("decimal numbers add up as in Redis, which counts in binary ones of 80 bits", () => {
+  test("decimal sums match Redis's 80-bit floating-point arithmetic", () => {
     expect(addDecimals("0.1", "3000")).toBe("3000.10000000000000009");
     expect(addDecimals("1e17", "0.01")).toBe("100000000000000000.0078125");
     expect(addDecimals("1e4932", "1.9e4931")).toBe("infinite");
@@ -115,8 +115,8 @@ describe("on values", () => {
   });
 });
 
-describe("on keys", () => {
-  test("expiry with its conditions", () => {
+describe("key operations", () => {
+  test("expire honours its conditions", () => {
     const pair = new Pair();
     pair.set("k", "v");
     const expire = (atMs: number, flags = 0) => pair.one(Code.expire, ["k"], { numbers: [atMs], flags });
@@ -134,7 +134,7 @@ describe("on keys", () => {
     expect(expire(9_000)).toBe(0);
   });
 
-  test("getDelete and getExpire", () => {
+  test("getDelete and getExpire return the value, then remove or expire it", () => {
     const pair = new Pair();
     pair.set("k", "v");
     expect(pair.one(Code.getExpire, ["k"], { numbers: [2_000] })).toBe("v");
@@ -147,7 +147,7 @@ describe("on keys", () => {
     expect(pair.one(Code.getDelete, ["k"])).toBeNull();
   });
 
-  test("rename, copy, setAll and setEach", () => {
+  test("rename, copy, setAll and setEach overwrite existing keys only when allowed", () => {
     const pair = new Pair();
     pair.set("a", "1", 0, 7_000);
     expect(pair.one(Code.rename, ["x", "y"])).toMatchObject({ failure: "ERR no such key" });
@@ -172,7 +172,7 @@ describe("on keys", () => {
     expect([pair.get("b"), pair.get("d")]).toEqual(["6", "8"]);
   });
 
-  test("a guard holds off what follows if a key has changed since", () => {
+  test("a guard skips the rest of its batch if a key has changed", () => {
     const pair = new Pair();
     pair.set("k", "1");
     const keys = ["k", "n"].map(bytes);
@@ -189,7 +189,7 @@ describe("on keys", () => {
     expect(pair.get("k")).toBe("2");
   });
 
-  test("a scan and a flush go through all, in parts", () => {
+  test("scan and flush cover all keys, page by page", () => {
     const pair = new Pair();
     pair.run(...Array.from({ length: 500 }, (_, i) => setOf(bytes(`key:${i}`), bytes("v"))));
     const seen: unknown[] = [];
@@ -213,7 +213,7 @@ describe("on keys", () => {
 
 const anyBytes = fc.uint8Array({ maxLength: 20 }).map((array) => Buffer.from(array));
 
-test("operations and results come back as they were written; bytes that end within one throw", () => {
+test("operations and results survive encoding, and truncated operations throw", () => {
   const { result } = fc.letrec<{ result: Result }>((tie) => ({
     result: fc.oneof(
       { maxDepth: 3 },
@@ -260,7 +260,7 @@ test("operations and results come back as they were written; bytes that end with
   );
 });
 
-test("what an operation may do is known before it is carried out", () => {
+test("whether an operation may write or add data is known before it executes", () => {
   const may = (code: Code): boolean[] => {
     const one = operation(code, [bytes("k")]);
     expect([mayChange(runOf([one])), mayAdd(runOf([one]))]).toEqual([mayChange(one), mayAdd(one)]);
@@ -273,7 +273,7 @@ test("what an operation may do is known before it is carried out", () => {
   ]);
 });
 
-test("receipts keep a run's answer, and hand it on", () => {
+test("deduplication records keep a batch's result and survive transfer to another node", () => {
   const receipts = new DedupRecords();
   receipts.record("a", 1, 1, true);
   receipts.record("a", 2, 1, bytes("an answer"));
@@ -289,7 +289,7 @@ test("receipts keep a run's answer, and hand it on", () => {
   ]);
 });
 
-test("a run with an operation of a later release is refused whole", () => {
+test("an atomic batch with an operation from a later release is rejected entirely", () => {
   const run = encoded([setOf(bytes("k"), bytes("v")), ofKey(Code.delete, bytes("k"))]);
   run[run.lastIndexOf(Code.delete)] = 200;
   expect(() => decodeOperations(run)).toThrow(expect.objectContaining({ code: "METHOD_UNKNOWN" }));

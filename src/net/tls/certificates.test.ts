@@ -38,7 +38,7 @@ async function opened(files: CertificateFiles, log: Log = silentLog): Promise<Li
 
 const nameOf = (certificates: Certificates): string => new X509Certificate(certificates.cert).subject;
 
-test("a certificate that can't be used is refused with what is wrong and in which file", async () => {
+test("an unusable certificate is rejected with the reason and the file name", async () => {
   const text = join(authority.dir, "text.pem");
   await writeFile(text, "no certificate");
   const refusalOf = async (files: Partial<CertificateFiles>, runtime = systemRuntime): Promise<string> => {
@@ -63,7 +63,7 @@ test("a certificate that can't be used is refused with what is wrong and in whic
   expect(await refusalOf({}, runtimeAt(-1))).toContain(`${begin}good.pem isn't valid before `);
 });
 
-test("files that are replaced one after the other come into force together, and what is no good never", async () => {
+test("certificate files replaced one at a time take effect together, and invalid ones never do", async () => {
   const folder = join(authority.dir, "live");
   await mkdir(folder);
   const files = { cert: join(folder, "cert.pem"), key: join(folder, "key.pem") };

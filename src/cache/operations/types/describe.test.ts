@@ -31,7 +31,7 @@ function withEntries(entries: Readonly<Record<string, Put>>): (request: Operatio
 const describeOf = (key: string, ...states: number[]): Operation =>
   operation(Code.describe, [Buffer.from(key)], { numbers: [10, ...states] });
 
-test("scan and describe find the selected states, and never an entry that has ended", () => {
+test("scan and describe find entries in the selected states, but never fully expired or deleted ones", () => {
   const run = withEntries({
     fresh: { expiry: -5_000, staleMs: 9_000 },
     stale: { expiry: -500, staleMs: 9_000 },

@@ -34,7 +34,7 @@ const dump = (key: string): Buffer => bytes(pair.one(Code.dump, [key]) as string
 const restore = (payload: Buffer, flags = 0, expiresAtMs = 0): Plain =>
   pair.one(Code.restore, ["copy"], { flags, numbers: [expiresAtMs], values: [payload] });
 
-test.each(keys)("what was dumped is restored as it was: %s", (key) => {
+test.each(keys)("RESTORE reproduces a dumped value: %s", (key) => {
   const payload = dump(key);
   expect(restore(payload)).toBe("OK");
   expect(dump("copy")).toEqual(payload);
@@ -44,7 +44,7 @@ test.each(keys)("what was dumped is restored as it was: %s", (key) => {
   expect(pair.one(Code.expiry, ["copy"], { flags: 1 })).toBe(3_000);
 });
 
-test("fields keep their expiries, and what has expired meanwhile isn't restored", () => {
+test("RESTORE keeps field expiries and skips fields that have expired", () => {
   const payload = dump("timed");
   restore(payload);
   expect(pair.one(Code.hashExpiry, ["copy"], { flags: 1, values: all("a", "b") })).toEqual([5_000, -1]);
@@ -60,7 +60,7 @@ function sealed(payload: Buffer): Buffer {
   return copy;
 }
 
-test("whatever the bytes are, they are refused, or make a value that works", () => {
+test("RESTORE either rejects a corrupted payload or stores a usable value", () => {
   const change = fc.record({ at: fc.nat(40), byte: fc.nat(255), cut: fc.nat(6), isSealed: fc.boolean() });
   fc.assert(
     fc.property(

@@ -49,7 +49,7 @@ const get = (key = "k"): string | undefined => {
   return found?.buffer.toString("latin1");
 };
 
-test("an entry keeps its tags, and every operation sees its value only", () => {
+test("string operations keep an entry's tags and see only its value", () => {
   put("one", { tags: [bytes("red"), bytes("blue")], expiry: -5_000 });
   nowMs += 1_000;
   expect(find()).toMatchObject({ ageMs: 1_000, ttlMs: 4_000, isStale: false });
@@ -64,14 +64,14 @@ test("an entry keeps its tags, and every operation sees its value only", () => {
   expect(find("l")?.ttlMs).toBe(4_000);
 });
 
-test("a number is counted on in an entry with tags", () => {
+test("incrementing a tagged entry keeps its tags", () => {
   put("41", { tags: [bytes("t")] });
   expect([Number(one(Code.add, { numbers: [1] })), get()]).toEqual([42, "42"]);
   one(Code.addFloat, { values: [bytes("0.5")] });
   expect([get(), find()?.tags.length]).toEqual(["42.5", 1]);
 });
 
-test("a stale entry is there for those only who take one", () => {
+test("a stale entry is visible only to operations that accept stale values", () => {
   put("old", { expiry: -100, staleMs: 1_000 });
   nowMs += 100;
   expect([get(), one(Code.exists), one(Code.expiry), one(Code.expire, { numbers: [-9] })]).toEqual([
@@ -86,14 +86,14 @@ test("a stale entry is there for those only who take one", () => {
   expect(find()).toBeUndefined();
 });
 
-test("an entry that is outdated is stale from then on, or gone if it isn't kept as such", () => {
+test("outdate makes an entry stale, or removes it if it has no stale period", () => {
   put("a", { staleMs: 500 });
   expect([one(Code.outdate), get(), find()?.ttlMs]).toEqual([1, undefined, 500]);
   put("b");
   expect([one(Code.outdate), find()]).toEqual([1, undefined]);
 });
 
-test("an entry that stands for nothing is found only by those who ask for it", () => {
+test("a negative entry is visible to find, but not to get or exists", () => {
   put("", { flags: Flag.nothing, expiry: -100 });
   expect([get(), one(Code.exists), find()?.flags]).toEqual([undefined, 0, Flag.nothing]);
 });
@@ -108,7 +108,7 @@ test("a condition on the version holds until the entry changes", () => {
   expect([put("c", { if: "absent" }).stored, get()]).toEqual([false, "b"]);
 });
 
-test("an entry that is used lives on, up to the end of its life, and keeps its version", () => {
+test("reads renew a sliding expiry up to the absolute TTL, without changing the version", () => {
   put("a", { idleMs: 800, expiry: -2_000 });
   const version = find()!.version;
   const used: number[] = [];
@@ -126,7 +126,7 @@ test("an entry that is used lives on, up to the end of its life, and keeps its v
   expect(find()!.version).toEqual(version);
 });
 
-test("each change of an entry that lives on as it is used gives it a later version, and another life", () => {
+test("each write to an entry with sliding expiry raises its version and renews it", () => {
   const changes: [name: string, change: () => unknown, value: string][] = [
     ["add", () => one(Code.add, { numbers: [1] }), "2"],
     ["addFloat", () => one(Code.addFloat, { values: [bytes("0.5")] }), "2.5"],
@@ -144,7 +144,7 @@ test("each change of an entry that lives on as it is used gives it a later versi
   }
 });
 
-test("a compressed value is read whole, and not byte by byte", () => {
+test("a compressed value can be read whole, but byte-level operations fail with WRONGTYPE", () => {
   const value = "x".repeat(5_000);
   const stored = deflateRawSync(value);
   run(putOf(bytes("k"), stored, { flags: Compression.deflate << 24, plainBytes: 5_000, tags: [bytes("t")] }));

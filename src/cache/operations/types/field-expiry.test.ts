@@ -23,7 +23,7 @@ const keyExpiry = (): Plain => pair.one(Code.expiry, ["k"], { flags: 1 });
 const field = fc.constantFrom("a", "b", "10", "", "c".repeat(200));
 const fields = fc.uniqueArray(field, { minLength: 1, maxLength: 4 });
 
-test("fields that expire are what a map with times would have, and a backup has the same", () => {
+test("a hash with field expiry matches a reference model, on the owner and the replica", () => {
   const step = fc.oneof(
     fc.record({ kind: fc.constantFrom("set", "remove", "persist"), fields, ms: fc.constant(0) }),
     fc.record({ kind: fc.constantFrom("expire", "expire key"), fields, ms: fc.integer({ min: 1, max: 30 }) }),
@@ -72,7 +72,7 @@ test("fields that expire are what a map with times would have, and a backup has 
   );
 });
 
-test("the key has its own expiry back when a field comes that doesn't expire", () => {
+test("adding a field without expiry makes a hash live until its key's expiry", () => {
   set("a");
   pair.one(Code.expire, ["k"], { numbers: [9_000] });
   expire(2_000, "a");

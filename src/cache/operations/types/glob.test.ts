@@ -5,7 +5,7 @@ import { globOf, patternSizeBytesMax } from "./glob.ts";
 const bytes = (text: string): Buffer => Buffer.from(text, "latin1");
 const matches = (pattern: string, key: string): boolean => globOf(bytes(pattern))(bytes(key));
 
-test("patterns are Redis's", () => {
+test("glob patterns match as in Redis", () => {
   for (const [pattern, key] of [
     ["", "x"],
     ["*", ""],
@@ -44,7 +44,7 @@ function expressionOf(pattern: string): RegExp {
   return new RegExp(`^${pattern.replaceAll("*", ".*").replaceAll("?", ".")}$`);
 }
 
-test("pieces of any length are found where a regular expression finds them", () => {
+test("glob patterns of any length match the same keys as the equivalent regular expression", () => {
   const letters = fc.constantFrom("a", "b", "?");
   const piece = fc.array(letters, { maxLength: 70 }).map((all) => all.join(""));
   const pattern = fc.array(piece, { minLength: 1, maxLength: 4 }).map((pieces) => pieces.join("*"));

@@ -28,7 +28,7 @@ function fields(key = "k"): Record<string, string> {
 const name = fc.constantFrom("a", "b", "10", "", "c".repeat(127), "d".repeat(128), "e".repeat(3_000));
 const names = fc.array(name, { minLength: 1, maxLength: 9 });
 
-test("a hash is what a map would be, however it is changed, and a backup has the same", () => {
+test("a hash matches a Map under random changes, on the owner and the replica", () => {
   const change = fc.oneof(
     fc.record({ kind: fc.constant("set" as const), names, value: fc.oneof(name, fc.constant("7")) }),
     fc.record({ kind: fc.constant("remove" as const), names, value: name }),
@@ -65,7 +65,7 @@ test("a hash is what a map would be, however it is changed, and a backup has the
   );
 });
 
-test("a change of a large hash sends its backups that field, and each of several in one write", () => {
+test("changing fields of a large hash replicates only those fields, also within a batch", () => {
   for (let i = 0; i < 500; i++) pair.one(Code.hashSet, ["k"], { values: all(`field-${i}`, "value") });
   const set = operation(Code.hashSet, [bytes("k")], { values: all("field-250", "another value") });
   pair.run(set);
@@ -74,7 +74,7 @@ test("a change of a large hash sends its backups that field, and each of several
   expect(pair.effectBytes).toBeLessThan(100);
 });
 
-test("what is of another type is neither read nor changed, and SET takes its place", () => {
+test("operations on a key of another type fail with WRONGTYPE, but SET overwrites it", () => {
   const wrong = { failure: "WRONGTYPE Operation against a key holding the wrong kind of value" };
   pair.one(Code.hashSet, ["k"], { values: all("a", "1") });
   pair.set("s", "text");
@@ -99,7 +99,7 @@ test("a hash keeps its expiry when it changes, and is gone with its last field",
   expect([pair.one(Code.exists, ["k"]), pair.owner.size]).toEqual([0, 0]);
 });
 
-test("pages of a scan have every field that is there throughout, whatever comes and goes meanwhile", () => {
+test("a hash scan returns every field that exists throughout, despite concurrent changes", () => {
   const field = (i: number): string => `field-${i}`;
   const set = (i: number): Plain => pair.one(Code.hashSet, ["k"], { values: all(field(i), "v") });
   for (let i = 0; i < 5_000; i++) set(i);

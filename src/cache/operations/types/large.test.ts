@@ -48,7 +48,7 @@ function pairsOf(packed: unknown): Map<string, string> {
   return all;
 }
 
-test("a hash of any size has what it was given, with its owner and its backup, and leaves nothing behind", () => {
+test("a hash of any size matches a model on the owner and the replica, and leaks no fragments", () => {
   fc.assert(
     fc.property(fc.array(step, { minLength: 1, maxLength: 60 }), (steps) => {
       pair = new PartitionPair();
@@ -102,7 +102,7 @@ function membersOf(packed: unknown): [string, number][] {
   return found;
 }
 
-test("a sorted set of any size has its members in their order, and knows their ranks", () => {
+test("a sorted set of any size keeps its members in order and reports their ranks", () => {
   fc.assert(
     fc.property(fc.array(sortedStep, { minLength: 1, maxLength: 50 }), (steps) => {
       pair = new PartitionPair();
@@ -142,7 +142,7 @@ test("a sorted set of any size has its members in their order, and knows their r
   );
 });
 
-test("the last member of a large sorted set may get another score, and may go", () => {
+test("the only remaining member of a large sorted set can be rescored and removed", () => {
   const names = Array.from({ length: 30 }, (_, i) => `member ${i}`);
   const values = names.flatMap((one, i) => [bytes(one), encoded(i)]);
   pair.one(Code.sortedAdd, ["z"], { values });
@@ -154,7 +154,7 @@ test("the last member of a large sorted set may get another score, and may go", 
   expect([pair.owner.size, pair.backup.size]).toEqual([0, 0]);
 });
 
-test("a large collection goes with its fragments, whatever ends it or takes its place, and moves with them", () => {
+test("a large collection's fragments follow it when it is overwritten, renamed, copied, deleted or expired", () => {
   const fill = (key: string): void => {
     const values = Array.from({ length: 30 }, (_, i) => bytes(`member ${i}`));
     expect(pair.one(Code.setAdd, [key], { values })).toBe(30);
@@ -179,12 +179,12 @@ test("a large collection goes with its fragments, whatever ends it or takes its 
   expect([pair.owner.size, pair.backup.size]).toEqual([2, 2]);
 });
 
-test("nobody can name a fragment", () => {
+test("clients can't use fragment keys", () => {
   const key = Buffer.concat([Buffer.from("ff72696e67667267", "hex"), Buffer.alloc(14)]).toString("latin1");
   expect(pair.set(key, "x")).toMatchObject({ failure: expect.stringContaining("reserved for internal use") });
 });
 
-test("a value that is about as large as one may be is a field as any other", () => {
+test("a hash field can hold a value close to the maximum size", () => {
   const small = Array.from({ length: 30 }, (_, i) => bytes(`field ${i}`));
   pair.one(Code.hashSet, ["h"], { values: small.flatMap((field) => [field, field]) });
   const value = Buffer.alloc(valueSizeBytesMax - 1_024, "v");

@@ -93,7 +93,7 @@ test.each([
   ["one entry", usual],
   ["many", { packedBytesMax: 60, fragmentBytes: 40 }],
 ])(
-  "a list in %s has what it was given in its order, with its owner and its backup, and leaves nothing behind",
+  "a list stored in %s matches an array on the owner and the replica, and leaks no fragments",
   (_, sizes) => {
     Object.assign(fragmentation, sizes);
     fc.assert(
@@ -120,7 +120,7 @@ test.each([
   },
 );
 
-test("a push to a large list and a pop from it send no more than they touch", () => {
+test("pushing to and popping from a large list replicate only the changed bytes", () => {
   const given = { values: Array.from({ length: 20_000 }, (_, i) => bytes(`member ${i}`)) };
   ask(Code.listPush, given);
   ask(Code.listPush, { values: [bytes("one more")], flags: last });
@@ -130,7 +130,7 @@ test("a push to a large list and a pop from it send no more than they touch", ()
   expect(textsOf(ask(Code.listRange, { numbers: [-2, -1] }))).toEqual(["member 0", "one more"]);
 });
 
-test("a member goes from one list to another, or stays if that isn't one", () => {
+test("listMove moves an element, and leaves the source unchanged if the destination isn't a list", () => {
   ask(Code.listPush, { values: ["a", "b", "c"].map(bytes), flags: last });
   expect(ask(Code.listMove, { flags: last }, ["l", "m"])).toBe("c");
   expect(ask(Code.listMove, { flags: toLast }, ["l", "m"])).toBe("a");
@@ -142,7 +142,7 @@ test("a member goes from one list to another, or stays if that isn't one", () =>
   expect(ask(Code.listTake, { numbers: [1] }, ["none", "m", "l"])).toEqual([1, "\x01c"]);
 });
 
-test("a list that is copied, dumped or exported is the same again, whatever its size", () => {
+test("a large list keeps its elements when copied, dumped and restored, or renamed", () => {
   Object.assign(fragmentation, { packedBytesMax: 60, fragmentBytes: 40 });
   const texts = Array.from({ length: 50 }, (_, i) => `member ${i % 7}`);
   ask(Code.listPush, { values: texts.map(bytes), flags: last });
@@ -153,7 +153,7 @@ test("a list that is copied, dumped or exported is the same again, whatever its 
   for (const key of ["copy", "restored", "renamed"]) expect(all(key)).toEqual(texts);
 });
 
-test("a list that is never empty may have had all numbers for its fragments", () => {
+test("a list keeps working when its fragment numbers wrap around", () => {
   const space = new Keyspace(pair.owner);
   space.begin(0, 1, false);
   const next = 2 ** 32 - 2;

@@ -27,7 +27,7 @@ function membersOf(pair: PartitionPair, type: Type): [name: string, score: numbe
 
 const number = fc.oneof(fc.double({ noNaN: true }), fc.integer({ min: -3, max: 3 }));
 
-test("scores come back as they were written, and their bytes have the order of the numbers", () => {
+test("scores survive encoding, and their bytes sort in numeric order", () => {
   fc.assert(
     fc.property(number, number, (a, b) => {
       const [one, other] = [scoreOf(a), scoreOf(b)];
@@ -40,7 +40,7 @@ test("scores come back as they were written, and their bytes have the order of t
 
 const name = fc.constantFrom("a", "b", "aa", "", "c".repeat(200), "d", "e");
 
-test("a sorted set has its members by score and name, however they come and go, and a backup has the same", () => {
+test("a sorted set stays ordered by score and name under random changes, on the owner and the replica", () => {
   const step = fc.oneof(
     fc.record({
       kind: fc.constant("add" as const),
@@ -91,7 +91,7 @@ test("a sorted set has its members by score and name, however they come and go, 
   );
 });
 
-test("a set has each member once, and gives away as many as it is asked for", () => {
+test("a set holds no duplicates, and pops the requested number of members", () => {
   fc.assert(
     fc.property(
       fc.array(fc.array(name, { minLength: 1, maxLength: 9 }), { minLength: 1, maxLength: 9 }),
