@@ -1,20 +1,25 @@
-/** What is read out of a partition at a time, as its owner sends it to whoever asks. */
+/** The wire format of one chunk of a partition export, as the owner sends it to the reader. */
 import type { Origin } from "./origin.ts";
 
 export interface Chunk {
-  /** Names what is being read out: to be given back for the next piece. */
+  /** Identifies the export. The reader passes it back to get the next chunk. */
   readonly id: string;
-  /** `image`: entries, for `PartitionStore.apply`; `changes`: what has become of some, as `applyRecords` reads it; `failed`: `bytes` say why, and it has to begin anew. */
+  /**
+   * The contents of `bytes`:
+   * - `image`: entries, for `PartitionStore.apply`.
+   * - `changes`: changes to entries that were already sent, for `applyRecords`.
+   * - `failed`: the reason for the failure. The export must be restarted.
+   */
   readonly kind: "image" | "changes" | "failed";
   readonly bytes: Buffer;
-  /** Of the last one. */
+  /** Only in the last chunk. */
   readonly end?: ExportEnd;
-  /** Of the first one. */
+  /** Only in the first chunk. */
   readonly begin?: ExportBegin;
 }
 
 export interface ExportBegin {
-  /** Of the cluster. */
+  /** The cluster's name. */
   readonly platform: string;
   readonly partitions: number;
   /** The partition's clock, by which its entries expire: milliseconds since 1970. */
@@ -24,7 +29,7 @@ export interface ExportBegin {
 }
 
 export interface ExportEnd {
-  /** The number of the write after which the partition was like that. */
+  /** The LSN of the last write that the export contains. */
   readonly lsn: number;
   readonly entries: number;
   /** Absent before 0.4.0. */
@@ -33,7 +38,7 @@ export interface ExportEnd {
   readonly born?: number | undefined;
 }
 
-/** u32 length of the heading, the heading as JSON, the bytes. */
+/** Format: u32 header length, the header as JSON, the payload. */
 export function encodePiece({ bytes, ...heading }: Chunk): Buffer {
   const text = Buffer.from(JSON.stringify(heading));
   const length = Buffer.allocUnsafe(4);
@@ -41,7 +46,7 @@ export function encodePiece({ bytes, ...heading }: Chunk): Buffer {
   return Buffer.concat([length, text, bytes]);
 }
 
-/** Throws a RangeError or a SyntaxError if it isn't one. */
+/** Throws a RangeError or a SyntaxError if the chunk is malformed. */
 export function decodePiece(bytes: Buffer): Chunk {
   const end = 4 + bytes.readUInt32BE();
   return {

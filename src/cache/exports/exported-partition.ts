@@ -1,4 +1,4 @@
-/** A partition as whoever reads it out puts it together. It takes the memory that its entries take. */
+/** Reassembles a partition from the chunks of an export. All of its entries are held in memory. */
 
 import type { Runtime } from "../../base/runtime.ts";
 import { Flag, isLarge, Type, typeOf } from "../../storage/extension.ts";
@@ -17,17 +17,17 @@ import type { Chunk, ExportBegin } from "./chunk.ts";
 import type { Origin } from "./origin.ts";
 
 const imageBytes = 64 * 1024;
-/** Of members of a large collection: never more than an operation adds at a time. */
+/** The size of one part of a large collection. It must not exceed what one operation can add. */
 const partBytes = 8 * 1024;
 const entriesAtOnce = 256;
 const tidiedAtOnce = 4_096;
 
-/** What a backup says of a partition. */
+/** A partition's metadata in a backup file. */
 export interface ExportedAbout {
-  /** The number of the write after which it was like that. */
+  /** The LSN of the last write that the export contains. */
   readonly lsn: number;
   readonly entries: number;
-  /** By how much the clock that its entries expire by is ahead of the one of whoever made the backup. */
+  /** How far the partition's expiry clock is ahead of the clock of the process that made the backup. */
   readonly clockOffsetMs: number;
   /** Only in an attic, from 0.4.0. */
   readonly attic?: AtticAbout;
@@ -35,10 +35,10 @@ export interface ExportedAbout {
 
 export interface AtticAbout {
   readonly origin: Origin;
-  /** Whose disk held the copy, and the cluster's partition count. */
+  /** The node whose disk held the data. `partitions` is the cluster's partition count. */
   readonly node: string;
   readonly partitions: number;
-  /** It was read past damage: a key may be missing or outdated. */
+  /** The data was salvaged from a damaged disk, so keys may be missing or outdated. */
   readonly isPartial: boolean;
 }
 
@@ -62,7 +62,10 @@ export class ExportedPartition {
     this.#offsetMs = clockOffsetMs(nowMs, this.#runtime.wallMs());
   }
 
-  /** One after the other; true: it is whole. Throws a RangeError if it isn't one, or if entries are missing at the end. */
+  /**
+   * Applies the next chunk and returns whether the export is complete. Throws a RangeError if the chunk is
+   * malformed, or if entries are missing at the end.
+   */
   add({ kind, bytes, end }: Chunk): boolean {
     const store = this.#store;
     if (kind === "image") store.apply(bytes);
@@ -99,7 +102,10 @@ export class ExportedPartition {
   }
 }
 
-/** Removes what was invalidated: a backup has no room for the invalidations, and nobody would look there. `nowMs`: by the clock of its entries. */
+/**
+ * Removes invalidated entries, because a backup file doesn't record invalidations and a restore doesn't check
+ * them. `nowMs` is on the partition's clock.
+ */
 export function tidy(store: PartitionStore, lsn: number, nowMs: number): void {
   const space = new Keyspace(store);
   const tidier = new LazyFree(space, (atMs, change) => {
@@ -127,7 +133,7 @@ export function* imagesOf(store: PartitionStore): Generator<Buffer> {
 
 type NamedEntry = Parameters<typeof imageWith>[0][0];
 
-/** Without fragments, which say nothing of their keys, and large collections: `large` gets their keys. */
+/** Skips fragments, which don't identify their keys. The keys of large collections go to `large` instead. */
 function entriesFrom(
   store: PartitionStore,
   cursor: number,
@@ -145,12 +151,15 @@ function entriesFrom(
   return { entries, next };
 }
 
-/** Some of its members after the other, under its key: `SplitCollection` reassembles them. A list comes whole. */
+/**
+ * Yields a large collection as consecutive parts under its key, which `SplitCollection` reassembles. A list
+ * is not split.
+ */
 function* imagesOfLarge(store: PartitionStore, key: Key): Generator<Buffer> {
   const { value, expiresAtMs, version, flags } = store.peek(key.buffer, Number.NEGATIVE_INFINITY)!;
   const type = typeOf(flags);
   const large = Large.of(new Keyspace(store), key, type, spanOf(value));
-  // Parts may be stored in any order, and twice.
+  // Parts may be restored in any order and more than once, which would corrupt a list.
   const isWhole = type === Type.list;
   for (const members of isWhole ? [large.whole().buffer] : large.parts(partBytes)) {
     const part = {

@@ -1,4 +1,7 @@
-/** The partitions of this node that somebody is reading out, and the way to those of others. */
+/**
+ * Serves exports of the partitions that this node owns, and forwards requests for other partitions to their
+ * owners.
+ */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { Ring } from "../../ring/ring.ts";
@@ -7,13 +10,13 @@ import { type Chunk, encodePiece } from "./chunk.ts";
 import { PartitionExport } from "./partition-export.ts";
 
 const method = "cache.export";
-/** Each has the writes to its partition noted. */
+/** Limited because each export tracks the writes to its partition. */
 const exportsMax = 16;
-/** Whoever doesn't ask for so long has gone. */
+/** An export is abandoned if no chunk is requested for this long. */
 const idleMs = 30_000;
 const idBytes = 12;
 
-/** `id`: of the piece before; absent: from the beginning. */
+/** `id` comes from the previous chunk. Without it, a new export starts. */
 interface ExportRequest {
   readonly partition: number;
   readonly id?: string;
@@ -37,7 +40,10 @@ export class Exports {
     ring.handle<ExportRequest, Buffer>(method, async (request) => encodePiece(await this.#next(request)));
   }
 
-  /** The next piece, as {@link encodePiece} writes it, from whichever node owns the partition. Throws what `Ring.call` throws. */
+  /**
+   * Fetches the next chunk from the partition's owner, encoded by {@link encodePiece}. Throws NOT_READY and
+   * the errors of `Ring.call`.
+   */
   async read(partition: number, id: string | undefined): Promise<Buffer> {
     const owner = this.#ring.nodeForPartition(partition);
     if (owner === "")
@@ -73,7 +79,7 @@ export class Exports {
         return piece;
       }
       this.#end(id);
-      // A write that not all copies have may still be taken back.
+      // An uncommitted write could still be rolled back.
       if (await owned.until(() => owned.settled >= end.lsn)) return piece;
     }
     this.#end(id);

@@ -28,7 +28,7 @@ export interface PlannedWrite {
 
 export interface MergeInput {
   readonly entries: readonly AtticEntry[];
-  /** By the clock of their expiry times. */
+  /** The current time on the clock that the entries' expiry times refer to. */
   readonly nowMs: number;
   /** An export, from which the keys of `entries` are removed. */
   readonly live: Keyspace;

@@ -2,11 +2,14 @@
 
 export interface MergeRequest {
   readonly partition: number;
-  /** Of the export that the write was planned on: see `Partition.born`. */
+  /** The `Partition.born` of the export that the write was planned on. */
   readonly born: number;
-  /** By the clock of the entries' expiry times. */
+  /** The current time on the clock that the entries' expiry times refer to. */
   readonly nowMs: number;
-  /** Absent below the feature level that knows it. `version`: of the log that it replaces. */
+  /**
+   * The new restore log, and the version of the log that it replaces. Absent if the feature level doesn't
+   * support restore logs.
+   */
   readonly log?: { readonly text: string; readonly version: number };
   /** The one entry stands for a collection of `count` members, which is complete under a staging key. */
   readonly staged?: { readonly id: string; readonly count: number };
@@ -17,13 +20,13 @@ export interface MergeRequest {
 export interface MergeReply {
   /** False if nothing was written, because the log, the partition or the staging key has changed. */
   readonly applied: boolean;
-  /** Of the write, if it stored a log. */
+  /** The write's version, if it stored a restore log. */
   readonly version: number;
   /** Indexes of the entries that were left out because their live keys have changed. */
   readonly changed: readonly number[];
 }
 
-/** u32 length of the heading, the heading as JSON, the image. */
+/** Format: u32 header length, the header as JSON, the image. */
 export function encodeMerge({ image, ...heading }: MergeRequest): Buffer {
   const text = Buffer.from(JSON.stringify(heading));
   const length = Buffer.allocUnsafe(4);

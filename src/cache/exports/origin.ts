@@ -1,4 +1,7 @@
-/** Places a copy of a partition in the partition's history, so that its writes can be compared with another copy's. */
+/**
+ * Places a replica or an export in its partition's history, so that its writes can be compared with
+ * another's.
+ */
 import { comparePositions } from "../../ring/partition-map/position.ts";
 import type { Ancestor, Ancestry } from "../partition/ancestry.ts";
 import { ancestryOf, type Partition, positionOf } from "../partition/partition.ts";

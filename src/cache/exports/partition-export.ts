@@ -1,7 +1,9 @@
 /**
- * A partition that is read out while it is served: first its entries, image by image, then what has become of those that changed behind the cursor, until nothing
- * is left. Then whoever reads has it exactly as it was after one of its writes. What is remembered meanwhile is bounded; a reader that is too slow for what is
- * written has to begin anew.
+ * Exports a partition while it keeps serving. It sends all entries as images, and then the keys that changed
+ * behind the cursor, until none are left. The reader ends up with the partition's exact state as of one
+ * write.
+ *
+ * The set of changed keys is bounded. A reader that can't keep up with the writes must start over.
  */
 
 import { cursorEnd } from "../../storage/key-index.ts";
@@ -15,9 +17,9 @@ import { RecordBatch } from "../sync/transfer-wire.ts";
 import type { Chunk } from "./chunk.ts";
 import { originOf } from "./origin.ts";
 
-/** Below what the HTTP door sends at once. */
+/** Less than the HTTP server sends in one write. */
 const pieceBytes = 192 * 1024;
-/** Of the keys that have changed, with what a map takes for each. */
+/** Memory limit for the changed keys, including a map overhead of `changeBytes` per key. */
 const changedBytesMax = 16 * 1024 * 1024;
 const changeBytes = 100;
 
@@ -26,13 +28,13 @@ export class PartitionExport implements Follower {
   readonly isCongested = false;
   readonly acked = 0;
   readonly owned: OwnedPartition;
-  /** Why it can't be read any further; empty: it can. */
+  /** Why the export can't continue, or empty if it can. */
   failure = "";
   #cursor = 0;
-  /** Behind the cursor; by their names. */
+  /** Keys that changed behind the cursor, indexed by their string form. */
   readonly #changed = new Map<string, Buffer>();
   #changedBytes = 0;
-  /** The present piece has what was invalidated: that comes last. */
+  /** Whether the current chunk contains the invalidations, which are sent last. */
   #hasInvalidations = false;
 
   constructor(owned: OwnedPartition) {
@@ -40,7 +42,7 @@ export class PartitionExport implements Follower {
     owned.follow(this);
   }
 
-  /** What comes next; the last one has {@link Chunk.end}. */
+  /** Returns the next chunk. The last one has {@link Chunk.end}. */
   next(): Omit<Chunk, "id"> {
     const { store } = this.owned.data;
     if (this.#cursor < cursorEnd) {
@@ -75,7 +77,8 @@ export class PartitionExport implements Follower {
   }
 
   #note(key: Key): void {
-    // What lies ahead is read as it is then, and what is about no key comes last.
+    // Keys ahead of the cursor are read when it gets there. Changes without a key (invalidations) are sent
+    // last.
     if (key.length === 0 || this.owned.data.store.hash(key) >= this.#cursor) return;
     const text = nameOf(key);
     if (this.#changed.has(text)) return;
@@ -86,13 +89,13 @@ export class PartitionExport implements Follower {
     this.#changed.clear();
   }
 
-  /** In this turn, whoever has all pieces has what the partition has. */
+  /** Returns the end marker if the chunks so far add up to the partition's current state. */
   #end(): Pick<Chunk, "end"> {
     const { data } = this.owned;
     const { lsn, store, born } = data;
     if (this.#cursor < cursorEnd || this.#changed.size > 0) return {};
     if (store.invalidations.last !== 0 && !this.#hasInvalidations) return {};
-    // The last piece is held back until this write is committed.
+    // The last chunk is held back until this write is committed.
     return { end: { lsn, entries: store.size, origin: originOf(data, lsn), born } };
   }
 }

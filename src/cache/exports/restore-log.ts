@@ -7,7 +7,7 @@ import { restoreLogKey } from "../operations/types/restore-log.ts";
 import type { AtticAbout } from "./exported-partition.ts";
 
 const format = 1;
-/** The oldest is forgotten. */
+/** Beyond this limit, the oldest attic copy is dropped from the log. */
 const copiesMax = 64;
 
 export interface AtticCopy extends AtticAbout {
@@ -27,15 +27,15 @@ export const Progress = {
 export type Progress = (typeof Progress)[keyof typeof Progress];
 
 export interface RestoredCopy extends AtticCopy {
-  /** Of the writes that stored its keys. */
+  /** The versions of the writes that restored its keys. */
   readonly versions: number[];
   progress: Progress;
 }
 
 export class RestoreLog {
-  /** Of the stored log; 0 if there is none. */
+  /** The version of the stored log, or 0 if there is none. */
   version = 0;
-  /** The last one has made the latest write. */
+  /** Ordered by their latest write, with the most recent last. */
   #copies: RestoredCopy[] = [];
   readonly #byVersion = new Map<number, RestoredCopy>();
 
