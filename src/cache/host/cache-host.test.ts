@@ -1,4 +1,4 @@
-/** What becomes of a partition's data when this node owns it no more. */
+/** Tests what happens to a partition's data when this node stops owning it. */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { member } from "../../../tests/support/owner.ts";
@@ -20,11 +20,11 @@ let runtime: ManualRuntime;
 let partitions: Partitions;
 let keeper: CacheHost;
 let options: CacheHostOptions;
-/** What an owner says whether it still needs a copy. */
+/** The owner's reply when asked whether it still needs a replica. */
 let needed = yes;
 let table: Table;
 
-/** The table's only row. */
+/** Changes the map's only assignment. */
 function becomes(change: Partial<Row>): Row {
   const epoch = table.epoch + 1;
   const row: Row = { ...table.rows[0]!, term: epoch, since: epoch, ...change };

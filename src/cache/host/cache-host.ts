@@ -1,4 +1,7 @@
-/** The cache's part in the comings and goings of partitions: it holds, replicates and moves their data. The ring says when. */
+/**
+ * The cache's partition host. It holds, replicates and moves the data of partitions, while the ring decides
+ * when to sync, activate, seal and release them.
+ */
 import { RingcacheError } from "../../base/errors.ts";
 import { spareMemoryBytes } from "../../base/machine.ts";
 import { mutants } from "../../base/mutants.ts";
@@ -33,7 +36,7 @@ import { MemoryPressure } from "./pressure.ts";
 import { ReplicaRetention } from "./replica-retention.ts";
 import { ReplicaRoom } from "./replica-room.ts";
 
-/** Drops that wait for read leases are looked at again at least this often. */
+/** Replica drops that wait for a read lease to expire are rechecked at least this often. */
 const dropReviewMs = 50;
 
 export interface CacheHostOptions {
@@ -44,26 +47,26 @@ export interface CacheHostOptions {
   readonly stores: Stores;
   /** Default: {@link spareMemoryBytes}. */
   readonly spareBytes?: (() => number) | undefined;
-  /** Copies that the {@link saver} has kept from the time before. */
+  /** Replicas that the {@link saver} loaded from disk at startup. */
   readonly saved?: ReadonlyMap<number, Replica> | undefined;
   /** Undefined: partitions are in memory only. */
   readonly saver?: Saver | undefined;
-  /** Who keeps near copies of what this node owns. */
+  /** Tracks the near caches that hold entries of this node's partitions. */
   readonly readers: Readers;
-  /** Those who watch this node's partitions; absent: nobody can. */
+  /** The watch feeds of this node's partitions. If absent, the partitions can't be watched. */
   readonly feeds?: Pick<Feeds, "activated">;
-  /** Lets what waits for the partition try again. */
+  /** Retries the requests that are waiting for the partition. */
   wake(partition: number): void;
   /** See `UnansweredWrites.completed`. */
   completed(sequence: number, answer: WriteAnswer): void;
 }
 
 export interface CopyState {
-  /** The epoch at which the owner that it is of, or follows, became the owner. */
+  /** The ownership epoch of the owner that holds this data, or that the replica follows. */
   readonly since: number;
-  /** The number of the last write that it has. */
+  /** The LSN of the last applied write. */
   readonly lsn: number;
-  /** As of `PartitionStore.digest`. */
+  /** See `PartitionStore.digest`. */
   digest(): number;
 }
 
@@ -75,7 +78,7 @@ export class CacheHost implements PartitionHost {
   readonly #retention: ReplicaRetention;
   readonly #room: ReplicaRoom;
   readonly #pace: Pace;
-  /** What the making of copies has sent and received, in bytes. */
+  /** Bytes sent and received by replica syncs. */
   readonly traffic = new CopyTraffic();
   readonly #pressure: MemoryPressure;
   readonly #host: OwnerHost;
@@ -183,7 +186,10 @@ export class CacheHost implements PartitionHost {
     this.#host.scripts = runner;
   }
 
-  /** The copies that this node holds: those that could be promoted and their entries, those that can't yet, and what all take. */
+  /**
+   * Counts this node's replicas: complete ones, which could be promoted, and those still syncing. `entries`
+   * covers only complete replicas, while `sizeBytes` covers all.
+   */
   backups(): { complete: number; filling: number; entries: number; sizeBytes: number } {
     const held = { complete: 0, filling: 0, entries: 0, sizeBytes: 0 };
     for (const [, { whole, store }] of this.#copies.entries()) {
@@ -197,7 +203,10 @@ export class CacheHost implements PartitionHost {
     return held;
   }
 
-  /** What this node has of the partition, as its owner or as a backup; undefined if it has nothing. */
+  /**
+   * The state of this node's data for the partition, as its owner or a replica. Undefined if it has no
+   * current, complete data.
+   */
   copy(partition: number): CopyState | undefined {
     const owned = this.#options.partitions.find(partition);
     if (owned !== undefined) {
@@ -209,14 +218,14 @@ export class CacheHost implements PartitionHost {
     return { since: copy.since, lsn: copy.lsn, digest: () => copy.store.digest() };
   }
 
-  /** The most bytes that wait for one backup to confirm them. */
+  /** The largest backlog of unacknowledged bytes on any replica link. */
   get unconfirmedBytes(): number {
     let most = 0;
     for (const { unconfirmedBytes } of this.#links.values()) most = Math.max(most, unconfirmedBytes);
     return most;
   }
 
-  /** Drops the copies that the newest table has no use for. */
+  /** Applies a new partition map, and drops the replicas and links that it makes unnecessary. */
   tableChanged(): void {
     const { partitions, ring } = this.#options;
     const { table, featureLevel } = ring;
@@ -258,7 +267,8 @@ export class CacheHost implements PartitionHost {
     const follow = (): void => {
       if (partitions.find(partition) === owned) saver?.follow(owned, data.lsn === 0);
     };
-    // Following replaces what the disk has of the partition. `ready` waits for the same promise.
+    // Following overwrites the partition on disk, so archiving must finish first. `ready` waits for the same
+    // promise.
     if (archived === undefined) follow();
     else void archived.then(follow);
   }
@@ -288,7 +298,7 @@ export class CacheHost implements PartitionHost {
   async ready(partition: number): Promise<void> {
     const { partitions, readers, ring, saver } = this.#options;
     const owned = partitions.present(partition);
-    // Whoever hands a partition over has had its readers drop their copies.
+    // In a handover, the previous owner has already invalidated the near caches.
     const isHandedOver = ring.table.rows[partition]!.came === "handover";
     const read = isHandedOver ? undefined : readers.begin(partition);
     if (!(await owned.until(() => owned.isSettled))) throw callOff(partition);
@@ -316,7 +326,8 @@ export class CacheHost implements PartitionHost {
     const owned = partitions.present(partition);
     const known = owned.streams.find((stream) => stream.leadsTo(to));
     if (known !== undefined) owned.unfollow(known);
-    // Before anything is waited for: {@link forget} has to find it, or a copy that nobody wants would go on.
+    // Register the stream before the first await: {@link forget} must find it, or a cancelled sync would keep
+    // running.
     const stream = this.#stream(owned, to);
     const transfer = this.#transfer(owned, stream);
     try {
@@ -368,7 +379,7 @@ export class CacheHost implements PartitionHost {
     );
     const owned = partitions.remove(partition, error);
     const row = ring.table.rows[partition]!;
-    // It may have come back already, in tables that weren't seen here.
+    // The partition may already have returned to this node, through maps that this node skipped.
     const named = row.owner === ring.nodeId || row.backups.includes(ring.nodeId);
     if (owned !== undefined && how !== "handed" && !mutants.serveStaleCopy) {
       this.#copies.keep(partition, copyOfBefore(owned.data, owned.settled));
@@ -394,12 +405,12 @@ export class CacheHost implements PartitionHost {
     return false;
   }
 
-  /** That backup says that it has no copy. */
+  /** Whether that replica has reported that it lacks the partition's data. */
   isBroken(partition: number, backup: PeerIdentity): boolean {
     return this.#options.partitions.find(partition)?.broken.some((stream) => stream.leadsTo(backup)) === true;
   }
 
-  /** Of the partitions here and of the copies: forgets the routers that are long gone. */
+  /** Drops the deduplication records of routers that left long ago, in both owned partitions and replicas. */
   reviewReceipts(): void {
     const { partitions, ring, runtime } = this.#options;
     const members = new Set([...ring.table.members, ...ring.clients].map(({ incarnation }) => incarnation));
@@ -409,7 +420,7 @@ export class CacheHost implements PartitionHost {
     for (const [, copy] of this.#copies.entries()) copy.receipts.review(isMember, nowMs);
   }
 
-  /** This incarnation is dead. */
+  /** Called when this incarnation has been declared dead. */
   fenced(): void {
     this.#retention.fenced();
   }
@@ -418,7 +429,7 @@ export class CacheHost implements PartitionHost {
     return this.#retention.retained();
   }
 
-  /** Takes nothing for other owners any more; the disk keeps what it has of theirs. */
+  /** Stops accepting data from other owners. Replicas that are already on disk stay there. */
   closeCopies(): void {
     this.#copies.close();
   }

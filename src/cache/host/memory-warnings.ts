@@ -3,11 +3,11 @@ import { aboutOf, holds, livingMembers, type Table } from "../../ring/partition-
 import type { StoreMemory } from "../../storage/memory.ts";
 import type { ReplicaRoom } from "./replica-room.ts";
 
-/** Writes in flight and new replicas pass the limit by less. */
+/** A multiple of the limit. Writes in flight and new replicas exceed the limit by less than this. */
 const exceededFrom = 1.1;
 /** A node that evicts stays above this share of its limit, also right after a burst of evictions. */
 const fullFrom = 0.75;
-/** Of a share in proportion to memory. */
+/** A multiple of the node's fair share of partitions, which is proportional to its memory. */
 const oversharedFrom = 1.1;
 /** Rounding to whole partitions may add one that is owned and one replica. */
 const roundingPartitions = 2;

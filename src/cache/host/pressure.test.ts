@@ -1,4 +1,7 @@
-/** Nodes that share small memories: who evicts how much, who is asked to, and what is refused when nothing may be evicted. */
+/**
+ * Tests nodes with small memory limits: how eviction is divided among them, and which writes are refused when
+ * eviction is off.
+ */
 import { afterEach, describe, expect, test } from "vitest";
 import { plain } from "../../../tests/support/ask.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
@@ -23,13 +26,13 @@ import { ReplicaStream } from "../replication/replica-stream.ts";
 import { MemoryPressure } from "./pressure.ts";
 
 const limitBytes = 1024 * 1024;
-/** What is kept free: a 64th. */
+/** 1/64 of the limit is kept free. */
 const shortFromBytes = limitBytes - limitBytes / 64;
 const valueBytes = 1_000;
-/** With its key and its header. */
+/** Includes the key and the header. */
 const entryBytesMax = valueBytes + 40;
 
-/** Carries the writes of one owner to its copies on one node, at once. */
+/** Synchronously delivers one owner's writes to its replicas on one node. */
 class Link {
   unconfirmedBytes = 0;
   readonly copies = new Map<number, PartitionStore>();
@@ -97,7 +100,7 @@ class Node {
     return this.stores.memory.costBytes;
   }
 
-  /** A partition that this node owns and serves, with a copy on each of the backups. */
+  /** Creates a partition that this node owns and serves, with a replica on each given node. */
   own(partition: number, ...backups: readonly Node[]): OwnedPartition {
     const store = this.stores.create();
     const host = testHost(this.member.id, {
@@ -126,7 +129,7 @@ class Node {
     return owned;
   }
 
-  /** Stores new entries of `valueBytes` until the partition has so many bytes of them. */
+  /** Stores new entries of `valueBytes` until the partition holds `liveBytes`. */
   fill(owned: OwnedPartition, liveBytes: number): void {
     while (owned.data.store.liveBytes < liveBytes) this.add(owned);
   }
@@ -135,7 +138,7 @@ class Node {
     return set(owned, `${this.member.id}:${this.#keys++}`, sizeBytes);
   }
 
-  /** What another node says to this one. */
+  /** Delivers a pressure request from another node. */
   hear(from: Node, isFull: boolean, sizeBytes: number): void {
     const payload = Buffer.alloc(7);
     payload[0] = isFull ? 1 : 0;
@@ -168,7 +171,7 @@ class Node {
 class Network {
   readonly runtime = new ManualRuntime();
   readonly nodes = new Map<string, Node>();
-  /** Else what nodes ask one another is only written down. */
+  /** If false, requests between nodes are only recorded. */
   delivers = true;
   readonly #links = new Map<string, Link>();
 
@@ -198,7 +201,7 @@ class Network {
   }
 }
 
-/** What the request results in, or the code of its refusal. */
+/** Returns the request's result, or its error code. */
 function submit(owned: OwnedPartition, request: Operation): unknown {
   let told: unknown;
   owned.submit(
@@ -288,7 +291,7 @@ describe("a node's own partitions", () => {
       for (let i = 0; i < 100; i++) {
         a.add(owned[i % 4]!, sizeBytes);
         expect(a.usedBytes).toBeGreaterThan(0.9 * limitBytes);
-        // A block that was cut counts whole until all of its quarters are free.
+        // A split block counts in full until all of its quarters are free.
         expect(a.usedBytes).toBeLessThan(limitBytes + 65_536 + 2 * sizeBytes);
       }
       expect(evicted() - before).toBeGreaterThan(80);
@@ -318,7 +321,7 @@ describe("a node's own partitions", () => {
   test("come down by themselves when more was taken in than there is room for", async () => {
     const a = begin();
     const owned = [0, 1].map((partition) => a.own(partition));
-    // As a copy that is promoted: nothing was written by a command here.
+    // Bypass the write path, as with a promoted replica.
     for (const { data } of owned) {
       for (let i = 0; data.store.liveBytes < 800_000; i++)
         data.store.set(Buffer.from(`k${i}`), Buffer.alloc(valueBytes), 0);
@@ -406,7 +409,7 @@ describe("a node that holds copies", () => {
     expect(fromA! + fromC! - expected).toBeLessThanOrEqual(2);
     expect(fromA).toBeGreaterThan(fromC!);
 
-    // Once it has its share itself, it gives like the others.
+    // Once its own partitions reach their share, it evicts from them too.
     for (let i = 0; i < 300; i++) b.add(own);
     await network.runtime.advance(25);
     for (let i = 0; i < 50; i++) b.add(own);
@@ -460,7 +463,7 @@ describe("where nothing may be evicted", () => {
     expect(b.asked).toEqual([{ to: "a", isFull: true, sizeBytes: expect.any(Number) }]);
     expect(a.add(owned)).toBe("MEMORY_FULL");
     expect(a.add(elsewhere)).toBe("OK");
-    // Long after, it is still full.
+    // The replica still counts as full much later.
     await network.runtime.advance(5_000);
     expect(a.add(owned)).toBe("MEMORY_FULL");
     expect(ask(owned, Code.get, "a:0")).not.toBeNull();
@@ -530,7 +533,7 @@ test("a full disk refuses what adds, also of others' partitions with a copy ther
   for (const owned of [shared, alone, own]) expect(set(owned, "k")).toBe("OK");
   b.isDiskFull = true;
   b.pressure.noticed();
-  // For as long as it is full.
+  // Writes are refused for as long as the disk is full.
   for (let i = 0; i < 5; i++) {
     await network.runtime.advance(1_000);
     expect([set(shared, "new"), set(own, "new"), set(alone, "new")]).toEqual([

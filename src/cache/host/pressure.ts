@@ -1,8 +1,12 @@
 /**
- * Keeps what a node stores within its memory. What is too much is evicted by the owners, whose copies lose it by the same writes:
- * a node evicts from the partitions that it owns, and asks the owners of the copies that it holds to evict from theirs. The largest
- * partition gives first, so that all together are one cache. A node whose disk is full tells those owners, too: they add nothing that it would have to keep.
- * So does a node whose share of exempt entries is full.
+ * Keeps a node's entries within its memory limit.
+ *
+ * Only owners evict, and their evictions reach the replicas as ordinary writes. A node under pressure
+ * therefore evicts from its own partitions, and asks the owners of its replicas to evict from theirs. The
+ * largest partition is evicted from first, so that all partitions behave like one cache.
+ *
+ * A node whose disk or share of eviction-exempt entries is full also notifies those owners, which then refuse
+ * writes that it has no room for.
  */
 
 import type { Runtime, Timer } from "../../base/runtime.ts";
@@ -16,27 +20,39 @@ import type { OwnedPartition } from "../partition/owned-partition.ts";
 import type { Partitions } from "../partition/partitions.ts";
 import type { Stores } from "../partition/stores.ts";
 
-/** While there is too much, a node looks this often what it and others can do about it. */
+/** How often a node under pressure evicts and sends requests to the owners of its replicas. */
 const reliefEveryMs = 20;
-/** In one turn: about a millisecond. */
+/** Eviction candidates examined per tick, which takes about a millisecond. */
 const looksPerTurn = 2_000;
-/** For one write: a few, and more for a large one or if the limit itself is passed. */
+/**
+ * Eviction candidates examined per write. More are examined for a large write, or if the limit is already
+ * exceeded.
+ */
 const looksPerWrite = 4;
 const bytesPerLook = 64;
 const looksPerWriteMax = 512;
-/** About what an entry takes beside its key and its value. */
+/** The approximate overhead of an entry, excluding its key and value. */
 const entryBytes = 32;
-/** After so many, or once it has given this part of what it had, the largest partition is chosen anew. */
+/**
+ * The largest partition is chosen again after this many candidates, or once it has shrunk by
+ * `sharePerChoice`.
+ */
 const looksPerChoice = 256;
 const sharePerChoice = 1 / 8;
-/** A node's own partitions, and those of each other node, give from this part of an even share on. */
+/**
+ * An owner (including this node) must evict once its partitions use more than this fraction of an even share
+ * of this node's memory.
+ */
 const evenShare = 0.8;
-/** For how long a node counts as full after it said so; while it is, it says so every {@link reliefEveryMs}. */
+/**
+ * How long a node counts as full after reporting so. A full node repeats the report every
+ * {@link reliefEveryMs}.
+ */
 const fullForMs = 1_000;
-/** The exempt share may stay full for long, so that is repeated less often. */
+/** The exempt share may stay full for a long time, so it is reported less often. */
 const exemptNoticeEveryMs = 200;
 const requestBytes = 7;
-/** What of a node is full: bits of a request's first byte. */
+/** Flags in a request's first byte that say which of the sender's resources is full. */
 const Full = { memory: 1, disk: 2, exempt: 4 } as const;
 
 export interface PressureOptions {
@@ -44,23 +60,26 @@ export interface PressureOptions {
   readonly runtime: Runtime;
   readonly stores: Stores;
   readonly partitions: Partitions;
-  /** This node's disk has no room for what is added. */
+  /** Whether this node's disk has no room for new data. */
   isDiskFull(): boolean;
   featureLevel(): number;
-  /** The copies that this node holds for others, each with its owner; undefined if that can't be reached. */
+  /** This node's replicas and their owners. `owner` is undefined if the owner can't be reached. */
   copies(): Iterable<{ readonly store: PartitionStore; readonly owner: PeerIdentity | undefined }>;
-  /** How a member is reached; undefined if it isn't one any more. */
+  /** A member's address, or undefined if it is no longer a member. */
   member(incarnation: string): Parameters<Peers["requestPromise"]>[0] | undefined;
 }
 
 export class MemoryPressure {
   readonly #options: PressureOptions;
   #timer: Timer | undefined;
-  /** The one that gave last, for this node itself. */
+  /** The partition last evicted from to relieve this node's own memory. */
   #choice: Choice | undefined;
-  /** This node's own partitions have their share of its memory. */
+  /** Whether this node's own partitions use enough of its memory that they must evict. */
   #gives = true;
-  /** By incarnation: what a node has asked this one to evict, in bytes, and until when it counts as full. */
+  /**
+   * By incarnation: the bytes that a peer has asked this node to evict and, below, until when its memory
+   * counts as full.
+   */
   readonly #asked = new Map<string, number>();
   readonly #fullUntilMs = new Map<string, number>();
   /** The same for its disk. */
@@ -85,7 +104,7 @@ export class MemoryPressure {
     this.#timer?.cancel();
   }
 
-  /** A write of this node's own partitions has added about so many bytes: as much goes. */
+  /** Called after a write adds about `sizeBytes` to an owned partition. Evicts as much if memory is short. */
   written(sizeBytes: number): void {
     const { memory, eviction } = this.#options.stores;
     if (!memory.isShort) return;
@@ -97,7 +116,10 @@ export class MemoryPressure {
     this.noticed();
   }
 
-  /** Something was stored here that this node doesn't answer for: if it is too much, its owner is told. */
+  /**
+   * Called when usage may have grown, such as after a replicated write. Under pressure, schedules eviction
+   * and requests to the owners.
+   */
   noticed(): void {
     if (this.#timer !== undefined || this.#closed || !this.#hasToTell()) return;
     this.#timer = this.#options.runtime.after(reliefEveryMs, () => {
@@ -108,7 +130,7 @@ export class MemoryPressure {
     });
   }
 
-  /** This node, or one of the partition's backups, has no room and evicts nothing. */
+  /** Whether this node or one of the partition's replicas is out of memory that eviction won't free. */
   isFull(owned: OwnedPartition): boolean {
     const { stores, runtime } = this.#options;
     if (stores.eviction === "none" && stores.memory.excessBytes > 0) return true;
@@ -121,7 +143,9 @@ export class MemoryPressure {
     return isDiskFull() || isAnyFull(owned, this.#diskFullUntilMs, runtime);
   }
 
-  /** What is left of this node's exempt share; 0 if that of one of the partition's replicas is full. */
+  /**
+   * The room left in this node's exempt share, or 0 if the share is full on one of the partition's replicas.
+   */
   exemptRoomBytes(owned: OwnedPartition): number {
     const { stores, runtime } = this.#options;
     if (isAnyFull(owned, this.#exemptFullUntilMs, runtime)) return 0;
@@ -138,7 +162,7 @@ export class MemoryPressure {
     return stores.memory.exemptBytes >= stores.exemptBytesMax;
   }
 
-  /** Tells the owners of the copies what they must not add. */
+  /** Notifies the owners of this node's replicas if its disk or exempt share is full. */
   #tellLimits(): void {
     const { isDiskFull, featureLevel, runtime } = this.#options;
     if (isDiskFull()) this.#tellOwners(Full.disk);
@@ -154,7 +178,7 @@ export class MemoryPressure {
     for (const incarnation of owners) this.#ask(incarnation, 0, full);
   }
 
-  /** Evicts here, and asks the owners of the copies for their share. */
+  /** Evicts locally, and asks the owners of this node's replicas to evict their share. */
   #work(): void {
     const { stores, partitions, copies } = this.#options;
     const { memory } = stores;
@@ -164,12 +188,13 @@ export class MemoryPressure {
     for (const { data } of partitions.all()) add(held, "", data.store);
     for (const { store, owner } of copies()) {
       add(held, owner?.incarnation ?? "unknown", store);
-      // What its owner has evicted already may only wait to be compacted.
+      // Entries that the owner has already evicted may only need compaction to free their memory.
       store.compact(looksPerTurn >> 3);
     }
     const evenBytes = evenBytesOf(held, memory.costBytes);
     const evicts = stores.eviction !== "none";
-    // Who has more of this node's memory than others gives more of it back, if this node may say so for itself.
+    // Owners evict in proportion to their excess use of this node's memory. This node takes part only if its
+    // policy allows eviction.
     let allOver = 0;
     for (const [incarnation, one] of held) {
       if (incarnation === "" && !evicts) continue;
@@ -186,7 +211,7 @@ export class MemoryPressure {
     }
   }
 
-  /** `full`: {@link Full}. */
+  /** `full` is a combination of {@link Full} flags. */
   #ask(incarnation: string, sizeBytes: number, full: number): void {
     const { peers, member } = this.#options;
     const to = member(incarnation);
@@ -194,7 +219,7 @@ export class MemoryPressure {
     const request = Buffer.allocUnsafe(requestBytes);
     request[0] = full;
     request.writeUIntBE(sizeBytes, 1, 6);
-    // It is asked again if there is need.
+    // A failed request is repeated in the next round if the pressure persists.
     peers.requestPromise(to, PeerKind.pressure, request, fullForMs).catch(() => {});
   }
 
@@ -205,12 +230,14 @@ export class MemoryPressure {
   }
 
   #relieve(from: PeerIdentity, sizeBytes: number, isFull: boolean): void {
-    // Full, and nothing to be evicted here would help: then nothing more may be written there, whatever the policy here.
+    // If the peer is full and evicting here won't help, writes that replicate to it must be refused, whatever
+    // this node's policy is.
     if (this.#options.stores.eviction === "none" || sizeBytes === 0) {
       this.#note(this.#fullUntilMs, from, isFull);
       return;
     }
-    // Not more than it has asked for last: it counts what is still on its way to it.
+    // Replace the previous request instead of adding to it: the new figure includes evictions that haven't
+    // reached the peer yet.
     this.#asked.set(from.incarnation, sizeBytes);
     if (this.#working) return;
     this.#working = true;
@@ -223,7 +250,7 @@ export class MemoryPressure {
     if (isFull) fullUntilMs.set(incarnation, nowMs + fullForMs);
   }
 
-  /** A turn's worth for each who has asked, until all have been served. */
+  /** Does one tick's worth of eviction for each requesting peer, and repeats until all requests are met. */
   #goOn(): void {
     for (const [incarnation, sizeBytes] of this.#asked) {
       const freedBytes = this.#evict(looksPerTurn, sizeBytes, incarnation);
@@ -235,8 +262,8 @@ export class MemoryPressure {
   }
 
   /**
-   * Looks at up to so many entries of the largest partitions, of those with a backup on that node if one is named, until so many
-   * bytes of entries are gone. Returns how many are.
+   * Examines up to `looks` entries of the largest partitions, until `sizeBytes` are evicted. With
+   * `incarnation`, only partitions with a replica on that node qualify. Returns the bytes freed.
    */
   #evict(looks: number, sizeBytes: number, incarnation: string | undefined): number {
     const nowMs = this.#options.runtime.wallMs();
@@ -249,7 +276,7 @@ export class MemoryPressure {
       if (choice === undefined) break;
       const { store } = choice.owned.data;
       const before = store.liveBytes;
-      // One by one: entries may be large, and more than was wanted would be gone.
+      // Evict one entry at a time, because large entries could overshoot the target.
       if (choice.owned.evict(1, nowMs) === 0) {
         if (choice.owned.locks.isEmpty) break;
         skipped = [...(skipped ?? []), choice.owned];
@@ -286,7 +313,7 @@ export class MemoryPressure {
   }
 }
 
-/** Whether one of the partition's backups is; `fullUntilMs`: by incarnation. */
+/** Whether any required replica of the partition is full. `fullUntilMs` is keyed by incarnation. */
 function isAnyFull(
   owned: OwnedPartition,
   fullUntilMs: ReadonlyMap<string, number>,
@@ -297,7 +324,10 @@ function isAnyFull(
   return owned.streams.some(({ required, to }) => required && (fullUntilMs.get(to.incarnation) ?? 0) > nowMs);
 }
 
-/** A partition that gives, until its evictable entries have so many bytes or so many were looked at. */
+/**
+ * The partition to evict from, until its evictable entries shrink to `untilBytes` or `looksLeft` reaches
+ * zero.
+ */
 interface Choice {
   readonly owned: OwnedPartition;
   readonly untilBytes: number;
@@ -308,9 +338,9 @@ function isOver({ owned, looksLeft, untilBytes }: Choice): boolean {
   return looksLeft <= 0 || owned.data.store.evictableBytes <= untilBytes || !mayGive(owned);
 }
 
-/** What a node holds of one owner. */
+/** The memory that one owner's partitions use on this node. */
 interface Held {
-  /** Without `exemptBytes`, which the owner can't give back. */
+  /** Excludes `exemptBytes`, which the owner can't evict. */
   bytes: number;
   exemptBytes: number;
   count: number;
@@ -339,7 +369,10 @@ function evenBytesOf(held: ReadonlyMap<string, Held>, costBytes: number): number
   return (exemptBytes === 0 ? costBytes : (costBytes * bytes) / (bytes + exemptBytes)) / count;
 }
 
-/** While a partition is sealed, opening or behind with its backups, nothing is written that nobody asked for. */
+/**
+ * Evictions are writes, so they pause while a partition is sealed or activating, or while its replicas are
+ * lagging.
+ */
 function mayGive(owned: OwnedPartition): boolean {
   return owned.serving && !owned.isCongested && owned.data.store.size > 0;
 }

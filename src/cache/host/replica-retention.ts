@@ -1,4 +1,4 @@
-/** Decides when this node may let go of a copy that the partition map no longer assigns to it. */
+/** Decides when this node may delete a replica that the partition map no longer assigns to it. */
 import { mutants } from "../../base/mutants.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
 import { aboutOf, type Member, memberOf, namedIn } from "../../ring/partition-map/partition-map.ts";
@@ -37,7 +37,10 @@ export class ReplicaRetention {
     return positions;
   }
 
-  /** This incarnation is dead. Its copies follow no owner any more, but may be the last ones. */
+  /**
+   * Called when this incarnation has been declared dead. Its replicas no longer follow an owner, but may be
+   * the last copies of their partitions.
+   */
   fenced(): void {
     const { copies } = this.#options;
     for (const [partition, copy] of copies.entries()) {
@@ -58,7 +61,8 @@ export class ReplicaRetention {
     const row = ring.table.rows[partition]!;
     if (row.owner === ring.nodeId || row.since < copy.since) return;
     if (row.backups.includes(ring.nodeId) || mutants.keepDroppedCopy) return;
-    // Its own owner may have dropped it, or may have made it since: this node may hear of that table later.
+    // The owner may have dropped this replica, or synced it after this map was published: maps can arrive
+    // late.
     if (row.since === copy.since) void this.#askOwner(partition, copy);
     else if (!hasDisk || !copy.whole) copies.delete(partition);
     else {
@@ -68,7 +72,10 @@ export class ReplicaRetention {
     }
   }
 
-  /** Until the copy is gone, or is wanted here: then the owner syncs it. A partition without an owner may still need it. */
+  /**
+   * Polls the owner until the replica is deleted or is assigned to this node again, in which case the owner
+   * syncs it. A partition without a live owner may still need the replica.
+   */
   async #askOwner(partition: number, copy: Replica): Promise<void> {
     const { copies, ring, runtime } = this.#options;
     if (this.#asking.has(copy)) return;
@@ -91,7 +98,8 @@ export class ReplicaRetention {
   }
 
   async #removeByAncestry(partition: number, copy: Replica, owner: Member): Promise<void> {
-    // An owner of an earlier release can't tell, so the copy stays until that one is upgraded.
+    // An owner of an earlier release can't report its ancestry, so the replica stays until the owner is
+    // upgraded.
     if (aboutOf(owner).level < recoveryLevel) return;
     const answer = await this.#ask(owner, TransferStage.ancestry, partition, copy);
     if (answer === undefined || answer.equals(no)) return;
@@ -99,7 +107,7 @@ export class ReplicaRetention {
     if (copies.preserve(partition, decodeAncestry(answer)) === undefined) copies.delete(partition);
   }
 
-  /** Undefined: there was no answer, or the copy was replaced meanwhile. */
+  /** Resolves to undefined if the owner didn't reply, or the replica was replaced meanwhile. */
   async #ask(owner: Member, step: number, partition: number, copy: Replica): Promise<Buffer | undefined> {
     const { copies, ring } = this.#options;
     const { since, session } = copy;

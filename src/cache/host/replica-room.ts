@@ -18,7 +18,10 @@ import type { ReplicaSize } from "../sync/transfer-wire.ts";
  * size, so a full cluster would otherwise not regain all its replicas after a restart.
  */
 const overshootShare = 1 / 16;
-/** Only a node that is less than this share over its limit, as writes in flight leave it, uses that allowance. */
+/**
+ * The allowance applies only while the node is less than this share over its limit, which writes in flight
+ * can cause.
+ */
 const overshootFromShare = 1 / 50;
 /** Exempt entries are counted without the overhead of their blocks, and the rest of the cache needs a little memory too. */
 const exemptShareMax = 7 / 8;
@@ -30,7 +33,7 @@ const reservationMs = 10_000;
 const refusalMs = 60_000;
 /** A last copy is refused for this long, so that the coordinator can choose a member with room. */
 const redirectMs = 500;
-/** Of the container's memory, left for buffers and garbage when a last copy is taken. */
+/** Container memory that must stay free for buffers and garbage when a last copy is accepted. */
 const spareBytesMin = 64 * 1024 * 1024;
 const reviewEveryMs = 100;
 const announcedMax = 64;
@@ -57,7 +60,10 @@ interface Refusal {
   readonly sizeBytes: number;
   readonly sinceMs: number;
   readonly untilMs: number;
-  /** A sync was aborted at this size, which counts until then if the owner reports less or nothing. */
+  /**
+   * The size at which a sync was aborted. Until `untilMs`, it overrides a smaller or missing figure from the
+   * owner.
+   */
   readonly aborted: { readonly sizeBytes: number; readonly untilMs: number } | undefined;
 }
 
@@ -78,7 +84,7 @@ export class ReplicaRoom implements SyncAdmission {
     this.#timer?.cancel();
   }
 
-  /** What can't be evicted. */
+  /** The memory used by entries that can't be evicted. */
   get usedBytes(): number {
     const { memory } = this.#options.stores;
     return this.#evicts ? memory.exemptBytes : memory.costBytes;
@@ -153,7 +159,7 @@ export class ReplicaRoom implements SyncAdmission {
     return (this.#evicts ? store?.exemptBytes : store?.replicaBytes) ?? 0;
   }
 
-  /** What is used, and what the admitted syncs have yet to bring. */
+  /** The memory in use, plus what the admitted syncs will still add. */
   #committedBytes(): number {
     const nowMs = this.#options.runtime.monotonicMs();
     let sumBytes = this.usedBytes;
