@@ -1,11 +1,11 @@
-/** Answers that wait until nobody has an older copy of what they are about. */
+/** Delays replies until no near cache holds an older value of the keys that they depend on. */
 import type { RingcacheError } from "../../base/errors.ts";
 import { kept, type Result } from "../keyspace/result.ts";
 import type { Answer, AwaitedReplica } from "../protocol/answers.ts";
 
-/** Open once all readers that it counts have dropped their copies, or can't use them any more. */
+/** A countdown latch. It opens when each counted reader has dropped its entries or can no longer use them. */
 export class Gate {
-  /** It holds back no write before this one. */
+  /** The LSN of the earliest write that this gate may hold back. */
   readonly lsn: number;
   readonly #opened: () => void;
   #readers = 0;
@@ -20,12 +20,12 @@ export class Gate {
     return this.#readers === 0;
   }
 
-  /** One more reader is told. */
+  /** Counts one more reader that is being sent an invalidation. */
   add(): void {
     this.#readers++;
   }
 
-  /** One of them has no copy. */
+  /** Called when one of those readers no longer has the old value. */
   leave(): void {
     if (--this.#readers > 0) return;
     this.#opened();
@@ -40,14 +40,14 @@ export class Gate {
   }
 }
 
-/** Passes its result on when the gates are open. */
+/** Forwards a result once all gates are open. */
 export class GatedAnswer implements Answer {
   readonly #answer: Answer;
   readonly #gates: readonly Gate[];
   readonly #queue: { waiting: number };
   #hasWaited = false;
 
-  /** `queue` counts those that wait. */
+  /** `queue` counts the replies that are waiting at a gate. */
   constructor(answer: Answer, gates: readonly Gate[], queue: { waiting: number }) {
     this.#queue = queue;
     this.#answer = answer;

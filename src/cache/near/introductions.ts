@@ -1,6 +1,7 @@
 /**
- * Clients that keep near copies. No table names them, but whoever comes to own a partition has to ask all who may have copies of it. So an owner lets a client keep copies only
- * once all members know of that client.
+ * Tracks the clients that have a near cache. Clients are not in the partition map, yet a new owner must
+ * invalidate every near cache that may hold the partition's entries. An owner therefore lets a client cache
+ * entries only once all members know of that client.
  */
 
 import { mutants } from "../../base/mutants.ts";
@@ -11,14 +12,14 @@ import { PeerKind } from "../../ring/rpc/calls.ts";
 import { readLeaseMs } from "../protocol/leases.ts";
 import { encodeIntroduction } from "./near-wire.ts";
 
-/** Past them no further client may keep copies. */
+/** Clients beyond this limit may not cache entries. */
 const clientsMax = 4_096;
 
 interface Introduced {
   readonly client: PeerAddress;
-  /** Incarnations of the members that know of it. */
+  /** Incarnations of the members that know of the client. */
   readonly to: Set<string>;
-  /** All members of that table do. */
+  /** The epoch of the latest map whose members all know of the client. */
   epoch: number;
   isUnderWay: boolean;
 }
@@ -28,13 +29,15 @@ export interface IntroductionsOptions {
   readonly incarnation: string;
   readonly table: Table;
   readonly clients: readonly Member[];
-  /** Certain: these incarnations have ended. */
+  /** The incarnations that are certain to have ended. */
   departed(): ReadonlySet<string>;
 }
 
 export class Introductions {
   readonly #ring: IntroductionsOptions;
-  /** By incarnation: those that read here, and those of whom others have told. */
+  /**
+   * By incarnation: the clients that read from this node and, below, those that other owners have introduced.
+   */
   readonly #own = new Map<string, Introduced>();
   readonly #others = new Map<string, PeerAddress>();
 
@@ -42,13 +45,15 @@ export class Introductions {
     this.#ring = ring;
   }
 
-  /** A client that wants to keep copies; undefined: there is none such. */
+  /** The client with this incarnation, or undefined if it is unknown or has no near cache. */
   find(incarnation: string): Member | undefined {
     const client = this.#ring.clients.find((one) => one.incarnation === incarnation);
     return client !== undefined && aboutOf(client).near !== undefined ? client : undefined;
   }
 
-  /** Whether all members know of the client; if not, those who don't are told, and it is to ask again. */
+  /**
+   * Whether all members know of the client. If not, this starts introducing it, and the client must retry.
+   */
   isKnown(client: PeerAddress): boolean {
     const { incarnation, table } = this.#ring;
     let introduced = this.#own.get(client.incarnation);
@@ -69,19 +74,19 @@ export class Introductions {
     return missing.length === 0;
   }
 
-  /** To be awaited before that member becomes a backup. */
+  /** Must be awaited before the member becomes a replica. */
   async introduceAllTo(member: Member): Promise<void> {
     const strangers = [...this.#own.values()].filter(({ to }) => !to.has(member.incarnation));
     if (strangers.length > 0) await this.#introduce(strangers, member);
   }
 
-  /** Another owner has told of these clients. */
+  /** Records clients that another owner has introduced. */
   met(clients: readonly PeerAddress[]): void {
     if (this.#others.size + clients.length > clientsMax) this.#prune();
     for (const client of clients) this.#others.set(client.incarnation, client);
   }
 
-  /** All clients that may have copies of anything. */
+  /** All clients that may hold near-cache entries. */
   known(): PeerAddress[] {
     if (mutants.ignoreClients) return [];
     this.#prune();

@@ -1,6 +1,9 @@
 /**
- * This node as a reader of what others own, and of what it owns itself: which of its near copies hold. A copy is good for as long as its owner's lease runs and nothing that
- * may be about it was dropped since it was asked for; what came first, the reply or the word to drop it, makes no difference.
+ * The reader's side of the near-cache protocol. It decides which of this node's near-cache entries are valid,
+ * for both remote and local partitions.
+ *
+ * An entry is valid while the lease from its owner lasts and no invalidation that may cover it has arrived
+ * since it was requested. It therefore doesn't matter whether the reply or the invalidation arrives first.
  */
 
 import { mutants } from "../../base/mutants.ts";
@@ -16,28 +19,28 @@ import { decodeRenewal, encodeRenewRequest, everyPlace, partsOfPlace, Renewal } 
 import type { LocalReader } from "./readers.ts";
 
 const nearLevel = 2;
-/** An owner of whose entries nothing was read in this time is asked for no lease. */
+/** The lease from an owner is no longer renewed once none of its entries has been read for this long. */
 const idleMs = 60_000;
-/** Places that share a number here are dropped together. */
+/** Buckets whose IDs are equal modulo this number are invalidated together. */
 const numbersMax = 65_536;
 const never = Number.NEGATIVE_INFINITY;
 const usedKeysMax = 256;
-/** Longer keys aren't told. */
+/** Longer keys are not reported to the owner as used. */
 const usedKeyCharsMax = 128;
 
-/** An owner, as its readers know it. */
+/** A reader's session with one owner. */
 export class Source {
-  /** Names the reader at the owner. Unused if a replica tracks its entries. */
+  /** Identifies the reader to the owner. Unused if a local replica tracks the entries. */
   readonly session: number;
-  /** Undefined: this node. */
+  /** Undefined if this node is the owner. */
   readonly owner: PeerAddress | undefined;
-  /** On the monotonic clock; counted from before it was asked for. */
+  /** On the monotonic clock. The lease counts from before it was requested. */
   leaseEndsAtMs = never;
   isNew = true;
-  /** Its copies never hold again. */
+  /** If true, the session's entries are permanently invalid. */
   isOver = false;
   usedAtMs: number;
-  /** Keys for which copies of its entries have answered since {@link renewals}. */
+  /** The keys served from the near cache since the last renewal. */
   used: string[] = [];
   renewals = 0;
 
@@ -53,13 +56,13 @@ export class Source {
   }
 }
 
-/** What says whether a near copy holds. */
+/** The metadata that determines whether a near-cache entry is valid. */
 export interface Copy {
   readonly source: Source;
   readonly partition: number;
-  /** As `placeOf` gives it. */
+  /** The key's bucket ID, from `placeOf`. */
   readonly place: number;
-  /** By {@link NearReader.now}, before it was asked for. */
+  /** The value of {@link NearReader.now} just before the entry was requested. */
   readonly askedAt: number;
 }
 
@@ -77,7 +80,7 @@ export interface NearReaderOptions {
   readonly namespaces: Namespaces;
 }
 
-/** What a near cache needs of the rest of its node. */
+/** The near cache's dependencies on the rest of its node. */
 export interface NearNeighbours {
   /** Has this node's replica invalidate the key when it is next written. Undefined: only the owner can track it. */
   trackAtReplica(partition: number, key: Buffer, nowMs: number): Pick<Copy, "source" | "place"> | undefined;
@@ -96,7 +99,7 @@ export class NearReader implements LocalReader {
   /** By incarnation. */
   readonly #sources = new Map<string, Source>();
   #own: Source;
-  /** Grows with everything that is dropped. */
+  /** A logical clock that advances with every invalidation. */
   #now = 1;
   readonly #droppedAt = new Float64Array(numbersMax);
   readonly #partitionsDroppedAt: Float64Array;
@@ -106,7 +109,7 @@ export class NearReader implements LocalReader {
   };
   #timer: Timer | undefined;
   #isClosed = false;
-  /** How many places it was told to drop, and how many reads were answered by copies. */
+  /** The number of invalidated buckets and, below, of reads served from the near cache. */
   invalidations = 0;
   hits = 0;
 
@@ -122,12 +125,12 @@ export class NearReader implements LocalReader {
     return this.#options.namespaces.of(namespace);
   }
 
-  /** To be kept with what is asked for from now on: see {@link Copy}. */
+  /** The logical time to store with an entry that is requested now: see {@link Copy}. */
   get now(): number {
     return this.#now;
   }
 
-  /** Whether all members know such copies: see `config/release.ts`. */
+  /** Whether all members support near caches: see `config/release.ts`. */
   get isOn(): boolean {
     return this.#options.ring.featureLevel >= nearLevel;
   }
@@ -137,8 +140,9 @@ export class NearReader implements LocalReader {
   }
 
   /**
-   * When the present callback asked first. Nothing can tell it what others have done since, so what held then is as good as what holds now, however long it runs; and a clock costs
-   * as much as a look-up.
+   * The monotonic time, cached for the current callback, because reading the clock costs as much as a lookup.
+   * This is safe however long the callback runs: it can't learn what other nodes have done meanwhile, so an
+   * entry that was valid at its first read is still acceptable.
    */
   get callbackMs(): number {
     if (this.#callbackMs === 0) {
@@ -148,7 +152,7 @@ export class NearReader implements LocalReader {
     return this.#callbackMs;
   }
 
-  /** Of the partition's owner; undefined while its copies wouldn't hold. */
+  /** The session with the partition's owner. Undefined while entries from that owner can't be cached. */
   sourceOf(partition: number): Source | undefined {
     if (this.#isClosed || !this.isOn) return undefined;
     const { ring, runtime } = this.#options;
@@ -172,12 +176,18 @@ export class NearReader implements LocalReader {
     return source.isNew ? undefined : source;
   }
 
-  /** Whether the copy is what its owner has, in the very turn of `nowMs`, on the monotonic clock. One that {@link isVoid} never is again. */
+  /**
+   * Whether the entry equals the owner's value. `nowMs` is the monotonic time of the current tick. An entry
+   * for which {@link isVoid} is true never becomes valid again.
+   */
   holds(copy: Copy, nowMs: number): boolean {
     return (nowMs < copy.source.leaseEndsAtMs || mutants.nearWithoutLease) && !this.isVoid(copy);
   }
 
-  /** Its owner has forgotten it, or something that may be about it was dropped since it was asked for. */
+  /**
+   * Whether the entry's session has ended, or an invalidation that may cover it has arrived since it was
+   * requested.
+   */
   isVoid(copy: Copy): boolean {
     return (
       this.isOverwritten(copy) ||
@@ -186,12 +196,12 @@ export class NearReader implements LocalReader {
     );
   }
 
-  /** Its key, or one that shares its place, was written since it was asked for. */
+  /** Whether the entry's key, or another key in its bucket, was written since the entry was requested. */
   isOverwritten({ place, askedAt }: Copy): boolean {
     return askedAt < this.#droppedAt[place % numbersMax]!;
   }
 
-  /** It has answered from a copy: the owner is told that with the next renewal. */
+  /** Records a near-cache hit, which is reported to the owner with the next renewal. */
   uses(source: Source, key: string, nowMs: number): void {
     source.usedAtMs = nowMs;
     if (source.used.length < usedKeysMax && key.length <= usedKeyCharsMax) source.used.push(key);
@@ -216,7 +226,7 @@ export class NearReader implements LocalReader {
     for (const partition of partitions) this.#partitionsDroppedAt[partition] = now;
   }
 
-  /** No copy holds any more: this incarnation is dead, or leaves. */
+  /** Invalidates all entries, because this incarnation was fenced or is leaving. */
   reset(): void {
     for (const source of [this.#own, ...this.#sources.values()]) source.end();
     this.#sources.clear();
@@ -258,7 +268,7 @@ export class NearReader implements LocalReader {
     try {
       leaseMs = decodeRenewal(await ring.peers.requestPromise(owner!, PeerKind.near, request, readLeaseMs));
     } catch {
-      // Its lease runs out, unless the next attempt succeeds.
+      // The lease expires unless a later attempt succeeds.
       return;
     }
     if (leaseMs === Renewal.unknown) {
@@ -266,14 +276,15 @@ export class NearReader implements LocalReader {
       if (this.#sources.get(incarnation) === source) this.#sources.delete(incarnation);
     } else if (leaseMs > 0) {
       source.isNew = false;
-      // Whoever lost its own lease may be taken for dead: then nobody tells it anything.
+      // Cap it by this node's own lease: after that, the node may be declared dead and get no more
+      // invalidations.
       const endsAtMs = Math.min(askedAtMs + leaseMs, runtime.monotonicMs() + ring.leaseLeftMs);
       source.leaseEndsAtMs = Math.max(source.leaseEndsAtMs, endsAtMs);
     }
   }
 }
 
-/** So many that no two are the same. */
+/** A random 48-bit session ID, which makes collisions negligible. */
 export function newSession(runtime: Runtime): number {
   return runtime.randomBytes(6).readUIntBE(0, 6);
 }

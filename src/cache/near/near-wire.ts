@@ -1,30 +1,30 @@
-/** What readers with near copies and the owners of the entries tell each other. */
+/** The wire format of messages between near caches and partition owners. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { PeerAddress, PeerIdentity } from "../../peers/messages.ts";
 
-/** A partition's keys are told apart by their hash: so many places there are. */
+/** The number of hash buckets in which a partition's reads are tracked. */
 export const placesPerPartition = 4_096;
-/** In place of one: all of the partition. */
+/** A special bucket number that means the whole partition. */
 export const everyPlace: number = placesPerPartition;
 
 export const NearMessage = { renew: 1, drop: 2, reign: 3, introduce: 4 } as const;
 
-/** What a reader is told instead of for how long it may go on. */
+/** Replies to a renewal request that refuse the lease. Any other reply is the lease's duration. */
 export const Renewal = {
-  /** Not now: it hasn't confirmed what it was told to drop, or the owner may not serve. */
+  /** Retry later: the reader hasn't acknowledged an invalidation, or the owner may not serve. */
   later: 0,
-  /** The owner doesn't know these copies any more: they mean nothing. */
+  /** The owner no longer knows the session, so its entries are invalid. */
   unknown: -1,
 } as const;
 
-/** A reader asks for its lease. */
+/** A reader's request to start or renew its lease. */
 export interface RenewRequest {
   readonly session: number;
-  /** There are no copies yet. */
+  /** The session has no entries yet. */
   readonly isNew: boolean;
-  /** Nobody waits for it to drop its copies. */
+  /** Writes don't wait for this reader to acknowledge invalidations. */
   readonly isEventual: boolean;
-  /** Keys that it has answered for since: the owner is to count them as used. */
+  /** Keys served from the near cache since the last request, which the owner marks as used. */
   readonly used: readonly Buffer[];
 }
 
@@ -46,7 +46,7 @@ export function encodeRenewRequest({ session, isNew, isEventual, used }: RenewRe
   return bytes;
 }
 
-/** The keys are views of `bytes`. Throws a RangeError if these end within it. */
+/** The keys are views of `bytes`. Throws a RangeError if the message is truncated. */
 export function decodeRenewRequest(bytes: Buffer): RenewRequest {
   const used: Buffer[] = [];
   for (let at = renewHeadBytes; at < bytes.length; ) {
@@ -59,7 +59,7 @@ export function decodeRenewRequest(bytes: Buffer): RenewRequest {
   return { session: bytes.readDoubleBE(1), isNew: (flags & 1) !== 0, isEventual: (flags & 2) !== 0, used };
 }
 
-/** i16: for how many milliseconds, or a {@link Renewal}. */
+/** i16: the lease's duration in milliseconds, or a {@link Renewal}. */
 export function encodeRenewal(leaseMs: number): Buffer {
   const bytes = Buffer.allocUnsafe(2);
   bytes.writeInt16BE(leaseMs);
@@ -70,18 +70,20 @@ export function decodeRenewal(bytes: Buffer): number {
   return bytes.readInt16BE(0);
 }
 
-/** A place of a partition, or {@link everyPlace}, as one number. */
+/** Combines a partition and one of its buckets, or {@link everyPlace}, into a bucket ID. */
 export function placeOf(partition: number, place: number): number {
   return partition * (placesPerPartition + 1) + place;
 }
 
-/** What {@link placeOf} was given. */
+/** The inverse of {@link placeOf}. */
 export function partsOfPlace(place: number): { partition: number; place: number } {
   const within = place % (placesPerPartition + 1);
   return { partition: (place - within) / (placesPerPartition + 1), place: within };
 }
 
-/** u8 {@link NearMessage}, then u32 each: places to drop, or partitions that begin a reign. */
+/**
+ * u8 {@link NearMessage}, then a list of u32: bucket IDs to invalidate, or partitions that have a new owner.
+ */
 export function encodeDrops(
   message: typeof NearMessage.drop | typeof NearMessage.reign,
   numbers: readonly number[],
@@ -98,7 +100,10 @@ export function encodeIntroduction(clients: readonly PeerIdentity[]): Buffer {
   return Buffer.concat([Buffer.of(NearMessage.introduce), Buffer.from(JSON.stringify(named))]);
 }
 
-/** Nobody can connect to a client: calls to it go over the connection that it has made. */
+/**
+ * The addresses are empty because clients accept no connections. Calls use the connection that the client
+ * opened.
+ */
 export function decodeIntroduction(bytes: Buffer): PeerAddress[] {
   const named = JSON.parse(bytes.toString("utf8", 1)) as readonly PeerIdentity[];
   return named.map(({ id, incarnation }) => ({ id, incarnation, host: "", port: 0 }));

@@ -1,6 +1,6 @@
 /**
- * Who has near copies of a partition's entries, as its owner knows it: by places, so that it takes the same memory however many keys
- * they have read. It may tell a reader to drop too much, and never too little.
+ * The owner's record of which near caches hold a partition's entries. Reads are tracked per hash bucket, so
+ * memory use is independent of the number of keys read. This may invalidate too much, but never too little.
  */
 
 import { mutants } from "../../base/mutants.ts";
@@ -17,23 +17,28 @@ import type { ReaderSession } from "./reader-session.ts";
 export interface PartitionReadersOptions {
   readonly partition: number;
   session(id: number): ReaderSession | undefined;
-  /** Whether there is room to tell the places of one more reader apart; {@link freePlaces} gives it back. */
+  /**
+   * Reserves memory for one more reader's bucket bitmap, or returns false. {@link freePlaces} releases it.
+   */
   takePlaces(): boolean;
   freePlaces(): void;
   hash(key: Key): number;
-  /** An answer has to wait for readers. */
+  /** Called when a reply has to wait for readers. */
   waits(): void;
 }
 
 export class PartitionReaders {
-  /** Answers that wait until nobody has an older copy. */
+  /** The number of replies that are waiting for invalidations to be acknowledged. */
   waiting = 0;
   readonly #options: PartitionReadersOptions;
-  /** A bit for each place; undefined: it may have read any. */
+  /** One bit per bucket that the reader has read. Undefined means that it may have read any bucket. */
   readonly #readers = new Map<ReaderSession, Uint32Array | undefined>();
-  /** By place, those that are closed. Keys that share one wait for each other, as their readers drop them together. */
+  /**
+   * The closed gates, by bucket. Keys in one bucket wait for each other, because readers invalidate them
+   * together.
+   */
   readonly #gates = new Map<number, Gate>();
-  /** Until then, requests need not look at the maps. */
+  /** While false, requests skip the lookups in the maps above. */
   #wasRead = false;
   /** The last write that readers were checked for. */
   #lsn = 0;
@@ -42,18 +47,21 @@ export class PartitionReaders {
     this.#options = options;
   }
 
-  /** Somebody has copies, or had them a moment ago. */
+  /** Whether a reader holds entries, or an invalidation is still pending. */
   get isRead(): boolean {
     return this.#wasRead && (this.#readers.size > 0 || this.#gates.size > 0);
   }
 
-  /** No reader has a copy that a write up to this one has outdated. */
+  /** The LSN up to which all writes have been invalidated in every near cache. */
   get droppedLsn(): number {
     // Gates are in the order in which they were closed.
     return this.#gates.size === 0 ? Number.POSITIVE_INFINITY : this.#gates.values().next().value!.lsn - 1;
   }
 
-  /** The reader of that session is going to have a copy. Returns its place, or -1: it may not keep one. */
+  /**
+   * Records that the session's reader is about to cache the key. Returns the bucket ID, or -1 if the reader
+   * may not cache it.
+   */
   register(id: number, key: Key): number {
     const { session: find, takePlaces, partition } = this.#options;
     const session = find(id);
@@ -69,7 +77,10 @@ export class PartitionReaders {
     return placeOf(partition, place);
   }
 
-  /** Entries have changed: whoever has read them is told. True: answers about them have to wait until nobody has a copy. */
+  /**
+   * Sends invalidations to the readers of the changed keys. Returns whether replies about these keys must
+   * wait for the acknowledgements.
+   */
   changed(effects: readonly Effect[], lsn: number): boolean {
     if (!this.isRead) return false;
     this.#lsn = lsn;
@@ -90,12 +101,12 @@ export class PartitionReaders {
     session.knownTo.delete(this);
   }
 
-  /** Has all readers drop whatever they have of the partition, and forgets them. */
+  /** Invalidates the whole partition in all readers, and stops tracking them. */
   dropAll(): void {
     for (const session of [...this.#readers.keys()]) this.#dropAllOf(session);
   }
 
-  /** As {@link dropAll}; resolves when nobody has an older copy of anything. */
+  /** Like {@link dropAll}, but resolves when no invalidation is pending. */
   async dropped(): Promise<void> {
     this.dropAll();
     for (let [gate] = this.#gates.values(); gate !== undefined; [gate] = this.#gates.values()) {
@@ -104,7 +115,10 @@ export class PartitionReaders {
     }
   }
 
-  /** An answer that waits, before it passes its result on, until nobody has an older copy of what the request is about. Without one: of anything. */
+  /**
+   * Wraps `answer` so that its result waits for the pending invalidations of the request's keys. Without a
+   * request, it waits for all pending invalidations.
+   */
   gated(answer: Answer, request: Request | undefined): Answer {
     if (!this.#wasRead || this.#gates.size === 0 || mutants.ackBeforeReaders) return answer;
     if (request?.code !== runCode && request?.keys.length === 1 && this.isClean(request.keys[0]!))
@@ -118,7 +132,7 @@ export class PartitionReaders {
     return new GatedAnswer(answer, gates, this);
   }
 
-  /** Nobody has an older copy of what is read under the key. */
+  /** Whether no near cache can hold an outdated value of the key. */
   isClean(key: Key): boolean {
     return !this.#wasRead || this.#gates.size === 0 || !this.#isClosed(this.#placeOf(key));
   }

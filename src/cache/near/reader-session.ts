@@ -1,33 +1,36 @@
-/** What an owner knows of one reader: until when its copies hold, and what it has been told to drop and hasn't confirmed. */
+/** An owner's state for one near cache: the end of its lease and its unacknowledged invalidations. */
 import { mutants } from "../../base/mutants.ts";
 import { microtask, type Runtime, type Timer } from "../../base/runtime.ts";
 import { driftFactor } from "../protocol/leases.ts";
 import type { Gate } from "./gate.ts";
 
-/** A reader that takes longer to confirm gets no new lease until it has. */
+/** A reader that takes longer to acknowledge an invalidation gets no new lease until it does. */
 const confirmMsMax = 50;
 
-/** What a partition needs of one that has copies of its entries. */
+/** A partition's view of a reader that caches its entries. */
 export interface ReaderSession {
-  /** It has no copies any more, or can't use them: nobody waits for it. */
+  /** The reader has no usable entries left, so writes don't wait for it. */
   readonly isOver: boolean;
-  /** Partitions that know it: they forget it when it is over. */
+  /** The partitions that track this session. They forget it when it ends. */
   readonly knownTo: Set<{ forget(session: ReaderSession): void }>;
-  /** Has it drop a place. The gate opens once it has, unless nobody waits for it. */
+  /**
+   * Invalidates a bucket. Keeps the gate closed until the reader acknowledges, unless writes don't wait for
+   * this reader.
+   */
   drop(place: number, gate: Gate): void;
 }
 
 export interface RemoteSessionOptions {
   readonly runtime: Runtime;
-  /** Nobody waits for it. */
+  /** Writes don't wait for this reader. */
   readonly isEventual: boolean;
-  /** Has the reader drop places; resolves once it has. */
+  /** Sends invalidations to the reader, and resolves when it has acknowledged them. */
   tell(places: readonly number[]): Promise<unknown>;
-  /** `isLost`: it hasn't confirmed in time what it was to drop. */
+  /** `isLost` means that the reader's lease expired with invalidations still unacknowledged. */
   ended(isLost: boolean): void;
 }
 
-/** Places that the reader was told in one message. */
+/** One invalidation message. */
 interface Notice {
   readonly sentAtMs: number;
   readonly gates: readonly Gate[];
@@ -37,7 +40,7 @@ interface Notice {
 export class RemoteSession implements ReaderSession {
   readonly knownTo: ReaderSession["knownTo"] = new Set();
   readonly #options: RemoteSessionOptions;
-  /** The last lease that it was given is over then, on its own clock too. */
+  /** When the reader's latest lease has certainly expired, allowing for clock drift. */
   #leaseEndsAtMs: number;
   #places: number[] = [];
   #gates: Gate[] = [];
@@ -55,12 +58,12 @@ export class RemoteSession implements ReaderSession {
     return this.#isOver;
   }
 
-  /** Whether it has asked for no lease for so long. */
+  /** Whether the lease expired more than `forMs` ago. */
   isIdle(forMs: number): boolean {
     return this.#options.runtime.monotonicMs() - this.#leaseEndsAtMs > forMs;
   }
 
-  /** Whether it may go on. */
+  /** Extends the lease. Returns false if an acknowledgement is overdue. */
   grant(leaseMs: number): boolean {
     const nowMs = this.#options.runtime.monotonicMs();
     const [oldest] = this.#unconfirmed;
@@ -91,7 +94,7 @@ export class RemoteSession implements ReaderSession {
     for (const gate of gates) gate.leave();
   }
 
-  /** All that has changed in one turn goes in one message. */
+  /** Sends all invalidations of one tick in one message. */
   #send(): void {
     if (this.#isOver) return;
     const { runtime, tell } = this.#options;
@@ -100,7 +103,7 @@ export class RemoteSession implements ReaderSession {
     this.#places = [];
     this.#gates = [];
     this.#unconfirmed.add(notice);
-    // It may not have been told: then its lease has to run out.
+    // The invalidation may not have arrived, so the gates stay closed until the lease expires.
     const failed = (): void => {
       if (mutants.lostIsDropped) this.#confirmed(notice);
     };
@@ -113,7 +116,10 @@ export class RemoteSession implements ReaderSession {
     for (const gate of notice.gates) gate.leave();
   }
 
-  /** Once its lease has run out nobody waits for what it hasn't confirmed; and it has to begin anew. */
+  /**
+   * Ends the session if its lease expires with invalidations unacknowledged. That releases the waiting
+   * replies, and the reader must start a new session.
+   */
   #watch(): Timer | undefined {
     if (this.#unconfirmed.size === 0 || this.#isOver) return undefined;
     const { runtime } = this.#options;

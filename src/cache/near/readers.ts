@@ -1,7 +1,10 @@
 /**
- * The readers with near copies of what this node owns. An answer about an entry that has changed waits until none of them has an older copy, or the near lease of those
- * that are silent has run out. Who begins to own a partition otherwise than by a handover doesn't know its readers, so it has all who may be such drop the partition.
- * (Gray and Cheriton, "Leases", SOSP'89.)
+ * The owner's side of the near-cache protocol (Gray and Cheriton, "Leases", SOSP 1989). It prevents stale
+ * reads: a reply that depends on a changed entry waits until each reader has dropped the old value or its
+ * lease has expired.
+ *
+ * A node that becomes owner without a handover doesn't know the partition's readers, so it invalidates the
+ * partition in every near cache.
  */
 import { RingcacheError } from "../../base/errors.ts";
 import { mutants } from "../../base/mutants.ts";
@@ -26,14 +29,17 @@ import {
 import { PartitionReaders } from "./partition-readers.ts";
 import { type ReaderSession, RemoteSession } from "./reader-session.ts";
 
-/** Of partitions, whose places one reader has read: 512 bytes each. Past them a reader is told to drop a whole partition. */
+/**
+ * The limit on bucket bitmaps: one per reader and partition, 512 bytes each. For a reader without one, any
+ * write invalidates the whole partition.
+ */
 const placesMax = 16_384;
 const sessionsMax = 4_096;
 const reviewEveryMs = 5_000;
 
-/** The copies that this node itself keeps, of what it owns too. */
+/** This node's own near cache, which also holds entries of partitions that the node owns. */
 export interface LocalReader extends ReaderSession {
-  /** By which it reads what this node owns. */
+  /** The session ID for reads of this node's own partitions. */
   readonly ownSession: number;
   /** See `placeOf`. */
   dropPlaces(places: readonly number[]): void;
@@ -43,21 +49,21 @@ export interface LocalReader extends ReaderSession {
 export interface ReadersOptions {
   readonly ring: IntroductionsOptions & {
     readonly nodeId: string;
-    /** For how long nobody else can be given what this node owns, by its own lease. */
+    /** The time left on this node's own lease, during which no other node can take over its partitions. */
     readonly leaseLeftMs: number;
   };
   readonly runtime: Runtime;
-  /** A reader has answered for these keys: they count as used. */
+  /** Marks keys as used after a reader has served them from its near cache. */
   used(keys: readonly Buffer[]): void;
 }
 
 export class Readers {
-  /** Undefined: this node keeps no copies. */
+  /** Undefined if this node has no near cache. */
   local: LocalReader | undefined;
   readonly #options: ReadersOptions;
   readonly introductions: Introductions;
   readonly #sessions = new Map<number, { readonly of: PeerAddress; readonly session: RemoteSession }>();
-  /** Partitions whose reign begins in this turn. */
+  /** The partitions that this node began to own in this tick. */
   #begun: { readonly partitions: number[]; readonly told: Promise<void> } | undefined;
   #places = 0;
   #waits = 0;
@@ -82,8 +88,9 @@ export class Readers {
   }
 
   /**
-   * This node begins to own the partition, and doesn't know who has copies of it: resolves when nobody has. That takes a near lease at most, and one message for all
-   * partitions of a turn.
+   * Invalidates a newly owned partition in all near caches, because its readers are unknown. Resolves when
+   * none can serve its entries, which takes at most one near-cache lease. All partitions of a tick share one
+   * message.
    */
   begin(partition: number): Promise<void> {
     if (mutants.ignoreReaders) return Promise.resolve();
@@ -105,7 +112,7 @@ export class Readers {
     return { readers: this.#sessions.size, waits: this.#waits, lostReaders: this.#lost };
   }
 
-  /** This incarnation is dead: nothing that it has told anybody holds any more. */
+  /** Ends all sessions. Called when this incarnation is dead, which voids the leases that it granted. */
   reset(): void {
     for (const { session } of [...this.#sessions.values()]) session.end();
   }
@@ -126,7 +133,7 @@ export class Readers {
       peers.requestPromise(reader, PeerKind.near, payload, readLeaseMs * driftFactor);
     for (const member of members) if (aboutOf(member).near === "eventual") ask(member).catch(ignored);
     const asked = [...readers, ...this.introductions.known()].map(ask);
-    // Whoever can't be asked answers from its copies until its lease is over.
+    // An unreachable reader keeps serving its entries until its lease expires.
     const leaseMs = readLeaseMs * driftFactor;
     const isOver = new Promise<void>((resolve) => void runtime.after(leaseMs, resolve));
     await Promise.race([Promise.all(asked).catch(() => isOver), isOver]);
@@ -173,7 +180,10 @@ export class Readers {
     return leaseMs;
   }
 
-  /** Whether whoever owns this node's partitions next will ask it: the table names members. */
+  /**
+   * Whether the next owner would send this reader invalidations. Members are in the map, but clients must be
+   * introduced.
+   */
   #isKnown(reader: PeerAddress): boolean {
     return reader.port !== 0 || this.introductions.isKnown(reader);
   }
@@ -199,7 +209,7 @@ export class Readers {
     this.#review ??= this.#scheduleReview();
   }
 
-  /** Who has asked for no lease for long has no copies left. */
+  /** Periodically ends the sessions whose leases expired long ago, since their entries are unusable. */
   #scheduleReview(): Timer | undefined {
     if (this.#sessions.size === 0) return undefined;
     return this.#options.runtime.after(reviewEveryMs, () => {
