@@ -1,48 +1,55 @@
 /**
- * Where a partition's data comes from. Within a lineage no acknowledged write is ever lost, through any number of
- * promotions and handovers. A new lineage begins when the partition starts empty, or resumes from a disk, which may lack writes.
+ * Records where a partition's data comes from. Under one replication ID, no acknowledged write is ever lost,
+ * through any number of promotions and handovers. A new replication ID is created when the partition starts
+ * empty, or resumes from a disk, which may lack writes.
  */
 import { comparePositions, type Position } from "../../ring/partition-map/position.ts";
 import { encodeSeed, type HashSeed } from "../../storage/hash.ts";
 
-/** A copy from further back can't be shown to be superseded, and goes to the attic. */
+/** A replica from an even older ancestor can't be proven superseded, and goes to the attic. */
 const ancestorsMax = 32;
 
 export interface CopyPosition extends Position {
   readonly lineage: string;
 }
 
-/** The copy from which the partition resumed. */
+/** The position of the replica from which the partition resumed. */
 export interface Ancestor extends CopyPosition {
-  /** Up to this write, all copies of that lineage are the same. */
+  /** The committed LSN. All replicas with this replication ID are identical up to it. */
   readonly settled: number;
 }
 
 export interface Ancestry {
   /** 16 hex digits. */
   readonly lineage: string;
-  /** Newest first; empty if the lineage began empty. */
+  /** Newest first. Empty if this replication ID began with an empty partition. */
   readonly ancestors: readonly Ancestor[];
 }
 
-/** A partition that began on a node without a disk has no history. Its hash seed is as unique, and shared by all its copies. */
+/**
+ * A partition that began on a node without a disk has no history. Its hash seed serves as the replication ID,
+ * because it is equally unique and shared by all its replicas.
+ */
 export function ancestryOfSeed(seed: HashSeed): Ancestry {
   return { lineage: encodeSeed(seed).toString("hex"), ancestors: [] };
 }
 
-/** The ancestors of a lineage that resumes from `parent`, a copy with that ancestry. */
+/** The ancestors of a partition that resumes from `parent`, a replica with the given ancestry. */
 export function ancestorsAfter({ ancestors }: Ancestry, parent: Ancestor): Ancestor[] {
   return [parent, ...ancestors].slice(0, ancestorsMax);
 }
 
-/** Whether a partition with that ancestry descends from the copy, so that deleting the copy loses no acknowledged write. */
+/**
+ * Whether a partition with this ancestry descends from the replica, so that deleting the replica loses no
+ * acknowledged write.
+ */
 export function supersedes({ lineage, ancestors }: Ancestry, copy: CopyPosition): boolean {
   if (copy.lineage === lineage) return true;
   const ancestor = ancestors.find((one) => one.lineage === copy.lineage);
   return ancestor !== undefined && comparePositions(copy, ancestor) <= 0;
 }
 
-/** The last write up to which the copy equals a partition with that ancestry; undefined if that is unknown. */
+/** The LSN up to which the replica equals a partition with this ancestry, or undefined if that is unknown. */
 export function commonWrite(
   { lineage, ancestors }: Ancestry,
   copy: Pick<Ancestor, "lineage" | "settled">,

@@ -1,32 +1,36 @@
 /**
- * What the writes that came from other nodes' routers were answered, kept for as long as they may be sent again: a
- * link can break after a write was carried out and before its answer arrived. They travel with the partition.
+ * Results of routed writes, kept so that a retry returns the same result instead of executing again. Without
+ * them, a link that breaks between a write's execution and its reply would make the write apply twice. The
+ * records are replicated and moved with the partition.
  *
- * A router numbers its writes, and with each one says which is the oldest that it still waits for. So what is older
- * is never asked for again, and a late copy of it, out of the buffers of a lost link, is told from a new write.
+ * A router numbers its writes, and sends the number of its oldest unanswered write with each one. Older
+ * writes are never retried, so their records can be dropped, and a late duplicate from the buffers of a
+ * broken link can be distinguished from a new write.
  */
 
 import type { WriteAnswer } from "../protocol/wire.ts";
 
-/** A router can't have more writes under way: its links and its waiting room are bounded. */
+/** A router can't have more writes in flight, because its links and its waiting room are bounded. */
 const receiptsMax = 262_144;
 
 /**
- * How long the receipts of a router are kept after it was last a member: longer than any operation may wait. A node that
- * was declared dead may live, and send what had no answer again before it knows.
+ * How long a router's records are kept after it leaves the cluster. This exceeds the longest deadline of an
+ * operation: a node that was declared dead may be alive, and may resend unanswered writes before it finds
+ * out.
  */
 export const keptAfterLeavingMs = 660_000;
 
 const answerMark = 2;
-/** So many removed records stay in front of the others before those are moved. */
+/** The arrays are compacted when the removed records at their front outnumber the live ones by this many. */
 const spareRecords = 16;
 
-/** A smaller one takes little more than its receipt. */
+/** A smaller result takes little more memory than its record. */
 const largeBytesMin = 16 * 1024;
 
 /**
- * The large answers that a node keeps, of all its partitions: a write of the same router to any of them tells that nobody waits for
- * an answer any more. Else each partition would keep the last one.
+ * Tracks the large results in the deduplication records of all of a node's partitions. A router's write to
+ * any partition frees its obsolete results in all of them. Otherwise each partition would retain its last
+ * result.
  */
 export class LargeAnswers {
   sizeBytes = 0;
@@ -38,7 +42,7 @@ export class LargeAnswers {
     else this.#holders.delete(holder);
   }
 
-  /** That router waits for no write with a lower number than `oldest`. */
+  /** Frees the router's large results with a sequence number below `oldest`. */
   told(origin: string, oldest: number): void {
     if (this.sizeBytes === 0) return;
     for (const holder of this.#holders) holder.forgetBefore(origin, oldest);
@@ -47,9 +51,12 @@ export class LargeAnswers {
 
 /** One router's records, by ascending number, in two parallel arrays that are reused. */
 class Origin {
-  /** No write with a lower number is waited for any more. */
+  /** The router no longer waits for any write with a lower sequence number. */
   oldest: number;
-  /** Since when it was seen not to be a member, on this node's monotonic clock; undefined if it is one. */
+  /**
+   * When the router was first found not to be a member, on this node's monotonic clock. Undefined while it is
+   * a member.
+   */
   goneSinceMs: number | undefined;
   readonly #sequences: number[] = [];
   readonly #answers: WriteAnswer[] = [];
@@ -107,7 +114,7 @@ class Origin {
     this.#answers[from] = false;
   }
 
-  /** Of the first record whose number is not lower. */
+  /** The index of the first record whose number is at least `sequence`. */
   #indexFor(sequence: number): number {
     let low = this.#from;
     let high = this.#to;
@@ -123,24 +130,27 @@ class Origin {
 }
 
 export class DedupRecords {
-  /** Of its large answers. */
+  /** The total size of the large results in these records. */
   largeBytes = 0;
   readonly #answers: LargeAnswers;
   readonly #origins = new Map<string, Origin>();
 
-  /** `answers`: those of its node. */
+  /** `answers` is shared by all partitions of the node. */
   constructor(answers: LargeAnswers = new LargeAnswers()) {
     this.#answers = answers;
   }
 
-  /** The answer of a write that was carried out, `over` if nobody waits for it any more, `new` if it is unknown. */
+  /**
+   * Returns the result of an executed write, `over` if its router no longer waits for it, or `new` if it is
+   * unknown.
+   */
   find(origin: string, sequence: number): WriteAnswer | "over" | "new" {
     const known = this.#origins.get(origin);
     if (known === undefined) return "new";
     return sequence < known.oldest ? "over" : (known.get(sequence) ?? "new");
   }
 
-  /** `found` must be the caller's own bytes, if it is bytes. */
+  /** If `found` is a buffer, it is kept without copying, so it must not be reused. */
   record(origin: string, sequence: number, oldest: number, found: WriteAnswer): void {
     let known = this.#origins.get(origin);
     if (known === undefined) {
@@ -153,7 +163,7 @@ export class DedupRecords {
     this.#answers.told(origin, oldest);
   }
 
-  /** Nobody waits for that router's writes with lower numbers than `oldest`. */
+  /** Drops the router's records with a sequence number below `oldest`. */
   forgetBefore(origin: string, oldest: number): void {
     const known = this.#origins.get(origin);
     if (known !== undefined && oldest > known.oldest) this.#forget(known, oldest);
@@ -175,7 +185,10 @@ export class DedupRecords {
     this.#origins.delete(origin);
   }
 
-  /** Forgets the routers that haven't been members for {@link keptAfterLeavingMs}. To be called now and then. */
+  /**
+   * Drops the records of routers that haven't been members for {@link keptAfterLeavingMs}. Must be called
+   * periodically.
+   */
   review(isMember: (origin: string) => boolean, nowMs: number): void {
     for (const [origin, known] of this.#origins) {
       if (isMember(origin)) known.goneSinceMs = undefined;
@@ -184,7 +197,6 @@ export class DedupRecords {
     }
   }
 
-  /** Forgets all answers. */
   clear(): void {
     for (const origin of [...this.#origins.keys()]) this.#forgetAll(origin);
   }
@@ -196,8 +208,9 @@ export class DedupRecords {
   }
 
   /**
-   * One for each origin: u8 length of its name, name, u48 oldest, u32 count, then per write u48 number and u8: 1 found, 0 not, 2
-   * followed by u32 length and bytes of a run's answer.
+   * Returns one buffer per origin: u8 name length, name, u48 oldest, u32 count. Each write follows as a u48
+   * sequence number and a u8: 0 for not found, 1 for found, or 2 followed by the u32 length and bytes of an
+   * atomic batch's results.
    */
   encode(): Buffer[] {
     return [...this.#origins].map(([origin, found]) => {
@@ -221,7 +234,9 @@ export class DedupRecords {
     });
   }
 
-  /** Takes over one origin's. Throws a RangeError if the bytes aren't what {@link encode} wrote. */
+  /**
+   * Replaces one origin's records with a buffer from {@link encode}. Throws a RangeError if it is malformed.
+   */
   add(bytes: Buffer): void {
     const nameEnd = 1 + bytes.readUInt8(0);
     const found = new Origin(bytes.readUIntBE(nameEnd, 6));

@@ -99,7 +99,7 @@ describe("--no-evict", () => {
       expect([(await redis.hkeys("sess:hash")).length, (await redis.smembers("sess:set")).length]).toEqual([
         1_000, 1_000,
       ]);
-      // Only exempt entries count, and they give back all that they took.
+      // Only exempt entries are counted, and deleting them returns the count to zero.
       await redis.del(...small, "sess:hash", "sess:set", "sess:list", "sess:zset");
       await other.flushdb();
       await expect.poll(() => exemptBytes(cluster)).toEqual([0, 0, 0]);

@@ -16,7 +16,7 @@ import { globOf } from "../operations/types/glob.ts";
 
 /** Fragments take about a tenth more than their members: keys, headers and room to grow. */
 const fragmentFactor = 1.1;
-/** What an entry may take beside its key and value. */
+/** The maximum overhead of an entry, excluding its key and value. */
 const entryBytes = 96;
 
 /** The keys that match one of the glob patterns, in any database; undefined if there are no patterns. */
@@ -50,7 +50,7 @@ function givenBytes(request: Request): number {
     for (const part of request.parts) sizeBytes += givenBytes(part);
     return sizeBytes;
   }
-  // It adds all that was staged.
+  // A swap adds all staged data, whose size the arguments don't show.
   if (request.code === Code.swap) return Number.POSITIVE_INFINITY;
   const { keys, values } = request;
   for (let i = 0; i < keys.length; i++) sizeBytes += entryBytes + keys[i]!.length;

@@ -1,13 +1,17 @@
 /**
- * What a partition remembers so that a copy of before can be brought up to date by what has changed since: kept where nodes have disks. An entry
- * tells by its version whether it is new to such a copy; of one that was removed nothing is left to tell, so its key is noted.
+ * The state that a delta sync needs to update a stale replica. It is kept only if nodes have disks. An
+ * entry's version shows whether the replica lacks it, but a removed entry leaves no trace, so its key is
+ * logged.
  */
 
 import type { Ancestor, Ancestry } from "./ancestry.ts";
 
-/** Keys lie one behind the other in pieces of this size, or an eighth of all; the oldest piece goes first. */
+/**
+ * Keys are packed into chunks of this size, or an eighth of the limit if that is less. The oldest chunk is
+ * dropped first.
+ */
 const pieceBytesMax = 16 * 1024;
-/** u48 number of the write, u32 length of the key, the key. */
+/** Record format: u48 LSN, u32 key length, key. */
 const headerBytes = 10;
 
 interface Piece {
@@ -15,13 +19,13 @@ interface Piece {
   sizeBytes: number;
 }
 
-/** The keys that were removed lately, bounded in bytes. */
+/** A log of recently removed keys, with a size limit in bytes. */
 export class Removals {
   readonly #sizeBytesMax: number;
   readonly #pieceBytes: number;
   #pieces: Piece[] = [];
   #sizeBytes = 0;
-  /** Every removal after this write is here. */
+  /** The log contains every removal after this LSN. */
   #from: number;
 
   constructor(sizeBytesMax: number, from: number) {
@@ -49,7 +53,7 @@ export class Removals {
     piece.sizeBytes += sizeBytes;
   }
 
-  /** Those after that write; undefined: some of them are forgotten. */
+  /** The keys removed after `lsn`, or undefined if the log no longer reaches back that far. */
   after(lsn: number): Buffer[] | undefined {
     if (lsn < this.#from) return undefined;
     const keys: Buffer[] = [];
@@ -72,7 +76,9 @@ export class Removals {
   }
 }
 
-/** Two copies of one lineage are the same up to every write that both know to be settled. */
+/**
+ * Two replicas with the same replication ID are identical up to the last write that both know is committed.
+ */
 export class History implements Ancestry {
   readonly lineage: string;
   readonly ancestors: readonly Ancestor[];

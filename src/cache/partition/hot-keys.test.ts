@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { Span } from "../../storage/span.ts";
 import { HotKeys } from "./hot-keys.ts";
 
-/** As a partition does it. */
+/** Samples an operation in the same way as a partition. */
 function use(hotKeys: HotKeys, key: string): void {
   if (--hotKeys.left === 0) hotKeys.add(new Span().of(Buffer.from(key)));
 }

@@ -1,23 +1,27 @@
 /**
- * Which keys a node is asked for most, as their owner. It looks at one operation in 256, and keeps a few keys with their counts: a new key takes the place
- * of the one that was seen least, with its count. (Space-Saving: Metwally, Agrawal and El Abbadi, 2005.)
+ * Finds a node's most requested keys with the Space-Saving algorithm (Metwally, Agrawal and El Abbadi, 2005).
+ * It samples one operation in 256 and counts a fixed number of keys. A new key replaces the least frequent
+ * one and inherits its count.
  */
 
 import { databaseOf, hasPrefix, prefixBytes } from "../../storage/databases.ts";
 import { Span } from "../../storage/span.ts";
 
 const keysMax = 64;
-/** Operations from one that is looked at to the next, at most. They vary, as clients often go through their keys in turns. */
+/**
+ * The maximum number of operations between samples. The interval is random, because clients often cycle
+ * through their keys.
+ */
 const intervalMax = 511;
 const intervalMean = (1 + intervalMax) / 2;
-/** What is older counts for less and less. */
+/** The time constant of the counts' exponential decay. */
 const memorySeconds = 30;
 const shownMax = 10;
-/** With fewer it may be chance. */
+/** Fewer samples of a key may be coincidence. */
 const samplesMin = 8;
 const nameBytesMax = 128;
 
-/** Of about the last half minute. */
+/** A key's request rate over roughly the last 30 seconds. */
 export interface HotKey {
   /** Its first 128 bytes as text, and then `…` if it is longer. Outside database 0 it follows a label such as `[db1] `. */
   readonly key: string;
@@ -26,16 +30,18 @@ export interface HotKey {
 
 interface Count {
   samples: number;
-  /** So many of them may be those of keys before it. */
+  /** The maximum overcount: samples inherited from the keys that this one replaced. */
   error: number;
 }
 
 export class HotKeys {
-  /** Operations until {@link add} is to be called. */
+  /**
+   * The number of operations until the next sample. The caller decrements it and calls {@link add} at zero.
+   */
   left = 1;
   #intervalsSum = 1;
   readonly #counts = new Map<string, Count>();
-  /** None has fewer samples. */
+  /** A lower bound on the samples of every counted key. */
   #least = 0;
   #random = 1;
   readonly #startedAtMs: number;
@@ -52,7 +58,7 @@ export class HotKeys {
     return this.#intervalsSum - this.left;
   }
 
-  /** `key`: of the operation; undefined: it has none. */
+  /** Records a sample. `key` is undefined for an operation without a key. */
   add(key: Span | undefined): void {
     // Marsaglia's xorshift.
     this.#random ^= this.#random << 13;
@@ -70,7 +76,7 @@ export class HotKeys {
     } else this.#replaceLeast(name);
   }
 
-  /** Those that were asked for most, the first one most of all. */
+  /** Returns the hottest keys, by descending rate. */
   read(nowMs: number): HotKey[] {
     const kept = Math.exp((this.#readAtMs - nowMs) / 1_000 / memorySeconds);
     this.#readAtMs = nowMs;
@@ -80,7 +86,7 @@ export class HotKeys {
       count.error *= kept;
       if (count.samples < 0.5) this.#counts.delete(key);
     }
-    // A node that has just begun has seen less than it remembers.
+    // Shortly after startup, the observed period is shorter than the decay window.
     const seenSeconds = memorySeconds * (1 - Math.exp((this.#startedAtMs - nowMs) / 1_000 / memorySeconds));
     return [...this.#counts]
       .map(([key, { samples, error }]) => ({ key, samples: samples - error }))
@@ -97,7 +103,7 @@ export class HotKeys {
       if (count.samples >= samples) continue;
       least = other;
       samples = count.samples;
-      // Those that have replaced others come last, so this is often among the first.
+      // Replacements are appended to the map, so the minimum is often near the front.
       if (samples <= this.#least) break;
     }
     this.#least = samples;

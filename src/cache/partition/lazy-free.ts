@@ -1,10 +1,16 @@
-/** Removes, piece by piece, what invalidations have ended at once: to everybody it is gone already, so only its memory waits for this. */
+/**
+ * Frees invalidated entries incrementally. An invalidation hides its entries immediately, so only reclaiming
+ * their memory is deferred.
+ */
 import { Invalidation, Verdict } from "../../storage/invalidations.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
 import { type Key, keyOf } from "../../storage/span.ts";
 import type { Keyspace } from "../keyspace/keyspace.ts";
 
-/** From one look at all entries to the next, unless keys were cleared: there a tag is named by few of them. */
+/**
+ * The interval between full scans. A clear starts a scan at once, but a tag usually covers too few entries to
+ * justify that.
+ */
 const everyMs = 10_000;
 const noName = Buffer.alloc(0);
 
@@ -12,24 +18,27 @@ export class LazyFree {
   readonly #space: Keyspace;
   readonly #write: (nowMs: number, change: () => void) => void;
   #cursor = 0;
-  /** What ended before the present look began is all removed when that is over. */
+  /**
+   * The last invalidation before the current scan began. When the scan ends, all invalidations up to it have
+   * been applied.
+   */
   #upTo = 0;
   #nextAtMs = 0;
 
-  /** `write`: has the space changed, as one write of the owner's own. */
+  /** `write` applies a change to the keyspace as one owner-initiated write. */
   constructor(space: Keyspace, write: (nowMs: number, change: () => void) => void) {
     this.#space = space;
     this.#write = write;
   }
 
-  /** When there is something to do; 0: now. */
+  /** When the next step is due. 0 means now. */
   get dueAtMs(): number {
     const { last, hasCleared } = this.#space.store.invalidations;
     if (last === 0) return Number.POSITIVE_INFINITY;
     return this.#cursor !== 0 || hasCleared ? 0 : this.#nextAtMs;
   }
 
-  /** Returns how many entries it has looked at, about; 0: there is nothing to do. */
+  /** Returns roughly how many entries were examined, or 0 if there was nothing to do. */
   step(nowMs: number, limit: number): number {
     const { store } = this.#space;
     const { invalidations } = store;

@@ -1,4 +1,4 @@
-/** Answers of one partition that wait for a value which somebody else is making: see `cache/keyspace/single-flight.ts`. */
+/** A partition's requests that wait for another caller's load: see `cache/keyspace/single-flight.ts`. */
 
 import type { Keyspace, Landed } from "../keyspace/keyspace.ts";
 import { type Request, runCode } from "../keyspace/operation.ts";
@@ -11,13 +11,13 @@ export class LoadWaiters {
   readonly #space: Keyspace;
   readonly #answer: (answer: Answer, result: Result) => void;
 
-  /** `answer`: lets a result out as soon as what it rests on is where it must be. */
+  /** `answer` delivers a result once the writes that it depends on are committed. */
   constructor(space: Keyspace, answer: (answer: Answer, result: Result) => void) {
     this.#space = space;
     this.#answer = answer;
   }
 
-  /** The present request has to wait for others. */
+  /** Parks the current request until the load or key that it waits for changes. */
   wait(request: Request, answer: Answer): void {
     const { what, waitMs } = this.#space.awaited!;
     const { flights } = this.#space;
@@ -30,7 +30,7 @@ export class LoadWaiters {
     else flights.wait(what, waiter);
   }
 
-  /** Something has happened to keys for which somebody waits. */
+  /** Wakes the waiters and makes them retry. */
   free(waiters: readonly Waiter[]): void {
     this.land({ waiters, result: askAgain });
   }
@@ -48,7 +48,7 @@ export class LoadWaiters {
     this.free(this.#space.flights.expire(nowMs));
   }
 
-  /** Whoever is gone makes nothing any more. */
+  /** Cancels the loads of callers that have left the cluster. */
   review(isMember: (incarnation: string) => boolean): void {
     this.free(this.#space.flights.review(isMember));
   }

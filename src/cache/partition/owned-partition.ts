@@ -1,7 +1,7 @@
 /**
- * A partition that this node owns: applies its commands, numbers its writes, sends them to the backups and lets an answer
- * out only when all of them have what it rests on. The order in which a command is dealt with is: apply, replicate,
- * acknowledge. (PacificA: the primary's side of replication.)
+ * A partition that this node owns: the primary's side of PacificA replication. It executes requests, assigns
+ * LSNs to writes and sends them to the replicas. A reply is released only when all replicas have the writes
+ * that it depends on. The order is always: apply, replicate, acknowledge.
  */
 
 import { messageOf, RingcacheError } from "../../base/errors.ts";
@@ -36,7 +36,10 @@ import { SlotLocks } from "./slot-locks.ts";
 import type { Sweeps } from "./sweeps.ts";
 import { anyHash, Uncommitted, waitingMax } from "./uncommitted.ts";
 
-/** With more waiting for a replica, a long script waits for its writes, so that it can't congest the link. */
+/**
+ * If a replica has more unacknowledged bytes than this, a long script waits for its writes, so that it can't
+ * congest the link.
+ */
 const deferredBytesMax = 4 * 1024 * 1024;
 
 /** What a partition needs from the node that owns it. */
@@ -56,7 +59,7 @@ export interface OwnerHost {
   readonly undoMemory: UndoMemory;
   /** Requests that wait for a slot lock should try again. */
   unlocked(partition: number): void;
-  /** A required replica reports that it has no copy. */
+  /** A required replica has reported that it lacks the partition's data. */
   replicaBroken(): void;
   /** An operation has thrown. */
   internalError(thrown: unknown, partition: number): void;
@@ -66,21 +69,24 @@ export class OwnedPartition implements StreamOwner {
   readonly partition: number;
   readonly since: number;
   readonly data: Partition;
-  /** Keys whose last write, as a backup, isn't known to be on all copies; only what a new owner begins with. */
+  /**
+   * Keys whose last write arrived while this node was a replica, and may be missing on other replicas. Used
+   * only during activation.
+   */
   tail: readonly Buffer[];
   term: number;
-  /** Undefined: nobody keeps near copies. */
+  /** Undefined if near caches are not tracked. */
   readonly readers: PartitionReaders | undefined;
   readonly locks: SlotLocks;
-  /** The backups among its followers. */
+  /** The followers that are replicas. */
   streams: readonly ReplicaStream[] = [];
-  /** Everybody who follows it knows `EffectKind.patch`. */
+  /** Whether all followers support `EffectKind.patch`. */
   mayPatch = false;
   serving = false;
-  /** Of the node; undefined: nobody wants to know. */
+  /** Shared by the node's partitions. Undefined if hot keys are not tracked. */
   hotKeys: HotKeys | undefined;
   sweeps: Sweeps | undefined;
-  /** Entries that were removed after their expiry, and before it for want of memory. */
+  /** Counts of expired and evicted entries. */
   expired = 0;
   evicted = 0;
   readonly #host: OwnerHost;
@@ -126,7 +132,7 @@ export class OwnedPartition implements StreamOwner {
     this.#lazyFree = new LazyFree(this.#space, (nowMs, change) => this.#write(nowMs, change, "tidying"));
   }
 
-  /** Whether nothing may be added. */
+  /** Whether writes that add data must be refused for lack of memory. */
   isFull(): boolean {
     return this.#host.isMemoryFull(this);
   }
@@ -136,7 +142,7 @@ export class OwnedPartition implements StreamOwner {
     return mayExceedShare(request, this.data.store, this.#host.exemptRoomBytes(this));
   }
 
-  /** Keys that were looked up and there, or not there. */
+  /** The number of lookups that found their key. */
   get hits(): number {
     return this.#space.hits;
   }
@@ -145,12 +151,12 @@ export class OwnedPartition implements StreamOwner {
     return this.#space.misses;
   }
 
-  /** How many answers wait. */
+  /** The number of writes and replies that are waiting for replicas or near caches. */
   get waiting(): number {
     return this.#uncommitted.waiting + (this.readers?.waiting ?? 0);
   }
 
-  /** Every write up to this one is on all backups. */
+  /** The committed LSN: every write up to it is on all required replicas. */
   get settled(): number {
     return this.#settled;
   }
@@ -161,7 +167,7 @@ export class OwnedPartition implements StreamOwner {
     return Math.min(this.#settled, unlocked, this.readers?.droppedLsn ?? this.#settled);
   }
 
-  /** Tells it of every write from the next one on. */
+  /** Sends all future writes to the follower. */
   follow(follower: Follower): void {
     this.#setFollowers([...this.#followers, follower]);
   }
@@ -176,7 +182,7 @@ export class OwnedPartition implements StreamOwner {
     this.streams = followers.filter((follower) => follower instanceof ReplicaStream);
   }
 
-  /** Somebody wants to know what becomes of entries. */
+  /** Whether anything consumes the effects of writes, so that they must be recorded. */
   #isFollowed(): boolean {
     return (
       this.#followers.length > 0 ||
@@ -186,14 +192,14 @@ export class OwnedPartition implements StreamOwner {
     );
   }
 
-  /** Too much waits for its followers: no request is taken for now. */
+  /** Whether the followers are so far behind that requests must be refused. */
   get isCongested(): boolean {
     if (this.waiting >= waitingMax) return true;
     for (const follower of this.#followers) if (follower.isCongested) return true;
     return false;
   }
 
-  /** Whether what is read under the key is on all backups, and no reader has an older copy, and it isn't locked. */
+  /** Whether the key's value is committed, not outdated in any near cache, and not locked. */
   isClean(key: Key): boolean {
     if (!this.locks.isEmpty && this.locks.isLocked(slotOf(key.bytes, key.from, key.to))) return false;
     return this.#isSettled(key) && this.readers?.isClean(key) !== false;
@@ -205,22 +211,29 @@ export class OwnedPartition implements StreamOwner {
     );
   }
 
-  /** Everything is where it must be. */
+  /** Whether all writes are committed and acknowledged by every required follower. */
   get isSettled(): boolean {
     const { lsn } = this.data;
     return this.#settled === lsn && this.#followers.every(({ required, acked }) => !required || acked >= lsn);
   }
 
-  /** Some required backup says that it has no copy. */
+  /** The required replicas that have reported that they lack the partition's data. */
   get broken(): readonly ReplicaStream[] {
     return this.streams.filter((stream) => stream.required && stream.broken);
   }
 
   /**
-   * The one way in: carries the request out and answers it, once all backups have what the answer rests on. True: in this turn.
-   * Only while this node serves the partition, and {@link locks} don't block the request. `wallMs`: this node's wall clock; `receipt`: of a write that its router may send again;
-   * `isAdmitted`: whoever asks has made sure that there is memory for it. Errors: OVERLOADED, MEMORY_FULL, OPERATION_TOO_LARGE, DEADLINE_EXCEEDED,
-   * all with outcome `none`; once the answer waits, what {@link expire} and {@link close} say.
+   * The single entry point for requests. Executes the request, and replies once the writes that the result
+   * depends on are committed. May be called only while this node serves the partition and {@link locks} don't
+   * block the request.
+   *
+   * Fails with OVERLOADED, MEMORY_FULL, DISK_FULL, OPERATION_TOO_LARGE or DEADLINE_EXCEEDED, all with outcome
+   * `none`. A reply that is already waiting can fail through {@link expire} or {@link close}.
+   *
+   * @param wallMs This node's wall clock.
+   * @param receipt Identifies a write that its router may resend.
+   * @param isAdmitted The caller has already checked that there is enough memory.
+   * @returns Whether the request was answered synchronously.
    */
   submit(
     request: Request,
@@ -260,7 +273,10 @@ export class OwnedPartition implements StreamOwner {
     return this.#execute(request, answer, lock.nowMs, receipt, isAdmitted, lock.undo, commitsLater);
   }
 
-  /** Answers the most common request, which changes nothing and waits for nothing. False: it is no such read. */
+  /**
+   * The fast path for a GET that changes nothing and waits for nothing. Returns false if the read doesn't
+   * qualify.
+   */
   #readPlain(key: Key, answer: Answer, wallMs: number): boolean {
     if (!this.#isSettled(key) || this.readers?.isClean(key) === false) return false;
     const value = this.#space.readPlain(key, wallMs + this.data.clockOffsetMs);
@@ -292,13 +308,16 @@ export class OwnedPartition implements StreamOwner {
     return answerNow(answer, [readsClock ? this.#space.scriptClock.earliestFor(lock.slots) : 1]);
   }
 
-  /** Grants no new slot locks, and resolves when none is held. */
+  /** Stops granting slot locks, and resolves when none is held. */
   async drainLocks(): Promise<void> {
     this.locks.isDraining = true;
     await this.until(() => this.locks.isEmpty);
   }
 
-  /** `commitsLater`: the result goes to a transaction that shows it to nobody before a renewal with `TokenFlag.commit`. */
+  /**
+   * With `commitsLater`, the result goes to a transaction that doesn't reveal it before a renewal with
+   * `TokenFlag.commit`.
+   */
   #execute(
     request: Request,
     answer: Answer,
@@ -345,13 +364,13 @@ export class OwnedPartition implements StreamOwner {
     if (hasChanged) this.#changed(space.effects, receipt, written, undefined, commitsLater);
     else if (receipt?.keepsResult === true) this.#replicateResult(receipt, written!);
     const waits = this.#settled < data.lsn && (hasChanged || this.#isDirty(request));
-    // Whoever is told may ask for something else at once.
+    // Read these before replying, because the reply's callback may submit another request synchronously.
     const addedBytes = adds && hasChanged ? space.addedBytes : 0;
     const { used, landed } = space;
     const isAnswered = commitsLater
       ? answerNow(answer, result)
       : this.#answer(answer, result, waits && !(hasChanged && mutants.ackBeforeBackups), request);
-    // Last: to make room moves entries, and the result may name one.
+    // Evict only after replying: eviction moves entries, and the result may point into one.
     if (addedBytes > 0) this.#host.written(addedBytes);
     if (used.length > 0 && !this.#closed) this.#prolong(used, nowMs);
     this.#end(landed);
@@ -369,7 +388,7 @@ export class OwnedPartition implements StreamOwner {
     return result;
   }
 
-  /** Ends a request. Those who waited for a load that it completed get the value, even if it wasn't stored. */
+  /** Ends a request. If it completed a load, the waiting callers get the value, even if it wasn't stored. */
   #end(landed: Keyspace["landed"]): void {
     const space = this.#space;
     if (landed.length > 0) for (const one of landed) this.#arrivals.land(one);
@@ -387,7 +406,7 @@ export class OwnedPartition implements StreamOwner {
       this.#replicate(++this.data.lsn, resultOnly(receipt, written));
   }
 
-  /** Entries live on as they were used. No answer waits for that. */
+  /** Extends the idle deadlines of entries that were used. No reply waits for this write. */
   #prolong(used: Keyspace["used"], nowMs: number): void {
     const prolong = (): void => {
       for (const { key, expiresAtMs } of used) {
@@ -397,7 +416,7 @@ export class OwnedPartition implements StreamOwner {
     this.#write(nowMs, prolong, "use");
   }
 
-  /** Changes entries as one write of the owner's own. */
+  /** Applies `change` as one owner-initiated write. */
   #write(nowMs: number, change: () => void, cause: Cause): void {
     const space = this.#space;
     space.begin(nowMs, this.data.lsn + 1, this.#isFollowed(), this.mayPatch);
@@ -405,7 +424,10 @@ export class OwnedPartition implements StreamOwner {
     if (space.changes > 0) this.#changed(space.effects, undefined, undefined, cause);
   }
 
-  /** Removes what has expired, or what invalidations have ended, as a write of the owner's own; returns how many entries were looked at. */
+  /**
+   * Removes expired or invalidated entries through owner-initiated writes. Returns the number of entries
+   * examined.
+   */
   sweep(wallMs: number, limit: number): number {
     const nowMs = wallMs + this.data.clockOffsetMs;
     const looked = this.data.store.sweep(this.locks.expirableUntil(nowMs), limit, (key) =>
@@ -414,13 +436,19 @@ export class OwnedPartition implements StreamOwner {
     return looked || this.#lazyFree.step(nowMs, limit);
   }
 
-  /** When {@link sweep} or {@link expire} has something to do next, on this node's wall clock; in the past: nobody knows. */
+  /**
+   * When {@link sweep} or {@link expire} next has work, on this node's wall clock. In the past if that is
+   * unknown.
+   */
   get dueAtMs(): number {
     if (this.waiting > 0 || !this.#space.flights.isEmpty || !this.locks.isEmpty) return 0;
     return Math.min(this.data.store.dueAtMs, this.#lazyFree.dueAtMs) - this.data.clockOffsetMs;
   }
 
-  /** Evicts as a write of the owner's own; see `PartitionStore.evict`. Returns how many entries were looked at. */
+  /**
+   * Evicts through owner-initiated writes: see `PartitionStore.evict`. Returns the number of entries
+   * examined.
+   */
   evict(limit: number, wallMs: number): number {
     return this.data.store.evict(
       limit,
@@ -430,13 +458,13 @@ export class OwnedPartition implements StreamOwner {
     );
   }
 
-  /** Those who aren't members any more make no values for others, and lose their locks. */
+  /** Cancels the loads of nodes that have left the cluster, and lets their locks expire early. */
   reviewFlights(isMember: (incarnation: string) => boolean): void {
     this.#arrivals.review(isMember);
     this.locks.review(isMember);
   }
 
-  /** Fails the answers whose time is over: the writes themselves go on. */
+  /** Fails the replies whose deadline has passed. Their writes continue to replicate. */
   expire(nowMs: number): void {
     this.#arrivals.expire(nowMs);
     this.locks.expire(nowMs);
@@ -449,12 +477,18 @@ export class OwnedPartition implements StreamOwner {
     );
   }
 
-  /** Resolves once `holds`, looked at whenever a backup has made progress; false if the partition was closed. */
+  /**
+   * Resolves to true once `holds` is true, which is checked whenever a follower makes progress. Resolves to
+   * false if the partition closes first.
+   */
   until(holds: () => boolean): Promise<boolean> {
     return this.#progress.until(holds);
   }
 
-  /** Calls `told` once nobody can be told otherwise of what has been written up to now; never if the partition is closed before. */
+  /**
+   * Calls back once all writes so far are committed and near caches are invalidated. Never calls back if the
+   * partition closes first.
+   */
   whenKnown(told: () => void): void {
     const answer = { waits: () => Number.POSITIVE_INFINITY, done: told, failed: () => {} };
     this.#answer(answer, null, this.#settled < this.data.lsn, undefined);
@@ -477,7 +511,7 @@ export class OwnedPartition implements StreamOwner {
     if (stream.required) this.#host.replicaBroken();
   }
 
-  /** This node owns it no more: what wasn't acknowledged has an unknown outcome. */
+  /** Ends this node's ownership. Unacknowledged writes have an unknown outcome. */
   close(error: RingcacheError): void {
     if (this.#closed) return;
     this.#closed = true;
@@ -485,7 +519,8 @@ export class OwnedPartition implements StreamOwner {
     if (!mutants.handBeforeReaders) this.readers?.dropAll();
     this.#arrivals.close();
     this.locks.close();
-    // First: a stream that closes is needed no more, and what waits for it must not be acknowledged therefore.
+    // Take the waiting replies first: a closed stream is no longer required, which must not cause them to be
+    // acknowledged.
     const waiting = this.#uncommitted.clear();
     for (const follower of this.#followers) follower.close();
     this.#setFollowers([]);
@@ -493,7 +528,10 @@ export class OwnedPartition implements StreamOwner {
     this.#progress.end();
   }
 
-  /** True: `answer` was told, in this turn. `request`: what it is to; undefined: it may rest on anything. */
+  /**
+   * Returns whether the reply was delivered synchronously. Without `request`, the result is assumed to depend
+   * on every key.
+   */
   #answer(answer: Answer, result: Result, waits: boolean, request: Request | undefined): boolean {
     const told = this.readers?.gated(answer, request) ?? answer;
     if (!waits || this.#closed) {
@@ -504,7 +542,7 @@ export class OwnedPartition implements StreamOwner {
     return false;
   }
 
-  /** A defect. What it has changed until then has happened, here and for all followers. */
+  /** Handles an internal error. Changes made before the exception stay, and are sent to all followers. */
   #failed(answer: Answer, thrown: unknown): true {
     const { changes, effects } = this.#space;
     if (changes > 0) this.#changed(effects, undefined, undefined);
@@ -519,10 +557,10 @@ export class OwnedPartition implements StreamOwner {
     return true;
   }
 
-  /** Whether the request has read what not all backups have. */
+  /** Whether the request has read uncommitted data. */
   #isDirty(request: Request): boolean {
     const parts = partsOf(request);
-    // What names no key is about all of the partition.
+    // A request without keys covers the whole partition.
     if (parts.every(({ keys }) => keys.length === 0)) return true;
     // The version of a missing key is an LSN, which a failover must not reuse.
     return parts.some(({ code, keys }) => code === Code.watch || keys.some((key) => !this.#isSettled(key)));
@@ -536,8 +574,9 @@ export class OwnedPartition implements StreamOwner {
   }
 
   /**
-   * The one way out: entries have changed, by a request or by the node itself, as one write. `effects` are empty if nobody follows the partition;
-   * `written` is what the request that `receipt` is of was answered.
+   * The single exit point for changes. Publishes the effects of a request, or of the node itself, as one
+   * write. `effects` is empty if nothing follows the partition. `written` is the result of the request that
+   * `receipt` identifies.
    */
   #changed(
     effects: readonly Effect[],

@@ -1,27 +1,29 @@
-/** What a partition consists of, with its owner and in every copy. */
+/** The data of a partition, which has the same form on its owner and on every replica. */
 
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import { type Ancestry, ancestryOfSeed, type CopyPosition } from "./ancestry.ts";
 import type { DedupRecords } from "./deduplication.ts";
 import type { History } from "./history.ts";
 
-/** All that a partition is, and that a copy of it has. */
 export interface Partition {
   readonly store: PartitionStore;
   readonly receipts: DedupRecords;
-  /** The number of the last write that was applied. */
+  /** The LSN of the last applied write. */
   lsn: number;
   /** See `Position.epoch`; absent: unknown. */
   epoch?: number;
-  /** The epoch since which nothing that was acknowledged was lost; absent: since the present reign. */
+  /** The epoch since which no acknowledged write has been lost. Default: the current ownership epoch. */
   born?: number | undefined;
-  /** What is added to this node's wall clock to judge its entries: they came from a node with another clock. */
+  /**
+   * Added to this node's wall clock to check expiry, because the entries may come from a node with a
+   * different clock.
+   */
   clockOffsetMs: number;
-  /** Undefined: no copy of before will ever be brought up to date. */
+  /** Undefined if delta syncs are never needed. */
   history?: History | undefined;
 }
 
-/** Gives up the memory of a partition, or of a copy, that nobody needs any more. */
+/** Frees the memory of a partition or replica that is no longer needed. */
 export function discard(partition: Pick<Partition, "store" | "receipts"> | undefined): void {
   partition?.store.clear();
   partition?.receipts.clear();

@@ -1,4 +1,4 @@
-/** The partitions that this node owns, whether it may serve them just now or not. */
+/** The partitions that this node owns, including those that it may not serve at the moment. */
 import { RingcacheError } from "../../base/errors.ts";
 import { invariant } from "../../base/invariant.ts";
 import { mutants } from "../../base/mutants.ts";
@@ -9,21 +9,23 @@ import type { OwnedPartition } from "./owned-partition.ts";
 import { discard } from "./partition.ts";
 import { Sweeps } from "./sweeps.ts";
 
-/** What lies in the partitions that a node owns, and what has happened in those that it owned since it started. */
+/**
+ * The current size of a node's owned partitions, and counters over all partitions that it has owned since
+ * startup.
+ */
 export interface PartitionTotals {
   readonly entries: number;
-  /** Those of {@link entries} that expire. */
   readonly entriesWithTtl: number;
-  /** Memory that they take. */
+  /** The memory allocated for the entries. */
   readonly sizeBytes: number;
   readonly expired: number;
   readonly evicted: number;
-  /** Keys that were asked for and there, or not there. */
+  /** The number of lookups that found their key. */
   readonly hits: number;
   readonly misses: number;
-  /** Entries that went with partitions that are here no more. */
+  /** Entries that were in partitions when this node stopped owning them. */
   readonly cleaned: number;
-  /** Partitions that came without the entries that they had. */
+  /** Partitions that this node took over without their previous data. */
   readonly lost: number;
 }
 
@@ -38,7 +40,7 @@ export class Partitions {
   readonly #partitions: (OwnedPartition | undefined)[];
   readonly #stale = new Map<number, OwnedPartition>();
   readonly #sweeps: Sweeps;
-  /** Of the partitions that are here no more; hits and misses also of reads at replicas. */
+  /** Counters of formerly owned partitions. Hits and misses also include reads at replicas. */
   #expired = 0;
   #evicted = 0;
   #hits = 0;
@@ -64,7 +66,7 @@ export class Partitions {
     return found;
   }
 
-  /** As {@link get}, where it may have been lost meanwhile: throws CLOSED. */
+  /** Like {@link get}, but throws CLOSED. For callers that may have lost the partition meanwhile. */
   present(partition: number): OwnedPartition {
     const found = this.#partitions[partition];
     if (found === undefined) throw callOff(partition);
@@ -80,14 +82,14 @@ export class Partitions {
   }
 
   open(owned: OwnedPartition): void {
-    // What it measures from now on it measures on this clock.
+    // Initializes the partition's cached monotonic time, from which it computes timeouts.
     owned.expire(this.#runtime.monotonicMs());
     owned.hotKeys = this.hotKeys;
     owned.sweeps = this.#sweeps;
     this.#partitions[owned.partition] = owned;
   }
 
-  /** Takes the partition out; see {@link OwnedPartition.close}. */
+  /** Removes and closes the partition: see {@link OwnedPartition.close}. */
   remove(partition: number, error: RingcacheError): OwnedPartition | undefined {
     const removed = this.#partitions[partition];
     if (removed === undefined) return undefined;
@@ -102,7 +104,7 @@ export class Partitions {
     return removed;
   }
 
-  /** Only if that bug is planted. */
+  /** Only for the `serveStaleCopy` mutant. */
   stale(partition: number): OwnedPartition | undefined {
     return mutants.serveStaleCopy ? this.#stale.get(partition) : undefined;
   }
@@ -113,12 +115,12 @@ export class Partitions {
     }
   }
 
-  /** Counts partitions that came here without the entries that they had. */
+  /** Counts partitions that this node took over without their previous data. */
   lost(partitions: readonly number[]): void {
     this.#lost += partitions.length;
   }
 
-  /** Whoever has died or left makes no values for others any more. */
+  /** Cancels the loads of nodes that have died or left. */
   reviewFlights(departed: ReadonlySet<string>): void {
     for (const owned of this.#partitions) owned?.reviewFlights((holder) => !departed.has(holder));
   }
@@ -164,7 +166,7 @@ export class Partitions {
     return sum;
   }
 
-  /** The most answers of one partition that wait for its backups. */
+  /** The largest number of waiting replies in any one partition. */
   get waiting(): number {
     let most = 0;
     for (const owned of this.#partitions) if (owned !== undefined) most = Math.max(most, owned.waiting);

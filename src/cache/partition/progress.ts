@@ -1,9 +1,12 @@
-/** Those who wait until a partition has got somewhere. */
+/** A condition variable for waiting until a partition reaches some state. */
 export class Progress {
   readonly #looks = new Set<() => void>();
   #isOver = false;
 
-  /** Resolves once `holds`, which is asked with every step; false if it ended before. */
+  /**
+   * Resolves to true once `holds` is true, which is checked on every {@link step}. Resolves to false after
+   * {@link end}.
+   */
   until(holds: () => boolean): Promise<boolean> {
     if (this.#isOver) return Promise.resolve(false);
     if (holds()) return Promise.resolve(true);

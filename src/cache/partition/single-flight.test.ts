@@ -1,4 +1,7 @@
-/** One value is made for all who ask, and what was overtaken meanwhile is for those only who had asked before. */
+/**
+ * Tests that one load serves all callers, and that a load superseded by a write reaches only the callers that
+ * were already waiting.
+ */
 import { beforeEach, expect, test } from "vitest";
 import { testHost } from "../../../tests/support/owner-host.ts";
 import { testStores } from "../../../tests/support/stores.ts";
@@ -53,7 +56,7 @@ function now(request: Request, at = owned): Result {
   return answer!.result;
 }
 
-/** Loads the key as another caller; what it is told, once it is. */
+/** Loads the key as a new caller. `told` is set when the reply arrives. */
 function load(given: Partial<Load> = {}): { told: Loaded | undefined } {
   const caller: { told: Loaded | undefined } = { told: undefined };
   const own = { holder: "h", call: ++calls, lifeMs: 5_000, waitMs: 2_000, eager: 0, isPatient: false };
@@ -97,7 +100,7 @@ test("what was overtaken is for those only who had asked before", () => {
   ];
   for (const write of overtake) {
     owned = partitionOf(3);
-    // One that stays as a stale one when it is outdated.
+    // This entry remains as a stale value when it is outdated.
     now(putOf(key, bytes("old"), { expiry: 1, staleMs: 1e12 }));
     const token = grant();
     const before = load({ isPatient: true });

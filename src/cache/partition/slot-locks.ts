@@ -32,11 +32,11 @@ export interface SlotLock {
   readonly slots: Set<number>;
   /** The partition's clock stands still for the holder, so its keys don't expire. */
   readonly nowMs: number;
-  /** The last write before it was granted. */
+  /** The partition's LSN when the lock was granted. */
   readonly lsn: number;
   readonly undo: UndoLog;
   readonly leaseMs: number;
-  /** On the monotonic clock; undefined: it was used since the last check. */
+  /** On the monotonic clock. Undefined if the lock was used since the last check. */
   idleSinceMs: number | undefined;
   /** A request to extend it has had to wait. */
   hasQueued: boolean;

@@ -1,4 +1,7 @@
-/** Makes the stores of one node: they share its memory, and each has a hash seed of its own unless it is a copy of another. */
+/**
+ * Creates a node's partition stores. They share its memory, and each gets its own hash seed unless it is a
+ * replica.
+ */
 
 import { machineMemoryBytes } from "../../base/machine.ts";
 import type { Runtime } from "../../base/runtime.ts";
@@ -24,7 +27,10 @@ export interface StoresOptions {
   readonly memory?: StoreMemory | undefined;
 }
 
-/** Of the memory, for the keys that were removed lately; each partition has at least {@link removalsBytesMin}. */
+/**
+ * 1/64 of the memory is used to log recently removed keys. Each partition gets at least
+ * {@link removalsBytesMin}.
+ */
 const removalsShare = 64;
 const removalsBytesMin = 4 * 1024;
 const lineageBytes = 8;
@@ -53,7 +59,9 @@ export class Stores {
       : Math.floor(this.memory.limitBytes * exemptShare);
   }
 
-  /** Of a partition of which there may be copies on disks; they have nothing that was removed up to `lsn`. */
+  /**
+   * Creates the history of a partition that may have replicas on disks. Its removal log starts after `lsn`.
+   */
   history(lsn: number, { lineage = this.#newLineage(), ancestors = [] }: Partial<Ancestry> = {}): History {
     const sizeBytesMax = Math.max(
       this.memory.limitBytes / removalsShare / this.#partitions,
@@ -66,7 +74,7 @@ export class Stores {
     return this.#runtime.randomBytes(lineageBytes).toString("hex");
   }
 
-  /** A copy is given the seed of what it is a copy of: then a scan can go on in it. */
+  /** A replica uses its owner's seed, so that a scan cursor stays valid when the replica takes over. */
   create(seed: HashSeed = seedOf(this.#runtime.randomBytes(seedBytes))): PartitionStore {
     return new PartitionStore({
       memory: this.memory,

@@ -1,4 +1,4 @@
-/** What expires goes soon, and a node whose partitions are left alone hardly wakes up for them. */
+/** Tests that expired entries are removed promptly, and that idle partitions rarely wake the node. */
 import { beforeEach, expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { testHost } from "../../../tests/support/owner-host.ts";
@@ -15,7 +15,7 @@ let partitions: Partitions;
 let owned: OwnedPartition;
 let calls = 0;
 
-/** Counts how often something runs. */
+/** Counts the timers that fire. */
 class CountingRuntime extends ManualRuntime {
   runs = 0;
 

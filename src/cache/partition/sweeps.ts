@@ -1,20 +1,23 @@
-/** Removes what has expired from the partitions that a node owns, and fails the answers that are late. While nothing can be due, it rests. */
+/**
+ * Removes expired entries from a node's owned partitions, and fails replies that have passed their deadline.
+ * Sleeps while nothing can be due.
+ */
 import { type Runtime, type Timer, untilNext } from "../../base/runtime.ts";
 import type { OwnedPartition } from "./owned-partition.ts";
 
 const sweepEveryMs = 50;
-/** While more is due than one turn removes. */
+/** The interval while more entries are due than one tick can remove. */
 const sweepAgainMs = 2;
-/** Wall clocks are set forwards too, so a rest has an end. */
+/** Sleeps are bounded, because the wall clock may jump forward. */
 const restMsMax = 1_000;
-/** Entries looked at in one turn, and how long that may take. */
+/** Limits on the entries examined and the time spent in one tick. */
 const sweepEntriesMax = 10_000;
 const sweepMs = 1;
-/** Of one partition, before the clock is looked at. */
+/** Entries examined in one partition between checks of the clock. */
 const sweepEntriesAtOnce = 256;
 
 export class Sweeps {
-  /** Whoever asks for something now calls {@link wake} first. */
+  /** While true, a request must call {@link wake} before it executes. */
   isResting = false;
   readonly #runtime: Runtime;
   readonly #partitions: readonly (OwnedPartition | undefined)[];
@@ -42,13 +45,13 @@ export class Sweeps {
     return this.#runtime.after(delayMs, () => this.#sweep());
   }
 
-  /** Partitions measure on the clock of the last call. */
+  /** Also updates the partitions' cached monotonic time, from which they compute timeouts. */
   #expire(): void {
     const nowMs = this.#runtime.monotonicMs();
     for (const owned of this.#partitions) owned?.expire(nowMs);
   }
 
-  /** Goes round the partitions, for a bounded time a turn. */
+  /** Sweeps the partitions round-robin, for a bounded time per tick. */
   #sweep(): void {
     const nowMs = this.#runtime.wallMs();
     const startMs = this.#runtime.monotonicMs();
@@ -56,7 +59,8 @@ export class Sweeps {
     let isBehind = false;
     for (let i = 0; i < this.#partitions.length && !isBehind; i++) {
       const owned = this.#partitions[this.#at];
-      // While a partition is sealed, opening or behind with its backups, nothing is written that nobody asked for.
+      // Removals are writes, so they pause while a partition is sealed or activating, or while its replicas
+      // are lagging.
       while (owned?.serving === true && !owned.isCongested && !isBehind) {
         const looked = owned.sweep(nowMs, sweepEntriesAtOnce);
         if (looked === 0) break;
@@ -69,7 +73,7 @@ export class Sweeps {
     this.#timer = this.#schedule(isBehind ? sweepAgainMs : this.#restMs(nowMs));
   }
 
-  /** Until something is due. */
+  /** The delay until the next work is due. */
   #restMs(nowMs: number): number {
     let dueAtMs = nowMs + untilNext(this.#runtime, restMsMax);
     for (const owned of this.#partitions) {

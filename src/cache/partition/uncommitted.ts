@@ -1,24 +1,24 @@
-/** A partition's writes that some replica still lacks, and the answers that wait for them. Nothing is allocated per write. */
+/** A partition's uncommitted writes and the replies that wait for them. Nothing is allocated per write. */
 import type { RingcacheError } from "../../base/errors.ts";
 import type { Result } from "../keyspace/result.ts";
 import type { Answer } from "../protocol/answers.ts";
 
-/** In place of a key's hash: the write is about no key, or about all. */
+/** A special key hash for a write without a key, which may affect all keys. */
 export const anyHash: number = 2 ** 33;
-/** The place only waits for the writes before it. */
+/** Marks a queue item that is not a write, but only a reply that waits for earlier writes. */
 const noHash = -anyHash;
 
-/** Answers of one partition that wait for its backups. */
+/** The limit on one partition's replies that wait for its replicas. */
 export const waitingMax = 65_536;
-/** So many writes are searched faster than they are indexed. */
+/** Up to this queue length, a linear search is faster than an index. */
 const searchedMax = 64;
-/** So many places are kept for reuse. */
+/** The size limit of the pool of reusable queue items. */
 const spareMax = 2_048;
 
 class Place {
   lsn = 0;
   hash = noHash;
-  /** Undefined: nobody waits for it, any more or at all. */
+  /** Undefined if no reply is waiting. */
   answer: Answer | undefined;
   result: Result = null;
   deadlineAtMs = 0;
@@ -29,19 +29,21 @@ class Place {
 const spare: Place[] = [];
 
 export class Uncommitted {
-  /** How many answers wait, and writes. */
+  /** The number of queued writes and replies. */
   waiting = 0;
   #first: Place | undefined;
   #last: Place | undefined;
   /** By hash, the last LSN. It exists only once a long queue has been searched. */
   #index: Map<number, number> | undefined;
 
-  /** Every key is as all backups have it. */
+  /** Whether all writes are committed. */
   get isEmpty(): boolean {
     return this.waiting === 0;
   }
 
-  /** Whether some backup may lack the last write of a key with that hash. Keys that share one wait for each other. */
+  /**
+   * Whether a key with this hash may have an uncommitted write. Keys with the same hash wait for each other.
+   */
   has(hash: number): boolean {
     if (this.waiting > searchedMax) {
       this.#index ??= this.#newIndex();
@@ -53,7 +55,7 @@ export class Uncommitted {
     return false;
   }
 
-  /** A write of a key with that hash; numbers never go back. */
+  /** Queues a write to a key with this hash. LSNs must not decrease. */
   add(lsn: number, hash: number): void {
     const place = spare.pop() ?? new Place();
     place.lsn = lsn;
@@ -66,7 +68,10 @@ export class Uncommitted {
     this.#index?.set(hash, lsn);
   }
 
-  /** An answer that rests on the writes up to `lsn`, which is the last one. `result` must stay as it is. */
+  /**
+   * Queues a reply that depends on the writes up to `lsn`, which must be the latest. `result` must not change
+   * afterwards.
+   */
   wait(lsn: number, answer: Answer, result: Result, deadlineAtMs: number): void {
     if (this.#last?.lsn !== lsn || this.#last.answer !== undefined) this.add(lsn, noHash);
     const last = this.#last!;
@@ -75,7 +80,7 @@ export class Uncommitted {
     last.deadlineAtMs = deadlineAtMs;
   }
 
-  /** All backups have every write up to `lsn`: what waited for it is answered, in order. */
+  /** Marks the writes up to `lsn` as committed, and delivers their waiting replies in order. */
   settle(lsn: number): void {
     for (let place = this.#first; place !== undefined && place.lsn <= lsn; place = this.#first) {
       const { answer, result } = place;
@@ -84,7 +89,7 @@ export class Uncommitted {
     }
   }
 
-  /** Fails the answers whose time is over; the writes are still to be settled. */
+  /** Fails the replies whose deadline has passed. Their writes stay queued until they commit. */
   expire(nowMs: number, error: () => RingcacheError): void {
     const late: Answer[] = [];
     for (let place = this.#first; place !== undefined; place = place.next) {
@@ -95,7 +100,7 @@ export class Uncommitted {
     for (const answer of late) answer.failed(error());
   }
 
-  /** Forgets everything; returns the answers that waited. */
+  /** Empties the queue and returns the replies that were waiting. */
   clear(): Answer[] {
     const waiting: Answer[] = [];
     for (let place = this.#first; place !== undefined; place = this.#first) {
