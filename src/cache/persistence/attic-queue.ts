@@ -1,4 +1,7 @@
-/** Moves copies to the attic in the background, one at a time. Until a copy is there, its original stays on the disk. */
+/**
+ * Moves replicas to the attic in the background, one at a time. The original stays on disk until its attic
+ * file is complete.
+ */
 
 import { messageOf } from "../../base/errors.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
@@ -14,9 +17,9 @@ export interface AtticQueueOptions {
   readonly attic: Attic;
   readonly runtime: Runtime;
   readonly log: Log;
-  /** False once the folder is closed or has failed: then nothing in it is replaced any more. */
+  /** False once the data folder is closed or has failed, after which nothing in it is replaced. */
   isOn(): boolean;
-  /** The original may go. */
+  /** Called when the original may be deleted. */
   moved(partition: number): void;
   failed(error: unknown): void;
 }

@@ -1,6 +1,6 @@
 /**
- * Keeps copies that can't be served but may hold the only trace of acknowledged writes. They become backup files in
- * `attic/`, which only the operator restores or deletes.
+ * Keeps replicas that can't be served but may hold the only trace of acknowledged writes. They become backup
+ * files in `attic/`, which only the operator restores or deletes.
  */
 import { createHash } from "node:crypto";
 import { RingcacheError } from "../../base/errors.ts";
@@ -30,7 +30,7 @@ export interface AtticOptions {
   readonly platform: string;
   readonly partitions: number;
   readonly sizeBytesMax: number;
-  /** The operator prefers losing further copies to a node that waits for room. */
+  /** If the attic is full, further replicas are discarded instead of making the node wait for room. */
   readonly mayDiscard: boolean;
 }
 
@@ -48,8 +48,8 @@ export class Attic {
   }
 
   /**
-   * Changes nothing on the disk. Throws ATTIC_FULL. A node that has joined must be able to set all its copies aside, so
-   * the limit is enforced here.
+   * Changes nothing on the disk. Throws ATTIC_FULL. A node that has joined must be able to archive all its
+   * replicas, so the limit is enforced here, at startup.
    */
   async open(): Promise<void> {
     const { disk, mayDiscard, sizeBytesMax } = this.#options;
@@ -66,7 +66,10 @@ export class Attic {
     this.#timer?.cancel();
   }
 
-  /** A copy from which the partition's present history doesn't descend. Resolves when the original may go. One call at a time. */
+  /**
+   * Archives a replica from which the partition's current history doesn't descend. Resolves when the original
+   * may be deleted. Calls must not overlap.
+   */
   addDiverged(partition: number, copy: Replica): Promise<void> {
     const copies: Copies = [[partition, copy]];
     return this.#add(
@@ -77,7 +80,7 @@ export class Attic {
     );
   }
 
-  /** The same for what could be read from a damaged disk. */
+  /** Like {@link addDiverged}, for data salvaged from a damaged disk. */
   addDamaged(copies: Copies, why: string): Promise<void> {
     const name = this.#names.has("damaged.bak") ? `damaged-${idOf(copies)}.bak` : "damaged.bak";
     return this.#add(name, copies, why, true);
@@ -116,7 +119,7 @@ export class Attic {
   async #add(name: string, all: Copies, why: string, isPartial: boolean): Promise<void> {
     const { log, runtime } = this.#options;
     for (const [, { store, lsn, clockOffsetMs }] of all) tidy(store, lsn, runtime.wallMs() + clockOffsetMs);
-    // A whole copy without keys still shows that those of older copies were deleted.
+    // Keep a complete replica even if it is empty: it proves that the keys of older replicas were deleted.
     const copies = all.filter(([, { store }]) => store.size > 0 || !isPartial);
     if (copies.length === 0) return;
     const entries = copies.reduce((sum, [, { store }]) => sum + store.size - store.fragments, 0);
@@ -182,7 +185,7 @@ export class Attic {
     return writer.sizeBytes;
   }
 
-  /** Measures the attic again and again until it is empty. */
+  /** Measures the attic periodically until it is empty. */
   measureSoon(): void {
     this.#timer?.cancel();
     if (this.#isClosed) return;

@@ -1,4 +1,4 @@
-/** The disk of this node as a follower of a partition that it owns. */
+/** Journals the writes of an owned partition, by following it like a replica. */
 
 import type { OneWrite } from "../protocol/write-wire.ts";
 import type { Follower } from "../replication/follower.ts";
@@ -20,7 +20,7 @@ export class DiskFollower implements Follower {
     this.#written = lsn;
   }
 
-  /** Nearly always a write is safe in its own turn, and nobody has to wait for the disk. */
+  /** A write is nearly always journaled within its own tick, so replies rarely have to wait for the disk. */
   get required(): boolean {
     return !this.#isClosed && (this.#persistence.isSlow || this.acked < this.#written);
   }

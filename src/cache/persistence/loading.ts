@@ -1,4 +1,4 @@
-/** How far a start is with reading its disk: told to the log now and then, and to whoever asks. */
+/** Tracks the progress of loading the disk at startup, for periodic log lines and status requests. */
 
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { ReadProgress } from "../../disk/recovery.ts";
@@ -7,9 +7,9 @@ import type { Log } from "../../telemetry/log.ts";
 const tellEveryMs = 5_000;
 
 export interface LoadProgress extends ReadProgress {
-  /** That are here by now. */
+  /** The number of entries loaded so far. */
   readonly entries: number;
-  /** How long the rest takes if it goes on like that; undefined: nobody can tell yet. */
+  /** The estimated time left at the current rate. Undefined until something has been read. */
   readonly leftMs: number | undefined;
 }
 
@@ -34,18 +34,18 @@ export class Loading {
   get progress(): LoadProgress {
     const { entries, read } = this.#options;
     const { totalBytes } = read;
-    // Frames have headers too, and those of the journal are read twice where it is broken.
+    // The count can exceed the total: frames have headers, and damaged parts of the journal are read twice.
     const readBytes = Math.min(read.readBytes, totalBytes);
     const leftMs = readBytes === 0 ? undefined : (this.#elapsedMs * (totalBytes - readBytes)) / readBytes;
     return { entries: entries(), readBytes, totalBytes, leftMs };
   }
 
-  /** Everything has been read, or the start has failed. */
+  /** Called when loading has finished or failed. */
   close(): void {
     this.#timer.cancel();
   }
 
-  /** To be called at the end, unless it has failed. */
+  /** Logs the end of a successful load. */
   loaded(partitions: number): void {
     this.close();
     const { entries, log, read } = this.#options;
@@ -79,7 +79,7 @@ function percentOf({ readBytes, totalBytes }: ReadProgress): number {
   return Math.floor((100 * readBytes) / Math.max(totalBytes, 1));
 }
 
-/** Without an end. */
+/** The text has no final punctuation. */
 export function describeLoading(progress: LoadProgress): string {
   const { entries, leftMs } = progress;
   const left = leftMs === undefined ? "" : `, about ${Math.ceil(leftMs / 1_000)} s left`;

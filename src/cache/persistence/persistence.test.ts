@@ -12,11 +12,11 @@ import { DedupRecords } from "../partition/deduplication.ts";
 import { OwnedPartition } from "../partition/owned-partition.ts";
 import { type DataOptions, Persistence } from "./persistence.ts";
 
-/** A node that owns partitions and has a disk, and no more. One process follows the other. */
+/** A minimal node with only partitions and a disk. Each `start` simulates a new process on the same disk. */
 class Machine {
   readonly disk = new SimDisk(new Random(1));
   readonly runtime = new ManualRuntime();
-  /** What the present process has logged as errors. */
+  /** The errors that the current process has logged. */
   logged: object[] = [];
   persistence!: Persistence;
 
@@ -51,7 +51,7 @@ class Machine {
     this.persistence.follow(new OwnedPartition(testHost("a"), partition, 1, data), true);
   }
 
-  /** As the partition's write of that number. */
+  /** Journals a set with the given LSN. */
   set(partition: number, lsn: number, key: string, text = "x"): void {
     this.#write(partition, lsn, key, EffectKind.set, spanOf(Buffer.from(text)));
   }
@@ -99,7 +99,7 @@ class Machine {
     this.persistence.flush();
   }
 
-  /** The keys that came back, by partition. */
+  /** The entries loaded from disk, by partition. */
   get found(): [partition: number, entries: string[]][] {
     return [...this.persistence.copies].map(([partition, { store }]) => [partition, contentsOf(store)]);
   }
@@ -142,7 +142,7 @@ test("a damaged journal goes to the attic with a backup of its intact writes, an
     [0, ["after=x@0", "before=x@0"]],
     [1, ["before=x@0"]],
   ]);
-  // The journal still has the gap, but nothing that begins before it.
+  // The journal still has the gap, but no partition starts before it.
   machine.disk.put("attic/journal-1.log", Buffer.from("not copied again"));
   await machine.start();
   expect(machine.logged).toMatchObject([{ event: "journal-damaged", partitions: 0 }]);

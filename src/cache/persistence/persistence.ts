@@ -1,6 +1,7 @@
 /**
- * Keeps this node's partitions, its own and its copies of others', on its disk: every write goes to the journal before its answer leaves. What the disk
- * had at the start is there as copies, which a table can make this node the owner of. `src/disk/` has the files, and knows nothing of nodes.
+ * Persists this node's owned partitions and replicas. Every write goes to the journal before its reply is
+ * sent. Data found on disk at startup is loaded as replicas, which the partition map can then promote. The
+ * files themselves are handled by `src/disk/`, which knows nothing about nodes.
  */
 
 import { messageOf } from "../../base/errors.ts";
@@ -35,9 +36,9 @@ import { encodeAbout, SavedPartitions } from "./saved-partitions.ts";
 import { readSavedState } from "./saved-state.ts";
 
 const chunkBytes = 64 * 1024;
-/** Writes that the disk hasn't taken; past it partitions take no more for now. */
+/** The limit on journal bytes that are waiting for the disk. Beyond it, partitions refuse requests. */
 const waitingBytesMax = 48 * 1024 * 1024;
-/** While the disk is full. */
+/** The retry interval for saving the partition map while the disk is full. */
 const saveAgainMs = 1_000;
 const failedCloseMs = 2_000;
 const defaultAtticBytesMin = 1024 ** 3;
@@ -49,13 +50,15 @@ export interface DataOptions {
   readonly atticBytesMax?: number;
   /** `refuse` if absent. */
   readonly atticFull?: AtticPolicy;
-  /** After which a stalled disk counts as failed; see `stall-guard.ts`. */
+  /** How long a disk may stall before it counts as failed: see `stall-guard.ts`. */
   readonly timeoutMs?: number;
   /** See `DataFolderOptions`. */
   readonly journalBytesMin?: number;
-  /** Called when the disk begins to be read; `progress` says how far that is, and nothing once it has ended. */
+  /**
+   * Called when loading starts. `progress` returns the current progress, or undefined once loading has ended.
+   */
   loading?(progress: () => LoadProgress | undefined): void;
-  /** The disk fails: nothing is kept from now on. Called once. */
+  /** Called once if the disk fails. Nothing is persisted afterwards. */
   failed(error: unknown): void;
 }
 
@@ -66,12 +69,12 @@ export interface PersistenceOptions extends DataOptions {
   readonly platform: string;
   readonly partitions: number;
   readonly stores: Stores;
-  /** The cluster's; undefined until this node has a table. */
+  /** The cluster's feature level. Undefined until this node has a partition map. */
   featureLevel?(): number | undefined;
 }
 
 export class Persistence implements Saver {
-  /** What the disk had at the start, for whoever takes it. */
+  /** The replicas loaded at startup, for the partition host to take over. */
   readonly copies: ReadonlyMap<number, Replica>;
   /** Called every second while {@link stalledMs} is not 0. */
   stalled: () => void = () => {};
@@ -79,22 +82,31 @@ export class Persistence implements Saver {
   readonly #folder: DataFolder;
   readonly #attic: Attic;
   readonly #atticQueue: AtticQueue;
-  /** Of the saved table. */
+  /** The feature level of the saved partition map. */
   #savedLevel = 0;
-  /** This start has joined the cluster, so its tables may replace the saved one. */
+  /** Whether this process has joined the cluster, so that its maps may replace the saved one. */
   #isCommitted = false;
-  /** Finds the partition that this node has whole, for a checkpoint: until there is a ring, what the disk had. */
+  /**
+   * Finds a partition's complete data for a checkpoint. Until the ring exists, that is the data loaded from
+   * disk.
+   */
   #find = (partition: number): Found | undefined => {
     const copy = this.copies.get(partition);
     return copy && { data: copy, settled: copy.settled };
   };
-  /** Of the write with a receipt before, in the frame of that position: see `cache/protocol/write-wire.ts`. */
+  /**
+   * The origin of the previous deduplication record in the journal frame at `#originFrame`: see
+   * `cache/protocol/write-wire.ts`.
+   */
   #origin = "";
   #originFrame = -1;
   #isFailed = false;
-  /** Who waits until nobody counts on the disk, which has failed; undefined: it hasn't, or nobody does. */
+  /**
+   * Waiters that are held after a disk failure until the cluster no longer relies on the disk. Undefined
+   * before and after that period.
+   */
   #unsafe: Map<JournalWaiter, number> | undefined;
-  /** Who waits for checkpoints. */
+  /** The waiters for requested checkpoints. */
   readonly #requests = new Set<JournalWaiter>();
   #isClosed = false;
   #saving: Promise<void> | undefined;
@@ -120,7 +132,7 @@ export class Persistence implements Saver {
     });
   }
 
-  /** Throws ATTIC_FULL, and what {@link DataFolder.open} throws. */
+  /** Throws ATTIC_FULL and the errors of {@link DataFolder.open}. */
   static async open(options: PersistenceOptions): Promise<Persistence> {
     const { disk, fsync, journalBytesMin, runtime, log, node, platform, partitions, stores } = options;
     const sizeBytesMax =
@@ -173,7 +185,7 @@ export class Persistence implements Saver {
     return made;
   }
 
-  /** A damaged copy is never served: keys that were deleted after the damage would be back. */
+  /** A damaged replica is never served, because keys deleted after the damage would reappear. */
   async #setDamagedAside(saved: SavedPartitions): Promise<void> {
     const damaged = [...saved.copies].filter(([partition]) => !this.#folder.partitions.get(partition));
     const salvaged = [...saved.salvaged].map(([partition, { copy }]) => [partition, copy] as const);
@@ -194,11 +206,11 @@ export class Persistence implements Saver {
       this.drop(partition);
       saved.drop(partition);
     }
-    // Loading moves damaged checkpoints there too.
+    // Loading also moves damaged checkpoints to the attic.
     this.#attic.measureSoon();
   }
 
-  /** What the ring is told at the start. */
+  /** The disk's state that the ring needs at startup. */
   async found(): Promise<RingDisk> {
     const saved = await readSavedState(this.#options.disk, this.#options);
     if (saved.table !== undefined) this.#savedLevel = featureLevelOf(saved.table);
@@ -221,7 +233,10 @@ export class Persistence implements Saver {
     return this.#renewing;
   }
 
-  /** Saves it soon, but not before {@link commit}: of several in a row the last. */
+  /**
+   * Saves the map in the background, but not before {@link commit}. If several arrive in quick succession,
+   * only the last is saved.
+   */
   saveTable(table: Table): void {
     this.#unsaved = table;
     if (!this.#isCommitted) return;
@@ -230,7 +245,10 @@ export class Persistence implements Saver {
     });
   }
 
-  /** This start has joined the cluster with that table. Old boot ids may go only once a saved table names the new one. */
+  /**
+   * Records that this process has joined the cluster with this map. Old boot IDs may be dropped only once a
+   * saved map names the new one.
+   */
   async commit(table: Table): Promise<void> {
     this.#unsaved = undefined;
     await this.#writeTable(table);
@@ -243,7 +261,7 @@ export class Persistence implements Saver {
     this.#find = find;
   }
 
-  /** It takes writes: it isn't closed, and the disk works. */
+  /** Whether writes are persisted: the folder is open and the disk works. */
   get isOn(): boolean {
     return !this.#isFailed && !this.#isClosed;
   }
@@ -253,19 +271,22 @@ export class Persistence implements Saver {
     return this.isOn ? this.#folder.stalledMs : 0;
   }
 
-  /** Gives the disk up, as after an I/O error. */
+  /** Abandons the disk, as after an I/O error. */
   fail(error: unknown): void {
     this.#folder.journal.fail(error);
   }
 
-  /** The disk has failed, and nobody counts on it any more: memory is all there is. */
+  /**
+   * Releases the held waiters, once the cluster no longer relies on the failed disk. The node continues in
+   * memory only.
+   */
   forsake(): void {
     const unsafe = this.#unsafe ?? [];
     this.#unsafe = undefined;
     for (const [waiter, number] of unsafe) waiter.confirmed(number);
   }
 
-  /** Nothing may be added: the disk is full. */
+  /** Whether the disk is full, so that writes that add data must be refused. */
   get isFull(): boolean {
     return this.isOn && this.#folder.isFull;
   }
@@ -278,7 +299,7 @@ export class Persistence implements Saver {
     return this.#options.fsync;
   }
 
-  /** Each write has to wait until it is on the disk itself. */
+  /** Whether each write must wait for an fsync. */
   get isSlow(): boolean {
     return this.isOn && this.#options.fsync === "always";
   }
@@ -312,7 +333,7 @@ export class Persistence implements Saver {
   }
 
   flush(): boolean {
-    // Asked after a failure, too: it may have been in this turn.
+    // Check the journal even after a failure, which may have happened in this tick.
     return this.#isClosed || this.#folder.journal.flush();
   }
 
@@ -344,7 +365,7 @@ export class Persistence implements Saver {
     this.#atticQueue.add(partition, copy);
   }
 
-  /** The number of copies that are on their way to the attic. */
+  /** The number of replicas that are being moved to the attic. */
   get archivingCount(): number {
     return this.#atticQueue.pending.size;
   }
@@ -363,11 +384,12 @@ export class Persistence implements Saver {
     return found && { about: encodeAbout(found, this.#featureLevel), chunks: chunksOf(found.data) };
   }
 
-  /** Everything that was written is on the disk itself when this resolves, unless it fails. */
+  /** Resolves when all writes are synced to the disk, unless the disk fails. */
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    // From this turn on partitions may go from memory, which says nothing about what the disk is to have.
+    // Stop checkpoints in this tick: partitions may now be freed from memory, which must not remove them from
+    // the disk.
     const ended = this.#folder.checkpoints.close();
     this.#attic.close();
     const closed = this.#closeFolder(ended);
@@ -406,7 +428,10 @@ export class Persistence implements Saver {
     this.#requests.clear();
   }
 
-  /** Nothing is kept any more. False: the waiter is told once that does no harm. */
+  /**
+   * For writes after persistence has stopped. If it returns false, the waiter is confirmed once the cluster
+   * no longer relies on the disk.
+   */
   #isSafe(waiter: JournalWaiter, number: number): boolean {
     this.#unsafe?.set(waiter, number);
     return this.#unsafe === undefined;
@@ -423,7 +448,8 @@ export class Persistence implements Saver {
           this.#folder.journal.fail(error);
           return;
         }
-        // It is only needed if all others are gone, and then an older one is better than none.
+        // Not fatal: the saved map is needed only if all others are lost, and then an older one is better
+        // than none.
         this.#unsaved ??= table;
         await sleep(this.#options.runtime, saveAgainMs);
       }
@@ -431,7 +457,7 @@ export class Persistence implements Saver {
   }
 }
 
-/** Nothing is evicted here: only an owner may evict, as a write that all copies get. */
+/** Nothing is evicted here: only an owner may evict, as a write that all replicas receive. */
 function warnIfOverLimit({ log, stores }: PersistenceOptions): void {
   const { excessBytes, limitBytes } = stores.memory;
   if (excessBytes <= 0) return;

@@ -10,7 +10,10 @@ import type { Replica } from "../sync/replica.ts";
 
 export class Salvage {
   readonly copy: Replica;
-  /** Writes after the damage that were applied, and those that build on a value that may have changed in it. */
+  /**
+   * Counts of the writes after the damage: those applied, and those that depend on a value that a lost write
+   * may have changed.
+   */
   applied = 0;
   unusable = 0;
   /** The first LSN after the latest gap; undefined while no write is missing. */
@@ -18,7 +21,7 @@ export class Salvage {
   /** Keys that have missed a change. */
   readonly #outdated = new Set<string>();
 
-  /** `hasBase`: the copy is the partition's state at its LSN, and not just empty. */
+  /** `hasBase` means that the replica holds the partition's state at its LSN, instead of starting empty. */
   constructor(copy: Replica, hasBase: boolean) {
     this.copy = copy;
     if (!hasBase) this.#resumedAt = 0;
@@ -36,7 +39,7 @@ export class Salvage {
       if (!isNext || this.#resumedAt === undefined) this.#resumedAt = write.lsn;
       this.#applyUsable(effects, write.lsn);
     }
-    // A missing key proves nothing in a partial copy, so a deletion is kept as an expired entry.
+    // A missing key proves nothing in a partial replica, so a deletion is kept as an expired entry.
     for (const { key, kind } of effects) {
       const isDeleted =
         kind === EffectKind.delete && copy.store.access.refOf(copy.store.hash(key), key) === 0;

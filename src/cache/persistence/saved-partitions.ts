@@ -1,4 +1,4 @@
-/** Makes copies of what the disk has, as a start reads it. */
+/** Builds replicas from the checkpoints and the journal as they are read at startup. */
 import type { PartitionLoader, SalvageMode } from "../../disk/recovery.ts";
 import { recoveryLevel } from "../../ring/partition-map/position.ts";
 import { encodeSeed, seedOf } from "../../storage/hash.ts";
@@ -13,20 +13,20 @@ import { Replica } from "../sync/replica.ts";
 import type { Found } from "../sync/saver.ts";
 import { Salvage } from "./salvage.ts";
 
-/** What a checkpoint says of its partition before anything else. */
+/** The partition metadata at the start of a checkpoint. */
 interface About {
   readonly lsn: number;
   readonly clockOffsetMs: number;
   readonly entries: number;
   readonly settled: number;
   readonly lineage: string;
-  /** Of its store, in hex. */
+  /** The store's hash seed, in hex. */
   readonly seed: string;
   /** Its invalidations, in base64; absent: there are none. */
   readonly invalidations?: string;
-  /** Level 3: see `Position.epoch`. */
+  /** From feature level 3. See `Position.epoch`. */
   readonly epoch?: number;
-  /** Level 3. */
+  /** From feature level 3. */
   readonly ancestors?: readonly Ancestor[];
 }
 
@@ -53,7 +53,10 @@ export function encodeAbout({ data, settled }: Found, featureLevel: number): Buf
 
 export class SavedPartitions implements PartitionLoader {
   readonly copies = new Map<number, Replica>();
-  /** What follows damage in the journal. Its copy is the one in {@link copies} if that ends at the damage. */
+  /**
+   * Writes salvaged from beyond damage in the journal. If the replica in {@link copies} ends at the damage,
+   * the salvage continues in that replica.
+   */
   readonly salvaged = new Map<number, Salvage>();
   readonly #stores: Stores;
 
@@ -61,7 +64,7 @@ export class SavedPartitions implements PartitionLoader {
     this.#stores = stores;
   }
 
-  /** In all of them. */
+  /** The total over all loaded replicas. */
   get entries(): number {
     let sum = 0;
     for (const { store } of this.copies.values()) sum += store.size;
@@ -99,7 +102,10 @@ export class SavedPartitions implements PartitionLoader {
     this.copies.get(partition)!.store.apply(bytes);
   }
 
-  /** The images may be ahead of these: until the last one a store can hold newer entries than its number says. */
+  /**
+   * Replays journal writes. Checkpoints are fuzzy, so until the replay ends, a store can hold entries that
+   * are newer than its LSN.
+   */
   writes(bytes: Buffer, counts: (partition: number) => boolean, broken: (partition: number) => void): void {
     readWrites(bytes, (write) => {
       const { partition, lsn } = write;
@@ -123,7 +129,7 @@ export class SavedPartitions implements PartitionLoader {
     });
   }
 
-  /** At the same place in the partition's history. */
+  /** Creates an empty replica at the same position in the partition's history. */
   #emptyAt({ clockOffsetMs, epoch, history, lsn, settled }: Replica): Replica {
     const stores = this.#stores;
     const parts = { store: stores.create(), receipts: new DedupRecords(stores.answers) };
@@ -131,7 +137,7 @@ export class SavedPartitions implements PartitionLoader {
     return Object.assign(copy, { clockOffsetMs, epoch, lsn });
   }
 
-  /** Written when the partition got another owner. */
+  /** Applies the metadata that was journaled when the partition changed owner. */
   note(partition: number, bytes: Buffer): void {
     const copy = this.copies.get(partition)!;
     if (copy.lsn === 0 && copy.store.size === 0) this.begin(partition, bytes);

@@ -1,6 +1,6 @@
 /**
- * Counts a stalled disk as failed, so that other nodes serve its partitions. If most disks stall together, the cause is
- * shared and nobody could take over: giving them all up would turn an outage into a loss.
+ * Treats a stalled disk as failed, so that other nodes serve its partitions. If most disks stall together,
+ * the cause is shared and no node could take over: abandoning them all would turn an outage into data loss.
  */
 import { livingMembers } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
@@ -10,7 +10,7 @@ import type { Persistence } from "./persistence.ts";
 const method = "cache.diskState";
 const askTimeoutMs = 1_000;
 export const defaultDiskTimeoutMs = 10_000;
-/** From here on a stall is reported. Writes have begun to miss the default deadline. */
+/** A stall is reported after this long at the latest. By then, writes are missing the default deadline. */
 const reportedMsMax = 5_000;
 
 export interface StallGuardOptions {
@@ -45,7 +45,7 @@ export class StallGuard {
     const { log, timeoutMs } = this.#options;
     const stalledMs = this.reportedMs;
     if (stalledMs === 0) return;
-    // The count begins again with each stall.
+    // Log once per stall: `stalledMs` restarts from zero with each one.
     if (stalledMs <= this.#loggedAtMs) {
       this.#loggedAtMs = stalledMs;
       log.error(
@@ -64,7 +64,10 @@ export class StallGuard {
       persistence.fail(new Error(`a write or sync has not completed for ${stalledMs} ms`));
   }
 
-  /** At least half of the members are sound, and the store can record the change. */
+  /**
+   * Whether at least half of the members have healthy disks, and the coordination store can record the
+   * change.
+   */
   async #othersCanTakeOver(): Promise<boolean> {
     const { ring } = this.#options;
     const members = livingMembers(ring.table);
@@ -73,7 +76,7 @@ export class StallGuard {
       others.map(({ id }) =>
         ring.call<{ isSound: boolean }>(id, method, undefined, askTimeoutMs).then(
           ({ isSound }) => isSound,
-          // A release before 0.4.0 can't tell.
+          // A release before 0.4.0 can't report its disk's state, and is assumed to be healthy.
           (error: { code?: string }) => error.code === "METHOD_UNKNOWN",
         ),
       ),
