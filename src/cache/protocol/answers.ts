@@ -1,4 +1,4 @@
-/** Who is told what requests result in. */
+/** The callback interfaces that receive the results of requests. */
 import type { RingcacheError } from "../../base/errors.ts";
 import type { Result } from "../keyspace/result.ts";
 
@@ -8,26 +8,32 @@ export interface AwaitedReplica {
   readonly required: boolean;
 }
 
-/** Whoever waits for what a request results in. One of `done` and `failed` is called, once. */
+/** Receives a request's result. Exactly one of `done` and `failed` is called, once. */
 export interface Answer {
-  /** The request was carried out, and its result rests on what not all backups have. Returns until when it may wait, on the monotonic clock. */
+  /**
+   * Called when the request was executed, but its result depends on uncommitted writes. Returns the deadline
+   * for waiting, on the monotonic clock.
+   */
   waits(streams: readonly AwaitedReplica[]): number;
   /** `result` is valid during the call only. */
   done(result: Result): void;
   failed(error: RingcacheError): void;
 }
 
-/** Called exactly once, in the same turn when this node owns the key. The result is valid during the call only; `node` has carried the request out. */
+/**
+ * Called exactly once, in the same tick if this node owns the key and nothing has to wait. The result is
+ * valid only during the call. `node` is the node that executed the request.
+ */
 export type Done = (error: RingcacheError | undefined, result: Result, node: string) => void;
 
-/** Who has asked for operations, each with a number: for each of these exactly one method is called. */
+/** Receives the results of numbered operations. Exactly one method is called per operation. */
 export interface Listener {
-  /** `result` is valid during the call only. `node`: who has carried the operation out, if it was another one. */
+  /** `result` is valid only during the call. `node` is set if another node executed the operation. */
   done(number: number, result: Result, node?: string): void;
   failed(number: number, error: RingcacheError): void;
 }
 
-/** Tells a callback of one operation. */
+/** Adapts a {@link Done} callback to a listener for one operation. */
 export class DoneListener implements Listener {
   readonly #done: Done;
   readonly #nodeId: string;

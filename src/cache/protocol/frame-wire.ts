@@ -1,13 +1,15 @@
 /**
- * A frame: the requests that a node has for one owner in one tick, and their results. Integers are big-endian.
+ * The wire format of frames. A frame holds a node's requests for one owner in one tick. Integers are
+ * big-endian.
  *
  *     frame      u48 epoch, u48 oldest (see `Sending`), records
- *     record     u8 {@link Has}, u16 partition, u32 milliseconds left, u48 sequence; if it has them: u16 index of the record
- *                that it follows, trace context, origin; then an operation, or u8 0, u16 count and the operations of a run
+ *     record     u8 {@link Has}, u16 partition, u32 milliseconds left, u48 sequence;
+ *                if present: u16 index of the record that it follows, trace context, origin;
+ *                then an operation, or u8 0, u16 count and the operations of an atomic batch
  *     operation  u8 code, u8 flags, u16 counts of numbers, keys and values; f64 numbers, keys, values
- *     reply      for each finished record: u16 its index, u8 `AnswerCode`; with `found` its result, else u48 epoch
+ *     reply      per finished record: u16 index, u8 `AnswerCode`; the result if `found`, else u48 epoch
  *
- * Keys, values, trace contexts and origins have a u16 length in front.
+ * Keys, values, trace contexts and origins are prefixed with a u16 length.
  */
 import { unknownRequest } from "../../peers/frames.ts";
 import { putUint16, putUint32, putUint48, uint16At, uint32At, uint48At } from "../../storage/big-endian.ts";
@@ -19,7 +21,10 @@ import { putResult, type Result, ResultReader } from "../keyspace/result.ts";
 import { table } from "../operations/table.ts";
 import { AnswerCode, type SentRequest } from "./wire.ts";
 
-/** Both nodes must speak this link protocol. Replicas of this feature level accept the writes that keep a result. */
+/**
+ * Frames require this link protocol on both nodes. From `frameLevel`, replicas accept writes that only record
+ * a result.
+ */
 export const frameProtocol = 4;
 export const frameLevel = 2;
 
@@ -33,13 +38,13 @@ export const refusalBytes = 9;
 const Has = { after: 1, keepsResult: 2, trace: 4, origin: 8 } as const;
 const recordHeaderBytes = 13;
 const operationHeaderBytes = 8;
-/** For the index, the origin, the count of a run and a trace context's length. */
+/** Room for the predecessor's index, the origin, an atomic batch's count and a trace context's length. */
 const optionalBytesMax = 262;
 const none: readonly never[] = [];
 
 export type FrameRecord = Omit<SentRequest, "epoch" | "oldest">;
 
-/** At most. */
+/** An upper bound. */
 export function recordSizeBytes(request: Request, trace: Buffer | undefined): number {
   let sizeBytes = recordHeaderBytes + optionalBytesMax + (trace?.length ?? 0);
   if (request.code !== runCode) return sizeBytes + operationSizeBytes(request);
@@ -54,7 +59,7 @@ function operationSizeBytes({ numbers, keys, values }: Operation): number {
   return sizeBytes;
 }
 
-/** This and the following writers return where they end. */
+/** This and the following writers return the offset after the written bytes. */
 export function putFrameHeader(bytes: Buffer, epoch: number, oldest: number): number {
   return putUint48(bytes, putUint48(bytes, 0, epoch), oldest);
 }
@@ -99,7 +104,10 @@ function putSpan(bytes: Buffer, at: number, span: Span): number {
   return at + 2 + span.length;
 }
 
-/** Spans of `frame`. Throws a RangeError if it is malformed, and METHOD_UNKNOWN for an operation of a later release. */
+/**
+ * Keys and values are views of `frame`. Throws a RangeError if it is malformed, and METHOD_UNKNOWN for an
+ * operation of a later release.
+ */
 export function decodeFrame(frame: Buffer): SentRequest[] {
   const reader = new OperationReader(frame);
   const epoch = uint48At(frame, reader.skip(frameHeaderBytes));
@@ -153,7 +161,7 @@ export class OperationReader {
     );
   }
 
-  /** What follows the header of an operation. */
+  /** Reads the part of an operation that follows its header. */
   body(code: number, flags: number, numberCount: number, keyCount: number, valueCount: number): Operation {
     if (table[code] === undefined) throw unknownRequest("this node");
     const numbers = numberCount === 0 ? undefined : new Array<number>(numberCount);

@@ -1,4 +1,7 @@
-/** Slot locks as requests. Each is a run whose first operation names the lock: see `docs/internals/transactions.md`. */
+/**
+ * Encodes slot locks as requests. Each is an atomic batch whose first operation names the lock: see
+ * `docs/internals/transactions.md`.
+ */
 import { slotCount, slotOf } from "../../ring/partition-map/slots.ts";
 import {
   Code,
@@ -11,7 +14,7 @@ import {
 } from "../keyspace/operation.ts";
 import { partsOf } from "../operations/execute.ts";
 
-/** In place of a slot: all slots of the partition. */
+/** A special slot number that means all slots of the partition. */
 export const allSlots: number = slotCount;
 
 /** What a lock request does if it can't be granted at once. */
@@ -50,9 +53,9 @@ export const TokenFlag = {
   commitLater: 8,
   /** The transaction may have to be rerun, so the write is declined unless it can be undone. */
   speculative: 16,
-  /** Of a renewal: its result waits for replicas and near caches. */
+  /** Only in a renewal: the result waits for replicas and near caches. */
   commit: 2,
-  /** Of a renewal: its result is the earliest time that a script may see on the lock's slots. */
+  /** Only in a renewal: the result is the earliest time that a script may see on the lock's slots. */
   readClock: 4,
 } as const;
 
@@ -84,7 +87,10 @@ export interface LockId {
   readonly partition: number;
   /** The holder's incarnation, a slash and a number. It identifies retries and cancels requests in flight. */
   readonly name: Buffer;
-  /** Issued by the owner, so that a lock that was granted anew is not mistaken for the old one. 0: not granted yet. */
+  /**
+   * Issued by the owner, so that a lock that was granted again is not mistaken for the old one. 0 until it is
+   * granted.
+   */
   readonly token: number;
 }
 
@@ -92,7 +98,7 @@ export function holderOf(name: string): string {
   return name.slice(0, name.lastIndexOf("/"));
 }
 
-/** Results in the token. If the lock is held already, it is extended to these slots. */
+/** A lock request, whose result is the token. If the lock is already held, it is extended to these slots. */
 export function lockOf(
   { partition, name }: LockId,
   slots: ReadonlySet<number>,

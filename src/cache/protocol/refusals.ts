@@ -1,4 +1,7 @@
-/** Why a partition doesn't carry a request out, in words. No other node is asked then, and none later. */
+/**
+ * Error messages for requests that a partition refuses. These refusals are final: the router doesn't retry
+ * them.
+ */
 import type { RingcacheError } from "../../base/errors.ts";
 import { exemptShare } from "../../config/config.ts";
 import { runOperationsMax, runSizeBytesMax } from "../operations/execute.ts";

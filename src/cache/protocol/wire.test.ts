@@ -34,7 +34,7 @@ const expiry = fc.constantFrom(0, 1, 1.7e12, 8.64e15, -60_000);
 const key = fc.oneof(bytes(64), fc.constant(Buffer.alloc(5_000, 7)));
 const value = fc.oneof(bytes(64), fc.constant(Buffer.alloc(70_000, 9)));
 
-/** With what each results in. */
+/** Pairs of a request and a possible result. */
 const asked: fc.Arbitrary<readonly [Request, Result]> = fc.oneof(
   fc.tuple(
     key.map((one) => ofKey(Code.get, one)),
@@ -115,7 +115,7 @@ test("a request comes back as it was written, and so does its answer; a fraction
         leftMs: Math.ceil(sending.leftMs),
         trace: sending.trace?.toString("hex"),
       });
-      // Whoever answers says how long a value lives yet, asked for or not.
+      // The short form of a GET always returns the TTL too, so it decodes as `Code.entry`.
       const wanted = request.code === Code.get ? ofKey(Code.entry, request.keys[0]!.buffer) : request;
       expect(shown(read)).toEqual(shown(wanted));
       const isAlone = request.code !== runCode && read.code === runCode;
@@ -208,7 +208,7 @@ test("an answer that names another owner comes back as it was written", () => {
 test("what leaves a collection behind waits until all members know collections, a script too", () => {
   const script = (sha: string): Request =>
     operation(Code.script, [Buffer.from("k")], { values: [Buffer.from(sha), Buffer.from("1")] });
-  // The release of a mutex, and a place in a semaphore: redis-semaphore 5.
+  // Scripts of redis-semaphore 5: releasing a mutex, and acquiring a semaphore.
   expect(levelOf(script("7157921a7cc7cfba979acf6d63f073151df17d12"))).toBe(1);
   expect(levelOf(script("43ebdb49120d170e08af560cb4e46e36f8585936"))).toBe(2);
   expect(levelOf(operation(Code.hashAdd, [Buffer.from("k")]))).toBe(2);

@@ -1,4 +1,4 @@
-/** Requests and their answers as bytes between nodes. All integers are big-endian. */
+/** The wire format of single requests and replies between nodes. All integers are big-endian. */
 
 import { firstReleases } from "../../config/release.ts";
 import { unknownRequest } from "../../peers/frames.ts";
@@ -19,20 +19,28 @@ import { partsOf } from "../operations/execute.ts";
 import { makesCollections } from "../operations/scripts/scripts.ts";
 import { collectionsLevel, table } from "../operations/table.ts";
 
-/** Frames up to this size are written into one place, over and over. */
+/** Messages up to this size are encoded into one reused buffer. */
 const scratchBytes = 64 * 1024;
 const scratch = Buffer.allocUnsafeSlow(scratchBytes);
-/** The view that was given out last: sizes tend to repeat, and a view costs more than what is written into it. */
+/**
+ * The most recent view of that buffer. Sizes tend to repeat, and creating a view costs more than writing the
+ * message.
+ */
 let lastScratch = scratch;
 
-/** A frame to be filled. It is valid until the next one is made: the link copies it before its `call` returns. */
+/**
+ * Returns a buffer for one message, valid until the next call. The link copies it before its `call` returns.
+ */
 function frameOf(sizeBytes: number): Buffer {
   if (sizeBytes > scratchBytes) return Buffer.allocUnsafe(sizeBytes);
   if (lastScratch.length !== sizeBytes) lastScratch = scratch.subarray(0, sizeBytes);
   return lastScratch;
 }
 
-/** How a request is written: the most common ones in a short form of their own, everything else as a run. */
+/**
+ * A request's encoding. The most common requests have a short form, and all others are sent as an atomic
+ * batch.
+ */
 const Form = { get: 1, set: 2, delete: 3, exists: 4, compareAndSet: 5, run: 6 } as const;
 type Form = (typeof Form)[keyof typeof Form];
 
@@ -43,7 +51,7 @@ function formOf(request: Request): Form {
     case Code.entry:
       return Form.get;
     case Code.set: {
-      // By the short form, the first releases keep an entry whose time is over already.
+      // With the short form, the first releases would store an entry whose expiry time has already passed.
       const namesTime = (request.numbers[0] ?? 0) > 0;
       return request.flags === 0 && !namesTime ? Form.set : Form.run;
     }
@@ -59,15 +67,20 @@ function formOf(request: Request): Form {
 }
 
 /**
- * u8 {@link Form}, u8 {@link Has}, u16 partition, u48 sender's epoch, u32 milliseconds left, f64 expiry, u48
- * sequence, u48 oldest, u32 key length, key; if a value is expected: u32 its length, its bytes; if there is a trace: u16 its length, its bytes;
- * the same for an origin, and for each further bit of {@link Has}, which a later release may set; value, or the operations of a run.
+ * A request consists of:
+ * 1. The header: u8 {@link Form}, u8 {@link Has}, u16 partition, u48 sender's epoch, u32 milliseconds left,
+ *    f64 expiry, u48 sequence, u48 oldest, u32 key length.
+ * 2. The key.
+ * 3. If present, the expected value, prefixed with a u32 length.
+ * 4. If present, the trace context, the origin, and one field for each further bit of {@link Has} that a
+ *    later release sets. Each is prefixed with a u16 length.
+ * 5. The value, or the operations of an atomic batch.
  */
 const requestHeaderBytes = 38;
 const expectedHeaderBytes = 4;
 const fieldHeaderBytes = 2;
 
-/** What there is between key and value. */
+/** Flags for the optional fields between the key and the value. */
 const Has = { expected: 1, trace: 2, origin: 4 } as const;
 
 /** The feature level from which every member honours {@link Sending.origin}. */
@@ -75,13 +88,16 @@ export const originLevel = 3;
 
 export interface Sending {
   readonly partition: number;
-  /** The sender's table: a receiver whose own is older waits until it has caught up. */
+  /** The epoch of the sender's map. A receiver with an older map waits until it has caught up. */
   readonly epoch: number;
-  /** How long the sender still waits, from the arrival on. */
+  /** The time left until the sender's deadline, counted from the request's arrival. */
   readonly leftMs: number;
-  /** The sender's number of this write, from 1; 0 for what changes nothing and so may be carried out twice. */
+  /**
+   * The sender's sequence number for this write, starting at 1. It is 0 for a read, which may safely execute
+   * twice.
+   */
   readonly sequence: number;
-  /** The lowest number of the sender's writes that it still waits for. */
+  /** The sequence number of the sender's oldest unanswered write. */
   readonly oldest: number;
   /** The context of the sender's span: at most 64 KiB; undefined if there is none. */
   readonly trace: Buffer | undefined;
@@ -99,7 +115,7 @@ export interface SentRequest extends Sending {
 
 const nothing = new Span();
 
-/** Of a request's frame, at most: without a trace context and an origin. */
+/** An upper bound on the encoded size, excluding the trace context and the origin. */
 export function requestSizeBytes(request: Request): number {
   const key = request.keys[0] ?? nothing;
   let sizeBytes = requestHeaderBytes + key.length;
@@ -158,7 +174,7 @@ export function encodeRequest(request: Request, sending: Sending): Buffer {
   return frame;
 }
 
-/** The feature level below which some member may not know the request. */
+/** The feature level from which all members understand the request. */
 export function levelOf(request: Request): number {
   let level = firstReleases.level;
   if (formOf(request) !== Form.run) return level;
@@ -170,8 +186,8 @@ export function levelOf(request: Request): number {
 }
 
 /**
- * Spans of `frame`. Only authenticated peers send requests; a frame that lies about its lengths throws, and METHOD_UNKNOWN is thrown for a
- * request of a later release.
+ * Keys and values are views of `frame`. Only authenticated peers send requests, but inconsistent lengths
+ * still throw. Throws METHOD_UNKNOWN for a request of a later release.
  */
 export function decodeRequest(frame: Buffer): SentRequest {
   const keyEnd = requestHeaderBytes + frame.readUInt32BE(34);
@@ -253,33 +269,44 @@ function withKey(
 
 /** The first byte of an answer. */
 export const AnswerCode = {
-  /** Carried out, and the key was there, or the value stored: f64 how many milliseconds it lives yet, and its value or a run's results follow. */
+  /**
+   * Executed: the key existed, or the value was stored. Followed by the f64 TTL in milliseconds, and the
+   * value or an atomic batch's results.
+   */
   found: 1,
-  /** Carried out, and the key was not there, or the value not stored. */
+  /** Executed: the key didn't exist, or the value wasn't stored. */
   absent: 2,
-  /** Not carried out: another node owns the partition; u48 epoch of the table that says so follows. */
+  /**
+   * Not executed, because another node owns the partition. Followed by the u48 epoch of the map that shows
+   * this.
+   */
   notOwner: 3,
-  /** Not carried out: the time that the sender gave is over. */
+  /** Not executed, because the sender's deadline has passed. */
   late: 4,
-  /** Not carried out: too much is waiting here. */
+  /** Not executed, because too many requests are waiting. */
   overloaded: 5,
-  /** Not carried out: the node is closing. */
+  /** Not executed, because the node is closing. */
   closed: 6,
-  /** Carried out here, but perhaps not for good: to be sent again under its number. A read: to be asked again. */
+  /**
+   * Executed, but possibly not committed. The sender must retry, and a write must keep its sequence number.
+   */
   unsettled: 7,
-  /** Not carried out: there is no memory for it. */
+  /** Not executed, because memory is full. */
   full: 8,
-  /** Not carried out, here or anywhere: it would be too much at once. */
+  /** Not executed, because the request is too large for any node. */
   tooLarge: 9,
-  /** A defect has ended it there. */
+  /** Failed with an internal error on the owner. */
   failed: 10,
-  /** Not carried out: its disk is full. */
+  /** Not executed, because a disk is full. */
   diskFull: 11,
-  /** Not carried out: what is there is a collection. */
+  /** Not executed, because the key holds a collection. */
   wrongType: 12,
   /** Only in a frame. Not executed, because the request before it on its key wasn't. */
   behind: 13,
-  /** Only in a frame. Not executed, because the frame has used up its time or space: to be sent alone. */
+  /**
+   * Only in a frame. Not executed, because the frame has used up its time or space. It must be resent in a
+   * message of its own.
+   */
   alone: 14,
   /** Not executed, because the share of entries that are exempt from eviction is full. From feature level 4 on. */
   exemptFull: 15,
@@ -287,10 +314,16 @@ export const AnswerCode = {
 
 const foundHeaderBytes = 9;
 
-/** What a write was answered, as copies keep it and the wire says it: whether the key was there, or a run's results. */
+/**
+ * A write's result in deduplication records and on the wire: whether the key existed, or an atomic batch's
+ * encoded results.
+ */
 export type WriteAnswer = boolean | Buffer;
 
-/** `result` of that request. The bytes are the caller's own. `isWhole`: even if a boolean would do. */
+/**
+ * Encodes the request's result. A returned buffer is newly allocated. `isWhole` forces the full encoding even
+ * if a boolean would do.
+ */
 export function writeAnswerOf(request: Request, result: Result, isWhole = false): WriteAnswer {
   const form = formOf(request);
   // A read has a deduplication record once it was sent along with a later write.
@@ -311,12 +344,12 @@ export function resultOf(request: Request, answer: WriteAnswer): Result {
   return answer ? 1 : 0;
 }
 
-/** On the wire, and in receipts, one operation that has no form of its own is a run of one. */
+/** On the wire and in deduplication records, an operation without a short form is an atomic batch of one. */
 function resultsOf(request: Request, result: Result): Result {
   return request.code === runCode ? result : [result];
 }
 
-/** Whether the bytes of an encoded request or answer become those of the next one. */
+/** Whether an encoded request or reply is in the shared buffer, which the next message overwrites. */
 export function isUsedAgain(message: Buffer): boolean {
   return message.buffer === scratch.buffer;
 }
@@ -345,7 +378,7 @@ function foundFrame(ttlMs: number, valueBytes: number): Buffer {
   return frame;
 }
 
-/** Of an answer that says `found`, `absent` or `wrongType`. Spans of `frame`. */
+/** Decodes a `found`, `absent` or `wrongType` reply. Values are views of `frame`. */
 export function decodeAnswer(request: Request, frame: Buffer): Result {
   const isFound = frame[0] === AnswerCode.found;
   const form = formOf(request);
@@ -362,7 +395,7 @@ export const absentAnswer: Buffer = Buffer.from([AnswerCode.absent]);
 
 const wrongTypeAnswer: Buffer = Buffer.from([AnswerCode.wrongType]);
 
-/** An answer that says why there is no result. `epoch`: with `notOwner`. */
+/** Encodes a reply without a result. `epoch` is used only with `notOwner`. */
 export function encodeRefusal(code: number, epoch: number): Buffer {
   if (code !== AnswerCode.notOwner) return Buffer.of(code);
   const frame = Buffer.allocUnsafe(7);

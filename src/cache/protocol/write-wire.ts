@@ -1,17 +1,27 @@
 /**
- * Writes on their way from an owner to a backup: many in one message, of any partitions. All integers are big-endian.
+ * The wire format of writes from an owner to a replica. One message holds many writes, of any partitions. All
+ * integers are big-endian.
  *
- * One write: u32 session, u16 partition, u48 lsn, u48 settled, u8 kind (with {@link completesFlag} and {@link laterFlag}), u8 length of the origin, u32 key length, u32 value
- * length, f64 expiry; if there is an origin: u48 sequence, u48 oldest, origin; with `laterFlag`: u16 length
- * and as many bytes; key, value. A length of 255 stands for the
- * origin of the write with one before, in the same message: most come from the same few routers.
+ * A write consists of:
+ * 1. The header: u32 session, u16 partition, u48 LSN, u48 committed LSN, u8 kind (with flags such as
+ *    {@link completesFlag} and {@link laterFlag}), u8 origin length, u32 key length, u32 value length, f64
+ *    expiry.
+ * 2. If there is an origin: u48 sequence, u48 oldest, origin.
+ * 3. With `laterFlag`: a u16 length and that many bytes.
+ * 4. The key and the value.
+ *
+ * An origin length of 255 repeats the previous origin in the same message, since most writes come from the
+ * same few routers.
  */
 
 import { putUint16, putUint32, putUint48, uint16At, uint32At, uint48At } from "../../storage/big-endian.ts";
 import { copyBytes, Key, Span } from "../../storage/span.ts";
 import type { Effect } from "../keyspace/effects.ts";
 
-/** Beside those of `EffectKind`: several changes at once, under the first one's key; the value is of `encodeEffects`. */
+/**
+ * A kind in addition to those of `EffectKind`: several effects applied atomically. The key is the first
+ * effect's, and the value comes from `encodeEffects`.
+ */
 export const runKind = 4;
 
 const headerBytes = 36;
@@ -19,12 +29,15 @@ const receiptBytes = 12;
 const sameOrigin = 255;
 /** Added to the kind of a write that {@link Write.completes}. */
 const completesFlag = 0x80;
-/** The same, if there are fields that a later release adds: they are passed over. */
+/** Added to the kind if a later release has appended fields, which this release skips. */
 const laterFlag = 0x40;
-/** The same, for a write that {@link Write.isVisible}. Only sent to a replica that has asked for a read lease. */
+/**
+ * Added to the kind of a write that {@link Write.isVisible}. Only sent to a replica that has requested a read
+ * lease.
+ */
 const visibleFlag = 0x20;
 
-/** By what a router that sends a write again is told that it was carried out. */
+/** Identifies a routed write, so that a retry is recognized as already executed. */
 export interface DedupRecord {
   /** The router's incarnation: 1 to 254 characters of Latin-1. */
   readonly origin: string;
@@ -39,12 +52,15 @@ export interface DedupRecord {
 export interface Write {
   session: number;
   partition: number;
-  /** The number of the write in its partition: one more than that of the write before. */
+  /** The write's sequence number in its partition. LSNs are consecutive. */
   lsn: number;
-  /** Every write up to this one is on all backups. */
+  /** The committed LSN: every write up to it is on all required replicas. */
   settled: number;
   kind: number;
-  /** Once this backup has it, every copy does that must, and its receipt is of this node's own router: no answer of the owner is needed. */
+  /**
+   * The write commits when this replica has it, and it was routed from this replica's node. That node can
+   * therefore reply to its client without waiting for the owner.
+   */
   completes: boolean;
   /** This replica may show it to readers on arrival: it waits for no other follower, near cache or slot lock. */
   isVisible: boolean;
@@ -54,19 +70,22 @@ export interface Write {
   receipt: DedupRecord | undefined;
 }
 
-/** Where a write belongs. */
+/** A write's stream, partition and position. */
 export type WritePlace = Readonly<Pick<Write, "session" | "partition" | "lsn" | "settled">>;
 
-/** Why an owner writes something that nobody has asked for. `use`: entries live on as they were used; `tidying`: what invalidations have ended goes. */
+/**
+ * The reason for an owner-initiated write. `use` extends the idle deadlines of used entries, and `tidying`
+ * frees invalidated entries.
+ */
 export type Cause = "use" | "expiry" | "eviction" | "tidying";
 
-/** One write, as the owner hands it over. The bytes are copied. */
+/** One write, as the owner passes it to its followers, which must copy the bytes. */
 export type OneWrite = Readonly<
   Pick<Write, "kind" | "completes" | "expiresAtMs" | "key" | "value" | "receipt">
 > & {
-  /** Undefined: a request. It stays on this node. */
+  /** Undefined for a write that a request caused. Not sent to other nodes. */
   readonly cause?: Cause | undefined;
-  /** What an owner's write consists of, for followers on this node; valid in this turn. */
+  /** The write's effects, for followers on this node. Valid only in this tick. */
   readonly effects?: readonly Effect[];
   /** The follower, if any, for which it {@link Write.isVisible}. */
   readonly visibleAt?: object | undefined;
@@ -74,15 +93,15 @@ export type OneWrite = Readonly<
   readonly commitsLater?: boolean;
 };
 
-/** At most: less if the origin is the same as that of the write before. */
+/** An upper bound. The write is smaller if it has the same origin as the previous one. */
 export function writeSizeBytes({ key, value, receipt }: OneWrite): number {
   const origin = receipt === undefined ? 0 : receiptBytes + receipt.origin.length;
   return headerBytes + origin + key.length + value.length;
 }
 
 /**
- * Writes one write at `at` into `bytes`, which has room for it; returns where it ends. `originBefore`: that of the last write
- * with a receipt in this message; empty if there is none.
+ * Encodes a write into `bytes` at `at`, and returns the end offset. `bytes` must have room for it.
+ * `originBefore` is the last origin in this message, or empty if there is none.
  */
 export function putWrite(
   bytes: Buffer,
@@ -115,8 +134,8 @@ export function putWrite(
 }
 
 /**
- * Calls `visit` with each write, in order; the object, and that of the receipt, is the same every time. Throws a RangeError if
- * they end within one.
+ * Calls `visit` with each write, in order. The write object and its deduplication record are reused between
+ * calls. Throws a RangeError if the message is truncated.
  */
 export function readWrites(message: Buffer, visit: (write: Write) => void): void {
   const write: Write = {
@@ -146,7 +165,7 @@ export function readWrites(message: Buffer, visit: (write: Write) => void): void
     const originLength = message[at + 19]!;
     const keyLength = uint32At(message, at + 20);
     const valueLength = uint32At(message, at + 24);
-    // No expiry begins with a zero, and most entries have none.
+    // Most entries have no expiry. A real expiry never starts with a zero byte, so decoding can be skipped.
     write.expiresAtMs = message[at + 28] === 0 ? 0 : message.readDoubleBE(at + 28);
     at += headerBytes;
     write.receipt = undefined;
@@ -171,17 +190,17 @@ export function readWrites(message: Buffer, visit: (write: Write) => void): void
   }
 }
 
-/** Why writes of a partition were not taken. */
+/** Why a replica refused a stream's writes. */
 export const Refusal = {
-  /** No copy is here that this stream belongs to, or an owner of a later epoch is known. */
+  /** The node has no replica for this stream, or knows of an owner with a later epoch. */
   void: 1,
-  /** A write before them is missing: send again from the last confirmed one on. */
+  /** An earlier write is missing. The owner must resend everything after the last acknowledged write. */
   gap: 2,
 } as const;
 
 export const allTaken: Buffer = Buffer.alloc(0);
 
-/** u32 session and u8 {@link Refusal} of each stream that was refused; every other was taken whole. */
+/** u32 session and u8 {@link Refusal} for each refused stream. All other streams were accepted in full. */
 export function encodeRefusals(refusals: ReadonlyMap<number, number>): Buffer {
   if (refusals.size === 0) return allTaken;
   const answer = Buffer.allocUnsafe(5 * refusals.size);
