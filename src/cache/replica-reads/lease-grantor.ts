@@ -1,4 +1,7 @@
-/** The owner's side of reads at replicas: it grants read leases, announces watermarks, and learns which keys were read. */
+/**
+ * The owner's side of reads at replicas: it issues read leases, announces watermarks, and learns which keys
+ * were read.
+ */
 import type { Runtime } from "../../base/runtime.ts";
 import type { IncomingRequest, PeerIdentity } from "../../peers/messages.ts";
 import type { Ring } from "../../ring/ring.ts";
@@ -54,7 +57,7 @@ export class LeaseGrantor {
     for (const { partition, session } of leaseMs === 0 ? [] : decodeLeaseRequest(request.payload)) {
       const owned = ring.serves(partition) ? this.#partitions.get(partition) : undefined;
       const stream = owned?.streams.find((one) => one.session === session && one.leadsTo(request.from));
-      // Only a replica that the table lists is known to a successor.
+      // The next owner knows only the replicas that the map lists.
       const isListed = stream?.named === true && stream.required && stream.live && !stream.broken;
       if (!isListed || !stream.readGrant.grant(leaseMs, this.#runtime.monotonicMs(), ring.table.epoch))
         continue;

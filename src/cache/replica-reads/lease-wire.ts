@@ -1,10 +1,10 @@
 /**
- * What a replica that answers reads and its owner tell each other. Integers are big-endian.
+ * The wire format of messages between an owner and a replica that serves reads. Integers are big-endian.
  *
- *     lease request  for each partition: u16 partition, u32 session
- *     grant          u16 milliseconds; for each partition that is granted: its watermark, f64 the partition's time
- *     watermarks     for each partition: u16 partition, u32 session, u48 visible LSN
- *     hints          for each key that was read: u16 partition, i32 its hash in the partition's store
+ *     lease request  per partition: u16 partition, u32 session
+ *     lease reply    u16 milliseconds; per leased partition: its watermark, f64 the partition's time
+ *     watermarks     per partition: u16 partition, u32 session, u48 visible LSN
+ *     hints          per key that was read: u16 partition, i32 its hash in the partition's store
  */
 import {
   int32At,
@@ -27,7 +27,7 @@ export interface Watermark extends Held {
 }
 
 export interface Grant extends Watermark {
-  /** By which the owner judges expiry. */
+  /** The time on the clock that the owner uses for expiry. */
   readonly nowMs: number;
 }
 
@@ -75,7 +75,7 @@ export function decodeWatermarks(bytes: Buffer): Watermark[] {
   return each(bytes, 0, watermarkBytes, (at) => watermarkAt(bytes, at));
 }
 
-/** Returns where it ends. */
+/** Returns the end offset. */
 export function putHint(bytes: Buffer, at: number, partition: number, hash: number): number {
   return putUint32(bytes, putUint16(bytes, at, partition), hash);
 }

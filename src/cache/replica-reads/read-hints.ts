@@ -1,4 +1,7 @@
-/** Tells an owner which of its entries were read at this node's replicas, or it would evict the most popular ones. */
+/**
+ * Reports to an owner which of its entries were read at this node's replicas. Otherwise it would evict the
+ * most popular ones.
+ */
 import { hintBytes, putHint } from "./lease-wire.ts";
 
 /** Per message; a power of two. Further reads are not reported. */
@@ -7,7 +10,10 @@ const hintsMax = 2_048;
 export class ReadHints {
   readonly #bytes = Buffer.allocUnsafeSlow(hintsMax * hintBytes);
   #sizeBytes = 0;
-  /** Hashes that are in the present message, mixed with its number so that the table needs no clearing. */
+  /**
+   * The hashes in the current message, XORed with the message's number so that the array never needs
+   * clearing.
+   */
   readonly #seen = new Int32Array(hintsMax);
   #message = 1;
 

@@ -1,9 +1,11 @@
 /**
- * Answers reads from one replica, as in CRAQ (Terrace and Freedman, USENIX ATC 2009). A read is linearizable if
+ * Serves reads from one replica, as in CRAQ (Terrace and Freedman, USENIX ATC 2009). A read is linearizable
+ * if
  *
- * - the lease runs, so no write has committed without this replica;
- * - the key is clean: the owner has declared its last write visible, so nobody can be shown an older value any more;
- * - the entry is certainly alive on the owner's clock, and reading it changes nothing.
+ * - the lease is valid, so no write has committed without this replica;
+ * - the key is clean: the owner has declared its last write visible, so no reader can still get an older
+ *   value;
+ * - the entry is certainly unexpired on the owner's clock, and reading it changes nothing.
  */
 import { mutants } from "../../base/mutants.ts";
 import { Type, typeOf } from "../../storage/extension.ts";
@@ -25,7 +27,7 @@ const dirtyBuckets = 256;
 /** Wall clocks count whole milliseconds. */
 const clockMarginMs = 2;
 
-/** What the leases from one owner share. */
+/** State shared by all leases from one owner. */
 export interface Lessor {
   readonly incarnation: string;
   readonly hints: ReadHints;
@@ -42,13 +44,16 @@ export class ReadLease implements ReplicaReads {
   readonly #partitions: Partitions;
   readonly #near: NearReader | undefined;
   readonly #space: Keyspace;
-  /** The last write that wasn't visible on arrival: by bucket, and of those that concern every key. */
+  /**
+   * The LSN of the last write that wasn't visible on arrival: per bucket and, below, for writes that affect
+   * every key.
+   */
   readonly #dirtyLsns = new Float64Array(dirtyBuckets);
   #allDirtyLsn: number;
   #visible = -1;
-  /** A bit for each place that the near cache has read. */
+  /** One bit for each bucket that the near cache has read. */
   #nearPlaces: Uint32Array | undefined;
-  /** The partition's time at the last grant, and when that was asked for, on the monotonic clock. */
+  /** The partition's time in the last lease reply and, below, the monotonic time of the request. */
   #grantedWallMs = 0;
   #askedAtMs = 0;
 

@@ -36,7 +36,7 @@ function replicatedKey({ node: { ring } }: Cache = cache): string {
   }
 }
 
-/** What answered the call's reads. */
+/** The sources that served the call's reads. */
 async function sourcesOf(call: () => Promise<unknown>, { node }: Cache = cache): Promise<string[]> {
   const before = node.snapshot().reads;
   await call();

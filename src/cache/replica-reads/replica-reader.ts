@@ -1,4 +1,7 @@
-/** Finds the replica that can answer a library read, and keeps its lease renewed for as long as there are reads. */
+/**
+ * Finds the replica that can answer a library read, and keeps its lease renewed for as long as there are
+ * reads.
+ */
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Ring } from "../../ring/ring.ts";
@@ -30,7 +33,7 @@ export function isReplicaRead({ code, keys }: Request): boolean {
 
 export class ReplicaReader {
   readonly #options: ReplicaReaderOptions;
-  /** By partition. Those that are over stay until the next renewal. */
+  /** By partition. Ended leases stay until the next renewal. */
   readonly #leases: (ReadLease | undefined)[];
   /** By incarnation: the owners whose leases are being renewed. */
   readonly #lessors = new Map<string, Lessor>();
@@ -50,7 +53,7 @@ export class ReplicaReader {
     });
   }
 
-  /** The partition's lease, if it holds. Otherwise one is asked for, if this node has a replica. */
+  /** Returns the partition's lease if it is valid. Otherwise requests one, if this node has a replica. */
   leaseFor(partition: number, nowMs: number): ReadLease | undefined {
     const lease = this.#leases[partition];
     if (lease?.holds(nowMs) === true && this.#options.ring.state === "open") {
@@ -79,7 +82,7 @@ export class ReplicaReader {
     return isUsable && !this.#isClosed && ring.featureLevel >= readLeaseLevel ? replica.from : undefined;
   }
 
-  /** Ends all leases for good. Call it before other nodes may take this one for gone. */
+  /** Ends all leases permanently. Must be called before other nodes may consider this node gone. */
   close(): void {
     this.#isClosed = true;
     this.#timer?.cancel();
@@ -143,12 +146,12 @@ export class ReplicaReader {
       .catch(() => undefined);
     if (reply === undefined) return;
     const { leaseMs, grants } = decodeGrants(reply);
-    // A node whose own lease has ended may be declared dead, and then nobody waits for it.
+    // Once its own lease ends, this node may be declared dead, and writes no longer wait for it.
     const endsAtMs = Math.min(askedAtMs + leaseMs, runtime.monotonicMs() + ring.leaseLeftMs);
     for (const grant of grants) this.#open(owner, grant)?.renew(grant, askedAtMs, endsAtMs);
   }
 
-  /** The lease of that replica, which is made if necessary; undefined if the replica is gone. */
+  /** Returns the replica's lease, creating it if necessary. Undefined if the replica is gone. */
   #open(owner: PeerIdentity, held: Held): ReadLease | undefined {
     const { near, partitions, replicas } = this.#options;
     const { partition } = held;
