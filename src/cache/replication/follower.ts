@@ -1,15 +1,17 @@
-/** Whoever is told of every change of a partition, in the order of their numbers. A backup is one. */
+/**
+ * Receives every write of a partition in LSN order. Replicas, the disk, watches and exports are followers.
+ */
 import type { OneWrite } from "../protocol/write-wire.ts";
 
 export interface Follower {
-  /** No write is acknowledged without it. */
+  /** Whether writes must wait for this follower before they are acknowledged. */
   readonly required: boolean;
-  /** It has every write up to this one. */
+  /** The follower has every write up to this LSN. */
   readonly acked: number;
-  /** So much waits for it that the partition takes no more for now. */
+  /** Whether the follower is so far behind that the partition must refuse requests. */
   readonly isCongested: boolean;
-  /** Tells it of write `lsn`, before which every write up to `settled` is where it must be. Copies the bytes. */
+  /** Delivers write `lsn`. `settled` is the committed LSN at that time. The follower copies the bytes. */
   write(partition: number, lsn: number, settled: number, write: OneWrite): void;
-  /** It is told nothing more, and is needed no more. */
+  /** The follower receives no more writes and is no longer required. */
   close(): void;
 }

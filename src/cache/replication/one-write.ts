@@ -1,4 +1,4 @@
-/** What an owner tells its followers of a change. */
+/** Builds the write records that an owner sends to its followers. */
 import { Key, spanOf } from "../../storage/span.ts";
 import { type Effect, encodeEffects } from "../keyspace/effects.ts";
 import { noBytes } from "../keyspace/limits.ts";
@@ -7,7 +7,9 @@ import { type Cause, type DedupRecord, type OneWrite, runKind } from "../protoco
 import type { Follower } from "./follower.ts";
 import { ReplicaStream } from "./replica-stream.ts";
 
-/** `written`: what the request that `receipt` is of was answered; for the others, see `OneWrite`. */
+/**
+ * `written` is the result of the request that `receipt` identifies. For the other parameters, see `OneWrite`.
+ */
 export function oneWrite(
   effects: readonly Effect[],
   receipt: DedupRecord | undefined,
@@ -19,7 +21,7 @@ export function oneWrite(
 ): OneWrite {
   const first = effects[0]!;
   const hasBytes = typeof written === "object";
-  // A backup takes an answer without bytes for "yes".
+  // A replica assumes the result `true` if a write carries no result bytes, so `false` can't be replicated.
   const isKept = hasBytes || written === true;
   const isSingle = effects.length === 1 && !hasBytes;
   return {
@@ -51,7 +53,10 @@ export function resultOnly(receipt: DedupRecord, written: WriteAnswer): OneWrite
   };
 }
 
-/** The only follower that a write waits for, if that is a replica that the table lists: nobody else could be promoted. */
+/**
+ * The only required follower, if it is a replica that the map lists. In that case no other node could be
+ * promoted.
+ */
 export function onlyReplica(followers: readonly Follower[]): ReplicaStream | undefined {
   let only: Follower | undefined;
   for (const follower of followers) {

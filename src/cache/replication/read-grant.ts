@@ -7,14 +7,19 @@ import { driftFactor, readLeaseMs } from "../protocol/leases.ts";
 export const readLeaseLevel = 4;
 
 export class ReadGrant {
-  /** Set by the first grant. It is called when the replica has a key that only a watermark can clean. */
+  /**
+   * Set when the first lease is granted. Called when the replica has a key that only a watermark can clean.
+   */
   onDirty: (() => void) | undefined;
   /** The last write that needs a watermark, and the last watermark that was sent. */
   dirtyLsn = 0;
   announcedLsn = -1;
   /** On the monotonic clock, as are the other times. */
   #endsAtMs = Number.NEGATIVE_INFINITY;
-  /** No lease is granted before this time, nor on a table of this epoch, because a drop may be on its way. */
+  /**
+   * No lease is granted before this time, or until the map is newer than `#dropEpoch`, because a drop may be
+   * in progress.
+   */
   #suspendedUntilMs = Number.NEGATIVE_INFINITY;
   #dropEpoch = -1;
 
@@ -35,7 +40,10 @@ export class ReadGrant {
     this.#endsAtMs = Number.NEGATIVE_INFINITY;
   }
 
-  /** The replica is to be dropped from the table of that epoch. Returns how long that has to wait, or 0. */
+  /**
+   * Stops renewals so that the replica can be dropped from the map of this epoch. Returns how long the drop
+   * must wait, or 0.
+   */
   revoke(nowMs: number, epoch: number): number {
     const leftMs = Math.max(this.#endsAtMs - nowMs, 0);
     this.#suspendedUntilMs = nowMs + leftMs + readLeaseMs;

@@ -1,7 +1,10 @@
 /**
- * The writes of all partitions that this node sends to one backup: collected during a turn, sent as one message, kept until
- * they are confirmed. When the link breaks they are all sent again, in order; the backup knows by their numbers which it
- * has. So a stream of writes has no gap and no repetition, whatever happens to the connections under it.
+ * Sends the writes of all of this node's partitions to one replica node. Writes are collected during a tick,
+ * sent as one message, and kept until they are acknowledged.
+ *
+ * If the connection breaks, all unacknowledged writes are resent in order, and the replica skips duplicates
+ * by LSN. A stream of writes therefore has no gaps or repeats, whatever happens to the underlying
+ * connections.
  */
 
 import type { Runtime, Timer } from "../../base/runtime.ts";
@@ -12,30 +15,34 @@ import { decodeRefusals, type OneWrite, putWrite, Refusal, writeSizeBytes } from
 import { SyncWindow } from "./sync-window.ts";
 
 const batchBytes = 64 * 1024;
-/** Batches of the common size that are kept for use again. */
+/** The number of standard-size buffers kept for reuse. */
 const spareMax = 16;
-/** Writes that aren't confirmed; past it the partitions that have a backup there take no more for now. */
+/** The limit on unacknowledged bytes. Beyond it, partitions with a replica on that node refuse requests. */
 export const unconfirmedBytesMax = 48 * 1024 * 1024;
-/** Handed to the peer link and not answered; the rest waits here, so that a slow backup isn't asked twice for the same. */
+/**
+ * The limit on bytes in flight. The rest is queued here, so that a slow replica isn't sent the same writes
+ * twice.
+ */
 const windowBytes = 4 * 1024 * 1024;
 /**
- * With so much unconfirmed, further writes wait for a confirmation or until they fill a batch. Under load that saves
- * messages, which cost most. Under light load a write doesn't wait for the one before it.
+ * Once this many bytes are unacknowledged, further writes wait for an acknowledgement or a full batch. Under
+ * load this saves messages, which are the main cost. Under light load, a write doesn't wait for the previous
+ * one.
  */
 const eagerBytes = 512;
-/** How long writes that commit later wait for others. */
+/** How long a write with `commitsLater` waits for others to share its message. */
 const lingerMs = 4;
-/** Far longer than a window takes: what has broken is known sooner. */
+/** Far longer than sending a full window takes. Broken connections are detected sooner than this. */
 const sendTimeoutMs = 10_000;
 const resendMsMin = 5;
 const resendMsMax = 200;
 
-/** The writes of one partition on their way to one backup. */
+/** The stream of one partition's writes to one replica. */
 export interface WriteStream {
   readonly session: number;
-  /** The backup has every write up to this one. */
+  /** The replica has acknowledged every write up to `lsn`. */
   confirmed(lsn: number): void;
-  /** The backup has no copy that this stream belongs to. */
+  /** The receiving node has no replica that belongs to this stream. */
   refused(): void;
 }
 
@@ -43,23 +50,26 @@ export interface ReplicaLinkOptions {
   readonly peers: Peers;
   readonly runtime: Runtime;
   readonly to: PeerAddress;
-  /** See {@link Saver.isKept}: the backup may answer clients for the writes that it gets. */
+  /**
+   * See {@link Saver.isKept}. Checked before sending, because the replica may reply to clients as soon as it
+   * receives a write.
+   */
   readonly isKept?: (() => boolean) | undefined;
 }
 
 interface Batch {
   readonly bytes: Buffer;
   sizeBytes: number;
-  /** Of the last write in it that has a receipt; empty if none has. */
+  /** The origin of the batch's last deduplication record, or empty if it has none. */
   origin: string;
-  /** The last write of each stream in it. */
+  /** The last LSN of each stream in the batch. */
   readonly last: Map<WriteStream, number>;
   confirmed: boolean;
-  /** Which attempt to send everything it went out with: the answer to an earlier one says nothing any more. */
+  /** The send attempt that the batch belongs to. Replies to earlier attempts are ignored. */
   attempt: number;
 }
 
-/** The call that carries a batch, in one of the attempts to send it. */
+/** Handles the reply to one attempt to send a batch. */
 class BatchCall implements CallHandler {
   readonly #link: ReplicaLink;
   readonly #batch: Batch;
@@ -82,15 +92,15 @@ class BatchCall implements CallHandler {
 
 export class ReplicaLink {
   readonly to: PeerAddress;
-  /** Of all fills to that node. */
+  /** Shared by all replica syncs to that node. */
   readonly fillWindow: SyncWindow;
   readonly #peers: Peers;
   readonly #runtime: Runtime;
   readonly #isKept: () => boolean;
   readonly #spare: Buffer[] = [];
-  /** Full or flushed, and not confirmed, in order. */
+  /** Closed batches that are not acknowledged yet, in order. */
   #batches: Batch[] = [];
-  /** How many of them, from the front, have been sent in the present attempt, and their bytes that aren't answered. */
+  /** The number of batches sent in the current attempt and, below, their unacknowledged bytes. */
   #sent = 0;
   #inFlightBytes = 0;
   #open: Batch | undefined;
@@ -116,7 +126,9 @@ export class ReplicaLink {
     return this.#unconfirmedBytes;
   }
 
-  /** Sends the write at the end of this turn, or when what is under way has been answered. Copies the bytes. */
+  /**
+   * Sends the write at the end of this tick, or once the writes in flight are acknowledged. Copies the bytes.
+   */
   add(
     stream: WriteStream,
     partition: number,
@@ -166,7 +178,10 @@ export class ReplicaLink {
     if (this.#inFlightBytes < eagerBytes) this.flush();
   };
 
-  /** Hands over to the peer link what was collected; what is sent there afterwards arrives afterwards. */
+  /**
+   * Passes the collected writes to the peer link. Unless the window is full or a resend is pending, they
+   * arrive before any message sent later.
+   */
   flush(): void {
     const batch = this.#open;
     if (batch === undefined || this.#closed) return;
@@ -176,7 +191,7 @@ export class ReplicaLink {
     this.#pump();
   }
 
-  /** Forgets everything; nothing more is confirmed. */
+  /** Discards all batches. No further writes are confirmed. */
   close(): void {
     this.#closed = true;
     this.#resend?.cancel();
@@ -238,7 +253,7 @@ export class ReplicaLink {
     this.#pump();
   }
 
-  /** Everything that isn't confirmed is sent anew, after a pause that grows. */
+  /** Resends all unacknowledged batches, with exponential backoff. */
   #again(): void {
     this.#attempt++;
     for (const batch of this.#batches) batch.attempt = this.#attempt;

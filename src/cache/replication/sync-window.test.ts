@@ -9,7 +9,10 @@ class Clock {
   readonly runtime = { monotonicMs: () => this.nowMs } as Runtime;
 }
 
-/** Fills that always have more to send, to a node that answers each message `wayMs` after it was sent, or after the one before and `workMs`. */
+/**
+ * Simulates syncs that always have more to send. The receiver has a round-trip time of `wayMs`, and processes
+ * one message per `workMs`.
+ */
 class Node {
   readonly clock = new Clock();
   readonly window = new SyncWindow(this.clock.runtime);

@@ -1,17 +1,18 @@
 /**
- * How much of all fills to one node may be on its way there. They share the connection with operations and with the writes of all partitions, and all of
- * these wait behind what is in flight: so it is what keeps the node and the way there busy, and no more than it takes in a few milliseconds.
+ * Flow control for all replica syncs to one node. Syncs share the connection with requests and replicated
+ * writes, which queue behind any sync data in flight. The window is therefore large enough to keep the
+ * network and the receiver busy, but no larger than the receiver can process in a few milliseconds.
  */
 import type { Runtime } from "../../base/runtime.ts";
 
-/** What a fill sends at once, more or less. */
+/** The approximate size of one sync message. */
 export const pieceBytes: number = 64 * 1024;
 const windowBytesMax = 8 * 1024 * 1024;
-/** Beside the way there and back: so that the node has the next piece when it is done with one. */
+/** Queueing time allowed on top of the round trip, so that the receiver always has the next chunk ready. */
 const queuedMs = 2;
-/** What is left with each answer of the best that was seen. */
+/** The factor by which the throughput estimate decays with each reply. */
 const forgetting = 0.99;
-/** The same while answers are late, which means that a queue has formed. */
+/** The decay factor while replies are late, which means that a queue has formed. */
 const forgettingWhenLate = 0.8;
 
 export class SyncWindow {
@@ -21,42 +22,49 @@ export class SyncWindow {
   #inFlightBytes = 0;
   #answeredBytes = 0;
   #answeredAtMs = 0;
-  /** The least time that an answer has taken. */
+  /** The shortest round-trip time seen. */
   #shortestMs = Number.POSITIVE_INFINITY;
-  /** How fast the node takes what it is sent, at its best of late: it may have been busy otherwise. */
+  /**
+   * The receiver's recent peak throughput. The peak is used because the receiver may have been busy with
+   * other work.
+   */
   #bytesPerMs = 0;
-  /** In the order in which they came. */
+  /** In arrival order. */
   #waiting: (() => void)[] = [];
 
   constructor(runtime: Runtime) {
     this.#runtime = runtime;
   }
 
-  /** Resolves when a fill may send its next piece, in this turn's microtasks if it may already. Its place is kept until it calls {@link leave}. */
+  /**
+   * Resolves when a sync may send its next chunk, in a microtask if there is room already. The room stays
+   * reserved until {@link leave}.
+   */
   async enter(): Promise<void> {
-    // Whoever was woken before has taken the room by the time this one looks.
+    // Check again after waking, because a sync that was woken earlier may have taken the room.
     while (this.#inFlightBytes >= this.#sizeBytes) {
       await new Promise<void>((resolve) => this.#waiting.push(resolve));
     }
     this.#inFlightBytes += pieceBytes;
   }
 
-  /** The fill sends its piece in this turn, or none if it `isOver`. */
+  /** Releases the reservation. The sync sends its chunk in this tick, or nothing if `isOver` is set. */
   leave(isOver: boolean): void {
     this.#inFlightBytes -= pieceBytes;
     if (isOver) this.wake();
   }
 
-  /** To be called when a fill ends, however it does: it may have left a place that it didn't use, and the next one waits for that. */
+  /** Must be called whenever a sync ends. It may have left room unused that the next sync is waiting for. */
   wake(): void {
     this.#waiting.shift()?.();
   }
 
-  /** Call what it returns once the message has been answered, or never will be. */
+  /** Records a sent message. Call the returned function when the message is answered or has failed. */
   sent(sizeBytes: number): (isAnswered: boolean) => void {
     const sentAtMs = this.#runtime.monotonicMs();
     const beforeBytes = this.#answeredBytes;
-    // Whoever is busy otherwise takes several at once, and answers them together. Counted from the last answers on, they say how fast it is all the same.
+    // A busy receiver answers several messages at once. Measuring from the previous reply still gives its
+    // true throughput.
     const sinceMs = this.#inFlightBytes > 0 ? this.#answeredAtMs : sentAtMs;
     this.#inFlightBytes += sizeBytes;
     return (isAnswered) => {
@@ -74,9 +82,9 @@ export class SyncWindow {
 
   #measured(sizeBytes: number, bytesPerMs: number, tookMs: number): void {
     this.#shortestMs = Math.min(this.#shortestMs, tookMs);
-    // Small ones say how far away the node is, but not how much it takes.
+    // Small messages measure the round-trip time, but not the throughput.
     if (sizeBytes < pieceBytes / 2) return;
-    // Twice the way, or it would never be found out that the node takes more.
+    // Allow two round trips, or the window could never grow to discover a higher throughput.
     const targetMs = 2 * this.#shortestMs + queuedMs;
     const kept = tookMs > targetMs ? forgettingWhenLate : forgetting;
     this.#bytesPerMs = Math.max(bytesPerMs, this.#bytesPerMs * kept);
