@@ -16,7 +16,7 @@ export interface CertificateWatchOptions {
 
 export class CertificateWatch {
   readonly #options: CertificateWatchOptions;
-  /** Logged already. They count whole days, so each is logged again daily. */
+  /** The warnings already logged. Their text counts whole days, so each is logged again daily. */
   #warnings: readonly string[] = [];
 
   constructor(options: CertificateWatchOptions) {
@@ -29,7 +29,7 @@ export class CertificateWatch {
     return Object.fromEntries(this.#byFile().map(({ file, expiresAtMs }) => [file, expiresAtMs - nowMs]));
   }
 
-  /** Also logs those that are new. */
+  /** Also logs new warnings. */
   warnings(): readonly string[] {
     const { node, runtime, log } = this.#options;
     const before = this.#warnings;

@@ -91,7 +91,7 @@ test("any node shows all nodes, what they measure, and what happens to them", as
   const c = await start("c");
   const watcher = new Watcher();
   await c.watch(watcher);
-  // It wasn't there: the oldest one told it.
+  // This happened before c joined, so c got the event from the oldest member.
   expect(watcher.has("handed-over", "b")).toBe(true);
   c.unwatch(watcher);
   await b.watch(watcher);
@@ -178,7 +178,7 @@ test("looking a key up doesn't count as a use of it", async () => {
     expect(one.ttl_seconds).toBeGreaterThan(50);
     expect(one.ttl_seconds).toBeLessThanOrEqual(60);
   }
-  // The header of its record says how often it was used: not at all.
+  // The use count in the entry's header is still zero.
   const owner = found[0]!.owner === "a" ? a : b;
   const uses = async (): Promise<unknown> => ((await ask(owner, ofKey(Code.inspect, key))) as number[])[1];
   expect(await uses()).toBe(0);

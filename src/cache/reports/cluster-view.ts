@@ -1,6 +1,6 @@
 /**
- * The whole cluster from one node: its table, the samples of all nodes, and the events. The other nodes are asked once a second, and
- * only while somebody watches.
+ * One node's view of the whole cluster: its partition map, the samples of all nodes, and recent events. The
+ * other nodes are polled once a second, but only while there are watchers.
  */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
@@ -27,17 +27,17 @@ import { clientReport, tableChange, tableReport } from "./table-report.ts";
 
 const sampleMethod = "cache.sample";
 const eventsMethod = "cache.events";
-/** A node that doesn't answer within this is left out of what is told. */
+/** A node that doesn't reply within this time is left out of the report. */
 const answerMsMax = 800;
-/** At once; each costs next to nothing, but not nothing. */
+/** The limit on concurrent watchers. Each is cheap, but not free. */
 export const watchersMax = 256;
-/** Of members that are and were. */
+/** The limit on remembered HTTP addresses of current and former members. */
 const addressesMax = 1_024;
-/** Kept while a node joins. */
+/** The limit on maps buffered while a node joins. */
 const tablesMax = 256;
 /** Collecting warnings also asks the clients, of which there may be many. */
 const warningsEverySamples = 2;
-/** Two nodes see one event so far apart, at most. */
+/** The maximum difference between two nodes' timestamps for the same event. */
 const sameWithinMs = 5_000;
 
 export interface ClusterViewOptions {
@@ -49,11 +49,11 @@ export interface ClusterViewOptions {
   measure(): Measures;
   standing(): Standing;
   readonly sampleEveryMs: number | undefined;
-  /** What came before this was made. */
+  /** The maps that arrived before this view was created. */
   readonly tables: TablesSeen;
 }
 
-/** What is asked of a node: events of its own past that one, and its last minutes. */
+/** Requests a node's latest sample, its local events after ID `since`, and optionally its sample history. */
 interface SampleRequest {
   readonly since: number;
   readonly history: boolean;
@@ -65,20 +65,23 @@ interface SampleRequest {
 
 interface SampleAnswer extends UsageAnswer, StandingAnswer {
   readonly history?: SampleHistory;
-  /** What only it knows. */
+  /** The node's local events. */
   readonly events: readonly ClusterEvent[];
   readonly last: number;
 }
 
-/** What is known of one other node. */
+/** The polling state of another node. */
 interface Other {
   sample: NodeSample | undefined;
-  /** Its events up to this one are known here. */
+  /** The ID of the last event received from that node. */
   last: number;
   asked: boolean;
 }
 
-/** The tables that come while a node joins: nothing but a node that has joined is asked what has happened. */
+/**
+ * Buffers the maps that arrive while a node joins, because the view that derives events from them is created
+ * only afterwards.
+ */
 export class TablesSeen {
   readonly #ring: Ring;
   readonly #tables: [Table, Table][] = [];
@@ -92,7 +95,7 @@ export class TablesSeen {
     ring.on("table", this.#see);
   }
 
-  /** Each with the one before it, oldest first. From now on none is kept. */
+  /** Returns each map with its predecessor, oldest first, and stops buffering. */
   take(): [Table, Table][] {
     this.#ring.off("table", this.#see);
     return this.#tables.splice(0);
@@ -100,7 +103,7 @@ export class TablesSeen {
 }
 
 export class ClusterView {
-  /** Where the HTTP doors of members are and were, the latest last. */
+  /** The HTTP addresses of current and former members, most recently seen last. */
   readonly httpAddresses: Set<string> = new Set();
   readonly #options: ClusterViewOptions;
   readonly #log = new EventLog();
@@ -109,16 +112,16 @@ export class ClusterView {
   readonly #watchers = new Set<ClusterWatcher>();
   /** By incarnation. */
   readonly #others = new Map<string, Other>();
-  /** Partitions that lack a copy. */
+  /** The number of under-replicated partitions. */
   #few = 0;
-  /** They aren't those any more that watchers were told of. */
+  /** Whether the client list has changed since it was last sent to the watchers. */
   #areClientsNew = false;
   #coordinator = "";
   #seeded: Promise<void> | undefined;
   #reporting: Promise<ClusterReport> | undefined;
   #summing: Promise<NamespaceReport> | undefined;
   #collecting: Promise<readonly string[]> | undefined;
-  /** As last collected, and told to the watchers. */
+  /** The warnings last collected and sent to the watchers. */
   #warnings: readonly string[] = [];
   #ticks = 0;
   #timer: Timer | undefined;
@@ -139,7 +142,7 @@ export class ClusterView {
     ring.handle<undefined, readonly ClusterEvent[]>(eventsMethod, () => this.#log.events);
   }
 
-  /** Asks every other node, for up to {@link answerMsMax}; whoever asks meanwhile gets the same. */
+  /** Polls all other members, for up to {@link answerMsMax}. Concurrent callers share one result. */
   report(): Promise<ClusterReport> {
     this.#reporting ??= Promise.all([this.#seed(), this.#askAll(false)]).then(() => {
       this.#reporting = undefined;
@@ -176,7 +179,7 @@ export class ClusterView {
     return this.#collecting;
   }
 
-  /** The watcher is told a state, and then everything that comes after it. Throws OVERLOADED. */
+  /** Sends the watcher the current state, and then all changes. Throws OVERLOADED or CLOSED. */
   async watch(watcher: ClusterWatcher): Promise<void> {
     if (this.#watchers.size >= watchersMax) {
       throw new RingcacheError("OVERLOADED", `this node already has ${watchersMax} cluster watchers`);
@@ -230,7 +233,7 @@ export class ClusterView {
     const { ring, backups } = this.#options;
     this.#noteAddresses(table);
     const few = countFew(table, previous, this.#few);
-    // The first table that a node sees of a cluster that was there before it is nothing that happened.
+    // The first map that a node sees of an existing cluster is not a change, so it produces no events.
     const isFirst = previous.epoch === 0 && table.epoch > 1;
     // With too few nodes or zones no replica counts as missing, but nothing has been restored either.
     const strength = strengthEvents(few, this.#few).filter(
@@ -260,7 +263,7 @@ export class ClusterView {
     }
   }
 
-  /** `isLocal`: only this node knows, so it is told to those who ask. */
+  /** Records events. `isLocal` marks those that only this node knows, which it reports when it is polled. */
   #happened(happenings: readonly Happening[], isLocal: boolean, atMs = this.#options.runtime.wallMs()): void {
     if (happenings.length === 0) return;
     const { log, ring } = this.#options;
@@ -298,7 +301,9 @@ export class ClusterView {
     for (const watcher of this.#watchers) watcher.clientsChanged(clients);
   }
 
-  /** Resolves with the histories that were asked for when all have answered or their time is over. */
+  /**
+   * Polls the other members. Resolves when all have replied or timed out, with their histories if requested.
+   */
   async #askAll(history: boolean): Promise<Record<string, SampleHistory>> {
     const { ring } = this.#options;
     const others = livingMembers(ring.table).filter(({ id }) => id !== ring.nodeId);
@@ -315,7 +320,7 @@ export class ClusterView {
 
   async #ask(id: string, incarnation: string, history: boolean): Promise<SampleAnswer | undefined> {
     const other = this.#others.get(incarnation) ?? { sample: undefined, last: 0, asked: false };
-    // One that doesn't answer isn't asked again and again.
+    // Don't pile up requests to a node that isn't replying.
     if (other.asked && !history) return undefined;
     this.#others.set(incarnation, other);
     other.asked = true;
@@ -323,13 +328,13 @@ export class ClusterView {
     try {
       const answer = await this.#options.ring.call<SampleAnswer>(id, sampleMethod, request, answerMsMax);
       other.sample = answer.sample;
-      // Another answer may have brought them meanwhile.
+      // A concurrent reply may have delivered some of these events already.
       const events = answer.events.filter((event) => event.id > other.last);
       other.last = Math.max(other.last, answer.last);
       if (!this.#closed) for (const event of events) this.#adopt(event);
       return answer;
     } catch {
-      // It is slow, gone, or older than this request: then nothing is shown of it.
+      // The node is slow, gone, or too old to know this request, so no sample is shown for it.
       other.sample = undefined;
       return undefined;
     } finally {
@@ -337,7 +342,7 @@ export class ClusterView {
     }
   }
 
-  /** Another node's event keeps its time, because nobody may have asked for it for hours. */
+  /** Another node's event keeps its original time, because it may be fetched hours later. */
   #adopt(event: ClusterEvent): void {
     if (this.#log.events.some((seen) => isSame(seen, event) && seen.at_ms === event.at_ms)) return;
     this.#happened([withoutId(event)], false, Math.min(event.at_ms, this.#options.runtime.wallMs()));
@@ -354,9 +359,9 @@ export class ClusterView {
     };
   }
 
-  /** Once: what happened before this node was there, from the member that is there longest. */
+  /** Fetches the events from before this node joined, once, from the oldest member. */
   #seed(): Promise<void> {
-    // It numbers the events anew, which those who watch would take for others.
+    // Seeding renumbers the events, which existing watchers would mistake for different events.
     if (this.#watchers.size === 0) this.#seeded ??= this.#askForPast();
     return this.#seeded ?? Promise.resolve();
   }
@@ -369,7 +374,7 @@ export class ClusterView {
     try {
       const past = await ring.call<readonly ClusterEvent[]>(oldest.id, eventsMethod, undefined, answerMsMax);
       const own = this.#log.events;
-      // What both have seen has two times: each saw it when it got to know the table.
+      // An event that both nodes saw has two timestamps, because each recorded it on receiving the map.
       const isKnown = (event: ClusterEvent): boolean =>
         own.some((seen) => isSame(seen, event) && Math.abs(seen.at_ms - event.at_ms) < sameWithinMs);
       this.#log.prepend(past.filter((event) => event.at_ms < firstMs && !isKnown(event)));

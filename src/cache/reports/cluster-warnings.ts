@@ -14,13 +14,13 @@ export interface StandingAnswer {
   readonly standing?: Standing;
 }
 
-/** Node ids in front of one warning. */
+/** The maximum number of node IDs in a warning's prefix. */
 const namesMax = 5;
 
 /** Never rejects. A client that doesn't answer is left out, because it holds no data and may just have exited. */
 export async function collectWarnings(ring: Ring, question: Question): Promise<string[]> {
   const first = await poll<StandingAnswer>(ring, question, nodesOf(ring));
-  // One pause for garbage collection is no reason for a warning.
+  // Ask late members again, so that a single garbage collection pause doesn't cause a warning.
   const late = livingMembers(ring.table).filter(({ id }) => first.missing.includes(id));
   const { answers: lateAnswers, missing } = await poll<StandingAnswer>(
     ring,

@@ -1,8 +1,8 @@
-/** Which of the cluster's events a node logs: those that concern itself and are logged nowhere else. */
+/** Logs the cluster events that concern this node and are not logged elsewhere. */
 import type { Log } from "../../telemetry/log.ts";
 import type { Happening } from "./table-events.ts";
 
-/** `coordinates`: whether this node does; what concerns no node is logged by that one. */
+/** `coordinates` is true on the coordinator, which also logs the cluster-wide events. */
 export function logHappenings(
   log: Log,
   self: string,

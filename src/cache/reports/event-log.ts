@@ -1,18 +1,18 @@
 /**
- * The last events, bounded. What goes on stays one event: a node hands over partition after partition, to one node after the other, or
- * gets them from one after the other.
+ * A bounded log of recent cluster events. Consecutive moves are merged into one event, whether a node hands
+ * its partitions to several nodes or receives them from several.
  */
 import type { ClusterEvent } from "./report.ts";
 import type { Happening } from "./table-events.ts";
 
-/** Older ones are forgotten. */
+/** Older events are dropped. */
 const eventsMax = 200;
-/** The same again within this time belongs to the event before. */
+/** A similar move within this time is merged into the earlier event. */
 const goesOnMs = 10_000;
-/** Looked through for an event that goes on: several nodes hand over at the same time. */
+/** How many recent events are searched for one to merge into, since several nodes may hand over at once. */
 const recentMax = 16;
 
-/** Who has the partitions of one event now, and who had them. */
+/** The new and previous owners of an event's partitions. */
 interface Sides {
   readonly nodes: Set<string>;
   readonly from: Set<string>;
@@ -20,11 +20,11 @@ interface Sides {
 
 export class EventLog {
   #events: ClusterEvent[] = [];
-  /** By id, of events that may go on. */
+  /** By event ID, for events that can be merged. */
   readonly #sides = new Map<number, Sides>();
   #ids = 0;
 
-  /** Returns what is to be told: new events, and earlier ones that have become more. */
+  /** Returns the events to send to watchers: new ones, and earlier ones that were updated by a merge. */
   add(happenings: readonly Happening[], atMs: number): readonly ClusterEvent[] {
     return happenings.map((happening) => this.#goOn(happening, atMs) ?? this.#append(happening, atMs));
   }
@@ -34,12 +34,12 @@ export class EventLog {
     return this.#events;
   }
 
-  /** Those with an id past that one, and where the next call goes on. */
+  /** The events after `id`, and the ID to pass to the next call. */
   since(id: number): { readonly events: readonly ClusterEvent[]; readonly last: number } {
     return { events: this.#events.filter((event) => event.id > id), last: this.#ids };
   }
 
-  /** Puts what another node saw, before this one was there, in front. */
+  /** Prepends events that another node saw before this node joined. */
   prepend(earlier: readonly ClusterEvent[]): void {
     const all = [...earlier, ...this.#events].slice(-eventsMax);
     all.sort((a, b) => a.at_ms - b.at_ms);
@@ -88,7 +88,7 @@ export class EventLog {
   }
 }
 
-/** One side is the same single node: from it to several, or from several to it. */
+/** Whether a move shares the event's only source or its only destination. */
 function belongs({ nodes, from }: Sides, node: string, giver: string): boolean {
   const sameGiver = from.size === 1 && from.has(giver);
   const sameTaker = nodes.size === 1 && nodes.has(node);

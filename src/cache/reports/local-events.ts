@@ -1,9 +1,9 @@
-/** What a node knows of itself alone, and the others learn by asking it. */
+/** Events that only this node can observe. Other nodes get them by polling. */
 import { EventLog } from "./event-log.ts";
 import type { ClusterEvent, NodeSample } from "./report.ts";
 import type { Happening } from "./table-events.ts";
 
-/** Seconds without an eviction after which the node doesn't evict any more. */
+/** Eviction counts as ended after this many seconds without one. */
 const calmSeconds = 10;
 
 export class LocalEvents {
@@ -25,7 +25,7 @@ export class LocalEvents {
     return this.#log.since(id);
   }
 
-  /** What a new sample shows to have begun or ended. */
+  /** Returns the events for conditions that began or ended with this sample. */
   noticed(sample: NodeSample): Happening[] {
     const happenings: Happening[] = [];
     const node = this.#node;
@@ -37,7 +37,7 @@ export class LocalEvents {
       this.#isEvicting = false;
       happenings.push({ kind: "evicting-ended", node });
     }
-    // One that refuses what is written is connected all the same; that is a warning, not an event.
+    // A coordination store that refuses writes is still connected. That produces a warning, not an event.
     const isConnected = sample.coordination === "connected" || sample.coordination === "refusing";
     if (isConnected !== this.#isConnected) {
       this.#isConnected = isConnected;

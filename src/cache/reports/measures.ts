@@ -1,4 +1,7 @@
-/** What a node shows of itself every second: less than a snapshot, which looks at every row of the table. */
+/**
+ * The figures that a node samples every second. They are cheaper than a snapshot, which visits every
+ * assignment in the map.
+ */
 
 import type { Runtime } from "../../base/runtime.ts";
 import type { Ring } from "../../ring/ring.ts";
@@ -33,7 +36,7 @@ export function measuresOf(ring: Ring, parts: CountedParts, runtime: Runtime): M
   };
 }
 
-/** Whether the node reaches what all agree through, and what is wrong for longer than a moment. */
+/** The node's connection to the coordination store, and its warnings about persistent problems. */
 export function standingOf(
   ring: Ring,
   { keeper, persistence, certificates, fileWarnings }: CountedParts,

@@ -3,7 +3,7 @@ import { NamespaceCounts, type NamespaceReading } from "../../telemetry/metrics/
 import type { NamespaceSample } from "./report.ts";
 
 const windowSeconds = 30;
-/** A sample goes to whoever watches, every second and from every node. */
+/** Kept small, because every node sends a sample to the watchers every second. */
 const shownMax = 10;
 
 export const figureNames = ["reads", "hits", "near_hits", "stale", "misses", "loads"] as const;
@@ -12,7 +12,7 @@ export const figureNames = ["reads", "hits", "near_hits", "stale", "misses", "lo
 export type Figures = Readonly<Record<(typeof figureNames)[number], number>>;
 
 export interface NamespaceUsage {
-  /** Empty: the cache itself; `*`: those that aren't told apart. */
+  /** Empty for the root cache. `*` combines the namespaces that are not tracked individually. */
   readonly namespace: string;
   /** Since the process started. */
   readonly total: Figures;

@@ -4,14 +4,14 @@ import { figuresOf, type NamespaceUsage } from "./namespace-rates.ts";
 import type { Poll } from "./poll.ts";
 import type { NamespaceSample, NodeSample } from "./report.ts";
 
-/** Each process has a bound, but their names may differ. */
+/** Each process limits its own namespaces, but different processes may use different names. */
 const listedMax = 256;
 
 /** The body of `GET /namespaces`. */
 export interface NamespaceReport {
   /** Sorted by name. */
   readonly namespaces: readonly NamespaceUsage[];
-  /** Nodes that did not reply, and are in no figure. */
+  /** Nodes that did not reply, and are excluded from the figures. */
   readonly missing_nodes: readonly string[];
   /** Nodes of older releases. They report only the rates of reads, hits and loads, for their ten busiest namespaces. */
   readonly partial_nodes: readonly string[];

@@ -1,11 +1,11 @@
-/** What waits on a node, for those who check that everything has a bound. */
+/** The lengths and limits of a node's queues, for checking that every queue stays bounded. */
 
 import { waitingMax } from "../partition/uncommitted.ts";
 import { unconfirmedBytesMax } from "../replication/replica-link.ts";
 import { waitersMax } from "../routing/waiting-room.ts";
 import type { CountedParts } from "./snapshot.ts";
 
-/** `size` may pass `max` by what one turn adds. */
+/** `size` may exceed `max` by what is added in one tick. */
 export interface Queue {
   readonly name: string;
   readonly size: number;

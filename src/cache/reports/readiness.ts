@@ -1,7 +1,10 @@
 /**
- * Whether a supervisor may stop the next node once this one serves: only if this node has its share of the partitions and no copy
- * is missing in the cluster, as then any one node can die without loss. That is asked once in the life of a member. Later a missing copy is
- * not this node's doing: if one node died, all others would drop out of their load balancer at once.
+ * Decides when a node is ready, meaning that a supervisor may stop the next node. This requires that the node
+ * has its share of the partitions and that no replica is missing in the cluster, so that any one node can
+ * fail without loss.
+ *
+ * Once reached, readiness lasts for the whole incarnation. Otherwise the failure of one node would take all
+ * the others out of their load balancer at once.
  */
 
 import type { Runtime, Timer } from "../../base/runtime.ts";
@@ -23,11 +26,14 @@ export interface ReadinessOptions {
 }
 
 export class Readiness {
-  /** Resolves when this node is complete for the first time; never if it is closed before. */
+  /** Resolves when this node first becomes ready. Never resolves if it is closed before that. */
   readonly first: Promise<void>;
   readonly #options: ReadinessOptions;
   #resolveFirst = (): void => {};
-  /** The incarnations that the wait was begun for, and that are complete: one that joins anew has nothing. */
+  /**
+   * The incarnation that is waiting, and the one that became ready. A node that rejoins holds no partitions,
+   * so it must wait again.
+   */
   #waitingAs = "";
   #completeAs = "";
   #sinceMs = 0;
@@ -49,7 +55,7 @@ export class Readiness {
     return ring.isClient || this.#completeAs === ring.incarnation;
   }
 
-  /** Why this node isn't complete; undefined if it is. */
+  /** Why this node isn't ready, or undefined if it is. */
   get obstacle(): string | undefined {
     if (this.isComplete) return undefined;
     const { table } = this.#options.ring;

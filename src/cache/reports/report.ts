@@ -1,76 +1,87 @@
-/** What a node tells about the whole cluster: the table, what each node measures of itself, and what has happened lately. */
+/**
+ * The JSON types of a node's reports on the cluster: the partition map, each node's samples, and recent
+ * events.
+ */
 import type { RingStats } from "../../ring/ring-options.ts";
 
-/** What a node measures of itself once a second. The rates are of the second before. */
+/** A node's own measurements, taken once a second. Rates cover the preceding second. */
 export interface NodeSample {
-  /** When it was taken, on that node's clock: milliseconds since 1970. */
+  /** When the sample was taken, in milliseconds since 1970 on that node's clock. */
   readonly at_ms: number;
-  /** Operations of its clients that ended, whichever node carried them out. Null: not counted. */
+  /**
+   * Completed operations of the node's clients, whichever node executed them. Null if they are not counted.
+   */
   readonly operations_per_second: number | null;
   /** Operations that it executed as the owner, whichever node received them. Absent below feature level 3. */
   readonly executed_per_second?: number | null;
   /** Failed operations of its clients. Absent below feature level 3. */
   readonly errors_per_second?: number | null;
-  /** Of the reads that it carried out as the owner, from 0 to 1; null if there were none. */
+  /** The hit ratio of the reads that the node served, from 0 to 1. Null if there were none. */
   readonly hit_ratio: number | null;
-  /** Of its clients' operations, from request to answer; null if there were none. */
+  /** The latency of its clients' operations, from request to reply. Null if there were none. */
   readonly latency_p50_seconds: number | null;
   readonly latency_p99_seconds: number | null;
-  /** The most by which its event loop was late. */
+  /** The maximum event loop delay. */
   readonly event_loop_delay_seconds: number | null;
   readonly memory_bytes: number;
   readonly memory_max_bytes: number;
-  /** In the partitions that it owns. */
+  /** Entries in the node's owned partitions. */
   readonly entries: number;
-  /** In the copies that it holds for others. */
+  /** Entries in the node's replicas. */
   readonly backup_entries: number;
   readonly evicted_per_second: number;
-  /** Of its process: where several nodes share one, of all together. */
+  /** For the whole process, which several nodes may share. */
   readonly rss_bytes: number;
   readonly uptime_seconds: number;
-  /** Whether it reaches what the nodes agree through, and that stores what it writes. */
+  /** The state of the connection to the coordination store: see {@link StatusReport.coordination}. */
   readonly coordination: string;
-  /** What is wrong for longer than a moment, in a sentence each; absent in samples of older releases. */
+  /** Persistent problems, one sentence each. Absent in samples of older releases. */
   readonly warnings?: readonly string[];
-  /** Those of its application's cache that were read most lately; absent if none were. */
+  /** The library's most read namespaces. Absent if none was read recently. */
   readonly namespaces?: readonly NamespaceSample[];
-  /** Of the keys that it owns those that are asked for most; absent if none stands out. */
+  /** The most requested keys that the node serves. Absent if none stands out. */
   readonly hot_keys?: readonly HotKeySample[];
-  /** Absent if it keeps nothing on a disk. */
+  /** Absent if the node doesn't persist data. */
   readonly disk?: DiskSample;
 }
 
-/** Of about the last half minute. */
+/** Covers roughly the last 30 seconds. */
 export interface HotKeySample {
   /** Its first 128 bytes as text, and then `…` if it is longer. */
   readonly key: string;
   readonly operations_per_second: number;
 }
 
-/** Of about the last half minute. */
+/** Covers roughly the last 30 seconds. */
 export interface NamespaceSample {
-  /** Empty: the cache itself; `*`: those that aren't told apart. */
+  /** Empty for the root cache. `*` combines the namespaces that are not tracked individually. */
   readonly namespace: string;
   readonly reads_per_second: number;
-  /** From 0 to 1; a stale value is no hit. */
+  /** From 0 to 1. A stale value doesn't count as a hit. */
   readonly hit_ratio: number;
   readonly loads_per_second: number;
 }
 
 export interface DiskSample {
-  /** What its journal and its checkpoints take. */
+  /** The size of the journal and the checkpoints. */
   readonly used_bytes: number;
-  /** Of the file system; null: not known yet. */
+  /** Free space on the file system. Null until it is known. */
   readonly free_bytes: number | null;
-  /** How long ago everything that had been written was on the disk itself; 0: all of it is. Null with `--fsync never`: nobody knows. */
+  /**
+   * The time since all writes were last synced, or 0 if they are now. Null with `--fsync never`, where it is
+   * unknown.
+   */
   readonly lag_seconds: number | null;
-  /** Of the oldest checkpoint whose partition has changed since; 0 if there is none. */
+  /** The age of the oldest checkpoint whose partition has changed since, or 0 if there is none. */
   readonly checkpoint_age_seconds: number;
 }
 
-/** The samples of one node's last minutes, oldest first, a second apart; as columns, so that they are small. */
+/**
+ * One node's samples of the last few minutes, oldest first and a second apart. Stored as columns to save
+ * space.
+ */
 export interface SampleHistory {
-  /** When the last one was taken. */
+  /** When the last sample was taken. */
   readonly end_ms: number;
   readonly operations_per_second: readonly (number | null)[];
   readonly hit_ratio: readonly (number | null)[];
@@ -105,26 +116,29 @@ export const eventKinds = [
 export type EventKind = (typeof eventKinds)[number];
 
 export interface ClusterEvent {
-  /** Of the node that tells it, growing; an event that goes on is told again under its id. */
+  /**
+   * An increasing ID, assigned by the reporting node. An event that is updated is sent again with the same
+   * ID.
+   */
   readonly id: number;
   readonly at_ms: number;
   readonly kind: EventKind;
-  /** Whom it is about; of partitions, who has them now. Empty: the whole cluster. */
+  /** The node concerned, or the new owner if partitions moved. Empty for a cluster-wide event. */
   readonly node: string;
-  /** Who had the partitions. */
+  /** The previous owner of the partitions. */
   readonly from?: string;
-  /** How many nodes beside `node`, or beside `from`. */
+  /** The number of further nodes besides `node` and, below, besides `from`. */
   readonly more_nodes?: number;
   readonly more_from?: number;
   readonly partitions?: number;
-  /** Of a death: `gone`, its process is known to be; `silent`, its lease ran out. */
+  /** For `died`: `gone` if the process is known to have ended, or `silent` if its lease expired. */
   readonly reason?: string;
 }
 
-/** What a node is asked for its members; in the order of {@link TableReport.members}. */
+/** One element of {@link TableReport.members}. */
 export type MemberReport = Omit<StatusReport["members"][number], "partitions" | "backups">;
 
-/** Partitions as columns; members are named by their place in `members`, -1 is none. */
+/** The partition map as columns. Members are referenced by their index in `members`, and -1 means none. */
 export interface TableReport {
   readonly epoch: number;
   readonly coordinator: string;
@@ -134,21 +148,21 @@ export interface TableReport {
   readonly owners: readonly number[];
   readonly backups: readonly (readonly number[])[];
   readonly terms: readonly number[];
-  /** By partition, only where another owner is to come. */
+  /** The planned owner, only for partitions that have one. */
   readonly incoming: Readonly<Record<string, number>>;
-  /** By partition, only where the backups that it is to have are others than those that it has. */
+  /** The planned replicas, only for partitions where they differ from the current ones. */
   readonly wanted: Readonly<Record<string, readonly number[]>>;
 }
 
-/** From one table to a newer one: what has changed, in the terms of the newer one's members. */
+/** The difference between two partition maps. Member indexes refer to the newer map. */
 export interface TableChange {
   readonly epoch: number;
-  /** The table that it changes; on another one it means nothing. */
+  /** The epoch of the map that this change applies to. It is invalid for any other. */
   readonly previous: number;
   readonly coordinator: string;
   readonly feature_level?: number;
   readonly members: readonly MemberReport[];
-  /** Partition, owner, backups, term, incoming, wanted. */
+  /** The changed assignments. */
   readonly rows: readonly RowReport[];
 }
 
@@ -169,9 +183,9 @@ export interface ClusterReport {
   /** The node that answers. */
   readonly node: string;
   readonly platform: string;
-  /** That of the answering node, in milliseconds since 1970. */
+  /** The responding node's time, in milliseconds since 1970. */
   readonly now_ms: number;
-  /** How many copies beside the owner's this node is configured with. */
+  /** The number of replicas per partition that this node is configured with. */
   readonly backup_count: number;
   readonly table: TableReport;
   /** See {@link StatusReport.clients}. */
@@ -181,7 +195,7 @@ export interface ClusterReport {
   readonly events: readonly ClusterEvent[];
 }
 
-/** What one who watches begins with. */
+/** The initial state sent to a watcher. */
 export interface ClusterState extends ClusterReport {
   readonly histories: Readonly<Record<string, SampleHistory>>;
   /** As in `GET /warnings`. Absent from releases before 0.4.0. */
@@ -189,7 +203,7 @@ export interface ClusterState extends ClusterReport {
 }
 
 export interface ClusterWatcher {
-  /** The first, once. */
+  /** Called once, before any other method. */
   began(state: ClusterState): void;
   changed(change: TableChange): void;
   /** At most once a second. */
@@ -199,24 +213,24 @@ export interface ClusterWatcher {
   happened(events: readonly ClusterEvent[]): void;
 }
 
-/** The body of `GET /lookup`, but for the key. */
+/** The body of `GET /lookup`, without the key. */
 export interface LookUpReport {
   readonly slot: number;
   readonly partition: number;
   /** Empty while no node owns it. */
   readonly owner: string;
   readonly backups: readonly string[];
-  /** The owner that is to be; empty if it stays. */
+  /** The planned owner, or empty if no move is planned. */
   readonly incoming: string;
   readonly found: boolean;
-  /** Null: it doesn't expire, or isn't there. */
+  /** Null if the key doesn't expire or doesn't exist. */
   readonly ttl_seconds: number | null;
   readonly value_bytes: number | null;
-  /** What it takes on each node that has it, its key and the store's header included. */
+  /** The entry's memory use on each node that holds it, including its key and header. */
   readonly memory_bytes: number | null;
 }
 
-/** The body of `GET /owner`, but for the key. */
+/** The body of `GET /owner`, without the key. */
 export interface OwnerReport {
   readonly partition: number;
   /** Empty while no node owns it. */
@@ -232,34 +246,37 @@ export interface StatsReport {
   readonly entries_with_ttl: number;
   readonly partitions: readonly number[];
   readonly partition_count: number;
-  /** Of each of {@link partitions}, in the same order: how many copies living nodes hold, this one's included. */
+  /**
+   * For each of {@link partitions}, in the same order: the number of copies on live nodes, including this
+   * node's.
+   */
   readonly partition_copies: readonly number[];
-  /** The partitions of which this node holds a copy for another owner. */
+  /** The partitions of which this node holds a replica. */
   readonly backup_partitions: readonly number[];
   readonly backup_partition_count: number;
-  /** The entries in those copies. */
+  /** The entries in those replicas. */
   readonly backup_entries: number;
-  /** The partitions of the whole cluster that have fewer copies than they are to have. */
+  /** All partitions in the cluster that have fewer replicas than planned. */
   readonly under_replicated: readonly number[];
-  /** Memory that the entries of this node take, those of its copies included. */
+  /** The memory used by this node's entries, including replicas. */
   readonly memory_bytes: number;
-  /** What they may take. */
+  /** The limit on `memory_bytes`. */
   readonly memory_max_bytes: number;
-  /** Keys that were asked for and there, and that were not. */
+  /** The number of lookups that found their key. */
   readonly total_hits: number;
   readonly total_misses: number;
   readonly total_expired_by_ttl: number;
-  /** Entries that went for want of memory. */
+  /** Entries evicted to free memory. */
   readonly total_evicted: number;
   readonly total_cleaned_by_release: number;
   readonly total_partitions_lost: number;
   readonly ring: RingStats;
 }
 
-/** A process that only uses the members. */
+/** A process that uses the cluster but holds no partitions. */
 export interface ClientReport {
   readonly id: string;
-  /** Where its HTTP door is, as it says; empty if it has none. */
+  /** The client's advertised HTTP address, or empty if it has none. */
   readonly http: string;
   readonly release: string;
   readonly feature_level: number;
@@ -270,59 +287,65 @@ export interface StatusReport {
   readonly platform: string;
   readonly epoch: number;
   readonly coordinator: string;
-  /** `connected`, `disconnected`, or `refusing`: connected, but it stores nothing of what this node writes. */
+  /**
+   * The state of the coordination store: `connected`, `disconnected`, or `refusing` if it is connected but
+   * rejects this node's writes.
+   */
   readonly coordination: string;
-  /** What is wrong for longer than a moment, in a sentence each. */
+  /** Persistent problems, one sentence each. */
   readonly warnings: readonly string[];
-  /** What all members know and use towards each other; absent from reports of the first releases. */
+  /** The feature level that all members support and use. Absent from reports of the first releases. */
   readonly feature_level?: number;
   /** This node's Redis port; absent if it has none. */
   readonly redis_port?: number;
   /** This node's eviction policy; absent from releases before 0.4.0. */
   readonly eviction?: string;
-  /** How many this node is configured with; the coordinator's counts. */
+  /** The replica count that this node is configured with. The coordinator's value is the one that applies. */
   readonly backups: number;
   readonly members: readonly {
     readonly id: string;
     readonly peer: string;
     readonly http: string;
-    /** Empty if none is named. */
+    /** Empty if no zone is configured. */
     readonly zone: string;
     readonly leaving: boolean;
-    /** Empty while it lives; `gone`: its process is known to be; `silent`: its lease ran out. */
+    /**
+     * Empty while the member is alive, `gone` if its process is known to have ended, or `silent` if its lease
+     * expired.
+     */
     readonly dead: "" | "gone" | "silent";
-    /** Of ringcache. */
+    /** The member's ringcache version. */
     readonly release?: string;
-    /** The highest that it knows. */
+    /** The highest feature level that the member supports. */
     readonly feature_level?: number;
     /** True if it keeps its partitions on a disk; else absent. */
     readonly disk?: true;
-    /** How many it owns. */
+    /** The number of partitions that the member owns. */
     readonly partitions: number;
-    /** Of how many it holds a copy for another owner. */
+    /** The number of replicas that the member holds. */
     readonly backups: number;
   }[];
-  /** Those that live, as far as this node knows; absent from reports of the first releases. */
+  /** The live clients that this node knows of. Absent from reports of the first releases. */
   readonly clients?: readonly ClientReport[];
-  /** From a number of copies on living nodes, the owner's included, to how many partitions have so many. */
+  /** The number of partitions, keyed by how many copies they have on live nodes, including the owner's. */
   readonly copies: Readonly<Record<string, number>>;
   /**
-   * From a number of disks to how many partitions are on so many: on those of their owner and backups, each of which has all that was acknowledged.
-   * Absent if no node has a disk.
+   * The number of partitions, keyed by how many disks they are on. This counts the disks of the owner and the
+   * replicas, each of which has all acknowledged writes. Absent if no node has a disk.
    */
   readonly on_disks?: Readonly<Record<string, number>>;
-  /** Partitions that at most one disk has, though two could. Absent if no node has a disk. */
+  /** Partitions that are on at most one disk, although they could be on two. Absent if no node has a disk. */
   readonly on_one_disk_partitions?: number;
   /** Sorted ids of the stopped nodes whose disks have partitions that no living node has. Absent if there are none. */
   readonly awaited_disks?: readonly string[];
-  /** Partitions with fewer copies than they are to have, given the nodes that there are. */
+  /** Partitions with fewer replicas than planned for the current nodes. */
   readonly under_replicated_partitions: number;
-  /** Partitions of which a node is being given a copy. */
+  /** Partitions with a pending replica sync. */
   readonly copying_partitions: number;
-  /** Partitions that are to get another owner. */
+  /** Partitions with a planned change of owner. */
   readonly moving_partitions: number;
   /** Partitions without a living owner. */
   readonly unowned_partitions: number;
-  /** Partitions of which any of the four above is true. */
+  /** Partitions in any of the four states above. */
   readonly unsettled_partitions: number;
 }

@@ -1,6 +1,6 @@
 /**
- * Measures this node once a second and keeps the last minutes, so that whoever begins to watch sees what came before. While nobody asks anything of the node
- * it measures less often, and fills in what it left out.
+ * Samples this node once a second and keeps the last few minutes, so that a new watcher sees recent history.
+ * An idle node samples less often, and repeats each sample to cover the gap.
  */
 import { residentBytes } from "../../base/machine.ts";
 import { type Runtime, type Timer, untilNext } from "../../base/runtime.ts";
@@ -11,15 +11,15 @@ import { NamespaceRates, type NamespaceUsage } from "./namespace-rates.ts";
 import type { DiskSample, HotKeySample, NodeSample, SampleHistory } from "./report.ts";
 
 export const sampleEveryMs = 1_000;
-/** Whoever watches sees a new node soon. */
+/** Short, so that watchers see a new node quickly. */
 const firstAfterMs = 200;
 /** Three minutes. */
 const samplesMax = 180;
-/** After so many samples without an operation only one in {@link restSamples} is taken. */
+/** After this many samples without an operation, only one in {@link restSamples} is taken. */
 const quietSamplesMin = 10;
 const restSamples = 5;
 
-/** Running totals and present states. */
+/** Counters and gauges. */
 export interface Measures extends Counted {
   readonly namespaces: readonly NamespaceReading[];
   readonly hotKeys: readonly HotKey[];
@@ -32,16 +32,16 @@ export interface Measures extends Counted {
   readonly evicted: number;
   readonly coordination: string;
   readonly warnings: readonly string[];
-  /** Undefined: it keeps nothing on a disk. */
+  /** Undefined if the node doesn't persist data. */
   readonly disk: DiskReading | undefined;
 }
 
 export interface SamplerOptions {
   readonly runtime: Runtime;
-  /** Absent: a second. */
+  /** Default: one second. */
   readonly everyMs?: number | undefined;
   measure(): Measures;
-  /** Called with each sample, in the turn in which it was taken. */
+  /** Called synchronously with each sample. */
   sampled(sample: NodeSample): void;
 }
 
@@ -53,7 +53,7 @@ export class Sampler {
   readonly #namespaces = new NamespaceRates();
   #before: Measures;
   #beforeMs: number;
-  /** Samples in a row in which nothing was done. */
+  /** The number of consecutive samples without activity. */
   #quietSamples = 0;
   #timer: Timer;
 
@@ -70,7 +70,7 @@ export class Sampler {
     this.#timer.cancel();
   }
 
-  /** Of this second; a node that has just started has none yet. */
+  /** A sample from the last second. Undefined right after startup. */
   latest(): NodeSample | undefined {
     if (this.#isResting && this.#ageSamples >= 0.75) this.#sample();
     return this.#samples.at(-1);
@@ -101,7 +101,7 @@ export class Sampler {
     };
   }
 
-  /** Of the time since the one before. */
+  /** Takes a sample that covers the time since the previous one. */
   take(): NodeSample {
     const { runtime, measure } = this.#options;
     const nowMs = runtime.monotonicMs();
@@ -157,7 +157,7 @@ export class Sampler {
   }
 
   #sample(): void {
-    // It tells the average of the time since the one before, so it stands for those that were left out.
+    // The sample averages the time since the previous one, so it also represents the skipped samples.
     const count = this.#isResting ? Math.min(Math.max(Math.round(this.#ageSamples), 1), samplesMax) : 1;
     const sample = this.take();
     for (let i = 0; i < count; i++) this.#samples.push(sample);

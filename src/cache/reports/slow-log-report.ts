@@ -22,7 +22,7 @@ export interface SlowOperationReport {
 
 /** The body of `GET /slowlog`. */
 export interface SlowLogReport {
-  /** Of the responding node; -1 if its slow log is off. */
+  /** The responding node's threshold, or -1 if its slow log is off. */
   readonly threshold_seconds: number;
   /** Newest first. */
   readonly entries: readonly SlowOperationReport[];

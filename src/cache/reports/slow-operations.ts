@@ -5,7 +5,10 @@ import { doors, type Via } from "../../telemetry/metrics/operations.ts";
 import type { SlowOperation } from "../../telemetry/slow-log.ts";
 import { Code, type Request, runCode } from "../keyspace/operation.ts";
 
-/** By code. Where a method of the library has another name than its operation, users know the method's. */
+/**
+ * Display names by operation code. If a library method is named differently from its operation, the method's
+ * name is used.
+ */
 const names: ReadonlyMap<number, string> = new Map<number, string>([
   ...Object.entries(Code).map(([name, code]): [number, string] => [code, name]),
   [Code.find, "get"],
@@ -26,7 +29,7 @@ export function slowOperationOf(request: Request, via: Via): SlowOperation {
   return { interface: doors[via], command, database, key };
 }
 
-/** A stored key as its client knows it. */
+/** Splits a stored key into the client's key and its database number. */
 export function slowKeyOf(stored: Span | undefined): { key: Buffer | undefined; database?: number } {
   if (stored === undefined) return { key: undefined };
   const bytes = Buffer.from(stored.bytes.buffer, stored.bytes.byteOffset + stored.from, stored.length);

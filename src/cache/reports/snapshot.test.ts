@@ -110,7 +110,7 @@ test("copies, handoffs and failovers of a cluster, and what goes between its nod
   expect(asking.peers).toMatchObject([{ peer: "a", up: true, inFlight: 0, failedCalls: 0, lostLinks: 0 }]);
   expect(asking.peers[0]!.bytesOut).toBeGreaterThan(100 * routed * 0.1);
 
-  // To the others it has died.
+  // The other node sees this as a crash.
   nodes.splice(nodes.indexOf(b), 1);
   await b.close();
   await until(() => a.snapshot().moves.failovers === 4, "a takes over");

@@ -1,4 +1,4 @@
-/** Puts together what a node knows of itself: nothing here counts, it only looks. */
+/** Collects a snapshot of a node's state and counters. It only reads them; the counting happens elsewhere. */
 
 import type { Runtime } from "../../base/runtime.ts";
 import { thisRelease } from "../../config/release.ts";
@@ -18,20 +18,20 @@ import type { Router } from "../routing/router.ts";
 import type { CertificateWatch } from "./certificate-watch.ts";
 import type { StatusReport } from "./report.ts";
 
-/** What a node consists of beside its ring, and what counts. */
+/** The node's components, apart from the ring, that reports read from. */
 export interface CountedParts {
   readonly partitions: Partitions;
   readonly router: Router;
   readonly keeper: CacheHost;
   readonly stores: Stores;
   readonly budget: BufferBudget;
-  /** Undefined: it keeps nothing on a disk. */
+  /** Undefined if the node doesn't persist data. */
   readonly persistence: Persistence | undefined;
   /** Undefined if nothing is counted. */
   readonly counters: OperationCounters | undefined;
   readonly namespaces: Namespaces;
   readonly readers: Readers;
-  /** Undefined: it keeps no near copies. */
+  /** Undefined if the node has no near cache. */
   readonly near: NearReader | undefined;
   readonly certificates: CertificateWatch;
   fileWarnings(): readonly string[];

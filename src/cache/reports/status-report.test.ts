@@ -16,7 +16,7 @@ const row = (owner: string, backups: string[], extra: Partial<Row> = {}): Row =>
 });
 
 const about = { release: "9.1.0", protocols: [2, 3], level: 7 } as const;
-/** One row of every kind. */
+/** One assignment of every kind. */
 const table: Table = {
   epoch: 9,
   writer: "",
@@ -26,14 +26,14 @@ const table: Table = {
     member("c", { dead: "silent" }),
   ],
   rows: [
-    row("a", ["b"]), // 0: as it should be
-    row("a", ["c"], { wanted: ["b"] }), // 1: its backup is dead, another is to be filled
-    row("b", ["a"], { incoming: "a", wanted: ["b"] }), // 2: about to be handed to its backup
-    row("c", ["c2"], { wanted: [] }), // 3: nobody living has it
-    row("a", [], { wanted: [] }), // 4: there is nobody for a backup
-    row("b", ["a"], { wanted: ["d"] }), // 5: copies enough, one is to lie elsewhere
+    row("a", ["b"]), // 0: healthy
+    row("a", ["c"], { wanted: ["b"] }), // 1: its replica is dead, and another must be synced
+    row("b", ["a"], { incoming: "a", wanted: ["b"] }), // 2: about to be handed to its replica
+    row("c", ["c2"], { wanted: [] }), // 3: no live holder
+    row("a", [], { wanted: [] }), // 4: no node is available for a replica
+    row("b", ["a"], { wanted: ["d"] }), // 5: enough replicas, but one will move
     blank, // 6: never owned
-    row("b", [], { incoming: "a", wanted: [] }), // 7: a move that is being copied
+    row("b", [], { incoming: "a", wanted: [] }), // 7: its next owner is being synced
   ],
 };
 const ring: RingStats = {

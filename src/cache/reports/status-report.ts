@@ -1,4 +1,4 @@
-/** What a node tells about itself and about the cluster as it knows it: pure sums over the table and a few counters. */
+/** Builds a node's stats and status reports, as pure functions of the partition map and a few counters. */
 import type { NodeConfig } from "../../config/config.ts";
 import { hasDisk } from "../../ring/partition-map/disks.ts";
 import {
@@ -12,15 +12,14 @@ import type { RingStats } from "../../ring/ring-options.ts";
 import type { StatsReport, StatusReport } from "./report.ts";
 import { clientReport, memberReport, type Telling } from "./table-report.ts";
 
-/** What lies on this node, and what has happened to it since it started. */
+/** This node's current data size, and its counters since startup. */
 export interface Totals {
-  /** In the partitions that it owns. */
+  /** Entries in owned partitions. */
   readonly entries: number;
-  /** Those of {@link entries} that expire. */
   readonly entriesWithTtl: number;
-  /** In the copies that it holds for other owners. */
+  /** Entries in replicas. */
   readonly backupEntries: number;
-  /** Memory that its entries take, copies included, and what they may take; in bytes. */
+  /** The memory used by entries, including replicas. */
   readonly memoryBytes: number;
   readonly memoryMaxBytes: number;
   readonly hits: number;
@@ -71,7 +70,7 @@ export interface StatusSources {
   readonly table: Table;
   /** Empty if none is known. */
   readonly coordinator: string;
-  /** Of the connection to what the nodes agree through. */
+  /** The state of the connection to the coordination store. */
   readonly coordination: string;
   readonly warnings: readonly string[];
   readonly clients?: readonly Member[];
@@ -130,8 +129,8 @@ function copiesOfAll(table: Table): number[] {
 }
 
 /**
- * Partitions with fewer copies than they are to have. One whose copies are enough and only lie elsewhere than they are
- * to, after a node has joined, isn't among them: nothing is at risk.
+ * Partitions with fewer replicas than planned. This excludes partitions that have enough replicas on other
+ * nodes than planned, as after a join, because their data is not at risk.
  */
 function underReplicated(table: Table, copies: readonly number[]): number[] {
   return table.rows.flatMap(({ wanted }, partition) =>
@@ -139,13 +138,13 @@ function underReplicated(table: Table, copies: readonly number[]): number[] {
   );
 }
 
-/** A living owner has yet to fill a member that is to hold a copy. */
+/** Whether a live owner still has to sync a planned replica or owner. */
 function isCopying({ owner, backups, wanted, incoming }: Row, living: ReadonlySet<string>): boolean {
   const lacks = (id: string): boolean => id !== owner && !backups.includes(id);
   return living.has(owner) && (wanted.some(lacks) || (incoming !== "" && lacks(incoming)));
 }
 
-/** Nothing if no node has a disk. */
+/** Empty if no node has a disk. */
 function diskCounts({ members, rows }: Table): Pick<StatusReport, "on_disks" | "on_one_disk_partitions"> {
   const withDisk = new Set(members.filter(hasDisk).map(({ id }) => id));
   if (withDisk.size === 0) return {};

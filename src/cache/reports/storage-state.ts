@@ -8,7 +8,7 @@ import type { CountedParts } from "./snapshot.ts";
 export interface StorageState {
   readonly eviction: EvictionPolicy;
   readonly peakBytes: number;
-  /** By number, in the partitions that the node owns. */
+  /** Indexed by database number. Covers only the partitions that the node owns. */
   readonly databases: readonly DatabaseSize[];
   /** Undefined without a data folder. */
   readonly disk: (DiskReading & { readonly fsync: Fsync }) | undefined;

@@ -60,9 +60,9 @@ describe("events of a table", () => {
       { kind: "leaving", node: "b" },
       { kind: "died", node: "c", reason: "silent" },
     ]);
-    // The dead one has been told of; the other one said that it would go.
+    // The death of c was already reported, and b had announced that it was leaving.
     expect(tableEvents(table(3, [a], rows), leaving)).toEqual([{ kind: "left", node: "b" }]);
-    // Gone without a word; and come back at once.
+    // c disappears without notice and rejoins immediately.
     expect(tableEvents(table(2, [a, b, member("c", { incarnation: "c2" })], rows), before)).toEqual([
       { kind: "died", node: "c", reason: "gone" },
       { kind: "joined", node: "c" },
@@ -120,7 +120,7 @@ test("a change on a reported table makes the newer table's report, also when mem
   );
 });
 
-/** The report with ids for places, as whoever watches keeps it. */
+/** The report with member IDs instead of indexes, as a watcher stores it. */
 function named(report: TableReport, from?: TableReport, change?: ReturnType<typeof tableChange>): unknown[] {
   const start = from ?? report;
   const idIn =

@@ -1,4 +1,4 @@
-/** What a newer table means to somebody who looks after the cluster. Pure. */
+/** Pure functions that derive events for operators from the difference between two partition maps. */
 import {
   changedPartitions,
   type Member,
@@ -16,8 +16,8 @@ export function tableEvents(table: Table, previous: Table): Happening[] {
 }
 
 /**
- * How many partitions have fewer copies on living nodes than they are to have. `before`: how many in the table `previous`. Every node asks of every
- * table, so only what has changed is looked at if that is enough.
+ * Counts the under-replicated partitions. `before` is the count for the map `previous`. Every node calls this
+ * for every map, so it examines only the changed partitions when possible.
  */
 export function countFew(table: Table, previous: Table, before: number): number {
   const living = new Set<string>();
@@ -34,7 +34,10 @@ export function countFew(table: Table, previous: Table, before: number): number 
   return before + count(rowsIn(table)) - count(rowsIn(previous));
 }
 
-/** `few`: how many partitions lack a copy that they are to have, `fewBefore`: in the table before. */
+/**
+ * Derives `degraded` and `restored` events from the number of under-replicated partitions in the new and the
+ * previous map.
+ */
 export function strengthEvents(few: number, fewBefore: number): Happening[] {
   if (few > 0 && fewBefore === 0) return [{ kind: "degraded", node: "", partitions: few }];
   return few === 0 && fewBefore > 0 ? [{ kind: "restored", node: "" }] : [];
@@ -55,7 +58,7 @@ function memberEvents(table: Table, previous: Table): Happening[] {
   return events;
 }
 
-/** Nothing if it was dead before: that has been told. */
+/** Returns no event if the member was already dead, because that has been reported. */
 function departure({ id, dead, leaving }: Member): Happening[] {
   if (dead !== "") return [];
   return [leaving ? { kind: "left", node: id } : { kind: "died", node: id, reason: "gone" }];
@@ -64,7 +67,7 @@ function departure({ id, dead, leaving }: Member): Happening[] {
 function partitionEvents(table: Table, previous: Table): Happening[] {
   const moves = new Map<string, Happening & { partitions: number }>();
   const before = new Map(previous.members.map(({ id, incarnation }) => [id, incarnation]));
-  // Who is new to the table can only have it from its disk.
+  // A member that is new in the map can have a partition's data only from its disk.
   const newcomers = new Set(
     table.members.flatMap(({ id, incarnation }) => (before.get(id) === incarnation ? [] : id)),
   );
@@ -72,7 +75,7 @@ function partitionEvents(table: Table, previous: Table): Happening[] {
     const row = table.rows[partition]!;
     const was = previous.rows[partition];
     if (was === undefined || row.since === was.since || row.owner === "") continue;
-    // With no copy left it begins anew; the first owner begins with nothing too.
+    // An empty start is a loss only if there was an earlier owner, since the first owner also starts empty.
     const isRecovered = row.came === "promotion" && newcomers.has(row.owner);
     const kind = isRecovered
       ? "recovered"

@@ -1,4 +1,6 @@
-/** The table for those who watch: as columns, and as what has changed since the one before. Pure. */
+/**
+ * Pure functions that encode the partition map for watchers, either in full as columns or as a difference.
+ */
 
 import type { About } from "../../config/release.ts";
 import { formatAddress } from "../../net/addresses.ts";
@@ -12,7 +14,7 @@ import {
 } from "../../ring/partition-map/partition-map.ts";
 import type { ClientReport, MemberReport, RowReport, TableChange, TableReport } from "./report.ts";
 
-/** What a member says of itself: `Ring.inside` knows more of that than the table. */
+/** Returns a member's self-description. `Ring.inside` has more of it than the map does. */
 export type Telling = (member: Member) => About;
 
 export function tableReport(table: Table, coordinator: string, about: Telling = aboutOf): TableReport {
@@ -36,7 +38,10 @@ export function tableReport(table: Table, coordinator: string, about: Telling = 
   };
 }
 
-/** Rows whose nodes are the same are left out, also if these have another place by now: whoever applies it keeps ids, not places. */
+/**
+ * Omits unchanged assignments even if their members' indexes have changed, because the receiver stores IDs
+ * instead of indexes.
+ */
 export function tableChange(
   table: Table,
   previous: Table,
