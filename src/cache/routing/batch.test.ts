@@ -1,4 +1,4 @@
-/** Requests that are prepared together keep every promise that requests alone keep. */
+/** Tests that batched requests have the same guarantees as single ones. */
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { plain } from "../../../tests/support/ask.ts";
 import { a, b } from "../../../tests/support/owner.ts";

@@ -1,7 +1,7 @@
 /**
- * Many requests of one turn, prepared together: the slot and hash of each key are worked out once, and the memory of all entries is asked
- * for at once instead of one after the other. Then each is an ordinary operation, carried out as any other. What a later one finds may have been
- * moved by an earlier one, so nothing else is prepared.
+ * Prepares many requests of one tick together. It computes each key's slot and hash once, and prefetches all
+ * entries so that their CPU cache misses overlap. Each request then executes as an ordinary operation.
+ * Nothing else is precomputed, because an earlier operation may move the entries of a later one.
  */
 
 import { mutants } from "../../base/mutants.ts";
@@ -18,10 +18,13 @@ import { ClientAnswer } from "./client-answer.ts";
 import type { Caller } from "./key-order.ts";
 import type { Router } from "./router.ts";
 
-/** In place of where a value ends: there is none. */
+/** An end offset that means that there is no value. */
 const none = -1;
 
-/** The operation that is being carried out. It is used again for the next one: whoever needs it longer takes a {@link copy}. */
+/**
+ * The operation being executed. The object is reused for the next one, so a caller that keeps it must take a
+ * {@link copy}.
+ */
 class Current implements Operation {
   code: Code = Code.get;
   readonly keys: readonly [Key] = [new Key()];
@@ -35,7 +38,7 @@ class Current implements Operation {
     return this.keys[0];
   }
 
-  /** It names nothing any more, and so keeps nothing in memory. */
+  /** Drops the references to the request's buffers, so that they can be garbage collected. */
   forget(): void {
     this.key.of(noBytes);
     for (const value of this.two) value.of(noBytes);
@@ -46,7 +49,7 @@ class Current implements Operation {
     const spans =
       values.length === 0 ? noValues : values.map(({ bytes, from, to }) => new Span().of(bytes, from, to));
     const keys = [new Key().of(key.bytes, key.from, key.to)];
-    // Between nodes an operation has what its form says, and no more.
+    // An operation sent to another node must have exactly the arguments that its form defines.
     return { code, keys, values: spans, numbers: takesNumber[code] ? [numbers[0]] : noNumbers, flags };
   }
 }
@@ -56,11 +59,12 @@ const noNumbers: readonly number[] = [];
 const takesNumber = table.map((row) => /[ni]/.test(row?.form ?? ""));
 
 export class Batch {
-  /** How many operations are named. */
+  /** The number of operations added. */
   count = 0;
   readonly #router: Router;
   readonly #via: Via;
-  // By number, packed: an object for each would take ten times the memory, and the processor as much longer to fetch it.
+  // Packed columns, indexed by operation. One object per operation would take ten times the memory, and as
+  // much longer to fetch.
   readonly #codes = new Uint8Array(batchOperationsMax);
   readonly #bytes: Uint8Array[] = new Array<Uint8Array>(batchOperationsMax).fill(noBytes);
   readonly #from = new Int32Array(batchOperationsMax);
@@ -71,26 +75,29 @@ export class Batch {
   readonly #secondTo = new Int32Array(batchOperationsMax);
   readonly #numbers = new Float64Array(batchOperationsMax);
   readonly #hash = new Int32Array(batchOperationsMax);
-  /** Those that were named whole; the others are in the packed columns. */
+  /** Operations that were added as objects. The others exist only in the packed columns. */
   readonly #whole: (Operation | undefined)[] = new Array<undefined>(batchOperationsMax).fill(undefined);
   readonly #current = new Current();
   readonly #slot = new Int32Array(batchOperationsMax);
   readonly #owned: (OwnedPartition | undefined)[] = new Array<undefined>(batchOperationsMax).fill(undefined);
   readonly #warmUp = new WarmUp(batchOperationsMax);
-  /** Which operation {@link #current} is, or -1. */
+  /** The index of the operation in {@link #current}, or -1. */
   #currentIndex = -1;
-  /** One answer does for all operations that end at once. */
+  /** Reused for all operations that complete synchronously. */
   #spare: ClientAnswer | undefined;
   #nowMs = 0;
   #leased = false;
 
-  /** `via`: as whose operations are counted. */
+  /** `via` is the API that the operations are counted under. */
   constructor(router: Router, via: Via) {
     this.#router = router;
     this.#via = via;
   }
 
-  /** Names the next operation, on the key `bytes[from..to)`; there are at most {@link batchOperationsMax}. Its number is {@link count} before. */
+  /**
+   * Adds an operation on the key `bytes[from..to)`. Its index is the value of {@link count} before the call.
+   * A batch holds at most {@link batchOperationsMax} operations.
+   */
   add(code: Code, bytes: Uint8Array, from: number, to: number, number = 0): void {
     const i = this.count++;
     this.#codes[i] = code;
@@ -102,32 +109,33 @@ export class Batch {
     this.#numbers[i] = number;
   }
 
-  /** The same of any operation on one key. */
+  /** Like {@link add}, for any single-key operation. */
   addWhole(operation: Operation): void {
     const { bytes, from, to } = operation.keys[0]!;
     this.#whole[this.count] = operation;
     this.add(operation.code, bytes, from, to);
   }
 
-  /** The operation that was named last is given a value, which lies in the same bytes as its key. */
+  /** Sets the value of the last added operation, as a range of the same buffer as its key. */
   giveValue(from: number, to: number): void {
     const i = this.count - 1;
     this.#valueFrom[i] = from;
     this.#valueTo[i] = to;
   }
 
-  /** The same, a second one. */
+  /** Sets the second value of the last added operation. */
   giveSecond(from: number, to: number): void {
     const i = this.count - 1;
     this.#secondFrom[i] = from;
     this.#secondTo[i] = to;
   }
 
-  /** All are named: what follows up to {@link end} is in this turn. */
+  /** Call after adding all operations. Everything from here to {@link end} must run in the same tick. */
   prepare(): void {
     const { ring, runtime, partitions } = this.#router;
     this.#nowMs = runtime.wallMs();
-    // Looked at once for all: what follows takes a fraction of a millisecond, and is looked at again at its end.
+    // Check the lease once for all operations. The batch takes a fraction of a millisecond, and `end` checks
+    // it again.
     this.#leased = ring.leaseLeftMs > 0 || mutants.batchWithoutLease;
     const { count } = this;
     for (let i = 0; i < count; i++) {
@@ -152,7 +160,10 @@ export class Batch {
     this.#warmUp.run();
   }
 
-  /** Forgets the operations. False: nobody may see what was carried out, as this node was held up meanwhile and may serve no more, or the disk hasn't taken it. */
+  /**
+   * Clears the batch. If it returns false, the results must not be sent: either the node was paused and its
+   * lease expired, or the disk didn't accept the writes.
+   */
   end(): boolean {
     const isSaved = this.#router.save();
     for (let i = 0; i < this.count; i++) {
@@ -161,7 +172,7 @@ export class Batch {
       this.#whole[i] = undefined;
     }
     this.count = 0;
-    // It would keep its last listener in memory.
+    // The spare answer would keep its last listener alive.
     this.#spare = undefined;
     this.#current.forget();
     this.#currentIndex = -1;
@@ -178,7 +189,7 @@ export class Batch {
     return this.#slot[i]!;
   }
 
-  /** The operation with that number, until the next one is asked for. */
+  /** The operation at index `i`. Valid until the next call. */
   operation(i: number): Operation {
     const whole = this.#whole[i];
     if (whole !== undefined) {
@@ -210,22 +221,22 @@ export class Batch {
     return this.#owned[i] !== undefined;
   }
 
-  /** Whether the keys from `first` up to, but without, `end` are of one slot: what is done to them is done as one. */
+  /** Whether the keys in `[first, end)` share one slot, in which case a command on them must be atomic. */
   isOneSlot(first: number, end: number): boolean {
     for (let i = first + 1; i < end; i++) if (this.#slot[i] !== this.#slot[first]) return false;
     return true;
   }
 
   /**
-   * Whether these keys may be written one by one. Those of one slot may not if there are backups: one that takes over could have some of the
-   * writes and lack the others.
+   * Whether these keys may be written one by one. That is not allowed for keys of one slot if there are
+   * replicas, because a promoted replica could have only some of the writes.
    */
   mayWriteEach(first: number, end: number): boolean {
     const hasBackups = (this.#owned[first]?.streams.length ?? 0) > 0;
     return end - first === 1 || !hasBackups || !this.isOneSlot(first, end);
   }
 
-  /** Of the key's value, if it is here. */
+  /** The size of the key's value, or 0 if the key is missing or not served here. */
   valueBytes(i: number): number {
     const key = this.operation(i).keys[0]!;
     const access = this.#owned[i]?.data.store.access;
@@ -233,7 +244,7 @@ export class Batch {
     return ref === 0 ? 0 : access!.valueBytes(ref);
   }
 
-  /** Whether the key can be read here without waiting for backups. */
+  /** Whether the key can be read here without waiting for replicas. */
   mayRead(i: number): boolean {
     return this.#owned[i]?.isClean(this.operation(i).keys[0]!) === true;
   }
@@ -245,8 +256,9 @@ export class Batch {
   }
 
   /**
-   * Carries the operation out, whose key {@link isHere}. Undefined: the listener was told, in this turn. Else it will be, and what is
-   * returned may still be given another listener. `isAdmitted`: {@link mayAdd} has said so.
+   * Executes an operation for which {@link isHere} is true. Returns undefined if the listener was called
+   * synchronously. Otherwise returns the pending answer, which can be redirected to another listener.
+   * `isAdmitted` means that {@link mayAdd} returned true.
    */
   submit(i: number, listener: Listener, number: number, isAdmitted = false): ClientAnswer | undefined {
     const owned = this.#owned[i]!;
@@ -260,7 +272,7 @@ export class Batch {
     return undefined;
   }
 
-  /** Hands the operation to the router. The listener is told in this tick or a later one. */
+  /** Passes the operation to the router. The listener is called in this tick or a later one. */
   route(i: number, listener: Listener, number: number, caller: Caller, isOptional = false): void {
     const operation = this.#whole[i] ?? (this.operation(i) as Current).copy();
     const partition = partitionOf(this.#slot[i]!, this.#router.ring.config.partitions);

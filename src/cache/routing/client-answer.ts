@@ -1,4 +1,7 @@
-/** The answer to an operation of this node's clients. It counts, times and traces the operation, then tells its listener. */
+/**
+ * The answer to an operation of this node's clients. It counts, times and traces the operation, then calls
+ * its listener.
+ */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import { Kind, type OperationCounters, Path, Via } from "../../telemetry/metrics/operations.ts";
@@ -10,11 +13,11 @@ import type { ClientSpan, OperationTraces } from "./traces.ts";
 
 const notSaved = "the write was applied but not synced to disk: a power failure could lose it";
 
-/** What all answers of a node share. */
+/** State shared by all answers of a node. */
 export interface AnswerContext {
   readonly nodeId: string;
   readonly runtime: Runtime;
-  /** Undefined: nothing is counted, or traced. */
+  /** Undefined if counting is off. Likewise, `traces` is undefined if tracing is off. */
   readonly counters: OperationCounters | undefined;
   readonly traces: OperationTraces | undefined;
   save(): boolean;
@@ -29,13 +32,13 @@ export class ClientAnswer implements Answer {
   /** It is executed in a batch, which flushes the journal once for all its operations. */
   isInBatch = false;
   readonly #context: AnswerContext;
-  /** Undefined: the node's own request, which counts as no client's. */
+  /** Undefined for the node's internal requests, which are not counted as client operations. */
   readonly #via: Via | undefined;
   #kind: Kind = Kind.run;
   #listener!: Listener;
   #number = 0;
   #path: Path = Path.local;
-  /** When it began, on the monotonic clock; negative: it isn't timed. */
+  /** The start time on the monotonic clock. Negative if the operation isn't timed. */
   #fromMs = -1;
 
   constructor(context: AnswerContext, via: Via | undefined, deadlineMs: number, isOptional = false) {
@@ -49,7 +52,7 @@ export class ClientAnswer implements Answer {
     return this.#via === Via.redis;
   }
 
-  /** Once its listener has been told, it may begin again for another request. */
+  /** Starts an operation. The object can be reused once its listener has been called. */
   begin(request: Request, partition: number, listener: Listener, number: number): this {
     const { counters, runtime, traces } = this.#context;
     const via = this.#via;
@@ -62,7 +65,7 @@ export class ClientAnswer implements Answer {
     return this;
   }
 
-  /** Another listener is to be told. */
+  /** Replaces the listener. */
   redirect(listener: Listener, number: number): void {
     this.#listener = listener;
     this.#number = number;
@@ -80,7 +83,7 @@ export class ClientAnswer implements Answer {
     return this.takes(Path.replicated);
   }
 
-  /** `node`: the one that executed it, if that is another. */
+  /** `node` is set if another node executed the operation. */
   done(result: Result, node?: string): void {
     if (node === undefined && !this.isInBatch && !this.#context.save()) {
       this.failed(new RingcacheError("DISK_FULL", notSaved, { outcome: "unknown" }));

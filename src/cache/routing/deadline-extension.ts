@@ -1,7 +1,10 @@
 /** While a long script runs on any node, Redis clients keep waiting for its keys instead of timing out, as in Redis. */
 import type { Runtime } from "../../base/runtime.ts";
 
-/** In request deadlines. Otherwise one long script after another would keep a request waiting forever. */
+/**
+ * The maximum extension, as a multiple of the request deadline. Otherwise consecutive long scripts could keep
+ * a request waiting forever.
+ */
 const extensionMax = 12;
 
 export class DeadlineExtension {

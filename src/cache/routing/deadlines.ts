@@ -7,7 +7,7 @@ const sweepMs = 10;
 export interface Pending {
   /** On the monotonic clock. It may move later, but never earlier. */
   readonly dueAtMs: number;
-  /** Belongs to {@link Deadlines}. */
+  /** The index in the pending list, managed by {@link Deadlines}. */
   place: number;
   /** Called when it is due. It must remove itself, or move {@link dueAtMs}. */
   overdue(): void;

@@ -1,12 +1,12 @@
-/** One operation for all partitions: a write of its own in each. */
+/** Runs one operation on every partition, as a separate write in each. */
 import { RingcacheError } from "../../base/errors.ts";
 import { type Operation, type Run, runOf } from "../keyspace/operation.ts";
 
 const partitionsShownMax = 10;
 
 /**
- * Has `run` carry the operation out in each partition. Rejects with the first error if one couldn't be reached: there it may not have been done. So it has to be one
- * that may be repeated.
+ * Executes the operation on each partition through `run`. If any partition fails, rejects with the first
+ * error's code, and the operation may not have taken effect there. It must therefore be safe to repeat.
  */
 export async function everywhere(
   partitions: number,

@@ -7,7 +7,7 @@ export class InFlight {
     if (--this.count === 0) this.#onIdle?.();
   }
 
-  /** For one caller, while some are unanswered. */
+  /** Resolves when the count reaches zero. Supports one caller, and requires a count above zero. */
   idle(): Promise<void> {
     return new Promise((resolve) => {
       this.#onIdle = resolve;

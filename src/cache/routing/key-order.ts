@@ -21,11 +21,11 @@ const queuesPerPartitionMin = 64;
 
 export interface Ordered {
   readonly isWrite: boolean;
-  /** Of {@link hashOf}; undefined: it has no key. */
+  /** The key's {@link hashOf}, or undefined if the operation has no key. */
   readonly hash: number | undefined;
   /** It waits for earlier operations. */
   readonly isBehind: boolean;
-  /** These belong to {@link PartitionOrder}. */
+  /** This and the next three fields are managed by {@link PartitionOrder}. */
   isBeforeWrite: boolean;
   queue: number;
   previous: this | undefined;
@@ -81,12 +81,12 @@ export class PartitionOrder<T extends Ordered = Ordered> {
     );
   }
 
-  /** Whether it may be sent regardless of those before it. */
+  /** Whether the operation may be sent without waiting for earlier ones. */
   isIndependent(operation: T): boolean {
     return this.isFirst(operation) || this.#writes[operation.queue] === 0;
   }
 
-  /** It has ended, or has been executed on this node. */
+  /** Called when the operation has ended, or has been executed on this node. */
   remove(operation: T): void {
     const { previous, next, queue } = operation;
     if (previous !== undefined) previous.next = next;

@@ -44,13 +44,18 @@ function spyOnCalls({ nodes }: MemoryCluster = cluster) {
   return { spy, original, sent: () => spy.mock.calls.map(([, kind]) => kind).filter(isRequest) };
 }
 
-/** An owner hands back the rest of a frame that takes long, which depends on the machine. */
+/**
+ * Freezes the clock. Otherwise, on a slow machine, an owner would refuse the rest of a frame that takes too
+ * long.
+ */
 function stopClock() {
   const spy = vi.spyOn(systemRuntime, "monotonicMs").mockReturnValue(systemRuntime.monotonicMs());
   onTestFinished(() => spy.mockRestore());
 }
 
-/** An operation with the arguments that its form asks for. Some of them fail, which is an answer too. */
+/**
+ * An operation with the arguments that its form requires. Some of these fail, which also counts as a reply.
+ */
 function sampleOf(code: Code, key: Buffer): Operation {
   const letters = [...table[code]!.form];
   const numbers = letters.filter((letter) => letter === "n" || letter === "i").map(() => 0);

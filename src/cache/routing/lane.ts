@@ -40,7 +40,7 @@ const scratch = Buffer.allocUnsafeSlow(frameBytesMax);
 /** What a lane needs of an operation. */
 export interface Sendable extends FrameRecord {
   readonly isWrite: boolean;
-  /** At most, in a frame; infinite if it has to go alone. */
+  /** An upper bound on its size in a frame. Infinite if it must be sent alone. */
   readonly recordBytes: number;
   /** The lane where it waits to be sent, if any. */
   readonly lane: Lane | undefined;
@@ -55,7 +55,7 @@ export interface Sendable extends FrameRecord {
   readonly isIndependent: boolean;
   /** It can't be sent before earlier operations have ended. */
   fallBehind(): void;
-  /** Completes its record. One of the three calls below follows. */
+  /** Prepares the record for sending. One of the three methods below is called afterwards. */
   sending(nowMs: number): void;
   found(result: Result): void;
   refused(code: number, epoch: number): void;
@@ -142,7 +142,8 @@ export class Lane {
     records.push(operation);
     this.#sizeBytes += operation.recordBytes;
     if (!operation.isWrite) return;
-    // Executed again after this write, they would have another result or effect.
+    // Earlier requests on this key must keep their results: if retried after this write, they would have a
+    // different result or effect.
     for (let i = after; i !== undefined && !records[i]!.keepsResult; i = records[i]!.after)
       records[i]!.keepsResult = true;
   }
@@ -217,7 +218,7 @@ export class Lane {
 /** Hands the results of a frame to its operations, as they arrive. */
 class SentFrame implements CallHandler, FrameResults {
   readonly #lane: Lane;
-  /** Undefined: answered. */
+  /** An element becomes undefined once its request is answered. */
   readonly #records: (Sendable | undefined)[];
   #isAnswered = false;
 

@@ -21,7 +21,10 @@ import { resultsBytesMax } from "./responders.ts";
 import type { Router } from "./router.ts";
 import { type Responder, serveRequests } from "./served-request.ts";
 
-/** Finished writes wait so long for the rest of their message. The sender retries the others, and they are deduplicated. */
+/**
+ * How long finished writes wait for the rest of their message. The sender retries the unfinished ones, which
+ * are deduplicated.
+ */
 const stragglerMs = 100;
 
 interface ReplyFormat {

@@ -1,4 +1,4 @@
-/** Reads that are answered in the turn in which they are asked for show no more than others would. */
+/** Tests that synchronous local reads reveal nothing that routed reads wouldn't. */
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { a } from "../../../tests/support/owner.ts";
 import { ServedPartition } from "../../../tests/support/served-partition.ts";

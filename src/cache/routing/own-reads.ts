@@ -1,6 +1,6 @@
 /**
- * Reads of keys that this node serves or has a leased replica of, answered in the turn in which they are asked for. They are ordinary operations, one at a time, so that
- * the same few objects do for all of them.
+ * Synchronous library reads of keys that this node owns or holds a leased replica of. They run as ordinary
+ * operations, one at a time, so the same few objects are reused for all of them.
  */
 
 import { mutants } from "../../base/mutants.ts";
@@ -13,10 +13,10 @@ import type { Listener } from "../protocol/answers.ts";
 import { ClientAnswer } from "./client-answer.ts";
 import type { Router } from "./router.ts";
 
-/** In place of a value: the key isn't here, or its read has to wait. */
+/** Returned instead of a value if the key isn't local or the read would have to wait. */
 export const elsewhere: unique symbol = Symbol("elsewhere");
 
-/** Longer keys go the way of all others. */
+/** Longer keys are read through the router. */
 const keyCharsMax = 1_024;
 
 export class OwnReads implements Listener {
@@ -25,7 +25,7 @@ export class OwnReads implements Listener {
   readonly #bytes = Buffer.allocUnsafeSlow(3 * keyCharsMax);
   readonly #key = new Key();
   readonly #get: Operation = { code: Code.get, keys: [this.#key], values: [], numbers: [], flags: 0 };
-  /** Undefined: nothing is being read. */
+  /** Undefined unless a read is in progress. */
   #decode: ((value: Span) => unknown) | undefined;
   #value: unknown;
   #thrown: { readonly what: unknown } | undefined;
@@ -35,9 +35,12 @@ export class OwnReads implements Listener {
     this.#answer = new ClientAnswer(router, Via.library, router.ring.config.requestDeadlineMs);
   }
 
-  /** What `decode` makes of the key's value, undefined if there is none, or {@link elsewhere}. Throws what `decode` throws. */
+  /**
+   * Returns the decoded value, undefined if the key is missing, or {@link elsewhere}. Rethrows errors from
+   * `decode`.
+   */
   read<V>(name: string, decode: (value: Span) => V): V | undefined | typeof elsewhere {
-    // A decoder that reads another key meanwhile goes the way of all others, too.
+    // A nested read from inside a decoder also goes through the router.
     if (this.#decode !== undefined || name.length > keyCharsMax) return elsewhere;
     const key = this.#key.of(this.#bytes, 0, writeText(name, this.#bytes, 0));
     const router = this.#router;
@@ -60,7 +63,7 @@ export class OwnReads implements Listener {
   }
 
   done(_number: number, result: Result): void {
-    // Whoever asks again is told why.
+    // The caller retries through the router, which reports the failure.
     if (result !== null && !(result instanceof Span)) return;
     try {
       this.#value = result === null ? undefined : this.#decode!(result);
@@ -69,7 +72,7 @@ export class OwnReads implements Listener {
     }
   }
 
-  /** Whoever asks again is told why. */
+  /** The caller retries through the router, which reports the error. */
   failed(): void {}
 
   #throw(what: unknown): never {

@@ -1,4 +1,4 @@
-/** Answers frames, and requests that came alone. */
+/** Sends the replies to frames and to single requests from other nodes. */
 import { microtask } from "../../base/runtime.ts";
 import type { DirectRequest, IncomingRequest } from "../../peers/messages.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
@@ -19,7 +19,7 @@ import { type Responder, serveRequests } from "./served-request.ts";
 /** Results are gathered in buffers that the link copies without allocating. A larger result is a reply of its own. */
 const replyBytes = 31 * 1024;
 const spareMax = 8;
-/** Of the results of one frame; the last one may exceed it. */
+/** The limit on the total size of one frame's results. The last result may exceed it. */
 export const resultsBytesMax: number = 1024 * 1024;
 
 export function serveOperations(router: RoutingContext): void {
@@ -106,7 +106,10 @@ class FrameResponder implements Responder {
     if (!isLarge && this.#spare.length < spareMax) this.#spare.push(bytes);
   }
 
-  /** The disk hasn't taken what the results rest on. */
+  /**
+   * Replaces all results with retryable refusals, because the disk hasn't accepted the writes that they
+   * depend on.
+   */
   #allUnsettled(): Buffer {
     const bytes = Buffer.allocUnsafe(refusalBytes * this.#indexes.length);
     for (const [i, index] of this.#indexes.entries())

@@ -1,4 +1,7 @@
-/** A request of this node's own clients that can't be executed here at once, from then until it ends. */
+/**
+ * The state machine of a client request that this node can't execute immediately. It owns the request's
+ * ordering, retries and deadline.
+ */
 
 import { RingcacheError } from "../../base/errors.ts";
 import { mutants } from "../../base/mutants.ts";
@@ -19,7 +22,7 @@ import { callGraceMs, type Lane, type Sendable } from "./lane.ts";
 import type { RoutingContext } from "./routing-context.ts";
 import type { Waiter } from "./waiting-room.ts";
 
-/** Until the next attempt after one that failed without a newer table to explain it. */
+/** The delay before retrying an attempt whose failure no newer map explains. */
 const retryMs = 20;
 const refusals: Readonly<Partial<Record<number, RefusalCode>>> = {
   [AnswerCode.full]: "MEMORY_FULL",
@@ -46,7 +49,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
   deadlineAtMs: number;
   readonly trace: Buffer | undefined;
   recordBytes: number;
-  // Of the present attempt: see `SentRequest`.
+  // Fields of the current attempt: see `SentRequest`.
   leftMs = 0;
   sequence = 0;
   origin: string | undefined;
@@ -62,20 +65,26 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
   readonly #firstDeadlineAtMs: number;
   readonly #router: RoutingContext;
   readonly #client: ClientAnswer;
-  /** Undefined: it keeps no order. */
+  /** Undefined if the operation is unordered. */
   readonly #order: PartitionOrder | undefined;
   /** The client's request, if {@link request} is its rewritten form for 0.1.0. */
   readonly #original: Request | undefined;
   readonly #mayReadReplica: boolean;
   #state: State = "new";
-  /** While it is queued: how many operations of its key are, up to this one; 0 if an earlier one isn't. */
+  /**
+   * While queued: the number of queued operations on its key, up to this one. 0 if an earlier one isn't
+   * queued.
+   */
   #chainLength = 0;
-  /** The node that it was sent to last, and this node's incarnation then. */
+  /** The node that it was last sent to and, below, the incarnation that it was sent under. */
   #sentTo = "";
   #sentAs = "";
-  /** That of an attempt that may have been executed without an answer: its deduplication record has this name. */
+  /**
+   * The incarnation of an unanswered attempt that may have executed. Its deduplication record is stored under
+   * this origin.
+   */
   #unansweredAs = "";
-  /** A table of at least this epoch is needed to know more. */
+  /** The next attempt waits for a map of at least this epoch. */
   #epoch = 0;
 
   /** {@link retry} starts it. `hash`: see {@link Ordered}. */
@@ -145,7 +154,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
     else if (lane === undefined) this.#submit();
     else if (this.#client.deadlineMs <= 0) this.expire();
     else if (this.isWrite && this.sequence === 0 && unanswered.isFull) this.#wait(retryMs);
-    // Its bytes are made once it is certain that they can be sent.
+    // Check the size first, so that a request is encoded only if it can be sent.
     else if (this.recordBytes > recordBytesMax && this.sizeBytes > runSizeBytesMax)
       this.#refuse("OPERATION_TOO_LARGE");
     else {
@@ -156,7 +165,10 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
     }
   }
 
-  /** Reads from this node's replica, or waits until that wouldn't overtake anything. False: the owner has to be asked. */
+  /**
+   * Reads from this node's replica, or waits until that wouldn't overtake earlier operations. Returns false
+   * if the read must go to the owner.
+   */
   #triesReplica(): boolean {
     const { replicas, runtime } = this.#router;
     // It was sent with a later write, which the replica may have by now. Only the owner has kept its result.
@@ -169,8 +181,9 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
       lease.submit(this.request, this.#localAnswer());
       return true;
     }
-    // Without waiting, the reads of a popular key would keep each other routed. But a write must not wait for that,
-    // and reads behind one that the replica couldn't answer go along with it.
+    // Wait for the earlier operations, or overlapping reads of a popular key would keep forcing each other to
+    // the owner. But don't delay a later write, and join an earlier read that is already queued for the
+    // owner.
     const goesAlong = this.isBeforeWrite || (this.previous?.lane !== undefined && !this.previous.isWrite);
     if (goesAlong || replicas?.leaseFor(this.partition, runtime.monotonicMs()) === undefined) return false;
     this.fallBehind();
@@ -227,7 +240,10 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
     if (this.sequence === 0 && (this.isWrite || this.keepsResult)) this.sequence = unanswered.add(this);
   }
 
-  /** The owner's answer, or a failure of the call, says nothing new after this. */
+  /**
+   * Completes a write that this node's replica has received. The owner's later reply, or a failure of the
+   * call, is ignored.
+   */
   completed(answer: WriteAnswer): void {
     if (this.#state === "sent") this.found(resultOf(this.request, answer));
   }
@@ -241,7 +257,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
     switch (code) {
       case AnswerCode.notOwner:
         this.#epoch = Math.max(this.#epoch, epoch);
-        // A table that this node has too can't explain it; then it looks again shortly.
+        // Wait for the newer map. If this node already has that epoch, retry shortly instead.
         this.#wait(epoch > this.#router.ring.table.epoch ? undefined : retryMs);
         break;
       case AnswerCode.behind:
@@ -291,11 +307,12 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
   }
 
   #mayBeExecuted(): void {
-    // Not the present incarnation: a link also breaks because this node has just become another one.
+    // Don't use the current incarnation: the link may have broken because this node was just fenced and got a
+    // new one.
     if (this.sequence > 0) this.#unansweredAs = this.#sentAs;
   }
 
-  /** False: the deadline stands. */
+  /** Returns false if the deadline is not extended. */
   #extendDeadline(): boolean {
     const { extension, runtime } = this.#router;
     if (!this.#client.isRedis || this.#client.isOptional) return false;

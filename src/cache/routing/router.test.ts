@@ -1,4 +1,4 @@
-/** A router's answers when a link is lost, with a ring and links that do what a test says. */
+/** Tests a router's behaviour when links fail, with a fake ring and fake links. */
 import { expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { a, b } from "../../../tests/support/owner.ts";
@@ -27,7 +27,7 @@ const deadlineMs = 5_000;
 const remove = ofKey(Code.delete, Buffer.from("k"));
 const linkLost = new RingcacheError("LINK_LOST", "the link was lost", { outcome: "unknown" });
 
-/** As node `a`; node `b` owns everything. */
+/** The ring as node `a` sees it. Node `b` owns everything. */
 class FakeRing {
   incarnation = a.incarnation;
   featureLevel = 3;

@@ -46,7 +46,7 @@ export class Router implements RoutingContext {
   readonly unanswered = new UnansweredWrites();
   readonly counters: OperationCounters | undefined;
   readonly traces: OperationTraces | undefined;
-  /** To be called before answers leave: see `Saver.flush`. */
+  /** Must be called before replies are sent: see `Saver.flush`. */
   save: () => boolean = () => true;
   replicas: ReplicaReader | undefined;
   /** By partition, once it has had an ordered operation routed. */
@@ -58,7 +58,10 @@ export class Router implements RoutingContext {
   /** Members may be of an older release, which doesn't know all operations. */
   #isBehind = false;
 
-  /** `counters`, `traces`: undefined if nothing is to be counted, or traced. `waitingBytesMax`: see {@link WaitingRoom}. */
+  /**
+   * `counters` and `traces` are undefined if counting or tracing is off. For `waitingBytesMax`, see
+   * {@link WaitingRoom}.
+   */
   constructor(
     ring: Ring,
     runtime: Runtime,
@@ -99,13 +102,13 @@ export class Router implements RoutingContext {
    */
   execute(given: Request, partition: number, client: ClientAnswer, caller: Caller): void {
     const request = this.ring.featureLevel < exemptLevel ? withoutExemptions(given) : given;
-    // Wherever its key is now, it may be at an older node next.
+    // Refuse regardless of the current owner, because the key may move to an older node.
     if (this.#isBehind && levelOf(request) > this.ring.featureLevel) {
       client.failed(new RingcacheError("UPGRADE_INCOMPLETE", notYet));
       return;
     }
     const key = request.keys[0];
-    // A request that waits at the owner may be waiting for a later one.
+    // A blocking request is left unordered, because it may be waiting for a later request.
     const isOrdered = caller !== unordered && (key === undefined ? mayChange(request) : !mayBlock(request));
     const owned = this.ring.serves(partition)
       ? this.partitions.get(partition)
@@ -129,7 +132,7 @@ export class Router implements RoutingContext {
     new RoutedOperation(this, request, partition, client, order, hash, mayReadReplica).retry();
   }
 
-  /** For the node's own requests, which count as no client's. */
+  /** For the node's internal requests, which are not counted as client operations. */
   executeInternal(request: Request, deadlineMs: number, done: Done): void {
     const partition = this.partitionOf(request);
     const listener = new DoneListener(done, this.nodeId);

@@ -1,4 +1,4 @@
-/** What the requests in flight need of their node's router. */
+/** The parts of the router that in-flight requests use. */
 import type { Partitions } from "../partition/partitions.ts";
 import type { ReplicaReader } from "../replica-reads/replica-reader.ts";
 import type { AnswerContext } from "./client-answer.ts";
@@ -14,6 +14,6 @@ export interface RoutingContext extends AnswerContext, LaneContext {
   readonly room: WaitingRoom;
   readonly deadlines: Deadlines;
   readonly extension: DeadlineExtension;
-  /** To the partition's owner; undefined if it has none, or that is this node. */
+  /** The lane to the partition's owner. Undefined if there is no owner, or if it is this node. */
   laneFor(partition: number): Lane | undefined;
 }

@@ -16,9 +16,12 @@ import type { RoutingContext } from "./routing-context.ts";
 import type { ServerSpan } from "./traces.ts";
 import type { Waiter } from "./waiting-room.ts";
 
-/** Until a request looks again whether its answer can be sent. */
+/** How often a request rechecks whether the link has room for its reply. */
 const roomMs = 10;
-/** A message's requests may take so long. The rest must be sent one by one, and the link spreads those over ticks. */
+/**
+ * The time limit for executing one message. The remaining requests must be resent one by one, and the link
+ * spreads those over ticks.
+ */
 const messageMs = 10;
 
 const warmUp = new WarmUp(batchOperationsMax);
@@ -26,7 +29,9 @@ const warmUp = new WarmUp(batchOperationsMax);
 /** Encodes and sends the answers to the requests of one message. It flushes the journal before any result leaves. */
 export interface Responder {
   readonly message: IncomingRequest;
-  /** So much has been read for it that further requests must be sent one by one. */
+  /**
+   * Whether the results have reached their size limit, so that further requests must be resent one by one.
+   */
   readonly isFull: boolean;
   /** Exactly one of these is called for each request. `result` is valid during the call only. */
   found(index: number, result: Result, request: Request): void;
@@ -69,7 +74,10 @@ class ServedRequest implements Waiter, Answer {
   readonly deadlineAtMs: number;
   /** Its partition has accepted it. The answer may still wait for replicas. */
   isExecuted = false;
-  /** See {@link #hasRoom}. Thousands may wait and be retried again and again, so it is found out once. */
+  /**
+   * The estimated reply size for {@link #hasRoom}. Cached because thousands of requests may be waiting and
+   * retrying.
+   */
   #costBytes = 0;
   readonly #router: RoutingContext;
   readonly #responder: Responder;
@@ -140,11 +148,11 @@ class ServedRequest implements Waiter, Answer {
     this.#refuse(isExempt ? AnswerCode.exemptFull : answerCodeOf(error));
   }
 
-  /** Whether the answer can be sent now: else the request waits here, before anything is read for it. */
+  /** Whether the link has room for the reply. If not, the request waits before it reads anything. */
   #hasRoom(wallMs: number): boolean {
     const { message } = this.#responder;
     if (this.#costBytes === 0) {
-      // Nearly always: nothing large waits.
+      // The common case: no large replies are queued.
       if (message.hasRoom(runSizeBytesMax) && message.hasRoom(0)) return true;
       const { store } = this.#router.partitions.get(this.partition).data;
       this.#costBytes = costOf(partsOf(this.#sent.request), store, wallMs);
@@ -173,7 +181,7 @@ class ServedRequest implements Waiter, Answer {
   }
 }
 
-/** What the node that asked is told instead of an error that happened before anything was carried out. */
+/** The reply codes for errors that occur before anything is executed. */
 const answerCodes: Readonly<Partial<Record<RingcacheError["code"], number>>> = {
   MEMORY_FULL: AnswerCode.full,
   OPERATION_TOO_LARGE: AnswerCode.tooLarge,

@@ -23,7 +23,7 @@ const nodes: CacheNode[] = [];
 let cache: Cache<Uint8Array>;
 
 beforeAll(async () => {
-  // Nobody has set it up yet.
+  // OpenTelemetry is not set up yet.
   expect(await findSpans(silentLog)).toBeUndefined();
   exporter = new RecordedSpans();
   const spans = await findSpans(silentLog);
@@ -55,7 +55,8 @@ afterAll(async () => {
   exporter.end();
 });
 beforeEach(async () => {
-  // The last spans of the test before may end just now: what is asked later is answered later.
+  // The previous test's spans may still be ending. Requests are answered in order, so one more request
+  // flushes them.
   await cache.has(keyOf("b"));
   await byName("EXISTS cache-platform", SpanKind.SERVER);
   exporter.reset();
@@ -68,10 +69,13 @@ function keyOf(node: string): string {
 
 const value = Buffer.from("classified");
 
-/** Tells a span that never ends from a machine that is busy. */
+/** Long enough to distinguish a span that never ends from a busy machine. */
 const spanMsMax = 20_000;
 
-/** The span, once it has ended: the owner's may end after the operation, which needs no more than that all copies have it. */
+/**
+ * Waits for the span to end. The owner's span may outlast the operation, which completes as soon as all
+ * replicas have the write.
+ */
 function byName(name: string, kind?: SpanKind): Promise<ReadableSpan> {
   return vi.waitFor(() => {
     const spans = exporter.getFinishedSpans().filter((span) => span.name === name);
@@ -183,7 +187,7 @@ test("what isn't sampled isn't recorded on any node", async () => {
   const unsampled = { traceId: "1".repeat(32), spanId: "2".repeat(16), traceFlags: 0 };
   const within = trace.setSpanContext(context.active(), unsampled);
   await context.with(within, () => cache.set(keyOf("b"), value));
-  // What is asked later is answered later.
+  // Requests are answered in order, so this flushes the earlier spans.
   await cache.delete(keyOf("b"));
   await byName("DELETE cache-platform", SpanKind.SERVER);
   expect(exporter.getFinishedSpans().filter((span) => traceOf(span) === unsampled.traceId)).toEqual([]);

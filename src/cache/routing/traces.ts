@@ -1,6 +1,6 @@
 /**
- * Operations as spans: one where an operation came in, a child of it where it was carried out if that is another node, and a
- * child of these while backups have to confirm. No span has a key or a value.
+ * Traces operations. The node that receives an operation creates a span, a remote owner adds a child span,
+ * and a further child covers the wait for replicas. Spans never contain keys or values.
  */
 
 import type { RingcacheError } from "../../base/errors.ts";
@@ -17,7 +17,7 @@ import { AnswerCode, type SentRequest } from "../protocol/wire.ts";
 const names = ["", "GET", "SET", "DELETE", "EXISTS", "COMPARE_AND_SET", "RUN"] as const;
 const runNamesMax = 8;
 
-/** By {@link AnswerCode}: what became of it, where that isn't an answer to the client. */
+/** Span outcomes for replies without a result, by {@link AnswerCode}. */
 const refusals: Readonly<Record<number, string>> = {
   [AnswerCode.notOwner]: "not_owner",
   [AnswerCode.late]: "late",
@@ -44,14 +44,16 @@ export class OperationTraces {
     this.#common = { "db.system.name": "ringcache", "db.namespace": platform, "ringcache.node": node };
   }
 
-  /** An operation of this node's clients; undefined: it isn't recorded. */
+  /** Starts the span of an operation of this node's clients. Undefined if it isn't recorded. */
   begin(request: Request, partition: number, via: Via): ClientSpan | undefined {
     const attributes = { ...this.#attributes(request, partition), "ringcache.door": doors[via] };
     const span = this.#spans.client(this.#nameOf(request), attributes);
     return span && new ClientSpan(span, kindOf(request), this.#node);
   }
 
-  /** An operation of another node's clients, which came with a trace context; undefined: it isn't recorded. */
+  /**
+   * Starts the span of a routed operation that arrived with a trace context. Undefined if it isn't recorded.
+   */
   serve({ request, partition, trace }: SentRequest, origin: string): ServerSpan | undefined {
     const attributes = { ...this.#attributes(request, partition), "ringcache.origin": origin };
     const span = this.#spans.server(this.#nameOf(request), attributes, trace!);
@@ -83,7 +85,7 @@ class OperationSpan {
     this.#kind = kind;
   }
 
-  /** Goes to the owner with the request. */
+  /** The trace context that is sent to the owner with the request. */
   get context(): Buffer {
     return this.#span.context;
   }
@@ -132,13 +134,13 @@ export class ServerSpan extends OperationSpan {
 
   refused(code: number): void {
     const refusal = refusals[code] ?? "failed";
-    // The origin retries these, so they are no failures.
+    // The origin retries these, so they don't count as failures.
     const isRetried = code === AnswerCode.notOwner || code === AnswerCode.unsettled;
     this.end(refusal, isRetried ? undefined : refusal);
   }
 }
 
-/** What is done, not to what: of many operations the first few kinds. */
+/** Describes an atomic batch by its first few distinct operation names, without keys. */
 function runAttributes(request: Request): Attributes {
   const parts = partsOf(request);
   const kinds = new Set<string>();

@@ -8,7 +8,7 @@ export interface SentWrite {
 
 /** Below the number of deduplication records that an owner keeps for one router. */
 const unansweredMax = 250_000;
-/** Answered writes are removed together. */
+/** Answered writes are removed in batches of at least this size. */
 const answeredMax = 256;
 
 export class UnansweredWrites {
@@ -19,7 +19,7 @@ export class UnansweredWrites {
   #answered = 0;
   #next = 1;
 
-  /** No write with a lower number is waited for. */
+  /** The sequence number of the oldest unanswered write, or the next number if there is none. */
   get oldest(): number {
     while (this.#head < this.#writes.length && this.#writes[this.#head] === undefined) this.#head++;
     return this.#sequences[this.#head] ?? this.#next;
@@ -51,7 +51,7 @@ export class UnansweredWrites {
     if (this.#sequences[at] === sequence) this.#writes[at]?.completed(answer);
   }
 
-  /** Of the first write whose number is not lower. */
+  /** The index of the first write whose number is at least `sequence`. */
   #indexOf(sequence: number): number {
     let low = this.#head;
     let high = this.#sequences.length;

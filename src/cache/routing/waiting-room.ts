@@ -1,13 +1,18 @@
-/** Operations that can't go on just now: their partition is sealed, opening or without an owner, or their slot is locked. Bounded. */
+/**
+ * A bounded queue for operations that can't proceed, because their partition is sealed, activating or without
+ * an owner, or their slot is locked.
+ */
 import type { Runtime } from "../../base/runtime.ts";
 import { Deadlines, type Pending } from "./deadlines.ts";
 
 export interface Waiter {
   readonly partition: number;
   readonly deadlineAtMs: number;
-  /** What it keeps in memory. */
+  /** The memory that the waiter retains. */
   readonly sizeBytes: number;
-  /** Something has changed, or the time it asked for has come: it may enter again. */
+  /**
+   * Called when the partition's state has changed or the retry delay has passed. The waiter may enter again.
+   */
   retry(): void;
   expire(): void;
   close(): void;
@@ -19,7 +24,7 @@ interface Seat extends Pending {
 
 export const waitersMax = 65_536;
 const waitingBytesMax = 256 * 1024 * 1024;
-/** About what the objects of one operation take. */
+/** The approximate size of one operation's objects. */
 const operationBytes = 256;
 
 export class WaitingRoom {
@@ -31,7 +36,7 @@ export class WaitingRoom {
   #sizeBytes = 0;
   #closed = false;
 
-  /** `sizeBytesMax`: what all that wait may keep in memory. */
+  /** `sizeBytesMax` limits the memory that all waiters together retain. */
   constructor(runtime: Runtime, sizeBytesMax: number = waitingBytesMax) {
     this.#runtime = runtime;
     this.#deadlines = new Deadlines(runtime);
@@ -46,7 +51,10 @@ export class WaitingRoom {
     return this.#count;
   }
 
-  /** False: it is full, and the waiter was not taken. `retryInMs`: also retried after that time, changed or not. */
+  /**
+   * Returns false if the room is full. With `retryInMs`, the waiter is retried after that delay even if
+   * nothing has changed.
+   */
   enter(waiter: Waiter, retryInMs = Number.POSITIVE_INFINITY): boolean {
     if (this.#closed) {
       waiter.close();
@@ -83,7 +91,7 @@ export class WaitingRoom {
     this.#sizeBytes -= sizeBytes + operationBytes;
   }
 
-  /** Lets everybody who waits for the partition try again, in the order in which they came. */
+  /** Retries the partition's waiters in arrival order. */
   wake(partition: number): void {
     for (const seat of [...(this.#seats.get(partition) ?? [])].filter((one) => this.#leave(one)))
       seat.waiter.retry();
@@ -93,13 +101,13 @@ export class WaitingRoom {
     for (const partition of [...this.#seats.keys()]) this.wake(partition);
   }
 
-  /** Whoever waits, or comes later, is told that the node is closed. */
+  /** Closes all current and future waiters. */
   close(): void {
     this.#closed = true;
     this.#deadlines.close();
   }
 
-  /** False: it has left already. */
+  /** Returns false if the waiter has already left. */
   #leave(seat: Seat): boolean {
     const { partition, sizeBytes } = seat.waiter;
     const seats = this.#seats.get(partition);
