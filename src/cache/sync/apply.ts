@@ -1,4 +1,4 @@
-/** What becomes of a copy when a write reaches it: from its owner, or from the disk. */
+/** Applies writes to a replica, whether they come from its owner or from the journal. */
 import { mutants } from "../../base/mutants.ts";
 import { Span } from "../../storage/span.ts";
 import { decodeEffects, type Effect, EffectKind, patchOf } from "../keyspace/effects.ts";
@@ -10,8 +10,8 @@ import { runKind, type Write } from "../protocol/write-wire.ts";
 import type { Replica } from "./replica.ts";
 
 /**
- * Gives the copy a write, whole, and its receipt. Returns what the write was answered; undefined, with nothing changed, if the copy can't take it: see
- * {@link isApplicable}.
+ * Applies a write atomically, with its deduplication record, and returns the write's result. Returns
+ * undefined and changes nothing if the replica can't apply it: see {@link isApplicable}.
  */
 export function applyWrite(copy: Replica, write: Write, isWhole: boolean): WriteAnswer | undefined {
   let answer: WriteAnswer = true;
@@ -36,8 +36,9 @@ export function applyWrite(copy: Replica, write: Write, isWhole: boolean): Write
 }
 
 /**
- * Whether the copy can take the effect: this release knows what it is, and a {@link EffectKind.patch patch} has something to change. While the copy
- * isn't whole the entry may still be missing: it comes later, patched already.
+ * Whether the replica can apply the effect: this release must know its kind, and a
+ * {@link EffectKind.patch patch} needs an existing entry. An incomplete replica may still lack the entry,
+ * which then arrives later, already patched.
  */
 export function isApplicable({ store }: Partition, { kind, key }: Effect, isWhole: boolean): boolean {
   if (kind === EffectKind.patch) return !isWhole || store.access.refOf(store.hash(key), key) !== 0;
@@ -54,7 +55,7 @@ const plainKinds: ReadonlySet<number> = new Set([
   EffectKind.invalidate,
 ]);
 
-/** Does to the copy what write `lsn` has done to its owner's entries. The same again changes nothing. */
+/** Applies the effects of write `lsn` to the replica. Idempotent. */
 export function applyEffects(copy: Partition, effects: readonly Effect[], lsn: number): void {
   const ahead = effects.length > 1 ? new Set<string>() : undefined;
   for (const effect of effects) {
@@ -63,8 +64,9 @@ export function applyEffects(copy: Partition, effects: readonly Effect[], lsn: n
 }
 
 /**
- * While a copy is made or read from a disk, it has some entries as they were after this write, or after a later one. What builds on an entry must
- * not be done to those again. `ahead`: the names of those that the present write has met; undefined: it has one effect.
+ * During a sync or a load from disk, some entries already reflect this write or a later one. Effects that
+ * modify an existing value must not be applied to them again. `ahead` collects the keys of such entries
+ * within the current write, and is undefined if the write has only one effect.
  */
 function applyEffect(
   { store, history }: Partition,
@@ -73,7 +75,7 @@ function applyEffect(
   ahead?: Set<string>,
 ): void {
   const { access } = store;
-  // From here on the copy has the entry as this write has left it.
+  // This effect replaces the entry, so the write's later effects must be applied to it.
   if (ahead !== undefined && ahead.size > 0 && replaces.has(kind)) ahead.delete(nameOf(key));
   switch (mutants.unknownIsDelete && kind === EffectKind.patch ? EffectKind.delete : kind) {
     case EffectKind.set:
@@ -91,7 +93,7 @@ function applyEffect(
       const ref = access.refOf(store.hash(key), key);
       if (ref === 0) break;
       if (access.version(ref) >= lsn && value.length === 0) ahead?.add(nameOf(key));
-      // The same expiry again changes nothing.
+      // Setting the same expiry twice is harmless, so only a newer version is skipped.
       if (access.version(ref) > lsn) break;
       store.touch(key.buffer, expiresAtMs, Number.NEGATIVE_INFINITY, lsn);
       break;
@@ -110,7 +112,7 @@ function applyEffect(
       break;
     }
     default:
-      // The deletion of what isn't there is none the less done.
+      // Log the removal even if the key doesn't exist here.
       store.delete(key.buffer, 0);
       history?.removals.add(lsn, key.buffer);
   }

@@ -15,7 +15,7 @@ export class KeyTail {
   #from = 0;
   #to = 0;
 
-  /** Copies. */
+  /** Returns copies of the keys. */
   get keys(): Buffer[] {
     const keys: Buffer[] = [];
     for (let at = this.#from; at < this.#to; at = this.#endOf(at)) {

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import type { Runtime } from "../../base/runtime.ts";
 import { Pace } from "./pace.ts";
 
-/** An event loop whose turns are taken by hand. */
+/** An event loop that the test advances tick by tick. */
 class Loop {
   nowMs = 0;
   #soon: (() => void)[] = [];
@@ -11,7 +11,7 @@ class Loop {
     soon: (fn: () => void) => void this.#soon.push(fn),
   } as unknown as Runtime;
 
-  /** A turn in which others work for so long. */
+  /** Runs a tick in which other work takes `othersMs`. */
   async turn(othersMs: number): Promise<void> {
     this.nowMs += othersMs;
     const fns = this.#soon;
@@ -21,7 +21,7 @@ class Loop {
   }
 }
 
-/** So many fills, whose pieces take that long each; `pieces` counts them. */
+/** Starts `fills` syncs whose chunks take `pieceMs` each. The result counts the finished chunks. */
 function filling(loop: Loop, fills: number, pieceMs: number, isHurried = false): { pieces: number } {
   const pace = new Pace(loop.runtime, () => isHurried);
   const done = { pieces: 0 };

@@ -1,11 +1,17 @@
-/** When the fills of a node may work: a moment in each turn of the event loop, whatever their number, and no longer than others who have something to do. */
+/**
+ * Schedules a node's replica syncs so that they don't starve requests. All syncs together get one short time
+ * slice per tick, and no more time than the node's other work while it has any.
+ */
 import type { Runtime } from "../../base/runtime.ts";
 
-/** Of all fills together, in one turn. A piece that was begun is ended. */
+/** The time for all syncs together in one tick. A chunk that has started is always finished. */
 const sliceMs = 1;
-/** In a turn that took less than this, nobody else had anything to do. */
+/** If a tick took less than this, the node had no other work. */
 const idleMs = 0.1;
-/** While a node leaves, copies take four fifths of the time: its supervisor may soon kill it. */
+/**
+ * While a node leaves, other work gets only this multiple of the syncs' time, so syncs get four fifths. The
+ * node's supervisor may soon kill it.
+ */
 const hurriedShare = 0.25;
 /**
  * While the node has clients, shorter slices alternate with pauses. Encrypting, sending and applying a slice take several
@@ -16,16 +22,16 @@ const gentle = { sliceMs: 0.12, pauseMs: 1, checkedEveryMs: 100 } as const;
 export class Pace {
   readonly #runtime: Runtime;
   readonly #isHurried: () => boolean;
-  /** In the order in which they came. */
+  /** In arrival order. */
   readonly #waiting: (() => void)[] = [];
   readonly #activity: () => number;
   #checked = { atMs: Number.NEGATIVE_INFINITY, activity: 0, isActive: false };
   #isArmed = false;
-  /** How much longer fills may work in this turn. */
+  /** The time left for syncs in this tick. */
   #leftMs = 0;
-  /** How long others may work before fills go on. */
+  /** The time that other work may use before syncs continue. */
   #owedMs = 0;
-  /** Since when the loop has been theirs. */
+  /** When the event loop was last yielded to other work. */
   #sinceMs = 0;
 
   /** `activity`: a number that changes whenever the node executes an operation. */
@@ -35,7 +41,7 @@ export class Pace {
     this.#isHurried = isHurried;
   }
 
-  /** Resolves when the caller may work for a piece. It then says by {@link worked} how long that took. */
+  /** Resolves when the caller may process one chunk. It must then report its time with {@link worked}. */
   async turn(): Promise<void> {
     if (this.#leftMs > 0) return;
     await new Promise<void>((resolve) => {
@@ -44,7 +50,7 @@ export class Pace {
     });
   }
 
-  /** The caller has worked in this turn since `fromMs`, on the monotonic clock. */
+  /** Records that the caller has worked since `fromMs`, on the monotonic clock. */
   worked(fromMs: number): void {
     this.#sinceMs = this.#runtime.monotonicMs();
     const workedMs = this.#sinceMs - fromMs;

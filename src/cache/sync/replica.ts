@@ -1,4 +1,4 @@
-/** One copy that this node holds of a partition. */
+/** This node's replica of one partition. */
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { Key } from "../../storage/span.ts";
 import { ancestorsAfter } from "../partition/ancestry.ts";
@@ -24,24 +24,28 @@ export class Replica implements Partition {
   epoch = 0;
   clockOffsetMs = 0;
   born: number | undefined;
-  /** As of {@link Begin}, while the copy is made. */
+  /** The `clockOffsetMs` from {@link Begin}, kept during the sync. */
   ownerOffsetMs: number | undefined;
-  /** The epoch at which the owner that it follows became the owner. */
+  /** The ownership epoch of the owner that this replica follows. */
   since: number;
-  /** That owner's incarnation; empty for a copy that a former owner kept. */
+  /** That owner's incarnation. Empty for a replica that a former owner kept. */
   from: string;
   session: number;
   checksum = 0;
-  /** It has everything up to {@link lsn}. */
+  /** Whether the replica is complete up to {@link lsn}. */
   whole = false;
-  /** It follows no owner, being from the disk or from an earlier incarnation: good for being brought up to date, and for a row that begins with it. */
+  /**
+   * Whether the replica was retained from the disk or an earlier incarnation, and follows no owner. It can be
+   * the base of a delta sync, or the data that the partition resumes from.
+   */
   isOfBefore = false;
   history: History | undefined;
-  /** This node's disk has it, if there is one. */
+  /** Whether the replica is on this node's disk. Also true if there is no disk. */
   isSaved = false;
   /**
-   * What a new owner has sent to bring the copy to its state; none of it has taken effect. At most its receipts, and what it has
-   * under the keys that either of the two wrote without knowing that all copies have it.
+   * Repair records from a new owner, which are buffered until all have arrived. They contain at most its
+   * deduplication records, its invalidations, and its values for the keys with possibly uncommitted writes on
+   * either node.
    */
   fixes: Buffer[] = [];
   reads: ReplicaReads | undefined;
@@ -64,12 +68,12 @@ export class Replica implements Partition {
     this.session = session;
   }
 
-  /** Every write up to this one is on all copies, as far as is known here. */
+  /** The highest LSN that this replica knows is committed. */
   get settled(): number {
     return this.#settled;
   }
 
-  /** The keys that may differ between this copy and another one. */
+  /** The keys that may differ between this replica and the others. */
   get tail(): Buffer[] {
     return this.#tail.keys;
   }
@@ -92,14 +96,14 @@ export class Replica implements Partition {
   }
 }
 
-/** What an incarnation had that is dead: as good as what a disk gives back. */
+/** Wraps a dead incarnation's data as a retained replica, equivalent to one loaded from disk. */
 export function copyOfBefore(data: Partition, settled: number): Replica {
   const copy = new Replica(data, 0, "", 0, settled);
   const { lsn, epoch = 0, born, clockOffsetMs } = data;
   return Object.assign(copy, { lsn, epoch, born, clockOffsetMs, whole: true, isOfBefore: true });
 }
 
-/** A copy for a former owner to keep: what it has served. */
+/** Turns a former owner's data into a replica. */
 export function copyToKeep(data: Partition, since: number): Replica {
   const copy = new Replica(data, since, "", 0);
   return Object.assign(copy, {
@@ -111,7 +115,10 @@ export function copyToKeep(data: Partition, since: number): Replica {
   });
 }
 
-/** What a new owner begins with: the copy, or nothing. `isKept`: its disk will have it. */
+/**
+ * The data that a new owner starts with: its replica, or an empty partition. `isKept` means that the node has
+ * a disk.
+ */
 export function dataToOwn(
   copy: Replica | undefined,
   since: number,
@@ -123,12 +130,13 @@ export function dataToOwn(
     const receipts = new DedupRecords(stores.answers);
     return { store: stores.create(), receipts, lsn: 0, epoch: since, clockOffsetMs: 0, born: since, history };
   }
-  // Without a disk the copy is that of a holder that only paused, which has every acknowledged write.
+  // Without a disk, a retained replica comes from a holder that only paused, so it has every acknowledged
+  // write.
   if (copy.isOfBefore && isKept) {
-    // What a disk had may lack acknowledged writes, whose numbers are given anew.
+    // Data from a disk may lack acknowledged writes, whose LSNs will be reused.
     copy.born = since;
     const { settled } = copy;
-    // What others have on their disks may have writes that were lost here with the power.
+    // Start a new replication ID: other disks may have writes that this one lost in a power failure.
     const ancestors = ancestorsAfter(ancestryOf(copy), { ...positionOf(copy), settled });
     copy.history = stores.history(settled, { ancestors });
   }

@@ -1,6 +1,6 @@
 /**
- * The copies that this node holds of other nodes' partitions: as a backup, or on the way to becoming one. It takes what the
- * partition's owner of the latest known epoch sends, in the order of the writes' numbers, and nothing else.
+ * The receiving side of replication: this node's replicas of other nodes' partitions, both complete and
+ * syncing. A replica accepts writes only from the owner with the latest known epoch, and only in LSN order.
  */
 import { crc32 } from "node:zlib";
 import { messageOf } from "../../base/errors.ts";
@@ -47,7 +47,10 @@ import {
   yes,
 } from "./transfer-wire.ts";
 
-/** Of the keys that a copy of before has changed without the others. */
+/**
+ * The size limit for the keys in which a retained replica has diverged. Beyond it, the replica gets a full
+ * sync.
+ */
 const changedBytesMax = 8 * 1024 * 1024;
 const changedAtOnce = 4_096;
 
@@ -67,21 +70,24 @@ export interface ReplicasOptions {
   readonly stores: Stores;
   /** This node owns the partition, as far as it knows, or has left the ring. */
   refuses(partition: number): boolean;
-  /** The epoch of the latest owner that this node's table knows. */
+  /** The partition's ownership epoch in this node's map. */
   since(partition: number): number;
   /** This node's incarnation. */
   self(): string;
   /** This node's wall clock. */
   wallMs(): number;
-  /** By how much that incarnation's wall clock is ahead of this node's, as measured; undefined: not yet. */
+  /** How far that incarnation's wall clock is ahead of this node's. Undefined until it has been measured. */
   aheadMs(incarnation: string): number | undefined;
-  /** A write that this node's router sent to the owner is on all copies that must have it; see `Write.completes`. */
+  /** Called when a write that this node routed to the owner is committed: see `Write.completes`. */
   completed(sequence: number, answer: WriteAnswer): void;
-  /** Keeps the copies on this node's disk; undefined: nobody does. */
+  /** Persists the replicas. Undefined if this node has no disk. */
   readonly saver?: Saver | undefined;
-  /** Whether this node, as the owner since that epoch, may still make a backup of that session's copy, or can't tell as it has handed the partition over. */
+  /**
+   * Whether this node, as the owner of that epoch, may still add the session's replica to the map. Also true
+   * if it can't know, because it has handed the partition over.
+   */
   needs(partition: number, since: number, session: number): boolean;
-  /** Of a partition that this node serves; else undefined. */
+  /** Undefined unless this node serves the partition. */
   ancestry(partition: number): Ancestry | undefined;
 }
 
@@ -90,10 +96,10 @@ interface Completed {
   readonly answer: WriteAnswer;
 }
 
-/** Of the writes in one message. */
+/** The number of writes per message whose entries are prefetched. */
 const prefetchedMax = 512;
 
-/** Waits until the disk has what a message has brought. */
+/** Waits until the disk has all writes of one message. */
 class Saving implements JournalWaiter {
   readonly #done: () => void;
   #added = 0;
@@ -108,7 +114,7 @@ class Saving implements JournalWaiter {
     if (saver.write(write, write, this, ++this.#added)) this.#saved = this.#added;
   }
 
-  /** No more are added. */
+  /** Called after the last {@link add}. */
   start(): void {
     this.#isStarted = true;
     this.#look();
@@ -125,13 +131,15 @@ class Saving implements JournalWaiter {
 }
 
 export class Replicas {
-  /** Of the prefetched keys. */
+  /** The hashes of the prefetched keys. */
   readonly #hashes = new Int32Array(prefetchedMax);
   readonly #seeds: (HashSeed | undefined)[] = [];
   readonly #warmUp = new WarmUp(prefetchedMax);
   readonly #options: ReplicasOptions;
   readonly #copies = new Map<number, Replica>();
-  /** By partition, the ancestry in the latest offer. The copy that follows it gets that. */
+  /**
+   * By partition, the ancestry in the latest offer. The replica that the following sync creates inherits it.
+   */
   readonly #offered = new Map<number, Ancestry>();
 
   constructor(options: ReplicasOptions) {
@@ -149,13 +157,13 @@ export class Replicas {
     else this.#copies.set(partition, copy);
   }
 
-  /** One that the disk has already. */
+  /** Adds a replica that is already on the disk, and frees the previous one. */
   keep(partition: number, copy: Replica): void {
     discard(this.#copies.get(partition));
     this.#set(partition, copy);
   }
 
-  /** By another one of the same data. */
+  /** Replaces a replica with another that shares its data, so nothing is freed. */
   replace(partition: number, copy: Replica): void {
     this.#set(partition, copy);
   }
@@ -167,14 +175,15 @@ export class Replicas {
   }
 
   /**
-   * To be called before a copy on the disk is deleted or replaced. Moves it to the attic unless `successor` descends from it.
-   * Returns undefined if the caller may proceed now, else a promise of that.
+   * Must be called before a persisted replica is deleted or replaced. Moves it to the attic unless
+   * `successor` descends from it. Returns undefined if the caller may proceed now, and otherwise a promise
+   * that resolves when it may.
    */
   preserve(partition: number, successor?: Ancestry): Promise<void> | undefined {
     const { saver } = this.#options;
     if (saver === undefined || mutants.deleteUnsuperseded) return undefined;
     const copy = this.#copies.get(partition);
-    // An empty copy counts if it has writes: they deleted keys that an older copy may still have.
+    // An empty replica counts if it has had writes: they deleted keys that an older replica may still have.
     if (
       copy?.whole &&
       (copy.store.size > 0 || copy.lsn > 0) &&
@@ -186,7 +195,7 @@ export class Replicas {
     return saver.archiving(partition);
   }
 
-  /** The disk keeps what it has. */
+  /** Frees all replicas in memory. They stay on the disk. */
   close(): void {
     for (const copy of this.#copies.values()) {
       copy.endReads();
@@ -199,7 +208,10 @@ export class Replicas {
     return this.#copies.entries();
   }
 
-  /** Takes the whole copy out, to serve it; undefined if there is none. */
+  /**
+   * Removes the replica so that this node can serve it as the owner. Undefined if there is no complete
+   * replica.
+   */
   take(partition: number): Replica | undefined {
     const copy = this.#copies.get(partition);
     if (copy?.whole === false) discard(copy);
@@ -228,7 +240,7 @@ export class Replicas {
     const { saver } = this.#options;
     const saving = new Saving(() => {
       request.reply(encodeRefusals(refusals));
-      // Last: whoever is told so may do anything.
+      // Complete these last, because their callbacks may run arbitrary code.
       for (const { sequence, answer } of completed) this.#options.completed(sequence, answer);
     });
     const taken = (copy: Replica, write: Write, answer: WriteAnswer): void => {
@@ -248,7 +260,7 @@ export class Replicas {
       const refusal = this.#write(write, from, taken);
       if (refusal !== 0) refusals.set(write.session, refusal);
     });
-    // What this copy has the disk may lack: its owner must not count on it.
+    // The disk may lack these writes, so the owner must not rely on this replica.
     if (saver?.flush() === false) {
       readWrites(request.payload, ({ session }) => refusals.set(session, Refusal.void));
       completed.length = 0;
@@ -268,7 +280,7 @@ export class Replicas {
     this.#warmUp.run();
   }
 
-  /** Returns why it was refused, or 0; `taken` is told if it is new. */
+  /** Returns a refusal code, or 0. Calls `taken` unless the write is refused or a duplicate. */
   #write(
     write: Write,
     from: string,
@@ -283,11 +295,11 @@ export class Replicas {
     }
     if (lsn <= copy.lsn) return 0;
     if (lsn !== copy.lsn + 1 && !mutants.acceptOlderTerm) return Refusal.gap;
-    // A new owner writes only after it has brought this copy to its own state.
+    // A new owner writes only after it has repaired this replica.
     this.#matched(partition, copy);
     const answer = applyWrite(copy, write, copy.whole);
     if (answer === undefined) {
-      // What it does can't be guessed.
+      // The write's effect can't be guessed, so the replica must be synced again.
       const error = `a write to partition ${partition} comes from a newer release or changes a missing entry`;
       this.#options.log.error(
         { event: "transfer-invalid", from, error },
@@ -326,7 +338,7 @@ export class Replicas {
     return this.#continue(message, copy);
   }
 
-  /** The steps within the copy's session. */
+  /** Handles the steps of the replica's current session. */
   #continue({ step, partition, body }: TransferMessage, copy: Replica): Buffer {
     const { room } = this.#options;
     switch (step) {
@@ -369,7 +381,7 @@ export class Replicas {
 
   #beginAnew(message: TransferMessage, from: string, copy: Replica | undefined): Buffer {
     const { partition, session, body } = message;
-    // Sessions of one owner count up: this one comes late, over a link that was lost, and is over.
+    // An owner's session numbers increase, so this is a late message from an ended session on a broken link.
     if (copy?.from === from && copy.session > session) return no;
     const { room, stores } = this.#options;
     const begin = decodeBegin(body);
@@ -386,18 +398,18 @@ export class Replicas {
     return yes;
   }
 
-  /** The copy of before stays, and is brought up to date. */
+  /** Starts a delta sync, which updates the retained replica in place. */
   #beginAgain(message: TransferMessage, from: string, copy: Replica | undefined): Buffer {
     const begin = decodeBegin(message.body);
     if (copy?.isOfBefore !== true || copy.history === undefined) return no;
     const ancestry = this.#offered.get(message.partition);
     if (ancestry === undefined || ancestry.lineage !== begin.lineage) return no;
-    // From now on it is of its owner's lineage: writes of its own that the owner lacked are undone.
+    // The replica adopts its owner's replication ID. The sync undoes any local writes that the owner lacks.
     const { removals } = copy.history;
     const history = mutants.keepLineage ? copy.history : new History(ancestry, removals);
     this.#options.saver?.drop(message.partition);
     copy.receipts.clear();
-    // Whoever asks this node for its copy of before from now on gets none.
+    // From here on, this node no longer offers the retained replica.
     this.#begin(message, from, begin, copy.store, history);
     return yes;
   }
@@ -411,7 +423,7 @@ export class Replicas {
   ): void {
     const { stores, wallMs } = this.#options;
     const receipts = new DedupRecords(stores.answers);
-    // What they have ended here is ended there too, and gone or told again.
+    // The owner has the same invalidations. It has either removed their entries already, or sends them again.
     store.invalidations.clear();
     const begun = new Replica({ store, receipts, history }, since, from, session);
     begun.lsn = lsn;
@@ -421,14 +433,17 @@ export class Replicas {
     this.#set(partition, begun);
   }
 
-  /** By now the owner's clock has been measured, without the time that a message takes. Entries end neither early nor late then, and don't come back. */
+  /**
+   * Refines the clock offset with the measured difference to the owner's clock, which excludes network delay.
+   * Entries then expire neither early nor late, and don't reappear.
+   */
   #setClock(copy: Replica): void {
     const aheadMs = this.#options.aheadMs(copy.from);
     if (aheadMs === undefined || copy.ownerOffsetMs === undefined) return;
     copy.clockOffsetMs = Math.round(copy.ownerOffsetMs + aheadMs);
   }
 
-  /** What this node has of the partition from before its start. */
+  /** Answers an offer with the position of this node's retained replica, if it has one. */
   #offer(partition: number, ancestry: Ancestry): Buffer | Promise<Buffer> {
     this.#offered.set(partition, ancestry);
     const archived = this.preserve(partition, ancestry);
@@ -441,28 +456,32 @@ export class Replicas {
     return keys === undefined ? Buffer.from([Position.forgotten]) : encodePosition(common!, keys);
   }
 
-  /** All at once: a copy that is a part of the one state and a part of the other would be no state at all. */
+  /**
+   * Applies all repairs in one tick. A partly repaired replica would be in a state that the partition never
+   * had.
+   */
   #fixed(partition: number, copy: Replica, { lsn, fixes }: Fixed): Buffer {
-    // One that is missing, or of an attempt that was given up.
+    // A repair message is missing, or is left over from an abandoned attempt.
     if (copy.fixes.length !== fixes) return no;
     copy.endReads();
-    // A write that the new owner hasn't seen is undone: nobody must be told that it was carried out.
+    // Writes that the new owner lacks are undone, so their deduplication records must not report them as
+    // executed.
     copy.receipts.clear();
     copy.store.invalidations.clear();
     for (const records of copy.fixes) {
-      // What was fixed here may not be fixed elsewhere yet.
+      // Keep these keys in the tail, because other replicas may not be repaired yet.
       applyRecordsTo(copy, records, (key) => copy.written(key, lsn, 0));
     }
     copy.fixes = [];
     copy.lsn = lsn;
     copy.epoch = copy.since;
-    // The journal knows nothing of these changes.
+    // The repairs bypass the journal, so the replica must be saved again.
     this.#options.saver?.drop(partition);
     this.#save(partition, copy);
     return yes;
   }
 
-  /** From here on the disk gets every write to the copy. */
+  /** Requests a checkpoint. From now on, every write to the replica is journaled. */
   #save(partition: number, copy: Replica): void {
     const { saver } = this.#options;
     copy.isSaved = saver === undefined;
@@ -471,7 +490,7 @@ export class Replicas {
     });
   }
 
-  /** From here on the copy follows the new owner, and takes nothing from the one before. */
+  /** Switches the replica to the new owner. It accepts nothing more from the previous one. */
   #resume({ partition, since, session, body }: TransferMessage, from: string, isOlder: boolean): Buffer {
     if (isOlder) return Buffer.from([Position.stale]);
     if (this.#options.refuses(partition)) return Buffer.from([Position.later]);
@@ -488,7 +507,10 @@ export class Replicas {
   }
 }
 
-/** The keys that writes after that one have changed; undefined: they are too many, or nobody knows them all any more. */
+/**
+ * The keys changed by writes after `lsn`. Undefined if there are too many, or the removal log doesn't reach
+ * back that far.
+ */
 function changedAfter({ store, history }: Replica, lsn: number): Buffer[] | undefined {
   const keys = history?.removals.after(lsn);
   if (keys === undefined) return undefined;

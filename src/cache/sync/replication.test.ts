@@ -1,4 +1,6 @@
-/** An owner and its backups over links that lose connections: what is acknowledged is everywhere, whatever happens. */
+/**
+ * Tests an owner and its replicas over unreliable links. Every acknowledged write must be on all replicas.
+ */
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { plain } from "../../../tests/support/ask.ts";
@@ -50,9 +52,9 @@ function memberOf(id: string): Member {
 class BackupNode {
   readonly member: Member;
   readonly copies: Replicas;
-  /** What its router was told of writes that are complete. */
+  /** The write completions reported to this node's router. */
   readonly completed: [sequence: number, found: boolean | string][] = [];
-  /** The epoch of the owner that its table knows. */
+  /** The ownership epoch in this node's map. */
   since = 0;
   /** By how much the owner's clock is ahead, as measured. */
   ownerAheadMs: number | undefined;
@@ -98,18 +100,21 @@ class BackupNode {
   }
 }
 
-/** `trouble`: what happens to the next message: it is lost, or its answer is, with all that are under way. */
+/**
+ * `trouble` decides whether the next message or its reply is lost. A loss also fails all other messages in
+ * flight on that connection.
+ */
 class Network {
   readonly nodes = new Map<string, BackupNode>();
   trouble: () => "none" | "lost" | "unanswered" = () => "none";
   /** No message gets through. */
   cut = false;
-  /** None gets through to this one. */
+  /** No message reaches the node with this ID. */
   cutFrom = "";
-  /** Messages with writes that are still on their way. */
+  /** If set, messages with writes are held here instead of being delivered. */
   held: (() => void)[] | undefined;
   messages = 0;
-  /** Of all messages. */
+  /** The total size of all messages. */
   bytes = 0;
 
   add(id: string): BackupNode {
@@ -163,7 +168,7 @@ const runtime: Runtime = {
   after: (delayMs, fn) => systemRuntime.after(Math.min(delayMs, 1), fn),
 };
 
-/** What all fills of a node share. */
+/** The state that all syncs of a node share. */
 function shared(): Pick<TransferOptions, "pace" | "traffic"> {
   return { pace: new Pace(runtime, () => false), traffic: new CopyTraffic() };
 }
@@ -205,7 +210,7 @@ class Owner {
     this.owned.unfollow(stream);
   }
 
-  /** As often as it takes. */
+  /** Syncs a replica, retrying until it succeeds. */
   async fill(to: Member): Promise<ReplicaStream> {
     for (let attempt = 0; ; attempt++) {
       const stream = this.stream(to);
@@ -226,7 +231,7 @@ class Owner {
     return stream;
   }
 
-  /** Carries out a request; resolves with what it was answered, or the error. */
+  /** Executes a request, and resolves to its result or error. */
   run(request: Request, deadlineMs = 60_000, receipt?: DedupRecord): Promise<unknown> {
     return new Promise((resolve) => {
       const answer = {
@@ -253,7 +258,7 @@ function contents({ store }: Partition): string[] {
   return contentsOf(store);
 }
 
-/** What is there, and what is known to have been answered. */
+/** A partition's entries and deduplication records. */
 function stateOf(data: Partition): { entries: string[]; receipts: string[] } {
   const receipts = data.receipts.encode().map((origin) => origin.toString("hex"));
   return { entries: contents(data), receipts: receipts.sort() };
@@ -269,7 +274,7 @@ test("a copy judges its entries by the owner's clock, as exactly as that was mea
   node.ownerAheadMs = 300.4;
   await Promise.all([owner.fill(node.member), owner.fill(other.member)]);
   expect(node.copy!.clockOffsetMs).toBe(-4_700);
-  // Not measured: what the message has taken is in it.
+  // Without a measurement, the offset includes the message's delay.
   expect(Math.abs(other.copy!.clockOffsetMs + 5_000)).toBeLessThan(5_000);
 });
 
@@ -331,7 +336,7 @@ describe("a partition and its backups", () => {
     await owner.fill(node.member);
     const { defects } = owner;
     await owner.run(set("k", "v"));
-    // More segments than an entry can have: nothing of production's makes such a store.
+    // The value needs more segments than an entry can have. Production code never creates such a store.
     expect(await owner.run(set("k", "v".repeat(17 * 1024 * 1024)))).toMatchObject({
       code: "INTERNAL",
       outcome: "none",
@@ -387,12 +392,12 @@ describe("a partition and its backups", () => {
     const owner = new Owner(network, "a", 1);
     (await owner.fill(b.member)).named = true;
     let lost = 0;
-    // Its confirmation is lost, and it is sent again.
+    // The acknowledgement is lost, so the write is resent.
     network.trouble = () => (lost++ === 0 ? "unanswered" : "none");
     await owner.run(set("k", "v"), 60_000, { origin: "b-1", sequence: 1, oldest: 1 });
     expect(lost).toBeGreaterThan(1);
     expect(b.completed).toEqual([[1, true]]);
-    // It knows of a later owner.
+    // The replica knows of a later owner.
     b.since = 2;
     void owner.run(set("k", "w"), 60_000, { origin: "b-1", sequence: 2, oldest: 2 });
     for (let i = 0; i < 20; i++) await turn();
@@ -426,7 +431,7 @@ describe("a partition and its backups", () => {
     const stream = owner.stream(node.member);
     const filled = fill({ peers: owner.peers, runtime, owned: owner.owned, stream, ...shared() });
     while (node.copy?.whole !== true) await turn();
-    // The answer that says so is on its way back: until it is here, nothing waits for this copy.
+    // The final reply is still in flight. Until it arrives, writes don't wait for this replica.
     expect(stream.required).toBe(false);
     const held: (() => void)[] = [];
     network.held = held;
@@ -547,7 +552,7 @@ test("a node that was stopped for a while is sent what has changed, and has the 
         };
         await play(before);
         await turn();
-        // As it comes back from a disk.
+        // Simulate loading the replica from disk.
         const copy = node.copies.take(partition)!;
         owner.drop(stream);
         node.copies.keep(partition, Object.assign(copy, { isOfBefore: true }));
@@ -616,7 +621,7 @@ test("after the owner's death a backup takes over: nothing acknowledged is missi
           random = (random * 1_103_515_245 + 12_345) % 2 ** 31;
           return random % 4 === 0 ? "lost" : random % 5 === 0 ? "unanswered" : "none";
         };
-        /** By key, what its commands leave behind, from the last one that was acknowledged on. */
+        /** By key, the possible values: those of the last acknowledged write and all later ones. */
         const possible = new Map<string, { step: number; value: string | undefined }[]>();
         for (const [i, [kind, name]] of steps.entries()) {
           if (kind === "turn") await turn();

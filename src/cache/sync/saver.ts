@@ -1,40 +1,50 @@
-/** What partitions need of whoever keeps them beyond the life of this process: its disk (`cache/persistence/`). */
+/** The interface through which partitions are persisted. `cache/persistence/` implements it. */
 import type { JournalWaiter } from "../../disk/journal.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 import type { Partition } from "../partition/partition.ts";
 import type { OneWrite, WritePlace } from "../protocol/write-wire.ts";
 import type { Replica } from "./replica.ts";
 
-/** A partition that a node has, and up to which write all copies of it have everything. */
+/** A partition's local data and its committed LSN. */
 export interface Found {
   readonly data: Partition;
   readonly settled: number;
 }
 
 export interface Saver {
-  /** The disk is full: nothing may be added. */
+  /** Whether the disk is full, so that writes that add data must be refused. */
   readonly isFull: boolean;
-  /** Finds the partitions that this node has whole, its own and others'. */
+  /** Sets the function that finds a partition's complete local data, whether owned or a replica. */
   serve(find: (partition: number) => Found | undefined): void;
-  /** The partition is this node's from now on: its writes are kept. `isNew`: it begins empty. */
+  /** Starts journaling a partition that this node now owns. `isNew` means that it starts empty. */
   follow(owned: OwnedPartition, isNew: boolean): void;
-  /** Keeps a write to a copy. True: it is safe once {@link flush} was called. Else `waiter` is told `number` when it is. */
+  /**
+   * Journals a write to a replica. Returns true if the write is safe after the next {@link flush}. Otherwise
+   * `waiter` is confirmed with `number` once it is safe.
+   */
   write(place: WritePlace, write: OneWrite, waiter: JournalWaiter, number: number): boolean;
   /**
-   * To be called before answers leave that rest on writes of this turn: then no death of this process takes them back. False: the disk hasn't taken
-   * them, so they may not leave.
+   * Must be called before sending replies that depend on this tick's writes, so that a crash of this process
+   * can't undo them. If it returns false, the disk hasn't accepted the writes and the replies must not be
+   * sent.
    */
   flush(): boolean;
-  /** Whether the disk has taken all that was written, or nobody counts on it any more. */
+  /** Whether the disk has accepted all writes, or the cluster no longer relies on it. */
   isKept(): boolean;
-  /** Resolves when the partition is kept, whose writes are already; with false if it was dropped before. */
+  /**
+   * Requests a checkpoint of a partition whose writes are already being journaled. Resolves to true when it
+   * is saved, or to false if the partition is dropped first.
+   */
   request(partition: number): Promise<boolean>;
-  /** Records the copy's epoch and ancestry, ahead of its next write. */
+  /** Records the replica's epoch and ancestry, ahead of its next write. */
   note(partition: number, found: Found): void;
-  /** Takes the copy over, moves it to the attic, then drops it. */
+  /** Takes ownership of the replica, moves it to the attic, then drops it. */
   archive(partition: number, copy: Replica): void;
-  /** Resolves when the disk may take another copy of the partition; undefined if it may now. */
+  /**
+   * Resolves when archiving has finished, so that the partition may be saved again. Undefined if it may be
+   * saved now.
+   */
   archiving(partition: number): Promise<void> | undefined;
-  /** What is kept of the partition is void, unless it is on its way to the attic. */
+  /** Discards the partition's saved data, unless it is being moved to the attic. */
   drop(partition: number): void;
 }

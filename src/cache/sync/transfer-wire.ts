@@ -1,6 +1,6 @@
 /**
- * What an owner and a member say to each other about a copy of a partition, apart from the writes ({@link file://../protocol/write-wire.ts}).
- * All integers are big-endian.
+ * The wire format of replica syncs and repairs. For the writes themselves, see
+ * {@link file://../protocol/write-wire.ts}. All integers are big-endian.
  */
 
 import { recoveryLevel } from "../../ring/partition-map/position.ts";
@@ -11,37 +11,46 @@ import type { Ancestor, Ancestry } from "../partition/ancestry.ts";
 
 export const TransferStage = {
   /**
-   * Forget what came before and take the partition's copy from here on: u48 number of the last write it has, f64 the time by
-   * which its entries expire, 8 bytes hash seed of its store, u48 number of entries, f64 clock offset, its lineage.
-   * In 0.1.0: only the number of the last write and the seed.
+   * Starts a full sync, which replaces any existing replica: u48 LSN, f64 time on the partition's expiry
+   * clock, 8 bytes hash seed, u48 number of entries, f64 clock offset, replication ID. 0.1.0 sends only the
+   * LSN and the seed.
    */
   begin: 1,
-  /** Receipts of the snapshot, as records. */
+  /** Records of the snapshot: deduplication records, invalidations and, in a delta sync, changed entries. */
   records: 2,
   /**
-   * The snapshot has been sent: u48 number of the last write, u48 entries, u32 checksum of all records and images, u48 the last write that is on all
-   * copies, u48 where its versions begin (not from releases before 0.2.0).
+   * Ends the snapshot: u48 LSN, u48 entries, u32 checksum of all records and images, u48 committed LSN, u48
+   * `Partition.born` (from 0.2.0).
    */
   final: 3,
-  /** The new owner takes over a backup that was there before it: u48 where its versions begin (not from releases before 0.2.0). It answers {@link encodePosition}. */
+  /**
+   * A new owner takes over an existing replica: u48 `Partition.born` (from 0.2.0). The reply is
+   * {@link encodePosition}.
+   */
   resume: 4,
-  /** Records that bring the backup's copy to the new owner's state, all receipts among them. It keeps them for `fixed`. */
+  /**
+   * Repair records that bring the replica to the new owner's state, including all deduplication records. The
+   * replica buffers them until `fixed`.
+   */
   fix: 5,
-  /** That was all, and now it takes effect: u48 number of the last write, u32 how many `fix` there were. */
+  /** Applies the buffered repairs: u48 LSN, u32 number of `fix` messages. */
   fixed: 6,
-  /** Might the receiver, the owner, still make a backup of the sender's copy? */
+  /** Asks the owner whether it may still add the sender's replica to the map. */
   needed: 7,
   /** Entries of the snapshot, as an image of the store. */
   image: 8,
-  /** Is the copy on the receiver's disk? Only for who has one. */
+  /** Asks whether the replica is on the receiver's disk. Sent only to members with a disk. */
   saved: 9,
-  /** Is there a copy of before? {@link encodeAncestry}. Answers {@link encodePosition}: up to which write it is the same, and the keys that it has changed since. */
+  /**
+   * Asks for a retained replica, with the body from {@link encodeAncestry}. The reply is
+   * {@link encodePosition}: the last common LSN, and the keys that the replica has changed since.
+   */
   offer: 10,
-  /** As `begin`, but the copy of before stays: what has changed since comes as records. */
+  /** Like `begin`, but starts a delta sync: the retained replica stays, and the changes follow as records. */
   beginAgain: 11,
   /** Level 3. Asks the owner for {@link encodeAncestry}; it answers `no` unless it serves the partition. */
   ancestry: 12,
-  /** Level 3. After `resume`: the copy equals the new owner's, and takes on its epoch. */
+  /** Level 3. After `resume`: the replica equals the new owner's data, and adopts its epoch. */
   matched: 13,
   /** Only to members that know level 4. Before `begin`: reserves memory, see {@link encodeSize}. Answers {@link noRoom} if there is none. */
   reserve: 14,
@@ -53,7 +62,7 @@ export const yes: Buffer = Buffer.from([1]);
 export const no: Buffer = Buffer.from([0]);
 export const noRoom: Buffer = Buffer.from([2]);
 
-/** u8 step, u16 partition, u48 since, u32 session; what belongs to the step follows. */
+/** u8 step, u16 partition, u48 since, u32 session. The step's body follows. */
 export const headerBytes = 13;
 
 export interface TransferMessage {
@@ -61,7 +70,7 @@ export interface TransferMessage {
   readonly partition: number;
   /** The epoch at which the sender became the owner. */
   readonly since: number;
-  /** Told apart within the owner's process: one per attempt to make or take over a copy. */
+  /** Identifies one attempt to sync or take over a replica. Unique within the owner's process. */
   readonly session: number;
   readonly body: Buffer;
 }
@@ -72,7 +81,7 @@ export function encodeMessage({ body, ...header }: TransferMessage): Buffer {
   return writeHeader(frame, header);
 }
 
-/** Makes a message of a body that has room for the header in front. */
+/** Writes the header into a buffer that has room for it in front of the body. */
 export function writeHeader(frame: Buffer, header: Omit<TransferMessage, "body">): Buffer {
   frame[0] = header.step;
   frame.writeUInt16BE(header.partition, 1);
@@ -117,15 +126,15 @@ export function decodeSize(body: Buffer): ReplicaSize {
 }
 
 export interface Begin {
-  /** See `History`; absent: the partition has none. */
+  /** The replication ID: see `History`. Absent if the partition has no history. */
   readonly lineage?: string | undefined;
-  /** How many there are; 0: unknown. */
+  /** The number of entries, or 0 if it is unknown. */
   readonly entries: number;
   readonly lsn: number;
   readonly seed: HashSeed;
-  /** Milliseconds since 1970, by the clock that the times of its entries come from; absent: the receiver's clock. */
+  /** Milliseconds since 1970 on the partition's expiry clock. If absent, the receiver uses its own clock. */
   readonly nowMs?: number;
-  /** By how much that is ahead of the owner's own wall clock; absent: unknown. */
+  /** How far the partition's clock is ahead of the owner's wall clock. Absent if unknown. */
   readonly clockOffsetMs?: number;
 }
 
@@ -176,7 +185,7 @@ interface WireAncestry {
   readonly before?: Pick<Ancestor, "lineage" | "settled"> | undefined;
 }
 
-/** `level`: the highest that the receiver knows. */
+/** `level` is the highest feature level that the receiver supports. */
 export function encodeAncestry({ lineage, ancestors }: Ancestry, level: number): Buffer {
   const before = ancestors[0] && { lineage: ancestors[0].lineage, settled: ancestors[0].settled };
   const wire: WireAncestry = level >= recoveryLevel ? { lineage, ancestors } : { lineage, before };
@@ -210,7 +219,7 @@ export interface Final {
   readonly entries: number;
   readonly checksum: number;
   readonly settled: number;
-  /** See `Partition.born`; undefined: the owner is of a release that knows nothing of it. */
+  /** See `Partition.born`. Undefined if the owner's release doesn't send it. */
   readonly born: number | undefined;
 }
 
@@ -246,17 +255,20 @@ export function decodeFinal(body: Buffer): Final {
   };
 }
 
-/** What a backup answers to `resume`. */
+/** A replica's reply to `resume` or `offer`. */
 export const Position = {
-  /** An owner of a later epoch is known here. */
+  /** The receiver knows of an owner with a later epoch. */
   stale: 0,
-  /** It has a copy: u48 number of its last write, then u32 length and bytes of each key that isn't known to be settled. */
+  /**
+   * The receiver has a replica: u48 LSN, then the u32 length and bytes of each key that isn't known to be
+   * committed.
+   */
   known: 1,
-  /** It has no copy. */
+  /** The receiver has no replica. */
   none: 2,
-  /** It has not seen yet that it isn't the owner any more. */
+  /** The receiver hasn't learned yet that it is no longer the owner. */
   later: 3,
-  /** To `offer`: it has a copy of before, and nobody knows any more what has changed since. */
+  /** Only for `offer`: the receiver has a retained replica, but can't determine which keys differ. */
   forgotten: 4,
 } as const;
 
@@ -312,7 +324,7 @@ export class RecordBatch {
     this.#add(RecordKind.receipts, noBytes, encoded, 0, 0, 0);
   }
 
-  /** All that the partition has, in their encoded form. From feature level 2 on. */
+  /** All of the partition's invalidations, encoded. From feature level 2. */
   invalidations(encoded: Buffer): void {
     this.#add(RecordKind.invalidations, noBytes, encoded, 0, 0, 0);
   }

@@ -1,6 +1,7 @@
 /**
- * How a member gets a copy: {@link fill} makes one from nothing while the partition is served, {@link resume} takes over one
- * that it had as a backup of the owner before. One attempt is one session; whatever goes wrong ends it.
+ * The owner's side of replica syncs. {@link fill} creates a replica while the partition keeps serving, and
+ * {@link resume} takes over a replica of the previous owner. Each attempt is one session, and any failure
+ * ends it.
  */
 import { crc32 } from "node:zlib";
 import { RingcacheError } from "../../base/errors.ts";
@@ -40,20 +41,20 @@ import {
 } from "./transfer-wire.ts";
 
 const chunkBytes = 64 * 1024;
-/** What larger images were sent in isn't kept. */
+/** Larger image buffers are not reused. */
 const spareBytesMax = 2 * chunkBytes;
 const messageTimeoutMs = 5_000;
 const resumeTimeoutMs = 1_000;
 const retryMs = 10;
 const changedAtOnce = 4_096;
-/** Until a member is asked again whether its disk has the copy. */
+/** The interval for polling whether a member has saved the replica to its disk. */
 const savedAgainMs = 20;
 
-/** What the making of copies has moved between nodes. */
+/** Counts the traffic of replica syncs. */
 export class CopyTraffic {
   sentBytes = 0;
   receivedBytes = 0;
-  /** Of copies for members that had one from before. */
+  /** Syncs to members that had a retained replica, split into delta syncs and full syncs. */
   readonly rejoins = { delta: { count: 0, sentBytes: 0 }, fill: { count: 0, sentBytes: 0 } };
 }
 
@@ -62,14 +63,14 @@ export interface TransferOptions {
   readonly runtime: Runtime;
   readonly owned: OwnedPartition;
   readonly stream: ReplicaStream;
-  /** Of all fills of this node. */
+  /** Shared by all of this node's syncs. */
   readonly pace: Pace;
   readonly traffic: CopyTraffic;
 }
 
 /**
- * Resolves when the stream's member has everything, and from that turn on is required. Rejects if it can't be reached,
- * refuses, or the stream is closed.
+ * Syncs a replica. Resolves when the member has all data, by which time writes require it. Rejects if the
+ * member is unreachable or refuses, or if the stream is closed.
  */
 export async function fill(options: TransferOptions): Promise<void> {
   try {
@@ -99,7 +100,8 @@ function noRoomError({ owned, stream }: TransferOptions): RingcacheError {
 async function copyAll(options: TransferOptions): Promise<void> {
   const { owned, stream } = options;
   const { store, receipts, clockOffsetMs, history } = owned.data;
-  // A node that was stopped a moment ago lacks little. The offer also tells a future owner the partition's ancestors.
+  // A recently stopped node needs only a delta. The offer also gives a future owner the partition's
+  // ancestors.
   const takesOffer = hasDisk(stream.to) || aboutOf(stream.to).level >= recoveryLevel;
   const before = takesOffer && history !== undefined ? await offered(options, history) : "none";
   const found = typeof before === "object" ? before : undefined;
@@ -117,28 +119,30 @@ async function copyAll(options: TransferOptions): Promise<void> {
     lineage: history?.lineage,
   });
   snapshot.send(removed === undefined ? TransferStage.begin : TransferStage.beginAgain, begin);
-  // From this turn on every write goes there too, behind what was sent before it.
+  // From this tick on, every write is also sent to the member, after the messages sent before it.
   stream.startAt(owned.data.lsn);
   for (const encoded of receipts.encode()) snapshot.receipts(encoded);
   if (store.invalidations.last !== 0 && !mutants.fillWithoutTags) {
     snapshot.invalidations(store.invalidations.encode());
   }
   snapshot.flush();
-  // Both have what their entries are at their moment; whatever changes later comes as a write, behind it.
+  // Both paths send each entry's current state. Later changes follow as writes.
   if (removed === undefined) await sendAll(store, snapshot);
   else await sendChanged(store, snapshot, found!.lsn, [...removed, ...found!.keys]);
   await snapshot.final();
   if (before !== "none") snapshot.rejoined(removed === undefined ? "fill" : "delta");
   stream.required = true;
-  // What the snapshot has must be on the other backups too: this copy names no keys of before it as being in doubt, so as
-  // the next owner's it could not tell the others what they lack.
+  // Wait until the snapshot's writes are on the other replicas too. This replica's tail doesn't cover those
+  // writes, so if it became the owner, it couldn't repair replicas that lack them.
   const { lsn } = owned.data;
-  // And it must have what was settled without it: that has been acknowledged, but may still be on its way to here.
+  // Also wait for the writes that were committed without this replica. They are acknowledged, but may still
+  // be in flight to it.
   const has = (): boolean => stream.acked >= lsn && owned.settled >= lsn;
   const settled = await owned.until(() => stream.closed || stream.broken || has());
   if (!settled || stream.closed || stream.broken)
     throw new RingcacheError("CLOSED", "the replica sync was cancelled");
-  // Whoever the table names has everything on its disk: a cluster that was stopped begins with what those have.
+  // Every replica in the map must have the whole partition on its disk, because a stopped cluster restarts
+  // from those disks.
   if (hasDisk(stream.to)) await saved(options);
 }
 
@@ -150,7 +154,7 @@ async function sendAll(store: PartitionStore, snapshot: Snapshot): Promise<void>
   }
 }
 
-/** What has become of those keys, and of the entries that writes after `lsn` have stored. */
+/** Sends the current state of `keys`, and of all entries written after `lsn`. */
 async function sendChanged(
   store: PartitionStore,
   snapshot: Snapshot,
@@ -166,7 +170,10 @@ async function sendChanged(
   }
 }
 
-/** The copy that the member has from before its start: up to which write it is the same, and what it has changed since. */
+/**
+ * Asks the member for its retained replica. Returns the last common LSN, and the keys that the replica has
+ * changed since.
+ */
 async function offered(
   { peers, owned, stream }: TransferOptions,
   history: History,
@@ -195,17 +202,17 @@ async function saved({ peers, owned, stream, runtime }: TransferOptions): Promis
   }
 }
 
-/** The messages of one fill that aren't writes. */
+/** Sends the messages of one sync, apart from the writes. */
 class Snapshot {
   readonly #options: TransferOptions;
   readonly #batch = new RecordBatch();
-  /** What images were sent in, and can be again. */
+  /** Image buffers that can be reused. */
   readonly #spare: Buffer[] = [];
   #checksum = 0;
   #sentBytes = 0;
   #unconfirmedBytes = 0;
   #failure: Error | undefined;
-  /** When the work of this turn began. */
+  /** When the work on the current chunk began. */
   #fromMs: number;
 
   constructor(options: TransferOptions) {
@@ -222,7 +229,9 @@ class Snapshot {
     this.#batch.invalidations(encoded);
   }
 
-  /** What has become of the key. Whether there is enough for a message. */
+  /**
+   * Adds the key's current value, or its deletion. Returns whether there are enough records for a message.
+   */
   entry(store: PartitionStore, key: Buffer): boolean {
     const entry = store.peek(key, Number.NEGATIVE_INFINITY);
     if (entry === undefined) this.#batch.delete(key);
@@ -231,8 +240,9 @@ class Snapshot {
   }
 
   /**
-   * For the next image: behind room for the header of its message, so that it isn't copied on its way to the socket. The bytes are used again: tens of
-   * megabytes of garbage outside V8's heap have it stop this node to collect all of it.
+   * Returns a buffer for the next image. It has room for the message header in front, so the image isn't
+   * copied on its way to the socket. Buffers are reused, because tens of megabytes of off-heap garbage make
+   * V8 pause the node for a full collection.
    */
   readonly space = (sizeBytes: number): Buffer => {
     const messageBytes = headerBytes + sizeBytes;
@@ -242,12 +252,12 @@ class Snapshot {
     return bytes.subarray(headerBytes, messageBytes);
   };
 
-  /** In its {@link space}. */
+  /** `image` must be in a buffer from {@link space}. */
   async image(image: Buffer): Promise<void> {
     this.#checksum = crc32(image, this.#checksum);
     const bytes = Buffer.from(image.buffer);
     const message = bytes.subarray(0, headerBytes + image.length);
-    // Who has answered has all of it.
+    // A reply proves that the whole message has arrived, so the buffer can be reused.
     const answered = (): void => {
       if (bytes.length <= spareBytesMax) this.#spare.push(bytes);
     };
@@ -260,7 +270,7 @@ class Snapshot {
     await this.#rest();
   }
 
-  /** Requests get their turns, and the receiver the time to keep up. */
+  /** Yields to requests, and lets the receiver catch up. */
   async #rest(): Promise<void> {
     const { pace, stream } = this.#options;
     pace.worked(this.#fromMs);
@@ -275,7 +285,7 @@ class Snapshot {
     const { owned, stream } = this.#options;
     this.flush();
     await this.#until(() => this.#unconfirmedBytes === 0);
-    // The writes so far arrive before the message that counts them.
+    // The writes so far must arrive before the final message, whose counts include them.
     stream.link.flush();
     const { store, lsn, born } = owned.data;
     const { settled } = owned;
@@ -284,7 +294,7 @@ class Snapshot {
     await this.#until(() => this.#unconfirmedBytes === 0);
   }
 
-  /** The member had a copy from before. */
+  /** Counts a sync to a member that had a retained replica. */
   rejoined(by: "delta" | "fill"): void {
     const rejoins = this.#options.traffic.rejoins[by];
     rejoins.count++;
@@ -353,9 +363,12 @@ class Snapshot {
 }
 
 /**
- * Brings a backup of the owner before to this owner's state, before the partition is served here. Both have all that was
- * acknowledged, and each may have writes beyond that which the other lacks: the keys of those get what this owner has.
- * Tries until it succeeds, the stream is closed, or the backup says that it has no copy, which makes the stream `broken`.
+ * Repairs a replica of the previous owner, before this node serves the partition. Both have all acknowledged
+ * writes, but each may have further writes that the other lacks. For the keys of those writes, the replica
+ * adopts this owner's values.
+ *
+ * Retries until it succeeds, the stream is closed, or the member reports that it has no replica, which breaks
+ * the stream.
  */
 export async function resume(options: TransferOptions): Promise<void> {
   const { stream, runtime } = options;
@@ -363,7 +376,7 @@ export async function resume(options: TransferOptions): Promise<void> {
     try {
       if (await attempt(options)) return;
     } catch {
-      // It can't be reached just now: either it will be again, or it leaves the table.
+      // The member is unreachable. Keep retrying until it recovers or leaves the map.
     }
     await sleep(runtime, retryMs * (1 + runtime.random()));
   }
@@ -390,13 +403,13 @@ async function attempt({ peers, owned, stream }: TransferOptions): Promise<boole
     for (const body of fixes(owned, keys)) {
       if (!(await ask(TransferStage.fix, body)).equals(yes)) return false;
       sent++;
-      // What is owned no more has nothing under any key.
+      // If ownership has ended, the store may be empty, and further repairs would delete every key.
       if (stream.closed) return false;
     }
     const fixed = encodeFixed({ lsn: data.lsn, fixes: sent });
     if (!(await ask(TransferStage.fixed, fixed)).equals(yes)) return false;
   } else if (hasDisk(to) && aboutOf(to).level >= recoveryLevel) {
-    // Not awaited: the first write tells the copy the same.
+    // Not awaited, because the first write has the same effect on the replica.
     ask(TransferStage.matched, noBytes).catch(() => undefined);
   }
   if (stream.closed) return false;
@@ -405,7 +418,10 @@ async function attempt({ peers, owned, stream }: TransferOptions): Promise<boole
   return true;
 }
 
-/** What this owner has under the keys on which the two copies may differ, and all that it knows of answered writes. */
+/**
+ * Yields this owner's deduplication records, its invalidations, and its values for the keys in which the
+ * replica may differ.
+ */
 function* fixes({ data, tail }: OwnedPartition, keys: readonly Buffer[]): Generator<Buffer> {
   const batch = new RecordBatch();
   for (const encoded of data.receipts.encode()) batch.receipts(encoded);
