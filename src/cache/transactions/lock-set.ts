@@ -51,7 +51,10 @@ export class LockSet {
   readonly #locks = new Map<number, HeldLock>();
   #waitMs: number = holdingWaitMs.first;
   #renewal: Timer | undefined;
-  /** Waiting for these counts as progress, because it may take longer than a lease. */
+  /**
+   * The number of queued lock extensions. Waiting for one counts as progress, because it may take longer than
+   * a lease.
+   */
   #queuedExtensions = 0;
 
   constructor(context: LockContext) {
@@ -99,7 +102,7 @@ export class LockSet {
     }
   }
 
-  /** Locks more slots. Out of order, waiting for other holders can deadlock, so it does that for at most `waitMs`. */
+  /** Locks more slots. Waiting for locks out of order can deadlock, so the wait is limited to `waitMs`. */
   async extend(partition: number, slots: readonly number[], waitMs: number): Promise<boolean> {
     const wanted = new Set(slots);
     if (waitMs === 0) return (await this.#lock(partition, wanted, LockMode.try)) === true;
@@ -109,7 +112,7 @@ export class LockSet {
     return outcome === true;
   }
 
-  /** Resolves with the partitions whose locks have ended. `flags`: of `TokenFlag`. */
+  /** Resolves to the partitions whose locks have ended. `flags` is a combination of `TokenFlag` values. */
   async renew(flags = 0): Promise<number[]> {
     return (await this.#renewAll(flags))
       .filter(({ result }) => result === refused)

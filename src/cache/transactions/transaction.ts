@@ -18,7 +18,10 @@ import type { LockScope } from "./lock-scope.ts";
 import type { LockSet } from "./lock-set.ts";
 
 const keyCharsShown = 128;
-/** After so many restarts because of its time, a transaction locks everything: others keep overtaking it on new slots. */
+/**
+ * After this many restarts because of a stale script time, a transaction locks everything. Otherwise other
+ * scripts could keep overtaking it on new slots.
+ */
 const staleTimesMax = 3;
 
 export interface TransactionOptions {
@@ -29,9 +32,9 @@ export interface TransactionOptions {
   execute(request: Request, done: Done): void;
 }
 
-/** What all attempts of a transaction share. */
+/** State shared by all attempts of a transaction. */
 export class Attempts {
-  /** How many were restarted because of their time. */
+  /** The number of attempts that were restarted because of a stale script time. */
   staleTimes = 0;
   /**
    * An attempt may call {@link Transaction.rerun}, which needs a rollback. Before a write that can't be undone, this is
@@ -95,7 +98,7 @@ export class Transaction {
   /** Any error but OPERATION_TOO_LARGE aborts the transaction. The request's bytes must stay valid until `done`. */
   execute(request: Request, done: Done): void {
     this.#pending++;
-    // A flush.
+    // A write to the whole partition, such as a flush, can't be undone.
     if (this.attempts.isSpeculative && mayChange(request) && slotsOf(request)[0] === allSlots)
       this.#stopSpeculating();
     this.#dispatch(request, this.#partitionOf(request), (error, result, node) => {
@@ -203,7 +206,7 @@ export class Transaction {
     return this.#extensionWaitMs !== undefined && this.#locks.hasTokenOptions;
   }
 
-  /** `newSlots`: the owner is to extend the lock to them. */
+  /** `newSlots` are slots to which the owner should extend the lock. */
   #send(request: Request, lock: LockId, done: Done, newSlots?: readonly number[]): void {
     const { partition } = lock;
     const writes = Number(mayChange(request));
