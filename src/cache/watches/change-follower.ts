@@ -1,4 +1,7 @@
-/** Follows a partition for those who watch it. They are told of a change once it can't be taken back, and nobody may be told anything older. */
+/**
+ * Turns a partition's writes into changes for watchers. Watchers are notified after the write is committed
+ * and near caches are invalidated.
+ */
 import type { Runtime } from "../../base/runtime.ts";
 import { prefixOf } from "../../storage/databases.ts";
 import { Invalidation } from "../../storage/invalidations.ts";
@@ -11,17 +14,17 @@ import type { Follower } from "../replication/follower.ts";
 import { type Change, ChangeKind } from "./change.ts";
 import { eventsOf } from "./entry-events.ts";
 
-/** Past so many that nobody may be told of yet, those who watch are told of a gap. */
+/** If more changes than this are waiting to be committed, they are replaced by a gap. */
 const pendingMax = 16_384;
 
 export interface ChangeFollowerOptions {
   readonly owned: OwnedPartition;
   readonly runtime: Runtime;
-  /** Whether somebody watches that key. */
+  /** Whether any watcher's filter matches the key. */
   isWatched(name: string): boolean;
-  /** The keys that are watched each for itself. */
+  /** The keys that are watched individually, as opposed to by prefix. */
   watchedKeys(): Iterable<Key>;
-  /** Whether somebody wants events. */
+  /** Whether any watcher wants keyspace events. */
   wantsEvents(): boolean;
   tell(changes: readonly Change[]): void;
 }
@@ -31,7 +34,10 @@ export class ChangeFollower implements Follower {
   readonly acked: number = Number.POSITIVE_INFINITY;
   readonly isCongested = false;
   readonly #options: ChangeFollowerOptions;
-  /** Of watched keys whose entries invalidations have ended, and which nobody has written to since: that is told once. */
+  /**
+   * Watched keys that were invalidated and not written since. Used to report each invalidated entry only
+   * once.
+   */
   #ended = new Map<string, ChangeKind>();
   #pending: Change[] = [];
   #isWaiting = false;
@@ -55,7 +61,7 @@ export class ChangeFollower implements Follower {
   }
 
   close(): void {
-    // Whoever owns the partition next tells of a gap.
+    // Pending changes can be dropped, because the next owner reports a gap.
     this.#isClosed = true;
     this.#pending = [];
   }
@@ -97,10 +103,13 @@ export class ChangeFollower implements Follower {
     for (const event of events) this.#add(ChangeKind.event, effect.key.latin1, event);
   }
 
-  /** As `encodeInvalidation` writes it. Who watches a key is told what has become of its entry. */
+  /**
+   * Reports an invalidation, in the format of `encodeInvalidation`. Watchers of single keys get its effect on
+   * their entry.
+   */
   #invalidated(encoded: Buffer): void {
     const kind = invalidations[encoded[0]!];
-    // Nothing is left to end.
+    // Other kinds only clean up earlier invalidations, and affect no entry.
     if (kind === undefined) return;
     this.#add(kind, subjectOf(encoded));
     const before = this.#ended;
@@ -114,7 +123,10 @@ export class ChangeFollower implements Follower {
     }
   }
 
-  /** Of an entry that was there before the present write. */
+  /**
+   * Whether an entry from before the current write is now deleted or stale. Undefined if it is fresh or
+   * missing.
+   */
   #fate(key: Key): ChangeKind | undefined {
     const { data } = this.#options.owned;
     const { access } = data.store;

@@ -1,49 +1,58 @@
-/** What whoever watches is told, and how owners and watchers speak of it. */
+/** The changes that watchers receive, and the protocol between watchers and owners. */
 import { RingcacheError } from "../../base/errors.ts";
 
-/** The numbers are on the wire. */
+/** These numbers are part of the wire format. */
 export const ChangeKind = {
   /** Changes may have been missed before this. */
   gap: 0,
-  /** The entry has another value. */
+  /** The entry has a new value. */
   set: 1,
   delete: 2,
-  /** Its life is over: it is gone, or kept as a stale one. */
+  /** The entry has expired. It is either gone or kept as a stale value. */
   expire: 3,
-  /** It went for want of memory. */
+  /** The entry was evicted to free memory. */
   evict: 4,
-  /** Entries with that tag are gone, or stale. */
+  /** Entries with this tag were deleted or, below, marked stale. */
   deleteTag: 5,
   expireTag: 6,
-  /** Entries whose keys begin like that are gone. */
+  /** Entries with this key prefix were deleted. */
   clear: 7,
-  /** For those who want {@link Filter.events}: see `entry-events.ts`. */
+  /** A keyspace event, only for watchers that set {@link Filter.events}: see `entry-events.ts`. */
   event: 8,
 } as const;
 export type ChangeKind = (typeof ChangeKind)[keyof typeof ChangeKind];
 
 export interface Change {
   readonly kind: ChangeKind;
-  /** A key, a tag or the beginning of keys, one character for each byte. */
+  /** A key, a tag or a key prefix, as Latin-1 (one character per byte). */
   readonly name: string;
   readonly partition: number;
-  /** Of the reign that it belongs to: what comes of an earlier one is old news. */
+  /**
+   * The ownership epoch of the change. Watchers ignore changes from an earlier epoch than the latest they
+   * know.
+   */
   readonly since: number;
-  /** Of kind `event`: what Redis calls it. */
+  /** For kind `event`: the Redis event name. */
   readonly event?: string;
 }
 
-/** Which changes are wanted: those of one key, or of all that begin like that. One character for each byte. */
+/**
+ * Selects the changes of one key, or of all keys with a prefix. Both are Latin-1 (one character per byte).
+ */
 export interface Filter {
-  /** In place of other kinds of changes, beside gaps. */
+  /** Requests keyspace events instead of the other kinds of change. Gaps are still reported. */
   readonly events?: boolean;
   readonly key?: string;
   readonly prefix?: string;
 }
 
 /**
- * A watcher has a feed at each owner. It asks for what has come after change `after`, and is answered when there is something, or after a while. `begin`: at once,
- * with a gap for each partition that the feed is about and this owner serves. `end`: never again.
+ * A watcher has one feed on each owner, which it long-polls.
+ * - `begin` opens the feed. The reply is immediate, with a gap for each matching partition that the owner
+ *   serves.
+ * - `go on` requests the changes after number `after`. The owner replies when there are any, or after
+ *   {@link holdMs}.
+ * - `end` closes the feed.
  */
 export interface FeedRequest {
   readonly id: string;
@@ -53,17 +62,20 @@ export interface FeedRequest {
 }
 
 export interface FeedAnswer {
-  /** `full`: that owner has as many as it can. `over`: the feed isn't there any more. */
+  /** `full` means that the owner has reached its feed limit, and `over` that the feed no longer exists. */
   readonly state: "open" | "over" | "full";
-  /** The number of the first of them. */
+  /** The sequence number of the first change. */
   readonly from: number;
   readonly changes: readonly Change[];
 }
 
-/** Of what an owner keeps for one watcher, and sends at once; and of what it keeps for all. */
+/**
+ * The limit on an owner's buffer for one watcher, and thus on one reply. Below: the limit for all watchers
+ * together.
+ */
 export const feedSizeBytesMax: number = 256 * 1024;
 export const feedsSizeBytesMax: number = 32 * 1024 * 1024;
-/** How long an owner keeps a request that it has nothing to answer to. */
+/** How long an owner holds a poll open while there are no changes. */
 export const holdMs = 5_000;
 
 export function changeSizeBytes({ name }: Change): number {

@@ -1,4 +1,4 @@
-/** What Redis calls a change of an entry, as its keyspace notifications have it. */
+/** Maps changes of entries to the event names of Redis keyspace notifications. */
 import { Type } from "../../storage/extension.ts";
 import { type Effect, EffectKind } from "../keyspace/effects.ts";
 import { expiryAt } from "../keyspace/expiry.ts";
@@ -9,7 +9,7 @@ import { ListFlag } from "../operations/types/lists.ts";
 import { RangeFlag } from "../operations/types/sorted-ranges.ts";
 import { AddFlag } from "../operations/types/sorted-sets.ts";
 
-/** Of operations that are always called the same; a collection without members is deleted, too. */
+/** Operations with a fixed event name. If one empties a collection, a `del` event follows. */
 const names: Readonly<Partial<Record<Code, string>>> = {
   [Code.append]: "append",
   [Code.setRange]: "setrange",
@@ -32,10 +32,13 @@ const names: Readonly<Partial<Record<Code, string>>> = {
   [Code.listRemove]: "lrem",
 };
 
-/** Those that store what they have made: nothing comes of an empty result but that the key is deleted. */
+/** Operations that store a computed result. An empty result produces only a `del` event. */
 const storing = new Set<Code>([Code.storeCombined, Code.storeSortedRange, Code.restore]);
 
-/** The events of one change, in their order. `by`: what has made it; `nowMs`: of the partition's clock. */
+/**
+ * The events of one effect, in order. `by` is the operation that caused it, and `nowMs` is on the partition's
+ * clock.
+ */
 export function eventsOf(
   { kind, key }: Pick<Effect, "kind" | "key">,
   by: Operation,
@@ -58,7 +61,7 @@ export function eventsOf(
   return storing.has(code) ? ["del"] : [said, "del"];
 }
 
-/** Of what is done to strings, and to keys of any kind. */
+/** The events of string operations, and of operations on keys of any type. */
 function ofValue(kind: number, { code, numbers }: Operation): readonly string[] {
   const expires = (numbers[0] ?? 0) !== 0;
   if (code === Code.expire || code === Code.getExpire) return [expires ? "expire" : "persist"];
@@ -66,7 +69,7 @@ function ofValue(kind: number, { code, numbers }: Operation): readonly string[] 
   return code === Code.set && expires ? ["set", "expire"] : ["set"];
 }
 
-/** `isFirst`: it is about the first of the operation's keys. */
+/** `isFirst` means that the effect is on the operation's first key. */
 function nameOf({ code, flags }: Operation, isFirst: boolean): string | undefined {
   switch (code) {
     case Code.removeMembers:

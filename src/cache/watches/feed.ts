@@ -1,4 +1,4 @@
-/** What one watcher has yet to be told by this owner. */
+/** An owner's buffer of the changes that one watcher hasn't acknowledged yet. */
 import { mutants } from "../../base/mutants.ts";
 import {
   type Change,
@@ -10,19 +10,19 @@ import {
   feedsSizeBytesMax,
 } from "./change.ts";
 
-/** Of all feeds of a node together. */
+/** The total size of all feeds of a node. */
 export interface Held {
   sizeBytes: number;
 }
 
 export class Feed {
   readonly filter: Filter;
-  /** When it was asked last, on the monotonic clock. */
+  /** The time of the last poll, on the monotonic clock. */
   askedAtMs: number;
   readonly #held: Held;
   #changes: Change[] = [];
   #sizeBytes = 0;
-  /** The number of the first of them. */
+  /** The sequence number of the first buffered change. */
   #from = 1;
   #asked: ((answer: FeedAnswer) => void) | undefined;
 
@@ -32,14 +32,16 @@ export class Feed {
     this.#held = held;
   }
 
-  /** The watcher waits for an answer. */
+  /** Whether a poll is waiting for its reply. */
   get isAsked(): boolean {
     return this.#asked !== undefined;
   }
 
-  /** Answers with what has come after change `after`, or once something comes. The watcher has all before that. */
+  /**
+   * Acknowledges the changes up to number `after`, and replies with the later ones as soon as there are any.
+   */
   ask(after: number, nowMs: number, told: (answer: FeedAnswer) => void): void {
-    // It may ask again because its link broke.
+    // End any earlier poll: the watcher may be polling again because its link broke.
     this.answer();
     this.askedAtMs = nowMs;
     const known = Math.min(Math.max(after + 1 - this.#from, 0), this.#changes.length);
@@ -53,13 +55,13 @@ export class Feed {
     const isFull = this.#sizeBytes + sizeBytes > feedSizeBytesMax;
     if (isFull || this.#held.sizeBytes + sizeBytes > feedsSizeBytesMax) {
       if (mutants.dropWithoutGap) return;
-      // A gap stands for all that the watcher hasn't got.
+      // Replace all buffered changes with one gap.
       this.#take(this.#changes.length);
       this.#push({ ...change, kind: ChangeKind.gap, name: "" });
     } else this.#push(change);
   }
 
-  /** Tells who waits what there is. */
+  /** Replies to the waiting poll, if any, with the buffered changes. */
   answer(state: FeedAnswer["state"] = "open"): void {
     const asked = this.#asked;
     this.#asked = undefined;
@@ -77,7 +79,7 @@ export class Feed {
     this.#count(changeSizeBytes(change));
   }
 
-  /** Their numbers aren't used again. */
+  /** Removes the first `count` changes. Their sequence numbers are not reused. */
   #take(count: number): void {
     for (const change of this.#changes.splice(0, count)) this.#count(-changeSizeBytes(change));
     this.#from += count;

@@ -1,4 +1,4 @@
-/** What an owner tells those who watch, whatever becomes of their requests. */
+/** Tests the changes that an owner reports to watchers, including when polls are lost or late. */
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { b } from "../../../tests/support/owner.ts";

@@ -1,6 +1,7 @@
 /**
- * The owner's side of watching: tells watchers what changes in the partitions that this node owns. What may have changed while it didn't own one, or while a watcher was too
- * slow, is told as a gap. Watchers ask, so that each gets no more than it takes.
+ * The owner's side of watches: reports changes in this node's partitions to watchers. Changes that may have
+ * been missed, because another node owned the partition or the watcher was too slow, are reported as a gap.
+ * Watchers poll, which gives them backpressure.
  */
 
 import { mutants } from "../../base/mutants.ts";
@@ -26,7 +27,10 @@ import { Feed, type Held } from "./feed.ts";
 
 const feedsMax = 4_096;
 const reviewEveryMs = 1_000;
-/** A watcher that doesn't ask for so long is gone, or has no use for what it is told. */
+/**
+ * A feed is closed if its watcher doesn't poll for this long, because the watcher is gone or not consuming
+ * changes.
+ */
 const idleMsMax = 30_000;
 
 export interface FeedsOptions {
@@ -35,7 +39,7 @@ export interface FeedsOptions {
   readonly partitions: Partitions;
 }
 
-/** A key that is watched for itself. */
+/** A key that is watched individually. */
 interface Watched {
   readonly key: Key;
   readonly partition: number;
@@ -49,7 +53,7 @@ export class Feeds {
   readonly #byPrefix = new Map<string, Set<Feed>>();
   readonly #followers = new Map<OwnedPartition, ChangeFollower>();
   readonly #held: Held = { sizeBytes: 0 };
-  /** How many feeds are of events. */
+  /** The number of feeds that want keyspace events. */
   #withEvents = 0;
   #review: Timer | undefined;
   #isClosed = false;
@@ -63,14 +67,17 @@ export class Feeds {
     return this.#held.sizeBytes;
   }
 
-  /** This node serves the partition from this turn on: nobody has told its watchers what came before. */
+  /**
+   * Called when this node starts serving the partition. Reports a gap, because watchers may have missed
+   * earlier changes.
+   */
   activated(owned: OwnedPartition): void {
     if (this.#byId.size === 0) return;
     this.#follow(owned);
     if (!mutants.takeOverSilently) this.#tell([gapOf(owned)]);
   }
 
-  /** As a watcher on another node does. */
+  /** Handles a request from a local or remote watcher. */
   ask({ id, step, filter, after }: FeedRequest, told: (answer: FeedAnswer) => void): void {
     const nowMs = this.#options.runtime.monotonicMs();
     const known = this.#byId.get(id);

@@ -1,6 +1,7 @@
 /**
- * The watcher's side: a feed at each member that owns something of what is watched. Its first word is a gap, and there is another one whenever changes may have been missed: so
- * whoever looks at everything after each gap, and at what changes otherwise, is never behind for good.
+ * The watcher's side of watches: polls a feed on each member that owns watched keys. The first change is
+ * always a gap, and another gap follows whenever changes may have been missed. A consumer that rereads
+ * everything after each gap, and applies the other changes, therefore always catches up.
  */
 import { RingcacheError } from "../../base/errors.ts";
 import { type Runtime, sleep, type Timer } from "../../base/runtime.ts";
@@ -19,17 +20,20 @@ import {
 } from "./change.ts";
 import type { Feeds } from "./feeds.ts";
 
-/** While so many wait for whoever watches, no more are asked for: then owners keep them, up to their bound. */
+/**
+ * Polling pauses while this many changes are unconsumed. Owners then buffer further changes, up to their
+ * limit.
+ */
 const waitingMax = 1_024;
 const retryMs = 50;
 const answerMsMax = 5_000;
-/** Many partitions may move one after the other: that is one gap in so long a time. */
+/** At most one gap is reported per interval, because many partitions may move in succession. */
 const gapEveryMs = 100;
 
 export interface WatcherOptions {
   readonly ring: Ring;
   readonly runtime: Runtime;
-  /** Of this node itself. */
+  /** This node's own feeds. */
   readonly feeds: Feeds;
   readonly filter: Filter;
   closed(watcher: Watcher): void;
@@ -38,9 +42,9 @@ export interface WatcherOptions {
 interface Source {
   readonly member: Member;
   id: string;
-  /** Whether its owner tells of all that changes there. */
+  /** Whether the feed is open, so that the owner reports all its changes. */
   isOpen: boolean;
-  /** The last change that came from it. */
+  /** The sequence number of the last change received. */
   after: number;
 }
 
@@ -48,7 +52,7 @@ export class Watcher {
   readonly #options: WatcherOptions;
   /** By incarnation. */
   readonly #sources = new Map<string, Source>();
-  /** By partition, since when its latest known owner is that. */
+  /** The latest known ownership epoch, by partition. */
   readonly #reigns = new Map<number, number>();
   #changes: Change[] = [];
   #wake: () => void = () => {};
@@ -63,9 +67,9 @@ export class Watcher {
     this.#findSources();
   }
 
-  /** To be called with every newer table. */
+  /** Must be called with every new partition map. */
   tableChanged(table: Table, previous: Table): void {
-    // Another cluster has taken the place of the one before, and counts anew.
+    // A different cluster has replaced the previous one, so epochs start over.
     if (isAnother(table.history, previous.history)) this.#reigns.clear();
     this.#findSources();
   }
@@ -97,7 +101,7 @@ export class Watcher {
     this.#wake();
   }
 
-  /** Resolves when something has come, or gone. */
+  /** Resolves when changes have arrived or been consumed, or the watcher has failed or closed. */
   #turn(): Promise<void> {
     return new Promise((resolve) => {
       const before = this.#wake;
@@ -139,7 +143,7 @@ export class Watcher {
       try {
         answer = await this.#ask(source, source.isOpen ? "go on" : "begin");
       } catch {
-        // The owner keeps what comes meanwhile, if it lives.
+        // Retry. If the owner is alive, it buffers the changes meanwhile.
       }
       if (!isWanted()) return;
       if (answer?.state === "open") this.#heard(source, answer);
@@ -158,7 +162,7 @@ export class Watcher {
     changes.forEach((change, i) => {
       if (!isFirst && from + i <= source.after) return;
       const { kind, partition, since } = change;
-      // It was on its way when another owner began, and what that has told is newer.
+      // This change was in flight when a new owner took over, and that owner's changes are newer.
       if (since < (this.#reigns.get(partition) ?? 0)) return;
       this.#reigns.set(partition, since);
       if (kind === ChangeKind.gap) isTorn = true;
@@ -174,7 +178,7 @@ export class Watcher {
     this.#mend();
   }
 
-  /** Tells of a gap once nothing is missed any more. */
+  /** Reports a pending gap once all feeds are open, so that nothing after the gap is missed. */
   #mend(): void {
     const { runtime } = this.#options;
     const sources = [...this.#sources.values()];

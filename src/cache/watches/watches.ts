@@ -1,4 +1,4 @@
-/** Watching in one node: what it tells watchers as an owner, and the watchers that it has itself. */
+/** A node's watch support: the feeds that it serves as an owner, and its own watchers. */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { Ring } from "../../ring/ring.ts";
@@ -7,7 +7,7 @@ import type { Filter } from "./change.ts";
 import { Feeds } from "./feeds.ts";
 import { Watcher } from "./watcher.ts";
 
-/** From this feature level on every owner can be asked. */
+/** The feature level from which every owner supports watches. */
 const watchLevel = 2;
 
 export class Watches {
