@@ -1,6 +1,7 @@
 /**
- * Every event that is logged, in one table: its stable name, its level, its fields and what it means. The compiler
- * holds every call of a {@link Log} to it, and a test `docs/logs.md`. A field whose name ends in `?` may be absent.
+ * The catalog of all log events, with the stable name, level, fields and meaning of each. The compiler checks
+ * every {@link Log} call against it, and a test keeps `docs/logs.md` in step with it. A field whose name ends
+ * in `?` is optional.
  */
 export type LogLevel = "debug" | "info" | "warn" | "error";
 
@@ -20,7 +21,7 @@ const door = "`http` or `redis`";
 const location = "the store's URL without credentials, or its folder";
 
 export const logEvents = {
-  // The life of a process.
+  // Process lifecycle.
   reloading: {
     level: "info",
     fields: { signal: "`SIGHUP` or `SIGUSR2`" },
@@ -349,7 +350,7 @@ export const logEvents = {
     fields: { error },
     meaning: "The coordination store didn't answer this node's claim to become coordinator.",
   },
-  // Tables and partitions.
+  // Partition maps and partitions.
   "table-published": {
     level: "info",
     fields: {
@@ -595,7 +596,7 @@ export const logEvents = {
     fields: { error },
     meaning: "The partition map can't be read at the moment.",
   },
-  // The coordination store and what it holds.
+  // The coordination store and its contents.
   "store-disconnected": {
     level: "warn",
     fields: { location, error },
@@ -739,7 +740,7 @@ export const logEvents = {
     meaning:
       "OpenTelemetry is set up in this process, but `@opentelemetry/api` can't be imported by ringcache: operations aren't traced.",
   },
-  // Doors and links.
+  // Servers and peer links.
   "door-failed": {
     level: "error",
     fields: { door, err },

@@ -1,16 +1,16 @@
-/** The shape of a logger that this project's classes need; a pino logger fits. Fields first, then the sentence. */
+/** The logger interface that ringcache uses. It is compatible with pino: fields first, then the message. */
 import { messageOf } from "../base/errors.ts";
 import type { LogEvent, LogLevel, logEvents } from "./log-events.ts";
 
 type Events = typeof logEvents;
 type Table<E extends LogEvent> = Events[E]["fields"];
 
-/** What one event is logged with: its name, and its fields of the table. */
+/** The object logged for one event: its name, and the fields that the catalog lists for it. */
 type FieldsOf<E extends LogEvent> = { readonly event: E } & {
   readonly [F in keyof Table<E> as F extends `${string}?` ? never : F]: unknown;
 } & { readonly [F in keyof Table<E> as F extends `${infer Name}?` ? Name : never]?: unknown };
 
-/** What may be logged at a level: the events that have it. */
+/** The events that may be logged at a level. */
 export type LogFields<L extends LogLevel> = {
   [E in LogEvent]: Events[E]["level"] extends L ? FieldsOf<E> : never;
 }[LogEvent];
@@ -35,12 +35,15 @@ export const silentLog: Log = { debug() {}, info() {}, warn() {}, error() {} };
 
 const defectKindsMax = 100;
 
-/** The defects that a node survives. Only the first of each kind is worth a line: the next may come with the next request. */
+/**
+ * Counts the internal errors that a node survives. Only the first of each kind is logged, because an error
+ * may recur with every request.
+ */
 export class SurvivedDefects {
   count = 0;
   readonly #kinds = new Set<string>();
 
-  /** Counts it; whether it is the first of its kind. */
+  /** Counts the error, and returns whether it is the first of its kind. */
   add(thrown: unknown): boolean {
     this.count++;
     const kind = messageOf(thrown);
@@ -51,8 +54,8 @@ export class SurvivedDefects {
 }
 
 /**
- * An application's logger as a node uses it. One that throws, or returns a promise that fails, costs its line and nothing else; the process
- * is warned of the first.
+ * Wraps an application's logger. If it throws or returns a rejected promise, only that log line is lost. The
+ * first such failure emits a process warning.
  */
 export function guarded(log: Log): Log {
   const defects = new SurvivedDefects();

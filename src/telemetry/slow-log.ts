@@ -1,7 +1,7 @@
 /** The latest slow operations of a node's clients. It records commands and keys, never values. */
 import type { Runtime } from "../base/runtime.ts";
 
-/** By default. */
+/** The default length of the log. */
 export const slowEntriesMax = 128;
 export const slowKeyBytesMax = 128;
 /** Per interface, as in Redis. */

@@ -1,6 +1,7 @@
 /**
- * Spans of OpenTelemetry, if this process has set it up: `@opentelemetry/api` is only imported then. A context travels
- * between nodes as bytes: u8 flags, 16 bytes trace id, 8 bytes span id, trace state in Latin-1.
+ * OpenTelemetry tracing. `@opentelemetry/api` is imported only if the process has set up OpenTelemetry. A
+ * trace context is sent between nodes as: u8 flags, 16 bytes trace ID, 8 bytes span ID, trace state in
+ * Latin-1.
  */
 import type * as Api from "@opentelemetry/api";
 import { isError, messageOf } from "../base/errors.ts";
@@ -8,24 +9,27 @@ import type { Log } from "./log.ts";
 
 export type Attributes = Readonly<Record<string, string | number | boolean | readonly string[]>>;
 
-/** One span that has begun. */
+/** A started span. */
 export interface OpenSpan {
   /** For {@link Spans.server} on another node; at most {@link contextSizeBytesMax} bytes. */
   readonly context: Buffer;
-  /** A part of it that happens in this process. */
+  /** Starts a child span in this process. */
   child(name: string, attributes: Attributes): OpenSpan;
-  /** `error`: why it failed; absent if it didn't. */
+  /** `error` is the error type if the span failed. */
   end(attributes?: Attributes, error?: string): void;
 }
 
 export interface Spans {
-  /** Something that is asked for, as a part of what is going on in this process. Undefined: it isn't recorded. */
+  /** Starts a client span under the active context. Undefined if it isn't recorded. */
   client(name: string, attributes: Attributes): OpenSpan | undefined;
-  /** Something that another node has asked for. Undefined: it isn't recorded, or the context isn't one. */
+  /**
+   * Starts a server span for another node's request. Undefined if it isn't recorded or the context is
+   * invalid.
+   */
   server(name: string, attributes: Attributes, context: Uint8Array): OpenSpan | undefined;
-  /** Does `work` as a part of what is going on in this process: what that starts is a part of it. */
+  /** Runs `work` in a new span under the active context. Spans that `work` starts become its children. */
   during<T>(name: string, attributes: Attributes, work: () => Promise<T>): Promise<T>;
-  /** Runs `fn` as a part of what these headers name, unless something is going on already. */
+  /** Runs `fn` in the trace context from these headers, unless a span is already active. */
   within(headers: Readonly<Record<string, string | string[] | undefined>>, fn: () => void): void;
 }
 
@@ -35,7 +39,8 @@ export const contextSizeBytesMax: number = idsBytes + traceStateCharsMax;
 
 /** Undefined unless this process has registered a tracer provider by now. Never throws. */
 export async function findSpans(log: Log): Promise<Spans | undefined> {
-  // Where every copy of the API, of any version 1, keeps what was registered. To look imports nothing.
+  // Every 1.x version of the API keeps its registrations under this global symbol, so checking needs no
+  // import.
   const registered = (globalThis as Record<symbol, { readonly trace?: unknown } | undefined>)[
     Symbol.for("opentelemetry.js.api.1")
   ];

@@ -1,4 +1,4 @@
-/** The metrics of partitions and how they move, of the node's standing in the cluster, and of its links. */
+/** Metrics for partitions and their moves, the node's status in the cluster, and its peer links. */
 import { each, flag, type Metric, ofPeers, one } from "./metric.ts";
 
 export const partitionMetrics: readonly Metric[] = [

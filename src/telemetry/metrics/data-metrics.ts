@@ -1,4 +1,4 @@
-/** The metrics of operations, and of what is stored. */
+/** Metrics for operations and stored data. */
 import { each, type Metric, one } from "./metric.ts";
 import { namespacesMax, others } from "./namespaces.ts";
 import { doors, operationKinds, outcomes, paths, sampleShare } from "./operations.ts";
@@ -84,7 +84,7 @@ export const operationMetrics: readonly Metric[] = [
   },
 ];
 
-/** Their labels are names that the application has chosen: so many at most as {@link namespacesMax} says. */
+/** The application chooses these label values, so their number is limited to {@link namespacesMax}. */
 export const namespaceMetrics: readonly Metric[] = [
   {
     name: "ringcache_namespace_reads_total",

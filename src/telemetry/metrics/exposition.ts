@@ -47,7 +47,7 @@ function numberOf(value: number): string {
   return Math.abs(value) === Number.POSITIVE_INFINITY ? (value > 0 ? "+Inf" : "-Inf") : String(value);
 }
 
-/** Rounded to what doubles hold exactly enough: 0.0025 and not 0.0024999999999999996. */
+/** Rounds away floating-point noise, giving 0.0025 instead of 0.0024999999999999996. */
 function secondsOf(ms: number): number {
   return Number((ms / 1_000).toPrecision(12));
 }

@@ -1,10 +1,10 @@
-/** How long things took, counted in buckets: a few numbers, whatever comes. */
+/** A histogram of durations with fixed buckets, and thus constant memory. */
 
-/** What a {@link Histogram} has counted so far; plain numbers, so that it can go to another node. */
+/** A snapshot of a {@link Histogram}. It is plain data, so it can be sent to another node. */
 export interface HistogramReading {
   /** Upper bounds of the buckets, in milliseconds, ascending; the last bucket has none. */
   readonly boundsMs: readonly number[];
-  /** How many fell into each bucket: one more than there are bounds. */
+  /** The count per bucket. There is one more bucket than there are bounds. */
   readonly counts: readonly number[];
   readonly sumMs: number;
 }
@@ -20,7 +20,7 @@ export class Histogram {
     this.#counts = new Float64Array(boundsMs.length + 1);
   }
 
-  /** `weight`: for how many it stands. */
+  /** `weight` is the number of observations that this sample represents. */
   add(tookMs: number, weight = 1): void {
     const bounds = this.#boundsMs;
     let bucket = 0;
@@ -38,7 +38,7 @@ export function countOf({ counts }: HistogramReading): number {
   return counts.reduce((sum, count) => sum + count, 0);
 }
 
-/** Those of all together; they have the same bounds, and there is at least one. */
+/** Adds up readings. There must be at least one, and all must have the same bounds. */
 export function sumOf(readings: readonly HistogramReading[]): HistogramReading {
   const [{ boundsMs }] = readings as [HistogramReading];
   return {
@@ -48,7 +48,7 @@ export function sumOf(readings: readonly HistogramReading[]): HistogramReading {
   };
 }
 
-/** What was counted between two readings of one histogram. */
+/** The difference between two readings of one histogram. */
 export function between(before: HistogramReading, after: HistogramReading): HistogramReading {
   return {
     boundsMs: after.boundsMs,
@@ -58,8 +58,8 @@ export function between(before: HistogramReading, after: HistogramReading): Hist
 }
 
 /**
- * The time within which a share `q` (0 to 1) was done, in milliseconds, as Prometheus's `histogram_quantile` estimates it:
- * evenly spread within a bucket, and at most the last bound. Undefined if there was nothing.
+ * Estimates quantile `q` (0 to 1) in milliseconds, like Prometheus's `histogram_quantile`: by linear
+ * interpolation within a bucket, capped at the last bound. Undefined if the histogram is empty.
  */
 export function quantileMs(reading: HistogramReading, q: number): number | undefined {
   const { boundsMs, counts } = reading;

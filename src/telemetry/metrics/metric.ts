@@ -1,4 +1,4 @@
-/** What a metric is: what it is called, what it means and how it is read off a snapshot. */
+/** The definition of a metric: its name, its meaning, and how to read it from a snapshot. */
 import type { HistogramReading } from "./histogram.ts";
 import type { NodeSnapshot } from "./snapshot.ts";
 
@@ -11,7 +11,7 @@ interface Description {
   readonly name: string;
   readonly help: string;
   readonly labels: readonly string[];
-  /** For the documentation: what to do when it moves. */
+  /** Advice for operators, shown in the documentation. */
   readonly advice: string;
 }
 

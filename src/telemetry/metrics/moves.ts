@@ -1,25 +1,28 @@
-/** Counts what happens to the partitions that a node owns: copies that it makes, handoffs, failovers. */
+/** Counts the replica syncs, handovers and failovers of a node's partitions. */
 import { Histogram, type HistogramReading } from "./histogram.ts";
 
-/** From the milliseconds of an empty partition to the minutes of a large one. */
+/** From milliseconds for an empty partition to minutes for a large one. */
 export const moveBoundsMs = [
   1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000, 30_000, 60_000, 300_000,
 ] as const;
 
-/** Plain numbers, so that it can go to another node. */
+/** Plain data, so it can be sent to another node. */
 export interface MovesReading {
-  /** Partitions that this node has handed over to another one, and attempts that were called off. */
+  /** Completed handovers from this node and, below, cancelled ones. */
   readonly handedOver: number;
   readonly handoffsCalledOff: number;
-  /** From when the table named another owner until that was it. */
+  /** The time from when the map named the next owner until ownership changed. */
   readonly handoff: HistogramReading;
-  /** How long operations waited in it: from the sealing until another node owned the partition, or it was served on. */
+  /**
+   * How long a handover blocked operations: from sealing until ownership changed or the partition was
+   * unsealed.
+   */
   readonly sealed: HistogramReading;
-  /** Copies that this node has made of its partitions on other nodes, and attempts that failed or were called off. */
+  /** Completed replica syncs from this node and, below, failed or cancelled ones. */
   readonly copied: number;
   readonly copiesFailed: number;
   readonly copy: HistogramReading;
-  /** Partitions that this node took over, as a backup, from an owner that had died. */
+  /** Replicas on this node that were promoted after their owner died. */
   readonly failovers: number;
 }
 

@@ -1,21 +1,24 @@
-/** Counts what an application does in each namespace of its cache: the names are the application's, so there is a bound on how many are told apart. */
+/**
+ * Counts the library's use of each namespace. The application chooses the names, so only a limited number are
+ * tracked individually.
+ */
 
 /** Running totals. */
 export interface NamespaceReading {
-  /** "": the cache itself. {@link others}: those that aren't told apart. */
+  /** Empty for the root cache. {@link others} combines the namespaces that are not tracked individually. */
   readonly namespace: string;
-  /** Reads that found a value, that had to do with a stale one, and that found none. */
+  /** Reads that found a fresh value. Below: those that got a stale value, and those that found none. */
   readonly hits: number;
   readonly stale: number;
   readonly misses: number;
   /** The hits that the near cache served. */
   readonly nearHits: number;
-  /** Calls of factories, and those of them that failed or took too long. */
+  /** Factory calls and, below, those that failed or timed out. */
   readonly loads: number;
   readonly failedLoads: number;
   /** Calls of factories whose values couldn't be stored. */
   readonly unstored: number;
-  /** Reads that waited for a value that somebody else made. */
+  /** Reads that waited for another caller's load. */
   readonly waits: number;
 }
 
@@ -34,7 +37,7 @@ export class NamespaceCounts implements NamespaceReading {
     this.namespace = namespace;
   }
 
-  /** Counts a plain read, and gives back what it has found. */
+  /** Counts a plain read as a hit or a miss, and returns its value. */
   read<V>(value: V | undefined): V | undefined {
     if (value === undefined) this.misses++;
     else this.hits++;
@@ -42,12 +45,12 @@ export class NamespaceCounts implements NamespaceReading {
   }
 }
 
-/** Whatever comes after them is counted together, as {@link others}. */
+/** Further namespaces are counted together as {@link others}. */
 export const namespacesMax = 64;
 const nameCharsMax = 64;
 export const others = "*";
 
-/** Those of one node. */
+/** The namespace counters of one node. */
 export class Namespaces {
   readonly #counts = new Map<string, NamespaceCounts>();
 
@@ -61,7 +64,7 @@ export class Namespaces {
     return counts;
   }
 
-  /** Those in which anything was read. */
+  /** The counters of all namespaces that have been read. */
   read(): readonly NamespaceReading[] {
     const used = [...this.#counts.values()].filter(({ hits, stale, misses }) => hits + stale + misses > 0);
     return used.map((counts) => ({ ...counts }));

@@ -1,4 +1,4 @@
-/** Near copies: what they answer, and what they cost those who write. */
+/** Near-cache metrics: the reads served, and the cost to writers. */
 import { type Metric, one } from "./metric.ts";
 
 export const nearMetrics: readonly Metric[] = [

@@ -49,6 +49,6 @@ test("of local operations one in so many is timed, at places that don't repeat",
   }
   expect(gaps.length / (operations / sampleShare)).toBeCloseTo(1, 1);
   expect(new Set(gaps).size).toBeGreaterThan(sampleShare);
-  // Each stands for as many, so the histogram counts about all of them.
+  // Samples are weighted, so the histogram's count approximates the number of operations.
   expect(countOf(counters.read().latency[Via.http]![Path.local]!) / operations).toBeCloseTo(1, 1);
 });

@@ -1,25 +1,26 @@
 /**
- * Counts the operations of a node's clients, and times them. The fastest of them take a microsecond or two, so there is no
- * object and no label on their way, only places in an array: they are all counted, and one in {@link sampleShare} is timed.
+ * Counts and times the operations of a node's clients. The fastest take a microsecond or two, so the hot path
+ * uses array indexes instead of objects or labels. All operations are counted, but only one in
+ * {@link sampleShare} local ones is timed.
  */
 import type { Runtime } from "../../base/runtime.ts";
 import { Histogram, type HistogramReading } from "./histogram.ts";
 
-/** By which door an operation came: a place in {@link doors}. */
+/** The API that an operation came through, as an index into {@link doors}. */
 export const Via = { http: 0, redis: 1, library: 2 } as const;
 export type Via = (typeof Via)[keyof typeof Via];
 export const doors = ["http", "redis", "library"] as const;
 
-/** The kinds of operations that are told apart: places in {@link operationKinds}. */
+/** The kinds of operation that are counted separately, as indexes into {@link operationKinds}. */
 export const Kind = { get: 1, set: 2, delete: 3, has: 4, compareAndSet: 5, run: 6 } as const;
 export type Kind = (typeof Kind)[keyof typeof Kind];
 export const operationKinds = ["", "get", "set", "delete", "has", "compare_and_set", "run"] as const;
 
-/** How an operation was carried out; a place in {@link paths}. */
+/** How an operation was executed, as an index into {@link paths}. */
 export const Path = {
-  /** Here, in one turn. */
+  /** On this node, within one tick. */
   local: 0,
-  /** Here, and its answer waited for the backups. */
+  /** On this node, with a wait for replicas. */
   replicated: 1,
   /** On another node, or it had to wait for its partition. */
   routed: 2,
@@ -27,7 +28,7 @@ export const Path = {
 export type Path = (typeof Path)[keyof typeof Path];
 export const paths = ["local", "replicated", "routed"] as const;
 
-/** How an operation ended: well, whether its key was there or not, or with an error of this code. */
+/** An operation's outcome: `ok`, whether or not its key existed, or its error code. */
 export const outcomes = [
   "ok",
   "deadline_exceeded",
@@ -39,7 +40,9 @@ export const outcomes = [
 ] as const;
 const codes = outcomes.map((outcome) => outcome.toUpperCase());
 
-/** Local operations are timed at random places, one in so many on average, and each stands for as many. */
+/**
+ * On average, one in this many local operations is timed, at random intervals. Each sample has this weight.
+ */
 export const sampleShare = 32;
 
 /** From a microsecond, which a local operation takes, to the usual deadline. */
@@ -48,24 +51,24 @@ export const latencyBoundsMs = [
   5_000,
 ] as const;
 
-/** Plain numbers, so that it can go to another node. */
+/** Plain data, so it can be sent to another node. */
 export interface OperationsReading {
-  /** By door, then by kind (as {@link operationKinds}), then by outcome (as {@link outcomes}). */
+  /** Indexed by API, then by kind ({@link operationKinds}), then by outcome ({@link outcomes}). */
   readonly counts: readonly (readonly (readonly number[])[])[];
-  /** By door, then by path (as {@link paths}). */
+  /** Indexed by API, then by path ({@link paths}). */
   readonly latency: readonly (readonly HistogramReading[])[];
-  /** Those that were carried out here for other nodes' clients, by kind. */
+  /** Operations executed here for other nodes' clients, by kind. */
   readonly forPeers: readonly number[];
 }
 
 export class OperationCounters {
   readonly #runtime: Runtime;
-  /** By door, kind and outcome: 8 places each. */
+  /** Indexed by API, kind and outcome, with 8 slots for each of the last two. */
   readonly #counts = new Float64Array(doors.length * 64);
   readonly #forPeers = new Float64Array(8);
-  /** By door and path. */
+  /** Indexed by API and path. */
   readonly #latency = doors.map(() => paths.map(() => new Histogram(latencyBoundsMs)));
-  /** Reads of the library that this node answered, and that another one did. */
+  /** Library reads served by this node and, below, by other nodes. */
   localReads = 0;
   remoteReads = 0;
   #untilSample: number = sampleShare;
@@ -75,10 +78,11 @@ export class OperationCounters {
     this.#runtime = runtime;
   }
 
-  /** Whether this local operation is to be timed; to be asked before it is carried out. */
+  /** Whether to time this local operation. Must be called before executing it. */
   takesSample(): boolean {
     if (--this.#untilSample > 0) return false;
-    // A linear congruential generator: chance enough not to fall into step with the load, and the same in every simulation.
+    // A linear congruential generator is random enough not to correlate with the workload, and keeps
+    // simulations deterministic.
     this.#seed = (Math.imul(this.#seed, 1_664_525) + 1_013_904_223) >>> 0;
     this.#untilSample = 1 + ((this.#seed >>> 16) % (2 * sampleShare - 1));
     return true;
@@ -100,17 +104,23 @@ export class OperationCounters {
     this.#counts[(via << 6) | (kind << 3) | (outcome > 0 ? outcome : outcomes.length - 1)]!++;
   }
 
-  /** A local operation for which {@link takesSample} said so began at `fromMs`, on the monotonic clock, and is done. */
+  /**
+   * Records the latency of a local operation that {@link takesSample} selected. `fromMs` is its start on the
+   * monotonic clock.
+   */
   sampled(via: Via, fromMs: number): void {
     this.#latency[via]![Path.local]!.add(this.#runtime.monotonicMs() - fromMs, sampleShare);
   }
 
-  /** An operation that was not {@link Path.local} began at `fromMs`, on the monotonic clock, and has ended. */
+  /**
+   * Records the latency of an operation that was not {@link Path.local}. `fromMs` is its start on the
+   * monotonic clock.
+   */
   timed(via: Via, path: Path, fromMs: number): void {
     this.#latency[via]![path]!.add(this.#runtime.monotonicMs() - fromMs, 1);
   }
 
-  /** An operation of another node's client was carried out here. */
+  /** Counts an operation executed here for another node's client. */
   carriedOut(kind: number): void {
     this.#forPeers[kind]!++;
   }

@@ -1,14 +1,18 @@
-/** The metrics of the process: one set of them, whichever nodes run in it, as what gathers them costs a timer and an observer each. */
+/**
+ * Process-level metrics. All nodes in a process share one set, because each collector costs a timer and an
+ * observer.
+ */
 import type { Registry } from "prom-client";
 import { type Runtime, sleep } from "../../base/runtime.ts";
 
 /**
- * After the start, of which it would be a tenth. It isn't left to the first scrape: by then there may be no descriptors for it, and Node doesn't try
- * again.
+ * prom-client is imported this long after startup, because it would take a tenth of the startup time. The
+ * import can't wait for the first scrape: file descriptors may have run out by then, and Node doesn't retry a
+ * failed import.
  */
 const loadAfterMs = 5_000;
 
-/** The default, 10 ms, is most of what an idle node does. */
+/** At the default of 10 ms, probing would be most of an idle node's work. */
 const loopProbeMs = 100;
 
 const logDropped = {
@@ -33,7 +37,10 @@ const redisRefusals = {
   help: "Redis requests refused as unsupported or too large, by `kind`: `command`, `database`, `script` or `limit`.",
 } as const;
 
-/** Ours, and of what prom-client has what helps to run ringcache. For the documentation: what each is, and what to do when it moves. */
+/**
+ * ringcache's own process metrics, and those of prom-client that are useful to operators. The help and advice
+ * are for the documentation.
+ */
 export const processMetrics = {
   [logDropped.name]: {
     help: logDropped.help,
@@ -110,10 +117,10 @@ export const processMetrics = {
   },
 } as const;
 
-/** What this process has counted itself. */
+/** The process's own counters. */
 export interface ProcessCounts {
   readonly log: { readonly dropped: number; readonly defects: { readonly count: number } };
-  /** Those that are open by now. */
+  /** The servers that have been started so far. */
   readonly doors: readonly {
     readonly kind: "http" | "redis";
     readonly refused: number;
@@ -133,7 +140,10 @@ export class ProcessExposition {
     runtime.after(loadAfterMs, () => void load().catch(() => {}));
   }
 
-  /** As it is now; delays of the event loop since the last time. They are measured from the first time on: nobody else needs them. */
+  /**
+   * The current metrics. Event loop delays cover the time since the previous call. Measuring starts with the
+   * first call, because only scrapes need them.
+   */
   async text(): Promise<string> {
     this.#registry ??= openRegistry(this.#runtime, this.#counts);
     return (await this.#registry).metrics();
@@ -195,7 +205,7 @@ async function openRegistry(runtime: Runtime, { log, doors }: ProcessCounts): Pr
   for (const { name } of registry.getMetricsAsArray()) {
     if (!Object.hasOwn(processMetrics, name)) registry.removeSingleMetric(name);
   }
-  // Of an event loop that hasn't been measured yet it would tell delays of 292 years.
+  // Wait for a few probes. Before the first one, the reported event loop delay would be 292 years.
   await sleep(runtime, 3 * loopProbeMs);
   return registry;
 }

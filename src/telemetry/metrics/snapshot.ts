@@ -1,136 +1,141 @@
-/** What a node knows of itself at one moment. Two of them make a rate: everything that counts is a total since the node's start. */
+/**
+ * A node's state at one moment. All counters are totals since the node started, so two snapshots give rates.
+ */
 import { between, countOf, type HistogramReading, quantileMs, sumOf } from "./histogram.ts";
 import type { MovesReading } from "./moves.ts";
 import type { NamespaceReading } from "./namespaces.ts";
 import type { OperationsReading } from "./operations.ts";
 
-/** Plain numbers, strings, arrays and objects throughout, so that it can go to another node as JSON. */
+/** Plain data throughout, so it can be sent to another node as JSON. */
 export interface NodeSnapshot {
   readonly node: string;
   readonly platform: string;
-  /** Another one has begun to count anew. */
+  /** Counters are comparable only within one incarnation. */
   readonly incarnation: string;
   /** On the node's monotonic clock. */
   readonly atMs: number;
   readonly ready: boolean;
   readonly isCoordinator: boolean;
-  /** Whether it reaches what the nodes agree through. */
+  /** Whether the node is connected to the coordination store. */
   readonly isConnected: boolean;
-  /** False while the coordination store is connected and takes nothing that this node writes. */
+  /** False while the coordination store is connected but rejects this node's writes. */
   readonly isStoring: boolean;
-  /** Of each option that all members should have alike, whether they have it differently. */
+  /** For each option that must match on all members, whether its values differ. */
   readonly differingSettings: Readonly<Record<string, boolean>>;
-  /** By the other member's id, by how many milliseconds its wall clock is ahead of this node's. */
+  /** How many milliseconds each other member's wall clock is ahead of this node's, by member ID. */
   readonly clocksAheadMs: Readonly<Record<string, number>>;
-  /** Addresses at which this node can't reach nodes that live, members or not yet. */
+  /** The number of live nodes, members or joining, that this node can't reach at their advertised address. */
   readonly suspectedAddresses: number;
-  /** The highest that this node's release knows, and the one that the cluster uses. */
+  /** The highest feature level that this release supports, and the one that the cluster uses. */
   readonly featureLevels: { readonly known: number; readonly used: number };
-  /** Of ringcache. */
+  /** The ringcache version. */
   readonly release: string;
   /** The number of this node's own warnings. */
   readonly warnings: number;
   /** By file, the time until its next certificate expires. */
   readonly certificatesRemainingMs: Readonly<Record<string, number>>;
   readonly epoch: number;
-  /** Since the lease was last renewed; null before the first time. */
+  /** The time since the lease was last renewed. Null before the first renewal. */
   readonly leaseAgeMs: number | null;
-  /** How long it holds. */
+  /** The lease duration. */
   readonly leaseMs: number;
-  /** Of its own clients. */
+  /** The operations of this node's own clients. */
   readonly operations: OperationsReading;
-  /** What the application in this process did, by the namespaces of its cache. */
+  /** The library's usage in this process, by namespace. */
   readonly namespaces: readonly NamespaceReading[];
   readonly near: NearReading;
-  /** Reads of the library, by what answered them. Only `remote` ones needed a message. */
+  /** Library reads, by the source that served them. Only `remote` reads need a message. */
   readonly reads: Readonly<Record<"near" | "owner" | "replica" | "remote", number>>;
-  /** Keys that were asked for in the partitions that it owns or its replicas and there, or not there, whoever's clients asked. */
+  /** Lookups in this node's owned partitions and replicas that found their key, for clients of any node. */
   readonly hits: number;
   readonly misses: number;
-  /** Operations that wait for their partition just now. */
+  /** Operations that are currently waiting for their partition. */
   readonly waiting: number;
   readonly owned: Holdings;
-  /** The copies for other owners, those that are not complete included. */
+  /** This node's replicas. The size includes those that are still syncing. */
   readonly backup: Holdings;
-  /** Memory that the entries of this node take, and what they may take. */
+  /** The memory used by this node's entries. */
   readonly memoryBytes: number;
   readonly memoryMaxBytes: number;
-  /** Of entries that are exempt from eviction. */
+  /** The memory used by entries that are exempt from eviction. */
   readonly exemptBytes: number;
-  /** What requests, answers and queues take, and what they may take. */
+  /** The memory used by requests, replies and queues. */
   readonly buffersBytes: number;
   readonly buffersMaxBytes: number;
-  /** Clients that were closed, and requests that were refused, for want of that. */
+  /** Clients disconnected and, below, requests refused because the buffer limit was reached. */
   readonly clientsClosed: number;
   readonly requestsRefused: number;
   readonly evicted: number;
   readonly expired: number;
-  /** Partitions that came to this node without the entries that they had. */
+  /** Partitions that this node took over without their previous data. */
   readonly partitionsLost: number;
   readonly ownedStates: OwnedStates;
   readonly copyStates: CopyStates;
   readonly moves: MovesReading;
-  /** Bytes of copies that this node sent to others, and that others sent to it, when they were made. */
+  /** Bytes sent and received for replica syncs. */
   readonly copyBytesSent: number;
   readonly copyBytesReceived: number;
-  /** Null: it keeps nothing on a disk. */
+  /** Null if the node doesn't persist data. */
   readonly disk: DiskReading | null;
-  /** Copies that were made for members that had one from before on their disks. */
+  /** Syncs to members that still had a replica on their disk. */
   readonly rejoins: RejoinsReading;
-  /** Of the whole cluster, as this node knows it. */
+  /** This node's view of the whole cluster. */
   readonly cluster: ClusterReading;
   readonly peers: readonly PeerReading[];
 }
 
-/** What near copies do for this process, and what those of others cost it. */
+/** The use of this process's near cache, and the cost of other processes' near caches to this node. */
 export interface NearReading {
-  /** Reads that they have answered, and how often they had to be dropped. */
+  /** Reads served from the near cache and, below, invalidations received. */
   readonly hits: number;
   readonly invalidations: number;
-  /** Other processes that have copies of what this node owns, now; and those that didn't drop them in time. */
+  /**
+   * Other processes that currently cache this node's entries and, below, those that didn't acknowledge an
+   * invalidation in time.
+   */
   readonly readers: number;
   readonly lostReaders: number;
-  /** Answers that waited for them. */
+  /** Replies that waited for invalidations to be acknowledged. */
   readonly waits: number;
 }
 
 export interface Holdings {
   readonly entries: number;
-  /** Of memory. */
+  /** Memory used. */
   readonly sizeBytes: number;
 }
 
-/** The partitions that a node owns: those that it doesn't serve yet, those that it serves, those that it is just handing over. */
+/** A node's owned partitions by state: activating, serving, or sealed for a handover. */
 export interface OwnedStates {
   readonly opening: number;
   readonly active: number;
   readonly sealed: number;
 }
 
-/** The copies that a node holds for other owners: those that could be promoted, and those that are being made. */
+/** A node's replicas by state: complete, so that they could be promoted, or still syncing. */
 export interface CopyStates {
   readonly complete: number;
   readonly filling: number;
 }
 
-/** What a data folder tells of itself. */
+/** The state of a data folder. */
 export interface FolderReading {
-  /** How long ago everything that had been written was on the disk itself; 0: all of it is, null: nobody knows. */
+  /** The time since all writes were last synced: 0 if they are now, or null if it is unknown. */
   readonly lagMs: number | null;
   /** How long each sync has taken. */
   readonly syncs: HistogramReading;
-  /** Of the oldest checkpoint whose partition has changed since; 0: there is none. */
+  /** The age of the oldest checkpoint whose partition has changed since, or 0 if there is none. */
   readonly checkpointAgeMs: number;
   readonly journalBytes: number;
   readonly checkpointBytes: number;
-  /** Of the file system; null: not known yet. */
+  /** Free space on the file system. Null until it is known. */
   readonly freeBytes: number | null;
-  /** Nothing may be added. */
+  /** Whether writes that add data are refused because the disk is full. */
   readonly isFull: boolean;
 }
 
 export interface DiskReading extends FolderReading {
-  /** Nothing is kept any more. */
+  /** Whether persistence has stopped because the disk failed. */
   readonly hasFailed: boolean;
   readonly atticBytes: number;
 }
@@ -140,25 +145,28 @@ export interface Rejoins {
   readonly sentBytes: number;
 }
 
-/** By what was sent: what had changed since that copy, or everything, as nobody knew that any more. */
+/**
+ * Syncs by type: `delta` sent only the changes, while `fill` sent everything because the changes were no
+ * longer known.
+ */
 export interface RejoinsReading {
   readonly delta: Rejoins;
   readonly fill: Rejoins;
 }
 
 export interface ClusterReading {
-  /** Living ones. */
+  /** Live members. */
   readonly members: number;
-  /** Those that only use the members. */
+  /** Processes that use the cluster but hold no partitions. */
   readonly clients: number;
   readonly underReplicated: number;
   /** Partitions without a living owner. */
   readonly unowned: number;
-  /** Those that are to get another owner. */
+  /** Partitions with a planned change of owner. */
   readonly moving: number;
-  /** From a number of disks to how many partitions are on so many; empty if no node has one. */
+  /** The number of partitions, keyed by how many disks they are on. Empty if no node has a disk. */
   readonly onDisks: Readonly<Record<string, number>>;
-  /** Those that at most one disk has, though two could. */
+  /** Partitions that are on at most one disk, although they could be on two. */
   readonly onOneDisk: number;
 }
 
@@ -184,20 +192,23 @@ export interface PeerReading {
 }
 
 export interface Rates {
-  /** Of this node's own clients, all doors together; of them, those that ended with an error. */
+  /** Operations of this node's own clients, over all APIs. Below: those that failed. */
   readonly operationsPerSecond: number;
   readonly failuresPerSecond: number;
   /** 0 to 1; undefined if nothing was looked up. */
   readonly hitRatio: number | undefined;
-  /** Of this node's own clients' operations, all paths together; undefined if there were none. */
+  /** The latency of those operations, over all paths. Undefined if there were none. */
   readonly p50Ms: number | undefined;
   readonly p99Ms: number | undefined;
 }
 
-/** What rates are made of. */
+/** The fields of a snapshot from which rates are computed. */
 export type Counted = Pick<NodeSnapshot, "incarnation" | "atMs" | "operations" | "hits" | "misses">;
 
-/** What happened between two snapshots of one node; undefined if they aren't of one incarnation or there is no time between them. */
+/**
+ * The rates between two snapshots of one node. Undefined if they are from different incarnations, or no time
+ * has passed.
+ */
 export function ratesBetween(before: Counted, after: Counted): Rates | undefined {
   const seconds = (after.atMs - before.atMs) / 1_000;
   if (before.incarnation !== after.incarnation || seconds <= 0) return undefined;

@@ -1,6 +1,7 @@
 /**
- * Every metric that a node exposes; `docs/metrics.md` has its tables from here. Labels never name keys or clients: a node has
- * as many series as it has peers and its application has namespaces, up to a bound, and a fixed number beside.
+ * Every metric that a node exposes. The reference in `docs/metrics.md` is generated from this list. Labels
+ * never contain keys or clients, so the number of series is fixed, apart from those per peer and per
+ * namespace, which are bounded.
  */
 import { linkMetrics, partitionMetrics, standingMetrics } from "./cluster-metrics.ts";
 import { namespaceMetrics, operationMetrics, storageMetrics } from "./data-metrics.ts";
