@@ -51,7 +51,7 @@ async function expectMinutes(asked: readonly CacheNode[]): Promise<void> {
   }
 }
 
-test("a ttl counts from when the owner has it, and goes on in every copy and at every next owner", async () => {
+test("a TTL starts when the owner receives it and survives handovers and failovers despite clock skew", async () => {
   const right = await start("right", 0);
   const ahead = await start("ahead", hourMs);
   const behind = await start("behind", -hourMs);

@@ -76,7 +76,7 @@ test("entries move with their partitions when nodes join and leave, also those t
   expect(b.stats().total_partitions_lost + c.stats().total_partitions_lost).toBe(0);
 });
 
-test("an operation waits for a partition that is opening, up to its deadline, and then was not carried out", async () => {
+test("an operation waits for an activating partition, and fails with outcome none at its deadline", async () => {
   let open = (): void => {};
   const gate = new Promise<void>((resolve) => {
     open = resolve;
@@ -91,7 +91,7 @@ test("an operation waits for a partition that is opening, up to its deadline, an
   expect(await get(a, "k")).toBe("2");
 });
 
-test("what a compare-and-set expects counts among what may wait", async () => {
+test("the expected value of a compare-and-set counts toward the size limit of waiting operations", async () => {
   let open = (): void => {};
   const gate = new Promise<void>((resolve) => {
     open = resolve;
@@ -107,7 +107,7 @@ test("what a compare-and-set expects counts among what may wait", async () => {
   open();
 });
 
-test("what waits when the node is closed is told so", async () => {
+test("waiting operations fail with CLOSED when the node closes", async () => {
   const a = await start("a", {
     onOwn: (of) =>
       of.length > 0 ? new Promise((resolve) => void runtime.after(200, () => resolve())) : undefined,
@@ -118,7 +118,7 @@ test("what waits when the node is closed is told so", async () => {
   expect(await get(a, "k").catch((thrown: RingcacheError) => thrown.code)).toBe("CLOSED");
 });
 
-test("an operation that came with this release waits for the upgrade's end, wherever its key is", async () => {
+test("a new operation is refused until the upgrade is finished, whichever node owns its key", async () => {
   const old = await start("old", { about: firstReleases });
   const node = await start("new");
   await node.ring.waitForPartitions();

@@ -33,7 +33,7 @@ function contentsOfImages(exported: ExportedPartition): string[] {
   return contentsOf(store);
 }
 
-test("whoever reads a partition while it is written has it as it was after the last write", () => {
+test("an export taken during writes matches the partition's state after the last write", () => {
   for (let seed = 0; seed < 6; seed++) {
     const random = new Random(seed);
     const owned = partitionOf();
@@ -62,7 +62,7 @@ test("whoever reads a partition while it is written has it as it was after the l
   }
 });
 
-test("a reader that is too slow for what is written is told so, and costs no memory then", () => {
+test("an export that can't keep up with writes fails instead of using more memory", () => {
   const owned = partitionOf();
   const value = Buffer.alloc(0);
   const keyOf = (i: number): Buffer => Buffer.from(`${i}`.padStart(50_000));
@@ -73,7 +73,7 @@ test("a reader that is too slow for what is written is told so, and costs no mem
   expect(reading.failure).toBe("the export can't keep up with writes");
 });
 
-test("a partition that goes to another owner can't be read any further", () => {
+test("an export fails when the partition changes owner", () => {
   const owned = partitionOf();
   const reading = new PartitionExport(owned);
   expect(reading.failure).toBe("");

@@ -77,7 +77,7 @@ afterEach(() => {
 });
 
 describe("a partition that was handed over", () => {
-  test("stays as a copy for as long as the table names it, and is served again after a promotion", () => {
+  test("stays as a replica while the map lists it, and is served again after a promotion", () => {
     becomes({ owner: "b", backups: ["a"], came: "handover" });
     keeper.release(0, "handed");
     expect([entries(), keeper.backups().entries]).toEqual([undefined, 1]);
@@ -85,14 +85,14 @@ describe("a partition that was handed over", () => {
     expect(entries()).toBe(1);
   });
 
-  test("and has come back by a promotion, in tables that this node sees as one, has its data", () => {
+  test("keeps its data if it returns by a promotion before this node sees the intermediate map", () => {
     const row = becomes({ owner: "a", backups: [], came: "promotion" });
     keeper.release(0, "handed");
     keeper.own(0, row);
     expect(entries()).toBe(1);
   });
 
-  test("is dropped if the table doesn't count on it", () => {
+  test("is deleted if the map doesn't list this node as a replica", () => {
     becomes({ owner: "b", backups: ["c"], came: "handover" });
     keeper.release(0, "handed");
     expect(keeper.backups()).toEqual({ complete: 0, filling: 0, entries: 0, sizeBytes: 0 });
@@ -102,7 +102,7 @@ describe("a partition that was handed over", () => {
 test.each([
   ["its owner drops", (row: Row) => ({ backups: ["c"], since: row.since })],
   ["another owner doesn't count in", () => ({ owner: "c", backups: ["b"] })],
-])("a copy that %s is given up, and its memory", (_, change) => {
+])("a replica that %s is deleted and its memory is freed", (_, change) => {
   table = { ...table, members: [member("a")] };
   const row = becomes({ owner: "b", backups: ["a", "c"], came: "handover" });
   keeper.release(0, "handed");
@@ -113,7 +113,7 @@ test.each([
   expect(keeper.backups()).toEqual({ complete: 0, filling: 0, entries: 0, sizeBytes: 0 });
 });
 
-test("a copy that one table names and the next one doesn't is its owner's to give up: both may be older than the copy", async () => {
+test("a replica removed from the map is kept until its owner confirms, because the map may predate the sync", async () => {
   table = { ...table, members: [member("a"), member("b")] };
   const { since } = becomes({ owner: "b", backups: ["a"], came: "handover" });
   const data = { store: testStores().create(), receipts: new DedupRecords() };
@@ -139,7 +139,7 @@ test("a copy that one table names and the next one doesn't is its owner's to giv
   other.close();
 });
 
-test("a partition that was taken is dropped, whatever the table says", () => {
+test("a partition that was taken over loses its local data, whatever the map says", () => {
   const row = becomes({ owner: "a", backups: [], came: "promotion" });
   keeper.release(0, "taken");
   keeper.own(0, row);

@@ -242,8 +242,8 @@ function begin(options?: Parameters<Network["add"]>[1]): Node {
 
 afterEach(() => network.close());
 
-describe("a node's own partitions", () => {
-  test("the largest gives first, until it is as the others", () => {
+describe("eviction from a node's own partitions", () => {
+  test("shrinks the largest partition first, until it is the size of the others", () => {
     const a = begin();
     const [large, ...others] = [0, 1, 2, 3].map((partition) => a.own(partition));
     a.fill(large!, 500_000);
@@ -258,7 +258,7 @@ describe("a node's own partitions", () => {
     expect(a.usedBytes).toBeLessThan(limitBytes);
   });
 
-  test("give nothing while they are sealed or behind with their backups", () => {
+  test("skips partitions that are sealed or whose replicas are lagging", () => {
     const a = begin();
     const b = network.add("b", { maxMemoryBytes: 4 * limitBytes });
     const sealed = a.own(0);
@@ -281,7 +281,7 @@ describe("a node's own partitions", () => {
     expect(sealed.evicted).toBeGreaterThan(0);
   });
 
-  test("lose about as much as is written, large entries too", () => {
+  test("frees about as much as is written, also with large entries", () => {
     const a = begin();
     const owned = [0, 1, 2, 3].map((partition) => a.own(partition));
     const evicted = (): number => owned.reduce((sum, one) => sum + one.evicted, 0);
@@ -299,7 +299,7 @@ describe("a node's own partitions", () => {
     }
   });
 
-  test("lose a hash as a whole, though nothing is asked for as often, when it leaves no room for anything else", () => {
+  test("removes a whole hash that fills the memory, even though it is the hottest key", () => {
     const a = begin();
     const owned = a.own(0);
     const key = Buffer.from("hash");
@@ -318,7 +318,7 @@ describe("a node's own partitions", () => {
     expect(owned.data.store.size).toBe(0);
   });
 
-  test("come down by themselves when more was taken in than there is room for", async () => {
+  test("brings usage back under the limit without further writes", async () => {
     const a = begin();
     const owned = [0, 1].map((partition) => a.own(partition));
     // Bypass the write path, as with a promoted replica.
@@ -334,8 +334,8 @@ describe("a node's own partitions", () => {
   });
 });
 
-describe("a node that holds copies", () => {
-  test("is served by partitions with a backup there, and loses no more than it asked for", async () => {
+describe("a node under pressure that holds replicas", () => {
+  test("makes the owner evict only from partitions replicated to it, and only the requested amount", async () => {
     const a = begin();
     const b = network.add("b");
     const c = network.add("c");
@@ -352,7 +352,7 @@ describe("a node that holds copies", () => {
     expect(network.link(a, b).copies.get(0)!.size).toBe(onB.data.store.size);
   });
 
-  test("gets nothing, and keeps nobody busy, where nothing has a backup there", async () => {
+  test("causes no eviction and leaves no timer on an owner that replicates nothing to it", async () => {
     const a = begin();
     const b = network.add("b");
     const owned = a.own(0);
@@ -364,7 +364,7 @@ describe("a node that holds copies", () => {
     expect(network.runtime.timers).toBe(timers);
   });
 
-  test("keeps to its memory by what their owner evicts, though that one has plenty", async () => {
+  test("stays within its limit through the owner's evictions, although the owner has plenty of memory", async () => {
     const a = begin({ maxMemoryBytes: 16 * limitBytes });
     const b = network.add("b");
     const owned = [0, 1, 2, 3].map((partition) => a.own(partition, b));
@@ -385,7 +385,7 @@ describe("a node that holds copies", () => {
     }
   });
 
-  test("doesn't starve its own partitions: who has more of its memory gives more", async () => {
+  test("spares its own small partitions, and asks more of owners that use more of its memory", async () => {
     const a = begin({ maxMemoryBytes: 16 * limitBytes });
     const c = network.add("c", { maxMemoryBytes: 16 * limitBytes });
     const b = network.add("b");
@@ -416,7 +416,7 @@ describe("a node that holds copies", () => {
     expect(own.evicted).toBeGreaterThan(0);
   });
 
-  test("asks nobody for the copies of an owner that isn't there, and nobody once it is closed", async () => {
+  test("sends no request for replicas without an owner, and stops its timer when closed", async () => {
     const a = begin();
     const lost = a.stores.create();
     a.copies.push({ store: lost, owner: undefined });
@@ -433,8 +433,8 @@ describe("a node that holds copies", () => {
   });
 });
 
-describe("where nothing may be evicted", () => {
-  test("a full node refuses what adds, serves the rest, and takes writes again when there is room", () => {
+describe("with eviction off", () => {
+  test("a full node refuses writes that add data, serves reads and deletes, and recovers when there is room", () => {
     const a = begin({ eviction: "none" });
     const owned = a.own(0);
     let stored = 0;
@@ -451,7 +451,7 @@ describe("where nothing may be evicted", () => {
     expect([owned.evicted, owned.data.store.size]).toEqual([0, stored - 199]);
   });
 
-  test("a full backup says so as long as it is, to those whose copies it has", async () => {
+  test("a full replica keeps notifying its owners until it has room again", async () => {
     const a = begin({ eviction: "none", maxMemoryBytes: 16 * limitBytes });
     const b = network.add("b", { eviction: "none" });
     network.add("c", { eviction: "none" });
@@ -474,7 +474,7 @@ describe("where nothing may be evicted", () => {
     expect(owned.evicted).toBe(0);
   });
 
-  test("an owner that may evict makes room on a full backup that may not", async () => {
+  test("an owner that may evict makes room on a full replica that may not", async () => {
     const a = begin({ maxMemoryBytes: 16 * limitBytes });
     const b = network.add("b", { eviction: "none" });
     const owned = a.own(0, b);
@@ -488,7 +488,7 @@ describe("where nothing may be evicted", () => {
   });
 
   test.each(evictionPolicies)(
-    "a backup that is full of its own entries is obeyed by an owner with %s",
+    "an owner with policy %s refuses writes if its replica's node is full of its own entries",
     async (eviction) => {
       const a = begin({ eviction, maxMemoryBytes: 16 * limitBytes });
       const b = network.add("b", { eviction: "none" });
@@ -503,7 +503,7 @@ describe("where nothing may be evicted", () => {
     },
   );
 
-  test("that a backup is full is forgotten after a second, and means nothing where no copy is required", async () => {
+  test("a report that a replica is full expires after a second, and is ignored while the replica is not required", async () => {
     const a = begin({ eviction: "none" });
     const b = network.add("b");
     const owned = a.own(0, b);
@@ -518,7 +518,7 @@ describe("where nothing may be evicted", () => {
   });
 });
 
-test("a message that isn't one is answered and means nothing", () => {
+test("a malformed pressure request is acknowledged and ignored", () => {
   const a = begin({ eviction: "none" });
   const b = network.add("b");
   const owned = a.own(0, b);
@@ -527,7 +527,7 @@ test("a message that isn't one is answered and means nothing", () => {
   expect([answers, a.add(owned)]).toEqual([1, "OK"]);
 });
 
-test("a full disk refuses what adds, also of others' partitions with a copy there, and nothing else", async () => {
+test("a full disk refuses only writes that add data to partitions that its node owns or replicates", async () => {
   const [a, b] = [begin(), network.add("b")];
   const [shared, alone, own] = [a.own(0, b), a.own(1), b.own(2)];
   for (const owned of [shared, alone, own]) expect(set(owned, "k")).toBe("OK");

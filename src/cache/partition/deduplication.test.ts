@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { DedupRecords, keptAfterLeavingMs, LargeAnswers } from "./deduplication.ts";
 
-test("a write that was carried out is told from a new one and from one that is over", () => {
+test("deduplication distinguishes executed, new and obsolete writes", () => {
   const receipts = new DedupRecords();
   expect(receipts.find("a", 1)).toBe("new");
   receipts.record("a", 1, 1, true);
@@ -12,7 +12,7 @@ test("a write that was carried out is told from a new one and from one that is o
   expect([1, 2, 3, 5].map((n) => receipts.find("a", n))).toEqual(["over", "over", "new", true]);
 });
 
-test("a router that is no member any more is remembered for longer than its writes may wait", () => {
+test("a departed router's records are kept for longer than its writes may be retried", () => {
   const receipts = new DedupRecords();
   receipts.record("a", 1, 1, true);
   receipts.record("b", 1, 1, true);
@@ -25,13 +25,13 @@ test("a router that is no member any more is remembered for longer than its writ
   expect([receipts.find("a", 1), receipts.find("b", 1)]).toEqual(["new", true]);
 });
 
-test("only what may be asked for again is kept", () => {
+test("only the records of writes that may still be retried are kept", () => {
   const receipts = new DedupRecords();
   for (let n = 1; n <= 10_000; n++) receipts.record("a", n, Math.max(1, n - 63), true);
   expect(receipts.size).toBe(64);
 });
 
-test("an older write that is carried out late keeps its answer", () => {
+test("a write that executes out of order doesn't disturb the records of later writes", () => {
   const receipts = new DedupRecords();
   receipts.record("a", 7, 3, true);
   receipts.record("a", 4, 3, false);
@@ -39,7 +39,7 @@ test("an older write that is carried out late keeps its answer", () => {
   expect([4, 7, 8].map((n) => receipts.find("a", n))).toEqual(["over", true, true]);
 });
 
-test("they survive their journey as bytes", () => {
+test("deduplication records survive encoding and decoding", () => {
   const receipts = new DedupRecords();
   receipts.record("one", 2 ** 40, 2 ** 40, true);
   receipts.record("one", 2 ** 40 + 1, 2 ** 40, false);
@@ -53,7 +53,7 @@ test("they survive their journey as bytes", () => {
   expect(() => copy.add(receipts.encode()[0]!.subarray(0, -1))).toThrow(RangeError);
 });
 
-test("a large answer goes when a write to any partition tells that nobody waits for it", () => {
+test("a large result is freed when a write to any partition shows that it is obsolete", () => {
   const answers = new LargeAnswers();
   const partitions = [1, 2, 3].map(() => new DedupRecords(answers));
   const [first, second, third] = partitions as [DedupRecords, DedupRecords, DedupRecords];

@@ -188,7 +188,7 @@ describe("a full exempt share", () => {
     expect(before[0]).toEqual([expect.toSatisfy((bytes) => bytes <= shareBytes && bytes > shareBytes - 100)]);
   });
 
-  test("allows overwrites, expiry changes, locks and ordinary entries, and frees up as entries go", async () => {
+  test("allows overwrites, expiry changes, locks and ordinary entries, and regains room as entries expire", async () => {
     const cluster = await start();
     const redis = cluster.client();
     await redis.hset("sess:hash", "f", "v");
@@ -239,7 +239,7 @@ describe("a full exempt share", () => {
     expect(await redis.set(sessions[0]!, value, "KEEPTTL")).toBe("OK");
   });
 
-  test("still gives a loaded value to those who wait for it", async () => {
+  test("still returns a loaded value to the waiting callers", async () => {
     const cluster = await start(base, 1);
     const node = cluster.nodes[0]!;
     await fill(cluster.client());

@@ -7,7 +7,7 @@ function use(hotKeys: HotKeys, key: string): void {
   if (--hotKeys.left === 0) hotKeys.add(new Span().of(Buffer.from(key)));
 }
 
-test("the keys that are asked for most are found among many others, with their rates, until nobody asks any more", () => {
+test("hot keys and their rates are found among many cold keys, and decay once requests stop", () => {
   const hotKeys = new HotKeys(0);
   const [hot, warm] = ["hot", `warm:${"x".repeat(200)}`];
   for (let second = 1; second <= 60; second++) {
@@ -26,7 +26,7 @@ test("the keys that are asked for most are found among many others, with their r
   expect(hotKeys.read(400_000)).toEqual([]);
 });
 
-test("a node that has just begun gives rates, not what it would have seen in half a minute", () => {
+test("hot-key rates are accurate right after startup", () => {
   const hotKeys = new HotKeys(0);
   for (let i = 0; i < 20_000; i++) use(hotKeys, "only");
   const [only] = hotKeys.read(1_000);

@@ -75,7 +75,7 @@ const bring = (token: Token, value = "made", tags: string[] = []): boolean =>
 const text = (found: Found | undefined): string | undefined => found?.value.toString();
 const present = (): string | undefined => text(foundOf(now(ofKey(Code.find, key))));
 
-test("one caller makes the value, and all others wait for it", () => {
+test("one caller loads the value, and all others wait for it", () => {
   const token = grant();
   const others = [load(), load(), load()];
   expect(others.map(({ told }) => told)).toEqual([undefined, undefined, undefined]);
@@ -84,13 +84,13 @@ test("one caller makes the value, and all others wait for it", () => {
   expect([load().told?.status, present()]).toEqual([Status.hit, "made"]);
 });
 
-test("whoever asks again gets the token again, and nobody else", () => {
+test("a retried call gets the same load token, but another holder doesn't", () => {
   const token = grant({ call: 77 });
   expect(grant({ call: 77 })).toEqual(token);
   expect(load({ call: 77, holder: "other" }).told).toBeUndefined();
 });
 
-test("what was overtaken is for those only who had asked before", () => {
+test("a load superseded by a write isn't stored, and reaches only the callers that were already waiting", () => {
   const overtake: (() => void)[] = [
     () => now(setOf(key, bytes("newer"))),
     () => now(ofKey(Code.delete, key)),
@@ -116,7 +116,7 @@ test("what was overtaken is for those only who had asked before", () => {
   }
 });
 
-test("a value with a tag that was invalidated while it was made isn't kept", () => {
+test("a loaded value isn't stored if one of its tags was invalidated during the load", () => {
   const invalidate = (tag: string): Result =>
     now(runOf([operation(Code.invalidate, [], { flags: Invalidation.deleteTag, values: [bytes(tag)] })]));
   const token = grant();
@@ -130,7 +130,7 @@ test("a value with a tag that was invalidated while it was made isn't kept", () 
   expect([bring(third, "v", ["red"]), present()]).toEqual([true, "v"]);
 });
 
-test("a token of another owner, or of one that is over, is worth nothing", () => {
+test("a load token that is from another owner or already used stores nothing", () => {
   const token = grant();
   const next = partitionOf(4);
   const own = { holder: "h", call: 1, lifeMs: 5_000, waitMs: 0, eager: 0, isPatient: false };
@@ -139,7 +139,7 @@ test("a token of another owner, or of one that is over, is worth nothing", () =>
   expect([bring(token), bring(token)]).toEqual([true, false]);
 });
 
-test("who waits asks again when the maker is gone, takes too long, or the partition goes", () => {
+test("a waiter retries when the loader leaves or times out, or the partition closes", () => {
   for (const end of [
     () => owned.reviewFlights((holder) => holder !== "dead"),
     () => owned.expire(clockMs + 5_001),
@@ -154,7 +154,7 @@ test("who waits asks again when the maker is gone, takes too long, or the partit
   }
 });
 
-test("who has waited long enough is told so, and the value still comes to the others", () => {
+test("a waiter that times out must retry, while the others still get the value", () => {
   const token = grant();
   const [short, long] = [load({ waitMs: 100 }), load({ waitMs: 1_000 })];
   owned.expire(clockMs + 500);
@@ -163,7 +163,7 @@ test("who has waited long enough is told so, and the value still comes to the ot
   expect(long.told?.status).toBe(Status.made);
 });
 
-test("a stale value is for all but the one that makes the next, and after a failure for all", () => {
+test("a stale value is served to all callers but the loader, and to all of them after the load fails", () => {
   now(putOf(key, bytes("old"), { expiry: -10, staleMs: 60_000 }));
   clockMs += 10;
   const token = grant();
@@ -181,7 +181,7 @@ test("a stale value is for all but the one that makes the next, and after a fail
   grant();
 });
 
-test("one caller makes a new value before the present one ends", () => {
+test("one caller refreshes a value before it expires", () => {
   now(putOf(key, bytes("v"), { expiry: -1_000, isDated: true }));
   clockMs += 700;
   expect(load({ eager: 800 }).told?.status).toBe(Status.hit);
@@ -196,7 +196,7 @@ test.each<[string, () => unknown]>([
   ["its life is ended", () => now(ofKey(Code.outdate, key))],
   ["its life ends", () => owned.expire(clockMs + 501)],
   ["its partition is another node's", () => owned.close(new RingcacheError("CLOSED", "moved"))],
-])("whoever waits while there is an entry is told when %s, and not before", (_what, happen) => {
+])("a caller that waits on an existing entry is woken when %s, and not before", (_what, happen) => {
   now(putOf(key, bytes("held"), { expiry: fromNow(500) }));
   let told: Result | undefined;
   ask(waitWhileThere(key, 60_000), (result) => (told = result));

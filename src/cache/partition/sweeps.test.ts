@@ -49,7 +49,7 @@ function submit(request: Request, done = (): void => {}): void {
 const set = (key: string, ttlMs: number): void =>
   submit(setOf(bytes(key), bytes("value"), ttlMs === 0 ? 0 : runtime.wallMs() + ttlMs));
 
-test("partitions in which nothing is due are looked at once a second", async () => {
+test("partitions with nothing due are swept only once a second", async () => {
   set("lasts", 0);
   set("expires tomorrow", 86_400_000);
   await runtime.advance(60_000);
@@ -57,7 +57,7 @@ test("partitions in which nothing is due are looked at once a second", async () 
 });
 
 test.each([10, 990, 5_000])(
-  "an entry that lives for %i ms is removed within 100 ms of its end",
+  "an entry with a TTL of %i ms is removed within 100 ms of its expiry",
   async (ttlMs) => {
     set("short", ttlMs);
     await runtime.advance(ttlMs - 1);
@@ -68,7 +68,7 @@ test.each([10, 990, 5_000])(
   },
 );
 
-test("whoever has to wait after a rest waits as long as it asked for", async () => {
+test("a wait that starts while the sweeper sleeps lasts its full timeout", async () => {
   await runtime.advance(990);
   const told: number[] = [];
   const load = (): void => {

@@ -3,7 +3,7 @@ import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { describeLoading, Loading } from "./loading.ts";
 
-test("the log says every five seconds how far it is and how long the rest takes, and at the end what there was", async () => {
+test("loading logs its progress and remaining time every five seconds, and its totals at the end", async () => {
   const runtime = new ManualRuntime();
   const lines: object[] = [];
   const log = { ...silentLog, info: (fields: object) => void lines.push(fields) };

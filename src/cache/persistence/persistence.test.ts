@@ -105,7 +105,7 @@ class Machine {
   }
 }
 
-test("a partition of which the journal lacks a write isn't taken for whole, and the others are", async () => {
+test("a partition with a gap in its journal is not loaded, while the others are", async () => {
   const machine = new Machine();
   await machine.start();
   for (const partition of [0, 1]) machine.begin(partition);
@@ -119,7 +119,7 @@ test("a partition of which the journal lacks a write isn't taken for whole, and 
   expect(machine.found).toEqual([[1, ["key1=x@0", "key2=x@0"]]]);
 });
 
-test("a damaged journal goes to the attic with a backup of its intact writes, and nothing begins with it", async () => {
+test("a damaged journal goes to the attic with a backup of its intact writes, and no partition resumes from it", async () => {
   const machine = new Machine();
   await machine.start();
   for (const partition of [0, 1]) machine.begin(partition);
@@ -201,7 +201,7 @@ test("intact writes after damage that looks like a torn write are salvaged, and 
   expect(machine.logged).toEqual([]);
 });
 
-test("a journal that doesn't fit in the attic leaves the room to the backup of its writes", async () => {
+test("a damaged journal that doesn't fit in the attic is skipped, so that the backup of its writes still fits", async () => {
   const machine = new Machine();
   await machine.start();
   machine.begin(0);

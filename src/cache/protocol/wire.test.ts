@@ -104,7 +104,7 @@ const sendings = fc.record({
   trace: fc.oneof(fc.constant(undefined), bytes(64), fc.constant(Buffer.alloc(537, 4))),
 });
 
-test("a request comes back as it was written, and so does its answer; a fraction of a millisecond that is left counts as one", () => {
+test("requests and replies survive encoding and decoding, with the time left rounded up to a millisecond", () => {
   fc.assert(
     fc.property(asked, sendings, ([request, result], sending) => {
       const frame = Buffer.from(encodeRequest(request, sending));
@@ -126,7 +126,7 @@ test("a request comes back as it was written, and so does its answer; a fraction
   );
 });
 
-test("a SET with a time that a client named goes as a run: the first releases would keep it when that time is over", () => {
+test("a SET with an absolute expiry is sent as an atomic batch, because the first releases would keep it if already expired", () => {
   const sending = { partition: 0, epoch: 1, leftMs: 1, sequence: 1, oldest: 1, trace: undefined };
   const codeOf = (expiry: number): number => {
     const set = setOf(Buffer.from("key"), Buffer.from("value"), expiry);
@@ -135,7 +135,7 @@ test("a SET with a time that a client named goes as a run: the first releases wo
   expect([0, -60_000, 1].map(codeOf)).toEqual([Code.set, Code.set, runCode]);
 });
 
-test("what a write was answered is kept in a form from which its router's answer can be made again", () => {
+test("a write's result can be rebuilt from its deduplication record", () => {
   const cases: readonly (readonly [Request, Result, Plain])[] = [
     [setOf(Buffer.from("k"), Buffer.from("v")), ok, "OK"],
     [ofKey(Code.delete, Buffer.from("k")), 0, 0],
@@ -147,7 +147,7 @@ test("what a write was answered is kept in a form from which its router's answer
   }
 });
 
-test("without a trace nothing is sent of one", () => {
+test("a request without a trace context has no trace field", () => {
   const sending = { partition: 1, epoch: 2, leftMs: 3, sequence: 4, oldest: 4 };
   const get = ofKey(Code.get, Buffer.from("key"));
   const without = Buffer.from(encodeRequest(get, { ...sending, trace: undefined }));
@@ -157,7 +157,7 @@ test("without a trace nothing is sent of one", () => {
   expect(encodeRequest(get, { ...sending, trace })).toHaveLength(without.length + 2 + trace.length);
 });
 
-test("a request whose parts are longer than its frame, or that ends early, throws", () => {
+test("decoding a truncated request throws", () => {
   const untraced = { partition: 1, epoch: 2, leftMs: 3, sequence: 4, oldest: 4, trace: undefined };
   const traced = { ...untraced, trace: Buffer.from("trace") };
   const name = Buffer.from("key");
@@ -176,7 +176,7 @@ test("a request whose parts are longer than its frame, or that ends early, throw
   }
 });
 
-test("fields that a later release adds to a request are passed over", () => {
+test("fields that a later release adds to a request are skipped", () => {
   const sending = { partition: 1, epoch: 2, leftMs: 3, sequence: 4, oldest: 4, trace: Buffer.from("trace") };
   const frame = Buffer.from(encodeRequest(setOf(Buffer.from("key"), Buffer.from("value")), sending));
   const before = frame.length - "value".length;
@@ -189,14 +189,14 @@ test("fields that a later release adds to a request are passed over", () => {
   expect((request as Operation).values.map(plain)).toEqual(["value"]);
 });
 
-test("a request of a form that a later release has is refused as unknown, and the link isn't blamed", () => {
+test("a request form from a later release fails with METHOD_UNKNOWN instead of a link error", () => {
   const sending = { partition: 1, epoch: 2, leftMs: 3, sequence: 0, oldest: 0, trace: undefined };
   const frame = Buffer.from(encodeRequest(ofKey(Code.get, Buffer.from("key")), sending));
   frame[0] = 99;
   expect(() => decodeRequest(frame)).toThrow(expect.objectContaining({ code: "METHOD_UNKNOWN" }));
 });
 
-test("an answer that names another owner comes back as it was written", () => {
+test("a not-owner reply survives encoding and decoding", () => {
   fc.assert(
     fc.property(uint48, (epoch) => {
       const frame = encodeRefusal(AnswerCode.notOwner, epoch);
@@ -205,7 +205,7 @@ test("an answer that names another owner comes back as it was written", () => {
   );
 });
 
-test("what leaves a collection behind waits until all members know collections, a script too", () => {
+test("operations and scripts that create collections require the feature level of collections", () => {
   const script = (sha: string): Request =>
     operation(Code.script, [Buffer.from("k")], { values: [Buffer.from(sha), Buffer.from("1")] });
   // Scripts of redis-semaphore 5: releasing a mutex, and acquiring a semaphore.

@@ -45,7 +45,7 @@ function read(bytes: Buffer): object[] {
 }
 
 describe("writes on the wire", () => {
-  it("are read as they were written, each with the origin of its own", () => {
+  it("survive encoding and decoding, each with its own origin", () => {
     expect(read(message())).toEqual(
       origins.map((origin, i) => ({
         session: 7,
@@ -63,7 +63,7 @@ describe("writes on the wire", () => {
     );
   });
 
-  it("may have fields of a later release, which are passed over", () => {
+  it("may have fields of a later release, which are skipped", () => {
     const place = { session: 1, partition: 0, lsn: 1, settled: 0 };
     const [key, value] = [keyOf(Buffer.from("key")), spanOf(Buffer.from("value"))];
     const write = { kind: EffectKind.set, completes: true, key, value, expiresAtMs: 0, receipt: undefined };
@@ -76,7 +76,7 @@ describe("writes on the wire", () => {
     );
   });
 
-  it("name an origin once as long as it is the same", () => {
+  it("omit the origin while it stays the same", () => {
     expect(
       message()
         .toString("latin1")
@@ -84,7 +84,7 @@ describe("writes on the wire", () => {
     ).toEqual(["router-1", "router-2", "router-1"]);
   });
 
-  it("are refused if the first has the origin of the one before, or the last is cut off", () => {
+  it("are rejected if the first refers to a previous origin, or the last is truncated", () => {
     const place = { session: 1, partition: 0, lsn: 1, settled: 0 };
     const receipt = { origin: "r", sequence: 1, oldest: 1 };
     const key = keyOf(Buffer.from("k"));

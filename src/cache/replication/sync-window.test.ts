@@ -53,7 +53,7 @@ class Node {
   }
 }
 
-test("a node that is near has a few milliseconds of work on its way, however many fills there are", async () => {
+test("a nearby receiver has only a few milliseconds of work in flight, however many syncs are running", async () => {
   const node = new Node(0.1, 0.5);
   for (let i = 0; i < 8; i++) void node.fill();
   await turn();
@@ -62,7 +62,7 @@ test("a node that is near has a few milliseconds of work on its way, however man
   expect(node.inFlight * node.workMs).toBeLessThan(5);
 });
 
-test("a node that answers several at once, as it was busy otherwise, isn't taken for a faster one", async () => {
+test("a burst of replies from a busy receiver doesn't inflate the sync window", async () => {
   const clock = new Clock();
   const window = new SyncWindow(clock.runtime);
   for (let i = 0; i < 100; i++) {
@@ -87,7 +87,7 @@ test("a node that answers several at once, as it was busy otherwise, isn't taken
   expect(entered).toBeLessThan(9);
 });
 
-test("a node that is far away is kept busy all the same", async () => {
+test("the sync window grows to keep a distant receiver busy", async () => {
   const node = new Node(20, 0.5);
   for (let i = 0; i < 8; i++) void node.fill();
   await turn();
@@ -97,7 +97,7 @@ test("a node that is far away is kept busy all the same", async () => {
   expect(node.clock.nowMs - fromMs).toBeLessThan(200 * node.workMs * 1.2);
 });
 
-test("never more than eight megabytes are on their way", async () => {
+test("at most 8 MiB of sync data is in flight", async () => {
   const node = new Node(1_000, 0.01);
   for (let i = 0; i < 8; i++) void node.fill();
   await turn();
@@ -107,7 +107,7 @@ test("never more than eight megabytes are on their way", async () => {
   }
 });
 
-test("a fill that was called off while it waited leaves its place to the next", async () => {
+test("a sync that is cancelled while waiting passes its room in the window to the next", async () => {
   const window = new SyncWindow(new Clock().runtime);
   const sent: ((isAnswered: boolean) => void)[] = [];
   for (let i = 0; i < 4; i++) {
@@ -128,7 +128,7 @@ test("a fill that was called off while it waited leaves its place to the next", 
   expect(woken).toEqual(["called off", "next"]);
 });
 
-test("a fill that ends without using its place lets the next one in", async () => {
+test("a sync that ends without using its room in the window wakes the next", async () => {
   const window = new SyncWindow(new Clock().runtime);
   const entered: number[] = [];
   const enter = async (fill: number): Promise<void> => {

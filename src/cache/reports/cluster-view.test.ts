@@ -83,7 +83,7 @@ class Watcher implements ClusterWatcher {
   }
 }
 
-test("any node shows all nodes, what they measure, and what happens to them", async () => {
+test("any node reports the samples and events of all nodes", async () => {
   const a = await start("a");
   const b = await start("b");
   await until(() => b.stats().partition_count === 4, "b has its share");
@@ -113,7 +113,7 @@ test("any node shows all nodes, what they measure, and what happens to them", as
   b.unwatch(watcher);
 });
 
-test("a node that is left alone doesn't report that all partitions are replicated again", async () => {
+test("the last remaining node doesn't report that all partitions are replicated again", async () => {
   const [a, b] = [await start("a"), await start("b")];
   await until(
     () => a.status().copies[2] === 8 && a.status().unsettled_partitions === 0,
@@ -126,7 +126,7 @@ test("a node that is left alone doesn't report that all partitions are replicate
   expect(await restorations()).toEqual(before);
 });
 
-test("what happens while a node joins is told too", async () => {
+test("events that occur while a node joins are reported", async () => {
   const together = await Promise.all([start("a"), start("b"), start("c")]);
   for (const node of together) {
     const { events } = await node.cluster();
@@ -135,7 +135,7 @@ test("what happens while a node joins is told too", async () => {
   }
 });
 
-test("rates, hits and latencies are of the last second", async () => {
+test("sampled rates, hit ratios and latencies cover the last second", async () => {
   const a = await start("a");
   await a.ring.waitForPartitions();
   const watcher = new Watcher();

@@ -30,7 +30,7 @@ const all: readonly Happening[] = [
   { kind: "evicting-ended", node: "a" },
 ];
 
-test("a node logs what concerns itself", () => {
+test("a node logs only the events that concern it", () => {
   expect(logged("a", false, all)).toEqual([
     'info {"event":"partitions-handed-over","partitions":8,"from":"b","to":"a"} 8 partitions moved from b to a',
     'info {"event":"partitions-handed-over","partitions":1,"from":"a","to":"c"} 1 partition moved from a to c',
@@ -41,7 +41,7 @@ test("a node logs what concerns itself", () => {
   ]);
 });
 
-test("what concerns no node is logged by the one that coordinates", () => {
+test("the coordinator logs cluster-wide events", () => {
   expect(logged("x", true, all)).toEqual([
     'info {"event":"copies-missing","partitions":7} 7 partitions with too few replicas',
     'info {"event":"copies-complete"} all partitions are fully replicated again',

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { EventLog } from "./event-log.ts";
 import type { Happening } from "./table-events.ts";
 
-test("a move that goes on stays one event, under its id; at a later time it is another", () => {
+test("consecutive moves merge into one event with the same ID, but a much later move is a new event", () => {
   const log = new EventLog();
   const move = { kind: "handed-over", node: "c", from: "a", partitions: 8 } as const;
   const [first] = log.add([move], 1_000);
@@ -15,7 +15,7 @@ test("a move that goes on stays one event, under its id; at a later time it is a
   ]);
 });
 
-test("what one node gets from several, or gives to several, is one event; what has neither side in common isn't", () => {
+test("moves merge into one event only if they share their source or their destination", () => {
   const log = new EventLog();
   const move = (from: string, node: string): Happening => ({
     kind: "handed-over",
@@ -32,7 +32,7 @@ test("what one node gets from several, or gives to several, is one event; what h
   ]);
 });
 
-test("it keeps the last 200, with what another node saw before in front", () => {
+test("the event log keeps the last 200 events, with another node's earlier events first", () => {
   const log = new EventLog();
   for (let i = 0; i < 150; i++) log.add([{ kind: "joined", node: `n${i}` }], i * 1_000);
   expect(log.since(148).events.map(({ node }) => node)).toEqual(["n148", "n149"]);

@@ -16,7 +16,7 @@ const reading = (namespace: string, hits: number, misses: number): NamespaceRead
   };
 };
 
-test("the namespaces that are read most, with what they find, until nobody reads them any more", () => {
+test("the most read namespaces are reported with their hit ratios until reads stop", () => {
   const rates = new NamespaceRates();
   const after = (seconds: number): NamespaceReading[] =>
     Array.from({ length: 20 }, (_, i) => reading(`n${i}`, 3 * i * seconds, i * seconds));

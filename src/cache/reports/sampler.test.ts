@@ -33,7 +33,7 @@ async function restFor(seconds: number): Promise<number> {
   return measured - before;
 }
 
-test("a node that has something to do is measured every second, and one that rests every five", async () => {
+test("a busy node is sampled every second, and an idle one every five seconds", async () => {
   for (let second = 0; second < 20; second++) {
     counters.answered(Via.http, Kind.get);
     expect(await restFor(1)).toBeGreaterThanOrEqual(1);
@@ -42,7 +42,7 @@ test("a node that has something to do is measured every second, and one that res
   expect(await restFor(20)).toBe(4);
 });
 
-test("the history has a value for every second all the same, with all that was done", async () => {
+test("an idle node's history still has a value for every second, and counts every operation", async () => {
   await restFor(20);
   for (let i = 0; i < 50; i++) counters.answered(Via.http, Kind.get);
   await restFor(5);
@@ -51,7 +51,7 @@ test("the history has a value for every second all the same, with all that was d
   expect(history.reduce((sum: number, value) => sum + (value ?? 0), 0)).toBe(50);
 });
 
-test("whoever asks hears of this second", async () => {
+test("the latest sample of an idle node is less than a second old", async () => {
   await restFor(20);
   for (let i = 0; i < 10; i++) {
     await runtime.advance(1_000);

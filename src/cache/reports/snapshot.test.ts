@@ -51,7 +51,7 @@ async function atRest(...members: CacheNode[]): Promise<void> {
   );
 }
 
-test("operations, lookups and entries of a node", async () => {
+test("a snapshot counts a node's operations, lookups and entries", async () => {
   const a = await start("one", "a");
   const before = a.snapshot();
   for (let i = 0; i < 10; i++) await run(a, Code.set, `k${i}`, Via.http);
@@ -83,7 +83,7 @@ test("operations, lookups and entries of a node", async () => {
   expect(ratesBetween(before, { ...after, incarnation: "another" })).toBeUndefined();
 });
 
-test("copies, handoffs and failovers of a cluster, and what goes between its nodes", async () => {
+test("a snapshot counts replica syncs, handovers, failovers and peer traffic", async () => {
   const a = await start("three", "a");
   for (let i = 0; i < 100; i++) await run(a, Code.set, `k${i}`);
   const b = await start("three", "b");
@@ -118,7 +118,7 @@ test("copies, handoffs and failovers of a cluster, and what goes between its nod
   await until(() => a.snapshot().peers.length === 0, "b is forgotten");
 });
 
-test("what isn't to be counted isn't", async () => {
+test("operations are not counted if counting is turned off", async () => {
   const a = await start("none", "a", { counts: false });
   await run(a, Code.set, "k");
   const zero: NodeSnapshot["operations"] = a.snapshot().operations;

@@ -45,7 +45,7 @@ const ring: RingStats = {
   partitions_by_node: { a: 3 },
 };
 
-test("status: copies, what lacks one, what is being copied, moved or unowned", () => {
+test("status counts copies, and under-replicated, syncing, moving and unowned partitions", () => {
   const config = { platform: "p", backups: 1 };
   const first = { release: "0.1.0", feature_level: 1 };
   expect(statusReport({ config, table, coordinator: "a", coordination: "connected", warnings: [] })).toEqual({
@@ -98,7 +98,7 @@ test("status: copies, what lacks one, what is being copied, moved or unowned", (
   });
 });
 
-test("status: on how many disks each partition is, and which could be on more", () => {
+test("status counts the disks per partition, and the partitions that could be on more disks", () => {
   const withDisk = (id: string): Member => member(id, { about: { ...about, disk: "boot" } });
   const reported = (members: Member[], rows: Row[]) => {
     const config = { platform: "p", backups: 1 };
@@ -115,7 +115,7 @@ test("status: on how many disks each partition is, and which could be on more", 
   expect(Object.keys(reported([member("a"), member("b"), member("c")], rows))).not.toContain("on_disks");
 });
 
-test("stats: the node's own partitions with their copies, and the copies that it holds", () => {
+test("stats lists the node's owned partitions with their copy counts, and its replicas", () => {
   const totals = {
     entries: 5,
     entriesWithTtl: 2,
@@ -152,7 +152,7 @@ test("stats: the node's own partitions with their copies, and the copies that it
   });
 });
 
-test("a platform of the largest size is reported in a moment", () => {
+test("status handles a cluster of the maximum size", () => {
   const ids = Array.from({ length: 50 }, (_, i) => `n${i}`);
   const rows = Array.from({ length: 16_384 }, (_, i) => row(ids[i % 50]!, [ids[(i + 1) % 50]!]));
   const large = { ...table, members: ids.map((id) => member(id)), rows };

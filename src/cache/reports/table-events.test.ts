@@ -19,7 +19,7 @@ const table = (epoch: number, members: Member[], rows: Row[]): Table => ({
   ...{ epoch, members, rows, writer: "" },
 });
 
-test("how many partitions lack a copy is the same, counted from the table before or anew", () => {
+test("the incremental count of under-replicated partitions equals a full recount", () => {
   const ids = ["a", "b", "c"];
   const someRow = fc
     .tuple(fc.constantFrom(...ids), fc.subarray(ids), fc.subarray(ids))
@@ -47,10 +47,10 @@ test("how many partitions lack a copy is the same, counted from the table before
   );
 });
 
-describe("events of a table", () => {
+describe("events derived from a partition map", () => {
   const [a, b, c] = [member("a"), member("b"), member("c")];
 
-  test("who came, who is leaving, who left and who died", () => {
+  test("report members that joined, are leaving, left or died", () => {
     const rows = [row("a", [], 1)];
     const before = table(1, [a, b, c], rows);
     const joined = table(2, [a, b, c, member("d")], rows);
@@ -69,7 +69,7 @@ describe("events of a table", () => {
     ]);
   });
 
-  test("who got whose partitions, and how", () => {
+  test("report the old and new owners of partitions, and how they moved", () => {
     const members = [a, b, c];
     const before = table(5, members, [row("a", [], 1), row("a", [], 1), row("b", [], 1), row("b", [], 1)]);
     const after = table(6, members, [
@@ -90,7 +90,7 @@ describe("events of a table", () => {
     ]);
   });
 
-  test("when copies begin to be too few, and when all are there again", () => {
+  test("report when replication becomes degraded and when it is restored", () => {
     expect([strengthEvents(3, 0), strengthEvents(2, 3), strengthEvents(0, 2), strengthEvents(0, 0)]).toEqual([
       [{ kind: "degraded", node: "", partitions: 3 }],
       [],
@@ -100,7 +100,7 @@ describe("events of a table", () => {
   });
 });
 
-test("a change on a reported table makes the newer table's report, also when members have other places", () => {
+test("applying a change to a map report yields the newer map's report, even if member indexes shift", () => {
   const [a, b, c, d] = [member("a"), member("b"), member("c"), member("d")];
   const before = table(
     7,

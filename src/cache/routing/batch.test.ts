@@ -48,7 +48,7 @@ function set(): void {
   batch.giveValue(key.length, key.length + value.length);
 }
 
-test("a write, and a read of what it has stored, are answered only when the backup has it", () => {
+test("a batched write, and a read of its key, are answered only once the replica has the write", () => {
   const backup = partition.addBackup();
   set();
   batch.add(Code.get, key, 0, key.length);
@@ -65,7 +65,7 @@ test("a write, and a read of what it has stored, are answered only when the back
   ]);
 });
 
-test("keys of one slot aren't written one by one where a backup could take over in between", () => {
+test("keys of one slot aren't written one by one if a replica could be promoted in between", () => {
   const names = ["{k}1", "{k}2", "other"].map((name) => Buffer.from(name));
   const mayWriteEach = (): boolean[] => {
     for (const name of names) batch.add(Code.set, name, 0, name.length);
@@ -79,7 +79,7 @@ test("keys of one slot aren't written one by one where a backup could take over 
   expect(mayWriteEach()).toEqual([true, false, true]);
 });
 
-test("whoever is told of an answer that waits can still be changed", () => {
+test("a pending answer can be redirected to another listener", () => {
   const backup = partition.addBackup();
   set();
   batch.prepare();
@@ -99,7 +99,7 @@ test("nothing is written while the memory is full", () => {
   expect([told, partition.owned.data.store.size]).toEqual([[[0, "MEMORY_FULL"]], 0]);
 });
 
-test("what the disk hasn't taken nobody may see", () => {
+test("results are withheld if the disk hasn't accepted the writes", () => {
   partition.router.save = () => false;
   set();
   batch.prepare();
@@ -115,7 +115,7 @@ test("what the disk hasn't taken nobody may see", () => {
   expect(told.at(-1)).toEqual([9, "DISK_FULL"]);
 });
 
-test("a node without a lease carries nothing out, and one that loses it meanwhile lets nobody see what it has done", () => {
+test("a batch executes nothing without a lease, and withholds its results if the lease expires meanwhile", () => {
   set();
   batch.prepare();
   expect(batch.isHere(0)).toBe(true);

@@ -175,7 +175,7 @@ test("a request that waits at the owner holds up no other in its frame", async (
   expect(await waiting).toBeDefined();
 });
 
-test("values of any size arrive beside each other, although a frame answers with only a megabyte", async () => {
+test("concurrent reads of large and small values succeed although a frame's results are limited to 1 MiB", async () => {
   const keys = keysOf("sizes").slice(0, 30);
   const values = keys.map((_, i) => String(i % 10).repeat([1, 40_000, 200_000, 2_000_000][i % 4]!));
   await Promise.all(keys.map((key, i) => execute(setOf(key, Buffer.from(values[i]!)))));

@@ -31,7 +31,7 @@ function set(key: string, value: string): void {
   partition.owned.submit(setOf(Buffer.from(key), Buffer.from(value)), answer, 0);
 }
 
-test("a key is read at once, whether it is there or not, and whatever characters it has", () => {
+test("a local read is synchronous for existing, missing, long and non-ASCII keys", () => {
   for (const key of ["k", "schlüssel", "long".repeat(200)]) {
     expect(reads.read(key, text)).toBeUndefined();
     set(key, `value of ${key}`);
@@ -39,7 +39,7 @@ test("a key is read at once, whether it is there or not, and whatever characters
   }
 });
 
-test("a key that this node doesn't serve isn't read, and neither is what the disk hasn't taken", () => {
+test("a local read falls back if this node doesn't serve the key or the disk hasn't accepted the write", () => {
   set("k", "v");
   partition.router.save = () => false;
   expect(reads.read("k", text)).toBe(elsewhere);
@@ -50,7 +50,7 @@ test("a key that this node doesn't serve isn't read, and neither is what the dis
   expect(reads.read("k", text)).toBe("v");
 });
 
-test("a value that a backup doesn't have yet isn't shown", () => {
+test("a local read doesn't return a value that a replica still lacks", () => {
   const backup = partition.addBackup();
   set("k", "v");
   expect([reads.read("k", text), reads.read("other", text)]).toEqual([elsewhere, undefined]);
@@ -58,7 +58,7 @@ test("a value that a backup doesn't have yet isn't shown", () => {
   expect(reads.read("k", text)).toBe("v");
 });
 
-test("a decoder may throw, and may read another key, which then goes the way of all others", () => {
+test("a decoder may throw, and its nested reads fall back to the router", () => {
   set("k", "v");
   const nested = (value: Span): unknown[] => [reads.read("other", text), value.text];
   expect(reads.read("k", nested)).toEqual([elsewhere, "v"]);

@@ -76,7 +76,7 @@ function setUp(): {
   return { router, ring, runtime, answers, counters };
 }
 
-test("a write whose link broke is sent again, and its answer counts", async () => {
+test("a write whose link broke is resent, and returns the retry's result", async () => {
   const { ring, runtime, answers } = setUp();
   ring.calls[0]!.failed(linkLost);
   await runtime.advance(100);
@@ -111,7 +111,7 @@ test("below feature level 3, a write that was sent under an earlier incarnation 
   expect(answers).toMatchObject([{ code: "LINK_LOST", outcome: "unknown" }]);
 });
 
-test("a routed operation is counted once, as of its door, and timed from its beginning to its end", async () => {
+test("a routed operation is counted once under its API, and timed across all attempts", async () => {
   const { ring, runtime, counters } = setUp();
   ring.calls[0]!.failed(linkLost);
   await runtime.advance(100);
@@ -123,7 +123,7 @@ test("a routed operation is counted once, as of its door, and timed from its beg
   expect(latency[Via.redis]![Path.routed]!.sumMs).toBeCloseTo(100, 0);
 });
 
-test("one that its owner doesn't know, as that is of an older release, fails at once and says so", async () => {
+test("an operation that an older owner doesn't support fails immediately with UPGRADE_INCOMPLETE", async () => {
   const { ring, runtime, answers } = setUp();
   ring.calls[0]!.failed(unknownRequest("b"));
   expect(answers).toMatchObject([{ code: "UPGRADE_INCOMPLETE", outcome: "none" }]);
@@ -131,14 +131,14 @@ test("one that its owner doesn't know, as that is of an older release, fails at 
   expect(ring.calls).toHaveLength(1);
 });
 
-test("one that fails is counted by its error", () => {
+test("a failed routed operation is counted by its error code", () => {
   const { ring, counters } = setUp();
   const late = new RingcacheError("DEADLINE_EXCEEDED", "b didn't answer in time", { outcome: "unknown" });
   ring.calls[0]!.failed(late);
   expect(counters.read().counts[Via.redis]![Kind.delete]).toEqual([0, 1, 0, 0, 0, 0, 0]);
 });
 
-test("a write that this node's own copy completes is answered at once, and the owner's answer is nothing new", async () => {
+test("a write that the local replica completes is answered immediately, and the owner's reply is ignored", async () => {
   const { router, ring, runtime, answers } = setUp();
   router.unanswered.completed(2, true);
   expect(answers).toEqual([]);
@@ -153,7 +153,7 @@ test("a write that this node's own copy completes is answered at once, and the o
   expect(router.unanswered.oldest).toBe(2);
 });
 
-test("a write that waits to be sent again isn't completed by the attempt before: that one's answer is", async () => {
+test("a write that is waiting to be resent ignores completions until it has been sent again", async () => {
   const { router, ring, runtime, answers } = setUp();
   ring.calls[0]!.failed(linkLost);
   router.unanswered.completed(1, true);

@@ -88,7 +88,7 @@ function byName(name: string, kind?: SpanKind): Promise<ReadableSpan> {
 const idOf = (span: ReadableSpan): string => span.spanContext().spanId;
 const traceOf = (span: ReadableSpan): string => span.spanContext().traceId;
 
-test("carried out here: one span, a child of what is going on, and one while the backups confirm", async () => {
+test("a local write has a span under the active span, with a child for replication", async () => {
   const key = keyOf("a");
   const application = trace.getTracer("application").startSpan("checkout");
   await context.with(trace.setSpan(context.active(), application), () => cache.set(key, value));
@@ -114,7 +114,7 @@ test("carried out here: one span, a child of what is going on, and one while the
   expect(replicate.attributes).toEqual({ "ringcache.backups": ["b"] });
 });
 
-test("carried out elsewhere: the owner's span is a child of the origin's", async () => {
+test("the owner's span of a routed operation is a child of the origin's", async () => {
   const key = keyOf("b");
   await cache.set(key, value);
   const origin = await byName("SET cache-platform", SpanKind.CLIENT);
@@ -151,7 +151,7 @@ test("carried out elsewhere: the owner's span is a child of the origin's", async
   ]);
 });
 
-test("several operations at once", async () => {
+test("the span of an atomic batch records its size and operation names", async () => {
   const key = Buffer.from(keyOf("b"));
   const add = operation(Code.add, [key], { numbers: [1] });
   expect(await ask(nodes[0]!, runOf([add, add]))).toEqual([1, 2]);
@@ -162,7 +162,7 @@ test("several operations at once", async () => {
   });
 });
 
-test("what fails says why, and whether it may have been carried out", async () => {
+test("the span of a failed operation records its error code and outcome", async () => {
   const late = ask(nodes[0]!, ofKey(Code.get, Buffer.from(keyOf("b"))), 0);
   await expect(late).rejects.toMatchObject({ code: "DEADLINE_EXCEEDED" });
   const span = await byName("GET cache-platform", SpanKind.CLIENT);
@@ -183,7 +183,7 @@ test("no span has a key or a value", async () => {
   }
 });
 
-test("what isn't sampled isn't recorded on any node", async () => {
+test("an unsampled trace isn't recorded on any node", async () => {
   const unsampled = { traceId: "1".repeat(32), spanId: "2".repeat(16), traceFlags: 0 };
   const within = trace.setSpanContext(context.active(), unsampled);
   await context.with(within, () => cache.set(keyOf("b"), value));

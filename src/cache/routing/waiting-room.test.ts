@@ -23,7 +23,7 @@ function waiter(name: string, partition = 0, deadlineInMs = 100, sizeBytes = 1):
   };
 }
 
-test("wakes those of the partition, once, in the order in which they came", () => {
+test("waking a partition retries its waiters once, in arrival order", () => {
   for (const name of ["a", "b", "c"]) room.enter(waiter(name));
   room.enter(waiter("d", 1));
   room.wake(0);
@@ -35,7 +35,7 @@ test("wakes those of the partition, once, in the order in which they came", () =
   expect(room.count).toBe(0);
 });
 
-test("one that enters again while it is woken waits for the next time", () => {
+test("a waiter that re-enters during a wake waits for the next wake", () => {
   const again: Waiter = {
     ...waiter("again"),
     retry: () => {
@@ -50,7 +50,7 @@ test("one that enters again while it is woken waits for the next time", () => {
   expect(room.count).toBe(1);
 });
 
-test("a deadline ends the wait soon after it, and not before; nothing stays armed when nobody waits", async () => {
+test("a waiter expires shortly after its deadline, and an empty waiting room has no timer", async () => {
   room.enter(waiter("short", 0, 100));
   room.enter(waiter("long", 0, 1_000));
   await runtime.advance(99);
@@ -63,14 +63,14 @@ test("a deadline ends the wait soon after it, and not before; nothing stays arme
   expect(runtime.timers).toBe(0);
 });
 
-test("one that asked for it is retried after its time, unless its deadline comes first", async () => {
+test("a waiter is retried after its delay, unless its deadline comes first", async () => {
   room.enter(waiter("soon", 0, 1_000), 20);
   room.enter(waiter("late", 1, 10), 20);
   await runtime.advance(31);
   expect(events).toEqual(["expire late", "retry soon"]);
 });
 
-test("is bounded in waiters and in bytes, and has room again when somebody left", () => {
+test("the waiting room limits waiters and bytes, and has room again after a waiter leaves", () => {
   const half = 128 * 1024 * 1024;
   expect(room.enter(waiter("a", 0, 100, half))).toBe(true);
   expect(room.enter(waiter("b", 1, 100, half))).toBe(true);
@@ -85,7 +85,7 @@ test("is bounded in waiters and in bytes, and has room again when somebody left"
   expect(room.enter(waiter("x", 0, 100, 0))).toBe(true);
 });
 
-test("closing tells whoever waits and whoever comes later", () => {
+test("closing the waiting room closes current and later waiters", () => {
   room.enter(waiter("a"));
   room.close();
   expect(room.enter(waiter("b"))).toBe(true);

@@ -38,7 +38,7 @@ function filling(loop: Loop, fills: number, pieceMs: number, isHurried = false):
   return done;
 }
 
-test("while nobody else has anything to do, fills work a millisecond in every turn, whatever their number", async () => {
+test("on an idle node, syncs together work for a millisecond per tick, however many there are", async () => {
   for (const fills of [1, 8]) {
     const loop = new Loop();
     const done = filling(loop, fills, 0.25);
@@ -47,7 +47,7 @@ test("while nobody else has anything to do, fills work a millisecond in every tu
   }
 });
 
-test("others who have something to do get as much time as all fills, a quarter of it while a node leaves", async () => {
+test("on a busy node, syncs get half of the time, or four fifths while a node leaves", async () => {
   for (const [isHurried, share] of [
     [false, 0.5],
     [true, 0.8],

@@ -266,7 +266,7 @@ function stateOf(data: Partition): { entries: string[]; receipts: string[] } {
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
 
-test("a copy judges its entries by the owner's clock, as exactly as that was measured", async () => {
+test("a replica uses the owner's expiry clock, corrected by the measured clock difference", async () => {
   const network = new Network();
   const [node, other] = [network.add("b"), network.add("c")];
   const owner = new Owner(network, "a", 1);
@@ -278,8 +278,8 @@ test("a copy judges its entries by the owner's clock, as exactly as that was mea
   expect(Math.abs(other.copy!.clockOffsetMs + 5_000)).toBeLessThan(5_000);
 });
 
-describe("a partition and its backups", () => {
-  test("no answer leaves before the backup has the write, nor one that rests on it", async () => {
+describe("replication of a partition", () => {
+  test("a write and the reads that depend on it are not answered before the replica has the write", async () => {
     const network = new Network();
     const node = network.add("b");
     const owner = new Owner(network, "a", 1);
@@ -301,7 +301,7 @@ describe("a partition and its backups", () => {
     expect(node.copy!.lsn).toBe(2);
   });
 
-  test("a write of a kind that only a later release knows isn't taken for a deletion: the backup says that it needs a new copy", async () => {
+  test("a write kind from a later release makes the replica request a new sync instead of deleting the key", async () => {
     const network = new Network();
     const node = network.add("b");
     const owner = new Owner(network, "a", 1);
@@ -316,7 +316,7 @@ describe("a partition and its backups", () => {
     expect(node.copy!.lsn).toBe(lsn);
   });
 
-  test("a part of an entry that the backup should have, but hasn't, isn't taken for all of it", async () => {
+  test("a patch for a missing entry is refused instead of being stored as the whole value", async () => {
     const network = new Network();
     const node = network.add("b");
     const owner = new Owner(network, "a", 1);
@@ -328,7 +328,7 @@ describe("a partition and its backups", () => {
     expect(contents(node.copy!)).toEqual([]);
   });
 
-  test("an operation that a defect ends fails alone: its error says so, and the backup stays the same", async () => {
+  test("an internal error fails only its operation, and the replica stays identical", async () => {
     const network = new Network();
     const node = network.add("b");
     const store = new PartitionStore({ seed: { low: 1, high: 2 }, segmentBytesMax: 1_024 });
@@ -349,7 +349,7 @@ describe("a partition and its backups", () => {
     ]);
   });
 
-  test("a router that holds the only backup is told with the write that it is complete, and nobody else is", async () => {
+  test("a replicated write completes early only on the node that routed it and holds the only replica", async () => {
     const network = new Network();
     const [b, c] = [network.add("b"), network.add("c")];
     const owner = new Owner(network, "a", 1);
@@ -386,7 +386,7 @@ describe("a partition and its backups", () => {
     expect(c.completed).toEqual([[8, true]]);
   });
 
-  test("a write that a backup refuses, or has already, completes nothing", async () => {
+  test("a refused or duplicate write completes nothing on the replica", async () => {
     const network = new Network();
     const b = network.add("b");
     const owner = new Owner(network, "a", 1);
@@ -404,7 +404,7 @@ describe("a partition and its backups", () => {
     expect(b.completed).toEqual([[1, true]]);
   });
 
-  test("a copy made while another backup lacks a write is complete only when that one has it too", async () => {
+  test("a sync finishes only when the other replicas also have the writes in its snapshot", async () => {
     const network = new Network();
     const [b, c] = [network.add("b"), network.add("c")];
     const owner = new Owner(network, "a", 1);
@@ -424,7 +424,7 @@ describe("a partition and its backups", () => {
     expect(contents(b.copy!)).toEqual([]);
   });
 
-  test("a copy is complete only when it has what was acknowledged without it and is still on its way", async () => {
+  test("a sync finishes only when the replica has the in-flight writes that were acknowledged without it", async () => {
     const network = new Network();
     const node = network.add("b");
     const owner = new Owner(network, "a", 1);
@@ -450,7 +450,7 @@ describe("a partition and its backups", () => {
     expect(contents(node.copy!)).toEqual(["k=v@0"]);
   });
 
-  test("a backup that is dropped holds nothing up any more", async () => {
+  test("a dropped replica no longer delays writes", async () => {
     const network = new Network();
     const owner = new Owner(network, "a", 1);
     const stream = await owner.fill(network.add("b").member);
@@ -461,7 +461,7 @@ describe("a partition and its backups", () => {
     expect(await answer).toBe("OK");
   });
 
-  test("an answer whose time is over says that its outcome is unknown; what is lost with the ownership too", async () => {
+  test("a waiting write has an unknown outcome if it times out or the ownership ends", async () => {
     const network = new Network();
     const owner = new Owner(network, "a", 1);
     await owner.fill(network.add("b").member);
@@ -474,7 +474,7 @@ describe("a partition and its backups", () => {
     expect(await lost).toMatchObject({ code: "LINK_LOST", outcome: "unknown" });
   });
 
-  test("a backup takes nothing from an owner of an earlier epoch", async () => {
+  test("a replica accepts nothing from an owner of an earlier epoch", async () => {
     const network = new Network();
     const node = network.add("b");
     const owner = new Owner(network, "a", 1);
@@ -495,7 +495,7 @@ describe("a partition and its backups", () => {
     expect(node.serve("a", PeerKind.handoff, encodeMessage(begin))).toEqual(no);
   });
 
-  test("a fill of another session is not mixed in, and its late messages are refused", async () => {
+  test("late messages from an earlier sync session are refused", async () => {
     const network = new Network();
     const node = network.add("b");
     const begin = (session: number) =>
@@ -531,7 +531,7 @@ function command([kind, name]: readonly ["set" | "append" | "delete", string], i
   return kind === "delete" ? del(name) : set(name, `the value of step ${i}`);
 }
 
-test("a node that was stopped for a while is sent what has changed, and has the same then, whatever happened on either side", async () => {
+test("a delta sync makes a restarted node's replica identical, whatever was written meanwhile", async () => {
   await fc.assert(
     fc.asyncProperty(
       fc.array(step, { maxLength: 60 }),
@@ -570,7 +570,7 @@ test("a node that was stopped for a while is sent what has changed, and has the 
   );
 });
 
-test("whatever is written while a copy is made, and however often the link breaks, the copy ends up the same", async () => {
+test("a sync produces an identical replica despite concurrent writes and broken links", async () => {
   await fc.assert(
     fc.asyncProperty(
       fc.array(step, { maxLength: 120 }),
@@ -605,7 +605,7 @@ test("whatever is written while a copy is made, and however often the link break
   );
 });
 
-test("after the owner's death a backup takes over: nothing acknowledged is missing, and the other backup is the same", async () => {
+test("a failover loses no acknowledged write and leaves the other replica identical", async () => {
   await fc.assert(
     fc.asyncProperty(
       fc.array(step, { minLength: 1, maxLength: 80 }),
@@ -673,7 +673,7 @@ test("after the owner's death a backup takes over: nothing acknowledged is missi
   );
 });
 
-test("an owner that handed its partition over is resumed as a backup of the next", async () => {
+test("an owner that handed its partition over continues as a replica of the next owner", async () => {
   const network = new Network();
   const a = network.add("a");
   const b = network.add("b");
@@ -696,7 +696,7 @@ const invalidate = runOf([
 ]);
 const isThere = ({ store }: Partition, key: string): boolean => store.has(Buffer.from(key), 1);
 
-test("a copy that is made after a tag was invalidated shows nothing of what that has ended", async () => {
+test("a replica that is synced after a tag invalidation hides the invalidated entries", async () => {
   const network = new Network();
   const node = network.add("b");
   const owner = new Owner(network, "a", 1);
@@ -712,7 +712,7 @@ test("a copy that is made after a tag was invalidated shows nothing of what that
 });
 
 test.each(["the invalidation", "nothing of it"])(
-  "a new owner that has %s makes the other backup the same",
+  "after a failover during an invalidation, a new owner that has %s makes the other replica identical",
   async (what) => {
     const network = new Network();
     const [b, c] = [network.add("b"), network.add("c")];

@@ -32,7 +32,7 @@ function read(messages: readonly Buffer[]): unknown[] {
   return seen;
 }
 
-test("records come back in their order, however they are split into messages", () => {
+test("sync records are decoded in order, however they are split into messages", () => {
   fc.assert(
     fc.property(fc.array(record), bytes, (records, receipts) => {
       const batch = new RecordBatch();
@@ -60,7 +60,7 @@ test("records come back in their order, however they are split into messages", (
   );
 });
 
-test("bytes that end within a record throw, wherever they end", () => {
+test("decoding a truncated sync record throws", () => {
   const batch = new RecordBatch();
   batch.set(Buffer.from("key"), { value: Buffer.from("value"), expiresAtMs: 5, version: 6, flags: 7 });
   const whole = batch.take();
@@ -70,7 +70,7 @@ test("bytes that end within a record throw, wherever they end", () => {
   expect(() => read([Buffer.alloc(whole.length)])).toThrow(RangeError);
 });
 
-test("a message comes back as it was written", () => {
+test("a sync message survives encoding and decoding", () => {
   const message = fc.record({
     step: fc.nat(255),
     partition: fc.nat(16_383),

@@ -61,7 +61,7 @@ function ask(
   return asked;
 }
 
-test("it begins with a gap, and a change is told once all backups have it", async () => {
+test("a feed starts with a gap, and reports a change once all replicas have it", async () => {
   expect(ask("begin")).toMatchObject({ told: ["gap"], answer: { state: "open", from: 0 } });
   const first = ask("go on");
   write("k");
@@ -80,7 +80,7 @@ test("it begins with a gap, and a change is told once all backups have it", asyn
   expect(second.told).toEqual(["delete k"]);
 });
 
-test("what a watcher didn't get is told again, and what it has isn't", async () => {
+test("a feed resends unacknowledged changes, but not acknowledged ones", async () => {
   ask("begin");
   ask("go on");
   write("a");
@@ -97,7 +97,7 @@ test("what a watcher didn't get is told again, and what it has isn't", async () 
   expect([next.told, next.answer!.from]).toEqual([["set c"], 3]);
 });
 
-test("a new reign is a gap, and so is what a slow watcher has no room for", async () => {
+test("a feed reports a gap when its buffer overflows and when the owner changes", async () => {
   ask("begin");
   for (let i = 0; i < 300; i++) write(`${"k".repeat(1_000)} ${i}`);
   await runtime.advance(0);
@@ -116,7 +116,7 @@ test("a new reign is a gap, and so is what a slow watcher has no room for", asyn
   expect(after.told).toEqual(["set k"]);
 });
 
-test("a watcher that is gone is forgotten, and the partition is followed no more", async () => {
+test("an abandoned or ended feed is closed and buffers no more changes", async () => {
   ask("begin", 0, { key: "k" });
   write("other");
   await runtime.advance(0);

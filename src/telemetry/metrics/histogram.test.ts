@@ -7,7 +7,7 @@ function histogramOf(...tookMs: number[]): Histogram {
   return histogram;
 }
 
-test("a bound belongs to the bucket below it, and what is longer than all bounds to the last", () => {
+test("histogram bounds are inclusive, and larger values go to the last bucket", () => {
   expect(histogramOf(0, 1, 1.001, 10, 100, 101).read()).toEqual({
     boundsMs: [1, 10, 100],
     counts: [2, 2, 1, 1],
@@ -15,13 +15,13 @@ test("a bound belongs to the bucket below it, and what is longer than all bounds
   });
 });
 
-test("what stands for several counts as several", () => {
+test("a weighted sample counts as several observations", () => {
   const histogram = new Histogram([1]);
   histogram.add(0.5, 32);
   expect(histogram.read()).toEqual({ boundsMs: [1], counts: [32, 0], sumMs: 16 });
 });
 
-test("a quantile lies where as many are below it, evenly within its bucket", () => {
+test("quantiles are interpolated linearly within a bucket", () => {
   const reading = histogramOf(5, 5, 5, 50).read();
   expect(quantileMs(reading, 0.5)).toBe(1 + 9 * (2 / 3));
   expect(quantileMs(reading, 0.75)).toBe(10);
@@ -30,7 +30,7 @@ test("a quantile lies where as many are below it, evenly within its bucket", () 
   expect(quantileMs(histogramOf().read(), 0.5)).toBeUndefined();
 });
 
-test("readings are added up, and taken from later ones", () => {
+test("histogram readings can be added and subtracted", () => {
   const histogram = histogramOf(5);
   const before = histogram.read();
   histogram.add(50);

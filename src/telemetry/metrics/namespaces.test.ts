@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { Namespaces, namespacesMax, others } from "./namespaces.ts";
 
-test("each namespace is counted for itself, and past the bound all together", () => {
+test("namespaces are counted individually up to the limit, and together beyond it", () => {
   const namespaces = new Namespaces();
   namespaces.of("").read(1);
   for (let i = 0; i < 3 * namespacesMax; i++) namespaces.of(`tenant ${i}`).read(undefined);
@@ -15,7 +15,7 @@ test("each namespace is counted for itself, and past the bound all together", ()
   ]);
 });
 
-test("a namespace that was never read isn't told of", () => {
+test("a namespace that was never read isn't reported", () => {
   const namespaces = new Namespaces();
   namespaces.of("idle");
   expect(namespaces.read()).toEqual([]);

@@ -5,7 +5,7 @@ import { Kind, OperationCounters, operationKinds, outcomes, Path, sampleShare, V
 
 const runtime = new ManualRuntime();
 
-test("every operation of the cache has its name", () => {
+test("every operation kind has a metric label", () => {
   expect(operationKinds).toHaveLength(Object.keys(Kind).length + 1);
   expect(Object.values(Kind).map((kind) => operationKinds[kind])).toEqual([
     "get",
@@ -17,7 +17,7 @@ test("every operation of the cache has its name", () => {
   ]);
 });
 
-test("each is counted in its place, whatever its error", () => {
+test("operations are counted by API, kind and outcome, with unlisted errors as other", () => {
   const counters = new OperationCounters(runtime);
   for (const via of Object.values(Via)) {
     for (const kind of Object.values(Kind)) {
@@ -36,7 +36,7 @@ test("each is counted in its place, whatever its error", () => {
   }
 });
 
-test("of local operations one in so many is timed, at places that don't repeat", () => {
+test("local operations are timed at the sampling rate, at varying intervals", () => {
   const counters = new OperationCounters(runtime);
   const gaps: number[] = [];
   let last = -1;
