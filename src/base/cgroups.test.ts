@@ -9,7 +9,7 @@ const v1 = (root: string): string =>
   `40 36 0:36 ${root} /sys/fs/cgroup/memory rw master:9 - cgroup cgroup rw,memory\n` +
   "46 36 0:42 / /sys/fs/cgroup/unified rw - cgroup2 cgroup2 rw\n";
 
-/** `files`: by their paths in /sys/fs/cgroup. */
+/** The keys of `files` are paths relative to /sys/fs/cgroup. */
 function limitOf(cgroup: string, mountinfo: string, files: Record<string, string | number>): number {
   const all = new Map([
     ["/proc/self/cgroup", cgroup],

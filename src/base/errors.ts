@@ -2,11 +2,11 @@ import { types } from "node:util";
 import { brand } from "./brand.ts";
 
 /**
- * Every error that a user can meet, in one table: its stable code, the HTTP status of the HTTP door and what it
- * means. `docs/errors.md` is held equal to it by a test.
+ * Every error that a user can encounter, with its stable code, its HTTP status and its meaning. A test keeps
+ * `docs/errors.md` in sync with this table.
  */
 export const errorTable = {
-  // What a caller sent.
+  // Invalid or unauthorized requests.
   KEY_MISSING: { status: 400, meaning: "The key is missing or empty." },
   KEY_INVALID: {
     status: 400,
@@ -76,7 +76,7 @@ export const errorTable = {
   HTTP_INVALID: { status: 400, meaning: "The HTTP request is malformed." },
   HTTP_TIMEOUT: { status: 408, meaning: "The request wasn't received completely before the timeout." },
   HEADERS_TOO_LARGE: { status: 431, meaning: "The request line and headers are larger than 256 KiB." },
-  // What the cluster could not do just now.
+  // Temporary cluster conditions.
   DEADLINE_EXCEEDED: {
     status: 503,
     meaning: "The request's deadline passed; `outcome` says whether it may have been executed.",
@@ -110,7 +110,7 @@ export const errorTable = {
     meaning:
       "The link to the node handling the request broke; `outcome` says whether it may have been executed.",
   },
-  // What happens to a call of the library.
+  // Failures of library calls.
   ABORTED: {
     status: 503,
     meaning: "The caller's `signal` was aborted; `outcome` says whether the operation may still be executed.",
@@ -129,7 +129,7 @@ export const errorTable = {
   },
   CLOSED: { status: 503, meaning: "This node, link or ring has been closed." },
   INTERNAL: { status: 500, meaning: "An internal error in ringcache. Please report it." },
-  // What keeps a node from starting.
+  // Startup failures.
   OPTION_INVALID: { status: 500, meaning: "An option is unknown, missing or out of range." },
   COORDINATION_UNAVAILABLE: {
     status: 503,
@@ -181,7 +181,7 @@ export const errorTable = {
     meaning: "A file that the node needs to start is corrupt, or a backup is corrupt or truncated.",
   },
   PORT_UNUSABLE: { status: 500, meaning: "The node can't listen on an address." },
-  // Between nodes and in the library.
+  // Errors between nodes, which the library can also throw.
   PEER_REFUSED: {
     status: 503,
     meaning: "A peer's address refuses connections, or another incarnation answers there.",
@@ -211,12 +211,15 @@ export const errorTable = {
 export type ErrorCode = keyof typeof errorTable;
 
 /**
- * Whether the failed operation took effect: `none` it certainly did not and never will, `unknown` it may have or
+ * Whether the failed operation took effect. `none`: it did not and never will. `unknown`: it may have, or
  * still may.
  */
 export type Outcome = "none" | "unknown";
 
-/** The one error class: `code` is stable and in {@link errorTable}; `cause` is what led to it, if anything did. */
+/**
+ * The class of all ringcache errors. `code` is stable and listed in {@link errorTable}; `cause` is the
+ * underlying error, if any.
+ */
 export class RingcacheError extends Error {
   readonly code: ErrorCode;
   readonly outcome: Outcome;
@@ -249,7 +252,7 @@ export function isRangeError(value: unknown): value is RangeError {
   return isError(value) && value.name === "RangeError";
 }
 
-/** Whether the store may do next time what it didn't do now. */
+/** Whether this is a transient failure of the coordination store, so that a retry may succeed. */
 export function mayPass(error: unknown): error is RingcacheError {
   if (!(error instanceof RingcacheError)) return false;
   return error.code === "COORDINATION_TIMEOUT" || error.code === "COORDINATION_UNAVAILABLE";
@@ -261,7 +264,7 @@ export function messageOf(thrown: unknown): string {
   try {
     return String(thrown);
   } catch {
-    // An object without a prototype has no text.
+    // `String()` throws for an object without a prototype.
     return "unknown error";
   }
 }

@@ -1,9 +1,10 @@
-/** What must always hold is checked in production, too, where that costs next to nothing. */
+/** Assertions that are cheap enough to stay enabled in production. */
 import { RingcacheError } from "./errors.ts";
 
 /**
- * Throws INTERNAL with `what` if it doesn't hold. Whoever serves a request, a link or a partition catches that, fails this one and goes on with the
- * others; the log has the first of each kind, and `ringcache_defects_total` counts them.
+ * Throws INTERNAL with the message `what` unless the condition holds. The code that serves a request, link or
+ * partition catches the error and fails only that request, link or partition. The first failure of each kind
+ * is logged, and `ringcache_defects_total` counts them all.
  */
 export function invariant(holds: boolean, what: string): asserts holds {
   if (!holds) throw new RingcacheError("INTERNAL", `invariant violated: ${what}`);

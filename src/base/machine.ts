@@ -1,6 +1,7 @@
 /**
- * What this process asks the operating system about itself and its machine. Such a question may open a file, and fails when the process
- * has no descriptor left. Inside a timer that would end the process, so nothing here throws, and nothing else in `src/` asks.
+ * Operating system queries about this process and its machine. A query may open a file, which fails when the
+ * process is out of file descriptors. Inside a timer that exception would crash the process, so nothing here
+ * throws, and all of `src/` uses this module for such queries.
  */
 import { readFileSync } from "node:fs";
 import { homedir, hostname, tmpdir, totalmem } from "node:os";
@@ -8,7 +9,7 @@ import { cgroupMemoryBytes } from "./cgroups.ts";
 
 /** The machine's memory, or the lowest limit of this process's container and control groups if that is less. */
 export function machineMemoryBytes(): number {
-  // Without a limit the kernel names none, or one beyond all memory.
+  // Without a limit, the kernel reports either nothing or a number larger than all memory.
   const ownLimitBytes = process.constrainedMemory() || Number.POSITIVE_INFINITY;
   return Math.min(totalmem(), ownLimitBytes, cgroupMemoryBytes(textOf));
 }
@@ -21,7 +22,7 @@ function textOf(path: string): string {
   }
 }
 
-/** What the machine or container is called; `node` if it can't say. */
+/** The host name of the machine or container, or `node` if it is unavailable. */
 export function machineName(): string {
   try {
     return hostname();
@@ -30,7 +31,7 @@ export function machineName(): string {
   }
 }
 
-/** `~` if the user has none. */
+/** Returns `~` if the user has no home folder. */
 export function homeFolder(): string {
   try {
     return homedir();
@@ -48,7 +49,7 @@ export function processOwner(): number | undefined {
   return process.geteuid?.();
 }
 
-/** Resident memory of this process; its peak where the present size can't be read. */
+/** Resident memory of this process, or its peak if the current size can't be read. */
 export function residentBytes(): number {
   try {
     return process.memoryUsage.rss();

@@ -1,21 +1,27 @@
 /**
- * Known bugs, each behind a switch that only the simulator's tests turn on: they show that it would find them. All are off
- * in production and nothing there turns one on.
+ * Deliberate bugs, each behind a flag. The simulator's tests enable them to prove that the simulator would
+ * detect such bugs. Production code never enables one.
  */
 export const mutants = {
-  /** A sealed partition is served again after a while, though the switch's answer is still out. */
+  /**
+   * A sealed partition is unsealed after a timeout, although the outcome of the ownership switch is still
+   * unknown.
+   */
   unsealByTimer: false,
-  /** A write is acknowledged before its backups have it. */
+  /** A write is acknowledged before the replicas have it. */
   ackBeforeBackups: false,
-  /** A backup takes writes from an owner of an earlier term. */
+  /** A replica accepts writes from an owner of an earlier term. */
   acceptOlderTerm: false,
-  /** A lease or grant counts from when its answer came instead of from before the request was sent. */
+  /**
+   * A lease or peer lease is measured from the arrival of the reply instead of from before the request was
+   * sent.
+   */
   leaseFromAnswer: false,
-  /** The old owner deletes its copy at the switch. */
+  /** The old owner deletes its data at the ownership switch, before the new owner is active. */
   deleteBeforeActive: false,
-  /** A read, in a batch too, returns a write that its backups don't have yet. */
+  /** A read, batched or not, returns a write that the replicas don't have yet. */
   readUnreplicated: false,
-  /** A batch is carried out though the node's lease is lost. */
+  /** A batch is executed although the node has lost its lease. */
   batchWithoutLease: false,
   /** An operation is sent although an earlier one on its key may still be retried. */
   overtakeOnRetry: false,
@@ -29,57 +35,65 @@ export const mutants = {
   readDirtyKey: false,
   /** An owner declares writes visible that a slot lock still covers. */
   visibleUnderLock: false,
-  /** A replica answers a read although its process has an earlier operation on the key under way. */
+  /** A replica answers a read although its process has an earlier operation on the key in flight. */
   replicaReadOvertakes: false,
   /** Entries are stored though the memory is full and nothing may be evicted. */
   writeWhenFull: false,
-  /** A copy that is called off while its member is told of readers is made all the same. */
+  /**
+   * A replica sync proceeds although it was cancelled while the target was being sent the list of near-cache
+   * readers.
+   */
   missCallOff: false,
-  /** A backup that is needed no more keeps its copy. */
+  /** A replica that is no longer needed keeps its data. */
   keepDroppedCopy: false,
-  /** A backup takes a write of a kind that it doesn't know for a delete: as a release would that has never heard of patches. */
+  /** A replica treats a write of an unknown kind as a delete, as a release that predates patches would. */
   unknownIsDelete: false,
-  /** A copy isn't told which tags were invalidated when it is made. */
+  /** A replica sync omits the tag invalidations. */
   fillWithoutTags: false,
-  /** A backup isn't told which tags were invalidated when a new owner brings it to its own state. */
+  /** A new owner omits the tag invalidations when it reconciles a replica with its own state. */
   fixWithoutTags: false,
-  /** Who was told to make a value by an earlier owner stores it. */
+  /** A load whose token was issued by an earlier owner stores its value. */
   acceptOldToken: false,
-  /** Who was told to make a value stores it though its key was written to since. */
+  /** A load stores its value although the key was written after the load started. */
   ignoreOvertaken: false,
-  /** Who was told to make a value stores it though one of its tags was invalidated since. */
+  /** A load stores its value although one of its tags was invalidated after the load started. */
   ignoreInvalidated: false,
-  /** And if it is no longer known which tags were invalidated since. */
+  /**
+   * A load stores its value although it is no longer known which tags were invalidated after the load
+   * started.
+   */
   ignoreFloor: false,
-  /** Who asks after an invalidation is given what was begun before it. */
+  /** A caller that arrives after an invalidation shares a load that started before it. */
   shareOutdated: false,
-  /** An entry whose tag was invalidated is there again once it has another expiry. */
+  /** Changing the expiry revives an entry whose tag was invalidated. */
   touchRevives: false,
-  /** An entry that lives on as it was used is another version then. */
+  /** Extending an entry's lifetime on access changes its version. */
   useIsChange: false,
-  /** A conditional write takes an entry whose life was ended for the one that it was. */
+  /** A conditional write treats an entry that was marked stale as unchanged. */
   staleIsSame: false,
-  /** A write is acknowledged before those who have read the entry have dropped their near copies. */
+  /** A write is acknowledged before the key's readers have dropped their near-cache entries. */
   ackBeforeReaders: false,
-  /** A new owner doesn't ask who has near copies of the partition. */
+  /** A new owner doesn't check which nodes have near-cache entries of the partition. */
   ignoreReaders: false,
-  /** It asks members only, and not the clients that its predecessor has introduced. */
+  /**
+   * A new owner checks only members for near-cache entries, not the clients that the previous owner reported.
+   */
   ignoreClients: false,
-  /** A near copy is kept though the word to drop it came before it. */
+  /** A near-cache entry is stored although its invalidation arrived first. */
   keepOvertakenCopy: false,
-  /** A reader to which the word to drop a near copy got lost is taken for one that has dropped it. */
+  /** A near-cache invalidation that was lost counts as acknowledged. */
   lostIsDropped: false,
-  /** Near copies are good for longer than their owner's lease. */
+  /** Near-cache entries stay valid beyond the owner's lease. */
   nearWithoutLease: false,
-  /** An owner hands a partition over while others have near copies of it. */
+  /** An owner hands a partition over while other nodes have near-cache entries of it. */
   handBeforeReaders: false,
-  /** A new owner doesn't tell those who watch that they may have missed changes. */
+  /** A new owner doesn't notify watchers that they may have missed changes. */
   takeOverSilently: false,
-  /** What was sent to somebody who watches counts as received. */
+  /** Changes count as received by a watcher as soon as they are sent. */
   sentIsHeard: false,
-  /** Changes for which an owner has no room are dropped without a gap. */
+  /** Changes that overflow the owner's buffer are dropped without reporting a gap to the watcher. */
   dropWithoutGap: false,
-  /** The next owner is named while `onRelease` is running. */
+  /** The next owner is assigned while `onRelease` is still running. */
   ownBeforeRelease: false,
   /** A member record that has expired is taken as proof of death. */
   expiryIsDeath: false,
@@ -87,39 +101,42 @@ export const mutants = {
   verdictOnRenewed: false,
   /** A refused connection is taken as proof of death. */
   refusalIsDeath: false,
-  /** A table builds on one of which it isn't known whether the store has it. */
+  /** A map is stored as a delta against a base that isn't known to be in the coordination store. */
   baseIsThere: false,
-  /** What differs from a table is applied to another one. */
+  /** A map delta is applied to the wrong base. */
   anyBase: false,
-  /** What an owner wants to change of one table is changed in a later one. */
+  /** A change that an owner requested for one map is applied to a later map. */
   gatherForAnyTable: false,
   /** A compare-and-set without an answer is taken as failed. */
   timeoutIsFailure: false,
-  /** A node serves on after a pause without looking at its lease. */
+  /** A node keeps serving after a pause without checking its lease. */
   resumeWithoutLease: false,
-  /** A node that was declared dead serves what it held before when it is back. */
+  /** A node that was declared dead serves its old data after it rejoins. */
   serveStaleCopy: false,
-  /** A partition begins with what any disk has of it. */
+  /** A partition resumes from any disk that has data for it, even stale data. */
   promoteStaleDisk: false,
-  /** A copy that is brought up to date counts as one of the lineage that it had before, with writes that its owner never saw. */
+  /**
+   * A resynced replica keeps its previous replication ID, whose history includes writes that the owner never
+   * saw.
+   */
   keepLineage: false,
-  /** Files of the journal go before the name of the checkpoint that replaces them lasts. */
+  /** Journal files are deleted before the directory entry of the checkpoint that replaces them is durable. */
   removeBeforeFolderSync: false,
-  /** Files of the journal go that were finished after it was found out which ones are needed. */
+  /** Journal files are deleted that were completed after the set of needed files was computed. */
   removeNewFiles: false,
-  /** A backup answers a client for a write that its owner's disk hasn't taken. */
+  /** A replica acknowledges a write to a client before the owner's disk has accepted it. */
   answerUnsaved: false,
-  /** The journal doesn't say that a partition is gone. */
+  /** Dropping a partition isn't recorded in the journal. */
   dropUnjournaled: false,
-  /** What a disk has damaged is taken for the end of the journal. */
+  /** Disk corruption is mistaken for the torn tail of the journal. */
   rotIsTornTail: false,
-  /** A copy on a disk is deleted although the partition's history doesn't descend from it. */
+  /** Data on disk is deleted although the partition's history doesn't descend from it. */
   deleteUnsuperseded: false,
   /** A node joins although its data folder contradicts the partition map in the coordination store. */
   joinDespiteConflict: false,
   /** A partition resumes from any holder's disk, not from the newest. */
   ignorePositions: false,
-  /** A node without a disk drops its copies when it is fenced. */
+  /** A node without a disk drops its data when it is fenced. */
   forgetWhenFenced: false,
   /** An operation without a token ignores slot locks. */
   bypassSlotLock: false,

@@ -3,7 +3,7 @@
  * unchanged on the virtual clock of the simulator. No other file touches `Date`, timers or `Math.random`.
  */
 import { randomBytes } from "node:crypto";
-// The global of that name is looked up anew with each call.
+// Imported because the global `performance` is looked up again on every access.
 import { PerformanceObserver, performance } from "node:perf_hooks";
 import * as timers from "node:timers";
 
@@ -24,16 +24,22 @@ export interface Timer {
 export interface Runtime {
   /** Milliseconds, with a fraction, on a clock that never goes back. Leases and deadlines are measured on it. */
   monotonicMs(): number;
-  /** Milliseconds since 1970-01-01 UTC. Only what outlives a process is measured on it: expiry times; and what people read. */
+  /**
+   * Milliseconds since 1970-01-01 UTC. Used only for times that outlive a process, such as expiry times, and
+   * for display.
+   */
   wallMs(): number;
   /** Runs `fn` once after `delayMs` (at least 0). A pending timer doesn't keep the process alive. */
   after(delayMs: number, fn: () => void): Timer;
-  /** Runs `fn` after the input that is ready in this event-loop turn has been read. */
+  /** Runs `fn` at the end of this tick, after pending I/O has been read. */
   soon(fn: () => void): void;
   randomBytes(size: number): Buffer;
   /** Uniform in [0, 1). For jitter, never for secrets. */
   random(): number;
-  /** The most by which the event loop was late in the last second, up to two; absent where there is none of its own. */
+  /**
+   * The highest event loop delay in the last one to two seconds. Absent if the runtime has no event loop of
+   * its own.
+   */
   loopDelayMs?(): number;
   /** See {@link keepAlive}. Absent in a simulation, which has no process of its own. */
   keepAlive?(): () => void;
@@ -41,13 +47,16 @@ export interface Runtime {
 
 const windowMs = 1_000;
 
-/** Every timer shows how late the event loop is. So nothing wakes a process up only to measure that; one that has much to do has many timers. */
+/**
+ * Measures event loop delay from how late ordinary timers fire, so an idle process is never woken just for
+ * the measurement. A busy process has plenty of timers to sample.
+ */
 class LoopDelay {
   #windowEndsAtMs = 0;
   #worstMs = 0;
   #lastWorstMs = 0;
 
-  /** In the last whole window and the present one. */
+  /** The highest delay in the previous and the current window. */
   worstMs(nowMs: number): number {
     this.#turnTo(nowMs);
     return Math.max(this.#worstMs, this.#lastWorstMs);
@@ -66,7 +75,7 @@ class LoopDelay {
   }
 }
 
-/** A process has one event loop. */
+/** Module-level because a process has only one event loop. */
 const loopDelay = new LoopDelay();
 
 class SystemTimer implements Timer {
@@ -100,7 +109,7 @@ export const systemRuntime: Runtime = {
   keepAlive,
 };
 
-/** {@link Runtime.wallMs} of a date as people write it; NaN if it is none. */
+/** Parses a date string into {@link Runtime.wallMs} time. Returns NaN if it is invalid. */
 export function wallMsOf(date: string): number {
   return Date.parse(date);
 }
@@ -134,8 +143,8 @@ export function keptAlive<T>(runtime: Runtime, work: Promise<T>): Promise<T> {
 }
 
 /**
- * Milliseconds until the next whole multiple of `everyMs` on the monotonic clock, but not one that is almost there. What a node does again and again is timed
- * by this, so that an idle process wakes up once for all of it.
+ * Milliseconds until the next multiple of `everyMs` on the monotonic clock, skipping one that is imminent.
+ * Periodic tasks are aligned this way so that an idle process wakes up once for all of them.
  */
 export function untilNext(runtime: Runtime, everyMs: number): number {
   const leftMs = everyMs - (runtime.monotonicMs() % everyMs);
@@ -154,7 +163,10 @@ export function sleep(runtime: Runtime, delayMs: number): Promise<void> {
   });
 }
 
-/** As `work`, unless `delayMs` pass first: then what `late` returns or throws. `work` goes on by itself. */
+/**
+ * Settles like `work` or, if `delayMs` passes first, with what `late` returns or throws. `work` is not
+ * cancelled.
+ */
 export function unlessLate<T>(
   runtime: Runtime,
   work: Promise<T>,
@@ -173,7 +185,10 @@ export function unlessLate<T>(
   });
 }
 
-/** Resolves when `work` has ended, well or not, or after `delayMs`: it then goes on by itself. */
+/**
+ * Resolves when `work` settles or after `delayMs`, whichever comes first. Never rejects, and doesn't cancel
+ * `work`.
+ */
 export async function settledWithin(
   runtime: Runtime,
   work: Promise<unknown>,

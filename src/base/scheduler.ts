@@ -1,6 +1,7 @@
 /**
- * Long work in pieces: all of it together gets about 2 ms in each turn of the event loop, so that everything else goes on meanwhile. Those for
- * whom it is done take turns: whoever asks for much doesn't keep the others waiting. A piece should take a fraction of that.
+ * Runs long work in chunks so that it doesn't block the event loop. All chunks share a budget of about 2 ms
+ * per tick, and each should take a fraction of that. Owners are served round-robin, so one with a lot of work
+ * doesn't starve the others.
  */
 import type { Runtime } from "./runtime.ts";
 
@@ -13,10 +14,10 @@ interface Piece {
 
 export class Scheduler {
   readonly #runtime: Runtime;
-  /** What waits, by whom it is for; whose turn is next comes first. */
+  /** Queued chunks by owner, in round-robin order. */
   readonly #pieces = new Map<object, Piece[]>();
   #isRunning = false;
-  /** The time of this turn has begun, and the next turn is asked for. */
+  /** Whether this tick's time budget has started and the next tick is scheduled. */
   #isCounting = false;
   #endMs = 0;
 
@@ -25,8 +26,9 @@ export class Scheduler {
   }
 
   /**
-   * Carries the piece out after those that wait for the same `owner`: in this turn, if there is time left. One that adds another returns first.
-   * `failed`: it has thrown; the others go on.
+   * Runs a chunk after those already queued for `owner`, in this tick if the budget allows. Chunks never
+   * nest: one that adds another returns before the new one starts. If `work` throws, `failed` is called and
+   * the other chunks continue.
    */
   run(owner: object, work: () => void, failed: (thrown: unknown) => void): void {
     const waiting = this.#pieces.get(owner);
