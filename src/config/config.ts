@@ -1,38 +1,56 @@
 /** Options of a node after validation; `src/cli/args/options.ts` holds the table of defaults, units and bounds. */
 export interface NodeConfig {
-  /** Unique in its platform: 1 to 64 letters, digits, `-`, `_` or `.`. */
+  /** Unique in the cluster: 1 to 64 letters, digits, `-`, `_` or `.`. */
   readonly node: string;
   /** See {@link roles}. */
   readonly role: Role;
-  /** Prefix of the buckets: 1 to 64 letters, digits, `-` or `_`. */
+  /** The cluster name, which prefixes its buckets: 1 to 64 letters, digits, `-` or `_`. */
   readonly platform: string;
-  /** 1 to 16384, fixed at the platform's creation. */
+  /** 1 to 16384, fixed when the cluster is created. */
   readonly partitions: number;
-  /** Where the peer port listens; empty: on loopback if that is advertised, else on every address. */
+  /**
+   * Bind address of the peer port. Empty: loopback if a loopback address is advertised, otherwise all
+   * addresses.
+   */
   readonly peerHost: string;
   /** 0: any free port. */
   readonly peerPort: number;
-  /** The host that other nodes reach this one at; empty: chosen by where it listens and where the coordination store is. */
+  /**
+   * The host at which other nodes reach this one. Empty: derived from the bind address and the coordination
+   * store's address.
+   */
   readonly advertiseHost: string;
-  /** Where the HTTP door is reached, `host:port`; empty if there is none. Told to other nodes, not listened on here. */
+  /**
+   * The `host:port` of the HTTP server, or empty if there is none. Only advertised to other nodes; not a bind
+   * address.
+   */
   readonly advertiseHttp: string;
-  /** Where clients of Redis Cluster reach this node, `host:port`; empty: nowhere. Told to other nodes, not listened on here. */
+  /**
+   * The `host:port` for Redis Cluster clients, or empty if there is none. Only advertised to other nodes; not
+   * a bind address.
+   */
   readonly advertiseRedisCluster: string;
   /**
-   * Synchronous copies of every partition beside the owner's, as many as the other nodes allow: 0 to {@link backupsMax}.
-   * The coordinator's own is what counts.
+   * Synchronous replicas per partition, not counting the owner: 0 to {@link backupsMax}, limited by the
+   * available nodes. The coordinator's value wins.
    */
   readonly backups: number;
-  /** Failure zone: no backup is in its owner's. Empty if none is named. */
+  /** Failure zone, or empty. A replica is never placed in its owner's zone. */
   readonly zone: string;
-  /** Without zones, backups prefer another machine than their owner's. Empty or absent: `advertiseHost` identifies it. */
+  /**
+   * Without zones, replicas are placed on a different machine than their owner if possible. Empty or absent:
+   * `advertiseHost` identifies the machine.
+   */
   readonly machine?: string;
   /**
-   * For the entries of this node, those of its backup copies included, as measured by the process's size: at least
-   * {@link maxMemoryBytesMin}; 0: half of what the machine or its container has.
+   * Memory limit for this node's entries, replicas included, measured by process size. At least
+   * {@link maxMemoryBytesMin}, or 0 for half of the machine's or container's memory.
    */
   readonly maxMemoryBytes: number;
-  /** For everything else: requests, answers, queues; 0: a quarter of {@link maxMemoryBytes}, at least 64 MiB. */
+  /**
+   * Memory limit for everything but entries: requests, replies and queues. 0: a quarter of
+   * {@link maxMemoryBytes}, at least 64 MiB.
+   */
   readonly maxBuffersBytes: number;
   readonly eviction: EvictionPolicy;
   /** Glob patterns of keys that this node never evicts, in any database. */
@@ -43,13 +61,22 @@ export interface NodeConfig {
   readonly heartbeatMs: number;
   /** For how long a node may trust its last renewal; at least two heartbeats. */
   readonly leaseMs: number;
-  /** How long a start may take, from the connection to the coordination store until the cluster has taken the node in. */
+  /**
+   * How long startup may take, from connecting to the coordination store until the node is admitted to the
+   * cluster.
+   */
   readonly startTimeoutMs: number;
-  /** How long a drain may take before the node leaves with what it still holds. */
+  /** How long a drain may take before the node leaves without handing over its remaining partitions. */
   readonly drainTimeoutMs: number;
-  /** For so long nobody takes the place of a node that was stopped and has its entries on a disk. */
+  /**
+   * Restart grace period: how long the cluster waits before it replaces a stopped node that has its entries
+   * on disk.
+   */
   readonly recoveryWaitMs: number;
-  /** How long a new member may wait for its share of the partitions, and for missing copies, before it is ready all the same. */
+  /**
+   * How long a new member waits for its share of the partitions and for missing replicas before it reports
+   * ready anyway.
+   */
   readonly readyTimeoutMs: number;
   /** Operations that take at least this long enter the slow log. */
   readonly slowLogThresholdMs?: number;
@@ -58,15 +85,15 @@ export interface NodeConfig {
 export const defaultSlowLogThresholdMs = 10;
 
 /**
- * A `member` owns partitions and holds copies. A `client` uses the members and holds nothing: it comes and goes without moving a
- * partition, and nobody needs to reach it.
+ * A `member` owns partitions and holds replicas. A `client` routes requests to the members and holds no
+ * partitions: none move when it joins or leaves, and it needn't be reachable.
  */
 export const roles = ["member", "client"] as const;
 export type Role = (typeof roles)[number];
 
 /**
- * What goes when memory is short. `s3-fifo`: what was asked for least, by S3-FIFO. `lru`: least recently used, approximated by a
- * second chance for what was asked for (CLOCK). `none`: nothing, writes are refused.
+ * Eviction policies. `s3-fifo`: evicts rarely used entries, by the S3-FIFO algorithm. `lru`: evicts the least
+ * recently used entries, approximated by CLOCK (second chance). `none`: rejects writes instead of evicting.
  */
 export const evictionPolicies = ["s3-fifo", "lru", "none"] as const;
 export type EvictionPolicy = (typeof evictionPolicies)[number];
@@ -74,14 +101,14 @@ export type EvictionPolicy = (typeof evictionPolicies)[number];
 /** The share of a node's memory that entries which are exempt from eviction may fill, replicas included. */
 export const exemptShare = 0.5;
 
-/** Patterns travel in member records. */
+/** Bounded because the patterns are stored in member records. */
 export const noEvictPatternsMax = 32;
 export const noEvictPatternBytesMax = 128;
 
 /** 4 MiB. */
 export const maxMemoryBytesMin = 4 * 1024 * 1024;
 
-/** With more, a table of 16,384 partitions would outgrow the 1 MiB that a NATS message has by default. */
+/** With more replicas, a map of 16,384 partitions would exceed the default NATS message limit of 1 MiB. */
 export const backupsMax = 3;
 
 /** As long as a DNS name, so that the name of any Kubernetes node fits. */
@@ -113,6 +140,6 @@ export const defaultNodeConfig: NodeConfig = {
   slowLogThresholdMs: defaultSlowLogThresholdMs,
 };
 
-/** What a node does when its attic is full: refuse to start, or delete the copies that would go there. */
+/** What a node does when its attic is full: refuse to start, or delete the data that would be moved there. */
 export const atticPolicies = ["refuse", "discard"] as const;
 export type AtticPolicy = (typeof atticPolicies)[number];

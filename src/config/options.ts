@@ -1,10 +1,13 @@
-/** Checks of what an application hands over: a wrong name or type is one clear error or warning, not a setting that silently doesn't hold. */
+/**
+ * Validation of options passed by an application. A wrong name or type causes one clear error or warning
+ * instead of being silently ignored.
+ */
 import { RingcacheError } from "../base/errors.ts";
 import { parseChoice } from "../input/choice.ts";
 
 /**
- * Throws OPTION_INVALID unless `options` is a plain object that has no other names than `known`. `whose` completes "the options of …",
- * `example` shows what they look like.
+ * Throws OPTION_INVALID unless `options` is a plain object whose keys are all in `known`. In the error
+ * message, `whose` completes "the options of …" and `example` shows valid options.
  */
 export function requireOptions(
   options: unknown,
@@ -61,14 +64,17 @@ export function warnOnce(topic: string, message: () => string): void {
   process.emitWarning(message(), { type: "RingcacheWarning", code: "RINGCACHE_OPTION" });
 }
 
-/** The defaults, with the options that were given in place of theirs. One that is undefined wasn't given. */
+/** Merges `options` over `defaults`, ignoring options that are undefined. */
 export function withDefaults<T extends object>(defaults: T | undefined, options: T | undefined): T {
   const all = { ...defaults } as Record<string, unknown>;
   for (const [name, value] of Object.entries(options ?? {})) if (value !== undefined) all[name] = value;
   return all as T;
 }
 
-/** Throws OPTION_INVALID unless `value` can be gone through and isn't a text, whose letters would pass for its parts. */
+/**
+ * Throws OPTION_INVALID unless `value` is iterable. Strings are rejected because their characters would be
+ * mistaken for items.
+ */
 export function requireIterable(value: unknown, method: string, example: string): void {
   if (typeof Object(value)[Symbol.iterator] === "function" && typeof value !== "string") return;
   throw new RingcacheError(
@@ -77,7 +83,7 @@ export function requireIterable(value: unknown, method: string, example: string)
   );
 }
 
-/** The choice that `value` names. Throws OPTION_INVALID. */
+/** Returns the element of `choices` that `value` names, or throws OPTION_INVALID. */
 export function requireChoice<T extends string>(value: unknown, choices: readonly T[], name: string): T {
   const choice = parseChoice(value, choices);
   if (choice !== undefined) return choice;
@@ -99,14 +105,17 @@ export function requireFunction(value: unknown, name: string): void {
   throw new RingcacheError("OPTION_INVALID", `${name} must be a function, not ${described(value)}`);
 }
 
-/** Not a Date, an array or an instance of a class, whose fields would pass for options. Objects of other realms are fine. */
+/**
+ * Excludes Dates, arrays and class instances, whose fields would be mistaken for options. Accepts objects
+ * from other realms.
+ */
 function isPlainObject(value: unknown): value is object {
   if (typeof value !== "object" || value === null) return false;
   const prototype: unknown = Object.getPrototypeOf(value);
   return prototype === null || Object.getPrototypeOf(prototype) === null;
 }
 
-/** A value of any type as a message names it. */
+/** Describes a value of any type for an error message. */
 export function described(value: unknown): string {
   if (typeof value === "string") return JSON.stringify(value.length > 80 ? `${value.slice(0, 80)}…` : value);
   if (typeof value === "bigint") return `${value}n`;
@@ -119,8 +128,8 @@ export function described(value: unknown): string {
 }
 
 /**
- * The candidate that is at most two edits away (one for short words) or, if there is none, that the word begins with: `delete` is near `del`. Upper and lower
- * case are the same.
+ * Suggests a correction: the closest candidate within two edits (one for short words), ignoring case. Failing
+ * that, a candidate that is a prefix of the word, such as `del` for `delete`.
  */
 export function nearest(word: string, candidates: readonly string[]): string | undefined {
   const distances = candidates.map((candidate) => ({
@@ -133,9 +142,9 @@ export function nearest(word: string, candidates: readonly string[]): string | u
   return candidates.find((candidate) => candidate.length > 2 && word.startsWith(candidate));
 }
 
-/** Levenshtein's distance, over rows of the table; two neighbours that have changed places are one edit. */
+/** Levenshtein distance, computed row by row. Swapping two adjacent characters counts as one edit. */
 function editDistance(a: string, b: string): number {
-  // Anything this long is no misspelling, and the work grows with the product of the lengths.
+  // A word this long isn't a typo, and the cost grows with the product of the lengths.
   if (a.length > 64) return Number.POSITIVE_INFINITY;
   let before: number[] = [];
   let previous = Array.from({ length: b.length + 1 }, (_, j) => j);

@@ -1,18 +1,22 @@
 /**
- * What this release is called, and what it understands. Nodes of two releases form one cluster: `docs/internals/protocols.md` says how, and how
- * something new is added that the release before doesn't understand.
+ * This release's version and capabilities. Nodes of two releases can form one cluster.
+ * `docs/internals/protocols.md` explains how, and how to add a feature that the previous release doesn't
+ * support.
  */
 
-/** The lowest and the highest version of the protocol between nodes that one speaks. */
+/** The range of peer protocol versions that a node supports. */
 export type Protocols = readonly [lowest: number, highest: number];
 
-/** `linearizable`: nobody sees a newer value while a near copy still has an older one. `eventual`: they may, for half a second at most. */
+/**
+ * `linearizable`: no reader sees a new value while a near cache still has the old one. `eventual`: a near
+ * cache may be stale for up to half a second.
+ */
 export const nearConsistencies = ["linearizable", "eventual"] as const;
 export type NearConsistency = (typeof nearConsistencies)[number];
 
 /**
- * How the links between nodes are protected, the weakest first: not at all; by TLS with the platform's secret; by TLS with a certificate at both
- * ends.
+ * How peer links are protected, weakest first: plaintext, TLS with the cluster secret, or mutual TLS with
+ * certificates.
  */
 export const linkProtections = ["plain", "secret", "certificate"] as const;
 export type LinkProtection = (typeof linkProtections)[number];
@@ -20,25 +24,40 @@ export type LinkProtection = (typeof linkProtections)[number];
 /** `ring`: started with `joinRing`; it stores no entries. */
 export type NodeKind = "cache" | "ring";
 
-/** What a node says of itself to the others, for as long as it runs. Each keeps all of it: a later release may say more. */
+/**
+ * Metadata that a running node advertises to the others. Receivers preserve unknown fields, which a later
+ * release may add.
+ */
 export interface About {
   /** As in `package.json`. */
   readonly release: string;
-  /** A link uses the highest version that both ends speak. From 3 on a request of an unknown kind is refused; before, it ends the link. 4 adds partial replies and notices. */
+  /**
+   * A link uses the highest version that both ends support. From version 3, a request of an unknown kind is
+   * refused instead of closing the link. Version 4 adds partial replies and notices.
+   */
   readonly protocols: Protocols;
-  /** The highest feature level that it knows. */
+  /** The highest feature level that the node supports. */
   readonly level: number;
-  /** By which start the cluster knows this node's disk; absent: it keeps nothing on one. */
+  /** The boot ID under which the cluster knows this node's disk. Absent without persistence. */
   readonly disk?: string;
-  /** It was stopped and has a disk: it is expected back, and for a while nobody takes its place. */
+  /**
+   * The node was stopped and has a disk, so it is expected back and isn't replaced during the restart grace
+   * period.
+   */
   readonly returns?: boolean;
-  /** It keeps near copies of what others own; absent: it doesn't. Nobody waits for an `eventual` reader. */
+  /**
+   * The consistency of the node's near cache; absent if it has none. Writes don't wait for an `eventual`
+   * reader.
+   */
   readonly near?: NearConsistency;
-  /** The machine that it runs on; absent: its advertised host identifies that. Earlier releases ignore it. */
+  /**
+   * The machine that the node runs on; if absent, the advertised host identifies it. Earlier releases ignore
+   * it.
+   */
   readonly machine?: string;
   /** Absent before 0.3.0. Earlier releases ignore it. */
   readonly kind?: NodeKind;
-  /** How it wants its links protected; absent: it knows only plain ones. */
+  /** The link protection that the node is configured for. Absent if it supports only plaintext links. */
   readonly links?: LinkProtection;
   /** A cache member's `--max-memory` in bytes. Absent before 0.4.0. Earlier releases ignore it. */
   readonly memory?: number;
@@ -48,12 +67,12 @@ export interface About {
 
 export const thisRelease: About = { release: "0.4.0", protocols: [2, 4], level: 4 };
 
-/** The releases before 0.2.0 say nothing of themselves. */
+/** Assumed for releases before 0.2.0, which advertise no metadata. */
 export const firstReleases: About = { release: "0.1.0", protocols: [2, 2], level: 1 };
 
 const nameLengthMax = 64;
 
-/** Whether another node can have said that. */
+/** Validates metadata received from another node. */
 export function isAboutLike(value: unknown): value is About {
   if (typeof value !== "object" || value === null) return false;
   const { release, protocols, level } = value as Partial<About>;
