@@ -1,4 +1,4 @@
-/** Calls that wait for their link, in order. */
+/** A FIFO queue of calls that are waiting for their link to open. */
 import { partSizeBytes } from "./frames.ts";
 
 export interface QueuedCall {
@@ -10,14 +10,14 @@ export interface QueuedCall {
 export class CallQueue {
   #calls: QueuedCall[] = [];
   #bytes = 0;
-  /** Those of large ones. */
+  /** The part of `#bytes` that belongs to payloads larger than `partSizeBytes`. */
   #largeBytes = 0;
 
   get size(): number {
     return this.#calls.length;
   }
 
-  /** Of the payloads. */
+  /** Total size of the queued payloads. */
   get bytes(): number {
     return this.#bytes;
   }
@@ -42,7 +42,6 @@ export class CallQueue {
     for (const { payload } of this.#calls) this.#count(payload);
   }
 
-  /** Empties it. */
   takeAll(): QueuedCall[] {
     const calls = this.#calls;
     this.#calls = [];

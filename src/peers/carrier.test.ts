@@ -10,7 +10,7 @@ import { TlsTransport } from "./tls.ts";
 import type { ByteStream, StreamHandlers, Transport } from "./transport.ts";
 
 const host = "127.0.0.1";
-/** Calls of both go over the connection that this one makes. */
+/** Both nodes' calls use the connection that this node dials. */
 const low: PeerIdentity = { id: "a", incarnation: "a1" };
 const high: PeerIdentity = { id: "b", incarnation: "b1" };
 const echo = 1;
@@ -35,7 +35,7 @@ const noStream: ByteStream = {
 interface Dialed {
   stream: ByteStream;
   bytes: number;
-  /** Nothing comes through any more, either way, and nobody is told. */
+  /** Silently drops all traffic in both directions. */
   isCut: boolean;
 }
 
@@ -47,7 +47,7 @@ class Node {
   readonly held: IncomingRequest[] = [];
   readonly looking: NodeJS.Timeout;
   address: PeerAddress;
-  /** So are all connections that are made from now on. */
+  /** Whether new connections are cut from the start. */
   isCut = false;
   #arrived: () => void = () => {};
 
@@ -84,7 +84,7 @@ class Node {
     };
     const log = silentLog;
     const secret = Buffer.alloc(32, 1);
-    // The first handshake of TLS in a process takes its time.
+    // The first TLS handshake in a process is slow.
     const connectTimeoutMs = over.protection === undefined ? 200 : 1_000;
     const options = { connectTimeoutMs, quietLooksMax: 8 };
     this.peers = new Peers({
@@ -124,7 +124,7 @@ class Node {
     return this.peers.requestPromise(to.address, echo, Buffer.from(text), 10_000).then(String);
   }
 
-  /** Undefined: answered. */
+  /** Makes a call that the peer holds. Resolves with its error, or with undefined if it is answered. */
   ends(to: Node, timeoutMs = 10_000): Promise<RingcacheError | undefined> {
     return new Promise((resolve) => {
       this.peers.call(to.address, held, Buffer.alloc(1), timeoutMs, {
@@ -134,7 +134,7 @@ class Node {
     });
   }
 
-  /** All connections that this node has made; `false`: new ones work again. */
+  /** Cuts all connections that this node has dialed. With `false`, new connections work again. */
   cut(isCut: boolean): void {
     this.isCut = isCut;
     if (isCut) for (const dialed of this.dialed) dialed.isCut = true;
@@ -213,7 +213,7 @@ describe.each([
     expect(errors.map((error) => error?.code)).toEqual(["LINK_LOST", "LINK_LOST"]);
     for (const node of [a, b]) node.cut(false);
     const say = async (from: Node, to: Node): Promise<string> => {
-      // The first may meet an attempt that is still cut.
+      // The first call may hit a connection attempt that is still cut.
       for (;;) {
         const said = await from.echo(to, "again").catch(() => undefined);
         if (said !== undefined) return said;
@@ -276,7 +276,7 @@ describe.each([
     b.held[0]!.reply(Buffer.alloc(1));
     expect([await ofA, await a.echo(b, "on")]).toEqual([undefined, "on"]);
     expect(a.events).not.toContain("down");
-    // Over the same connection again, next to what was late.
+    // Reuses the connection that carried the late reply.
     expect(await b.echo(a, "back")).toBe("back");
   });
 

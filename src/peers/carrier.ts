@@ -1,8 +1,9 @@
 /**
- * A connection that the other side made, used for this node's calls to it as well. Two nodes dial each other, so that each
- * knows whom it reaches and learns at once when the other is gone; but what either says goes over the one connection that
- * the node with the lower id made. So calls, answers and acknowledgements of one turn leave in one write, and wake the
- * other process once.
+ * A carrier is a connection that the peer dialed and that also carries this node's calls to that peer. Both
+ * nodes dial each other, so that each verifies the other's address and notices immediately when the other is
+ * gone. Traffic in both directions, however, uses the connection dialed by the node with the lower id. A
+ * tick's calls, replies and acknowledgements therefore leave in one write and wake the other process only
+ * once.
  */
 import { RingcacheError } from "../base/errors.ts";
 import type { LinkContext } from "./context.ts";
@@ -12,7 +13,7 @@ import type { CallHandler, PeerIdentity } from "./messages.ts";
 import type { PendingCalls } from "./pending.ts";
 
 export interface CarrierUser {
-  /** The connection is over; nothing that was written since its last flush has been sent. */
+  /** The connection has closed. Nothing written since its last flush was sent. */
   carrierLost(): void;
 }
 
@@ -21,18 +22,21 @@ export interface Carrier {
   readonly bytesIn: number;
   /** The calls made over this connection; they outlive their user, as their replies may still come. */
   readonly calls: PendingCalls;
-  /** Tells `user` from now on when the connection is lost; undefined: nobody. */
+  /** Sets the user to notify when the connection is lost. Undefined clears it. */
   carry(user: CarrierUser | undefined): void;
-  /** Closes the connection and says why. */
+  /** Closes the connection and logs the reason. */
   invalid(code: "FRAME_INVALID" | "LINK_LOST", why: string): void;
 }
 
-/** Whether this node's calls to `peer` go over the connection that `peer` made. */
+/** Whether this node's calls to `peer` use the connection that `peer` dialed. */
 export function goesOverTheirs(self: PeerIdentity, peer: PeerIdentity): boolean {
   return self.id > peer.id;
 }
 
-/** Hands a reply, or that there is none, to the caller. Throws FRAME_INVALID if there is no such call. */
+/**
+ * Delivers a reply, partial reply or refusal to the call's handler. Throws FRAME_INVALID if there is no such
+ * call.
+ */
 export function deliverAnswer(
   context: LinkContext,
   calls: PendingCalls,
@@ -52,7 +56,7 @@ export function deliverAnswer(
   }
 }
 
-/** Fails one call in a later turn, as `call` itself must not. */
+/** Fails a call asynchronously, because `call` must never invoke its handler synchronously. */
 export function failSoon(context: LinkContext, handler: CallHandler, error: RingcacheError): void {
   context.runtime.soon(() => {
     try {
@@ -65,7 +69,7 @@ export function failSoon(context: LinkContext, handler: CallHandler, error: Ring
 
 function refusalOf(payload: Buffer): RingcacheError {
   if (payload[0] === Refusal.unknown) return unknownRequest("the other node");
-  // The request was carried out, and its reply dropped.
+  // The request was executed, but its reply was dropped.
   const options = { outcome: "unknown" } as const;
   return payload[0] === Refusal.tooLarge
     ? new RingcacheError("VALUE_TOO_LARGE", "the reply exceeds the peer message size limit", options)

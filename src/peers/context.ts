@@ -1,4 +1,4 @@
-/** What every link of a node shares. */
+/** Configuration and services shared by all links of a node. */
 
 import type { Runtime } from "../base/runtime.ts";
 import type { Protocols } from "../config/release.ts";
@@ -23,24 +23,28 @@ export interface LinkContext extends LinkSecrets {
   readonly log: Log;
   readonly protections: Protections;
   readonly self: PeerIdentity;
-  /** What this node speaks. */
+  /** The protocol versions that this node supports. */
   readonly protocols: Protocols;
-  /** By kind. */
+  /** Indexed by request kind. */
   readonly handlers: readonly (RequestHandler<DirectRequest> | undefined)[];
   readonly noticeSources: readonly { readonly kind: number; readonly take: NoticeSource }[];
   readonly noticeHandlers: ReadonlyMap<number, NoticeHandler>;
-  /** Per link and direction: calls that have not been answered. */
+  /** Limit on unanswered calls, per link and direction. */
   readonly inFlightCallsMax: number;
-  /** Per connection: bytes that wait to be handed to the network. Calls are refused beyond it; replies may add as many. */
+  /**
+   * Limit on a connection's send queue. Calls are rejected beyond it; replies may use the same amount again.
+   */
   readonly queuedBytesMax: number;
   /** Requests of these kinds arrive in the order in which they were made, large ones too. */
   readonly orderedKinds: readonly number[];
   readonly briefKinds: readonly number[];
-  /** A link on which calls wait and nothing comes in for long is dialed anew. */
+  /** Redials a link that has pending calls but has received nothing for too long. */
   readonly silence: SilenceWatch;
-  /** For connecting and the handshake together. */
+  /** Covers both connecting and the handshake. */
   readonly connectTimeoutMs: number;
-  /** A connection that this peer made and that this node's calls to it are to go over, if there is one that nobody uses. */
+  /**
+   * Returns an unused connection dialed by `peer` that should carry this node's calls to it, if there is one.
+   */
   carrierFrom(peer: PeerIdentity): Carrier | undefined;
   linkEvent(peer: PeerAddress, event: LinkEvent): void;
 }

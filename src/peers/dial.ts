@@ -1,4 +1,7 @@
-/** One connection that this node makes: it connects, authenticates, and then carries requests and replies, of both sides. */
+/**
+ * An outbound connection. It connects, authenticates, and then carries requests and replies in both
+ * directions.
+ */
 import type { KeyObject } from "node:crypto";
 import { messageOf, RingcacheError } from "../base/errors.ts";
 import type { Timer } from "../base/runtime.ts";
@@ -27,19 +30,22 @@ import type { PeerAddress } from "./messages.ts";
 import { Requests, type RequestsOwner } from "./requests.ts";
 import type { ByteStream, CloseReason, StreamHandlers } from "./transport.ts";
 
-/** Why a connection is over: its address refused it, another node or incarnation answered there, or anything else. */
+/**
+ * Why a connection ended. `refused`: connection refused. `replaced`: a different node or incarnation
+ * answered. `lost`: any other reason.
+ */
 export type DialEnd = "refused" | "replaced" | "lost";
 
 export interface DialOwner {
   /** Authenticated: requests may be written. */
   opened(): void;
-  /** A reply, or a refusal to give one. */
+  /** A reply, partial reply or refusal has arrived. */
   answer(type: FrameType, callId: number, payload: Buffer): void;
   /** At most once, and not after `destroy` or `end`. */
   ended(end: DialEnd, error: Error | undefined): void;
 }
 
-/** A machine closes all connections of a process that ends soon after one another, even if it has much else to do. */
+/** When a process exits, the kernel closes all its connections within this time, even under load. */
 const lingerMs = 500;
 
 export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
@@ -52,9 +58,9 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
   readonly #intake: Intake;
   readonly #timeout: Timer;
   readonly #secret: KeyObject;
-  /** What was sent; the welcome's MAC covers it. */
+  /** The hello message as sent, kept because the welcome's MAC covers it. */
   readonly #hello: Buffer;
-  /** Of the protocol, once the connection is open. */
+  /** The negotiated protocol version; 0 until the connection is open. */
   version = 0;
   /** A process accepted the connection, and closed it during the handshake. */
   wasRejected = false;
@@ -62,10 +68,10 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
   #open = false;
   #over = false;
   #closed: (() => void) | undefined;
-  /** While it waits for how the connection ends. */
+  /** The callback of {@link linger}, while waiting to see how the connection closes. */
   #lingering: (() => void) | undefined;
   #bytesIn = 0;
-  /** The peer's, once the connection is open. */
+  /** Serves the peer's requests once the connection is open. */
   readonly #requests: Requests;
 
   constructor(context: LinkContext, peer: PeerAddress, timeoutMs: number, owner: DialOwner) {
@@ -78,7 +84,7 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
     this.#secret = secrets[0]!;
     this.#hello = encodeHello(this.#secret, hello, runtime.randomBytes(randomBytes));
     this.#timeout = runtime.after(timeoutMs, () => {
-      // The answer may be among the input that is ready: an event loop that stalled isn't the peer's silence.
+      // Read pending input first, so that a stall of this event loop isn't mistaken for a silent peer.
       runtime.soon(() => {
         if (!this.#open) this.#finish("lost", new Error(`no answer within ${timeoutMs} ms`));
       });
@@ -142,7 +148,10 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
     this.#closed = undefined;
   }
 
-  /** The peer broke the protocol, or a request of its couldn't be dealt with: closes the connection and says so. */
+  /**
+   * Closes the connection and logs the reason, after a protocol violation or a request that couldn't be
+   * handled.
+   */
   invalid(code: "FRAME_INVALID" | "LINK_LOST" | "OVERLOADED" | "INTERNAL", why: string): void {
     if (this.#over) return;
     const { id } = this.#peer;
@@ -151,19 +160,22 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
     this.#finish("lost", new RingcacheError(code, why));
   }
 
-  /** Closes at once; the owner is not told. */
+  /** Closes immediately, without notifying the owner. */
   destroy(): void {
     this.#stop();
     this.#stream.destroy();
   }
 
-  /** Takes and sends nothing more; calls `closed` if the peer's machine closes the connection within a moment. */
+  /**
+   * Stops sending and receiving. Calls `closed` if the peer's machine closes the connection cleanly within
+   * `lingerMs`.
+   */
   linger(closed: () => void): void {
     this.#lingering = closed;
     this.#stop();
     const { runtime } = this.#context;
     runtime.after(lingerMs, () => {
-      // Its end may be among the input that is ready, if this event loop stalled.
+      // Read pending input first: if this event loop stalled, the close may already have arrived.
       runtime.soon(() => {
         this.#lingering = undefined;
         this.#stream.destroy();
@@ -171,7 +183,7 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
     });
   }
 
-  /** Closes after what was written has been sent, then calls `closed`; the owner is not told. */
+  /** Sends the queued data, closes, and then calls `closed`. Doesn't notify the owner. */
   end(closed: () => void): void {
     if (!this.#open || this.#over) {
       this.destroy();

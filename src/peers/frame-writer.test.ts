@@ -19,10 +19,13 @@ class Sink implements ByteStream {
   readonly remote = "sink";
   queuedBytes = 0;
   readonly written: Buffer[] = [];
-  /** Each a write's parts. */
+  /** The parts of each write. */
   readonly writes: (readonly Buffer[])[] = [];
   readonly #takes: boolean;
-  /** `takes`: as a kernel with room; else it keeps what was written, uncopied. */
+  /**
+   * With `takes`, consumes writes immediately, like a kernel with buffer space. Otherwise keeps them queued,
+   * uncopied.
+   */
   constructor(takes = false) {
     this.#takes = takes;
   }

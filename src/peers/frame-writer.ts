@@ -1,4 +1,7 @@
-/** What goes out on one stream: small frames at the end of each turn, the first of many earlier, and between them large payloads, part by part. */
+/**
+ * Writes frames to one stream. Small frames are batched until the end of the tick, or sent early if there are
+ * many. Large payloads are split into parts, which are interleaved with the small frames.
+ */
 import type { Runtime } from "../base/runtime.ts";
 import {
   encodeAnnouncement,
@@ -16,19 +19,23 @@ import type { ByteStream } from "./transport.ts";
 const slabBytes = 64 * 1024;
 /** From this payload size on a frame gets a buffer of its own, so that its bytes are copied once and fit exactly. */
 const ownBufferBytes = 32 * 1024;
-/** No further part is handed to the stream while so much is queued there: small frames would have to wait for it. */
+/**
+ * No further part is written while the stream has this much queued, because small frames would wait behind
+ * it.
+ */
 const aheadSizeBytesMax = 256 * 1024;
-/** Of parts, in one turn: what is to be read gets its turns meanwhile. */
+/** Limit on the bytes of parts sent per tick, so that reads aren't starved. */
 const turnSizeBytesMax = 1024 * 1024;
 /**
- * A turn's first small frames go out when there are this many bytes of them, the next when there are {@link earlyGrowth} times as many: the
- * other side begins while this one goes on, and a large batch costs few more writes than one.
+ * A tick's batch is first sent early when it reaches this size, and the threshold then grows by a factor of
+ * {@link earlyGrowth}. The peer can start working while this node continues, and a large batch costs only a
+ * few extra writes.
  */
 const earlySizeBytes = 8 * 1024;
 const earlyGrowth = 4;
 const noSlab: Buffer = Buffer.alloc(0);
 
-/** A payload on its way in parts, or a small one that must not overtake such. */
+/** A payload that is being sent in parts, or a small payload that must not overtake one. */
 interface Large {
   readonly type: FrameType;
   readonly kind: number;
@@ -39,14 +46,16 @@ interface Large {
 }
 
 /**
- * The frames of one event-loop turn are gathered and written together. Payloads are copied, as the stream reads what it was given later; a
- * slab is used again once all of it is written. Large payloads follow one another, and small frames overtake them, except for requests of kinds
- * whose order matters.
+ * Batches the frames of one tick into one write. Payloads are copied because the stream reads its input
+ * later. A slab is reused once all of it has been written. Large payloads are sent one at a time, and small
+ * frames overtake them, except for requests of ordered kinds.
  */
 export class FrameWriter {
   /** The largest frame that the peer accepts. Larger payloads are sent in parts. */
   sizeBytesMax: number = frameSizeBytesMax;
-  /** Called at the end of a tick that has something to send. What it writes goes along. */
+  /**
+   * Called at the end of a tick that has something to send. Frames that it writes join the same socket write.
+   */
   beforeSend: (() => void) | undefined;
   readonly #runtime: Runtime;
   readonly #stream: ByteStream;
@@ -59,19 +68,19 @@ export class FrameWriter {
   /** The part of the slab that was written since the last flush: [#from, #to). */
   #from = 0;
   #to = 0;
-  /** Filled before the slab's part, in order. */
+  /** Completed buffers, in order. They precede the slab's unflushed range. */
   #filled: Buffer[] = [];
   #batchBytes = 0;
-  /** With so many bytes the batch goes out before the turn ends. */
+  /** The batch size that triggers a send before the tick ends. */
   #earlyBytes = earlySizeBytes;
-  /** In the order in which they go out. */
+  /** In sending order. */
   #large: Large[] = [];
   #largeBytes = 0;
-  /** How many of them are requests of ordered kinds. */
+  /** How many entries of `#large` are requests of ordered kinds. */
   #orderedLarge = 0;
-  /** Parts may go on: so only what could hold them up is asked to call it. */
+  /** Resumes sending parts. Passed as the callback only of writes that could be holding parts back. */
   readonly #written = (): void => {
-    // The next parts go out in a turn of their own.
+    // Send the next parts in a separate tick.
     if (this.#large.length > 0 && !this.#closed) this.#schedule();
   };
   #scheduled = false;
@@ -103,7 +112,7 @@ export class FrameWriter {
     return this.#bytes;
   }
 
-  /** Writes to the stream so far. One costs far more than a frame in it. */
+  /** Number of writes to the stream so far. A write costs far more than a frame within it. */
   get messages(): number {
     return this.#messages;
   }
@@ -114,8 +123,8 @@ export class FrameWriter {
   }
 
   /**
-   * Whether a payload of that size may be written while at most `queuedBytesMax` are to wait. Large ones wait for large ones only, so one
-   * alone always may.
+   * Whether a payload of this size fits within `queuedBytesMax`. Large payloads are counted separately, and
+   * one is always accepted if no other is queued.
    */
   hasRoom(sizeBytes: number, queuedBytesMax: number): boolean {
     if (sizeBytes > partSizeBytes) {
@@ -124,19 +133,19 @@ export class FrameWriter {
     return this.#batchBytes + this.#stream.queuedBytes + sizeBytes <= queuedBytesMax;
   }
 
-  /** Whether this turn's batch has begun. */
+  /** Whether this tick's batch has started. */
   get batching(): boolean {
     return this.#scheduled;
   }
 
-  /** How many batches are over. */
+  /** Number of completed batches. */
   get batches(): number {
     return this.#batches;
   }
 
   /**
-   * `payload` has at most {@link payloadSizeBytesMax} bytes, and may be reused when this returns. If it `stays` as it is, it is copied only if it is
-   * short.
+   * `payload` has at most {@link payloadSizeBytesMax} bytes, and may be reused when this returns. With
+   * `stays`, the caller promises not to modify it, and it is copied only if it is small.
    */
   write(type: FrameType, kind: number, callId: number, payload: Uint8Array, stays = false): void {
     if (this.#closed) return;
@@ -177,15 +186,15 @@ export class FrameWriter {
   }
 
   /**
-   * Calls `fn` once at the end of this turn, before its batch is flushed: what `fn` writes goes out in the same write. It is
-   * called when the writer has been closed meanwhile, too.
+   * Calls `fn` once at the end of this tick, before the batch is flushed, so that its frames join the same
+   * write. `fn` is called even if the writer has been closed meanwhile.
    */
   atTurnEnd(fn: () => void): void {
     this.#atTurnEnd.push(fn);
     this.#schedule();
   }
 
-  /** Hands the small frames of this turn to the stream now. */
+  /** Writes this tick's small frames to the stream now, and ends the batch. */
   flush(): void {
     this.#scheduled = false;
     this.#batches++;
@@ -200,10 +209,10 @@ export class FrameWriter {
     if ((this.#stream.protection ?? "plain") === "plain") this.sendNow();
   }
 
-  /** As {@link flush}, but the turn goes on. */
+  /** Like {@link flush}, but doesn't end the tick's batch. */
   sendNow(): void {
     if (this.#closed) return;
-    // A large payload counts as handed over from here on: nobody may take it for unsent.
+    // From here on, queued large payloads count as flushed, so that their calls are never reported as unsent.
     this.#framesFlushed = this.#framesWritten;
     if (this.#batchBytes === 0) return;
     const stream = this.#stream;
@@ -217,7 +226,7 @@ export class FrameWriter {
     stream.write(parts, holdsUpParts ? this.#written : undefined);
   }
 
-  /** Hands everything to the stream, however much that is: nothing more is written. */
+  /** Writes everything to the stream, ignoring backpressure. Call it only after the last frame. */
   finish(): void {
     this.flush();
     while (this.#large.length > 0 && !this.#closed) this.#sendPart();
@@ -271,7 +280,7 @@ export class FrameWriter {
   }
 
   #endTurn(): void {
-    // What is written now goes out at once in any case.
+    // Disable early sends, because the batch is about to be flushed anyway.
     this.#earlyBytes = Number.POSITIVE_INFINITY;
     if (this.#atTurnEnd.length > 0) {
       const fns = this.#atTurnEnd;

@@ -1,11 +1,11 @@
 /**
- * Frames, the unit of everything on a peer link:
+ * The frame format of peer links:
  *
  *     u32 length of what follows | u8 type | u8 kind | u32 call id | payload
  *
- * Numbers are big-endian. The kind of a request names its handler; a reply carries its request's call id. A large payload travels in parts,
- * so that small frames needn't wait for all of it: a frame of type `large` announces it (u8 type, u32 size of the payload), and frames of type
- * `part` bring it. On one stream large payloads follow one another.
+ * Numbers are big-endian. A request's kind selects its handler, and a reply carries its request's call id. A
+ * large payload is split into parts so that it doesn't block small frames: a `large` frame announces it (u8
+ * type, u32 payload size), and `part` frames carry the data. A stream carries one large payload at a time.
  */
 import { RingcacheError } from "../base/errors.ts";
 
@@ -32,11 +32,11 @@ export function isAnswer(type: FrameType): boolean {
 
 /** Why a request gets no reply. */
 export const Refusal = {
-  /** It was served, but too many replies wait for the one who asked. It may ask again. */
+  /** The request was executed, but the send queue to the caller is full. The caller may retry. */
   noRoom: 1,
-  /** It was served. */
+  /** The request was executed, but its reply exceeds the size limit. */
   tooLarge: 2,
-  /** It wasn't: it is of a kind or form that this release doesn't know. */
+  /** The request was not executed, because this release doesn't support its kind or format. */
   unknown: 3,
 } as const;
 
@@ -52,12 +52,15 @@ export function frameSizeBytesMaxOf(version: number): number {
   return version === 2 ? frameOfVersion2BytesMax : frameSizeBytesMax;
 }
 
-/** `node` is of an older release than who asks. */
+/** The error for a request that `node` doesn't support because it runs an older release. */
 export function unknownRequest(node: string): RingcacheError {
   return new RingcacheError("METHOD_UNKNOWN", `${node} runs a release that doesn't support this request`);
 }
 
-/** Why `node` can't be sent a request, over a link of that version of the protocol; undefined if it can. `version` 0: that isn't known yet. */
+/**
+ * Returns the error that prevents sending this request to `node` with that protocol version, if any.
+ * `version` is 0 until it has been negotiated.
+ */
 export function whyNotSent(
   node: string,
   version: number,
@@ -77,13 +80,15 @@ const headerBytes = 10;
 const announcementBytes = 5;
 const mib = 1024 * 1024;
 
-/** Of a request or a reply: 64 MiB that are read or written at once, with room for what is around them. */
+/**
+ * Limit on a request or reply: the 64 MiB that an atomic operation may read or write, plus encoding overhead.
+ */
 export const payloadSizeBytesMax: number = 65 * mib;
 /** Larger payloads travel in parts of this size. */
 export const partSizeBytes: number = 128 * 1024;
 /** A whole frame, its length prefix included. */
 export const frameSizeBytesMax: number = headerBytes + partSizeBytes;
-/** A whole frame before the other side has proved who it is. */
+/** Limit on a whole frame until the peer has authenticated. */
 export const handshakeFrameSizeBytesMax: number = 4 * 1024;
 
 export interface FrameHandler {
@@ -122,7 +127,7 @@ export function frameSizeBytes(payloadBytes: number): number {
   return headerBytes + payloadBytes;
 }
 
-/** One frame as bytes of its own. */
+/** Encodes one frame into a new buffer. */
 export function encodeFrame(type: FrameType, kind: number, callId: number, payload: Uint8Array): Buffer {
   // Not from the shared pool: a large frame must not pin it, and a small one is rarely made this way.
   const bytes = Buffer.allocUnsafeSlow(headerBytes + payload.length);
@@ -159,21 +164,24 @@ export class FrameDecoder {
   readonly #briefKinds: readonly number[];
   #sizeBytesMax: number;
   #stopped = false;
-  /** Where requests of those kinds are collected, over and over. */
+  /** A reusable buffer for assembling requests of `briefKinds`. */
   #spare: Buffer = Buffer.alloc(0);
   /** The header of a frame that spans chunks. */
   readonly #header = Buffer.alloc(headerBytes);
-  /** That frame, once its size is known. */
+  /** The buffer for a frame that spans chunks, allocated once its size is known. */
   #partial: Buffer | undefined;
-  /** How many bytes of that frame are here. */
+  /** Bytes received so far of the frame that spans chunks. */
   #have = 0;
   #large: Large | undefined;
-  /** Bytes of the present part that are still to come. */
+  /** Bytes of the current part that are still to come. */
   #partBytes = 0;
-  /** Of the frame that the present step of {@link push} has completed. */
+  /** The type of the frame that the current iteration of {@link push} completed, if any. */
   #delivered: FrameType | undefined;
 
-  /** `briefKinds`: nobody needs the bytes of such a request once it was handed on. */
+  /**
+   * `briefKinds` are the request kinds whose payload isn't used after the handler returns, so their buffer
+   * can be reused.
+   */
   constructor(
     handler: FrameHandler,
     sizeBytesMax: number = frameSizeBytesMax,
@@ -184,7 +192,7 @@ export class FrameDecoder {
     this.#sizeBytesMax = sizeBytesMax;
   }
 
-  /** What it keeps of a frame and a large payload that aren't whole yet. */
+  /** Memory held for an incomplete frame and an incomplete large payload. */
   get heldBytes(): number {
     return (this.#partial?.length ?? 0) + (this.#large?.payload.length ?? 0);
   }
@@ -194,7 +202,7 @@ export class FrameDecoder {
     this.#sizeBytesMax = sizeBytesMax;
   }
 
-  /** No further frame is handed on, not even of the chunk being decoded. */
+  /** Stops delivering frames, including the rest of the chunk being decoded. */
   stop(): void {
     this.#stopped = true;
     this.#partial = undefined;
@@ -203,8 +211,9 @@ export class FrameDecoder {
   }
 
   /**
-   * Throws FRAME_INVALID for a frame that is too large, too short, out of place or of no known type; stopped from then on. Returns where it has
-   * ended early, as `isLate` after a frame, or the chunk's length.
+   * Decodes a chunk and returns the number of bytes consumed. Returns early if `isLate` is true after a
+   * frame. Throws FRAME_INVALID, and stops permanently, if a frame is too large, too short, unexpected or of
+   * an unknown type.
    */
   push(chunk: Buffer, isLate: (type: FrameType) => boolean = never): number {
     const end = chunk.length;
@@ -236,7 +245,7 @@ export class FrameDecoder {
     while (this.#have < headerBytes) {
       if (at === chunk.length) return at;
       header[this.#have++] = chunk[at++]!;
-      // Refused on its first bytes, before more of it is buffered.
+      // Validate the length and type as soon as they arrive, before buffering any more.
       if (this.#have === prefixBytes) this.#frameBytes(readU32(header, 0));
       if (this.#have === prefixBytes + 1) this.#typeOf(header[prefixBytes]!);
     }
@@ -262,7 +271,7 @@ export class FrameDecoder {
     return at + taken;
   }
 
-  /** For the frame with the present header. */
+  /** Returns a buffer for the frame whose header is in `#header`. */
   #bufferOf(size: number): Buffer {
     const isBrief = this.#header[4] === FrameType.request && this.#briefKinds.includes(this.#header[5]!);
     if (!isBrief || size > frameSizeBytesMax) return Buffer.allocUnsafe(size);
@@ -288,7 +297,8 @@ export class FrameDecoder {
     const type = payload[0];
     const size = payload.length === announcementBytes ? readU32(payload, 1) : 0;
     const isKnown = type === FrameType.request || type === FrameType.reply || type === FrameType.partial;
-    // Strangers may announce nothing. All bounds are checked before there is memory for any of it.
+    // Unauthenticated peers may not announce large payloads. All bounds are checked before memory is
+    // allocated.
     const sizeBytesMax = this.#sizeBytesMax < frameSizeBytesMax ? 0 : payloadSizeBytesMax;
     if (this.#large !== undefined || !isKnown || size === 0 || size > sizeBytesMax) {
       this.#refuse(`a payload of ${size} bytes is unexpected or too large`);

@@ -1,27 +1,32 @@
 /**
- * How two nodes prove to each other that they know the platform's secret, before any request is taken:
+ * The handshake in which two nodes prove to each other that they know the cluster secret, before any request
+ * is accepted:
  *
  *     dialing side                                      accepting side
- *     hello   version, platform, who I am, whom I mean,
- *             nonce, MAC                            →   closes without a byte unless the MAC is right
- *                                                   ←   welcome  who I am, nonce, MAC over hello and welcome
- *     proof   MAC over hello and welcome            →   requests are taken from here on
+ *     hello   version, cluster, own identity,
+ *             expected peer, nonce, MAC             →   closes silently unless the MAC is valid
+ *                                                   ←   welcome  identity, nonce, MAC over hello and welcome
+ *     proof   MAC over hello and welcome            →   requests are accepted from here on
  *
- * Each MAC is HMAC-SHA256 under a label of its own, so none can stand in for another, and the last two cover both
- * nonces and both identities: a replayed hello gets no further than a welcome, as the proof needs the secret.
+ * Each MAC is an HMAC-SHA256 with its own label, so none can be substituted for another. The last two cover
+ * both nonces and both identities. A replayed hello only gets a welcome, because the proof requires the
+ * secret.
  *
- * Which versions of the protocol the two speak is a part of the nonces: the first releases take these for random, and speak version 2 only. So
- * every release can read the handshake of every other.
+ * The supported protocol versions are embedded in the nonces. The first releases, which support only version
+ * 2, treat those bytes as random, so every release can parse the handshake of every other.
  */
 import { createHmac, type KeyObject, timingSafeEqual } from "node:crypto";
 import { RingcacheError } from "../base/errors.ts";
 import { firstReleases, type Protocols } from "../config/release.ts";
 import type { PeerIdentity } from "./messages.ts";
 
-/** Of the handshake itself. */
+/** The version of the handshake format, which is independent of the protocol version. */
 const handshakeForm = 2;
 
-/** A nonce: {@link randomBytes}, {@link versionsMark}, u8 lowest and highest version, and zeros for what a later release has to say. */
+/**
+ * Nonce layout: {@link randomBytes}, {@link versionsMark}, u8 lowest and highest version, and zeros reserved
+ * for later releases.
+ */
 const nonceBytes = 32;
 export const randomBytes = 16;
 const versionsMark = Buffer.from("versions");
@@ -34,14 +39,14 @@ type Label = "hello" | "welcome" | "proof";
 export interface Hello {
   readonly platform: string;
   readonly from: PeerIdentity;
-  /** Whom the dialing side means to reach. */
+  /** The peer that the dialing side expects to reach. */
   readonly to: PeerIdentity;
-  /** What the dialing side speaks. */
+  /** The protocol versions that the dialing side supports. */
   readonly protocols: Protocols;
 }
 
 export interface Welcome {
-  /** Who answers. */
+  /** The identity of the accepting side. */
   readonly from: PeerIdentity;
   readonly protocols: Protocols;
 }
@@ -66,10 +71,10 @@ export function commonVersion(ours: Protocols, theirs: Protocols): number | unde
   return highest >= Math.max(ours[0], theirs[0]) ? highest : undefined;
 }
 
-/** With a `KeyObject`, as Node takes six times as long under bytes, which it turns into one each time. */
+/** Takes a `KeyObject` because Node converts a raw key on every call, which is six times slower. */
 function mac(secret: KeyObject, label: Label, ...parts: Uint8Array[]): Buffer {
   const hmac = createHmac("sha256", secret).update(`ringcache ${label}\0`);
-  // Lengths first: no two different lists of parts run together into the same bytes.
+  // Length prefixes ensure that different lists of parts never concatenate to the same bytes.
   for (const part of parts) hmac.update(`${part.length}:`).update(part);
   return hmac.digest();
 }
@@ -123,7 +128,7 @@ class Reader {
   }
 }
 
-/** Splits a message into what is signed and its MAC; undefined unless the MAC is right. */
+/** Verifies a message's trailing MAC. Returns the signed part, or undefined if the MAC is invalid. */
 function signedPart(
   secret: KeyObject,
   label: Label,
@@ -136,7 +141,7 @@ function signedPart(
   return timingSafeEqual(given, mac(secret, label, ...before, signed)) ? signed : undefined;
 }
 
-/** `random`: {@link randomBytes} that were never used before. */
+/** `random` must be {@link randomBytes} fresh random bytes. */
 export function encodeHello(secret: KeyObject, hello: Hello, random: Uint8Array): Buffer {
   const signed = Buffer.concat([
     Buffer.of(handshakeForm),
@@ -148,7 +153,7 @@ export function encodeHello(secret: KeyObject, hello: Hello, random: Uint8Array)
   return Buffer.concat([signed, mac(secret, "hello", signed)]);
 }
 
-/** Undefined for a stranger: another secret or platform, or no hello at all. */
+/** Returns undefined if the message is malformed, or if the secret or cluster name differs. */
 export function decodeHello(secret: KeyObject, platform: string, message: Buffer): Hello | undefined {
   const signed = signedPart(secret, "hello", message);
   if (signed === undefined) return undefined;
@@ -159,7 +164,7 @@ export function decodeHello(secret: KeyObject, platform: string, message: Buffer
   return reader.finished && hello.platform === platform ? hello : undefined;
 }
 
-/** The answer to `hello`, the whole message that came in. */
+/** `hello` is the complete hello message that was received. */
 export function encodeWelcome(
   secret: KeyObject,
   { from, protocols }: Welcome,
@@ -170,7 +175,9 @@ export function encodeWelcome(
   return Buffer.concat([signed, mac(secret, "welcome", hello, signed)]);
 }
 
-/** What was answered to `hello`, the whole message that was sent; undefined if the other side doesn't know the secret. */
+/**
+ * `hello` is the complete hello message that was sent. Returns undefined if the peer doesn't know the secret.
+ */
 export function decodeWelcome(secret: KeyObject, message: Buffer, hello: Buffer): Welcome | undefined {
   const signed = signedPart(secret, "welcome", message, hello);
   if (signed === undefined) return undefined;

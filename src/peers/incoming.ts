@@ -1,6 +1,6 @@
 /**
- * A connection that another node made to this one: it authenticates, then brings requests in and takes replies. It can be the
- * {@link Carrier} of this node's own calls as well.
+ * An inbound connection. It authenticates the peer, then receives requests and sends replies. It can also be
+ * the {@link Carrier} of this node's own calls.
  */
 import type { KeyObject } from "node:crypto";
 import { messageOf, RingcacheError } from "../base/errors.ts";
@@ -31,19 +31,18 @@ import { PendingCalls } from "./pending.ts";
 import { Requests, type RequestsOwner } from "./requests.ts";
 import type { ByteStream, CloseReason, StreamHandlers } from "./transport.ts";
 
-/** How long a stranger may stay without proving that it is none. */
+/** How long a connection may stay unauthenticated. */
 export const authenticationTimeoutMs = 2_000;
 
 export interface IncomingOwner {
-  /** The other side has proved who it is. */
   authenticated(link: IncomingLink): void;
-  /** Once. `byPeer`: the other side's machine closed the connection in the regular way. */
+  /** Called once. `byPeer` is true if the peer's machine closed the connection cleanly. */
   closed(link: IncomingLink, byPeer: boolean): void;
 }
 
 /** A hello that was welcomed and whose proof is awaited. */
 interface Challenge extends Hello {
-  /** The one that it was made with. */
+  /** The secret that the hello was signed with. */
   readonly secret: KeyObject;
   readonly message: Buffer;
   readonly welcome: Buffer;
@@ -58,10 +57,13 @@ export class IncomingLink implements StreamHandlers, FrameHandler, RequestsOwner
   readonly #decoder: FrameDecoder;
   readonly #intake: Intake;
   readonly #timeout: Timer;
-  /** Whom the link was meant for; a link meant for another carries no requests. */
+  /**
+   * This node's identity when the connection was accepted. A connection addressed to a different identity is
+   * rejected.
+   */
   readonly #self: PeerIdentity;
   #challenge: Challenge | undefined;
-  /** Once it is authenticated. */
+  /** Set once the peer has authenticated. */
   #requests: Requests | undefined;
   #user: CarrierUser | undefined;
   #over = false;
@@ -80,19 +82,19 @@ export class IncomingLink implements StreamHandlers, FrameHandler, RequestsOwner
     this.writer = new FrameWriter(context.runtime, stream, context.orderedKinds);
     this.calls = new PendingCalls(context.inFlightCallsMax);
     this.#timeout = context.runtime.after(authenticationTimeoutMs, () => {
-      // What it has to say may be among the input that is ready, if this event loop stalled.
+      // Read pending input first: if this event loop stalled, the handshake may already have arrived.
       context.runtime.soon(() => {
         if (this.#requests === undefined) this.destroy();
       });
     });
   }
 
-  /** Who the other side has proved to be; undefined while it hasn't, and once the connection is over. */
+  /** The peer's identity; undefined before authentication and after the connection has closed. */
   get from(): PeerIdentity | undefined {
     return this.#over ? undefined : this.#requests?.from;
   }
 
-  /** Who the other side has proved to be, also once the connection is over. */
+  /** The authenticated peer's identity, which remains available after the connection has closed. */
   get peer(): PeerIdentity | undefined {
     return this.#requests?.from;
   }
@@ -136,7 +138,7 @@ export class IncomingLink implements StreamHandlers, FrameHandler, RequestsOwner
     this.#closed = undefined;
   }
 
-  /** Whether it carries calls of this node's already. */
+  /** Whether this connection already carries this node's calls. */
   get carries(): boolean {
     return this.#user !== undefined;
   }
@@ -159,7 +161,10 @@ export class IncomingLink implements StreamHandlers, FrameHandler, RequestsOwner
     this.#stream.end();
   }
 
-  /** A stranger gets no byte, and no line in the log that it could fill the disk with. */
+  /**
+   * Closes the connection. An unauthenticated peer gets no reply and is logged only at debug level, so it
+   * can't fill the disk with log lines.
+   */
   invalid(code: "FRAME_INVALID" | "LINK_LOST" | "OVERLOADED" | "INTERNAL", why: string): void {
     if (this.#over) return;
     const from = this.#requests?.from;

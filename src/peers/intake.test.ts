@@ -5,7 +5,7 @@ import { Intake } from "./intake.ts";
 
 test.each([
   ["in pieces of any size", 333],
-  // One turn may read many times.
+  // One tick may have many reads.
   ["one in each read", encodeFrame(FrameType.request, 1, 0, Buffer.alloc(30)).length],
   // TLS delivers at most 16 KiB at a time, so this is how large frames arrive.
   ["each split across reads", 17],
@@ -43,7 +43,7 @@ test.each([
     const bytes = Buffer.concat(
       Array.from({ length: count }, (_, i) => encodeFrame(FrameType.request, 1, i, Buffer.alloc(30))),
     );
-    // What had been read before the pause still comes.
+    // Data that was read before the pause is still delivered.
     for (let at = 0; at < bytes.length; at += readBytes) intake.push(bytes.subarray(at, at + readBytes));
     while (served.length < count) await new Promise((resolve) => setImmediate(resolve));
     await runtime.settle();

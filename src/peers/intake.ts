@@ -1,14 +1,20 @@
 /**
- * What comes in on a connection, decoded in as many turns of the event loop as it takes: a few bytes can ask for much work, and everybody else would
- * wait meanwhile.
+ * Decodes a connection's input within a time budget per tick. A few bytes can request a lot of work, which
+ * would otherwise block the event loop.
  */
 import type { Runtime } from "../base/runtime.ts";
 import { type FrameDecoder, FrameType } from "./frames.ts";
 import type { ByteStream } from "./transport.ts";
 
-/** Nearly always all requests that were read take less. Answers don't count: this node asked for them, and its clients wait. */
+/**
+ * Time budget for requests per tick, which is rarely reached. Replies don't count, because this node
+ * requested them and its clients are waiting.
+ */
 const turnMs = 5;
-/** One turn may read many pieces, so what one has taken counts for the next. Less than this is forgotten. */
+/**
+ * A tick may read many chunks, so the time spent accumulates across them. Totals below this threshold are
+ * ignored.
+ */
 const countedMs = 0.1;
 
 export class Intake {
@@ -16,13 +22,13 @@ export class Intake {
   readonly #stream: ByteStream;
   readonly #decoder: FrameDecoder;
   readonly #failed: (thrown: unknown) => void;
-  /** What is left for the next turn, in order. */
+  /** Input deferred to the next tick, in order. */
   #left: Buffer[] = [];
-  /** What the requests of this turn have taken. */
+  /** Time spent on requests in this tick. */
   #spentMs = 0;
-  /** With the next turn it is nothing again. */
+  /** Whether `#spentMs` is scheduled to be reset for the next tick. */
   #isCounting = false;
-  /** When this frame's turn came; undefined behind an answer. */
+  /** When work on the current frame started; undefined after a frame that isn't a request. */
   #sinceMs: number | undefined;
   readonly #isLate = (type: FrameType): boolean => {
     if (type !== FrameType.request) {
@@ -35,7 +41,7 @@ export class Intake {
     return this.#spentMs >= turnMs;
   };
 
-  /** `failed`: the decoder, or who it hands frames to, has thrown. */
+  /** `failed` is called if the decoder or its frame handler throws. */
   constructor(
     runtime: Runtime,
     stream: ByteStream,

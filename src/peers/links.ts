@@ -1,4 +1,4 @@
-/** How a node's links to the others are protected, as its options say. */
+/** Builds the transport for peer links from the node's TLS and secret options. */
 import { createSecretKey, type KeyObject } from "node:crypto";
 import type { Runtime } from "../base/runtime.ts";
 import type { LinkProtection } from "../config/release.ts";
@@ -9,8 +9,8 @@ import { TlsTransport } from "./tls.ts";
 import type { Transport } from "./transport.ts";
 
 /**
- * `secret`: TLS with the platform's secret. `certificate`: with certificates at both ends. `off`: none among nodes that all have it off. Two nodes
- * that differ use the secret.
+ * `secret`: TLS with the cluster secret. `certificate`: mutual TLS with certificates. `off`: plaintext
+ * between nodes that both have TLS off. Two nodes with different modes use the secret.
  */
 export const peerTlsModes = ["secret", "certificate", "off"] as const;
 export type PeerTls = (typeof peerTlsModes)[number];
@@ -22,7 +22,10 @@ const protections = { secret: "secret", certificate: "certificate", off: "plain"
 
 export interface LinksOptions {
   readonly peerTls: PeerTls;
-  /** Of this node; needed for `certificate`. They are closed with the links, or if these can't be opened. */
+  /**
+   * This node's certificates, required for `certificate`. They are closed with the links, or if opening the
+   * links fails.
+   */
   readonly certificates: LiveFiles<Certificates> | undefined;
   /** The file with the peer secret; empty: it is in the coordination store. */
   readonly secretFile: string;
@@ -34,12 +37,12 @@ export interface Links {
   readonly transport: Transport;
   /** Reads the secret and the certificates again. */
   reload(): Promise<void>;
-  /** About files that can't be reloaded. */
+  /** Warnings about files that can't be reloaded. */
   warnings(): readonly string[];
   close(): void;
 }
 
-/** Throws OPTION_INVALID if the file of the secret is no good. */
+/** Throws OPTION_INVALID if the secret file is unreadable or malformed. */
 export async function openLinks({
   peerTls,
   certificates,
@@ -70,7 +73,9 @@ export async function openLinks({
   }
 }
 
-/** One to a line: the one to use, and one that others may still use, or use already. */
+/**
+ * Parses one secret per line: the secret to use, then optionally one that is also accepted during a rotation.
+ */
 function secretsIn(path: string, content: Buffer): readonly KeyObject[] {
   const lines = content.toString("latin1").split(/\s+/).filter(Boolean);
   if (lines.length < 1 || lines.length > 2 || !lines.every((line) => /^[0-9a-f]{64}$/i.test(line))) {

@@ -1,4 +1,7 @@
-/** Byte streams within one process: what `Peers` may rely on of a transport, and nothing that only TCP gives. */
+/**
+ * An in-process transport. It provides the guarantees that `Peers` may rely on, and none that are specific to
+ * TCP.
+ */
 
 import { RingcacheError } from "../base/errors.ts";
 import type { Runtime } from "../base/runtime.ts";
@@ -26,7 +29,7 @@ class MemoryStream implements ByteStream {
     this.#runtime.soon(() => {
       this.queuedBytes -= sizeBytes;
       if (this.#over) return;
-      // Read only now, as TCP may: whoever reuses bytes before they are written is found out.
+      // Read the buffers late, as TCP may, to expose callers that reuse them before the write has completed.
       this.other?.receive(Buffer.concat(parts));
       written?.();
     });
@@ -36,7 +39,7 @@ class MemoryStream implements ByteStream {
     if (!this.#over) this.handlers?.data(bytes);
   }
 
-  /** What was read may still come, and here that is everything. */
+  /** A paused stream may still deliver data that it has already read, which in memory is all of it. */
   pause(): void {}
 
   resume(): void {}

@@ -1,6 +1,6 @@
 import type { About } from "../config/release.ts";
 
-/** Who a peer is: an id that was chosen and an incarnation that was drawn at its start. */
+/** Identifies a peer by its configured id and a random incarnation generated when it starts. */
 export interface PeerIdentity {
   readonly id: string;
   readonly incarnation: string;
@@ -10,7 +10,7 @@ export interface PeerIdentity {
 export interface PeerAddress extends PeerIdentity {
   readonly host: string;
   readonly port: number;
-  /** Absent: it says nothing of itself, or it isn't told here. */
+  /** Absent if the peer advertises no metadata, or if the source of this address omits it. */
   readonly about?: About;
 }
 
@@ -19,11 +19,14 @@ export interface IncomingRequest {
   readonly from: PeerIdentity;
   /** A view into the bytes received: copy what outlives the operation. */
   readonly payload: Buffer;
-  /** Whether a reply of that size can be queued now. One for which there is no room is dropped, and its caller told so. */
+  /**
+   * Whether a reply of this size can be queued now. A reply that doesn't fit is dropped, and the caller gets
+   * a refusal.
+   */
   hasRoom(sizeBytes: number): boolean;
   /**
-   * Answers, at most once; does nothing when the link has closed meanwhile. The bytes are copied or sent at once, unless there are many
-   * and `stays` says that nobody will write to them any more.
+   * Sends the reply, at most once. Does nothing if the link has closed. The payload is copied or sent
+   * immediately, unless it is large and `stays` promises that it won't be modified.
    */
   reply(payload: Uint8Array, stays?: boolean): void;
 }
@@ -35,45 +38,55 @@ export interface DirectRequest extends IncomingRequest {
 }
 
 /**
- * Serves the requests of one kind. It throws METHOD_UNKNOWN, at once, for one that is of a later release: its caller is told so. Any other throw is
- * a defect, closes the link and is logged.
+ * Serves the requests of one kind. If a request needs a later release, the handler throws METHOD_UNKNOWN
+ * synchronously, which is reported to the caller. Any other exception is an internal error: it is logged and
+ * closes the link.
  */
 export type RequestHandler<R extends IncomingRequest = IncomingRequest> = (request: R) => void;
 
 /**
- * Notices are small messages without a reply, for peers that speak protocol version 4. They never cause a socket write,
- * but go along with one, and may be lost. A source is asked for one whenever something is sent to a peer.
+ * Notices are small messages without a reply, for peers that speak protocol version 4. They piggyback on
+ * other socket writes, never cause one, and may be lost. Each source is polled whenever something is sent to
+ * a peer.
  */
 export type NoticeSource = (to: PeerIdentity) => Uint8Array | undefined;
 /** `payload` is valid during the call only. */
 export type NoticeHandler = (from: PeerIdentity, payload: Buffer) => void;
 
-/** The two possible ends of a call; exactly one of them is called, exactly once, never within `call` itself. */
+/**
+ * Receives the outcome of a call. Exactly one of `reply` and `failed` is called, exactly once, and never
+ * synchronously from `call`.
+ */
 export interface CallHandler {
   /** A view that is valid during the call only: copy what is kept. */
   reply(payload: Buffer): void;
-  /** A part of the answer; the call goes on. Parts may arrive in any order, but before its end. */
+  /**
+   * A partial reply; the call stays open. Partial replies may arrive in any order, but always before the call
+   * ends.
+   */
   partial?(payload: Buffer): void;
   /**
-   * PEER_REFUSED, PEER_UNREACHABLE, OVERLOADED, CLOSED: the request was never sent, outcome `none`.
-   * METHOD_UNKNOWN: the peer is of a release that doesn't know it, outcome `none`.
-   * LINK_LOST, DEADLINE_EXCEEDED: outcome `unknown` if the request had been handed to the network, else `none`.
+   * - PEER_REFUSED, PEER_UNREACHABLE, OVERLOADED, CLOSED: the request was never sent, outcome `none`.
+   * - METHOD_UNKNOWN: the peer's release doesn't support the request, outcome `none`.
+   * - LINK_LOST, DEADLINE_EXCEEDED: outcome `unknown` if the request had been handed to the network, else
+   *   `none`.
    */
   failed(error: import("../base/errors.ts").RingcacheError): void;
 }
 
-/** What is known of a link to a peer. */
+/** A change in the state of the link to a peer. */
 export type LinkEvent =
   /** Authenticated and open. */
   | "up"
-  /** It was open and has closed, or an attempt ended otherwise than by the following. */
+  /** An open link has closed, or a connection attempt failed for a reason not listed below. */
   | "down"
   /**
-   * The peer's machine has closed a connection of the link in the regular way, as it does when a process ends. A network that
-   * fails, and a firewall that rejects, can't. Told apart from the others, before or after them.
+   * The peer's machine closed one of the link's connections cleanly, as it does when a process exits. A
+   * network failure or a rejecting firewall can't cause this. Reported independently of the other events,
+   * before or after them.
    */
   | "closed"
-  /** The peer's address refuses connections: nobody listens there, or something on the way says so. */
+  /** The peer's address refuses connections: nothing listens there, or a firewall rejects them. */
   | "refused"
   /** The address answers as another node or incarnation. */
   | "replaced";

@@ -1,4 +1,7 @@
-/** This node's calls to one peer: dials it, again when the connection is lost, and ends every call exactly once. */
+/**
+ * This node's calls to one peer. Dials the peer, redials when the connection is lost, and completes every
+ * call exactly once.
+ */
 
 import { messageOf, type Outcome, RingcacheError } from "../base/errors.ts";
 import type { Timer } from "../base/runtime.ts";
@@ -17,7 +20,10 @@ const sweepMs = 10;
 const backoffMsMin = 50;
 const backoffMsMax = 500;
 
-/** How long calls are held for the change to the peer's connection, and until it is tried again. */
+/**
+ * How long calls are held back while switching to the peer's connection, and the delay before the switch is
+ * retried.
+ */
 const changeMsMax = 5;
 const changeAgainMs = 1_000;
 
@@ -33,26 +39,29 @@ export class OutgoingLink implements DialOwner, CarrierUser {
   #retained = false;
   #closed = false;
   #dial: Dial | undefined;
-  /** Where calls go: that of the open connection, or of the carrier. */
+  /** The writer for calls: that of the dialed connection, or the carrier's. */
   #writer: FrameWriter | undefined;
-  /** While calls are held, as those under way over this node's own connection are the last there. */
+  /**
+   * Set while new calls are held back, so that those in flight on the dialed connection finish before the
+   * switch to the carrier.
+   */
   #holding: Timer | undefined;
   #changeAgain: Timer | undefined;
-  /** The peer's connection, if calls go over that. */
+  /** The connection that the peer dialed, while it carries this node's calls. */
   #carrier: Carrier | undefined;
   #retry: Timer | undefined;
-  /** Attempts that failed in a row. */
+  /** Consecutive failed connection attempts. */
   #failures = 0;
   #upAtMs = 0;
   #pending: PendingCalls;
-  /** Calls that wait for the connection, or for the change to the peer's. */
+  /** Calls waiting for the connection to open, or for the switch to the carrier. */
   readonly #queue = new CallQueue();
   #sweepTimer: Timer | undefined;
   #sweepAtMs = Number.POSITIVE_INFINITY;
   readonly #sweepSoon: () => void;
-  /** The time at which this turn's batch was begun: the clock is read once per turn, not once per call. */
+  /** When this tick's batch started. Cached so that the clock is read once per tick, not once per call. */
   #turnMs = 0;
-  /** Which batch of the writer that was. */
+  /** The number of the writer's batch for which the time was cached. */
   #turnBatch = -1;
   #unwatch: (() => void) | undefined;
   #bytesIn = 0;
@@ -64,7 +73,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     this.peer = peer;
     this.#idle = idle;
     this.#pending = new PendingCalls(context.inFlightCallsMax);
-    // Replies that are ready to be read come before the judgement that they are late.
+    // Read pending replies before timing calls out.
     const sweep = (): void => this.#sweep();
     this.#sweepSoon = () => context.runtime.soon(sweep);
   }
@@ -141,7 +150,10 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     this.#connect();
   }
 
-  /** Neither end may be told that a connection is cut, and the kernel tries ever more rarely to send what waits. */
+  /**
+   * A connection can be cut without either end noticing, while the kernel retransmits with an ever longer
+   * backoff.
+   */
   #watchSilence(): void {
     const { silence } = this.#context;
     const connection = (): Carrier | Dial => (this.#carrier ?? this.#dial)!;
@@ -152,12 +164,12 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     });
   }
 
-  /** Where calls are written; undefined: they wait. */
+  /** The writer for calls. While it is undefined, calls are queued. */
   get writer(): FrameWriter | undefined {
     return this.#writer;
   }
 
-  /** Ends every call with `code` and closes the connection; the link is not to be used again. */
+  /** Fails every call with `code` and closes the connection. The link must not be used afterwards. */
   destroy(code: "LINK_LOST" | "CLOSED", why: string): void {
     const wasUp = this.up;
     const dial = this.#shut(code, why);
@@ -167,7 +179,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
 
   /** Ends every call with CLOSED, closes after what was written has been sent, then calls `closed`. */
   end(closed: () => void): Dial | undefined {
-    // Flushed first: what goes out below has been sent as far as its caller must know.
+    // Flush first, so that calls which are still sent below fail with outcome `unknown`.
     this.#writer?.flush();
     const dial = this.#shut("CLOSED", "this node is closing its links");
     if (dial === undefined) closed();
@@ -179,7 +191,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     this.#writer = this.#dial!.writer;
     this.#upAtMs = this.#context.runtime.monotonicMs();
     this.#watchSilence();
-    // A connection that is lost again and again is dialed with a pause; a first loss is looked into at once.
+    // Redial immediately after a first loss, but back off if the connection keeps breaking.
     this.#failures = Math.min(this.#failures, 1);
     this.changeOver();
     this.#sendQueued();
@@ -193,8 +205,9 @@ export class OutgoingLink implements DialOwner, CarrierUser {
   }
 
   /**
-   * Takes the peer's connection, if there is one for it, for all further calls. Those under way over this node's own are
-   * waited for: what is called later arrives later. If that takes long, it is tried again later.
+   * Switches all further calls to the connection that the peer dialed, if one is available. To preserve
+   * order, it first waits for the calls in flight on this node's own connection. If that takes too long, the
+   * switch is retried later.
    */
   changeOver(): void {
     if (this.#writer === undefined || this.#carrier !== undefined) return;
@@ -257,7 +270,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     if (wasUp && error === undefined) linkEvent(this.peer, "closed");
   }
 
-  /** Makes the calls that waited, where calls go now. */
+  /** Sends the queued calls over the current connection. */
   #sendQueued(): void {
     const writer = this.#writer!;
     const before = this.#pending;
@@ -279,7 +292,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     this.#changeAgain = undefined;
   }
 
-  /** Dials, unless that is done, under way or about to be tried again. */
+  /** Dials, unless the link is connected, connecting or waiting to retry. */
   #connect(): void {
     if (this.#closed || this.#dial !== undefined || this.#retry !== undefined) return;
     this.#dial = new Dial(this.#context, this.peer, this.#context.connectTimeoutMs, this);
@@ -291,7 +304,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     this.#bytesIn += dial?.bytesIn ?? 0;
     this.#bytesOut += dial?.writer.bytes ?? 0;
     this.#messagesOut += dial?.writer.messages ?? 0;
-    // What was written to the peer's own connection will be sent, unless that is over.
+    // The carrier stays open, so frames written to it will be sent unless it has already closed.
     this.#carrier?.writer.flush();
     this.#carrier?.carry(undefined);
     const flushed = (this.#carrier?.writer ?? dial?.writer)?.framesFlushed ?? 0;
@@ -314,7 +327,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     return dial;
   }
 
-  /** Ends all calls, in a later turn: their callers may be on the stack. */
+  /** Fails all calls asynchronously, because their callers may be on the stack. */
   #failAll(
     flushed: number,
     code: "LINK_LOST" | "PEER_UNREACHABLE" | "PEER_REFUSED" | "CLOSED",
@@ -348,7 +361,7 @@ export class OutgoingLink implements DialOwner, CarrierUser {
     }
   }
 
-  /** True: the peer can't be sent that, and the caller is told so. */
+  /** Fails the call and returns true if the request is too large or the peer doesn't support it. */
   #isImpossible(kind: number, payload: Uint8Array, handler: CallHandler): boolean {
     const why = whyNotSent(this.peer.id, this.#dial?.version ?? 0, kind, payload.length);
     if (why !== undefined) failSoon(this.#context, handler, why);
@@ -364,7 +377,8 @@ export class OutgoingLink implements DialOwner, CarrierUser {
   #full(handler: CallHandler): void {
     const { runtime, inFlightCallsMax } = this.#context;
     this.#overloaded(handler, `${inFlightCallsMax} calls have not been answered`);
-    // A peer that let half of them pass their deadline unanswered won't answer those: start over with a new link.
+    // If half of the slots hold timed-out calls, the peer is unlikely to ever answer them. Reconnect to free
+    // the slots.
     const connection = this.#carrier ?? this.#dial;
     if (connection !== undefined && this.#pending.abandoned * 2 >= inFlightCallsMax) {
       runtime.soon(() => connection.invalid("FRAME_INVALID", "it leaves calls unanswered"));

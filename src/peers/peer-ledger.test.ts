@@ -1,4 +1,4 @@
-/** What a node counts of each peer, over real connections that come and go. */
+/** Per-peer traffic statistics, tested over real connections that open and close. */
 import { afterEach, expect, test } from "vitest";
 import { until } from "../../tests/support/recorder.ts";
 import { systemRuntime } from "../base/runtime.ts";
@@ -73,7 +73,7 @@ test("counts go on over a lost link and another incarnation, and go when the pee
 
   a.peers.retain([]);
   expect(a.peers.byPeer()).toEqual([]);
-  // Nor does what is still open at the other side bring it back.
+  // Closing the peer's remaining connections doesn't recreate its counters.
   await second.peers.close();
   expect(a.peers.byPeer()).toEqual([]);
 });

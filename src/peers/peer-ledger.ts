@@ -1,4 +1,4 @@
-/** What goes over the links to each peer, whichever of the two nodes made them, and what went over those that are no more. */
+/** Traffic statistics per peer, summed over inbound, outbound and closed links. */
 import type { PeerReading } from "../telemetry/metrics/snapshot.ts";
 import type { IncomingLink } from "./incoming.ts";
 import type { OutgoingLink } from "./outgoing.ts";
@@ -6,9 +6,9 @@ import type { OutgoingLink } from "./outgoing.ts";
 type Mutable<T> = { -readonly [Field in keyof T]: T[Field] };
 
 export class PeerLedger {
-  /** By id: of links that are no more. */
+  /** Totals of closed links, by peer id. */
   readonly #past = new Map<string, Mutable<PeerReading>>();
-  /** Undefined: anybody. */
+  /** The peers whose totals are kept; undefined means all. */
   #retained: ReadonlySet<string> | undefined;
 
   outgoingEnded(link: OutgoingLink): void {
@@ -19,7 +19,7 @@ export class PeerLedger {
     if (link.peer !== undefined && this.#retained?.has(link.peer.id) !== false) addIncoming(this.#past, link);
   }
 
-  /** Forgets all others: members come and go. */
+  /** Drops the totals of all other peers, so that they don't accumulate as members come and go. */
   retain(ids: ReadonlySet<string>): void {
     this.#retained = ids;
     for (const id of this.#past.keys()) if (!ids.has(id)) this.#past.delete(id);

@@ -48,7 +48,7 @@ async function listening(self: PeerIdentity, options: Partial<PeersOptions> = {}
   return { peers, address };
 }
 
-/** The end of a call that is to fail. */
+/** Makes a call that is expected to fail, and resolves with its error. */
 function failure(peers: Peers, to: PeerAddress, kind: number, timeoutMs = 10_000, payload = Buffer.alloc(9)) {
   return new Promise<RingcacheError>((resolve, reject) => {
     let within = true;
@@ -71,7 +71,7 @@ function event(peers: Peers, wanted: LinkEvent): Promise<PeerAddress> {
   });
 }
 
-/** What a raw connection that sends `bytes` gets until the other side closes it. */
+/** Sends `parts` over a raw connection and returns everything received until it closes. */
 function raw(port: number, ...parts: Buffer[]): Promise<Buffer> {
   return new Promise((resolve) => {
     const got: Buffer[] = [];
@@ -265,7 +265,7 @@ describe.each([
     const transport = transportOf();
     const { address } = await listening(b, { transport });
     const from = make(a, { transport, inFlightCallsMax: 2 });
-    // What is still to be sent at its deadline leaves nothing behind.
+    // Open the link first, because a call that times out unsent doesn't keep its slot.
     await from.requestPromise(address, echo, Buffer.from("open"), 10_000);
     const ends = await Promise.all([failure(from, address, silent, 50), failure(from, address, silent, 50)]);
     expect(ends.map((error) => error.code)).toEqual(["DEADLINE_EXCEEDED", "DEADLINE_EXCEEDED"]);
@@ -316,7 +316,7 @@ describe.each([
     const lost: LinkEvent[] = [];
     from.onLink((_peer, what) => lost.push(what));
     await from.requestPromise(address, 3, Buffer.alloc(0), 10_000);
-    // Both are answered in one turn, also if they don't come in one.
+    // Reply to both in one tick, even if they arrive in different ticks.
     const asked: IncomingRequest[] = [];
     peers.handle(3, (request) => {
       asked.push(request);
@@ -428,7 +428,7 @@ describe("Peers against strangers, over TCP", () => {
     for (const proof of [Buffer.alloc(32), hello.subarray(-32)]) {
       const parts = [encodeFrame(FrameType.hello, 0, 0, hello), encodeFrame(FrameType.proof, 0, 0, proof)];
       const got = await raw(address.port, ...parts, request);
-      // At most the welcome: nothing of it helps to make the proof.
+      // At most the welcome is sent, which doesn't help to forge the proof.
       expect(got.length === 0 || got[4] === FrameType.welcome).toBe(true);
     }
     expect(requests).toBe(0);

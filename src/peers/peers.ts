@@ -1,6 +1,7 @@
 /**
- * The links between this node and the others. Each node dials the others that it calls, and knows by that connection whom it
- * reaches; where two nodes dial each other, the calls of both go over one of the two connections (`carrier.ts`).
+ * Authenticated request-reply links between this node and the others. A node dials every peer that it calls,
+ * and that connection verifies which node is at the address. When two nodes dial each other, their calls
+ * share one of the two connections (`carrier.ts`).
  */
 import { createHmac, createSecretKey, type KeyObject } from "node:crypto";
 import { RingcacheError } from "../base/errors.ts";
@@ -33,7 +34,10 @@ import { hasNoAddress, ReturnLinks } from "./return-calls.ts";
 import { SilenceWatch } from "./silence.ts";
 import type { ByteStream, Listener, Transport } from "./transport.ts";
 
-/** Connections that have not proved who they are, of which a process with few descriptors takes fewer. The oldest makes room for a new one. */
+/**
+ * Limit on unauthenticated connections, which is lowered if the process has few file descriptors. At the
+ * limit, the oldest is closed.
+ */
 const strangersMost = 256;
 const strangersShare = 1 / 16;
 /** How long `close` waits for what was written to be sent. */
@@ -47,21 +51,26 @@ export interface PeersOptions {
   readonly log: Log;
   readonly platform: string;
   readonly self: PeerIdentity;
-  /** The platform's secret, 32 bytes. */
+  /** The cluster secret, 32 bytes. */
   readonly secret: Uint8Array;
-  /** Those of this release by default. */
+  /** Default: the versions that this release supports. */
   readonly protocols?: Protocols;
   /** Per link and direction, 1 to 65,536 (the default). */
   readonly inFlightCallsMax?: number;
-  /** Per connection; 64 MiB by default. Calls are refused beyond it; replies may add as many. */
+  /**
+   * Per connection; 64 MiB by default. Calls are rejected beyond it; replies may use the same amount again.
+   */
   readonly queuedBytesMax?: number;
   /** Requests of these kinds arrive in the order in which they were made, large ones too; others overtake large ones. */
   readonly orderedKinds?: readonly number[];
-  /** Whoever handles requests of these kinds keeps nothing of their bytes: they are used again. */
+  /** Request kinds whose handlers keep no reference to the payload, so that its buffer can be reused. */
   readonly briefKinds?: readonly number[];
-  /** A link on which calls wait and nothing comes in for so many looks of the {@link SilenceWatch} is dialed anew; by default it isn't. */
+  /**
+   * A link with pending calls is redialed after this many {@link SilenceWatch} checks without input. Default:
+   * never.
+   */
   readonly quietLooksMax?: number;
-  /** For connecting and the handshake together; 2,000 by default. */
+  /** Covers both connecting and the handshake; 2,000 by default. */
   readonly connectTimeoutMs?: number;
 }
 
@@ -74,19 +83,19 @@ export interface PeersStats {
   readonly inFlight: number;
   /** Other nodes' requests that have not been answered. */
   readonly inFlightIncoming: number;
-  /** Bytes received and sent over the present links and earlier connections of them. */
+  /** Bytes received and sent over the current links, including their earlier connections. */
   readonly bytesIn: number;
   readonly bytesOut: number;
   /** Bytes that wait to be sent. */
   readonly queuedBytes: number;
-  /** What is kept of messages that have come in part. */
+  /** Memory held for partially received messages. */
   readonly receivingBytes: number;
 }
 
 export class Peers implements IncomingOwner {
   readonly silence: SilenceWatch;
   readonly #context: LinkContext & { self: PeerIdentity };
-  /** The platform's. */
+  /** The cluster secret. */
   #secret: KeyObject;
   readonly #handlers = new Array<RequestHandler<DirectRequest> | undefined>(256).fill(undefined);
   readonly #noticeSources: { kind: number; take: NoticeSource }[] = [];
@@ -97,11 +106,11 @@ export class Peers implements IncomingOwner {
   /** The link last used for an id, so that a call need not build a key. */
   readonly #lastUsed = new Map<string, OutgoingLink>();
   readonly #incoming = new Set<IncomingLink>();
-  /** Those of them that have not proved who they are, oldest first. */
+  /** The inbound links that have not authenticated yet, oldest first. */
   readonly #strangers = new Set<IncomingLink>();
   readonly #ledger = new PeerLedger();
   readonly #returns: ReturnLinks;
-  /** How to give up each probe that is under way. */
+  /** A cancel function for each probe in progress. */
   readonly #probes = new Set<() => void>();
   #listener: Listener | undefined;
   #closing: Promise<void> | undefined;
@@ -140,12 +149,12 @@ export class Peers implements IncomingOwner {
     this.#returns = new ReturnLinks(this.#context);
   }
 
-  /** Whom the others know the sender of this node's calls as, from this turn on. */
+  /** The identity under which this node's calls are sent, as of this tick. */
   get self(): PeerIdentity {
     return this.#context.self;
   }
 
-  /** Takes other nodes' connections. Port 0: any free port. Throws PORT_UNUSABLE. */
+  /** Accepts connections from other nodes. Port 0 selects any free port. Throws PORT_UNUSABLE. */
   async listen(host: string, port: number): Promise<{ host: string; port: number }> {
     const strangersMax = Math.min(strangersMost, Math.ceil(descriptorsMax() * strangersShare));
     const accept = (stream: ByteStream): IncomingLink => {
@@ -171,7 +180,10 @@ export class Peers implements IncomingOwner {
     return { host: listener.host, port: listener.port };
   }
 
-  /** Serves the requests of `kind`, 0 to 255. A request of a kind without a handler closes its link. */
+  /**
+   * Registers the handler for `kind`, 0 to 255. A request of a kind without a handler is refused with
+   * METHOD_UNKNOWN.
+   */
   handle(kind: number, handler: RequestHandler): void {
     this.handleInParts(kind, handler);
   }
@@ -192,9 +204,10 @@ export class Peers implements IncomingOwner {
   }
 
   /**
-   * Sends a request to `peer`; dials it if there is no link, and sends when that is open. After a failed attempt a
-   * retained peer's calls wait for the next one, at most a second away. `payload` may be reused on return, unless it `stays` as it is: then it
-   * is copied only if it is short. A peer without an address, port 0, is called over the connection that it made.
+   * Sends a request to `peer`, dialing it first if there is no link. After a failed connection attempt, calls
+   * to a retained peer wait for the next one, which follows within a second. `payload` may be reused on
+   * return, unless `stays` promises that it won't be modified; it is then copied only if it is small. A peer
+   * without an address (port 0) is called over the connection that it dialed.
    */
   call(
     peer: PeerAddress,
@@ -220,8 +233,8 @@ export class Peers implements IncomingOwner {
   }
 
   /**
-   * Calls `fn` at the end of this event-loop turn, just before all that was written to `peer` in it is sent: what `fn` calls
-   * there goes out in the same write.
+   * Calls `fn` at the end of this tick, just before the frames for `peer` are sent, so that its calls to
+   * `peer` join the same write.
    */
   atTurnEnd(peer: PeerAddress, fn: () => void): void {
     const writer = this.#linkTo(peer)?.writer;
@@ -229,7 +242,7 @@ export class Peers implements IncomingOwner {
     else writer.atTurnEnd(fn);
   }
 
-  /** {@link call} for messages of which there are few; the reply is a copy. */
+  /** A promise-based {@link call} for infrequent messages. The reply is copied. */
   requestPromise(peer: PeerAddress, kind: number, payload: Uint8Array, timeoutMs: number): Promise<Buffer> {
     return new Promise((resolve, reject) => {
       const reply = (bytes: Buffer): void => resolve(Buffer.from(bytes));
@@ -238,8 +251,9 @@ export class Peers implements IncomingOwner {
   }
 
   /**
-   * Keeps a link to each of these peers up, this node itself left out, and closes the links to those that it has kept before: what is
-   * under way on those fails with LINK_LOST, or PEER_UNREACHABLE if the link wasn't open. A link to anybody else stays while it has calls.
+   * Keeps a link open to each of these peers, except this node itself, and closes the other previously
+   * retained links. Their pending calls fail with LINK_LOST, or with PEER_UNREACHABLE if the link wasn't
+   * open. A link that was never retained is kept if it has pending calls.
    */
   retain(peers: readonly PeerAddress[]): void {
     if (this.#closing !== undefined) return;
@@ -247,7 +261,7 @@ export class Peers implements IncomingOwner {
     const wanted = new Map<string, PeerAddress>();
     for (const peer of peers) if (!sameIdentity(peer, this.#context.self)) wanted.set(keyOf(peer), peer);
     for (const [key, link] of [...this.#outgoing]) {
-      // Somebody who isn't a peer yet is being asked something.
+      // Don't interrupt a call to a node that isn't a peer yet.
       const isAsked = !link.retained && link.inFlight > 0;
       if (wanted.has(key) || isAsked) continue;
       this.#forget(link);
@@ -257,8 +271,8 @@ export class Peers implements IncomingOwner {
   }
 
   /**
-   * Ends what is under way to `peer` with LINK_LOST: its answers would come too late, or be void. If the link is retained, the peer is
-   * dialed anew.
+   * Fails the pending calls to `peer` with LINK_LOST, for when their replies would be too late or invalid. A
+   * retained link is redialed.
    */
   giveUp(peer: PeerAddress): void {
     const link = this.#outgoing.get(keyOf(peer));
@@ -270,21 +284,24 @@ export class Peers implements IncomingOwner {
   }
 
   /**
-   * Tells what becomes of links to peers. `refused`, `replaced` and `down` are told again for every attempt that
-   * ends so. The returned function ends it.
+   * Subscribes to link events and returns the unsubscribe function. `refused`, `replaced` and `down` are
+   * emitted again for every failed connection attempt.
    */
   onLink(listener: (peer: PeerAddress, event: LinkEvent) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
 
-  /** Dials `peer` anew to see whether that very incarnation answers at its address. */
+  /** Opens a new connection to check whether exactly this incarnation of `peer` answers at its address. */
   async probe(peer: PeerAddress, timeoutMs: number): Promise<ProbeResult> {
     const found = await this.identify(peer, timeoutMs);
     return found === "rejected" ? "silent" : found;
   }
 
-  /** As {@link probe}, but tells silence from a process that rejects the handshake, as a node with another secret does. */
+  /**
+   * Like {@link probe}, but distinguishes silence from a rejected handshake, such as by a node with a
+   * different secret.
+   */
   identify(peer: PeerAddress, timeoutMs: number): Promise<ProbeResult | "rejected"> {
     if (this.#closing !== undefined || hasNoAddress(peer)) return Promise.resolve("silent");
     return new Promise((resolve) => {
@@ -308,24 +325,27 @@ export class Peers implements IncomingOwner {
     });
   }
 
-  /** For links that are made from now on: the platform has another secret than the one that this node started with. */
+  /**
+   * Sets the secret for new links, when the cluster's secret differs from the one that this node started
+   * with.
+   */
   setSecret(secret: Uint8Array): void {
     this.#secret = createSecretKey(secret);
   }
 
-  /** What links are protected by from now on. */
+  /** Sets the source of the peer metadata that determines how links are protected. */
   know(directory: Directory): void {
     this.#context.protections.directory = directory;
   }
 
-  /** What only somebody who knows the platform's secret can make of the text: one for each secret in force, the present one first. */
+  /** Returns one HMAC of the text for each valid cluster secret, the current secret first. */
   sign(text: string): Buffer[] {
     const signature = (secret: KeyObject): Buffer =>
       createHmac("sha256", secret).update(`ringcache text\0${text}`).digest();
     return this.#context.secrets.map(signature);
   }
 
-  /** This node is another incarnation from now on: closes every link, as each was authenticated for the old one. */
+  /** Switches to a new incarnation. Closes every link, because each was authenticated as the old one. */
   setSelf(self: PeerIdentity): void {
     this.#context.self = self;
     for (const giveUp of [...this.#probes]) giveUp();
@@ -354,14 +374,14 @@ export class Peers implements IncomingOwner {
     };
   }
 
-  /** Of each peer to which there is a link, or that is retained and had one. */
+  /** Statistics for each peer that has a link, or that is retained and had one. */
   byPeer(): PeerReading[] {
     return this.#ledger.read(this.#outgoing.values(), this.#incoming);
   }
 
   /**
-   * Stops listening, fails the calls under way with CLOSED, and closes every link once what was written to it has
-   * been sent, after at most a second.
+   * Stops listening, fails pending calls with CLOSED, and closes every link once its queued data has been
+   * sent, or after a second at most.
    */
   close(): Promise<void> {
     this.#closing ??= this.#close();
@@ -402,7 +422,7 @@ export class Peers implements IncomingOwner {
     const incoming = [...this.#incoming].filter((link) => !this.#strangers.has(link));
     for (const link of incoming) ended.push(new Promise((resolve) => link.end(resolve)));
     ended.push(this.#listener?.close() ?? Promise.resolve());
-    // The calls that have just been failed are told in the next turn; this comes after it.
+    // The calls failed above are notified asynchronously. Wait until that has happened.
     ended.push(new Promise((resolve) => runtime.soon(resolve)));
     const timeout = new Promise<void>((resolve) => runtime.after(closeTimeoutMs, resolve));
     await Promise.race([Promise.all(ended), timeout]);
@@ -429,7 +449,7 @@ export class Peers implements IncomingOwner {
     return goesOverTheirs(this.#context.self, peer) ? this.#connectionOf(peer) : undefined;
   }
 
-  /** The latest that the peer made and that carries no calls of this node yet. */
+  /** The latest connection dialed by the peer that doesn't carry this node's calls yet. */
   #connectionOf(peer: PeerIdentity): Carrier | undefined {
     const isFree = (link: IncomingLink): boolean =>
       link.from !== undefined && sameIdentity(link.from, peer) && !link.carries;

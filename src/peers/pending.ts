@@ -1,10 +1,15 @@
-/** The calls of one link that have not ended, found by call id without a map, a timer or an object per call. */
+/**
+ * The pending calls of one link, looked up by call id without a `Map` and without a timer or an object per
+ * call.
+ */
 import type { CallHandler } from "./messages.ts";
 
-/** A call id is a slot and, above it, how often that slot was used before: 16 bits each. */
+/**
+ * The low 16 bits of a call id are its slot, and the high 16 bits count how often that slot was used before.
+ */
 const slotBits = 16;
 const slotMask = 0xffff;
-/** The most calls that a table can hold. */
+/** The maximum capacity of {@link PendingCalls}. */
 export const pendingCallsMax = 1 << slotBits;
 
 /** Stands for a call whose deadline passed after it was sent: its reply may still come. */
@@ -44,12 +49,12 @@ export class PendingCalls {
     return this.#abandoned;
   }
 
-  /** Calls that wait, and those that a reply may still come to. */
+  /** Waiting calls plus abandoned ones whose reply may still arrive. */
   get size(): number {
     return this.#handlers.length - this.#free.length;
   }
 
-  /** The new call's id, or -1 when the table is full. */
+  /** Returns the new call's id, or -1 if all slots are taken. */
   add(handler: CallHandler, deadlineMs: number, frame: number): number {
     let slot = this.#free.pop();
     if (slot === undefined) {
@@ -72,12 +77,15 @@ export class PendingCalls {
     return this.#handlers[slot] !== undefined && this.#uses[slot] === callId >>> slotBits;
   }
 
-  /** The handler of a call that goes on; undefined if there is no such call. */
+  /** Returns a call's handler without ending the call; undefined if there is no such call. */
   find(callId: number): CallHandler | undefined {
     return this.has(callId) ? this.#handlers[callId & slotMask] : undefined;
   }
 
-  /** Takes out a call that was not yet written, to be made elsewhere; undefined if there is no such call any more. */
+  /**
+   * Removes an unsent call so that it can be added elsewhere. Returns undefined if the call has already
+   * ended.
+   */
   withdraw(callId: number): { handler: CallHandler; deadlineMs: number } | undefined {
     const deadlineMs = this.#deadlinesMs[callId & slotMask]!;
     const handler = this.take(callId);
@@ -95,8 +103,9 @@ export class PendingCalls {
   }
 
   /**
-   * Takes the calls whose deadline is not after `nowMs`. The slot of one that was written stays taken until its
-   * reply comes, so that a late reply is never another call's, and the peer never has more than the bound to do.
+   * Ends and returns the calls whose deadline is at or before `nowMs`. A call that was written keeps its slot
+   * until its reply arrives, so that a late reply never matches another call and the peer never has more
+   * requests than the limit.
    */
   expire(nowMs: number): EndedCall[] {
     const ended: EndedCall[] = [];
@@ -123,7 +132,7 @@ export class PendingCalls {
     return next;
   }
 
-  /** Every call whose caller still waits: nobody does any more. The reply to one that was written may still come. */
+  /** Ends and returns every waiting call. Replies to those that were written may still arrive. */
   abandonAll(): EndedCall[] {
     return this.expire(never);
   }

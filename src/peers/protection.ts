@@ -1,29 +1,34 @@
-/** Which links are protected, and how: as well as both ends want, and never less. */
+/**
+ * Chooses and enforces each link's protection from the settings of both ends, so that it can't be downgraded.
+ */
 import { RingcacheError } from "../base/errors.ts";
 import { type About, type LinkProtection, linkProtections } from "../config/release.ts";
 import type { PeerAddress, PeerIdentity } from "./messages.ts";
 import type { ByteStream } from "./transport.ts";
 
-/** What the others are told of a node, where its links are concerned. */
+/** The advertised details of a node that affect link protection. */
 export type Described = Pick<PeerAddress, "host"> & { readonly about?: About };
 
-/** Two nodes that know no more than plain links, or want no more, have one. Everybody else knows the secret. */
+/**
+ * Plaintext if either node supports nothing else. Otherwise the mode that both want or, if they differ, the
+ * secret, which all nodes have.
+ */
 function between(ours: LinkProtection | undefined, theirs: LinkProtection | undefined): LinkProtection {
   if (ours === undefined || theirs === undefined) return "plain";
   if (ours === theirs) return ours;
   return "secret";
 }
 
-/** What a ring knows. */
+/** Information about peers, provided by the ring. */
 export interface Directory {
-  /** Of the node with that id; undefined: nothing yet. */
+  /** Returns undefined if nothing is known about the node yet. */
   find(id: string): Described | undefined;
-  /** All members beside this node have certificates. */
+  /** Whether all other members have certificates. */
   isCertified(): boolean;
 }
 
 export class Protections {
-  /** What this node wants; undefined: it knows only plain links. */
+  /** This node's configured protection; undefined if it supports only plaintext links. */
   readonly #own: LinkProtection | undefined;
   directory: Directory = { find: () => undefined, isCertified: () => false };
 
@@ -31,13 +36,16 @@ export class Protections {
     this.#own = own;
   }
 
-  /** For a link to `peer`. */
+  /** The protection to use when dialing `peer`. */
   towards({ id, about }: PeerAddress): LinkProtection {
     if (this.#isStrict) return "certificate";
     return this.#with(about === undefined ? this.directory.find(id) : { about });
   }
 
-  /** Throws FRAME_INVALID if the connection isn't protected as one with `from` has to be. */
+  /**
+   * Throws FRAME_INVALID if the connection is less protected than required for this peer, or if the
+   * certificate doesn't name the peer.
+   */
   check({ id }: PeerIdentity, stream: ByteStream): void {
     const known = this.directory.find(id);
     const wanted = this.#isStrict ? "certificate" : this.#with(known);
@@ -57,12 +65,12 @@ export class Protections {
     }
   }
 
-  /** Nobody gets in by the secret alone once no member needs that any more. */
+  /** Once all members have certificates, the secret alone is no longer accepted. */
   get #isStrict(): boolean {
     return this.#own === "certificate" && this.directory.isCertified();
   }
 
-  /** Of whom nothing is known no less is expected than of this node. */
+  /** An unknown peer must use the same protection as this node. */
   #with(known: Pick<Described, "about"> | undefined): LinkProtection {
     return between(this.#own, known === undefined ? this.#own : known.about?.links);
   }

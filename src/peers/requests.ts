@@ -1,17 +1,23 @@
-/** What the other side asks over one connection: each request goes to the handler of its kind, and its reply back. */
+/**
+ * Serves the peer's requests on one connection: dispatches each to the handler of its kind and sends the
+ * reply.
+ */
 import { messageOf, RingcacheError } from "../base/errors.ts";
 import type { LinkContext } from "./context.ts";
 import type { FrameWriter } from "./frame-writer.ts";
 import { FrameType, partSizeBytes, payloadSizeBytesMax, Refusal, unknownRequest } from "./frames.ts";
 import type { DirectRequest, PeerIdentity } from "./messages.ts";
 
-/** Of large replies, read from the store ahead of the network: whoever asks for something small needn't wait until more of them are read. */
+/**
+ * Limit on large replies read from storage ahead of the network, so that small requests don't wait while more
+ * are read.
+ */
 const aheadSizeBytesMax = 8 * 1024 * 1024;
 
-/** The connection that carries them. */
+/** The connection that carries the requests. */
 export interface RequestsOwner {
   readonly writer: FrameWriter;
-  /** Closes the connection and says why. */
+  /** Closes the connection and logs the reason. */
   invalid(code: "OVERLOADED" | "INTERNAL", why: string): void;
 }
 
@@ -50,7 +56,7 @@ class Request implements DirectRequest {
 }
 
 export class Requests {
-  /** Who asks: the other side has proved that it is this one. */
+  /** The authenticated sender of the requests. */
   readonly from: PeerIdentity;
   readonly #context: LinkContext;
   readonly #owner: RequestsOwner;
@@ -99,7 +105,7 @@ export class Requests {
     }
   }
 
-  /** Returns whether that has ended the call. A partial reply does if it is refused. */
+  /** Returns whether the call has ended. A partial reply ends it only if a refusal is sent instead. */
   reply(
     kind: number,
     callId: number,
@@ -114,7 +120,8 @@ export class Requests {
     if (isEnd) this.#inFlight--;
     if (refusal === undefined) writer.write(type, kind, callId, payload, stays);
     else writer.write(FrameType.refusal, kind, callId, Buffer.of(refusal));
-    // This node's calls may share the connection, and are refused at the bound: what is there beyond it is small replies.
+    // This node's calls may share the connection, but are rejected at the limit. Anything beyond it is small
+    // replies.
     const queuedBytesMax = 2 * this.#context.queuedBytesMax;
     if (!writer.hasRoom(0, queuedBytesMax)) {
       const why = `the peer isn't reading its replies: more than ${queuedBytesMax} bytes are queued`;
@@ -130,7 +137,7 @@ export class Requests {
     return fits ? undefined : Refusal.noRoom;
   }
 
-  /** Whether something that is to have a reply of that size should be carried out now. */
+  /** Whether a request with a reply of this size should be executed now. */
   hasRoom(sizeBytes: number): boolean {
     return this.#owner.writer.hasRoom(
       sizeBytes,
@@ -138,7 +145,7 @@ export class Requests {
     );
   }
 
-  /** Replies go nowhere from now on. */
+  /** Discards all further replies. */
   stop(): void {
     this.#over = true;
   }

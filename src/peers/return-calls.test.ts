@@ -25,7 +25,9 @@ function make(self: PeerIdentity, options: Partial<PeersOptions> = {}): Peers {
   return peers;
 }
 
-/** The ids decide which of two nodes' connections carries calls; a client has but one. */
+/**
+ * Between members, the ids decide which connection carries calls. With a client there is only one connection.
+ */
 async function memberAndClient(memberId: string, options: Partial<PeersOptions> = {}) {
   const member = make({ id: memberId, incarnation: "m1" }, options);
   const self = { id: "client", incarnation: "c1" };

@@ -1,6 +1,6 @@
 /**
- * This node's calls to a peer that has no address: it may be behind a NAT, or only use the others. They go over the connection
- * that the peer made. While it has none they fail at once: nobody but the peer can make another.
+ * Calls to a peer that has no address, such as a client or a node behind NAT. They use the connection that
+ * the peer dialed. Without one they fail immediately, because only the peer can reconnect.
  */
 import { RingcacheError } from "../base/errors.ts";
 import type { Timer } from "../base/runtime.ts";
@@ -13,7 +13,7 @@ import type { EndedCall } from "./pending.ts";
 /** Calls end within this time after their deadline. */
 const sweepMs = 10;
 
-/** Whether nobody can connect to it. */
+/** Whether the peer accepts no connections. */
 export function hasNoAddress({ port }: PeerAddress): boolean {
   return port === 0;
 }
@@ -27,7 +27,7 @@ export class ReturnLinks {
     this.#context = context;
   }
 
-  /** As `Peers.call`. `find`: the latest connection that the peer made, if it is open. */
+  /** Like `Peers.call`. `find` returns the latest open connection that the peer dialed. */
   call(
     peer: PeerIdentity,
     kind: number,
@@ -54,7 +54,7 @@ export class ReturnLinks {
     link.call(kind, payload, timeoutMs, handler);
   }
 
-  /** The peer has made another connection: it gives the one before up. */
+  /** Called when the peer has opened a new connection, which replaces its previous one. */
   renew({ incarnation }: PeerIdentity): void {
     this.#links.delete(incarnation);
   }
@@ -68,7 +68,7 @@ class ReturnLink implements CarrierUser {
   #sweepTimer: Timer | undefined;
   #sweepAtMs = Number.POSITIVE_INFINITY;
 
-  /** `over`: the connection is lost, and this is not to be used any more. */
+  /** `over` is called when the connection is lost, after which this link must not be used. */
   constructor(context: LinkContext, peer: PeerIdentity, carrier: Carrier, over: () => void) {
     this.#context = context;
     this.#peer = peer;
@@ -93,7 +93,7 @@ class ReturnLink implements CarrierUser {
       const message = `the link to ${id} is overloaded: too many queued bytes or pending calls`;
       failSoon(this.#context, handler, new RingcacheError("OVERLOADED", message));
       if (calls.abandoned * 2 < inFlightCallsMax) return;
-      // It won't answer the others either.
+      // Half of the slots hold timed-out calls, so the peer is unlikely to answer the rest.
       runtime.soon(() => this.#carrier.invalid("FRAME_INVALID", "it leaves calls unanswered"));
       return;
     }
@@ -107,7 +107,7 @@ class ReturnLink implements CarrierUser {
     const flushed = this.#carrier.writer.framesFlushed;
     const calls = this.#carrier.calls.abandonAll();
     const message = `the connection from ${this.#peer.id} was closed or lost`;
-    // In a later turn: their callers may be on the stack.
+    // Fail the calls asynchronously, because their callers may be on the stack.
     this.#context.runtime.soon(() => this.#fail(calls, "LINK_LOST", message, flushed));
   }
 
@@ -115,7 +115,7 @@ class ReturnLink implements CarrierUser {
     const { runtime } = this.#context;
     this.#sweepTimer?.cancel();
     this.#sweepAtMs = deadlineMs + sweepMs;
-    // Replies that are ready to be read come before the judgement that they are late.
+    // Read pending replies before timing calls out.
     const sweep = (): void => runtime.soon(() => this.#sweep());
     this.#sweepTimer = runtime.after(this.#sweepAtMs - runtime.monotonicMs(), sweep);
   }

@@ -1,17 +1,19 @@
-/** Notices connections that have been cut without either end being told: calls wait on them, and nothing comes in. */
+/** Detects connections that were cut without either end noticing: calls are pending, but no data arrives. */
 import type { Runtime } from "../base/runtime.ts";
 
 interface Watched {
-  /** How much has come in so far; undefined while no call waits. */
+  /** Bytes received so far; undefined while no call is pending. */
   heardBytes(): number | undefined;
   silent(): void;
   bytesIn: number | undefined;
   quietLooks: number;
 }
 
-/** One for all links of a node. */
+/** Shared by all links of a node. */
 export class SilenceWatch {
-  /** Called before the calls of each turn: while those wait, {@link look} is to be called regularly. */
+  /**
+   * Called before each tick's calls, as a signal that {@link look} must run regularly while they are pending.
+   */
   beforeCalls: () => void = () => {};
   readonly #runtime: Runtime;
   readonly #quietLooksMax: number;
@@ -23,8 +25,9 @@ export class SilenceWatch {
   }
 
   /**
-   * Calls `silent` once, when nothing has come in for too many looks though calls wait. `heardBytes`: how much has come in so far;
-   * undefined while no call waits. Returns what ends that.
+   * Calls `silent` once if too many consecutive checks find pending calls but no new input. `heardBytes`
+   * returns the bytes received so far, or undefined while no call is pending. Returns a function that stops
+   * watching.
    */
   add(heardBytes: () => number | undefined, silent: () => void): () => void {
     const watched = { heardBytes, silent, bytesIn: undefined, quietLooks: 0 };
@@ -32,7 +35,10 @@ export class SilenceWatch {
     return () => void this.#watched.delete(watched);
   }
 
-  /** However long this node's event loop stalls, that is one look. */
+  /**
+   * Checks all connections. Silence is measured in checks, not time, so an event loop stall of any length
+   * counts as one.
+   */
   look(): void {
     const waiting = [...this.#watched].filter((watched) => {
       if (watched.heardBytes() !== undefined) return true;
@@ -40,7 +46,7 @@ export class SilenceWatch {
       return false;
     });
     if (waiting.length === 0) return;
-    // What is ready to be read counts as heard.
+    // Read pending input first, so that it counts as received.
     this.#runtime.soon(() => {
       for (const watched of waiting) this.#look(watched);
     });

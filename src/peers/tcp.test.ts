@@ -4,7 +4,7 @@ import { tcpTransport } from "./tcp.ts";
 import { TlsTransport } from "./tls.ts";
 import type { ByteStream, CloseReason, Listener, StreamHandlers, Transport } from "./transport.ts";
 
-/** Keeps what it is given, as it is given. */
+/** Records received chunks without copying them. */
 class End implements StreamHandlers {
   readonly chunks: Buffer[] = [];
   size = 0;

@@ -6,7 +6,7 @@ import { formatAddress, formatEnd } from "../net/addresses.ts";
 import { listenOn } from "../net/listening.ts";
 import type { ByteStream, CloseReason, Listener, StreamHandlers, Transport } from "./transport.ts";
 
-/** After this much silence the kernel asks whether the other host is still there. */
+/** Idle time before the kernel sends TCP keepalive probes. */
 const keepAliveInitialDelay = 5_000;
 export const socketOptions = { noDelay: true, keepAlive: true, keepAliveInitialDelay } as const;
 
@@ -22,12 +22,14 @@ function isRefusal(error: Error | undefined): boolean {
   return codeOf(error) === "ECONNREFUSED";
 }
 
-/** Reads lie in it one after the other. Whoever keeps a view of one keeps all of it in memory. */
+/**
+ * Consecutive reads share a slab of this size. A retained view of one read keeps the whole slab in memory.
+ */
 const slabSizeBytes = 64 * 1024;
-/** With less room than that a new one is begun. */
+/** A new slab is allocated when less than this remains. */
 const readSizeBytesMin = 16 * 1024;
 
-/** Spares a buffer of 64 KiB for each read. Node offers this only for connections that this side makes. */
+/** Avoids allocating a 64 KiB buffer per read. Node supports `onread` only for outbound connections. */
 class Slab implements OnReadOpts {
   readonly #received: (bytes: Buffer) => void;
   #free: Buffer = Buffer.allocUnsafeSlow(slabSizeBytes);
@@ -50,7 +52,7 @@ class Slab implements OnReadOpts {
 export class TcpStream implements ByteStream {
   /** The TCP connection. */
   readonly #wire: Socket;
-  /** What is written to: the connection itself, or TLS over it. */
+  /** The socket to write to: the TCP connection itself, or TLS on top of it. */
   #socket: Socket;
   readonly remote: string;
 
@@ -96,8 +98,8 @@ export class TcpStream implements ByteStream {
   }
 
   destroy(): void {
-    // Only an established connection can be reset: there is nobody to tell before, nor after.
-    // One that has ended closes as usual: the kernel goes on with what a slow peer hasn't taken yet.
+    // Only an established connection can be reset. One that was ended closes normally, so that the kernel
+    // still delivers data that a slow peer hasn't read yet.
     const isOpen = this.#wire.readyState === "open" && !this.#socket.writableEnded;
     if (isOpen) this.#wire.resetAndDestroy();
     else this.#wire.destroy();
@@ -106,22 +108,22 @@ export class TcpStream implements ByteStream {
 
 const noBytes = Buffer.alloc(0);
 
-/** Tells how a stream ends. */
+/** Observes a stream's sockets and reports to its handlers how it closed. */
 export class Ending {
   readonly #handlers: StreamHandlers;
   readonly #explained: (error: Error) => Error;
   #error: Error | undefined;
-  /** The TCP connection, which is followed first. */
+  /** The TCP connection, which is the first socket passed to {@link follow}. */
   #wire: Socket | undefined;
   #last: Socket | undefined;
 
-  /** `explained`: the error that is told in place of one. */
+  /** `explained` translates a socket error before it is reported. */
   constructor(handlers: StreamHandlers, explained = (error: Error): Error => error) {
     this.#handlers = handlers;
     this.#explained = explained;
   }
 
-  /** The stream is over when that is; of what it was before only errors count. */
+  /** The stream closes when the last socket passed here does. Earlier sockets only contribute errors. */
   follow(socket: Socket): void {
     this.#wire ??= socket;
     this.#last = socket;
@@ -132,7 +134,8 @@ export class Ending {
       const probe = (): void => {
         if (this.#wire!.writable) this.#wire!.write(noBytes);
       };
-      // A pending write is no substitute: TLS reports success a turn after the kernel has accepted the data.
+      // A pending write is no substitute: TLS reports success one tick after the kernel has accepted the
+      // data.
       if (socket.writableLength === 0) probe();
       else socket.write(noBytes, probe);
     });
@@ -161,12 +164,12 @@ export const tcpTransport: Transport = {
       new Ending(handlers).follow(socket);
     });
     const actualPort = await listenOn(server, "The peer port", host, port);
-    // An accept that fails, for want of file descriptors say, concerns one connection; the listener goes on.
+    // A failed accept, for example for lack of file descriptors, affects only one connection. Keep listening.
     server.on("error", () => {});
     return {
       host,
       port: actualPort,
-      // Not its callback: that one waits until every connection has closed.
+      // Don't wait for the callback of `close`, which runs only after every connection has closed.
       close: async () => void server.close(),
     };
   },

@@ -1,4 +1,4 @@
-/** What somebody on the network gets out of the links between nodes, and what becomes of those that are tampered with. */
+/** Tests of peer links against eavesdropping and tampering. */
 import { fork } from "node:child_process";
 import { connect, createServer, type Server, type Socket } from "node:net";
 import { afterAll, afterEach, describe, expect, test } from "vitest";
@@ -25,11 +25,11 @@ afterEach(async () => {
   await Promise.all(opened.splice(0).map((one) => one.close()));
 });
 
-/** Passes bytes on, keeps a copy of them, and may change them. */
+/** A proxy that records traffic and can modify it. */
 class Wiretap {
   readonly heard: Buffer[] = [];
   port = 0;
-  /** What is sent to the listening side in place of what came. */
+  /** Transforms the bytes sent to the listening side. */
   alter = (bytes: Buffer): Buffer => bytes;
   readonly #server: Server;
   readonly #sockets = new Set<Socket>();
@@ -103,7 +103,7 @@ test("a recording of a link has nothing of what went over it, and opens no other
   const { a, b, tap, through } = await wiretapped();
   const recorded = Buffer.concat(tap.heard);
   expect(recorded.length).toBeGreaterThan(500);
-  // Shorter ones may be among random bytes.
+  // Shorter strings could occur in random bytes by chance.
   for (const text of ["a key", "value"]) expect(recorded.includes(text)).toBe(false);
   const replayed = connect(b.address.port, host);
   const answered: Buffer[] = [];
@@ -137,7 +137,7 @@ test.each<[string, (bytes: Buffer) => Buffer]>([
     });
     tap.alter = alter;
     const broken = a.peers.requestPromise(through, 2, Buffer.from("x"), 5_000);
-    // What came before the wrong bytes may have been carried out.
+    // The request before the corrupt bytes may have been executed.
     await broken.catch((error: unknown) => expect(error).toMatchObject({ code: "LINK_LOST" }));
     await expect.poll(() => a.events).toContain("down");
     tap.alter = (bytes) => bytes;
@@ -176,7 +176,7 @@ describe("who is let in", () => {
     return new TlsTransport({ protection: "certificate", certificates: files });
   }
 
-  /** Undefined: it is answered. */
+  /** Returns the reason why a call fails, or undefined if it succeeds. */
   async function refusalOf(from: Node, to: Node): Promise<string | undefined> {
     try {
       await from.peers.requestPromise(to.address, echo, Buffer.from("x"), 3_000);

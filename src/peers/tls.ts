@@ -1,9 +1,9 @@
 /**
- * Byte streams over TLS between nodes that want that, and plain ones with those that don't. The dialing side knows which of
- * the two the other one wants; the accepting side tells by the first byte.
+ * A transport that uses TLS or plain TCP, depending on the peer. The dialing side knows which one the peer
+ * expects, and the accepting side detects it from the first byte.
  *
- * A link that is given up resets the TCP connection below, as without TLS, and so does one whose bytes are no good: a connection that ends in the regular way
- * is evidence that its process is over.
+ * A link that is destroyed or receives corrupt data resets its TCP connection, as it does without TLS. A
+ * clean close would count as evidence that the process has exited.
  */
 import { hkdfSync, type KeyObject, X509Certificate } from "node:crypto";
 import { connect, createServer, isIP, type Socket } from "node:net";
@@ -27,24 +27,30 @@ import type { LiveFiles } from "../net/tls/live-files.ts";
 import { Ending, failedStream, socketOptions, TcpStream, tcpTransport } from "./tcp.ts";
 import type { ByteStream, LinkSecrets, Listener, StreamHandlers, Transport, Wanted } from "./transport.ts";
 
-/** TLS 1.2, as Node.js has no pre-shared keys in 1.3. With ECDHE a secret that becomes known later opens nothing that was recorded. */
+/** TLS 1.2, because Node.js has no pre-shared keys in 1.3. ECDHE provides forward secrecy. */
 const secretCipher = "ECDHE-PSK-CHACHA20-POLY1305";
 const certificateCiphers = "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256";
-/** The cheapest: otherwise the machine's configuration chooses, also for strangers. */
+/** The cheapest curves. Otherwise the system configuration would choose, even for unauthenticated peers. */
 const ecdhCurve = "X25519:prime256v1";
-/** What every connection of TLS begins with. A plain one begins with the length of a hello, which is short: with 0. */
+/**
+ * The first byte of every TLS connection. A plaintext connection starts with 0, the high byte of the hello's
+ * length.
+ */
 const handshakeByte = 22;
-/** With the secret nobody's certificate is looked at: those whom the machine trusts needn't be loaded, which takes a while. */
+/**
+ * An empty CA list. Certificates aren't checked with a pre-shared key, so this avoids the slow loading of the
+ * system trust store.
+ */
 const nobody: string[] = [];
 const keyBytes = 32;
 const keyNameBytes = 8;
 
-/** What TLS is given is no help to whoever wants to know the secret itself, with which links prove who they are. */
+/** TLS gets only derived keys, which don't reveal the secret that authenticates links. */
 function derived(secret: KeyObject, purpose: string, sizeBytes: number): Buffer {
   return Buffer.from(hkdfSync("sha256", secret, "", `ringcache ${purpose}`, sizeBytes));
 }
 
-/** Says which secret a connection is made with, to those who know it. */
+/** The PSK identity. It identifies the secret in use, but only to nodes that know that secret. */
 function identityOf(platform: string, secret: KeyObject): string {
   return `${platform}:${derived(secret, "key name", keyNameBytes).toString("hex")}`;
 }
@@ -62,11 +68,14 @@ class TlsStream extends TcpStream {
     this.#wire = wire;
   }
 
-  /** To be called once it is clear that the connection carries TLS. */
+  /**
+   * Makes an abnormal TLS close reset the TCP connection. Call it as soon as the connection is known to carry
+   * TLS.
+   */
   guard(): void {
     const wire = this.#wire;
     const { destroy } = wire;
-    // TLS closes what is below it by itself, in the regular way, also when somebody has tampered with the bytes.
+    // By default, TLS closes the underlying socket cleanly, even after the data was tampered with.
     wire.destroy = (error) => {
       wire.destroy = destroy;
       const hasEnded = this.#tls?.readableEnded === true || this.#tls?.writableEnded === true;
@@ -77,7 +86,7 @@ class TlsStream extends TcpStream {
   secured(tls: TLSSocket): void {
     this.#tls = tls;
     this.writeTo(tls);
-    // Until version 26, Node leaves a connection open whose bytes are no good.
+    // Until version 26, Node leaves a connection open after it receives corrupt data.
     tls.on("error", () => this.destroy());
     this.#certificate = tls.getPeerX509Certificate();
     this.protection = isBySecret(tls) ? "secret" : "certificate";
@@ -88,7 +97,7 @@ class TlsStream extends TcpStream {
   }
 }
 
-/** Both ends have proved to know the secret; else the certificates say who they are. */
+/** Whether both ends authenticated with the secret instead of certificates. */
 function isBySecret(tls: TLSSocket): boolean {
   return tls.getCipher().name === secretCipher;
 }
@@ -103,7 +112,7 @@ function isNamed(certificate: X509Certificate, names: readonly string[]): boolea
 
 const unsigned = "the peer's certificate is not signed by a trusted CA";
 
-/** How Node's and OpenSSL's names for them end, and what they are to whoever started the nodes. */
+/** Suffixes of Node and OpenSSL error codes, each with an explanation for the operator. */
 const faults: readonly (readonly [ending: string, fault: string])[] = [
   ["ALERT_UNKNOWN_PSK_IDENTITY", "the two nodes have different secrets"],
   ["ALERT_HANDSHAKE_FAILURE", "the peer sent no certificate"],
@@ -131,7 +140,7 @@ export class TlsTransport implements Transport {
   readonly protection: LinkProtection;
   readonly secrets: Transport["secrets"];
   readonly #certificates: LiveFiles<Certificates> | undefined;
-  /** For connections that this side makes. */
+  /** For outbound connections. */
   #context: SecureContext | undefined;
 
   constructor({ protection, certificates, secrets }: TlsTransportOptions) {
@@ -175,7 +184,7 @@ export class TlsTransport implements Transport {
       });
     });
     const actualPort = await listenOn(server, "The peer port", host, port);
-    // An accept that fails, for want of file descriptors say, concerns one connection; the listener goes on.
+    // A failed accept, for example for lack of file descriptors, affects only one connection. Keep listening.
     server.on("error", () => {});
     return { host, port: actualPort, close: async () => void server.close() };
   }
@@ -226,7 +235,9 @@ export class TlsTransport implements Transport {
     };
   }
 
-  /** Takes both kinds of TLS, as others may not have gone over to certificates yet. */
+  /**
+   * Accepts both the secret and certificates, because other nodes may not have switched to certificates yet.
+   */
   #server(known: () => LinkSecrets): TlsServer {
     const options: TlsOptions = {
       ciphers: `${secretCipher}:${certificateCiphers}`,
@@ -250,10 +261,16 @@ export class TlsTransport implements Transport {
   }
 }
 
-/** Connections from others that aren't secure yet. Their links bound how many there are, and for how long. */
+/**
+ * Inbound connections whose TLS handshake is in progress. The limits on unauthenticated links bound their
+ * number and duration.
+ */
 class Handshakes {
   readonly #server: TlsServer;
-  /** By where they come from: Node tells of a connection before its handshake and after it by two objects. */
+  /**
+   * Keyed by remote address, because Node represents a connection by different objects before and after the
+   * handshake.
+   */
   readonly #secured = new Map<string, (tls: TLSSocket) => void>();
 
   constructor(server: TlsServer) {
@@ -266,7 +283,7 @@ class Handshakes {
     server.on("tlsClientError", (_error, tls) => tls.destroy());
   }
 
-  /** `first`: what has been read of it. */
+  /** `first` is the data already read from `wire`. */
   begin(wire: Socket, first: Buffer, secured: (tls: TLSSocket) => void): void {
     const origin = originOf(wire);
     this.#secured.set(origin, secured);

@@ -14,33 +14,37 @@ export interface StreamHandlers {
   open?(): void;
   /** The bytes are never written to again, so views of them may be kept. */
   data(bytes: Buffer): void;
-  /** Called exactly once, also when the stream never opened. `refused`: nobody listens at that address. */
+  /** Called exactly once, even if the stream never opened. */
   close(reason: CloseReason): void;
 }
 
 export interface CloseReason {
-  /** True if the answer was that no process listens there. It may come from a firewall. */
+  /** True if the connection was refused: no process listens there, or a firewall rejected it. */
   readonly refused: boolean;
-  /** Absent if this side closed the stream, or the other side ended it in the regular way, as a machine does for a process that is over. */
+  /**
+   * Absent if this side closed the stream, or if the other side closed it cleanly, as the kernel does when a
+   * process exits.
+   */
   readonly error: Error | undefined;
 }
 
 export interface ByteStream {
   /**
-   * Queues the parts in order, as one write. They must stay as they are until `written` is called or `queuedBytes` is 0. `written` is
-   * called in a later turn or tick, and maybe never if the stream closes before. It costs something: give it only if you wait for it.
+   * Queues the parts in order, as one write. They must not be modified until `written` is called or
+   * `queuedBytes` is 0. `written` is called asynchronously, and possibly never if the stream closes first. It
+   * adds overhead, so pass it only when needed.
    */
   write(parts: readonly Buffer[], written?: () => void): void;
   /** Bytes that were written and have not yet been handed to the network. */
   readonly queuedBytes: number;
-  /** Reads nothing more until {@link resume}, but what was read may still come. */
+  /** Stops reading until {@link resume}. Data that was already read may still be delivered. */
   pause(): void;
   resume(): void;
   /** Closes after what was written has been sent. */
   end(): void;
-  /** Closes at once, and the other side is told of a failure: it mustn't take a process that lives for one that is over. */
+  /** Closes immediately with a reset, so that the peer doesn't conclude that this process has exited. */
   destroy(): void;
-  /** Where the other side is, for messages. */
+  /** The remote address, for logs and error messages. */
   readonly remote: string;
   /** Known when the first bytes come in, or the stream is open; absent: `plain`. */
   readonly protection?: LinkProtection;
@@ -48,16 +52,16 @@ export interface ByteStream {
   isCertifiedAs?(names: readonly string[]): boolean;
 }
 
-/** What the nodes of a platform know, and nobody else. */
+/** The credentials shared by the nodes of a cluster. */
 export interface LinkSecrets {
   readonly platform: string;
-  /** Connections are made with the first; any of them opens one from the other side. */
+  /** Outbound connections use the first secret. Inbound connections may use any. */
   readonly secrets: readonly KeyObject[];
 }
 
 export interface Wanted extends LinkSecrets {
   readonly protection: LinkProtection;
-  /** The other side's certificate has to have one of them. */
+  /** The peer's certificate must contain one of these names. */
   readonly names: readonly string[];
 }
 
@@ -69,11 +73,14 @@ export interface Listener {
 }
 
 export interface Transport {
-  /** How this node wants its links protected; absent: it knows only plain ones, and heeds neither secrets nor what is wanted. */
+  /**
+   * This node's configured link protection. If absent, the transport supports only plaintext, and ignores the
+   * `secrets` and `wanted` arguments.
+   */
   readonly protection?: LinkProtection;
-  /** In place of the platform's secret, as they are now; absent: that one. */
+  /** Returns the current secrets. If present, they override the cluster secret in the coordination store. */
   readonly secrets?: (() => readonly KeyObject[]) | undefined;
-  /** Of the node's TLS files, which its HTTP and Redis servers use too. */
+  /** Expiry dates of the node's TLS certificates, which its HTTP and Redis servers use too. */
   certificates?(): readonly CertificateExpiry[];
   /** Throws PORT_UNUSABLE. `accept` returns the handlers of the stream that came in. */
   listen(
