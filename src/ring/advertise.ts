@@ -1,4 +1,4 @@
-/** Where a node tells the others to reach it, and where it listens for them. */
+/** Chooses and checks a node's advertised address and its bind address for peer links. */
 import { isIPv6 } from "node:net";
 import type { NetworkInterfaceInfo } from "node:os";
 import { RingcacheError } from "../base/errors.ts";
@@ -10,7 +10,7 @@ import type { Log } from "../telemetry/log.ts";
 export type Interfaces = Readonly<Record<string, readonly NetworkInterfaceInfo[] | undefined>>;
 
 export interface Hosts {
-  /** Empty: to be chosen. */
+  /** Empty: chosen automatically. */
   readonly advertiseHost: string;
   readonly peerHost: string;
 }
@@ -18,9 +18,9 @@ export interface Hosts {
 const probeTimeoutMs = 1_000;
 
 /**
- * Fills in what isn't given. Advertised: the host that is listened on if that is one address; else the address by which this
- * machine reaches the store, asked of `towardsStore`, as the others reach that too. Throws OPTION_INVALID if no other machine
- * could use it.
+ * Chooses the hosts that aren't configured. The advertised host defaults to the bind address, unless that is
+ * a wildcard. Otherwise it is the local address of the connection to the coordination store (`towardsStore`),
+ * since the other nodes reach that network too. Throws OPTION_INVALID if no other machine could use it.
  */
 export async function chooseHosts(
   given: Hosts,
@@ -33,8 +33,9 @@ export async function chooseHosts(
 }
 
 /**
- * Throws PORT_UNUSABLE if the advertised address refuses connections or is another node's: the others would take this
- * node for dead. An address that only others can reach answers nothing here, and is let pass with a warning.
+ * Throws PORT_UNUSABLE if the advertised address refuses connections or belongs to another node, because the
+ * members would consider this node dead. A timeout only logs a warning, since the address may be reachable
+ * only from other machines.
  */
 export async function requireReachable(peers: Peers, self: PeerAddress, log: Log): Promise<void> {
   const answer = await peers.probe(self, probeTimeoutMs);
@@ -56,8 +57,8 @@ export function isSpecific(host: string): boolean {
 }
 
 /**
- * A link-local address of IPv6 means something only together with a network interface of the machine that uses it. So another
- * one of the same interface takes its place.
+ * An IPv6 link-local address is only meaningful together with a local network interface, so it is replaced
+ * with another address of the same interface.
  */
 function withoutZone(address: string, interfaces: Interfaces): string {
   const [host = ""] = plainAddress(address).split("%");

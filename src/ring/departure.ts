@@ -1,4 +1,7 @@
-/** How a node leaves: by handing everything over, or, if its disk has it and it will be back, by giving it up. */
+/**
+ * How a node leaves the cluster: it either hands all partitions over, or withdraws with its data on disk
+ * because it will return.
+ */
 
 import { type Runtime, settledWithin } from "../base/runtime.ts";
 import type { NodeConfig } from "../config/config.ts";
@@ -12,7 +15,7 @@ import type { MapStore } from "./partition-map/map-store.ts";
 import { aboutOf, isDrained, livingMembers, type Member, memberOf } from "./partition-map/partition-map.ts";
 import { waitUntil } from "./partition-map/wait.ts";
 
-/** How long a node that stops waits until the others know that it will be back. */
+/** How long a stopping node waits for the cluster to record that it will return. */
 const announceMs = 3_000;
 
 export interface DepartureOptions {
@@ -24,18 +27,21 @@ export interface DepartureOptions {
   readonly refusals: JoinRefusals;
   readonly coordinator: Coordinator;
   readonly disk: RingDisk | undefined;
-  /** As which this node's calls go out. */
+  /** The incarnation under which this node's calls are sent. */
   incarnation(): string;
   /** How many partitions this node serves. */
   owned(): number;
 }
 
 export class Departure {
-  /** `left`: nothing is served any more, whatever a coordinator may still plan. */
+  /** `left`: the node serves nothing, even if a coordinator still assigns it partitions. */
   state: "open" | "leaving" | "left" | "closed" = "open";
   readonly #options: DepartureOptions;
   #draining: Promise<void> | undefined;
-  /** This node seems to be the last; confirmed once a table that was the latest since has said so. */
+  /**
+   * Set while this node appears to be the last member. `isConfirmed`: the latest map has been read from the
+   * store since then.
+   */
   #alone: { isConfirmed: boolean } | undefined;
 
   constructor(options: DepartureOptions) {
@@ -56,7 +62,7 @@ export class Departure {
       await this.#handOver();
     if (this.state !== "leaving") return false;
     await this.#resign();
-    // Whoever asks this node is told to look at the table until the table is without it.
+    // Stay up until the map omits this node, so that callers are redirected to the map meanwhile.
     const { config } = this.#options;
     if (config.role === "member" && this.hasOthers()) {
       await this.#waitFor(() => this.#member === undefined, config.leaseMs, "the partition map").catch(
@@ -94,10 +100,13 @@ export class Departure {
     await membership.announce({ about: { ...aboutOf(membership.self), disk } });
   }
 
-  /** Somebody may be there to hand partitions to; the records of members, or the table, may not have been seen here yet. */
+  /**
+   * Whether another node might take over partitions. Checks both the member records and the map, because
+   * either may be out of date here.
+   */
   hasOthers(): boolean {
     const { membership, refusals, tables } = this.#options;
-    // Who isn't taken in can't be given anything.
+    // A node whose join was refused can't receive partitions.
     const refused = new Set(refusals.all().map(({ incarnation }) => incarnation));
     const records = membership.living().filter(({ incarnation }) => !refused.has(incarnation));
     const known = new Set(records.map(({ id }) => id));
@@ -107,8 +116,9 @@ export class Departure {
   }
 
   /**
-   * Whether nobody else stays. A lease doesn't say that nobody has come since it was given, so the store is asked for the latest
-   * table first: to be called again until it is true, or somebody is there.
+   * Whether this is the last remaining member. Holding the lease doesn't prove that no node has joined since
+   * it was renewed, so the latest map is first read from the store. Poll this until it is true or another
+   * node appears.
    */
   #isLast(): boolean {
     if (!this.#options.membership.leaseHolds || this.hasOthers()) {
@@ -141,7 +151,7 @@ export class Departure {
   async #drain(): Promise<void> {
     if (this.state !== "open") return;
     this.state = "leaving";
-    // Nothing is to be handed over.
+    // A client has nothing to hand over.
     if (this.#options.config.role !== "client") await this.#handOver();
   }
 
@@ -152,7 +162,7 @@ export class Departure {
       coordinator.planNow();
       const drained = (): boolean =>
         isDrained(tables.table, membership.self) ||
-        // It was fenced and isn't back, so it holds nothing, and now that it leaves it doesn't come back either.
+        // The node was fenced and hasn't rejoined. It holds nothing, and won't rejoin now that it is leaving.
         this.#member?.incarnation !== incarnation() ||
         membership.isGone(membership.self) ||
         this.#isLast();

@@ -1,6 +1,7 @@
 /**
- * What happens in a cluster when a node's disk fails. Until the table says that the node has none, its partitions may begin with what that disk has, should
- * all who have them die. So nothing may be answered that the disk may lack.
+ * Handles the failure of this node's disk. Until the map records that the node has no disk, its partitions
+ * could resume from that disk if all their holders died. Meanwhile the node must not acknowledge anything
+ * that the disk may lack.
  */
 import type { Coordinator } from "./coordinator/coordinator.ts";
 import type { Membership } from "./membership/membership.ts";
@@ -12,12 +13,12 @@ export interface FailedDiskOptions {
   readonly tables: MapStore;
   readonly membership: Membership;
   readonly coordinator: Coordinator;
-  /** What had to wait may be served again. */
+  /** Called when the requests that had to wait can be served again. */
   regained(): void;
 }
 
 export class FailedDisk {
-  /** The disk has failed, and others may still count on it. */
+  /** The disk has failed, but the cluster may still rely on it. */
   isCounted = false;
   readonly #options: FailedDiskOptions;
 
@@ -25,7 +26,7 @@ export class FailedDisk {
     this.#options = options;
   }
 
-  /** Resolves when nobody counts on it any more. */
+  /** Announces the failure, and resolves once the cluster no longer relies on the disk. */
   async failed(): Promise<void> {
     const { coordinator, membership, tables } = this.#options;
     this.isCounted = true;

@@ -1,6 +1,6 @@
 /**
- * The Ring pattern without the cache: partitions owned by the members of a cluster, hooks when they come and go, and
- * calls to whoever owns a key.
+ * The ring without the cache: partitions owned by the members of a cluster, hooks for ownership changes, and
+ * calls to a key's owner.
  */
 
 import { keptAlive, systemRuntime } from "../base/runtime.ts";
@@ -28,8 +28,8 @@ export interface JoinRingOptions extends MemberOptions {
    */
   readonly onOwn?: PartitionsHook;
   /**
-   * Called with partitions that this process gives up; their new owner's `onOwn` starts only after it has finished.
-   * After this node was declared dead it comes late: the new owners serve already.
+   * Called with partitions that this process gives up. The new owner's `onOwn` starts only after it has
+   * finished, unless this node was declared dead: then the new owners are already serving.
    */
   readonly onRelease?: PartitionsHook;
 }

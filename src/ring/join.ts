@@ -1,4 +1,7 @@
-/** From an application's options to what a node needs: validated settings and a connection to agree through. */
+/**
+ * Turns an application's options into what a node needs to start: validated settings, a transport and a
+ * connection to the coordination store.
+ */
 import { networkInterfaces } from "node:os";
 import { type Runtime, systemRuntime } from "../base/runtime.ts";
 import type { NodeConfig } from "../config/config.ts";
@@ -29,15 +32,18 @@ export interface OpenMembership {
   readonly coordination: Coordination;
   readonly runtime: Runtime;
   readonly transport: Transport;
-  /** About secrets and certificates that can't be reloaded. */
+  /** Warnings about secrets and certificates that can't be reloaded. */
   fileWarnings(): readonly string[];
   readonly log: Log;
   readonly startup: Startup;
-  /** Closes the coordination. */
+  /** Closes the connection to the coordination store and stops reloading the link files. */
   release(): Promise<void>;
 }
 
-/** Throws OPTION_INVALID, COORDINATION_REFUSED and COORDINATION_UNAVAILABLE. `storage`: of a cache. `signal` aborts the start. */
+/**
+ * Throws OPTION_INVALID, COORDINATION_REFUSED and COORDINATION_UNAVAILABLE. `storage` applies only to a
+ * cache. `signal` aborts startup.
+ */
 export async function openMembership(
   options: MemberOptions,
   storage: Partial<StorageConfig> = {},
@@ -61,7 +67,7 @@ export async function openMembership(
     await coordination.close();
   };
   try {
-    // Nodes of one process have no network between them.
+    // Embedded nodes share one process, so their links need no TLS.
     if (!(store instanceof Embedded)) {
       links = await linksOf(options, options.peerTls ?? defaultPeerTls(store, asked), runtime, log);
     }
@@ -106,7 +112,7 @@ async function linksOf(options: MemberOptions, peerTls: PeerTls, runtime: Runtim
   return openLinks({ peerTls, certificates, secretFile, runtime, log });
 }
 
-/** What all nodes of the platform know. Makes it if need be. */
+/** Opens the bucket with the cluster's shared state, creating it if necessary. */
 export function ringBucketOf(
   platform: string,
   coordination: Coordination,
@@ -115,7 +121,9 @@ export function ringBucketOf(
   return startup.until(coordination.name, () => coordination.openBucket(`${platform}-ring`));
 }
 
-/** As many as the cluster has: a client needn't know. Waits until there is one. */
+/**
+ * Reads the cluster's partition count, so that a client needn't configure it. Waits until the cluster exists.
+ */
 export async function partitionsOf(
   platform: string,
   coordination: Coordination,
@@ -125,7 +133,7 @@ export async function partitionsOf(
   return (await startup.until("a member", () => readSettings(bucket, platform))).partitions;
 }
 
-/** Where this node is to be reached and where it listens, as a part of that start. Throws as {@link chooseHosts}. */
+/** Chooses the advertised and bind addresses as a step of `startup`. Throws as {@link chooseHosts}. */
 export function openHosts(given: Hosts, coordination: Coordination, startup: Startup): Promise<Hosts> {
   const chosen = chooseHosts(given, () => coordination.localHost(), networkInterfaces());
   return startup.within(`the local address of the connection to ${coordination.name}`, chosen);

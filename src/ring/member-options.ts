@@ -1,4 +1,4 @@
-/** What an application may ask of its node, and the checks of it. */
+/** The node options that an application can pass, and their validation. */
 import { pathToFileURL } from "node:url";
 import { brand } from "../base/brand.ts";
 import { RingcacheError } from "../base/errors.ts";
@@ -32,14 +32,15 @@ import { generateNodeId } from "./node-id.ts";
 
 /** A cluster without an external store: every node that is given the same instance, all in one process, is a member of it. */
 export class Embedded {
-  /** What the nodes agree through. */
+  /** The in-memory coordination store. */
   readonly store: MemoryStore = new MemoryStore(systemRuntime);
 }
 brand(Embedded, "Embedded");
 
 /**
- * All optional; `docs/library.md` has defaults and bounds. `advertiseHost` is chosen if it isn't given: the one by
- * which this machine reaches the coordination store. One that isn't this node's is refused.
+ * All options are optional; `docs/library.md` lists defaults and bounds. `advertiseHost` defaults to the
+ * address from which this machine reaches the coordination store. An address that doesn't belong to this node
+ * is rejected.
  */
 export interface MemberOptions extends Partial<Omit<NodeConfig, keyof StorageConfig>> {
   /**
@@ -49,7 +50,7 @@ export interface MemberOptions extends Partial<Omit<NodeConfig, keyof StorageCon
   readonly coordination?: string | Embedded | undefined;
   /** In place of `coordination`: a NATS URL, several separated by commas, or an embedded cluster. Default nats://localhost:4222. */
   readonly nats?: string | Embedded;
-  /** Files by which this node signs in to NATS, beside what the URL says. */
+  /** Files for authenticating with NATS, in addition to any credentials in the URL. */
   readonly natsFiles?: NatsFiles;
   /** The JetStream domain, if JetStream is behind a leaf node. */
   readonly natsDomain?: string;
@@ -58,15 +59,16 @@ export interface MemberOptions extends Partial<Omit<NodeConfig, keyof StorageCon
   /** Start TLS before the server's greeting, for a server with `handshake_first`. */
   readonly natsTlsFirst?: boolean;
   /**
-   * How the links to the other nodes are protected: by TLS with the platform's secret (`"secret"`, the default) or with the certificates of `tlsFiles`
-   * (`"certificate"`), or not at all (`"off"`, the default for loopback links with a coordination folder).
+   * How peer links are protected: TLS with the cluster secret (`"secret"`, the default), TLS with the
+   * certificates in `tlsFiles` (`"certificate"`), or not at all (`"off"`, the default for loopback links with
+   * a coordination folder).
    */
   readonly peerTls?: PeerTls;
-  /** This node's certificate and key, and whose signatures it trusts. */
+  /** This node's certificate, private key and CA bundle. */
   readonly tlsFiles?: CertificateFiles;
-  /** A file that holds the secret of the links, in place of the coordination store. */
+  /** A file with the peer link secret, which overrides the secret in the coordination store. */
   readonly secretFile?: string;
-  /** A pino logger fits. Default: nothing is logged. */
+  /** A pino-compatible logger. Default: nothing is logged. */
   readonly log?: Log;
   /** @deprecated Use `advertiseRedisCluster`. */
   readonly advertiseRedis?: string;
@@ -76,7 +78,7 @@ export interface MemberOptions extends Partial<Omit<NodeConfig, keyof StorageCon
   readonly eviction?: NodeConfig["eviction"];
 }
 
-/** What only a node with data has. */
+/** Settings that apply only to a node that stores entries. */
 export type StorageConfig = Pick<NodeConfig, "maxMemoryBytes" | "maxBuffersBytes" | "eviction" | "noEvict">;
 
 const ofStorage: readonly string[] = [
@@ -243,7 +245,7 @@ export function loggerOf({ log }: MemberOptions): Log {
 
 const texts = configNames.filter((name) => typeof defaultNodeConfig[name] === "string");
 
-/** What would otherwise surface as something else, much later. */
+/** Rejects invalid settings now, because they would otherwise cause obscure failures much later. */
 function checkConfig(config: NodeConfig): void {
   const bounded = (name: keyof NodeConfig, min: number, max: number): void => {
     const value = config[name];

@@ -18,7 +18,7 @@ export function generateNodeId(): string {
 }
 
 export interface UnnamedMember {
-  /** With the default id. */
+  /** Its `node` is the default id. */
   readonly config: NodeConfig;
   readonly coordination: Coordination;
   readonly runtime: Runtime;

@@ -23,7 +23,10 @@ export interface StoreOptions {
   readonly log: Log;
 }
 
-/** Throws OPTION_INVALID, COORDINATION_REFUSED and COORDINATION_UNAVAILABLE. `failed` is told of later errors. */
+/**
+ * Throws OPTION_INVALID, COORDINATION_REFUSED and COORDINATION_UNAVAILABLE. Later errors are passed to
+ * `failed`.
+ */
 export async function connectStore(
   { address, currentUrl, nats, runtime, log }: StoreOptions,
   failed: (error: RingcacheError) => void = () => {},

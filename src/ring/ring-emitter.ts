@@ -4,7 +4,10 @@ import type { Log } from "../telemetry/log.ts";
 import { livingMembers, lostPartitions, memberChanges, type Table } from "./partition-map/partition-map.ts";
 import type { RingEvents } from "./ring-options.ts";
 
-/** Tells listeners what happens in the ring. One that throws is logged: the ring and the others go on. */
+/**
+ * Emits the ring's events. An exception in a listener is logged, and affects neither the ring nor other
+ * listeners.
+ */
 export class RingEmitter extends EventEmitter<RingEvents> {
   readonly #events: Log;
 
@@ -13,12 +16,12 @@ export class RingEmitter extends EventEmitter<RingEvents> {
     this.#events = log;
   }
 
-  /** All that a newer table means to listeners, the table itself last. */
+  /** Emits the events that follow from a new map, and the `"table"` event last. */
   protected tellTable(table: Table, previous: Table, nodeId: string): void {
     const { joined, left } = memberChanges(table, previous);
     const members = livingMembers(table).length;
     for (const member of joined) {
-      // Those that were there before this node are no news.
+      // Don't log the members that joined before this node.
       if (previous.epoch > 0)
         this.#events.info({ event: "member-joined", member: member.id, members }, `${member.id} has joined`);
       this.tell("joined", member);
@@ -41,7 +44,7 @@ export class RingEmitter extends EventEmitter<RingEvents> {
   }
 
   protected tell<E extends keyof RingEvents>(event: E, ...args: RingEvents[E]): void {
-    // Each by itself, as `emit` would leave out those behind one that throws.
+    // Call the listeners one by one, because `emit` would skip the rest after one throws.
     for (const listener of this.rawListeners(event)) {
       try {
         Reflect.apply(listener, this, args);

@@ -1,4 +1,4 @@
-/** What a ring is made with, what it tells and what it counts. */
+/** The ring's options, events and statistics. */
 
 import type { Runtime } from "../base/runtime.ts";
 import type { NodeConfig } from "../config/config.ts";
@@ -12,7 +12,7 @@ import type { RingDisk } from "./partition-map/disks.ts";
 import type { Member, Table } from "./partition-map/partition-map.ts";
 import type { Startup } from "./startup.ts";
 
-/** `R`: the ring that is made with them. */
+/** `R` is the type of the ring being created. */
 export interface RingOptions<R = never> {
   readonly config: NodeConfig;
   readonly coordination: Coordination;
@@ -23,26 +23,31 @@ export interface RingOptions<R = never> {
   readonly onOwn?: PartitionsHook;
   /** Called with partitions that this node gives up, before their new owner's onOwn. */
   readonly onRelease?: PartitionsHook;
-  /** The start that joining is a part of; absent: joining has the whole of `startTimeoutMs`. */
+  /** The startup that the join is a step of. If absent, the join gets all of `startTimeoutMs`. */
   readonly startup?: Startup;
   /** Runs at the very end of `close` and `stop`. */
   readonly closed?: () => Promise<void>;
-  /** What this node says of its release; absent: the truth. For tests of several releases in one cluster. */
+  /** Overrides the release metadata that this node advertises. For tests of mixed-release clusters. */
   readonly about?: About;
-  /** Up to so many members each watches all records by itself; absent: as many as cost the least. For tests of larger clusters. */
+  /**
+   * Overrides the cluster size up to which every member watches all member records itself. For tests of
+   * large-cluster behaviour.
+   */
   readonly selfWatchingMax?: number;
-  /** What this node has on its disk as it starts; absent: it keeps nothing on one. */
+  /** The state of this node's disk at startup; absent without persistence. */
   readonly disk?: RingDisk;
-  /** What holds the partitions' data and moves it; absent for a ring without data. */
+  /**
+   * Creates the partition host, which holds and moves the partitions' data. Absent for a ring without data.
+   */
   readonly keeper?: (ring: R) => PartitionHost;
 }
 
 export interface RingEvents {
-  /** A newer table is known here. */
+  /** This node has received a newer partition map. */
   table: [table: Table, previous: Table];
   joined: [member: Member];
   left: [member: Member];
-  /** Clients have come or gone: those that live now. */
+  /** A client has joined or left. Passes all live clients. */
   clients: [clients: readonly Member[]];
   /** Partitions whose owner is gone without having handed them over; their new owners start without its entries. */
   lost: [partitions: number[]];
@@ -50,7 +55,7 @@ export interface RingEvents {
   owned: [];
   /** The lease was renewed after having lapsed. */
   lease: [];
-  /** This incarnation was declared dead, or gave itself up: nothing of it counts any more. */
+  /** This incarnation was declared dead or fenced itself. It has lost its partitions and leases. */
   fenced: [];
 }
 

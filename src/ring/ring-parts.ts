@@ -1,4 +1,7 @@
-/** What a ring stands on: the buckets, the settings of its platform, the open peer port, and this node as a member. */
+/**
+ * The resources that a ring needs: its buckets, the cluster settings, the open peer port and this node's
+ * member entry.
+ */
 
 import { mutants } from "../base/mutants.ts";
 import { type About, thisRelease } from "../config/release.ts";
@@ -66,7 +69,7 @@ export async function openParts(options: RingOptions, startup: Startup): Promise
     protocols: about.protocols,
   });
   try {
-    // Nobody connects to a client.
+    // A client accepts no connections.
     const { port } = isClient ? { port: 0 } : await peers.listen(config.peerHost, config.peerPort);
     const self: Member = {
       ...identity,

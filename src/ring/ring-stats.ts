@@ -1,4 +1,4 @@
-/** What a ring tells of itself. */
+/** The ring's statistics and diagnostics. */
 
 import type { About } from "../config/release.ts";
 import type { MovesReading } from "../telemetry/metrics/moves.ts";
@@ -27,24 +27,27 @@ export function ringStats(table: Table, owned: number, isCoordinator: boolean): 
   };
 }
 
-/** What a node knows of its own part in the ring. */
+/** Diagnostics of this node's local ring state. */
 export interface RingInside {
   /** Milliseconds since the lease was last renewed; infinite before the first time. */
   readonly leaseAgeMs: number;
   readonly owned: OwnedStates;
-  /** What has happened to the partitions that this node owns or owned. */
+  /** Counters of ownership changes on this node. */
   readonly moves: MovesReading;
-  /** False: the store is connected, and stores nothing of what this node writes. */
+  /** False if the coordination store is connected but this node's writes fail. */
   readonly isStoring: boolean;
-  /** Of each option that all members should have alike, whether they have it differently. */
+  /** For each option that should match on all members, whether it differs. */
   readonly differing: Readonly<Record<string, boolean>>;
   /** By the other member's id, by how many milliseconds its wall clock is ahead of this node's. */
   readonly clocksAheadMs: Readonly<Record<string, number>>;
-  /** Addresses at which nodes that live can't be reached from here. */
+  /** The number of live nodes whose addresses are unreachable from here. */
   readonly suspectedAddresses: number;
-  /** What is wrong for longer than a moment, in a sentence each. */
+  /** Persistent problems, one sentence each. */
   readonly warnings: readonly string[];
-  /** What a member of the table says of itself. It is in its record too: a coordinator of the first releases leaves it out of the table. */
+  /**
+   * A member's advertised metadata. Taken from its record if possible, because a coordinator of the first
+   * releases omits it from the map.
+   */
   about(member: Member): About;
 }
 

@@ -16,7 +16,7 @@ test("a node that leaves with what it couldn't hand over serves none of it any m
   const ended = new Promise<void>((resolve) => {
     end = resolve;
   });
-  // Whatever is handed over waits for this hook: a few partitions are, and the others with them.
+  // This hook blocks the first few handovers, and the others queue behind them.
   const onRelease = (): Promise<void> => {
     start();
     return ended;
@@ -42,7 +42,7 @@ test("a node that leaves with what it couldn't hand over serves none of it any m
 });
 
 test("a node that was fenced and isn't a member again leaves at once: it has nothing to hand over", async () => {
-  // The other node's link, and the probe of this one that has begun to come back.
+  // Expect two connections: the other node's link, and the probe from the node that is rejoining.
   let connections = 0;
   let probed = (): void => {};
   const silent = createServer((socket) => {
@@ -58,7 +58,7 @@ test("a node that was fenced and isn't a member again leaves at once: it has not
   const comingBack = new Promise<void>((resolve) => {
     probed = resolve;
   });
-  // Its record is another's.
+  // Give its record to another incarnation.
   const members = await new MemoryCoordination(nats.store).openBucket("cache-platform-members");
   const renewOther = async (beat: number): Promise<void> => {
     for (let written = false; !written; ) {
@@ -69,7 +69,7 @@ test("a node that was fenced and isn't a member again leaves at once: it has not
   };
   await renewOther(1);
   await comingBack;
-  // It lives: this attempt to come back fails, and no other follows.
+  // The other incarnation is alive, so this attempt to rejoin fails, and no other follows.
   await renewOther(2);
   await two.close();
   expect(two.state).toBe("closed");

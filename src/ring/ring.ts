@@ -1,4 +1,7 @@
-/** The Ring pattern: partitions of a key space, owned by members that come and go. Usable without the cache. */
+/**
+ * The ring divides a key space into partitions and keeps each one owned by one member as members join, leave
+ * and fail. It is usable without the cache.
+ */
 
 import { RingcacheError } from "../base/errors.ts";
 import { keptAlive, type Runtime, settledWithin } from "../base/runtime.ts";
@@ -47,7 +50,7 @@ const abandonMs = 2_000;
 export class Ring extends RingEmitter {
   readonly config: NodeConfig;
   readonly peers: Peers;
-  /** The way to members that this node can't reach, too. */
+  /** Calls members, through a third member if they aren't directly reachable. */
   readonly relay: Relay;
   /** Carries Redis pub/sub. Every node relays it, with or without a Redis server. */
   readonly mesh: Mesh;
@@ -67,8 +70,9 @@ export class Ring extends RingEmitter {
   readonly #closed: (() => Promise<void>) | undefined;
 
   /**
-   * Joins; resolves when the table has this node. Throws NODE_ID_IN_USE, PARTITIONS_MISMATCH, PORT_UNUSABLE,
-   * COORDINATION_REFUSED, RELEASE_REFUSED, JOIN_REFUSED, and DEADLINE_EXCEEDED with the last error of the store.
+   * Joins the cluster, and resolves when the map includes this node. Throws NODE_ID_IN_USE,
+   * PARTITIONS_MISMATCH, PORT_UNUSABLE, COORDINATION_REFUSED, RELEASE_REFUSED, JOIN_REFUSED, and
+   * DEADLINE_EXCEEDED with the coordination store's last error.
    */
   static async join(options: RingOptions<Ring>): Promise<Ring> {
     const { config, runtime, log } = options;
@@ -200,7 +204,8 @@ export class Ring extends RingEmitter {
     this.#tables.subscribe((table, previous) => this.#onTable(table, previous));
     this.peers.onLink((peer, event) => this.#services.evidence.linkEvent(peer, event));
     startup.cause = () => this.#services.restoreWaitsFor;
-    // Both at once; whoever waits for the records is told if they can't be had.
+    // Load the member records and the map in parallel. A failure surfaces later, where the records are
+    // awaited.
     this.#services.membership.look().catch(() => undefined);
     await passStartGate(this.#tables, { ...options, startup, saved: options.disk });
     const isThere = (): boolean => livingMembers(this.table).length > 0;
@@ -222,7 +227,10 @@ export class Ring extends RingEmitter {
     await admission(() => this.isMember);
   }
 
-  /** Ends a start that failed: nothing stays in the store that the others, or the next start, would have to wait out. */
+  /**
+   * Cleans up after a failed start, so that neither the other nodes nor the next start have to wait for its
+   * records to expire.
+   */
   async #abandon(): Promise<void> {
     this.#departure.state = "left";
     const left = this.#services.membership.leave().then(() => this.#coordinator.resign());
@@ -234,17 +242,21 @@ export class Ring extends RingEmitter {
     return this.config.node;
   }
 
-  /** As which this node's calls go out: a fenced node has a new one before it is a member again. */
+  /**
+   * The incarnation under which this node's calls are sent. A fenced node gets a new one before it rejoins.
+   */
   get incarnation(): string {
     return this.peers.self.incarnation;
   }
 
-  /** The published state as this node knows it. */
+  /** The latest partition map that this node knows. */
   get table(): Table {
     return this.#tables.table;
   }
 
-  /** Those that live, as far as this node knows. They aren't in the table, and {@link call} reaches them at members only. */
+  /**
+   * The live clients that this node knows. They aren't in the map, and only members can {@link call} them.
+   */
   get clients(): readonly Member[] {
     return this.#services.membership.clients();
   }
@@ -253,38 +265,53 @@ export class Ring extends RingEmitter {
     return this.#coordinator.holder;
   }
 
-  /** Whether the table has this incarnation of the node, and its lease holds. Of a client only the latter. */
+  /**
+   * Whether this node's lease is valid and, unless it is a client, the map includes its current incarnation.
+   */
   get isMember(): boolean {
     const { leaseHolds, self } = this.#services.membership;
     if (this.isClient) return leaseHolds;
     return leaseHolds && memberOf(this.table, self.id)?.incarnation === self.incarnation;
   }
 
-  /** Whether the table has this incarnation, and what it owns is nobody else's: by its lease or by its backups' grants. */
+  /**
+   * Whether the map includes this incarnation, and its own lease or its replicas' peer leases cover all
+   * partitions that it owns.
+   */
   get mayServe(): boolean {
     if (this.isMember || this.isClient) return true;
     const isKnown = memberOf(this.table, this.nodeId)?.incarnation === this.incarnation;
     return isKnown && this.ownedPartitions().every((partition) => this.#services.fencing.mayServe(partition));
   }
 
-  /** `left`: it has handed everything over and takes nothing any more, whatever a coordinator may still plan. */
+  /**
+   * `left`: the node has handed everything over and accepts no partitions, even if a coordinator still
+   * assigns some.
+   */
   get state(): "open" | "leaving" | "left" | "closed" {
     return this.#departure.state;
   }
 
-  /** For how long nobody else can be given what this node owns, by its lease alone; 0 and less: no longer. */
+  /**
+   * The time left on the store lease, during which this node's partitions can't be reassigned. 0 or less: it
+   * has expired.
+   */
   get leaseLeftMs(): number {
     return this.config.leaseMs - this.#services.membership.leaseAgeMs;
   }
 
-  /** Whether this node may act as the owner of the partition in this very turn; `leased`: its lease alone lets it, as {@link leaseLeftMs} has said in it. */
+  /**
+   * Whether this node may act as the partition's owner in the current tick. Pass `leased` if
+   * {@link leaseLeftMs} was already found positive in this tick.
+   */
   serves(partition: number, leased = false): boolean {
-    // Its record is gone, or about to: that tells the others that they may follow it at once, whatever grants it has.
+    // After leaving, the member record is or will be removed, which lets other nodes take over immediately
+    // despite any peer leases.
     if (this.#departure.state === "left" || this.#failedDisk.isCounted) return false;
     return this.#ownership.isActive(partition) && (leased || this.#services.fencing.mayServe(partition));
   }
 
-  /** What the keeper says of its backups has changed. */
+  /** Called by the partition host when the state of its replicas has changed. */
   backupsChanged(): void {
     this.#ownership.check();
   }
@@ -304,7 +331,10 @@ export class Ring extends RingEmitter {
     void this.#services.membership.announce({ about }).then(() => this.#coordinator.planNow());
   }
 
-  /** Changes the map's overrides; `change` as of `MapStore.publish`. Waits while the store is unavailable. */
+  /**
+   * Changes the map's overrides. `change` works as in `MapStore.publish`. Waits while the coordination store
+   * is unavailable.
+   */
   publishOverrides(change: (current: Overrides) => Overrides | undefined): Promise<void> {
     return this.#tables.publish((table) => {
       const overrides = change(table.overrides ?? {});
@@ -317,7 +347,7 @@ export class Ring extends RingEmitter {
     return this.#waitFor(() => this.table.epoch >= epoch, timeoutMs, `partition map ${epoch}`);
   }
 
-  /** Whether the partition is this node's, though it may be sealed, about to open or without a lease just now. */
+  /** Whether this node owns the partition, even if it is currently sealed, activating or without a lease. */
   holds(partition: number): boolean {
     return this.#ownership.holds(partition);
   }
@@ -327,12 +357,15 @@ export class Ring extends RingEmitter {
     return this.leaseLeftMs > 0;
   }
 
-  /** Whether this node only uses the members. */
+  /** Whether this node is a client, which holds no partitions. */
   get isClient(): boolean {
     return this.config.role === "client";
   }
 
-  /** What every member understands: nothing that came with a higher level is sent to others, or stored. See `config/release.ts`. */
+  /**
+   * The feature level that every member supports. Nothing from a higher level is sent or stored. See
+   * `config/release.ts`.
+   */
   get featureLevel(): number {
     return featureLevelOf(this.table);
   }
@@ -383,8 +416,9 @@ export class Ring extends RingEmitter {
   }
 
   /**
-   * Calls whoever owns `key`: a handler starts only on a node that serves the partition in that turn, and during a
-   * move the call waits, up to `timeoutMs`. Errors as of {@link call}; with outcome `unknown` the handler may have run.
+   * Calls the owner of `key`. The handler starts only on a node that serves the partition in that tick.
+   * During a move the call waits, up to `timeoutMs`. Throws as {@link call}; with outcome `unknown` the
+   * handler may have run.
    */
   callOwner<R = unknown>(
     key: string | Uint8Array,
@@ -398,7 +432,7 @@ export class Ring extends RingEmitter {
     ) as Promise<R>;
   }
 
-  /** Calls every member, this one included; one result each, in the table's order. */
+  /** Calls every member, this one included. Returns one result each, in map order. */
   broadcast(
     method: string,
     payload?: unknown,
@@ -413,12 +447,12 @@ export class Ring extends RingEmitter {
     return member && this.#services.clocks.aheadMsOf(member.id);
   }
 
-  /** Certain: these incarnations, members or clients, are dead or have left. */
+  /** The incarnations of members and clients that are certain to have died or left. */
   departed(): ReadonlySet<string> {
     return this.#services.membership.sightings.departed(this.table.members);
   }
 
-  /** What no table tells. */
+  /** Local diagnostics that aren't in the partition map. */
   inside(): RingInside {
     return ringInside(this.#services, this.#ownership);
   }
@@ -427,7 +461,7 @@ export class Ring extends RingEmitter {
     return ringStats(this.table, this.#ownership.active().length, this.#coordinator.isCoordinator);
   }
 
-  /** Resolves when the table has at least `count` members. Throws DEADLINE_EXCEEDED. */
+  /** Resolves when the map has at least `count` live members. Throws DEADLINE_EXCEEDED. */
   waitForNodes(count: number, timeoutMs = 30_000): Promise<void> {
     return this.#waitFor(() => livingMembers(this.table).length >= count, timeoutMs, `${count} nodes`);
   }
@@ -438,33 +472,37 @@ export class Ring extends RingEmitter {
     return this.#waitFor(settled, timeoutMs, "every partition to be settled");
   }
 
-  /** Has the coordinator look at the whole ring again; resolves when every partition is settled. */
+  /** Asks the coordinator to replan the whole ring, and resolves when the map is stable. */
   async rebalance(timeoutMs = 30_000): Promise<void> {
     if (this.coordinator !== "") await this.call(this.coordinator, planMethod, undefined, timeoutMs);
     await this.waitForPartitions(timeoutMs);
   }
 
   /**
-   * Hands every partition over and gets no new one; resolves when this node owns nothing, or after `drainTimeoutMs`
-   * with an error in the log. It goes on to route calls.
+   * Hands every partition over and accepts no new ones. Resolves when this node owns nothing, or logs an
+   * error and resolves after `drainTimeoutMs`. The node keeps routing calls.
    */
   drain(): Promise<void> {
     return keptAlive(this.#runtime, this.#departure.drain());
   }
 
-  /** The disk has failed: operations wait until this resolves, when nobody is to begin with what it has. */
+  /**
+   * Reports that the disk has failed. Operations wait until this resolves, which is when no partition can be
+   * resumed from that disk any more.
+   */
   withoutDisk(): Promise<void> {
     return this.#failedDisk.failed();
   }
 
-  /** Whether somebody else is there to take partitions over. */
+  /** Whether another node is available to take partitions over. */
   get hasOthers(): boolean {
     return this.#departure.hasOthers();
   }
 
   /**
-   * Leaves without handing anything over: serves nothing once `drained` has resolved, and isn't a member any more when `saved` has resolved and the others
-   * know. They take over what they have copies of; the rest waits for this node's disk.
+   * Leaves without a handover. The node stops serving once `drained` has resolved, and gives up its
+   * membership once `saved` has. Other nodes take over the partitions that they have replicas of; the rest
+   * wait for this node's disk.
    */
   async withdraw(drained: () => Promise<void>, saved: () => Promise<void>): Promise<void> {
     await keptAlive(this.#runtime, this.#departure.withdraw(drained, saved));

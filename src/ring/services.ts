@@ -31,7 +31,7 @@ import { ClientRecovery } from "./recovery/client-recovery.ts";
 import { MapExchange } from "./recovery/map-exchange.ts";
 import { MapRestorer } from "./recovery/map-restorer.ts";
 
-/** For whoever has this node's id to answer. */
+/** How long another node with this node's id has to answer a probe. */
 const askTimeoutMs = 1_000;
 
 export interface RingServicesOptions {
@@ -50,23 +50,26 @@ export interface RingServicesOptions {
   readonly self: Member;
   /** See {@link RingOptions.disk}. */
   readonly disk?: RingDisk;
-  /** For the member record, until a table has this incarnation. */
+  /** The data that this node offers in its member record until the map includes this incarnation. */
   offer(): DiskReport | undefined;
-  /** The id of the member that coordinates, as far as is known; else empty. */
+  /** The coordinator's id, or empty if unknown. */
   coordinator(): string;
   /** See {@link RingOptions.selfWatchingMax}. */
   readonly selfWatchingMax?: number;
-  /** The members with all of whose grants this node is a partition's only owner without a lease; none: grants prove nothing. */
+  /**
+   * The members whose peer leases together let this node serve the partition without its store lease; empty
+   * if peer leases aren't enough.
+   */
   grantors(partition: number): readonly PeerIdentity[];
   /** Records of members have changed. */
   membersChanged(): void;
-  /** The same for clients. */
+  /** Records of clients have changed. */
   clientsChanged(): void;
-  /** A peer's process turned out to be dead, or whom this node reaches has changed. */
+  /** A peer's crash was proven, or the set of reachable peers has changed. */
   peersChanged(): void;
-  /** The process is dead; told again while that may still have to be acted on. */
+  /** A peer's crash is proven. Called repeatedly while action may still be needed. */
   processIsDead(peer: PeerIdentity): void;
-  /** What had to wait may be served again. */
+  /** Requests that were waiting for a lease may be servable again. */
   regained(): void;
   fenced(): void;
   beat(): void;
@@ -82,7 +85,10 @@ export class RingServices {
   readonly settings: SettingsComparison;
   readonly #options: RingServicesOptions;
   readonly relay: Relay;
-  /** Before the next heartbeat. Under load whom a node reaches may change all the time: telling that mustn't add to it. */
+  /**
+   * Rate-limits extra renewals between heartbeats. Under load, reachability may change constantly, and
+   * publishing it must not add to that load.
+   */
   readonly #renewals: Pacer;
   readonly #heartbeats: PeerHeartbeats;
   readonly isolation: Isolation;
@@ -90,7 +96,10 @@ export class RingServices {
   readonly #exchange: MapExchange;
   readonly evidence: CrashDetector;
   readonly waits: TakeoverDelay;
-  /** The incarnation of this node that a table had last: what is here is its own business from then on. */
+  /**
+   * This node's latest incarnation that appeared in a map. Once admitted, an incarnation stops offering its
+   * data.
+   */
   #joinedAs = "";
 
   constructor(options: RingServicesOptions) {
@@ -120,7 +129,7 @@ export class RingServices {
       disk: () => (this.#joinedAs === this.membership.self.incarnation ? undefined : options.offer()),
       lastTable: () => this.#restorer.lastTable(),
       isStillMember: async () => {
-        // No table has a client: it may have been declared dead, so it begins anew.
+        // Clients aren't in the map, so a client can't tell whether it was declared dead. It rejoins.
         if (isClient) return false;
         await tables.confirm();
         const member = memberOf(tables.table, self.id);
@@ -164,7 +173,7 @@ export class RingServices {
         return member?.incarnation === incarnation && member.dead === "";
       },
       changed: () => {
-        // The sooner the others know, the sooner who is cut off gives up what it holds.
+        // The sooner the others know, the sooner an isolated node gives up its partitions.
         this.#renewals.request();
         options.peersChanged();
       },
@@ -257,19 +266,23 @@ export class RingServices {
     return newerMap === undefined || this.#joinedAs !== "" ? "" : describeNewerMap(newerMap, config.platform);
   }
 
-  /** To be called with every new table. */
+  /** Must be called with every new map. */
   tableChanged(table: Table, previous: Table): void {
     const { id, incarnation } = this.membership.self;
     if (memberOf(table, id)?.incarnation === incarnation) this.#joinedAs = incarnation;
     this.membership.sightings.reach.follow(table);
-    // Calls to one that hangs would wait for their deadlines, though others own by now what they are about.
+    // Otherwise calls to a hung member would wait until their deadlines, although its partitions have new
+    // owners.
     for (const member of newlyDead(table, previous)) this.#options.peers.giveUp(member);
     this.#heartbeats.setMembers(this.membership.self, table.members, partners(table, id));
     this.#seekDeaths();
     this.evidence.pruneProofs(table.members);
   }
 
-  /** Who isn't taken in yet watches by itself. */
+  /**
+   * The members to poll for member records. Empty until this node is admitted, so it watches the store
+   * itself.
+   */
   #tellers(): readonly Member[] {
     const { config, coordinator, selfWatchingMax, tables } = this.#options;
     const { id, incarnation } = this.membership.self;
@@ -277,7 +290,7 @@ export class RingServices {
     return isTakenIn ? tellersOf(tables.table, coordinator(), selfWatchingMax) : [];
   }
 
-  /** Of the members and clients beside this node. Nobody asks a client who has died. */
+  /** Points the crash detector at the other members and the clients. Clients don't detect crashes. */
   #seekDeaths(): void {
     const { config, tables } = this.#options;
     if (config.role === "client") return;
@@ -286,7 +299,7 @@ export class RingServices {
     this.evidence.setMembers(others.filter(({ id }) => id !== this.membership.self.id));
   }
 
-  /** Addresses of members, or of those who want to be, that are no good from here: a sentence each. */
+  /** One sentence for each member or joining node whose address is unreachable from here. */
   addressProblems(): string[] {
     return [...this.evidence.suspicions(), ...this.admission.refusals().map(({ why }) => why)];
   }
@@ -300,7 +313,10 @@ export class RingServices {
     this.membership.stop();
   }
 
-  /** Looks at what time alone changes: grants come in while there is no lease, and who is out of reach stays so. True: nothing of that kind. */
+  /**
+   * Periodic check of state that changes without an event: peer leases arrive while the store lease is
+   * expired, and peers stay unreachable. Returns true if nothing needs frequent checks.
+   */
   #look(ranMs: number): boolean {
     const { peersChanged, regained, beat, coordination } = this.#options;
     const isWhole = this.isolation.look(ranMs) && coordination.status === "connected";
@@ -308,7 +324,8 @@ export class RingServices {
     if (!this.membership.leaseHolds) regained();
     if (this.#heartbeats.unreachable().length === 0) return isWhole;
     peersChanged();
-    // Operations wait until that one's lease is over: a whole heartbeat more would be too long.
+    // Operations are blocked until the unreachable member's lease expires, so don't wait a whole heartbeat to
+    // notice that.
     beat();
     return false;
   }

@@ -23,7 +23,7 @@ function never(): Promise<never> {
   return new Promise(() => {});
 }
 
-/** How it ends, which is looked at later. */
+/** Captures the result or error for later inspection. */
 function outcome<T>(step: Promise<T>): Promise<unknown> {
   return step.catch((error: unknown) => error);
 }

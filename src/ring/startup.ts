@@ -1,11 +1,11 @@
-/** One deadline over a whole start, and one way out of it, whatever it waits for. */
+/** Applies one deadline and one abort mechanism to all steps of a node's startup. */
 import { mayPass, RingcacheError } from "../base/errors.ts";
 import type { Runtime, Timer } from "../base/runtime.ts";
 import type { Log } from "../telemetry/log.ts";
 
 const retryMsMin = 50;
 const retryMsMax = 1_000;
-/** How often is looked whether the log should say what the start waits for: what takes no longer is nothing to tell. */
+/** How often startup considers logging what it is waiting for. A faster startup logs nothing. */
 const lookMs = 2_000;
 
 export interface StartupOptions {
@@ -22,7 +22,7 @@ export class Startup {
   readonly #timeoutMs: number;
   readonly #describe: (waitsFor: string) => string;
   #deadline: Timer;
-  /** Of the time that it may take, on the monotonic clock. */
+  /** The deadline, on the monotonic clock. */
   #endsAtMs: number;
   readonly #over: Promise<never>;
   isAborted = false;
@@ -33,9 +33,9 @@ export class Startup {
   #retry: Timer | undefined;
   #look: Timer;
   #said = "";
-  /** What the store said last that it could not do. */
+  /** The latest error from the coordination store. */
   #lastFailure: RingcacheError | undefined;
-  /** Empty: for nobody else. */
+  /** The pending step; empty while the node does local work. */
   #waitsFor = "the coordination store";
 
   constructor({ runtime, log, timeoutMs, describe = (waitsFor) => waitsFor }: StartupOptions) {
@@ -45,7 +45,7 @@ export class Startup {
     this.#over = new Promise((_resolve, reject) => {
       this.#fail = reject;
     });
-    // Nobody may be waiting when it ends.
+    // Avoid an unhandled rejection if no step is waiting.
     this.#over.catch(() => {});
     this.#timeoutMs = timeoutMs;
     this.#endsAtMs = runtime.monotonicMs() + timeoutMs;
@@ -53,7 +53,7 @@ export class Startup {
     this.#look = this.#scheduleLook();
   }
 
-  /** The store refused something or didn't answer. What it refuses for good ends the start. */
+  /** Reports an error from the coordination store. A permanent error aborts startup. */
   readonly storeFailed = (error: RingcacheError): void => {
     if (this.#isOver) return;
     if (error.code === "COORDINATION_REFUSED") {
@@ -70,13 +70,13 @@ export class Startup {
     return cause === "" ? this.#describe(this.#waitsFor) : `the partition map, because ${cause}`;
   }
 
-  /** Ends the start from outside: whatever it waits for rejects with CLOSED. */
+  /** Aborts startup. Pending steps reject with CLOSED. */
   abort(): void {
     if (!this.#isOver) this.isAborted = true;
     this.#end(new RingcacheError("CLOSED", "startup was aborted"));
   }
 
-  /** The start has succeeded or failed: nothing of this goes on. */
+  /** Stops all timers. Call it when startup has succeeded or failed. */
   close(): void {
     this.#isOver = true;
     this.#deadline.cancel();
@@ -90,7 +90,7 @@ export class Startup {
     return Promise.race([this.#over, step]);
   }
 
-  /** As {@link within}, for work of this node's own that ends, however long that takes: it tells of that itself. */
+  /** Like {@link within}, but pauses the deadline. For finite local work that logs its own progress. */
   async untimed<T>(step: Promise<T>): Promise<T> {
     const fromMs = this.#runtime.monotonicMs();
     this.#deadline.cancel();
@@ -102,7 +102,7 @@ export class Startup {
     }
   }
 
-  /** Tries `step` until it gives something; an error of the store that may pass is no end. */
+  /** Retries `step` with backoff while it returns undefined or fails with a transient store error. */
   async until<T>(waitsFor: string, step: () => Promise<T | undefined>): Promise<T> {
     for (let delayMs = retryMsMin; ; delayMs = Math.min(2 * delayMs, retryMsMax)) {
       try {
@@ -119,7 +119,7 @@ export class Startup {
     }
   }
 
-  /** Says once what the start waits for, and anew if that or the store's last error is another one. */
+  /** Logs what startup is waiting for, and again whenever that or the store's last error changes. */
   #scheduleLook(): Timer {
     return this.#runtime.after(lookMs, () => {
       this.#look = this.#scheduleLook();
