@@ -7,7 +7,7 @@ import { silentLog } from "../../telemetry/log.ts";
 import { emptyTable, type Member, type Table } from "../partition-map/partition-map.ts";
 import { Admission } from "./admission.ts";
 
-/** A node with its links; all of them over one network in memory. */
+/** A node with peer links over a shared in-memory network. */
 class Node {
   readonly peers: Peers;
   readonly admission: Admission;
@@ -30,7 +30,7 @@ class Node {
     nodes.set(id, this);
   }
 
-  /** Of the others and this node, in the order of the table. */
+  /** Returns the ids that this node admits, in map order. */
   admits(members: Node[], newcomers: Node[]): string[] {
     const table: Table = { ...emptyTable(1), members: members.map(({ member }) => member) };
     const all = [...members, ...newcomers].map(({ member }) => member);
@@ -42,7 +42,7 @@ class Node {
     while (this.changes === changes) await new Promise((resolve) => setImmediate(resolve));
   }
 
-  /** Tries until it says that it refuses somebody. */
+  /** Retries admission until a refusal is published. */
   async refuses(members: Node[], newcomers: Node[]): Promise<void> {
     while (this.admission.refusals().length === 0) {
       this.admits(members, newcomers);
@@ -98,7 +98,7 @@ test("a newcomer that nobody reaches is refused with a reason, and taken in once
       why: "c was not admitted to the ring: a can't reach c at h:99: connection refused. Start c with an --advertise address that a can reach.",
     },
   ]);
-  // Not at once, and later again and again.
+  // The check is retried, but only after a backoff.
   expect(a.admits([a, b], [c])).toEqual(["a", "b"]);
   c.member = { ...c.member, port };
   const changed = a.changed();
@@ -126,7 +126,7 @@ test("a newcomer that one member can't reach is met by two others", async () => 
   const members = await Promise.all(["a", "b", "c"].map(start));
   const d = await start("d");
   const [a, b] = members;
-  // What d dials to get back to b leads nowhere.
+  // Nothing listens at the address where d dials b back.
   b!.member = { ...b!.member, port: 99 };
   expect(a!.admits(members, [d])).toEqual(["a", "b", "c"]);
   await a!.changed();

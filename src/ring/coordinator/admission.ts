@@ -1,7 +1,8 @@
 /**
- * Whether a newcomer can be a member. Before a table has it, two members (or all, if there are fewer) must have reached it at the
- * address that it advertises, and it them at theirs: whoever can't be reached can neither hold copies nor hand them over. One
- * that fails is refused with the reason, which the record of the member that coordinates tells everybody, and tried again later.
+ * Decides whether a joining node may become a member. An unreachable member could neither hold replicas nor
+ * hand partitions over. So before a node is added to the map, two members (or all, if there are fewer) must
+ * connect to its advertised address, and it must connect back to theirs. If that fails, the coordinator
+ * publishes the reason in its own member record and retries later.
  */
 
 import { isError, messageOf, RingcacheError } from "../../base/errors.ts";
@@ -17,16 +18,16 @@ import { linkMisfitOf, misfitOf } from "../partition-map/upgrade.ts";
 import { PeerKind } from "../rpc/calls.ts";
 
 const witnesses = 2;
-/** Members that are asked before a newcomer is refused. */
+/** The maximum number of members that test a newcomer before it is refused. */
 const witnessesMax = 5;
-/** For connecting both ways. */
+/** Covers connecting in both directions. */
 const meetTimeoutMs = 3_000;
 const dialBackTimeoutMs = 1_500;
 const retryMsMin = 250;
 const retryMsMax = 10_000;
-/** A newcomer that fails is told so from the attempt on after which it waits for that long. */
+/** A failed check is reported to the newcomer only once the retry backoff has reached this delay. */
 const tellFromMs = 1_000;
-/** Refusals that a record tells; the oldest makes room. */
+/** The maximum number of refusals in a member record. The oldest is dropped first. */
 const refusalsMax = 8;
 
 export interface AdmissionOptions {
@@ -34,14 +35,14 @@ export interface AdmissionOptions {
   readonly log: Log;
   readonly peers: Pick<Peers, "handle" | "requestPromise" | "probe">;
   self(): Member;
-  /** A newcomer may be taken in, or {@link Admission.refusals} has changed. */
+  /** A newcomer can be admitted or checked again, or {@link Admission.refusals} has changed. */
   changed(): void;
 }
 
 interface Application {
   state: "waiting" | "checking" | "admitted";
   retryMs: number;
-  /** The last refusal: the same one is told once. */
+  /** The last refusal, kept so that the same one is reported only once. */
   why: string;
 }
 
@@ -58,18 +59,21 @@ export class Admission {
       const member = decode(request.payload);
       void peers.probe(member, dialBackTimeoutMs).then((found) => request.reply(Buffer.from(found)));
     });
-    // The member that coordinates asks for it.
+    // The coordinator asks this node to test a newcomer.
     peers.handle(PeerKind.meet, (request) => {
       void this.#meet(decode(request.payload)).then((why) => request.reply(Buffer.from(why)));
     });
   }
 
-  /** Why newcomers are not taken in, for this node's record. */
+  /** The current refusals, to be published in this node's member record. */
   refusals(): readonly Refusal[] {
     return this.#refusals;
   }
 
-  /** `expected` without those who aren't in the table and have not been met yet; they are looked at. */
+  /**
+   * Returns `expected` without the newcomers that haven't passed the admission check yet, and starts their
+   * checks.
+   */
   admit(expected: readonly Member[], table: Table): Member[] {
     const isKnown = ({ id, incarnation }: Member): boolean =>
       memberOf(table, id)?.incarnation === incarnation;
@@ -90,8 +94,8 @@ export class Admission {
   }
 
   /**
-   * Called at a member: connects to the newcomer, which connects to this node in turn. Empty: both went well; else what went wrong,
-   * as a sentence without an end.
+   * Runs on a member: connects to the newcomer and has it connect back. Returns an empty string on success,
+   * and otherwise the reason without a final period.
    */
   async #meet(newcomer: PeerAddress): Promise<string> {
     const { peers, self } = this.#options;
@@ -118,12 +122,15 @@ export class Admission {
     );
   }
 
-  /** `misfit`: why its release, links or kind can't be in one cluster with theirs, or empty. */
+  /**
+   * `misfit` says why the newcomer's release, link protection or kind is incompatible with the cluster, or is
+   * empty.
+   */
   #isAdmitted(newcomer: Member, members: readonly Member[], misfit: string): boolean {
     const { incarnation } = newcomer;
     const known = this.#applications.get(incarnation);
     if (known !== undefined) {
-      // The cluster may have gone over to something new since.
+      // The cluster's requirements may have risen since the check.
       if (known.state === "admitted" && misfit !== "") known.state = "waiting";
       if (known.state === "waiting") void this.#check(newcomer, known, members, misfit);
       return known.state === "admitted";
@@ -148,7 +155,7 @@ export class Admission {
   ): Promise<void> {
     application.state = "checking";
     const { changed, log, runtime, self } = this.#options;
-    // While there is no member yet, the one that founds the ring is the first.
+    // While there are no members, the founding node acts as the first.
     const present = members.length === 0 ? [self()] : members;
     const why = await (misfit === "" ? this.#whyNot(newcomer, present) : misfit);
     if (this.#applications.get(newcomer.incarnation) !== application) return;
@@ -160,7 +167,8 @@ export class Admission {
     }
     const { id, incarnation } = newcomer;
     const sentence = `${id} was not admitted to the ring: ${why}.`;
-    // What fails once may pass, if it isn't the release: a member that has just died is asked in vain.
+    // Report an incompatibility immediately. A connectivity failure may be transient, as when the witness has
+    // just died.
     if (sentence !== application.why && (misfit !== "" || application.retryMs >= tellFromMs)) {
       log.warn({ event: "member-refused", member: id, address: formatAddress(newcomer) }, sentence);
       this.#settle(newcomer, { incarnation, why: sentence });
@@ -174,7 +182,10 @@ export class Admission {
     application.retryMs = Math.min(2 * application.retryMs, retryMsMax);
   }
 
-  /** Empty once enough members have met the newcomer. This node goes first, if it is one, then others in any order. */
+  /**
+   * Returns the reason for refusal, or an empty string once enough members have tested the newcomer. This
+   * node tests first if it is a member, then others in random order.
+   */
   async #whyNot(newcomer: Member, members: readonly Member[]): Promise<string> {
     const { peers, runtime, self } = this.#options;
     const own = self().incarnation;

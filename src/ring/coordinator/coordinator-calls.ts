@@ -1,4 +1,4 @@
-/** What any member may ask of the one that coordinates. */
+/** The RPC methods that members call on the coordinator. */
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { GatheredChanges, OwnersChanges } from "../ownership/gathered-changes.ts";
 import type { Handler } from "../rpc/rpc.ts";

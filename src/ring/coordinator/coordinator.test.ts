@@ -25,9 +25,9 @@ interface Node {
 let runtime: ManualRuntime;
 let store: MemoryStore;
 let backups: number;
-/** What nodes say of themselves. */
+/** The metadata that nodes advertise. */
 let about: About;
-/** Incarnations that aren't taken in. */
+/** Incarnations that aren't admitted. */
 const outside = new Set<string>();
 const nodes: Node[] = [];
 
@@ -89,7 +89,7 @@ async function joinAgain(id: string, incarnation: string): Promise<Node> {
   return joining;
 }
 
-/** Does what owners do: fills the backups that they are to have. */
+/** Acts for the owners: adds their wanted replicas to the map, as if they had been synced. */
 async function replicate(node: Node): Promise<void> {
   for (const owner of node.tables.table.members) {
     await node.tables.publish((table) =>
@@ -105,7 +105,7 @@ async function replicate(node: Node): Promise<void> {
   await runtime.advance(500);
 }
 
-/** A ring of these nodes that has settled down; the first coordinates. */
+/** Starts these nodes and waits until the ring is stable. The first is the coordinator. */
 async function ringOf(...ids: string[]): Promise<Node[]> {
   const joined: Node[] = [];
   for (const id of ids) {
@@ -164,7 +164,7 @@ test("the first of nodes that join together is taken in at once, and the others 
 test("a node that starts on a store that has lost its table makes up none while somebody lives who knows one", async () => {
   const [a] = await ringOf("a");
   await runtime.advance(heartbeatMs);
-  // Nobody restores it here: so the table stays away.
+  // This test has no map restorer, so the map stays missing.
   a!.coordinator.stop();
   store.wipe();
   await runtime.advance(2 * heartbeatMs);
@@ -185,7 +185,7 @@ test.each([
   async (release, renewals) => {
     about = release;
     const [a, b, c] = await ringOf("a", "b", "c");
-    // Every node is told of each renewal of the office.
+    // Count the renewals of the coordinator key, because each is sent to every node.
     const { writes } = a!.ring;
     await runtime.advance(10 * heartbeatMs);
     expect(a!.ring.writes - writes).toBe(renewals);
@@ -349,7 +349,7 @@ describe("with backups", () => {
       ["promotion", false],
       ["promotion", false],
     ]);
-    // Whoever has b as a backup still names it, until the owner has dropped it.
+    // Assignments keep naming b as a replica until their owners drop it.
     expect(dead(a!)).toEqual(["b gone"]);
   });
 
@@ -401,7 +401,7 @@ describe("with backups", () => {
     await runtime.advance(10 * leaseMs);
     expect(dead(a!)).toEqual(["b silent", "c silent"]);
     expect(rowsOf(a!, "b")).toHaveLength(partitions);
-    // Started again under its id: the one before is no more.
+    // A restart under the same id proves that the previous incarnation has ended.
     await join("c", "c2");
     await runtime.advance(500);
     expect(a!.tables.table.rows.map((row) => [row.came, row.wait])).toEqual(
@@ -465,7 +465,7 @@ describe("with backups", () => {
     kill(c!);
     await runtime.advance(2 * leaseMs);
     expect(a!.coordinator.isCoordinator).toBe(true);
-    // The latest record of b that it has seen is that of a living member.
+    // The latest record of b that a has seen shows b alive.
     expect(a!.membership.living().map((member) => member.incarnation)).toContain("b1");
     await replicate(a!);
     expect(ids(a!).filter((id) => !dead(a!).includes(`${id} silent`))).toEqual(["a"]);

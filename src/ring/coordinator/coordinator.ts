@@ -1,6 +1,7 @@
 /**
- * The member that plans tables: whoever holds the {@link LeaderElection}. Tables are published by compare-and-set, and nobody is declared dead but by one on the
- * member's own record.
+ * The coordinator detects dead members and plans partition maps. It is the member that wins the
+ * {@link LeaderElection}. Maps are published by compare-and-set, and a member is declared dead only by a
+ * compare-and-set on its own record.
  */
 
 import { messageOf } from "../../base/errors.ts";
@@ -25,9 +26,14 @@ import { logTable } from "./map-log.ts";
 import { RestartGrace } from "./restart-grace.ts";
 import { Roster } from "./roster.ts";
 
-/** From one plan that changed something to the next, so that nodes which join together are planned together, but for the first of them. */
+/**
+ * Minimum interval after a plan that changed the map, so that nodes which join together are planned together,
+ * except for the first.
+ */
 const planEveryMs = 100;
-/** Until somebody whose process is known dead is declared dead again, after a renewal of the last moment was in the way. */
+/**
+ * Delay before retrying to mark a crashed member dead, when its final renewal made the compare-and-set fail.
+ */
 const buryAgainMs = 20;
 
 export interface CoordinatorOptions extends Pick<GracePeriodsOptions, "mayBePaused" | "platform"> {
@@ -36,13 +42,13 @@ export interface CoordinatorOptions extends Pick<GracePeriodsOptions, "mayBePaus
   readonly log: Log;
   readonly leaseMs: number;
   readonly backups: number;
-  /** For so long nobody takes the place of a node that was stopped and has a disk. */
+  /** Restart grace period: how long a stopped node with a disk isn't replaced. */
   readonly recoveryWaitMs: number;
   readonly membership: Membership;
   readonly tables: MapStore;
   /** A client never coordinates. */
   readonly role?: Role;
-  /** How the last claim of the office ended: with that error, or decided. */
+  /** Reports the outcome of each claim of the coordinator key: an error, or none if the store answered. */
   stored?(error?: unknown): void;
   readonly admission: Pick<Admission, "admit">;
 }
@@ -54,7 +60,7 @@ export class Coordinator {
   readonly #roster: Roster;
   readonly #election: LeaderElection;
   #planTimer: Timer | undefined;
-  /** When the last table was planned here. */
+  /** When this node last published a planned map. */
   #plannedAtMs = Number.NEGATIVE_INFINITY;
   #planning = false;
   #planAgain = false;
@@ -88,7 +94,7 @@ export class Coordinator {
     });
   }
 
-  /** The id of the member that coordinates as far as is known here; empty if none. */
+  /** The coordinator's id as far as this node knows; empty if there is none. */
   get holder(): string {
     return this.#election.holder?.id ?? "";
   }
@@ -107,7 +113,7 @@ export class Coordinator {
     this.tick();
   }
 
-  /** Gives the office up, so that another member takes it at once. */
+  /** Releases the coordinator key, so that another member can take it immediately. */
   async resign(): Promise<void> {
     this.stop();
     await this.#election.resign();
@@ -121,23 +127,24 @@ export class Coordinator {
     this.upgrade.stop();
   }
 
-  /** The address of this incarnation refuses connections or answers as another one: its process is dead. */
+  /** Called when the crash detector has proven that this incarnation's process is dead. */
   processIsDead(peer: PeerIdentity): void {
     if (this.#stopped) return;
     const isNews = this.#roster.prove(peer);
     const client = this.#options.membership.clients().find((one) => one.incarnation === peer.incarnation);
-    // Nothing is to be planned then, and others may not have seen it end.
+    // Any member marks a client dead: that needs no planning, and the others may not have seen the client
+    // exit.
     if (client !== undefined) {
       void this.#buryIfDead(client);
       return;
     }
-    // Told again for every attempt to connect.
+    // This is called again for every refused connection attempt.
     if (isNews) this.#dirty = true;
     if (this.isCoordinator) this.#schedulePlan(0, true);
     else this.tick();
   }
 
-  /** Members changed: a table may have to be planned. */
+  /** Called when member records have changed, which may require a new map. */
   membersChanged(): void {
     this.#dirty = true;
     if (!this.isCoordinator) {
@@ -145,7 +152,7 @@ export class Coordinator {
       return;
     }
     const { membership, tables } = this.#options;
-    // Newcomers are looked at while the plan waits.
+    // Start the newcomers' admission checks while the plan is delayed.
     if (!this.#isTableLost()) this.#expected(tables.table);
     const someoneDied = tables.table.members.some(
       (member) => member.dead === "" && membership.isGone(member),
@@ -154,13 +161,16 @@ export class Coordinator {
     this.#schedulePlan(someoneDied ? 0 : Math.max(waitMs, 0), someoneDied);
   }
 
-  /** Looks at the whole ring again, as if everything had changed. */
+  /** Replans the whole ring, as if everything had changed. */
   planNow(): void {
     this.#dirty = true;
     this.tick();
   }
 
-  /** As {@link planNow}; resolves when that has been done, at once if another member coordinates. */
+  /**
+   * Like {@link planNow}, but resolves when planning is done, or immediately if another member is the
+   * coordinator.
+   */
   async replan(): Promise<void> {
     this.#dirty = true;
     if (this.#stopped || !this.#options.membership.leaseHolds) return;
@@ -169,8 +179,9 @@ export class Coordinator {
   }
 
   /**
-   * An operator knows that this incarnation is gone for good. Resolves when a table says so, at once if another member coordinates.
-   * Only the dead are forgotten: others are members. With it nobody waits for its disk any more.
+   * Records an operator's confirmation that this incarnation is permanently gone, so that the cluster stops
+   * waiting for its disk. Ignored unless the member is dead. Resolves when the map reflects this, without
+   * replanning if another member is the coordinator.
    */
   async forget({ incarnation }: PeerIdentity): Promise<void> {
     const { tables } = this.#options;
@@ -200,8 +211,8 @@ export class Coordinator {
   }
 
   /**
-   * Who leaves, or isn't a member yet and perhaps never will be, takes the office only if no other member could: not who is dead,
-   * though nobody has said so yet.
+   * A node that is leaving, or isn't admitted yet and may never be, becomes coordinator only if no other
+   * member can. Members that are dead but not yet marked so don't count.
    */
   #isLeftToOthers(): boolean {
     const { membership, tables } = this.#options;
@@ -222,7 +233,10 @@ export class Coordinator {
     return this.#options.admission.admit(this.#roster.expected(table), table);
   }
 
-  /** A death is urgent: operations wait. A heartbeat isn't, or nodes that join together would be planned one by one. */
+  /**
+   * An urgent plan replaces the pending timer. A death is urgent because operations are blocked. A heartbeat
+   * isn't, or nodes that join together would be planned one by one.
+   */
   #schedulePlan(delayMs: number, isUrgent = false): void {
     if (this.#planTimer !== undefined && !isUrgent) return;
     this.#planTimer?.cancel();
@@ -265,7 +279,8 @@ export class Coordinator {
     const { backups, membership } = this.#options;
     const reports = membership.reports();
     const disks = new Map(reports.flatMap(({ incarnation, disk }) => (disk ? [[incarnation, disk]] : [])));
-    // A holder that is about to be declared dead must not be promoted: the row would forget the disks that are back.
+    // A holder that is about to be declared dead must not be promoted: the assignment would drop the disks
+    // that have returned.
     if (disks.size > 0 && table.members.some((member) => this.#awaitsBurial(member))) {
       this.#dirty = true;
       this.#schedulePlan(buryAgainMs);
@@ -290,7 +305,10 @@ export class Coordinator {
     return membership.seemsGone(member) || membership.leaseRanOut(member);
   }
 
-  /** Somebody who lives knows a table, though there is none: it was lost, and is not to be made up but written back. */
+  /**
+   * The store has no map, but a live member knows one. The lost map must be restored, not replaced with a new
+   * one.
+   */
   #isTableLost(): boolean {
     const { membership, tables } = this.#options;
     return tables.table.epoch === 0 && membership.reports().some(({ lastTable }) => lastTable !== undefined);
@@ -301,7 +319,7 @@ export class Coordinator {
     const living = membership.living();
     const candidates = new Map<string, Member>();
     for (const member of [...tables.table.members, ...living, ...membership.clients()]) {
-      // A dead one is looked at again only when another incarnation seems to have taken its id.
+      // A dead member is checked again only when another incarnation seems to have taken its id.
       const isTaken = living.some(
         ({ id, incarnation }) => id === member.id && incarnation !== member.incarnation,
       );

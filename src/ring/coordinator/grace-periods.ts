@@ -1,4 +1,6 @@
-/** The coordinator's waits for a better copy of a partition that has lost all its holders. */
+/**
+ * How long the coordinator waits for newer data before it restarts a partition that has lost all its holders.
+ */
 
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
@@ -80,7 +82,7 @@ export class GracePeriods {
     return members.filter(({ id, dead }) => dead !== "" || !isRestarted(id));
   }
 
-  /** The incarnations of dead members that have the last copy of a partition and may come back with it. */
+  /** The incarnations of dead members that were the last to hold a partition and may come back with it. */
   paused(table: Table, members: readonly Member[], reports: Reports): Set<string> {
     const { backups, mayBePaused, recoveryWaitMs, runtime } = this.#options;
     const paused = new Set<string>();
@@ -95,7 +97,8 @@ export class GracePeriods {
       const { id, incarnation } = member;
       const isSilent = member.dead === "silent" && mayBePaused?.(member) === true;
       if (!lastHolders.has(id) || !(isSilent || rejoining.has(incarnation))) continue;
-      // An orphan may have waited for longer than the limit, so a node that has woken up gets a new one for its admission.
+      // An orphaned partition may already have waited beyond the limit, so a node that wakes up gets a new
+      // period for its admission.
       const key = `${incarnation} ${rejoining.has(incarnation)}`;
       const sinceMs = known.get(key) ?? runtime.monotonicMs();
       this.#pausedSinceMs.set(key, sinceMs);

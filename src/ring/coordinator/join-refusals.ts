@@ -12,7 +12,7 @@ export interface JoinRefusalsOptions {
 }
 
 export class JoinRefusals {
-  /** Why this node isn't admitted; empty if nobody refuses it. */
+  /** Why this node isn't admitted; empty if it hasn't been refused. */
   own = "";
   readonly #options: JoinRefusalsOptions;
 
@@ -20,7 +20,7 @@ export class JoinRefusals {
     this.#options = options;
   }
 
-  /** Of all members that coordinate, or did. */
+  /** The refusals published by current and former coordinators. */
   all(): Refusal[] {
     return this.#options.membership.reports().flatMap(({ refusals }) => refusals);
   }
@@ -30,7 +30,7 @@ export class JoinRefusals {
     const { id, incarnation } = this.#options.membership.self;
     const isMember = memberOf(this.#options.tables.table, id)?.incarnation === incarnation;
     const refusal = this.all().find((each) => each.incarnation === incarnation);
-    // Who coordinated before may still say what isn't so any more.
+    // A former coordinator's record may still contain an outdated refusal.
     const why = isMember ? "" : (refusal?.why ?? "");
     if (why === this.own) return;
     this.own = why;

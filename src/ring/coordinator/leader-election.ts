@@ -1,6 +1,7 @@
 /**
- * Who coordinates: the holder of the `coordinator` key of the ring bucket, taken by compare-and-set. Two that both believe to hold it do no harm, as
- * tables and deaths are compare-and-sets of their own; the key only keeps several members from doing the same work at once.
+ * Elects the coordinator: the holder of the `coordinator` key in the ring bucket, taken by compare-and-set.
+ * Two nodes that both believe they hold it are harmless, because publishing a map and marking a member dead
+ * are compare-and-sets too. The key only prevents duplicate work.
  */
 
 import { messageOf } from "../../base/errors.ts";
@@ -14,7 +15,7 @@ import type { MapStore } from "../partition-map/map-store.ts";
 import { featureLevelOf, type Member } from "../partition-map/partition-map.ts";
 
 export const coordinatorKey = "coordinator";
-/** All nodes are told of every renewal, so from this feature level on there are few. */
+/** Every renewal of the key is sent to all nodes, so from this feature level on it is renewed less often. */
 const longTermLevel = 2;
 const longTermLeases = 8;
 
@@ -25,15 +26,15 @@ export interface LeaderElectionOptions {
   readonly leaseMs: number;
   readonly membership: Membership;
   readonly tables: Pick<MapStore, "table">;
-  /** How the last claim ended: with that error, or decided. */
+  /** Reports the outcome of each claim: an error, or none if the store answered. */
   stored?(error?: unknown): void;
   /** The process is known to be dead. */
   isProven(holder: PeerIdentity): boolean;
   /** Declares the member dead if its lease ran out. */
   buryIfDead(member: Member): Promise<void>;
-  /** This node is to take the office only if nobody else can. */
+  /** Whether this node should leave the key to a better candidate. */
   isLeftToOthers(): boolean;
-  /** Nobody holds the office as far as is known, or the store has lost who does. */
+  /** The key appears to be free, or the store has lost it. */
   vacant(): void;
   /** This node coordinates from now on. */
   taken(): void;
@@ -66,13 +67,16 @@ export class LeaderElection {
     return this.#isMine && membership.leaseHolds && runtime.monotonicMs() - this.#renewedAtMs < this.#termMs;
   }
 
-  /** For how long it is held without being renewed. Whether its holder lives shows in that one's record; the first releases don't look there. */
+  /**
+   * How long the key is held without renewal. This can be long because the holder's member record shows
+   * whether it is alive, but the first releases don't check that record.
+   */
   get #termMs(): number {
     const { leaseMs, tables } = this.#options;
     return featureLevelOf(tables.table) < longTermLevel ? leaseMs : longTermLeases * leaseMs;
   }
 
-  /** Resolves when it is known who coordinates. */
+  /** Starts watching the key, and resolves once its current value is known. */
   look(): Promise<void> {
     return new Promise((resolve, reject) => {
       this.#watch = this.#options.bucket.watch({
@@ -86,7 +90,7 @@ export class LeaderElection {
     });
   }
 
-  /** Renews it, or takes it if nobody holds it any more. */
+  /** Renews the key, or takes it if it is free. */
   async claim(): Promise<void> {
     if (this.#claiming) return;
     this.#claiming = true;
@@ -98,7 +102,7 @@ export class LeaderElection {
     }
   }
 
-  /** Gives it up, so that another member takes it at once. */
+  /** Releases the key, so that another member can take it immediately. */
   async resign(): Promise<void> {
     const { bucket, log } = this.#options;
     if (!this.#isMine || this.#revision === 0) return;
@@ -116,7 +120,7 @@ export class LeaderElection {
     this.#watch?.stop();
   }
 
-  /** It is vacant in the store; who holds it takes it again, and the others give it the time for that. */
+  /** The store has lost the key. Its holder claims it again, and the other members allow time for that. */
   #lost(): void {
     const nowMs = this.#options.runtime.monotonicMs();
     this.#revision = 0;
@@ -133,7 +137,10 @@ export class LeaderElection {
     if (this.#holder === undefined) this.#options.vacant();
   }
 
-  /** If the holder is silent, that shows whether it lives: then this node has only seen its renewals late. */
+  /**
+   * Tries to mark a silent holder dead. If that fails, the holder is alive and this node has merely seen its
+   * renewals late.
+   */
   async #buryHolder(): Promise<void> {
     const { buryIfDead, membership } = this.#options;
     const holder = this.#holder?.incarnation;
@@ -187,7 +194,7 @@ export class LeaderElection {
   }
 }
 
-/** What can't be read is held by nobody that is known: it is overwritten when it isn't renewed. */
+/** An unreadable value counts as an unknown holder, and is overwritten if it isn't renewed. */
 function decodeHolder(value: Uint8Array): PeerIdentity {
   try {
     const { id, incarnation } = JSON.parse(Buffer.from(value).toString("utf8")) as Partial<PeerIdentity>;

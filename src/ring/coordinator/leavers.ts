@@ -1,11 +1,17 @@
-/** Clients come and go, many of them under names of their own: nothing is to be left of them for good, neither here nor in the store. */
+/**
+ * Purges departed clients from memory and from the coordination store. Many clients have unique ids, so their
+ * deletion markers would otherwise accumulate forever.
+ */
 import { messageOf } from "../../base/errors.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
 import { memberOf } from "../partition-map/partition-map.ts";
 
-/** A node that hears nothing from the store for longer may miss that a client has left, and finds out by itself: see `ring/membership/mark-dead.ts`. */
+/**
+ * How long a deletion marker is kept. A node that is disconnected from the store for longer may miss a
+ * client's departure, and detects it in `ring/membership/mark-dead.ts`.
+ */
 const keptMs = 3_600_000;
 
 export interface LeaversOptions {
@@ -14,7 +20,10 @@ export interface LeaversOptions {
   readonly tables: Pick<MapStore, "table">;
 }
 
-/** Forgets those who left long ago, and whom no table names. `tidies`: this node clears the store of them, too; one does. */
+/**
+ * Forgets nodes that left long ago and aren't in the map. With `tidies`, which only the coordinator sets,
+ * also purges them from the store.
+ */
 export async function forgetLeavers(
   { log, membership, tables }: LeaversOptions,
   tidies: boolean,
@@ -25,7 +34,7 @@ export async function forgetLeavers(
   try {
     for (const { key, revision } of leavers) await membership.bucket.forget(key, revision);
   } catch (error) {
-    // The next node to coordinate sees them anew.
+    // The next coordinator will see them again.
     const message = "cannot remove the records of departed clients from the coordination store";
     log.debug({ event: "forget-failed", error: messageOf(error) }, message);
   }

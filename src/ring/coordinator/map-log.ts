@@ -1,4 +1,4 @@
-/** What whoever coordinates logs of a table that it has published. */
+/** The coordinator's log lines for a map that it has published. */
 import type { Log } from "../../telemetry/log.ts";
 import { hasDisk } from "../partition-map/disks.ts";
 import type { Table } from "../partition-map/partition-map.ts";
@@ -30,7 +30,10 @@ export function logTable(log: Log, after: Table, before: Table): void {
   log.error({ event: "partitions-orphaned", partitions: now.silent, silent }, message);
 }
 
-/** How many partitions have an owner that is dead, and nobody yet to follow it: as disks may have them, or as it may serve them still. */
+/**
+ * Counts the partitions whose dead owner has no successor yet, because a disk may have their data (`disks`)
+ * or the owner may still be serving (`silent`).
+ */
 function waitingOf({ members, rows }: Table): { disks: number; silent: number } {
   const waiting = { disks: 0, silent: 0 };
   const dead = new Map(

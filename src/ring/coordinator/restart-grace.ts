@@ -1,4 +1,7 @@
-/** Nodes that were stopped and have disks: for a while they are expected back, and nobody takes their places. */
+/**
+ * The restart grace period: a stopped node with a disk is expected back for a while, and isn't replaced
+ * meanwhile.
+ */
 import type { Runtime } from "../../base/runtime.ts";
 import type { Membership } from "../membership/membership.ts";
 import { aboutOf, type Table } from "../partition-map/partition-map.ts";
@@ -6,9 +9,9 @@ import { aboutOf, type Table } from "../partition-map/partition-map.ts";
 export interface RestartGraceOptions {
   readonly runtime: Runtime;
   readonly membership: Pick<Membership, "isGone">;
-  /** How long that is. */
+  /** The length of the grace period. */
   readonly recoveryWaitMs: number;
-  /** Somebody is expected no more. */
+  /** Called when a node's grace period ends. */
   over(): void;
 }
 
@@ -21,7 +24,7 @@ export class RestartGrace {
     this.#options = options;
   }
 
-  /** The incarnations of the table that are. */
+  /** The incarnations in the map that are still within their grace period. */
   expected({ members }: Table): Set<string> {
     const { membership, over, recoveryWaitMs, runtime } = this.#options;
     const nowMs = runtime.monotonicMs();

@@ -7,7 +7,7 @@ const a1 = member("a", "a1");
 const b1 = member("b", "b1");
 const b2 = member("b", "b2");
 
-/** What the records say. */
+/** The live members according to the member records. */
 let living: Member[];
 let gone: string[];
 let ended: string[];

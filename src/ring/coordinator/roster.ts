@@ -1,4 +1,4 @@
-/** The members that the next table should have, by what is known of who lives, who died and how. */
+/** Computes the member list of the next map from what is known about live and dead nodes. */
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Membership } from "../membership/membership.ts";
 import { hasDisk, withoutDisk } from "../partition-map/disks.ts";
@@ -11,14 +11,17 @@ export class Roster {
   readonly #membership: Pick<Membership, "living" | "isGone" | "hasEnded">;
   /** Incarnations whose processes are known to be dead. */
   readonly #proofs = new Set<string>();
-  /** Incarnations that have died or left, as seen in tables: they never come back, whatever an old record says. */
+  /**
+   * Incarnations that maps have shown to be dead or departed. They never return, even if a stale record shows
+   * them alive.
+   */
   readonly #departed = new Set<string>();
 
   constructor(membership: Pick<Membership, "living" | "isGone" | "hasEnded">) {
     this.#membership = membership;
   }
 
-  /** The process is known to be dead. False if it was known before. */
+  /** Records that the process is proven dead. Returns false if that was already known. */
   prove({ incarnation }: PeerIdentity): boolean {
     if (this.#proofs.has(incarnation)) return false;
     addBounded(this.#proofs, incarnation, proofsMax);
@@ -29,18 +32,21 @@ export class Roster {
     return this.#proofs.has(incarnation);
   }
 
-  /** To be called with every new table. */
+  /** Must be called with every new map. */
   tableChanged(table: Table, previous: Table): void {
     const isLiving = ({ dead }: Member): boolean => dead === "";
     const living = new Set(table.members.filter(isLiving).map((member) => member.incarnation));
-    // One that a restored table is without may have joined after that table, and live.
+    // A member that is missing from a restored map may have joined after that map and still be alive.
     const isSequel = restoredFrom(table) === restoredFrom(previous);
     for (const { incarnation } of [...(isSequel ? previous.members : []), ...table.members]) {
       if (!living.has(incarnation)) addBounded(this.#departed, incarnation, departedMax);
     }
   }
 
-  /** Those of this table, living or dead, then the new ones: who is back has nothing of what it had, and is the youngest. */
+  /**
+   * Returns the map's members, live or dead, followed by the new ones. A node that has rejoined holds none of
+   * its former partitions, so it counts as new.
+   */
   expected(table: Table): Member[] {
     const membership = this.#membership;
     const isNew = (member: Member): boolean => !this.#departed.has(member.incarnation);
@@ -53,21 +59,26 @@ export class Roster {
       const isGone = membership.isGone(member);
       const isSame = current?.incarnation === member.incarnation;
       if (member.dead !== "" || isGone) expected.push({ ...member, dead: this.#howDead(member) });
-      // What isn't known to be gone stays: no record of it was ever seen here, or one of the time before it.
+      // Keep a member that isn't known to be gone: this node has seen no record of it, or only that of an
+      // earlier incarnation.
       else if (!isSame) expected.push(member);
-      // Who leaves never comes back as the same incarnation: a record that says otherwise is of the time before.
+      // An incarnation never stops leaving, so a record that says otherwise is stale.
       else {
-        // Nor does one whose disk has failed ever have another.
+        // Likewise, it never regains a disk that has failed.
         const present = hasDisk(current) && !hasDisk(member) ? withoutDisk(current) : current;
         expected.push({ ...present, leaving: current.leaving || member.leaving });
       }
-      // Back as another incarnation; if that isn't certain, the record may be of the time before.
+      // The node has rejoined as another incarnation. Unless the old one is certainly gone, the record could
+      // be stale instead.
       if (isGone && current !== undefined && !isSame && isNew(current)) back.push(current);
     }
     return [...expected, ...back, ...[...living.values()].filter(isNew)];
   }
 
-  /** Without proof, a member that was declared dead may go on serving by the grants of its backups. */
+  /**
+   * Without proof of a crash, a member that was declared dead may still be serving under its replicas' peer
+   * leases.
+   */
   #howDead(member: Member): "gone" | "silent" {
     return this.isProven(member) || this.#membership.hasEnded(member) ? "gone" : "silent";
   }
@@ -77,7 +88,7 @@ function restoredFrom(table: Table): number {
   return table.history?.restoredFrom ?? 0;
 }
 
-/** Room for a new one is made by the oldest. */
+/** Evicts the oldest value if the set is full. */
 function addBounded(set: Set<string>, value: string, max: number): void {
   if (set.size >= max && !set.has(value)) for (const oldest of set) if (set.delete(oldest)) break;
   set.add(value);
