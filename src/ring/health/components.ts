@@ -1,22 +1,27 @@
-/** Which members can go on together when some can't reach others. */
+/** Decides which members continue as the cluster during a network partition. */
 import { type Holders, isHeldBy } from "../partition-map/partition-map.ts";
 
 export interface Reachability {
   readonly id: string;
-  /** Ids of those that this one can't reach; ids that aren't among the members mean nothing. */
+  /** Ids of the members that this one can't reach. Ids of non-members are ignored. */
   readonly unreachable: readonly string[];
-  /** It is about to go: where it is doesn't decide where the others are to be. */
+  /** The member is leaving, so it counts less when choosing the main component. */
   readonly leaving?: boolean;
-  /** It has no copies, whatever the table says. */
+  /** The member holds no data, even if the map assigns some to its id. */
   readonly isNewcomer?: boolean;
 }
 
 /**
- * The ids of the members that go on together, connected directly or through one another: of all such sets the one that
- * has a copy of the most partitions, so that the last copy of one isn't given up for newcomers without any; of several that
- * have as many, the largest by those that don't leave first; of several as large, the one with the first member in the given order. Two members
- * are connected unless either can't reach the other: a link that works one way only is of no use. Everybody who is given
- * the same members in the same order and the same rows gets the same set. Ids are unique.
+ * Returns the ids of the connected component that continues as the cluster. Components are ranked by:
+ *
+ * 1. the number of partitions that they hold, so that empty newcomers can't outvote a partition's last
+ *    holder;
+ * 2. the number of members that aren't leaving;
+ * 3. the total number of members;
+ * 4. the earliest member in the given order.
+ *
+ * Two members are connected only if each can reach the other, because a one-way link is useless. The result
+ * is deterministic for the same members, order and assignments. Ids must be unique.
  */
 export function mainComponent(
   members: readonly Reachability[],
@@ -35,7 +40,7 @@ export function mainComponent(
     };
   });
   return ranked.reduce((main, other) => {
-    // Those that leave count only where the others don't decide: they still hold what they have not handed over.
+    // Leaving members only break ties: they still hold the partitions that they haven't handed over.
     const more =
       other.copies - main.copies ||
       other.staying - main.staying ||
@@ -45,8 +50,9 @@ export function mainComponent(
 }
 
 /**
- * By id, those that a member can't reach though a third reaches both, as both say themselves: one that hangs says nothing of the kind. Such
- * two stay members, and can't make copies for one another.
+ * Maps each id to the members that it is separated from: both report the other as unreachable, but a third
+ * member reaches both. A hung member reports nothing, so it never qualifies. Separated members stay in the
+ * cluster, but can't replicate to each other.
  */
 export function separations(members: readonly Reachability[]): ReadonlyMap<string, ReadonlySet<string>> {
   const cutOff = new Map(members.map(({ id, unreachable }) => [id, new Set(unreachable)]));
@@ -64,7 +70,7 @@ export function separations(members: readonly Reachability[]): ReadonlyMap<strin
   return separated;
 }
 
-/** Sets of members that are connected, in the order of their first members. */
+/** The connected components, in the order of their first members. */
 function connected(members: readonly Reachability[]): Set<string>[] {
   const cutOff = new Map(members.map(({ id, unreachable }) => [id, new Set(unreachable)]));
   const linked = (a: string, b: string): boolean => !cutOff.get(a)!.has(b) && !cutOff.get(b)!.has(a);

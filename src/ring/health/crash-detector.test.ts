@@ -20,7 +20,7 @@ let mayLackPresence: boolean;
 let dead: string[];
 let lines: string[];
 let evidence: CrashDetector;
-/** Serves the other members' questions. */
+/** The handler for other members' presence queries. */
 let asked: RequestHandler;
 
 function member(id: string): Member {

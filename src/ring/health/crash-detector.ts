@@ -1,20 +1,25 @@
 /**
- * Whether a member's process is dead, known before its lease has run out. A refused connection proves nothing by itself: the
- * address may be wrong, and a firewall may answer for a node that lives. So all of this has to come together:
+ * Proves that a member's process has crashed before its lease expires. A refused connection alone proves
+ * nothing, because the address may be wrong or a firewall may reject connections to a live node. All of the
+ * following are required:
  *
- * - the member's machine has closed an established link in the regular way, and the member hasn't answered since: a process that
- *   lives resets the links that it gives up, and ends one in the regular way only when it leaves;
- * - the member's address refuses connections, or another incarnation answers there;
- * - the incarnation, which has answered through the store before, doesn't any more: twice, {@link apartMs} apart;
- * - if the store has several servers, members at two of them see that: a server that is cut off from others misses everybody there.
+ * - The member's machine has closed an established link cleanly, and the member hasn't answered since. A live
+ *   process resets the links that it drops, and closes one cleanly only when it leaves.
+ * - The member's address refuses connections, or another incarnation answers there.
+ * - The incarnation used to answer through the coordination store, which now reports it absent twice,
+ *   {@link apartMs} apart.
+ * - If the store has several servers, members on two of them see the absence. A server that is cut off
+ *   reports all clients of the other servers as absent.
  *
- * Among the processes of one machine the kernel answers for both the address and the store, so those two suffice,
- * also for a node that has never had a link to the member: see {@link CrashDetector.hasExited}.
+ * Between processes on one machine, the kernel answers for both the address and the store, so those two
+ * suffice, even for a node that never had a link to the member. See {@link CrashDetector.hasExited}.
  *
- * Otherwise the lease decides. Who answers through the store lives, whatever its address does.
+ * Otherwise the lease decides. A member that answers through the store is alive, whatever happens at its
+ * address.
  *
- * A member whose lease has run out may still serve, cut off from the store. When nobody is left who saw its links close, it counts as
- * dead once its address has refused and the store has missed it for {@link lostMs} without a break.
+ * A member whose lease has expired may still be serving while cut off from the store. If no surviving node
+ * saw its links close, it counts as dead after {@link lostMs} of uninterrupted refused connections and
+ * absence from the store.
  */
 
 import { mutants } from "../../base/mutants.ts";
@@ -28,24 +33,30 @@ import type { Log } from "../../telemetry/log.ts";
 import type { Member } from "../partition-map/partition-map.ts";
 import { PeerKind } from "../rpc/calls.ts";
 
-/** A client whose connection broke has another one by then. */
+/** Long enough for a store client to reconnect after its connection broke. */
 const apartMs = 50;
-/** A request that the server had handed to a dying connection is never answered, so others follow it soon. */
+/** Probes are repeated quickly, because one that the server sent to a dying connection is never answered. */
 const askEveryMs = 10;
 const askTimeoutMs = 400;
-/** Without a result by then, the next refused attempt to connect begins anew. */
+/** An inquiry without a result ends after this time. The next refused connection starts a new one. */
 const inquiryMsMax = 500;
-/** How often a new member is asked whether it answers at all; after {@link greetingsMax} in vain the wait doubles. */
+/**
+ * Interval of the initial presence probes to a new member. It starts doubling after {@link greetingsMax}
+ * failures.
+ */
 const greetMsMin = 250;
 const greetMsMax = 60_000;
-/** Greetings without an answer after which that is worth a line. */
+/** The number of unanswered initial probes after which a warning is logged. */
 const greetingsMax = 4;
 const complainEveryMs = 60_000;
-/** For how long a silent member must be missed at its address and in the store. */
+/** How long a silent member must refuse connections and be absent from the store before it counts as dead. */
 const lostMs = 120_000;
-/** The most that one look at it adds to that: this node may have stood still in between. */
+/**
+ * The most that one check counts towards {@link lostMs}, because this node may have been paused since the
+ * previous one.
+ */
 const lookMsMax = 5_000;
-/** Within which a machine closes all connections of a process that ends. */
+/** When a process exits, the kernel closes all its connections within this time. */
 const togetherMs = 1_000;
 const proofsMax = 1_024;
 const never = Number.NEGATIVE_INFINITY;
@@ -58,24 +69,26 @@ export interface CrashDetectorOptions {
   readonly peers: Pick<Peers, "handle" | "probe" | "requestPromise">;
   /** Where this node listens. */
   readonly address: Address;
-  /** The process is dead. Told again for every attempt to connect that is refused. */
+  /** Called when a crash is proven, and again for every later refused connection. */
   dead(peer: PeerIdentity): void;
 }
 
-/** One other member. */
+/** The evidence collected about one peer. */
 interface Known {
   member: Member;
-  /** It has answered through the store. */
+  /** Whether the peer has ever answered a presence probe through the store. */
   hasAnswered: boolean;
-  /** When its machine closed a connection, as far as none has been opened since. */
+  /** When the peer's machine closed a connection cleanly. Reset when a link opens. */
   closedAtMs: number;
-  /** What its address did last, unless a link is open. */
+  /** How the peer's address last rejected a connection; undefined while a link is open. */
   refusal: "refused" | "replaced" | undefined;
   isAskedFor: boolean;
-  /** For how long it has been missed everywhere, and when it was looked for last. */
+  /**
+   * How long the peer has been missing from both its address and the store, and when that was last checked.
+   */
   missedMs: number;
   lookedAtMs: number;
-  /** It answered through the store after its address had refused. */
+  /** The peer answered through the store although its address refused connections. */
   isSuspected: boolean;
   isDead: boolean;
   complainedAtMs: number;
@@ -95,7 +108,7 @@ export class CrashDetector {
 
   constructor(options: CrashDetectorOptions) {
     this.#options = options;
-    // A member at another server of the store asks what is seen from here.
+    // A member on another server of the store asks whether an incarnation is present from here.
     options.peers.handle(PeerKind.presence, (request) => {
       const incarnation = request.payload.toString("utf8");
       const { server } = options.coordination.vantage;
@@ -109,7 +122,7 @@ export class CrashDetector {
     });
   }
 
-  /** To be called with every new table: the members beside this node that live, or may live, and the clients. */
+  /** Must be called with every new map. `members` are the clients and the other members that may be alive. */
   setMembers(members: readonly Member[]): void {
     const incarnations = new Set(members.map(({ incarnation }) => incarnation));
     for (const incarnation of this.#known.keys()) {
@@ -133,7 +146,7 @@ export class CrashDetector {
     const nowMs = this.#options.runtime.monotonicMs();
     if (event === "down" || event === "up") known.missedMs = 0;
     if (event === "down") {
-      // That one was another connection, closed while the link went on.
+      // An older clean close belongs to another connection, which the link outlived.
       if (nowMs - known.closedAtMs > togetherMs) known.closedAtMs = never;
       return;
     }
@@ -150,12 +163,15 @@ export class CrashDetector {
     else if (!known.isAskedFor) void this.#inquire(known);
   }
 
-  /** Of each member that lives though its address refuses this node, or leads it elsewhere, a sentence that says so. */
+  /** One warning for each live member whose address refuses connections or leads to another node. */
   suspicions(): string[] {
     return [...this.#known.values()].filter(({ isSuspected }) => isSuspected).map(describe);
   }
 
-  /** The silent member's address refuses connections and the store misses it. That is no proof of death, but a paused process shows neither. */
+  /**
+   * Whether the silent member's address refuses connections and it is absent from the store. That is no proof
+   * of death, but a paused process shows neither.
+   */
   isMissing({ incarnation }: PeerIdentity): boolean {
     const known = this.#known.get(incarnation);
     // Another incarnation at its address may be the same process, fenced and about to rejoin.
@@ -218,7 +234,10 @@ export class CrashDetector {
     this.#known.clear();
   }
 
-  /** Nobody who has never answered is missed: an older release, or one that may not subscribe, never does. */
+  /**
+   * Probes a new member until it answers once. Absence is evidence only after that, because an older release
+   * or a node without permission to subscribe never answers.
+   */
   async #greet(known: Known): Promise<void> {
     const { coordination, log, platform, runtime } = this.#options;
     const { id, incarnation } = known.member;
@@ -237,7 +256,8 @@ export class CrashDetector {
         log.warn({ event: "presence-unknown", member: id }, message);
       }
       await sleep(runtime, waitMs);
-      // At first it may just be busy with its start. Should it die before it has answered, only its lease would tell.
+      // Retry quickly at first: the member may just be busy starting, and until it answers, only its lease
+      // would reveal a crash.
       if (greetings >= greetingsMax) waitMs = Math.min(2 * waitMs, greetMsMax);
     }
   }
@@ -251,7 +271,7 @@ export class CrashDetector {
     }
     const askedAtMs = this.#options.runtime.monotonicMs();
     const presence = await this.#seek(member);
-    // Whoever answers after its machine has closed a link has only had no more use for the link.
+    // A member that answers after closing a link simply no longer needed that link.
     if (presence === "present" && known.closedAtMs <= askedAtMs) known.closedAtMs = never;
     this.#countMissed(known, presence);
     const isProven = (): boolean =>
@@ -278,7 +298,7 @@ export class CrashDetector {
     known.lookedAtMs = nowMs;
   }
 
-  /** `absent`: twice, apart. */
+  /** Probes the peer through the store. `absent` requires two such results, {@link apartMs} apart. */
   #seek(peer: PeerIdentity): Promise<Presence> {
     const { coordination, platform, runtime } = this.#options;
     const name = nameInStore(platform, peer);
@@ -309,7 +329,7 @@ export class CrashDetector {
     });
   }
 
-  /** One member at another server is enough, but nobody may see the process. */
+  /** Whether a member on another server of the store confirms the absence, and no member sees the process. */
   async #isMissedElsewhere({ incarnation }: PeerIdentity): Promise<boolean> {
     const { coordination, peers } = this.#options;
     const { isOnly, server } = coordination.vantage;
@@ -322,7 +342,7 @@ export class CrashDetector {
           const answer = await peers.requestPromise(member, PeerKind.presence, question, askTimeoutMs);
           return JSON.parse(answer.toString("utf8")) as Sight;
         } catch {
-          // It says nothing about the one that is missed.
+          // An unreachable witness is no evidence either way.
           return { presence: "unknown", server };
         }
       }),
@@ -346,7 +366,7 @@ export class CrashDetector {
 
 interface Sight {
   readonly presence: Presence;
-  /** Of the store, through which it was seen. */
+  /** The store server through which the probe was made. */
   readonly server: string;
 }
 
@@ -360,7 +380,7 @@ function newcomer(member: Member): Known {
     member,
     hasAnswered: false,
     closedAtMs: never,
-    // Nobody can connect to a client: that it closes its connections has to do.
+    // A client has no address to refuse connections, so its closed connections have to suffice.
     refusal: hasNoAddress(member) ? "refused" : undefined,
     isAskedFor: false,
     missedMs: 0,

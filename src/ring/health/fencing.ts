@@ -16,10 +16,10 @@ import { nameInStore } from "./crash-detector.ts";
 import type { Isolation } from "./isolation.ts";
 import type { PeerHeartbeats } from "./peer-heartbeats.ts";
 
-/** How often a node that was fenced looks whether it reaches the others. */
+/** How often a fenced node checks whether it can reach the others. */
 const rejoinPollMs = 100;
 const rejoinRetryMs = 1_000;
-/** A node that is declared dead again within `soonMs` waits before it joins anew, twice as long each time. */
+/** A node that is declared dead again within `soonMs` waits before it rejoins, twice as long each time. */
 const soonMs = 60_000;
 const pauseMsMin = 1_000;
 const pauseMsMax = 16_000;
@@ -49,7 +49,10 @@ export class Fencing {
     this.#answerAs(options.membership.self);
   }
 
-  /** Whether nobody else can be serving a partition that this node owns, in this very turn. */
+  /**
+   * Whether it is certain, for the current tick, that no other node serves this partition, which this node
+   * owns.
+   */
   mayServe(partition: number): boolean {
     if (this.#options.membership.leaseHolds || mutants.resumeWithoutLease) return true;
     const grantors = this.#options.grantors(partition);
@@ -63,7 +66,7 @@ export class Fencing {
     this.#options.fenced();
   }
 
-  /** Joins anew after having been fenced, once this node reaches the others; tries for as long as `isWanted`. */
+  /** Rejoins after fencing, once this node can reach the others. Retries while `isWanted` returns true. */
   async rejoin(incarnation: string, isWanted: () => boolean): Promise<void> {
     const { log, runtime } = this.#options;
     this.#answerAs({ id: this.#options.membership.self.id, incarnation });
@@ -87,7 +90,10 @@ export class Fencing {
     this.#silence();
   }
 
-  /** Whatever ends this node's life as a member again and again would do so at once, and move partitions each time. */
+  /**
+   * Backs off after repeated fencing. A persistent cause would fence this node again immediately, and move
+   * partitions each time.
+   */
   async #pauseIfAgain(): Promise<void> {
     const { log, runtime } = this.#options;
     const nowMs = runtime.monotonicMs();

@@ -9,7 +9,7 @@ import { pingIntervalMs } from "./peer-heartbeats.ts";
 const heartbeatMs = 1_000;
 const leaseMs = 3_000;
 const intervalMs = pingIntervalMs(heartbeatMs, leaseMs);
-/** By then a node that is outside has to go. */
+/** The time within which a node outside the main component must leave. */
 const goneMs = 2 * heartbeatMs + 2 * intervalMs;
 
 function member(id: string, incarnation = `${id}1`, more: Partial<Member> = {}): Member {
@@ -67,7 +67,7 @@ class Cluster {
     });
   }
 
-  /** Its record is there no more. */
+  /** Removes the member's record. */
   remove(id: string): void {
     this.silent.add(id);
     this.#reports.delete(id);
@@ -241,7 +241,7 @@ describe("nobody gives itself up", () => {
     abcd.node("d").unknown = ["a", "b", "c"];
     await runtime.advance(10 * leaseMs);
     expect(isolated(abcd)).toEqual([]);
-    // To c, d is a way to a and b only once it has been seen to be one.
+    // d connects c to a and b only once its links are known to work.
     abcd.cut(["a", "b"], ["c"]);
     await runtime.advance(10 * leaseMs);
     expect(isolated(abcd)).toEqual([]);
@@ -382,7 +382,7 @@ describe("a backup that can't be reached", () => {
     ab.silent.add("a");
     ab.node("b").setUnreachable(["a"]);
     await runtime.advance(10 * leaseMs);
-    // By all reports the older one is the one that stays.
+    // Counting stale reports, the older member is the main component.
     expect(ab.node("b").isolation.shouldDrop(member("a"))).toBe(false);
     ab.silent.add("b");
     ab.cut(["a"], ["b"]);
@@ -394,7 +394,7 @@ describe("a backup that can't be reached", () => {
 });
 
 describe("a node that was fenced", () => {
-  /** c has given itself up and the others have noticed. */
+  /** Returns a cluster in which c has fenced itself and the others have noticed. */
   async function withoutC(): Promise<Cluster> {
     const abc = await cluster("a", "b", "c");
     abc.cut(["a", "b"], ["c"]);
@@ -436,7 +436,7 @@ describe("a node that was fenced", () => {
   test("stands behind a member that it doesn't reach, though it was the older of the two: that one holds what it has lost", async () => {
     const ab = await cluster("a", "b");
     ab.cut(["a"], ["b"]);
-    ab.node("a").leaseHolds = false; // Declared dead, and still in the table.
+    ab.node("a").leaseHolds = false; // Declared dead, but still in the map.
     expect(ab.node("a").isolation.mayRejoin()).toBe(false);
     ab.node("a").setUnreachable([]);
     ab.node("b").setUnreachable([]);
@@ -474,7 +474,7 @@ describe("a node that was fenced", () => {
     for (const [i, wait] of waits.entries()) if (i > 0) expect(wait).toBeGreaterThanOrEqual(waits[i - 1]!);
     expect(waits.at(-1)).toBeGreaterThan(50_000);
     expect(waits.at(-1)).toBeLessThanOrEqual(60_000);
-    // What lasted isn't held against it.
+    // A long stable membership resets the backoff.
     await untilMayRejoin(c);
     comeBack(abc, "c", "for long");
     await runtime.advance(120_000);

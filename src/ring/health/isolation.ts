@@ -1,8 +1,9 @@
 /**
- * What to do when members can't reach one another though all of them reach the store: each publishes whom it can't
- * reach, the set that is connected and has the most copies stays ({@link mainComponent}), and a node outside it gives itself up, unless it has a
- * copy that none of those has. Until it does, every write that it is a backup of waits; so it must go soon, and before it
- * takes the others for the ones to drop.
+ * Handles network partitions in which all members still reach the coordination store. Each member publishes
+ * which peers it can't reach, and the connected group with the most partitions stays ({@link mainComponent}).
+ * A node outside that group fences itself, unless it holds a partition that the group lacks. Until then,
+ * writes to the partitions that it replicates are blocked, so it must leave soon, and before it would drop
+ * the others as unreachable replicas.
  */
 
 import type { Runtime } from "../../base/runtime.ts";
@@ -14,16 +15,18 @@ import { holds, isHeldBy, memberOf, type Table } from "../partition-map/partitio
 import { mainComponent, type Reachability, separations } from "./components.ts";
 import { type PeerHeartbeats, pingIntervalMs } from "./peer-heartbeats.ts";
 
-/** Times in a row that a node must find itself outside. */
+/** Consecutive evaluations in which a node must be outside the main component before it leaves. */
 const evaluationsMin = 3;
-/** For how long it must. */
+/** How many heartbeats a node must be outside the main component before it leaves. */
 const outsideHeartbeats = 2;
 /**
- * A report older than this says nothing about now, its member least of all: it may be dead, and is no reason to go.
- * Shorter than the time outside, so that each report that keeps a node outside has been confirmed meanwhile.
+ * An older report is no reason to leave, because its author may be dead. This is shorter than
+ * {@link outsideHeartbeats}, so every report that keeps a node outside has been renewed during that time.
  */
 const freshHeartbeats = 1.5;
-/** The longest wait before coming back; it doubles each time that a node has to go soon after it came. */
+/**
+ * The maximum delay before rejoining. The delay doubles whenever a node is isolated again soon after joining.
+ */
 const rejoinMsMax = 60_000;
 
 export interface IsolationOptions {
@@ -34,18 +37,24 @@ export interface IsolationOptions {
   readonly tables: { readonly table: Table };
   readonly membership: Pick<Membership, "self" | "leaseHolds" | "reports">;
   readonly contacts: Pick<PeerHeartbeats, "unreachable" | "unknown" | "isUnreachableFor">;
-  /** This node is cut off from those that stay: it has to give itself up. Called once per incarnation. */
+  /** This node is cut off from the main component and must fence itself. Called once per incarnation. */
   isolated(): void;
 }
 
 export class Isolation {
   readonly #options: IsolationOptions;
   readonly #intervalMs: number;
-  /** This node's running time in evaluations. */
+  /** This node's running time, in ping intervals. */
   #tick = 0;
-  /** Since when it has been outside, by the fresh reports and by all; infinite if it isn't. */
+  /**
+   * Since when this node has been outside the main component, both by fresh reports and by all reports;
+   * infinite if it isn't.
+   */
   #outsideSinceTick = Number.POSITIVE_INFINITY;
-  /** Since when it has been inside, by all reports, as one that is late may be about to be renewed. */
+  /**
+   * Since when this node has been inside the main component. Uses all reports, because a late one may be
+   * about to be renewed.
+   */
   #insideSinceTick = Number.POSITIVE_INFINITY;
   /** The main component by all reports. */
   #main: ReadonlySet<string> = new Set();
@@ -63,7 +72,10 @@ export class Isolation {
     this.#rejoinMs = options.leaseMs;
   }
 
-  /** To be called after each round of pings; `ranMs`: for how long this node has run since the one before. True: nobody knows of links that are cut. */
+  /**
+   * Must be called after each round of pings, with this node's running time since the previous round. Returns
+   * true if the lease is valid and no member reports a broken link.
+   */
   look(ranMs = this.#intervalMs): boolean {
     this.#tick += Math.max(Math.round(ranMs / this.#intervalMs), 1);
     this.#evaluate();
@@ -73,9 +85,9 @@ export class Isolation {
   }
 
   /**
-   * Whether a node that was fenced may come back: it reaches those that are there, or nobody is. One that the others
-   * don't reach would only be in their way again, or they in its, who hold what it has lost; so the wait grows if that happens
-   * soon after it came.
+   * Whether a fenced node may rejoin: it reaches the current members, or there are none. A node that is still
+   * cut off would only block the members again, or displace those that now hold its former data. The delay
+   * therefore grows if it is isolated soon after joining.
    */
   mayRejoin(): boolean {
     if (this.#tick < this.#rejoinTick) return false;
@@ -83,9 +95,10 @@ export class Isolation {
   }
 
   /**
-   * Whether this node is to drop the peer as a backup, as it hasn't been able to reach it for long, and is one of those
-   * that stay. A peer outside is given the time to go by itself. One inside, which only this node can't reach, stays
-   * a member; waiting for that one longer would help nobody, least of all if it says the same: then it isn't just slow.
+   * Whether to drop the peer as a replica: it has been unreachable for long enough, and this node is in the
+   * main component. A peer outside that component gets time to leave by itself. A peer inside it stays a
+   * member, so waiting longer is pointless, especially if it reports the broken link too and so isn't merely
+   * slow.
    */
   shouldDrop(peer: PeerIdentity): boolean {
     const { contacts, heartbeatMs, leaseMs, membership } = this.#options;
@@ -93,7 +106,8 @@ export class Isolation {
     if (!membership.leaseHolds || this.#sinceMs(this.#insideSinceTick) < settleMs) return false;
     const staysMember = this.#main.has(peer.id);
     const separatedSinceTick = this.#separatedSinceTick.get(peer.id) ?? Number.POSITIVE_INFINITY;
-    // Twice in a row: whoever is cut off from all may find out about one after the other.
+    // Require two consecutive evaluations: a node that is cut off from all peers may notice them one at a
+    // time.
     if (staysMember && this.#tick > separatedSinceTick) return contacts.isUnreachableFor(peer, 0);
     return contacts.isUnreachableFor(peer, settleMs + (staysMember ? this.#intervalMs : leaseMs));
   }
@@ -111,7 +125,7 @@ export class Isolation {
       this.#isolated = false;
     }
     const own = memberOf(tables.table, id);
-    // Without a lease there is no telling what the others say now.
+    // Without a lease, the other members' reports may be outdated.
     if (!membership.leaseHolds || own?.incarnation !== incarnation || own.dead !== "") {
       this.#outsideSinceTick = Number.POSITIVE_INFINITY;
       this.#insideSinceTick = Number.POSITIVE_INFINITY;
@@ -123,7 +137,8 @@ export class Isolation {
     const inside = this.#main.has(id);
     this.#insideSinceTick = inside ? Math.min(this.#insideSinceTick, this.#tick) : Number.POSITIVE_INFINITY;
     const main = this.#component("outside");
-    // By all reports too: if one that is late here is not late elsewhere, both sides could find themselves outside.
+    // Check all reports too. Otherwise a report that is stale only here could make both sides consider
+    // themselves outside.
     if (inside || main.has(id)) {
       this.#outsideSinceTick = Number.POSITIVE_INFINITY;
       return;
@@ -132,7 +147,7 @@ export class Isolation {
     const evaluations = this.#tick - this.#outsideSinceTick + 1;
     const outsideMs = this.#sinceMs(this.#outsideSinceTick);
     if (this.#isolated || evaluations < evaluationsMin || outsideMs < outsideHeartbeats * heartbeatMs) return;
-    // It has a copy that none of those has.
+    // Stay if this node holds a partition that the main component lacks.
     if (tables.table.rows.some((row) => holds(row, id) && !isHeldBy(row, main))) return;
     this.#isolate(main);
   }
@@ -163,9 +178,9 @@ export class Isolation {
   }
 
   /**
-   * Of the members that live, in the table's order, and this node; last if it is to join. `sure`: as far as it is sure
-   * that one is outside, by fresh reports of links that are cut; else as far as it is sure that one is inside, by links that
-   * have been seen.
+   * The reachability of the live members in map order, with this node last if it is joining. `sure` selects
+   * the conclusion that must be reliable: `outside` counts only fresh reports of broken links, and `inside`
+   * counts only links that are known to have worked.
    */
   #graph(sure: "outside" | "inside", isNewcomer = false): Reachability[] {
     const onlyFresh = sure === "outside";

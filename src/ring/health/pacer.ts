@@ -1,4 +1,4 @@
-/** Does something soon after each request for it, but no more often than every so many milliseconds. */
+/** A throttle: runs a function as soon as possible after each request, but at most once per interval. */
 import type { Runtime, Timer } from "../../base/runtime.ts";
 
 export class Pacer {

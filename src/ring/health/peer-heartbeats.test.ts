@@ -14,22 +14,22 @@ const heartbeatMs = 1_000;
 const leaseMs = 3_000;
 const promiseMs = leaseMs * 1.02;
 const intervalMs = pingIntervalMs(heartbeatMs, leaseMs);
-/** By then a member that went silent is unreachable, if something waits for it. */
+/** The time within which a silent member with pending calls becomes unreachable. */
 const noticedMs = leaseMs / 2 + 2 * intervalMs;
 
 function member(id: string, incarnation = `${id}1`, more: Partial<Member> = {}): Member {
   return { id, incarnation, host: "h", port: 1, http: "", zone: "", leaving: false, dead: "", ...more };
 }
 
-/** What becomes of the pings of one node. */
+/** A fake `Peers` that records and answers one node's pings. */
 class Wire {
   readonly #runtime: ManualRuntime;
   readonly sent: { to: PeerAddress; kind: number; payload: Buffer; handler: CallHandler }[] = [];
   handler: RequestHandler | undefined;
-  /** By id, what else waits for a member. */
+  /** The number of other pending calls, by member id. */
   readonly waiting = new Map<string, number>();
   readonly silence: SilenceWatch;
-  /** Members that are asked answer so: with this byte, with an error, or not before {@link release}. */
+  /** How each member answers: with this byte, with an error, or only at {@link release}. */
   readonly answers = new Map<string, number | "held" | "PEER_REFUSED" | "PEER_UNREACHABLE" | "OVERLOADED">();
   #held: (() => void)[] = [];
 
@@ -62,7 +62,7 @@ class Wire {
     }
   }
 
-  /** Answers as `answer` from now on, and something waits for that. */
+  /** Makes the member respond with `answer` from now on, and simulates a pending call to it. */
   fail(id: string, answer: "held" | "PEER_REFUSED" | "PEER_UNREACHABLE"): void {
     this.answers.set(id, answer);
     this.silence.beforeCalls();
@@ -80,7 +80,7 @@ class Wire {
     for (const answer of held) answer();
   }
 
-  /** The answer of the node itself to a ping. */
+  /** Pings the node under test and returns its answer. */
   ask(from: PeerIdentity, payload: Buffer): number[] {
     const replies: number[] = [];
     this.handler!({ from, payload, hasRoom: () => true, reply: (bytes) => void replies.push(bytes[0]!) });
@@ -147,7 +147,7 @@ describe("pings", () => {
     };
     expect(await asked(0.4 * heartbeatMs)).toBe(1);
     expect(await asked(0.2 * heartbeatMs)).toBe(2);
-    // Its own heartbeat needs none.
+    // This node's own heartbeat sends no extra ping.
     expect(await asked(0.6 * heartbeatMs)).toBe(3);
     await runtime.advance(heartbeatMs);
     expect(wire.pings("b")).toBe(4);
@@ -173,7 +173,7 @@ describe("pings", () => {
     wire.answers.set("b", 1);
     await runtime.advance(intervalMs);
     expect(contacts.holdsGrant(member("b"))).toBe(true);
-    // As another incarnation this node needs it anew.
+    // A new incarnation needs a new peer lease.
     contacts.revoke();
     await runtime.advance(intervalMs);
     expect(contacts.holdsGrant(member("b"))).toBe(true);
@@ -434,11 +434,11 @@ describe("a member is unreachable", () => {
     for (let i = 0; i < 10; i++) {
       await runtime.advance(intervalMs);
       runtime.stall(2 * leaseMs);
-      await runtime.advance(0); // What was due comes first, then what had come in meanwhile.
+      await runtime.advance(0); // Overdue timers run before pending input.
       wire.release();
     }
     expect(changes).toEqual([]);
-    // But a member that stays silent after it is found all the same.
+    // A member that stays silent after the stalls is still detected.
     await runtime.advance(noticedMs + intervalMs);
     expect(contacts.unreachable()).toEqual(["b"]);
   });

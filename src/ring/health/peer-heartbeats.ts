@@ -1,10 +1,12 @@
 /**
- * What this node and each other member are to one another: the grants that they give each other, whether they reach each other,
- * and how far their clocks are apart. All come from one ping. A member that answers gets one every heartbeat, or every lease if this node has no partition in common
- * with it; one that doesn't, or for which something else waits, several times as many. This is also the pulse of a node: while all is well, it rests from one heartbeat to the next.
+ * Pings between members. One ping renews a peer lease, tests reachability and measures clock offset. A
+ * responsive member is pinged once per heartbeat, or once per lease if it shares no partition with this node.
+ * A member that doesn't answer, or has calls pending, is pinged several times as often. The same timer drives
+ * the node's other periodic checks, and sleeps between heartbeats while everything is healthy.
  *
- * A grant is a promise: "I shall not serve as your successor for the time that you asked for." An owner whose backups have
- * all granted may serve without the coordination store. It counts from before the ping was sent, the promise from when the ping came.
+ * A peer lease is a promise not to serve as the requester's successor for the requested time. An owner with a
+ * peer lease from each replica may serve without the coordination store. The holder counts the lease from
+ * before it sent the ping, and the grantor from when the ping arrived.
  */
 
 import { mutants } from "../../base/mutants.ts";
@@ -17,21 +19,24 @@ import type { Reach } from "../membership/member-record.ts";
 import type { Member } from "../partition-map/partition-map.ts";
 import { PeerKind } from "../rpc/calls.ts";
 
-/** The longest time that is granted; a ping that asks for more gets nothing. */
+/** The longest peer lease. A request for more is refused. */
 const grantMsMax = 600_000;
-/** Promises that are remembered; a new one past that is refused. Only members get any, and each has one incarnation. */
+/**
+ * The maximum number of outstanding peer leases; further ones are refused. Only members get them, and each
+ * has one incarnation.
+ */
 const grantsMax = 4_096;
-/** Pings to one member that have not ended; while there are as many, no more are sent to it. */
+/** The maximum number of pings in flight to one member. */
 const pingsMax = 8;
-/** Pings in a row that must have failed before a member is unreachable. */
+/** Consecutive failed pings before a member counts as unreachable. */
 const strikesMin = 3;
 
-/** An answer: u8 whether it is granted, f64 the wall clock of who answers. */
+/** Reply format: u8 whether the peer lease is granted, f64 the responder's wall clock. */
 const answerBytes = 9;
 const granted = 1;
 const refused = 0;
 
-/** How often members are pinged, and looked after, unless all is well. A whole fraction of a heartbeat. */
+/** The interval of pings and checks while something is pending or failing. It divides a heartbeat evenly. */
 export function pingIntervalMs(heartbeatMs: number, leaseMs: number): number {
   return heartbeatMs / (2 * Math.ceil((4 * heartbeatMs) / leaseMs));
 }
@@ -42,13 +47,13 @@ export interface PeerHeartbeatsOptions {
   readonly peers: Pick<Peers, "call" | "handle" | "silence" | "waitingFor">;
   readonly leaseMs: number;
   readonly heartbeatMs: number;
-  /** Whether this node may promise `from` not to be its successor: it is a living member of the newest table. */
+  /** Whether `from` may get a peer lease: it must be a live member in the latest map. */
   mayGrant(from: PeerIdentity): boolean;
   /** {@link PeerHeartbeats.unreachable} changed. */
   changed(): void;
   /**
-   * Called after each round of pings, with the time that this node has run since the one before: whatever else has to be looked at as often needs
-   * no timer of its own. True: as far as that goes, it may rest until the next heartbeat.
+   * Called after each round of pings with this node's running time since the previous round, so that other
+   * periodic checks need no timer. Returns true if those checks can wait until the next heartbeat.
    */
   beaten?(ranMs: number): boolean;
 }
@@ -56,14 +61,14 @@ export interface PeerHeartbeatsOptions {
 interface Ping {
   readonly sentAtMs: number;
   readonly sentAtRunMs: number;
-  /** It has been counted as failed, or isn't to be. */
+  /** The ping has already been counted as failed, or is exempt from that. */
   judged: boolean;
 }
 
-/** One other member. */
+/** The ping state of one other member. */
 interface Contact {
   member: Member;
-  /** This node has a partition in common with it, so it may need its grant. */
+  /** The member shares a partition with this node, which may therefore need its peer lease. */
   isPartner: boolean;
   /** When the last ping was sent. */
   pingedAtMs: number;
@@ -71,10 +76,10 @@ interface Contact {
   readonly pings: Set<Ping>;
   /** Pings that failed since the last answer. */
   strikes: number;
-  /** When the first of them was sent, in this node's running time. */
+  /** When the first of those failed pings was sent, in this node's running time. */
   firstStrikeRunMs: number;
   unreachableSinceRunMs: number;
-  /** It has answered once. */
+  /** Whether the member has ever answered. */
   reached: boolean;
 }
 
@@ -87,15 +92,15 @@ export class PeerHeartbeats {
   readonly #request = Buffer.alloc(4);
   readonly #askedMs: number;
   readonly #contacts = new Map<string, Contact>();
-  /** Until when each incarnation was promised what it asked for, on this node's monotonic clock. */
+  /** Expiry of the peer leases that this node has granted, by incarnation, on its monotonic clock. */
   readonly #promises = new Map<string, number>();
-  /** For how long this node has been running: while it stalls, that stands still. */
+  /** This node's running time, which excludes stalls. */
   #runMs = 0;
   #ranUntilMs: number;
   #beatenRunMs = 0;
   #heartbeatDueMs: number;
   #isResting = false;
-  /** What else has to be looked at was well the last time. */
+  /** The last result of the `beaten` callback. */
   #isCalm = false;
   #self = "";
   #unreachable: string[] = [];
@@ -126,8 +131,8 @@ export class PeerHeartbeats {
   }
 
   /**
-   * From each table on: pings those of `others` that live and aren't this node. A new one is pinged at once. `partners`: ids of those whose grants
-   * this node may need; absent: it may need all.
+   * Must be called with every new map. Pings the live members in `others`, except this node, and new ones
+   * immediately. `partners` are the ids of the members whose peer leases this node may need; by default all.
    */
   setMembers(self: PeerIdentity, others: readonly Member[], partners?: ReadonlySet<string>): void {
     if (this.#stopped) return;
@@ -152,7 +157,9 @@ export class PeerHeartbeats {
     this.#tell();
   }
 
-  /** Whether the peer has promised this incarnation of this node not to succeed it yet. Ask in the turn that relies on it. */
+  /**
+   * Whether this incarnation holds a valid peer lease from `peer`. Check it in the tick that relies on it.
+   */
   holdsGrant(peer: PeerIdentity): boolean {
     const contact = this.#contacts.get(peer.id);
     return (
@@ -162,12 +169,18 @@ export class PeerHeartbeats {
     );
   }
 
-  /** Until when this node has promised the incarnation not to succeed it; -Infinity if it hasn't or that is long over. */
+  /**
+   * When the peer lease granted to that incarnation expires; -Infinity if there is none or it has been
+   * pruned.
+   */
   grantedUntilMs(incarnation: string): number {
     return this.#promises.get(incarnation) ?? Number.NEGATIVE_INFINITY;
   }
 
-  /** The latest of the promises given to incarnations that aren't excepted; -Infinity if there is none. */
+  /**
+   * The latest expiry of the peer leases granted to incarnations that don't match `except`; -Infinity if
+   * there is none.
+   */
   latestGrantMs(except: (incarnation: string) => boolean): number {
     let latestMs = Number.NEGATIVE_INFINITY;
     for (const [incarnation, untilMs] of this.#promises) {
@@ -176,12 +189,15 @@ export class PeerHeartbeats {
     return latestMs;
   }
 
-  /** This node is no longer the incarnation that it was: what was granted to that one is void. What it gave stands. */
+  /**
+   * Voids the peer leases that this node holds, because its incarnation has ended. Those that it granted stay
+   * valid.
+   */
   revoke(): void {
     this.#wake();
     for (const contact of this.#contacts.values()) {
       contact.grantedUntilMs = Number.NEGATIVE_INFINITY;
-      // What is answered to the incarnation before is no grant for this one.
+      // A reply to the previous incarnation's ping must not give the new one a peer lease.
       for (const ping of contact.pings) ping.judged = true;
       contact.pings.clear();
     }
@@ -192,7 +208,7 @@ export class PeerHeartbeats {
     return this.#unreachable;
   }
 
-  /** Ids of the members that have not answered once and aren't {@link unreachable} yet, sorted. */
+  /** Ids of the members that have never answered but aren't {@link unreachable} yet, sorted. */
   unknown(): readonly string[] {
     return [...this.#contacts]
       .filter(([, { reached, unreachableSinceRunMs }]) => !reached && unreachableSinceRunMs === never)
@@ -218,7 +234,7 @@ export class PeerHeartbeats {
     this.#contacts.clear();
   }
 
-  /** Until the next multiple of `everyMs`. */
+  /** Schedules the next round for the next multiple of `everyMs`. */
   #schedule(everyMs: number): void {
     const { runtime } = this.#options;
     const delayMs = untilNext(runtime, everyMs);
@@ -230,7 +246,7 @@ export class PeerHeartbeats {
   #beat(): void {
     const { heartbeatMs, leaseMs, peers, runtime } = this.#options;
     const nowMs = runtime.monotonicMs();
-    // Nobody could answer a node that doesn't run: what has come in meanwhile is read after this.
+    // This node has stalled, so replies that arrived meanwhile haven't been read yet.
     if (nowMs - this.#timerDueMs > leaseMs / 8) this.#excuse();
     this.#runOn();
     this.#isResting = false;
@@ -254,21 +270,23 @@ export class PeerHeartbeats {
     this.#rest();
   }
 
-  /** By half a heartbeat at most it is early: the next chance comes a heartbeat later. */
+  /**
+   * A ping may be sent up to half a heartbeat early, because the next opportunity is a whole heartbeat later.
+   */
   #isDue({ isPartner, pingedAtMs }: Contact): boolean {
     const { heartbeatMs, leaseMs, runtime } = this.#options;
     const restMs = isPartner ? heartbeatMs : leaseMs;
     return runtime.monotonicMs() - pingedAtMs >= restMs - heartbeatMs / 2;
   }
 
-  /** There is no need to ask it before it is due. */
+  /** Whether the member is healthy and idle, so that it needs no ping before one is due. */
   #isAtEase({ grantedUntilMs, isPartner, member, pings, reached, strikes }: Contact): boolean {
     if (!reached || strikes > 0 || pings.size > 0) return false;
     const { peers, runtime } = this.#options;
     return (!isPartner || grantedUntilMs > runtime.monotonicMs()) && peers.waitingFor(member) === 0;
   }
 
-  /** Until the next heartbeat, if all is well. */
+  /** Sleeps until the next heartbeat if everything is healthy and idle. */
   #rest(): void {
     if (this.#isResting || !this.#isCalm || this.#stopped) return;
     for (const contact of this.#contacts.values()) if (!this.#isAtEase(contact)) return;
@@ -276,7 +294,7 @@ export class PeerHeartbeats {
     this.#isResting = true;
   }
 
-  /** Something is asked of another member: whether that answers is looked at as often as it takes. */
+  /** Returns to the short check interval, because a call to another member is pending. */
   #wake(): void {
     if (!this.#isResting) return;
     this.#isResting = false;
@@ -290,7 +308,9 @@ export class PeerHeartbeats {
     this.#ranUntilMs = nowMs;
   }
 
-  /** Timers come a little early or late. */
+  /**
+   * Whether `ms` of running time have passed, with a tolerance for timers that fire slightly early or late.
+   */
   #hasRun(fromRunMs: number, ms: number): boolean {
     return this.#runMs - fromRunMs > ms - this.#intervalMs / 2;
   }
@@ -318,7 +338,7 @@ export class PeerHeartbeats {
       },
       failed: ({ code }) => {
         if (!contact.pings.delete(ping)) return;
-        // These say something about this node, not about the other.
+        // These errors are local, and say nothing about the peer.
         if (code === "OVERLOADED" || code === "CLOSED") return;
         this.#strike(contact, ping);
         this.#judge(contact);
@@ -328,7 +348,7 @@ export class PeerHeartbeats {
   }
 
   #answered(contact: Contact, ping: Ping, isGranted: boolean): void {
-    // Not there any more: it was sent by another incarnation.
+    // Ignore the reply to a ping that a previous incarnation sent.
     if (!contact.pings.delete(ping)) return;
     if (isGranted) {
       const fromMs = mutants.leaseFromAnswer ? this.#options.runtime.monotonicMs() : ping.sentAtMs;
@@ -356,7 +376,7 @@ export class PeerHeartbeats {
       contact.unreachableSinceRunMs = this.#runMs;
   }
 
-  /** Tells if the list has become another. */
+  /** Recomputes the list of unreachable members, and reports it if it has changed. */
   #tell(): void {
     if (this.#stopped) return;
     const { changed, log } = this.#options;

@@ -15,12 +15,12 @@ afterEach(async () => {
   await Promise.all(open.splice(0).map(({ peers }) => peers.close()));
 });
 
-/** A member that serves requests of {@link kind} with who asked and what. */
+/** A member that answers requests of {@link kind} with the sender and the payload. */
 class Node {
   readonly peers: Peers;
   readonly relay: Relay;
   readonly unreachable: string[] = [];
-  /** What the others have heard of that. */
+  /** The unreachable members that this node has reported to the others. */
   readonly reported: string[] = [];
   served = 0;
   answers = true;
@@ -90,7 +90,7 @@ test("who asked hears whether the request may have been carried out", async () =
   b.answers = false;
   const late = (await a.ask(b, 100).catch((error: unknown) => error)) as RingcacheError;
   expect([late.code, late.outcome, b.served]).toEqual(["LINK_LOST", "unknown", 1]);
-  // The one in between passes nothing on to a further member.
+  // A relay never forwards through another relay.
   c.unreachable.push("b");
   const refused = (await a.ask(b).catch((error: unknown) => error)) as RingcacheError;
   expect([refused.code, refused.outcome, b.served]).toEqual(["PEER_UNREACHABLE", "none", 1]);

@@ -1,7 +1,7 @@
 /**
- * Requests to a member that this node can't reach, by way of one that reaches both. Exactly one member is in between: it passes a request on
- * over its own link, or says that it can't. Whoever serves the request sees the node that asked, as if it had come straight from there, so
- * a write that is sent again on another way is still recognised.
+ * Relays requests to an unreachable member through one that reaches both nodes. There is exactly one hop: the
+ * relay forwards the request over its own link, or replies that it can't. The handler sees the original
+ * sender, so a write that is retried over a different route is still deduplicated.
  */
 import { type Outcome, RingcacheError } from "../../base/errors.ts";
 import { unknownRequest } from "../../peers/frames.ts";
@@ -19,13 +19,13 @@ export interface RelayOptions {
   /** The living client with that ID, if any. */
   readonly client: (id: string) => Member | undefined;
   readonly contacts: Pick<PeerHeartbeats, "unreachable" | "unknown">;
-  /** What the other members say of whom they reach. */
+  /** The other members' reachability reports. */
   readonly reports: () => readonly (PeerIdentity & Reach)[];
 }
 
-/** The first byte of what the member in between answers; then comes the answer, or nothing. */
+/** The first byte of the relay's reply. With `answered`, the target's reply follows. */
 const Passed = { answered: 0, notSent: 1, unknown: 2, refused: 3 } as const;
-/** How much longer the member in between may take to say what became of the request. */
+/** Extra time for the relay to report the request's outcome. */
 const relayGraceMs = 100;
 
 /** The feature level from which every member can relay. */
@@ -48,18 +48,18 @@ export class Relay {
     options.peers.handle(PeerKind.relayed, (request) => this.#serve(request));
   }
 
-  /** Serves the requests of that kind, whichever way they come. */
+  /** Serves both direct and relayed requests of that kind. */
   handle(kind: number, handler: RequestHandler): void {
     this.#handlers.set(kind, handler);
     this.#options.peers.handle(kind, handler);
   }
 
-  /** Whether `to` can be asked without a member in between. */
+  /** Whether `to` is directly reachable. */
   reaches(to: PeerIdentity): boolean {
     return !this.#options.contacts.unreachable().includes(to.id);
   }
 
-  /** As `Peers.call`; `to` has to serve the kind by {@link handle}. */
+  /** Like `Peers.call`, but relayed if necessary. `to` must have registered the kind with {@link handle}. */
   call(
     to: Member,
     kind: number,
@@ -98,7 +98,9 @@ export class Relay {
     });
   }
 
-  /** A member that reaches `to` and that this node reaches, each in turn; undefined if there is none. */
+  /**
+   * Picks, round-robin, a member that is connected to both this node and `to`; undefined if there is none.
+   */
   #between(to: Member): Member | undefined {
     const { contacts, reports, self, table } = this.#options;
     if (featureLevelOf(table()) < relayLevel) return undefined;
@@ -113,12 +115,13 @@ export class Relay {
     return members[this.#next++ % Math.max(members.length, 1)];
   }
 
-  /** In between: passes a request on, over this node's own link and never by a further member. */
+  /** Runs on the relay: forwards a request over a direct link, never through another relay. */
   #pass(request: IncomingRequest): void {
     const { heading, payload } = decode(request.payload);
     const { client, peers, table } = this.#options;
     const to = client(heading.peer.id) ?? memberOf(table(), heading.peer.id);
-    // Whoever asks may not know yet that it is dead. Nobody would end a call to it any more, so it would last until its deadline.
+    // The caller may not know yet that the target is dead. Nothing would cancel a call made now, so it would
+    // hang until its deadline.
     const lives = to?.incarnation === heading.peer.incarnation && to.dead === "";
     if (to === undefined || !lives || !this.reaches(to)) {
       request.reply(Uint8Array.of(Passed.notSent));
@@ -152,7 +155,7 @@ function lost(to: PeerIdentity, between: Member, outcome: Outcome): RingcacheErr
   return new RingcacheError(outcome === "none" ? "PEER_UNREACHABLE" : "LINK_LOST", why, { outcome });
 }
 
-/** u16 length of the heading, the heading as JSON, the request's payload. */
+/** Format: u16 header length, the header as JSON, the request's payload. */
 function encode(heading: Heading, payload: Uint8Array): Buffer {
   const text = Buffer.from(JSON.stringify(heading));
   const length = Buffer.alloc(2);

@@ -1,16 +1,19 @@
-/** Whether the store takes what this node writes again and again. Connected, it may still store nothing: no room, or no permission any more. */
+/**
+ * Tracks whether the coordination store accepts this node's periodic writes. It can be connected and still
+ * reject them, for lack of space or permission.
+ */
 
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import type { Coordination } from "../../coordination/coordination.ts";
 import type { Log } from "../../telemetry/log.ts";
 
-/** In a row: a single one may get no answer while a server restarts. */
+/** Consecutive unanswered writes that count as a problem. A single one is normal during a server restart. */
 const unansweredMin = 2;
 
 export class StoreHealth {
   readonly #coordination: Pick<Coordination, "name" | "status" | "deafness" | "warnings">;
   readonly #log: Log;
-  /** By writer: how many writes in a row have failed. */
+  /** Consecutive failed writes, by writer. */
   readonly #failures = new Map<string, number>();
   #problem = "";
 
@@ -23,12 +26,12 @@ export class StoreHealth {
     return this.#coordination.name;
   }
 
-  /** Why the store takes nothing though it is connected; empty while it does. */
+  /** Why writes fail although the store is connected; empty if they succeed. */
   get problem(): string {
     return this.#coordination.status === "connected" ? this.#problem : "";
   }
 
-  /** Why this node hears of no changes though it is connected; empty while it does. */
+  /** Why this node receives no updates although the store is connected; empty if it does. */
   get deafness(): string {
     return this.#coordination.status === "connected" ? this.#coordination.deafness : "";
   }
@@ -37,7 +40,9 @@ export class StoreHealth {
     return this.#coordination.warnings ?? [];
   }
 
-  /** To be told how each write of one kind ended: with an error, or without one if the store has decided it. */
+  /**
+   * Returns a callback for the outcome of each write of one kind: an error, or none if the store answered.
+   */
   writer(name: string): (error?: unknown) => void {
     return (error) => {
       if (error === undefined) this.#failures.delete(name);

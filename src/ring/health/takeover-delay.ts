@@ -1,4 +1,4 @@
-/** How long a new owner has to wait until the one before certainly doesn't serve any more. */
+/** How long a new owner must wait until the previous owner has certainly stopped serving. */
 import type { Runtime } from "../../base/runtime.ts";
 import { clockDriftMax } from "../membership/clocks.ts";
 import type { Membership } from "../membership/membership.ts";
@@ -6,7 +6,7 @@ import type { MapStore } from "../partition-map/map-store.ts";
 import type { Row } from "../partition-map/partition-map.ts";
 import type { PeerHeartbeats } from "./peer-heartbeats.ts";
 
-/** Tables that are remembered: those with a wait are few. */
+/** The maximum number of remembered maps. Few maps require a wait. */
 const rememberedMax = 64;
 
 export interface TakeoverDelayOptions {
@@ -14,7 +14,10 @@ export interface TakeoverDelayOptions {
   readonly tables: MapStore;
   readonly contacts: PeerHeartbeats;
   readonly membership: Membership;
-  /** What this node granted before it was started may still hold: it has its partitions on a disk. */
+  /**
+   * Whether peer leases granted before a restart may still matter, because this node resumes partitions from
+   * disk.
+   */
   readonly mayHaveGranted: boolean;
   /** The process of this incarnation is known to be dead. */
   isDead(incarnation: string): boolean;
@@ -23,7 +26,7 @@ export interface TakeoverDelayOptions {
 export class TakeoverDelay {
   readonly #options: TakeoverDelayOptions;
   readonly #startedAtMs: number;
-  /** When each of the latest tables that made this node wait was first acted on. */
+  /** When this node started waiting, by the epoch of the map that requires the wait. */
   readonly #sinceMs = new Map<number, number>();
 
   constructor(options: TakeoverDelayOptions) {
@@ -31,7 +34,7 @@ export class TakeoverDelay {
     this.#startedAtMs = options.runtime.monotonicMs();
   }
 
-  /** For the owner of that row; 0: no more. To be asked again after that time. */
+  /** The remaining wait for the assignment's owner, or 0. Call it again after that time. */
   leftMs(row: Row): number {
     if (!row.wait) return 0;
     const { contacts, isDead, mayHaveGranted, runtime, tables } = this.#options;
@@ -48,7 +51,7 @@ export class TakeoverDelay {
     return Math.max(0, Math.max(grantedMs, grantedBeforeMs) - nowMs);
   }
 
-  /** After so long without a renewal every lease and every grant has run out. */
+  /** After this long without a renewal, every store lease and peer lease has expired. */
   get #silenceMs(): number {
     return this.#options.membership.longestLeaseMs * (1 + clockDriftMax);
   }
