@@ -9,7 +9,7 @@ function world() {
   const write = (fields: object): void => void lines.push(fields);
   const log: Log = { debug: write, info: write, warn: write, error: write };
   const clocks = new Clocks(runtime, log);
-  /** The other clock is ahead by so much; each way takes half of `rttMs`. */
+  /** Simulates a ping reply from a clock that is `aheadMs` ahead, with equal delays in both directions. */
   const told = (id: string, aheadMs: number, rttMs: number): void => {
     const askedAtMs = runtime.nowMs;
     runtime.nowMs += rttMs;

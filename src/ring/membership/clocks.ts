@@ -1,13 +1,16 @@
-/** How far the other members' wall clocks are from this node's. Each answer to a ping tells the time; half the way there and back is the error. */
+/**
+ * Measures the offset of the other members' wall clocks from this node's. Each ping reply carries the peer's
+ * time, which is accurate to half the round trip.
+ */
 
 import type { Runtime } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
 
 /** How much faster one node's monotonic clock may run than another's. */
 export const clockDriftMax = 0.02;
-/** Beyond this a clock is wrong: expiries that clients name as a time are off by it. */
+/** A larger offset causes a warning, because clients' absolute expiry times are off by that much. */
 const skewMsMax = 1_000;
-/** For so long a more exact measurement is kept. */
+/** How long a more precise measurement is preferred to newer ones. */
 const goodForMs = 60_000;
 
 interface Measurement {
@@ -29,7 +32,7 @@ export class Clocks {
     this.#log = log;
   }
 
-  /** `id` has answered that its wall clock says `wallMs`; it was asked at `askedAtMs`, on the monotonic clock. */
+  /** Records that `id` reported `wallMs` in reply to a ping sent at `askedAtMs` on the monotonic clock. */
   told(id: string, wallMs: number, askedAtMs: number): void {
     const atMs = this.#runtime.monotonicMs();
     const errorMs = (atMs - askedAtMs) / 2;
@@ -46,13 +49,13 @@ export class Clocks {
     this.#tell();
   }
 
-  /** Forgets everybody else. */
+  /** Drops the measurements of all other members. */
   retain(ids: ReadonlySet<string>): void {
     for (const id of this.#measured.keys()) if (!ids.has(id)) this.#measured.delete(id);
     this.#tell();
   }
 
-  /** Undefined: it has told nothing yet. */
+  /** Returns undefined if the member hasn't been measured yet. */
   aheadMsOf(id: string): number | undefined {
     return this.#measured.get(id)?.aheadMs;
   }
@@ -62,7 +65,7 @@ export class Clocks {
     return Object.fromEntries([...this.#measured].map(([id, { aheadMs }]) => [id, aheadMs]));
   }
 
-  /** Those that are certainly off by more than a second, in a sentence each. */
+  /** One warning for each clock that is certainly off by more than a second. */
   warnings(self: string): string[] {
     return this.#wrong.map((id) => {
       const { aheadMs } = this.#measured.get(id)!;

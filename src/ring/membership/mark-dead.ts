@@ -1,4 +1,4 @@
-/** How a member or a client is declared dead: on exactly the revision of its record that was seen last. */
+/** Marks a member or client dead by a compare-and-set on the last seen revision of its record. */
 
 import { mutants } from "../../base/mutants.ts";
 import type { Bucket, Change, WriteResult } from "../../coordination/coordination.ts";
@@ -7,8 +7,9 @@ import { deathOf, encodeRecord, isClient } from "./member-record.ts";
 import type { SeenRecord } from "./membership-view.ts";
 
 /**
- * Puts a mark of death in the place of a member's record, and nothing in that of a client's: there may be many, and nobody asks how they ended. Resolves with
- * what is there now, or undefined if the record isn't the one that was seen. Throws what the bucket throws.
+ * Replaces a member's record with a death record. A client's record is deleted instead, because there may be
+ * many clients and how they ended doesn't matter. Resolves with the resulting change, or with undefined if
+ * the record has changed since it was seen. Bucket errors are rethrown.
  */
 export async function bury(
   bucket: Bucket,
@@ -24,11 +25,13 @@ export async function bury(
   if (isOwn && isClient(record) && revision > 0) {
     const removed = written(await bucket.remove(key, revision));
     if (removed !== undefined || (await bucket.get(key)) !== undefined) return removed;
-    // It went while this node heard nothing, and that has been forgotten since: so it is removed once more, for all to see.
+    // The record was deleted and purged while this node received no updates. Recreate and delete it, so that
+    // all watchers see the deletion.
     const made = await bucket.create(key, encodeRecord(mark));
     return made.written ? written(await bucket.remove(key, made.revision)) : undefined;
   }
-  // Another's record is written again as it is, which does it no harm: if that succeeds, it is the latest.
+  // Another incarnation's record is rewritten unchanged. That is harmless, and success proves that it is the
+  // latest.
   const value = encodeRecord(isOwn || record === undefined ? mark : record);
   const seen = mutants.verdictOnRenewed ? ((await bucket.get(key))?.revision ?? revision) : revision;
   return written(await (seen === 0 ? bucket.create(key, value) : bucket.update(key, value, seen)), value);

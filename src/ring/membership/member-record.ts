@@ -1,10 +1,10 @@
-/** What a node writes into the members bucket: itself, and whether it has been declared dead. */
+/** The format of a node's record in the members bucket. */
 import { type DiskReport, isDiskReportLike } from "../partition-map/disks.ts";
 import { isPeerLike } from "../partition-map/map-wire.ts";
 import { type History, type Member, redisAddressOf } from "../partition-map/partition-map.ts";
 import type { SharedSettings } from "./shared-settings.ts";
 
-/** What a member knows of its links to the others. */
+/** A member's reachability report. */
 export interface Reach {
   /** Ids of the members that it can't reach. */
   readonly unreachable: readonly string[];
@@ -12,38 +12,46 @@ export interface Reach {
   readonly unknown: readonly string[];
 }
 
-/** {@link Reach} as `reach.ts` writes it: a bit for each member of a table, in base64. */
+/** {@link Reach} as encoded by `reach.ts`: base64 bitmaps with one bit per member of a map. */
 export interface ReachBits {
-  /** Tells which members. */
+  /** A checksum that identifies the member list that the bitmaps refer to. */
   readonly members: string;
   readonly unreachable: string;
   readonly unknown: string;
 }
 
-/** Why a node that wants to join isn't taken in. */
+/** Why a joining node isn't admitted. */
 export interface Refusal {
   readonly incarnation: string;
-  /** A sentence for people. */
+  /** A human-readable sentence. */
   readonly why: string;
 }
 
-/** Without {@link Reach} and `cut`: a mark of death, or a node that has no links yet. */
+/** {@link Reach} and `cut` are both absent in a death record, and while a node has no links yet. */
 export interface MemberRecord extends Omit<Member, "dead">, Partial<Reach> {
-  /** Absent: it is a member, or wants to be one. */
+  /** Absent for a member, or a node that is joining as one. */
   readonly role?: "client";
-  /** In place of {@link Reach}, if that would name many. */
+  /** Replaces {@link Reach} if that would list many ids. */
   readonly cut?: ReachBits;
-  /** Written in place of a member's record when it is declared dead. */
+  /** True in the death record that replaces a member's record when it is declared dead. */
   readonly dead?: boolean;
-  /** By the member that coordinates; absent if there are none. */
+  /** Written by the coordinator; absent if there are none. */
   readonly refusals?: readonly Refusal[];
-  /** The epoch of the last table that this member knows, and the life of the store that it knows of; absent if none. */
+  /**
+   * The epoch of the last map that this member knows, and the store generation that it knows of; absent if
+   * none.
+   */
   readonly lastTable?: LastTable;
-  /** For how long the member trusts its last renewal: who judges it waits that long, whatever its own lease is. */
+  /**
+   * The member's lease duration. Other nodes wait at least this long before declaring it dead, even if their
+   * own lease is shorter.
+   */
   readonly leaseMs?: number;
-  /** What the member was told and all should have alike; absent in records of older releases. */
+  /**
+   * The member's values of the options that should match on all nodes; absent in records of older releases.
+   */
   readonly settings?: SharedSettings;
-  /** The copies that it offers from before a restart or a pause. */
+  /** The partition data that the member offers from before a restart or a pause. */
   readonly disk?: DiskReport;
   /** Makes every renewal a different value. */
   readonly beat: number;
@@ -52,11 +60,11 @@ export interface MemberRecord extends Omit<Member, "dead">, Partial<Reach> {
 export interface LastTable {
   readonly generation: string;
   readonly epoch: number;
-  /** Of which history the table is, {@link History.id}; absent if it has none. */
+  /** The map's {@link History.id}, if it has one. */
   readonly history?: string;
 }
 
-/** Whatever else a later release may know that isn't a member counts as one. */
+/** Any non-member role that a later release may add also counts as a client. */
 export function isClient(record: MemberRecord | undefined): boolean {
   return record?.role !== undefined;
 }
@@ -67,7 +75,7 @@ export function memberOfRecord(record: MemberRecord): Member {
   return { id, incarnation, host, port, http, ...more, zone, leaving, dead: "" };
 }
 
-/** What marks the member's incarnation dead. */
+/** The death record for the member's incarnation. */
 export function deathOf(member: Member): MemberRecord {
   return { ...member, dead: true, beat: 0 };
 }
@@ -87,7 +95,7 @@ const beatKey = Buffer.from('"beat":');
 const bytesOf = ({ buffer, byteOffset, length }: Uint8Array): Buffer =>
   Buffer.from(buffer, byteOffset, length);
 
-/** Whether the two values are of one record before and after a renewal. */
+/** Whether the two encoded records differ only in their `beat`. */
 export function isRenewalOf(before: Uint8Array, after: Uint8Array): boolean {
   const [a, b] = [bytesOf(before), bytesOf(after)];
   const at = b.lastIndexOf(beatKey);

@@ -1,4 +1,4 @@
-/** What a node has seen of the members' records, and what follows from it for sure. */
+/** This node's view of the member records, and the conclusions that can safely be drawn from it. */
 
 import { messageOf } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
@@ -20,31 +20,34 @@ import {
 import { ReachLists } from "./reach.ts";
 import type { SharedSettings } from "./shared-settings.ts";
 
-/** Past incarnations that are remembered of an id; of earlier ones it is found out again. */
+/** The number of past incarnations remembered per id. The end of an older one has to be established again. */
 const pastMax = 16;
 
 export interface SeenRecord {
   readonly record: MemberRecord | undefined;
-  /** What {@link record} was read from. */
+  /** The bytes that {@link record} was decoded from. */
   readonly value?: Uint8Array | undefined;
   readonly revision: number;
   /** When this revision was first seen here, on this node's monotonic clock. */
   readonly seenAtMs: number;
-  /** Incarnations whose records were seen here and then seen to be followed by another, or by none. */
+  /** Incarnations whose records this node has seen being replaced or deleted. */
   readonly past: readonly string[];
-  /** The incarnation whose mark of death was the last record, and has been collected since; else empty. */
+  /**
+   * The incarnation whose death record was the last one under this id and has since been deleted; otherwise
+   * empty.
+   */
   readonly markGone: string;
-  /** What the store holds at this revision can't be read; the rest is what was known before. */
+  /** The value at this revision is unreadable. The other fields keep their previous values. */
   readonly isSpoilt?: boolean;
 }
 
-/** What a living member says about the others. */
+/** The status that a live member publishes in its record. */
 export interface MemberReport extends PeerIdentity, Reach {
   readonly refusals: readonly Refusal[];
-  /** The last table that it knows, if the store has lost it. */
+  /** The last map that the member knows, if the store has lost it. */
   readonly lastTable: LastTable | undefined;
   readonly settings: SharedSettings | undefined;
-  /** The copies that it offers from before a restart or a pause. */
+  /** The partition data that the member offers from before a restart or a pause. */
   readonly disk: DiskReport | undefined;
   /** When its last renewal was seen here, on this node's monotonic clock. */
   readonly seenAtMs: number;
@@ -53,14 +56,14 @@ export interface MemberReport extends PeerIdentity, Reach {
 export interface MembershipViewOptions {
   readonly runtime: Runtime;
   readonly log: Log;
-  /** Some record appeared, changed its content or went; not called for mere renewals, nor for clients. */
+  /** A member record was added, changed or deleted. Not called for mere renewals, nor for clients. */
   changed(): void;
-  /** The same for the records of clients. */
+  /** Like `changed`, for the records of clients. */
   clientsChanged?(): void;
 }
 
 export class MembershipView {
-  /** How records tell whom members can't reach. */
+  /** Encodes and decodes the reachability reports in records. */
   readonly reach = new ReachLists();
   readonly #options: MembershipViewOptions;
   readonly #byId = new Map<string, SeenRecord>();
@@ -80,12 +83,15 @@ export class MembershipView {
     return this.#livingRecords().map(({ record }) => memberOfRecord(record));
   }
 
-  /** As {@link living}, of the clients: those aren't members. */
+  /** Like {@link living}, but returns the clients. */
   clients(): Member[] {
     return this.#livingRecords(true).map(({ record }) => memberOfRecord(record));
   }
 
-  /** Certain: these incarnations, members or clients, are dead or have given themselves up. `members`: of the latest table. */
+  /**
+   * The incarnations of members and clients that have certainly died, left or fenced themselves. `members`
+   * are those of the latest map.
+   */
   departed(members: readonly Member[]): Set<string> {
     const dead = members.filter((member) => member.dead !== "");
     const departed = new Set(dead.map(({ incarnation }) => incarnation));
@@ -96,7 +102,7 @@ export class MembershipView {
     return departed;
   }
 
-  /** What the {@link living} say about one another. */
+  /** The reports of the {@link living} members. */
   reports(): MemberReport[] {
     return this.#livingRecords().map(({ record, seenAtMs }) => {
       const { id, incarnation, refusals = [], lastTable, settings, disk } = record;
@@ -105,7 +111,10 @@ export class MembershipView {
     });
   }
 
-  /** Certain: the record was seen to be followed by another or by none, or it marks this incarnation dead. */
+  /**
+   * Whether the incarnation is certainly no longer a member: its record was seen being replaced or deleted,
+   * or marks it dead.
+   */
   isGone({ id, incarnation }: PeerIdentity): boolean {
     const sighting = this.#byId.get(id);
     if (sighting?.record?.incarnation === incarnation) return sighting.record.dead === true;
@@ -113,8 +122,9 @@ export class MembershipView {
   }
 
   /**
-   * Certain: the incarnation serves nothing any more. Its record was followed by another's, for which its process had to
-   * end or to give it up, or it removed the record itself. A mark of death, or that one's absence, doesn't say that much.
+   * Whether the incarnation has certainly stopped serving. That holds if it deleted its own record, or if
+   * another incarnation replaced it, which requires its process to have ended or been fenced. A death record,
+   * or the deletion of one, doesn't prove it.
    */
   hasEnded({ id, incarnation }: PeerIdentity): boolean {
     const sighting = this.#byId.get(id);
@@ -123,8 +133,8 @@ export class MembershipView {
   }
 
   /**
-   * The record last seen isn't that of this incarnation. It may be of the time before: a watch may lag behind a table
-   * that has a newer one. Declaring it dead finds out.
+   * Whether the last record seen isn't this incarnation's. That record may predate the incarnation, because
+   * the watch can lag behind the map. An attempt to declare it dead resolves the doubt.
    */
   seemsGone({ id, incarnation }: PeerIdentity): boolean {
     const sighting = this.#byId.get(id);
@@ -132,7 +142,7 @@ export class MembershipView {
     return sighting.record?.incarnation !== incarnation;
   }
 
-  /** Remembers that the incarnation's record is one of the past. */
+  /** Records that the incarnation's record has been superseded. */
   followed({ id, incarnation }: PeerIdentity): void {
     const sighting = this.#byId.get(id);
     if (sighting === undefined || sighting.record?.incarnation === incarnation) return;
@@ -141,8 +151,8 @@ export class MembershipView {
   }
 
   /**
-   * The store has lost its records. What was known of the members is still so, and each is given its time anew: a member
-   * that lives writes its record again.
+   * Called when the store has lost its records. Keeps what is known about the members, and gives each a full
+   * lease to rewrite its record.
    */
   lost(): void {
     this.#hasLost = true;
@@ -151,8 +161,8 @@ export class MembershipView {
   }
 
   /**
-   * Forgets those who have left for as long as `ms`, by what has been seen here, and whom nobody names any more; returns what their removals have left in the store. Clients come and
-   * go, many of them under names of their own.
+   * Forgets the ids whose deletion was seen at least `ms` ago, unless `isNamed`, and returns their deletion
+   * markers in the store. Clients with unique ids would otherwise accumulate.
    */
   forget(ms: number, isNamed: (id: string) => boolean): { key: string; revision: number }[] {
     const nowMs = this.#options.runtime.monotonicMs();
@@ -204,13 +214,15 @@ export class MembershipView {
     });
     const firstSeenGone = known === undefined && record === undefined;
     if (!firstSeenGone && saySame(before, record)) return;
-    // One may follow the other under the same id.
+    // A client may replace a member under the same id, or vice versa.
     const seen = [before, record].filter((one) => one !== undefined);
     if (seen.some(isClient)) this.#options.clientsChanged?.();
     if (seen.length === 0 || !seen.every(isClient)) this.#options.changed();
   }
 
-  /** Whoever declares the member dead, or is it and lives, has to write over this revision. */
+  /**
+   * Remembers the revision of an unreadable record, which the next renewal or death record must overwrite.
+   */
   #spoilt({ key, revision }: Change): void {
     const seenAtMs = this.#options.runtime.monotonicMs();
     const known = this.#byId.get(key) ?? { record: undefined, seenAtMs, past: [], markGone: "" };
@@ -218,8 +230,8 @@ export class MembershipView {
   }
 
   /**
-   * A member that was declared dead finds no trace of that in a store that has lost it, and writes its record again. It
-   * stays dead: its partitions have gone to others. It learns that from the table.
+   * Detects a dead incarnation that has rewritten its record because the store lost its death record. It must
+   * stay dead, since its partitions have been reassigned. It learns of its death from the map.
    */
   #isAnotherLife(known: SeenRecord, { incarnation, dead }: MemberRecord): boolean {
     if (!this.#hasLost || dead === true) return false;

@@ -1,4 +1,4 @@
-/** What becomes of the members when the store loses its data. */
+/** Tests of membership when the coordination store loses its data. */
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { FaultyBucket } from "../../../tests/support/faulty-bucket.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
@@ -20,7 +20,7 @@ interface Node {
   readonly membership: Membership;
   readonly bucket: FaultyBucket;
   readonly events: string[];
-  /** What the table says when it is asked; undefined: it can't be asked yet. */
+  /** The result of `isStillMember`; while undefined, that call waits. */
   isMember: boolean | undefined;
 }
 
@@ -124,8 +124,8 @@ test("a member that writes its record again can't be declared dead on the one th
   const b = await started(member("b"));
   await runtime.advance(heartbeatMs);
   store.wipe();
-  await new Promise((resolve) => setImmediate(resolve)); // Both are told, and write;
-  a.bucket.deaf = true; // the judge doesn't see what.
+  await new Promise((resolve) => setImmediate(resolve)); // Both see the loss and rewrite their records,
+  a.bucket.deaf = true; // but a doesn't see the new ones.
   await runtime.settle();
   expect(await a.membership.declareDead(member("b"))).toBe(false);
   expect(b.membership.leaseHolds).toBe(true);

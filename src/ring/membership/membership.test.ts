@@ -19,9 +19,9 @@ interface Node {
   readonly membership: Membership;
   readonly bucket: FaultyBucket;
   readonly events: string[];
-  /** What the node can't reach. */
+  /** The ids that the node reports as unreachable. */
   unreachable: string[];
-  /** How often it was told that records changed. */
+  /** How often `changed` was called. */
   changes: number;
 }
 
@@ -69,7 +69,7 @@ async function started(self: Member): Promise<Node> {
   return made;
 }
 
-/** Starts under the id of a node that is no more. */
+/** Starts under the id of a stopped node. */
 async function successor(self: Member): Promise<Node> {
   const made = await node(self);
   const start = made.membership.start();
@@ -78,7 +78,7 @@ async function successor(self: Member): Promise<Node> {
   return made;
 }
 
-/** What a start that has to wait ends with. */
+/** Captures the result of a start that is still pending. */
 function outcome(start: Promise<void>): { result: string } {
   const seen = { result: "" };
   start.then(
@@ -370,7 +370,7 @@ describe("the judgement of a lease", () => {
     const a = await started(member("a"));
     const b = await started(member("b"));
     await runtime.advance(10 * heartbeatMs);
-    a.bucket.cutOff = true; // Its last renewal is nearly a heartbeat older than the judge's.
+    a.bucket.cutOff = true; // Its last renewal is nearly a heartbeat older than b's.
     await runtime.advance(0.9 * heartbeatMs);
     await b.membership.renew();
     b.bucket.cutOff = true;
@@ -415,7 +415,7 @@ test("a member isn't gone because a record of the time before it is the last tha
   b.bucket.deaf = true;
   old.membership.stop();
   const back = await successor(member("a", "a2"));
-  // A table tells b of a2, which its watch hasn't shown yet.
+  // b learns of a2 from a map, before its watch has shown the record.
   expect(b.membership.seemsGone(member("a", "a2"))).toBe(true);
   expect(b.membership.isGone(member("a", "a2"))).toBe(false);
   expect(await b.membership.declareDead(member("a", "a2"))).toBe(false);

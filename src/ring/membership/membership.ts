@@ -1,9 +1,12 @@
 /**
- * Who is alive. Every node keeps a record in the members bucket and renews it by compare-and-set every heartbeat;
- * the answer to a renewal is the node's lease, counted from before the request was sent. Whoever wants to declare
- * a node dead waits its lease out on the own monotonic clock, or has proof that its process is gone, and then
- * overwrites the record on exactly the revision it last saw. If that succeeds, the node has not renewed since and
- * never can again, whatever the watches showed: it finds its record taken and starts over as a new incarnation.
+ * Tracks which nodes are alive, and maintains this node's lease. Every node renews its record in the members
+ * bucket by compare-and-set at each heartbeat. A confirmed renewal is a lease, counted from before the
+ * request was sent.
+ *
+ * To declare a node dead, another node waits out its lease on its own monotonic clock, or has proof of its
+ * crash. It then overwrites the record at exactly the revision that it last saw. Success proves, however late
+ * the watches are, that the node hasn't renewed since and never can. If the node is still running, it finds
+ * its record overwritten and rejoins as a new incarnation.
  */
 
 import { messageOf } from "../../base/errors.ts";
@@ -24,42 +27,45 @@ import type { SharedSettings } from "./shared-settings.ts";
 import type { SharingOptions } from "./shared-watch.ts";
 import { SharedWatch } from "./shared-watch.ts";
 
-/** Compare-and-sets in a row, each on a newer revision than the last. */
+/** The maximum number of consecutive compare-and-set attempts, each on a newer revision. */
 const renewalAttempts = 5;
-/** Until the store is read again after a read that was older than what is known. */
+/** Delay before retrying after a stale read. */
 const staleReadDelayMs = 10;
-/** Leases without a renewal after which a record that can't be found is taken for gone. */
+/** After this many leases without a renewal, a record that can't be found counts as purged. */
 const purgedAfterLeases = 10;
 
 export interface MembershipOptions extends MembershipViewOptions, SharingOptions {
   readonly leaseMs: number;
   readonly self: Member;
-  /** It only uses the members. */
   readonly isClient?: boolean;
-  /** What this node was told and compares with the others. */
+  /** This node's values of the options that should match on all nodes. */
   readonly settings?: SharedSettings;
-  /** Whom this node can't reach; the record tells the others at each renewal. Nobody if absent. */
+  /**
+   * The reachability report that is published with each renewal. If absent, no member is reported
+   * unreachable.
+   */
   reach?(): Pick<MemberRecord, "unreachable" | "unknown" | "cut" | "refusals">;
-  /** What is on this node's disk, until it is a member. */
+  /** The data on this node's disk, which is published until the node is admitted. */
   disk?(): DiskReport | undefined;
-  /** The last table that this node knows, while the store has lost it. */
+  /** The last map that this node knows, while the store has lost it. */
   lastTable?(): LastTable | undefined;
   /**
-   * Asked when the store has lost the records and this node's lease has lapsed, so that it can't tell from its record
-   * whether it was declared dead: whether the table says that it lives. Rejects if the ring is closed.
+   * Whether the map lists this incarnation as alive. Called if the store lost the records and this node's
+   * lease has lapsed, because its record then can't show whether it was declared dead. Rejects if the ring is
+   * closed.
    */
   isStillMember?(): Promise<boolean>;
-  /** Whether the incarnation of a record that is in this node's way answers, at its address or through the store. */
+  /** Whether another incarnation that holds this node's id answers, at its address or through the store. */
   isAlive(peer: PeerAddress): Promise<boolean>;
   /** Whether the process of that record has certainly ended, as this machine's kernel says. */
   hasExited?(peer: PeerAddress): Promise<boolean>;
-  /** Whether the incarnation of that record has certainly ended, as this node has its disk. */
+  /** Whether the record's incarnation has certainly ended, because this node now has its disk. */
   isPredecessor?(record: MemberRecord): boolean;
   /** The lease was renewed after it had lapsed, or for the first time. */
   leaseRegained(): void;
   /** This incarnation was declared dead: nothing may be served under it any more. */
   fenced(): void;
-  /** How the last heartbeat ended: with that error, or stored. */
+  /** Reports the outcome of each heartbeat: an error, or none if the store answered. */
   stored?(error?: unknown): void;
   /** After each heartbeat, answered or not. */
   beat(): void;
@@ -73,7 +79,10 @@ export class Membership {
   #revision = 0;
   #beats = 0;
   #leaseUntilMs = Number.NEGATIVE_INFINITY;
-  /** Since when every renewal came in time; what was seen before a gap says nothing about who is alive. */
+  /**
+   * Since when all of this node's renewals have been on time. Silence observed before a gap says nothing
+   * about other nodes.
+   */
   #steadySinceMs = Number.POSITIVE_INFINITY;
   #timer: Timer | undefined;
   #watch: SharedWatch | undefined;
@@ -100,7 +109,7 @@ export class Membership {
     return this.#self;
   }
 
-  /** Whether this node may trust that nobody has declared it dead. Ask in the very turn that relies on it. */
+  /** Whether this node can rely on not having been declared dead. Check it in the tick that relies on it. */
   get leaseHolds(): boolean {
     return this.#options.runtime.monotonicMs() < this.#leaseUntilMs;
   }
@@ -110,7 +119,7 @@ export class Membership {
     return this.#options.runtime.monotonicMs() - (this.#leaseUntilMs - this.#options.leaseMs);
   }
 
-  /** Begins to follow everybody's records; resolves when those that are there have been seen. */
+  /** Starts watching all records, and resolves once the existing ones have been seen. */
   look(): Promise<void> {
     this.#seen ??= new Promise<void>((resolve, reject) => {
       this.#watch = new SharedWatch({
@@ -138,7 +147,7 @@ export class Membership {
     await this.#registering;
   }
 
-  /** Starts over under a new incarnation after having been declared dead or having given itself up. */
+  /** Registers under a new incarnation, after this node was declared dead or fenced itself. */
   async rejoin(incarnation: string): Promise<void> {
     await this.#removal;
     this.#self = { ...this.#self, incarnation };
@@ -147,16 +156,19 @@ export class Membership {
     await this.#register();
   }
 
-  /** Tells the others what has changed about this node. */
+  /** Publishes a change to this node's record immediately. */
   async announce(change: Partial<Pick<Member, "leaving" | "about">>): Promise<void> {
     this.#self = { ...this.#self, ...change };
     await this.renew();
   }
 
-  /** Removes the record: this incarnation is gone for good. Best effort; without an answer its lease runs out. */
+  /**
+   * Deletes the record, which ends this incarnation permanently. Best effort: if the store doesn't answer,
+   * the lease expires.
+   */
   async leave(): Promise<void> {
     this.stop();
-    // A registration that was under way may still have stored the record.
+    // A registration in progress may still store the record.
     await this.#registering.catch(() => {});
     await this.#renewing;
     this.#leaseUntilMs = Number.NEGATIVE_INFINITY;
@@ -164,9 +176,10 @@ export class Membership {
   }
 
   /**
-   * Gives this incarnation up, as one that the other members can't reach: no lease from this turn on, then `fenced`,
-   * which must end all serving before it returns, then the record goes, which tells the others that this incarnation
-   * serves nothing. Resolves when the store has answered or given up; {@link rejoin} waits for that.
+   * Fences this incarnation because the other members can't reach it. The order matters: the lease ends
+   * immediately; `fenced` is called and must stop all serving before it returns; only then is the record
+   * deleted, which tells the others that they may take over. Resolves when the store has answered or timed
+   * out. {@link rejoin} waits for that.
    */
   async isolate(): Promise<void> {
     if (this.#stopped || !this.#registered) return;
@@ -212,37 +225,51 @@ export class Membership {
     return this.sightings.clients();
   }
 
-  /** The longest lease that any member was seen to have, also one that is gone. */
+  /** The longest lease duration of any member seen so far, including departed ones. */
   get longestLeaseMs(): number {
     return Math.max(this.#options.leaseMs, this.sightings.longestLeaseMs);
   }
 
-  /** What the {@link living} say about one another. */
+  /** The reports of the {@link living} members. */
   reports(): MemberReport[] {
     return this.sightings.reports();
   }
 
-  /** Certain: the record was seen to be followed by another or by none, or it marks this incarnation dead. */
+  /**
+   * Whether the incarnation is certainly no longer a member: its record was seen being replaced or deleted,
+   * or marks it dead.
+   */
   isGone(member: PeerIdentity): boolean {
     return this.sightings.isGone(member);
   }
 
-  /** Certain: the incarnation serves nothing any more. Of one that was declared dead that is known only once it is back. */
+  /**
+   * Whether the incarnation has certainly stopped serving. For one that was declared dead, that is known only
+   * once its node rejoins.
+   */
   hasEnded(member: PeerIdentity): boolean {
     return this.sightings.hasEnded(member);
   }
 
-  /** The record last seen isn't that of this incarnation, but may be of the time before; {@link declareDead} finds out. */
+  /**
+   * Whether the last record seen isn't this incarnation's. That record may be stale; {@link declareDead}
+   * resolves the doubt.
+   */
   seemsGone(member: PeerIdentity): boolean {
     return this.sightings.seemsGone(member);
   }
 
-  /** A renewal is overdue: whatever holds it up may hold up the others' too, though the lease has not lapsed. */
+  /**
+   * Whether this node's renewal is overdue, even if its lease is still valid. The same cause may be delaying
+   * the other nodes' renewals.
+   */
   get #isLate(): boolean {
     return this.leaseAgeMs > this.#options.heartbeatMs + this.#options.leaseMs / 4;
   }
 
-  /** True if `member` has been silent for longer than its lease, and this node is in a position to know. */
+  /**
+   * Whether `member` has been silent for longer than its lease, while this node's own renewals were on time.
+   */
   leaseRanOut(member: PeerIdentity): boolean {
     const nowMs = this.#options.runtime.monotonicMs();
     const sighting = this.sightings.get(member.id);
@@ -260,7 +287,7 @@ export class Membership {
     if (this.isGone(member)) return true;
     try {
       const change = await bury(bucket, member, this.sightings.get(member.id));
-      // Its renewals may come to this node late.
+      // On a conflict, read the record directly, because the watch may be delivering renewals late.
       const latest = change ?? (await bucket.get(member.id));
       if (latest !== undefined) this.sightings.sight(latest);
       if (change === undefined) return false;
@@ -294,7 +321,10 @@ export class Membership {
     return Math.max(this.#options.leaseMs, record?.leaseMs ?? 0) * (1 + clockDriftMax);
   }
 
-  /** One compare-and-set of the own record. True: stored, and the lease extends from before it was sent. */
+  /**
+   * One compare-and-set of this node's record. Returns whether it was stored, which extends the lease from
+   * before the request was sent.
+   */
   async #write(revision: number): Promise<boolean> {
     const { bucket, runtime, leaseMs } = this.#options;
     const sentAtMs = runtime.monotonicMs();
@@ -323,7 +353,8 @@ export class Membership {
       void this.#resolveDoubt();
       return true;
     }
-    // Until now nobody could declare this node dead, and from now on only by its new record.
+    // The lease hasn't lapsed since any loss of the records, so this node wasn't declared dead. From now on
+    // that requires overwriting the new record.
     this.#doubt = "none";
     const late = this.#isLate;
     const fromMs = mutants.leaseFromAnswer ? runtime.monotonicMs() : sentAtMs;
@@ -334,7 +365,7 @@ export class Membership {
     return true;
   }
 
-  /** Every member writes its record again, and has a full lease for it. */
+  /** The store has lost the records. Every member rewrites its own, and gets a full lease to do so. */
   #lost(): void {
     this.#revision = 0;
     this.sightings.lost();
@@ -370,7 +401,7 @@ export class Membership {
     });
   }
 
-  /** Renews the record; waits for a renewal that is under way first, so that at most one is. */
+  /** Renews the record, after waiting for any renewal in flight so that they never overlap. */
   async renew(): Promise<void> {
     if (this.#stopped) return;
     const wanted = this.#self;
@@ -390,7 +421,8 @@ export class Membership {
         const isStored = await this.#write(this.#revision);
         this.#options.stored?.();
         if (isStored || !this.#registered) return;
-        // Another revision is there: an earlier write of ours whose answer was lost, or somebody else's verdict.
+        // The revision has changed, either by an earlier write of ours whose reply was lost, or because
+        // another node marked us dead.
         const whose = await this.#whoseRecord();
         if (!this.#registered) return;
         if (whose === "others") {
@@ -408,7 +440,10 @@ export class Membership {
     }
   }
 
-  /** Judges by what is newer than the own latest write: a read may be stale, and show the time before this start. */
+  /**
+   * Considers only revisions newer than this node's latest write, because a stale read may show a record from
+   * before this start.
+   */
   async #whoseRecord(): Promise<"ours" | "others" | "unknown"> {
     if (mutants.timeoutIsFailure) return "others";
     const { bucket, leaseMs } = this.#options;
@@ -424,7 +459,7 @@ export class Membership {
     }
     if (readIsNewer) this.sightings.sight(entry);
     const { record, isSpoilt = false } = this.sightings.get(this.#self.id) ?? {};
-    // Nobody can have declared this node dead before its record was spoilt if its lease still holds.
+    // While the lease is valid, the unreadable value can't have replaced a death record.
     const isOurs = isSpoilt ? this.leaseHolds : record?.incarnation === this.#self.incarnation;
     if (!isOurs || record?.dead === true) return "others";
     this.#revision = revision;

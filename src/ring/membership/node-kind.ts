@@ -28,7 +28,10 @@ export function kindMisfitOf(members: readonly Member[], newcomer: Member): stri
   return other === undefined ? "" : explain(kind, other);
 }
 
-/** Throws JOIN_REFUSED if a member of the other kind answers. The table alone is no proof: it outlives a cluster that has crashed. */
+/**
+ * Throws JOIN_REFUSED if a member of the other kind answers. The map alone is no proof, because it outlives a
+ * cluster that has crashed.
+ */
 export async function requireSameKind(ring: JoiningRing, self: Member): Promise<void> {
   const kind = self.about?.kind;
   // A ring's client owns nothing, and only makes calls.

@@ -36,6 +36,6 @@ test("members of releases that don't know bits are told names", () => {
 test("a record is read by the members that it was written by", () => {
   const told = recordOf(listsOf(tableOf(ids)).tell(most));
   expect(listsOf(tableOf(ids), tableOf(ids.slice(5))).read(told)).toEqual(most);
-  // Until they are known here nobody is taken for cut off, nor for reached.
+  // Without that member list, no member counts as either unreachable or reached.
   expect(listsOf(tableOf(["a", "b"])).read(told)).toEqual({ unreachable: [], unknown: ["a", "b"] });
 });

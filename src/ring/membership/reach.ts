@@ -1,25 +1,26 @@
 /**
- * Whom members can't reach, as their records tell it. All members are told what a record says, and when much is out of order each has many others to name. So
- * past a few they are bits, one for each member of the table, and a record stays as short as ever.
+ * Encodes the reachability reports in member records. Every record is sent to all members, and during a large
+ * outage each would list many ids. Beyond a few ids, the list therefore becomes a bitmap over the map's
+ * members, which keeps the record small.
  */
 import { crc32 } from "node:zlib";
 import { featureLevelOf, type Table } from "../partition-map/partition-map.ts";
 import type { MemberRecord, Reach, ReachBits } from "./member-record.ts";
 
-/** From this feature level on every member understands bits; before, all are named. */
+/** The feature level from which every member understands bitmaps. Below it, all ids are listed. */
 const bitsLevel = 2;
-/** Ids in a record. */
+/** The maximum number of ids that a record lists instead of using bitmaps. */
 const namedMax = 3;
-/** Lists of members that are remembered: not all nodes know a table at the same time. */
+/** The number of recent member lists kept, because nodes receive a new map at different times. */
 const rollsMax = 8;
 
 export class ReachLists {
-  /** Ids of the members of the latest tables, by what tells them apart; the newest last. */
+  /** The member ids of recent maps, by checksum, newest last. */
   readonly #rolls = new Map<string, readonly string[]>();
   #name = "";
   #hasBits = false;
 
-  /** To be called with every new table, before anything is told or read. */
+  /** Must be called with every new map, before encoding or decoding. */
   follow(table: Table): void {
     this.#hasBits = featureLevelOf(table) >= bitsLevel;
     const ids = table.members.map(({ id }) => id);
@@ -32,7 +33,7 @@ export class ReachLists {
     }
   }
 
-  /** What a record says of it. */
+  /** Encodes a report for this node's record. */
   tell(reach: Reach): Reach | { readonly cut: ReachBits } {
     const members = this.#rolls.get(this.#name);
     const { unreachable, unknown } = reach;
@@ -42,7 +43,10 @@ export class ReachLists {
     return { cut: { members: this.#name, unreachable: bits(unreachable), unknown: bits(unknown) } };
   }
 
-  /** What a record has told. If it is of members that this node doesn't know of yet, it isn't known whom that one reaches. */
+  /**
+   * Decodes a record's report. If it refers to a member list that this node doesn't have yet, all members
+   * count as `unknown`.
+   */
   read({ cut, unreachable = [], unknown = [] }: MemberRecord): Reach {
     if (cut === undefined) return { unreachable, unknown };
     const members = this.#rolls.get(cut.members);

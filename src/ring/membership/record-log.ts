@@ -1,33 +1,36 @@
-/** What a node has heard of the members' records, kept so that it can tell others what is new to them. */
+/**
+ * A log of changes to member records, from which this node sends incremental updates to the nodes that poll
+ * it.
+ */
 
 import type { Runtime } from "../../base/runtime.ts";
 import type { Change } from "../../coordination/coordination.ts";
 import { isRenewalOf } from "./member-record.ts";
 
-/** What the removal of a record leaves behind; of an earlier one who missed it finds out by itself. */
+/** The maximum number of deletion markers. A node that missed an older deletion detects it by itself. */
 const removalsMax = 1_024;
 
-/** A record that was renewed has no third part, one that was removed has null there. */
+/** `text` is omitted for a renewal, and null for a deletion. */
 type RecordNews = readonly [key: string, revision: number, text?: string | null];
 
-/** What one node tells another. */
+/** An incremental update: the reply to a poll. */
 export interface News {
-  /** The log that it is from, and up to where in it. */
+  /** The source log's name, and the position that this update reaches. */
   readonly log: string;
   readonly position: number;
-  /** The life of the store that it is about. */
+  /** The store generation that the records belong to. */
   readonly generation: string;
   readonly records: readonly RecordNews[];
 }
 
-/** Up to where another node knows a log. */
+/** A polling node's position in a log. */
 export type Known = Pick<News, "log" | "position">;
 
 interface Entry {
-  /** Undefined: it was removed. */
+  /** Undefined if the record was deleted. */
   readonly value: Uint8Array | undefined;
   readonly revision: number;
-  /** In the log's own count: when it changed last, and when that was more than a renewal. */
+  /** Log positions of the record's last change, and of its last change other than a renewal. */
   readonly position: number;
   readonly contentPosition: number;
 }
@@ -38,7 +41,7 @@ export class RecordLog {
   readonly #removed = new Set<string>();
   #name: string;
   #position = 0;
-  /** When anything changed last that was more than a renewal. */
+  /** The position of the last change to any record, other than a renewal. */
   #contentPosition = 0;
 
   constructor(runtime: Runtime) {
@@ -50,12 +53,12 @@ export class RecordLog {
     return this.#entries.get(key)?.revision ?? 0;
   }
 
-  /** Whether nothing but renewals is new to who knows that much. */
+  /** Whether only renewals have happened since that position. */
   isKnown({ log, position }: Known): boolean {
     return log === this.#name && position >= this.#contentPosition;
   }
 
-  /** Whether that is more than a renewal. */
+  /** Appends a change. Returns true if it is new and more than a renewal. */
   note({ key, value, revision }: Change): boolean {
     const known = this.#entries.get(key);
     if (known !== undefined && known.revision >= revision) return false;
@@ -73,7 +76,7 @@ export class RecordLog {
     return !isRenewal;
   }
 
-  /** The store has lost the records: its revisions begin anew. */
+  /** Starts a new log, because the store has lost its records and its revisions restart. */
   lost(): void {
     this.#entries.clear();
     this.#removed.clear();
@@ -82,7 +85,7 @@ export class RecordLog {
     this.#contentPosition = 0;
   }
 
-  /** For who knows this log up to that position, or another one. */
+  /** Returns the changes since `position`, or all records if the position belongs to a different log. */
   tell({ log, position }: Known, generation: string): News {
     const known = log === this.#name ? position : 0;
     const records: RecordNews[] = [];
@@ -95,7 +98,10 @@ export class RecordLog {
     return { log: this.#name, position: this.#position, generation, records };
   }
 
-  /** What a watch would have delivered; undefined if this node doesn't know what it builds on. */
+  /**
+   * Converts an update into watch changes. Returns undefined if it renews a record that this node doesn't
+   * have.
+   */
   changesIn({ records }: News): Change[] | undefined {
     const changes: Change[] = [];
     for (const [key, revision, text] of records) {

@@ -1,4 +1,4 @@
-/** How a node that starts comes to its id: nobody living may have it. */
+/** Claims a starting node's id, which no live node may hold. */
 
 import { mayPass, RingcacheError } from "../../base/errors.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
@@ -10,7 +10,7 @@ import { decodeRecord, type MemberRecord } from "./member-record.ts";
 
 const incarnationSizeBytes = 8;
 
-/** Names one life of a node. Random: a node that starts again knows nothing of the last time. */
+/** Incarnations are random, because a restarted node doesn't remember its previous one. */
 export function newIncarnation(runtime: Runtime): string {
   return runtime.randomBytes(incarnationSizeBytes).toString("hex");
 }
@@ -20,13 +20,16 @@ export interface Registration {
   readonly runtime: Runtime;
   readonly log: Log;
   readonly leaseMs: number;
-  /** Whether the incarnation of a record that is in the way answers, at its address or through the store. */
+  /** Whether another incarnation that holds the id answers, at its address or through the store. */
   isAlive(peer: PeerAddress): Promise<boolean>;
   /** Whether the process of that record has certainly ended, as this machine's kernel says. */
   hasExited?(peer: PeerAddress): Promise<boolean>;
-  /** Writes the own record over that revision, 0 for none; false if another is there. */
+  /** Writes this node's record over `revision`, or creates it for 0. Returns false on a conflict. */
   write(revision: number): Promise<boolean>;
-  /** That incarnation has certainly ended: this process was it and has given it up, or a process that it follows. */
+  /**
+   * Whether the record's incarnation has certainly ended: it was this process before fencing, or this
+   * process's predecessor.
+   */
   isPast(record: MemberRecord): boolean;
   /** How long a member must be silent before its lease has certainly run out; undefined: its record can't be read. */
   waitMs(record: MemberRecord | undefined): number;
@@ -34,9 +37,9 @@ export interface Registration {
 }
 
 /**
- * Resolves with true when the own record is stored; with false if a write without an answer had stored it before and this
- * incarnation has been declared dead since: it can never be a member. Throws NODE_ID_IN_USE, CLOSED, and what the store
- * throws for ten leases.
+ * Resolves with true once this node's record is stored. Resolves with false if an unacknowledged write stored
+ * it earlier and this incarnation has since been declared dead, so it can never be a member. Throws
+ * NODE_ID_IN_USE, CLOSED and store errors; transient ones are retried for ten leases.
  */
 export async function claimId(
   { id, incarnation }: PeerIdentity,
@@ -57,12 +60,13 @@ export async function claimId(
       if (inTheWay) {
         const isFirst = rival === undefined;
         rival ??= { revision: entry.revision, sinceMs: runtime.monotonicMs() };
-        // It renewed while we watched: no lease to wait out, it lives.
+        // A renewal while we wait proves that the holder is alive.
         const isRenewed = entry.revision > rival.revision;
         if (record === undefined) {
           if (isRenewed) throw foreign(entry, bucket.name);
         } else if (isRenewed || (await isAlive(record))) throw idInUse(record);
-        // No answer proves nothing. The other members may: if its process has ended, they mark the record at once.
+        // Silence proves nothing, so wait out the lease. If the other members prove a crash, they mark the
+        // record dead sooner.
         free = runtime.monotonicMs() - rival.sinceMs >= waitMs(record);
         free ||= record !== undefined && (await hasExited?.(record)) === true;
         if (isFirst && !free) logWait(log, id, record);

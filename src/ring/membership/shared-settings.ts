@@ -1,18 +1,23 @@
-/** Options that all members should have alike: each tells its own in its record, and every node compares them. */
+/**
+ * Detects mismatches of options that should be equal on all members. Each member publishes its values in its
+ * record, and every node compares them.
+ */
 import type { NodeConfig } from "../../config/config.ts";
 import type { Log } from "../../telemetry/log.ts";
 
-/** By option. One that another release doesn't have is absent in its records, and isn't compared with it. */
+/**
+ * Values by option name. A member whose release lacks an option omits it, and is left out of that comparison.
+ */
 export type SharedSettings = Readonly<Record<string, string | number>>;
 
 export const sharedSettingNames = ["backups", "eviction", "no-evict", "zone"] as const;
 
-/** Ids that are named for each value of a setting. */
+/** The maximum number of ids listed for each value of a setting. */
 const idsShownMax = 5;
 
 export function sharedSettings({ backups, eviction, noEvict = [], zone }: NodeConfig): SharedSettings {
   const patterns = noEvict.length > 0 && { "no-evict": JSON.stringify(noEvict.toSorted()) };
-  // Zones differ by nature; that some members have one and others none does not.
+  // Zone names are expected to differ, so compare only whether a zone is set.
   return { backups, eviction, zone: zone === "" ? "none" : "named", ...patterns } satisfies Partial<
     Record<(typeof sharedSettingNames)[number], string | number>
   >;
@@ -29,7 +34,7 @@ interface Teller {
   readonly settings?: SharedSettings | undefined;
 }
 
-/** The settings of this release that members have differently. */
+/** The settings known to this release that differ between members. */
 export function differencesOf(members: readonly Teller[]): Difference[] {
   return sharedSettingNames.flatMap((setting) => {
     const idsByValue = new Map<string, string[]>();
@@ -52,7 +57,7 @@ function shortened(ids: readonly string[]): string {
   return more > 0 ? `${shown} and ${more} more` : shown;
 }
 
-/** Says each difference once, and when it is over. */
+/** Logs each mismatch once, and again when it is resolved. */
 export class SettingsComparison {
   readonly #log: Log;
   #known: ReadonlyMap<string, string> = new Map();

@@ -10,7 +10,7 @@ import { SharedWatch, tellersOf } from "./shared-watch.ts";
 
 const heartbeatMs = 1_000;
 
-/** Counts what the store sends to it. */
+/** Counts the changes that the store delivers to this node. */
 class CountedBucket extends FaultyBucket {
   delivered = 0;
 
@@ -29,7 +29,7 @@ interface Node {
   readonly watch: SharedWatch;
   readonly seen: Map<string, string | undefined>;
   losses: number;
-  /** Its heartbeats. */
+  /** Writes one heartbeat. */
   beat(text?: string): Promise<void>;
 }
 
@@ -37,7 +37,7 @@ let runtime: ManualRuntime;
 let store: MemoryStore;
 const handlers = new Map<string, RequestHandler>();
 const nodes: Node[] = [];
-/** Those that don't answer. */
+/** Ids of the nodes that don't answer polls. */
 const silent = new Set<string>();
 let tellers: string[];
 

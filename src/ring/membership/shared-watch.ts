@@ -1,10 +1,12 @@
 /**
- * The members' records as this node hears of them. Every heartbeat changes one: if all n nodes watched the store, it would send n² messages a
- * second. So in a larger cluster the member that coordinates watches, and the others ask it for what is new.
+ * A watch of the member records that is shared between nodes. Every heartbeat changes a record, so if all n
+ * nodes watched the store, it would send n² messages per heartbeat. In a large cluster only the coordinator
+ * watches, and the others poll it for changes.
  *
- * What comes that way is what a watch delivers, a moment later: of each record the revisions in their order, and in the end the last one. Nothing
- * certain rests on more, as renewals and verdicts are compare-and-sets. This node's own heartbeats have to come back, too. If they don't, it asks
- * another member and in the end the store, whatever is the matter: with that node, with its connection to the store, or with the way between.
+ * Polling is equivalent to a delayed watch: each record's revisions arrive in order, and eventually the
+ * latest does. Safety needs no more, because renewals and death records are written by compare-and-set. A
+ * node also expects to see its own heartbeats. If it doesn't, it falls back to another member and finally to
+ * the store, whether the fault lies with the source, the source's store connection or the link.
  */
 
 import type { Runtime, Timer } from "../../base/runtime.ts";
@@ -15,15 +17,18 @@ import { livingMembers, type Member, type Table } from "../partition-map/partiti
 import { PeerKind } from "../rpc/calls.ts";
 import { type Known, type News, RecordLog } from "./record-log.ts";
 
-/** How often renewals are told; what is more than that is told within {@link togetherMs}. */
+/** How often polls are answered with renewals. Other changes are sent within {@link togetherMs}. */
 const tellingsPerHeartbeat = 4;
 const togetherMs = 10;
-/** For so many heartbeats a node watches by itself after it was asked, or not told, and a member that didn't tell isn't asked. */
+/**
+ * For this many heartbeats, a node watches the store itself after being polled or after the store lost data,
+ * and avoids a source that failed.
+ */
 const pauseHeartbeats = 5;
-/** A renewal that hasn't come back for so long is late. */
+/** This node's own renewal is late if it hasn't been seen after this many heartbeats. */
 const lateHeartbeats = 0.75;
 
-/** In a smaller cluster each watches by itself: that costs less, and everything is known a moment sooner. */
+/** Up to this cluster size every node watches the store itself, which is cheaper and slightly faster. */
 const selfWatchingMaxUsual = 8;
 
 export interface SharingOptions {
@@ -31,7 +36,10 @@ export interface SharingOptions {
   readonly runtime: Runtime;
   readonly heartbeatMs: number;
   readonly peers: Pick<Peers, "call" | "handle">;
-  /** The members that may watch for this node, the first of them if it can; none: it watches by itself. May name this node. */
+  /**
+   * The members to poll, in order of preference; may include this node. If empty, this node watches the store
+   * itself.
+   */
   tellers(): readonly PeerAddress[];
 }
 
@@ -39,7 +47,7 @@ export interface SharedWatchOptions extends SharingOptions, WatchHandlers {
   self(): PeerIdentity;
 }
 
-/** The one that coordinates, and another should that be of no use. */
+/** The members to poll: the coordinator, and one fallback. */
 export function tellersOf(
   table: Table,
   coordinator: string,
@@ -57,7 +65,7 @@ interface Waiting {
   readonly known: Known;
 }
 
-/** The answer of a node that is about to go. */
+/** The reply of a node that is shutting down. */
 const nobodyWatches = Buffer.alloc(0);
 const nothing: Known = { log: "", position: 0 };
 
@@ -69,16 +77,16 @@ export class SharedWatch {
   readonly #waiting = new Map<string, Waiting>();
   #telling: { readonly timer: Timer; readonly atMs: number } | undefined;
   #isCurrent = false;
-  /** Another member watches for this node. */
+  /** Whether this node polls another member, with its own watch paused. */
   #isTold = false;
-  /** The request for news that is under way. */
+  /** Identifies the poll in flight. */
   #asking: object | undefined;
-  /** What the member that was asked last has told. */
+  /** The member polled last, and this node's position in its log. */
   #heardFrom: { readonly incarnation: string; readonly known: Known } | undefined;
-  /** By incarnation, until when a member that hasn't told in time isn't asked again. */
+  /** By incarnation, until when a source that failed or was late isn't polled. */
   readonly #silentUntilMs = new Map<string, number>();
   #ownUntilMs = Number.NEGATIVE_INFINITY;
-  /** The first renewal of this node's record that hasn't come back. */
+  /** The oldest renewal of this node's record that the watch or poll hasn't delivered yet. */
   #unheard: { readonly revision: number; readonly sinceMs: number } | undefined;
   #stopped = false;
 
@@ -96,7 +104,7 @@ export class SharedWatch {
         this.#log.lost();
         this.#unheard = undefined;
         this.#heardFrom = undefined;
-        // All write their records again, and each is to know soon who has.
+        // All members now rewrite their records. Watch directly, to see that promptly.
         this.#watchOwn();
         options.lost();
       },
@@ -113,7 +121,7 @@ export class SharedWatch {
     if (this.#isTold && isLate) this.#giveUp();
     const heard = this.#log.revisionOf(self().id);
     if (heard < revision) this.#unheard ??= { revision, sinceMs: nowMs };
-    // Revisions went back: the store has forgotten some, which only a watch notices.
+    // The revision went backwards, so the store has lost writes. Only a direct watch detects that.
     else if (heard > revision) this.#watchOwn();
     if (this.#asking === undefined) this.#ask();
   }
@@ -134,7 +142,7 @@ export class SharedWatch {
     if (isNews && this.#waiting.size > 0) this.#tellIn(togetherMs);
   }
 
-  /** Asks the member that watches for this node what is new; watches by itself if there is none. */
+  /** Polls the current source for changes, or resumes the direct watch if there is none. */
   #ask(): void {
     if (this.#stopped || !this.#isCurrent) return;
     const { heartbeatMs, peers } = this.#options;
@@ -178,7 +186,8 @@ export class SharedWatch {
   #told(incarnation: string, news: News): void {
     if (this.#stopped) return;
     const changes = this.#log.changesIn(news);
-    // One of the two doesn't know yet that the store has lost its data, or this node lacks what the news builds on.
+    // One of the two nodes hasn't noticed yet that the store lost its data, or this node lacks a record that
+    // the update renews.
     if (news.generation !== this.#options.bucket.generation || changes === undefined) {
       this.#giveUp();
       return;
@@ -193,7 +202,7 @@ export class SharedWatch {
     this.#ask();
   }
 
-  /** The member that was asked last is of no use for now. */
+  /** Avoids the current source for a while, and falls back to the next. */
   #giveUp(): void {
     const { heartbeatMs, runtime } = this.#options;
     this.#asking = undefined;
@@ -218,7 +227,10 @@ export class SharedWatch {
     this.#watch.resume();
   }
 
-  /** Whoever is asked watches: it may not know yet that it coordinates. */
+  /**
+   * Serves a poll. Any polled node starts watching the store, because it may not know yet that it is the
+   * coordinator.
+   */
   #asked(request: IncomingRequest): void {
     if (this.#stopped) {
       request.reply(nobodyWatches);
@@ -241,7 +253,7 @@ export class SharedWatch {
   #tell(): void {
     this.#telling = undefined;
     const { generation } = this.#options.bucket;
-    /** Most know the same. */
+    /** Encoded replies by log position, since most pollers are at the same one. */
     const made = new Map<string, Buffer>();
     for (const { request, known } of this.#waiting.values()) {
       const key = `${known.log} ${known.position}`;
