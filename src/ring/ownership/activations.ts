@@ -1,4 +1,4 @@
-/** What lies between the table's naming this node as owner and its serving the partition. */
+/** Activation: the steps between the map naming this node as a partition's owner and the node serving it. */
 import { messageOf } from "../../base/errors.ts";
 import { type Runtime, sleep, type Timer } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -7,7 +7,7 @@ import type { Hooks, PartitionsHook } from "./hooks.ts";
 import type { OwnershipEpoch, View } from "./ownership-epoch.ts";
 import type { PartitionHost } from "./partition-host.ts";
 
-/** What is to be waited for is looked at again at least this often, and at most every millisecond. */
+/** The takeover delay is rechecked at least this often, and at most every millisecond. */
 const waitMsMax = 60_000;
 const retryDelayMs = 100;
 
@@ -19,13 +19,13 @@ export interface ActivationsOptions {
   onOwn(): readonly PartitionsHook[];
   waitMs(row: Row): number;
   view(): View;
-  /** To be served from this turn on. */
+  /** The partition must be served from this tick on. */
   opened(reign: OwnershipEpoch): void;
 }
 
 export class Activations {
   readonly #options: ActivationsOptions;
-  /** Those that may not be served yet, because who owned them before may still serve them. */
+  /** Partitions that must wait because their previous owner may still be serving them. */
   readonly #waiting = new Set<OwnershipEpoch>();
   #timer: Timer | undefined;
 
@@ -33,7 +33,7 @@ export class Activations {
     this.#options = options;
   }
 
-  /** The partition is to open; {@link review} goes on with it. */
+  /** Queues a partition for activation, which {@link review} starts. */
   add(reign: OwnershipEpoch): void {
     this.#waiting.add(reign);
   }
@@ -47,7 +47,7 @@ export class Activations {
     this.#waiting.clear();
   }
 
-  /** Goes on with those that have waited long enough. */
+  /** Activates the partitions whose takeover delay has passed. */
   review(): void {
     const { runtime, view, waitMs } = this.#options;
     this.#timer?.cancel();
@@ -66,14 +66,17 @@ export class Activations {
     if (arrived.length > 0) this.#arrive(arrived);
   }
 
-  /** A handover was called off after onRelease had run: it takes another onOwn until the keeper is unsealed. */
+  /**
+   * Reactivates a partition whose handover was cancelled after `onRelease`. It stays sealed until `onOwn` has
+   * run again.
+   */
   reopen(reign: OwnershipEpoch): void {
     reign.state = "opening";
     reign.isKeptSealed = true;
     this.#arrive([reign]);
   }
 
-  /** Nobody else serves the partitions: they open when onOwn has finished. */
+  /** Runs `onOwn` and then activates the partitions, which no other node serves any more. */
   #arrive(reigns: readonly OwnershipEpoch[]): void {
     const { hooks, onOwn } = this.#options;
     for (const reign of reigns) reign.hooks = "owned";
@@ -81,7 +84,7 @@ export class Activations {
     const open = (): void => {
       for (const reign of reigns) if (reign.state === "opening") this.#open(reign);
     };
-    // Without hooks and a keeper a partition is served in the very turn in which the table says so.
+    // Without hooks or a host, a partition is served in the same tick in which the map assigns it.
     if (own.length === 0) open();
     else {
       const partitions = reigns.map(({ partition }) => partition);
@@ -95,7 +98,10 @@ export class Activations {
     else void this.#openWhenReady(reign, keeper);
   }
 
-  /** What the backups lack could be taken back by a failover: nothing is read before they have it. */
+  /**
+   * Waits until the replicas have all of the owner's data. Otherwise a read could return a value that a
+   * failover rolls back.
+   */
   async #openWhenReady(reign: OwnershipEpoch, keeper: PartitionHost): Promise<void> {
     const { log, opened, runtime } = this.#options;
     const { partition } = reign;
@@ -104,7 +110,7 @@ export class Activations {
       try {
         await keeper.ready(partition);
         if (reign.state !== "opening") return;
-        // It is the present backups that count, not those of when it was asked.
+        // Wait again if the set of replicas has changed meanwhile.
         if (reign.timesTold === told) break;
       } catch (error) {
         if (reign.state !== "opening") return;

@@ -3,13 +3,13 @@ import { a, b, c, d, member, Owner } from "../../../tests/support/owner.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { GatheredChanges, type OwnersChanges } from "./gathered-changes.ts";
 
-/** With these the cluster is a large one. */
+/** Enough additional members to make the cluster count as large. */
 const others = ["e", "f", "g", "h", "i"].map((id) => member(id));
 const all = [a, b, c, d, ...others];
 const gatherMs = 10;
 
 let node: Owner;
-/** The coordinator's, which publishes by another way to the store than the owner. */
+/** The coordinator's instance, which has its own connection to the store. */
 let gathered: GatheredChanges;
 
 beforeEach(async () => {
@@ -19,7 +19,7 @@ beforeEach(async () => {
 
 afterEach(() => node.stop());
 
-/** What b, the owner of partition 1, wants there. */
+/** A change request from b, the owner of partition 1. */
 function askedByB(epoch: number, writer: string): OwnersChanges {
   const { since } = node.planner.table.rows[1]!;
   return { base: { epoch, writer }, owner: b, changes: [{ partition: 1, since, kind: "add", member: c }] };
@@ -49,7 +49,7 @@ describe("in a large cluster", () => {
     await node.publish({ 2: { owner: "b" } }, all);
     await node.runtime.advance(gatherMs);
     expect(node.planner.table.epoch).toBe(epoch + 1);
-    // Nor in another one of the same epoch.
+    // Nor to a different map with the same epoch.
     gathered.add({ ...asked, base: { epoch: epoch + 1, writer } });
     await node.runtime.advance(gatherMs);
     expect(node.planner.table.epoch).toBe(epoch + 1);

@@ -1,9 +1,10 @@
 /**
- * When a node joins or dies in a large cluster, dozens of owners have something to change at the same time, and every table goes to every node. So there
- * they give their changes to the coordinator, which makes one table of all that come within a few milliseconds.
+ * Batches the owners' map changes on the coordinator. When a node joins or dies in a large cluster, dozens of
+ * owners have changes at once, and every map is sent to every node. The coordinator therefore merges the
+ * changes that arrive within a few milliseconds into one map.
  *
- * Changes are made to the very table that their owner knew, or not at all. So for the owner nothing differs from a compare-and-set of its own: the
- * next table that it sees says what has come of them.
+ * Changes are applied to exactly the map that their owner based them on, or not at all. For the owner this is
+ * equivalent to its own compare-and-set: the next map that it sees shows the outcome.
  */
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import { mutants } from "../../base/mutants.ts";
@@ -15,10 +16,13 @@ import { sameName, type TableName } from "../partition-map/map-wire.ts";
 import type { Table } from "../partition-map/partition-map.ts";
 import { type Change, reconfigure } from "./reconfigure.ts";
 
-/** From the first change to the table. Operations on a partition that is handed over wait meanwhile. */
+/**
+ * Delay from the first change to the publication. Operations on a partition that is being handed over wait
+ * meanwhile.
+ */
 const gatherMs = 10;
 
-/** What an owner wants to change about its partitions in the table `base`. */
+/** An owner's changes to its partitions, based on the map `base`. */
 export interface OwnersChanges {
   readonly base: TableName;
   readonly owner: PeerIdentity;
@@ -33,7 +37,7 @@ export interface GatheredChangesOptions {
 
 export class GatheredChanges {
   readonly #options: GatheredChangesOptions;
-  /** By the id of the owner, the latest that it has asked for. */
+  /** Each owner's latest request, by id. */
   #asked = new Map<string, OwnersChanges>();
 
   constructor(options: GatheredChangesOptions) {
@@ -52,14 +56,14 @@ export class GatheredChanges {
     try {
       await tables.publish((base) => together(base, all));
     } catch (error) {
-      // The owners do it themselves.
+      // No retry is needed: the owners fall back to publishing their changes themselves.
       if (error instanceof RingcacheError && error.code === "CLOSED") return;
       log.error({ event: "publish-failed", error: messageOf(error) }, "publishing a partition map failed");
     }
   }
 }
 
-/** The table after all that was asked for on `base`; undefined if that changes nothing. */
+/** Applies all requests that are based on `base`. Returns undefined if nothing changes. */
 function together(base: Table, all: readonly OwnersChanges[]): Table | undefined {
   let next: Table | undefined;
   for (const asked of all) {

@@ -1,4 +1,4 @@
-/** How a partition goes to its next owner, and what happens when something comes in between. */
+/** Tests of partition handovers and their interruptions. */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { a, b, c, d, member, Owner } from "../../../tests/support/owner.ts";
 import { until } from "../../../tests/support/recorder.ts";
@@ -15,7 +15,7 @@ afterEach(() => {
   node.stop();
 });
 
-/** Partition 0 is served here, `b` has a copy and is to own it. */
+/** An assignment that this node owns, with the replica `b` as incoming owner. */
 const goes = { owner: "a", backups: ["b"], incoming: "b" };
 
 async function sealed(partition = 0): Promise<void> {
@@ -28,7 +28,7 @@ describe("a partition that goes", () => {
     await node.publish({ 0: { owner: "a" } });
     const finish = node.slowHook("release");
     node.taken();
-    // No backups are wanted: there are two copies for a while all the same.
+    // Even with no replicas wanted, the incoming owner is a replica for a while.
     await node.publish({ 0: { incoming: "b" } });
     expect(node.taken()).toEqual(["fill 0 b"]);
     expect(node.ownership.movesUnderWay).toBe(1);
@@ -50,7 +50,7 @@ describe("a partition that goes", () => {
     expect(node.taken()).toEqual(["release 0 done", "hand 0"]);
     expect(node.ownership.holds(0)).toBe(false);
     expect(node.ownership.movesUnderWay).toBe(0);
-    // It comes back the same way, and what is too many then leaves.
+    // The partition is handed back, and the surplus replica is then dropped.
     await node.publish({ 0: { owner: "a", backups: ["b"], came: "handover" } });
     await until(() => node.row(0).backups.length === 0, "b is dropped");
     expect(node.taken()).toEqual(["keep 0 handover", "backups 0 b1", "ready 0", "activate 0", "backups 0 -"]);
@@ -159,7 +159,7 @@ describe("a move that is called off", () => {
       const finish = node.slowHook("release");
       await node.publish({ 0: { ...goes, wanted: ["b"] } });
       await until(() => node.events.includes("release 0"), "onRelease runs");
-      // The change, if it is sent, doesn't reach the store; another table does.
+      // If the change is sent, it doesn't reach the store. Another map does.
       node.bucket.faults.push("lost");
       if (when === "after onRelease has run") {
         finish();
@@ -173,7 +173,7 @@ describe("a move that is called off", () => {
       expect(node.taken().slice(-2)).toEqual(["own 0", "unseal 0"]);
       expect(node.ownership.isActive(0)).toBe(true);
       expect(node.row(0).owner).toBe("a");
-      // Its onRelease runs again when it goes for good.
+      // `onRelease` runs again when the partition finally moves.
       await node.publish({ 0: { owner: "c" } });
       await node.runtime.settle();
       expect(node.taken().slice(0, 2)).toEqual(["drop 0", "release 0"]);
@@ -264,7 +264,7 @@ describe("a handover without an answer", () => {
     await node.publish({ 0: { ...goes, wanted: ["b"] }, 1: goes });
     await sealed(1);
     node.bucket.cutOff = true;
-    // Not by the owner: by whatever else this node publishes.
+    // A publication by this node that is unrelated to ownership.
     const other = node.tables.publish((table) => ({ ...table, epoch: table.epoch + 1 }));
     await until(() => node.bucket.writes === 1, "it hangs");
     await Promise.all([node.keeper.end("seal 0"), node.keeper.end("seal 1")]);
@@ -295,7 +295,7 @@ describe("a handover without an answer", () => {
 });
 
 describe("a handover that was sent, and tables that weren't seen here", () => {
-  /** The change is stored, but the node learns of it only with the table after it. */
+  /** The change is stored, but this node sees only the map after it. */
   async function unseen(row: Parameters<Owner["publish"]>[0][0]): Promise<string[]> {
     node.noteHooks();
     node.bucket.faults.push("late", ...new Array<"lost">(20).fill("lost"));

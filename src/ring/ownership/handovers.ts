@@ -1,10 +1,13 @@
 /**
- * The steps by which a partition goes to its next owner, which is a backup already:
+ * Hands a partition over to its next owner, which is already a replica:
  *
- *   the keeper drains, then seals (operations queue) until every backup has everything → `onRelease` → the table changes
+ * 1. The host drains and then seals the partition, so operations queue, and waits until every replica is up
+ *    to date.
+ * 2. `onRelease` runs.
+ * 3. The map change is published.
  *
- * Until the change has been sent the partition may be taken back. After that it stays sealed until a newer table is
- * known: it is another's then, or still this node's.
+ * The handover can be cancelled until the change has been sent. After that, the partition stays sealed until
+ * a newer map shows which node owns it.
  */
 
 import { messageOf } from "../../base/errors.ts";
@@ -18,9 +21,9 @@ import type { Hooks, PartitionsHook } from "./hooks.ts";
 import type { Handover, OwnershipEpoch, View } from "./ownership-epoch.ts";
 import type { PartitionHost } from "./partition-host.ts";
 
-/** Partitions sealed and handed over together. */
+/** The maximum number of partitions that are sealed and handed over together. */
 const batchMax = 8;
-/** For so long operations queue at most before the change is sent. */
+/** Timeout of each wait before the change is sent, which bounds how long operations queue. */
 const sealMsMax = 1_000;
 const plantedUnsealMs = 300;
 
@@ -31,16 +34,16 @@ export interface HandoversOptions {
   readonly hooks: Hooks;
   readonly counters: MoveCounters;
   onRelease(): readonly PartitionsHook[];
-  /** The store doesn't answer: nothing is sealed that would stay so. */
+  /** Whether the store is unresponsive. No handover starts then, because its partition would stay sealed. */
   isStuck(): boolean;
   successorOf(reign: OwnershipEpoch): Member | undefined;
-  /** Have the table changed by those whose phase is `handing`. */
+  /** Publishes the handovers whose phase is `handing`. */
   publish(): void;
-  /** The handover is off, and onRelease hasn't run: serve on. */
+  /** Resumes serving after a handover was cancelled before `onRelease`. */
   serveOn(reign: OwnershipEpoch): void;
-  /** The handover is off, and onRelease has run: serve after another onOwn. */
+  /** Runs `onOwn` again and then resumes serving, after a handover was cancelled once `onRelease` had run. */
   reopen(reign: OwnershipEpoch): void;
-  /** Look at the reign's row again. */
+  /** Re-evaluates the partition's assignment. */
   review(reign: OwnershipEpoch): void;
 }
 
@@ -60,7 +63,10 @@ export class Handovers {
     this.#options = options;
   }
 
-  /** Calls off what the newest table calls off, and notes what can begin; {@link start} begins it. */
+  /**
+   * Cancels a handover that the latest map no longer calls for, or queues one that can begin. {@link start}
+   * runs the queue.
+   */
   review(reign: OwnershipEpoch, row: Row, view: View): void {
     const to = view.successorOf(row);
     const { handover } = reign;
@@ -69,7 +75,7 @@ export class Handovers {
       reign.movesSinceMs = undefined;
     } else reign.movesSinceMs ??= this.#options.runtime.monotonicMs();
     if (handover !== undefined) {
-      // Had the table been changed by it, this node wouldn't be the owner any more.
+      // This node is still the owner in a newer map, so the change that it sent wasn't applied.
       if (handover.sentOn !== undefined && view.table.epoch > handover.sentOn) handover.sentOn = undefined;
       if (handover.sentOn !== undefined || handover.to.incarnation === to?.incarnation) return;
       this.#callOff(reign);
@@ -78,13 +84,13 @@ export class Handovers {
       reign.state === "active" &&
       reign.pause === undefined &&
       to !== undefined &&
-      // It would stay sealed until they have left the row.
+      // The partition would stay sealed until the replicas to be dropped have left the assignment.
       view.dropsOf(reign, row).length === 0;
     if (begins) this.#ready.add(reign);
     else this.#ready.delete(reign);
   }
 
-  /** `handed`: by a handover. */
+  /** `handed` is true if ownership ended by a successful handover. */
   endReign(reign: OwnershipEpoch, handed: boolean): void {
     this.#ready.delete(reign);
     reign.pause?.cancel();
@@ -93,7 +99,7 @@ export class Handovers {
     reign.handover = undefined;
   }
 
-  /** Only if that bug is planted: what was sent and has no answer counts as failed. */
+  /** Used only by the `timeoutIsFailure` mutant: treats an unanswered change as failed. */
   unanswered(reign: OwnershipEpoch): void {
     const { handover } = reign;
     if (handover?.sentOn === undefined) return;
@@ -101,7 +107,7 @@ export class Handovers {
     this.#fail({ reign, handover, end: Promise.resolve() }, new Error("no answer"));
   }
 
-  /** What becomes ready in the same turn goes together. */
+  /** Starts at the end of the tick, so that handovers which become ready together are batched. */
   start(): void {
     if (this.#awake || this.#stopped || this.#ready.size === 0 || this.#options.isStuck()) return;
     this.#awake = true;
@@ -124,7 +130,10 @@ export class Handovers {
     }
   }
 
-  /** To one node at a time: the partitions for one that answers don't stay sealed for one that doesn't. */
+  /**
+   * A batch has a single target, so that an unresponsive target doesn't keep other targets' partitions
+   * sealed.
+   */
   #nextBatch(): Step[] {
     let to: Member | undefined;
     const batch: Step[] = [];
@@ -166,7 +175,7 @@ export class Handovers {
       const ended = hooks.run("onRelease", release, partitions);
       if (!mutants.ownBeforeRelease) await ended;
     }
-    // Whatever was called off meanwhile, by a table or by the end of the reign, isn't current any more.
+    // Skip the handovers that were cancelled meanwhile, by a new map or by the loss of ownership.
     const handing = released.filter(isCurrent);
     if (handing.length === 0 || this.#stopped) return;
     for (const step of handing) {
@@ -179,14 +188,17 @@ export class Handovers {
 
   async #await(step: Step, work: Promise<void>): Promise<void> {
     try {
-      // Called off, it isn't waited for: it may be sealed anew before that answers.
+      // Stop waiting if the handover is cancelled: the partition may be sealed again before `work` settles.
       await Promise.race([within(this.#options.runtime, sealMsMax, work), step.end]);
     } catch (error) {
       if (isCurrent(step)) this.#fail(step, error);
     }
   }
 
-  /** The store hasn't even been asked yet, and may not be for long: nothing was sent, so it may be served again. */
+  /**
+   * Cancels a handover whose change still hasn't been sent to the store and may not be soon. Since nothing
+   * was sent, it is safe to serve again.
+   */
   #takeBack(step: Step): void {
     if (this.#stopped || !isCurrent(step)) return;
     if (step.handover.sentOn === undefined)
@@ -237,7 +249,7 @@ export class Handovers {
     }
   }
 
-  /** The table may change by it from this turn on. */
+  /** Called in the tick in which the handover's map change is sent. */
   sent(reign: OwnershipEpoch): void {
     if (!mutants.unsealByTimer) return;
     this.#options.runtime.after(plantedUnsealMs, () => {

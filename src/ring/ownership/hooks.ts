@@ -1,4 +1,4 @@
-/** The application's hooks: one call at a time, in the order in which the partitions came and went. */
+/** Runs the application's ownership hooks one at a time, in the order of the ownership changes. */
 import { messageOf } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -17,7 +17,7 @@ export class Hooks {
     this.#log = log;
   }
 
-  /** Resolves when all that were to run so far have finished. */
+  /** Resolves when all hooks queued so far have finished. */
   get idle(): Promise<void> {
     return this.#last;
   }

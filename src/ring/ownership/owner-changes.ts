@@ -1,6 +1,6 @@
 /**
- * Publishes what this node changes about the partitions that it owns, one table at a time: what comes up while one is
- * being published goes together into the next. In a large cluster the coordinator does it for all owners.
+ * Publishes this node's changes to the partitions that it owns, one map at a time. Changes that arise during
+ * a publication are batched into the next. In a large cluster the coordinator publishes for all owners.
  */
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
@@ -13,11 +13,14 @@ import type { OwnersChanges } from "./gathered-changes.ts";
 import { type Change, reconfigure } from "./reconfigure.ts";
 
 const retryDelayMs = 100;
-/** A publication that takes longer than this says that the store doesn't answer. */
+/** The store counts as unresponsive if a publication takes longer than this. */
 const stuckMs = 250;
-/** For so long the coordinator may take. */
+/** How long to wait for the coordinator to publish. */
 const gatheredMsMax = 150;
-/** So often in a row it is asked. To a node that hears of tables late it could give one after the other without its changes. */
+/**
+ * The maximum number of consecutive requests to the coordinator. A node that receives maps late could
+ * otherwise starve, because its base would always be outdated.
+ */
 const gatheringsMax = 3;
 
 export interface OwnerChangesOptions {
@@ -26,15 +29,15 @@ export interface OwnerChangesOptions {
   readonly tables: MapStore;
   self(): PeerIdentity;
   /**
-   * All that is to be changed of `base` now. What has been `sent` once, and may have been stored, must stay part of it for as long as `base` is the
-   * newest: else its outcome would go unknown.
+   * All pending changes to `base`. A change that was `sent`, and so may have been stored, must stay included
+   * while `base` is the latest map, or its outcome would never be determined.
    */
   changesOf(base: Table): readonly Change[];
-  /** Has the coordinator publish that with what other owners have to change. Rejects if it can't be asked. */
+  /** Asks the coordinator to publish these changes together with other owners'. Rejects if the call fails. */
   gather(asked: OwnersChanges): Promise<void>;
-  /** `table` may become the one after `base` from this turn on. */
+  /** From this tick on, `table` may become the successor of `base`. */
   sent(table: Table, base: Table): void;
-  /** A publication is over. */
+  /** Called after each publication attempt. */
   decided(): void;
 }
 
@@ -48,12 +51,12 @@ export class OwnerChanges {
     this.#options = options;
   }
 
-  /** The store hasn't answered for a while: what needs a new table now waits long. */
+  /** Whether the store has been unresponsive for a while, so that a new map would take long. */
   get isStuck(): boolean {
     return this.#sinceMs !== undefined && this.#options.runtime.monotonicMs() - this.#sinceMs > stuckMs;
   }
 
-  /** To be called when there may be something to publish; what comes up in the same turn goes with it. */
+  /** Call this when there may be changes to publish. Changes from the same tick are batched. */
   wake(): void {
     if (this.#awake || this.#stopped) return;
     this.#awake = true;
@@ -86,7 +89,10 @@ export class OwnerChanges {
     this.#awake = false;
   }
 
-  /** False: no newer table has come, so this node has to publish one itself. */
+  /**
+   * Publishes through the coordinator. Returns false if no newer map arrived, so this node must publish one
+   * itself.
+   */
   async #gather(): Promise<boolean> {
     const { changesOf, gather, runtime, self, tables } = this.#options;
     const base = tables.table;
@@ -112,7 +118,7 @@ export class OwnerChanges {
     return changes.length === 0 ? undefined : reconfigure(base, self(), changes);
   }
 
-  /** It is sent from this turn on. */
+  /** Builds the next map and marks its changes as sent. */
   #change(base: Table): Table | undefined {
     const table = this.#stopped ? undefined : this.#next(base);
     if (table !== undefined) this.#options.sent(table, base);

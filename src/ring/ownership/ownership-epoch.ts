@@ -1,6 +1,7 @@
 /**
- * One time of owning a partition, and what the table then asks of its owner. Everything here is judged anew from the
- * newest table, never remembered: who is to be filled, dropped, or handed the partition may change with every one.
+ * The state of one period as a partition's owner, and the work that the map requires of that owner. Which
+ * members to sync, drop or hand over to is always derived from the latest map and never cached, because any
+ * map may change it.
  */
 
 import type { Timer } from "../../base/runtime.ts";
@@ -9,22 +10,25 @@ import { isStopping } from "../partition-map/disks.ts";
 import { type Member, memberOf, type Row, type Table } from "../partition-map/partition-map.ts";
 
 /**
- * Which copies are made first. 0: no node that stays has one, so it would be lost if this node, which leaves, were killed now. 1: one
- * more death could lose it, or a move waits for it. 2: all others.
+ * The priority of a replica sync, lowest first.
+ *
+ * - 0: only leaving nodes hold the partition, so it would be lost if this node were killed now.
+ * - 1: one more failure could lose the partition, or a move is waiting for this sync.
+ * - 2: all others.
  */
 export type SyncRank = 0 | 1 | 2;
 
-/** A copy that is made of an active partition. */
+/** The sync of an active partition to a new replica. */
 export interface ReplicaSync {
   readonly reign: OwnershipEpoch;
   readonly to: Member;
-  /** `filled`: it has everything, and no write is acknowledged without it; the table doesn't say so yet. */
+  /** `"filled"`: the target is up to date and required for every write, but the map doesn't list it yet. */
   state: "waiting" | "running" | "filled" | "pausing" | "ended";
   /** See {@link SyncRank}. */
   rank: SyncRank;
   /**
-   * The epoch of the table on which it was last tried to make it a backup, while that may have succeeded: until a newer
-   * table is known.
+   * The epoch of the map on which adding this replica was last attempted. Set while the outcome is unknown,
+   * that is, until a newer map arrives.
    */
   sentOn: number | undefined;
   /** Failed attempts so far, and the back-off after the last one. */
@@ -32,41 +36,47 @@ export interface ReplicaSync {
   pause: Timer | undefined;
 }
 
-/** The steps to a new owner. Only while `handing` may the table change by it. */
+/** A handover in progress. It may change the map only in the phase `handing`. */
 export interface Handover {
   readonly to: Member;
-  /** On the monotonic clock: operations have waited since then. */
+  /** Since when operations have been waiting, on the monotonic clock. */
   readonly sealedAtMs: number;
   phase: "sealing" | "releasing" | "handing";
-  /** As of {@link ReplicaSync.sentOn}. While it is set the partition stays sealed: another may be its owner already. */
+  /**
+   * Like {@link ReplicaSync.sentOn}. While it is set the partition stays sealed, because another node may
+   * already own it.
+   */
   sentOn: number | undefined;
-  /** Resolves whoever waits for the end of it. */
+  /** Signals that the handover has completed or been cancelled. */
   ended(): void;
 }
 
-/** `opening` → `active` → `sealed` → `over`; a handover that is called off leads back to `active`. */
+/** `"opening"` → `"active"` → `"sealed"` → `"over"`. A cancelled handover leads back to `"active"`. */
 export interface OwnershipEpoch {
   readonly partition: number;
-  /** As in the row: in a table with another one this reign is over. */
+  /** The assignment's `since`. A map with a different value ends this ownership epoch. */
   readonly since: number;
   state: "opening" | "active" | "sealed" | "over";
-  /** The term and the backups that the keeper was last told, and how often it was told. */
+  /** The term and replicas last passed to the host, and the number of such updates. */
   term: number;
   backups: readonly Member[];
   timesTold: number;
-  /** `owned`: the partition has arrived and onOwn runs or has run. `released`: onRelease does or has. */
+  /** `owned`: `onOwn` is running or has run. `released`: `onRelease` is running or has run. */
   hooks: "none" | "owned" | "released";
-  /** By the id of the member that is filled. */
+  /** By the target's id. */
   readonly fills: Map<string, ReplicaSync>;
   handover: Handover | undefined;
-  /** The keeper is sealed though the handover is off: until another onOwn has finished. */
+  /** The handover was cancelled, but the host stays sealed until `onOwn` has run again. */
   isKeptSealed: boolean;
-  /** Since when the table has named another owner, on the monotonic clock. */
+  /** Since when the map has named an incoming owner, on the monotonic clock. */
   movesSinceMs: number | undefined;
-  /** Handovers in a row that failed here, and the wait after the last one. */
+  /** Consecutive failed handovers, and the back-off after the last one. */
   failures: number;
   pause: Timer | undefined;
-  /** Ids of backups that it was tried to drop on the table of epoch `dropsSentOn`; as of {@link ReplicaSync.sentOn}. */
+  /**
+   * Ids of the replicas whose drop was attempted on the map of epoch `dropsSentOn`. See
+   * {@link ReplicaSync.sentOn}.
+   */
   readonly dropsSent: Set<string>;
   dropsSentOn: number;
 }
@@ -91,17 +101,17 @@ export function newOwnershipEpoch(partition: number, since: number): OwnershipEp
   };
 }
 
-/** What this node knows of other members beyond the table. */
+/** Local knowledge about members that isn't in the map. */
 export interface Health {
   isDead(member: PeerIdentity): boolean;
   isUnreachable(member: PeerIdentity): boolean;
-  /** The backup says that it has no copy of the partition. */
+  /** Whether the replica reports that it doesn't have the partition. */
   isBroken(partition: number, member: PeerIdentity): boolean;
   /** This node's lease holds: without it, it may be declared dead at any time. */
   isLeased(): boolean;
 }
 
-/** A table as its member `self` sees it. */
+/** A partition map from the perspective of the member `self`. */
 export class View {
   readonly table: Table;
   readonly #self: PeerIdentity;
@@ -115,21 +125,21 @@ export class View {
     this.#members = new Map(table.members.map((member) => [member.id, member]));
   }
 
-  /** This incarnation is in the table and lives as far as it says. */
+  /** Whether the map lists this incarnation as alive. */
   get isMember(): boolean {
     const member = memberOf(this.table, this.#self.id);
     return member?.incarnation === this.#self.incarnation && member.dead === "";
   }
 
-  /** The reign's row; undefined if this table is of another reign. */
+  /** The partition's assignment, or undefined if it belongs to a different ownership epoch. */
   rowOf(reign: OwnershipEpoch): Row | undefined {
     const row = this.table.rows[reign.partition];
     return row !== undefined && row.owner === this.#self.id && row.since === reign.since ? row : undefined;
   }
 
   /**
-   * The members that the row names as backups. One whose id has gone to another incarnation meanwhile is the one it was:
-   * that the new one has a copy was never said.
+   * The assignment's replicas. If a new incarnation has taken a replica's id, the old incarnation is
+   * returned, because the new one was never synced.
    */
   backupsOf(reign: OwnershipEpoch, row: Row): Member[] {
     return row.backups.flatMap((id) => {
@@ -138,10 +148,11 @@ export class View {
     });
   }
 
-  /** The backups that are to leave the row now, as the table knows them. */
+  /** The replicas to drop from the assignment now, as the map lists them. */
   dropsOf(reign: OwnershipEpoch, row: Row): Member[] {
     const named = row.backups.flatMap((id) => this.#members.get(id) ?? []);
-    // Holders that are stopped together all stay in the row; see `areAllStopping` in `ring/placement/plan.ts`.
+    // Holders that are stopped together all stay in the assignment; see `areAllStopping` in
+    // `ring/placement/plan.ts`.
     const self = this.#members.get(this.#self.id);
     if (self !== undefined && isStopping(self) && named.every(isStopping)) return [];
     const backups = this.backupsOf(reign, row);
@@ -153,24 +164,25 @@ export class View {
     );
     if (gone.length > 0) return gone;
     if (reign.state !== "active" || row.incoming !== "") return [];
-    // One too many goes only when all that are to be there are.
+    // Drop a surplus replica only once all wanted replicas are in place.
     if (!row.wanted.every((id) => row.backups.includes(id))) return [];
-    // And only from a node that stays: with no backup wanted, the one before is the only other copy.
+    // And only while this node has its lease: if no replicas are wanted, the previous owner is the only other
+    // holder.
     if (!this.#health.isLeased()) return [];
     return named.filter(({ id }) => !row.wanted.includes(id));
   }
 
-  /** The member may become a backup of the row, or is one that is to stay. */
+  /** Whether the member should become or remain a replica of the assignment. */
   isWanted(row: Row, member: Member): boolean {
     if (row.incoming !== member.id && !row.wanted.includes(member.id)) return false;
     const current = this.#members.get(member.id);
     return current?.incarnation === member.incarnation && this.#isUsable(current);
   }
 
-  /** The members that lack a copy, the one that is to be the owner first. */
+  /** The members that need a replica sync, the incoming owner first. */
   missingOf(reign: OwnershipEpoch, row: Row): Member[] {
     if (reign.state !== "active") return [];
-    // The next owner sees to the rest. Only if it can't have the partition yet is it done here.
+    // Leave the remaining syncs to the next owner, unless the handover is failing.
     if (this.successorOf(row) !== undefined && reign.failures === 0) return [];
     return [...new Set([row.incoming, ...row.wanted])].flatMap((id) => {
       if (id === this.#self.id || row.backups.includes(id)) return [];
@@ -179,7 +191,7 @@ export class View {
     });
   }
 
-  /** How many nodes that stay have everything of the partition, its owner included. */
+  /** How many usable nodes that aren't leaving hold the complete partition, its owner included. */
   stayingCopies(row: Row): number {
     const stays = (id: string): boolean => {
       const member = this.#members.get(id);
@@ -188,7 +200,7 @@ export class View {
     return [row.owner, ...row.backups].filter(stays).length;
   }
 
-  /** The backup that is to be the owner and can be. */
+  /** The incoming owner, if it is a usable replica. */
   successorOf(row: Row): Member | undefined {
     if (row.incoming === "" || !row.backups.includes(row.incoming)) return undefined;
     const member = this.#members.get(row.incoming);

@@ -49,7 +49,7 @@ describe("a partition that comes", () => {
     ]);
     expect(node.ownership.isActive(0)).toBe(false);
     expect(node.ownership.holds(0)).toBe(true);
-    // Meanwhile it is planned to go on: nothing is copied before it is served.
+    // A move is planned meanwhile, but no sync starts before the partition is served.
     await node.publish({ 0: { incoming: "b" } });
     expect(node.taken()).toEqual([]);
     node.keeper.manual.add("fill");
@@ -166,7 +166,7 @@ describe("a partition that is taken", () => {
     await node.runtime.settle();
     expect(node.taken()).toEqual(["drop 1", "release 1"]);
     expect(node.ownership.active()).toEqual([]);
-    // The table of before doesn't bring anything back; one with the new incarnation does.
+    // A map with the old incarnation assigns this node nothing. One with the new incarnation does.
     await node.publish({ 2: { owner: "a" } });
     expect(node.taken()).toEqual([]);
     await node.publish({ 1: { owner: "a", since: 99 } }, [member("a", "a2"), b, c, d]);
@@ -188,7 +188,7 @@ describe("a partition that is taken", () => {
     const row = { owner: "a", wanted: ["b", "c"] };
     await node.publish({ 0: row, 1: row, 2: row });
     node.taken();
-    // The answer to both additions of partition 1 is out when the partition is taken.
+    // Both additions to partition 1 are still unanswered when it is taken away.
     node.bucket.faults.push("late");
     await Promise.all([node.keeper.end("fill 1 b"), node.keeper.end("fill 1 c")]);
     await until(() => node.bucket.writes === 1, "the addition was sent");

@@ -1,13 +1,14 @@
 /**
- * What this node owns, and the steps by which a partition comes and goes:
+ * Manages the partitions that this node owns:
  *
- *   comes:  the table names this node as owner → who served it before can't any more → `onOwn` → every backup has what
- *           this node has → the keeper serves it
- *   stays:  members that are to have a copy are filled and become backups; those that died or are too many are dropped
- *   goes:   the table names a backup as incoming → the keeper seals → `onRelease` → the table names it as owner
+ * - Acquire: the map names this node as owner → the previous owner can no longer serve → `onOwn` → every
+ *   replica matches this node → the host serves the partition.
+ * - Maintain: wanted members are synced and become replicas. Dead and surplus replicas are dropped.
+ * - Hand over: the map names a replica as incoming → the host seals → `onRelease` → the map names the replica
+ *   as owner.
  *
- * The table is judged anew whenever a newer one is known, and only this node changes what it says of the partitions
- * owned here. What a change that was sent has come to is known from the next table alone, never from its answer.
+ * Everything is re-evaluated with each new map, and only this node changes the owner and replicas of its
+ * partitions. The outcome of a change is learned only from the next map, never from the store's reply.
  */
 
 import { mutants } from "../../base/mutants.ts";
@@ -40,22 +41,25 @@ export interface OwnershipOptions {
   onRelease(): readonly PartitionsHook[];
   /** Partitions this node serves have changed. */
   changed(): void;
-  /** Its process is known not to run any more. */
+  /** Whether the member's crash is proven. */
   isDead(member: PeerIdentity): boolean;
-  /** It has been out of reach for so long that it is to be no backup, and this node is the one that is to stay. */
+  /**
+   * Whether the member has been unreachable long enough to be dropped as a replica, and this node is on the
+   * surviving side.
+   */
   isUnreachable(member: PeerIdentity): boolean;
-  /** The backup says that it has no copy of the partition. */
+  /** Whether the replica reports that it doesn't have the partition. */
   isBroken(partition: number, member: PeerIdentity): boolean;
   /**
-   * This node has left. What a coordinator gives it all the same it doesn't take: its copies are gone, and it would bring the backups, which have
-   * everything, to the same state.
+   * Whether this node has left. It then ignores new assignments: its data is gone, and it would sync that
+   * empty state to the intact replicas.
    */
   hasLeft(): boolean;
   /** This node's lease holds: without it, it may be declared dead at any time. */
   isLeased(): boolean;
-  /** Has the coordinator publish that with what other owners have to change. Rejects if it can't be asked. */
+  /** Asks the coordinator to publish these changes together with other owners'. Rejects if the call fails. */
   gather(asked: OwnersChanges): Promise<void>;
-  /** How long the owner of a row with `wait` must still wait before it serves, 0 if no more. Asked again after that. */
+  /** The remaining takeover delay for an assignment with `wait`, or 0. Called again after that time. */
   waitMs(row: Row): number;
 }
 
@@ -128,12 +132,15 @@ export class Ownership {
     });
   }
 
-  /** Whether this node may serve the partition now, as far as the table goes; the lease is another question. */
+  /** Whether the partition is active on this node. Leases must be checked separately. */
   isActive(partition: number): boolean {
     return this.#reigns[partition]?.state === "active";
   }
 
-  /** Active, or about to be, or sealed: operations belong here, though perhaps not yet or no longer. */
+  /**
+   * Whether the partition is activating, active or sealed here. Its operations are routed here, but may have
+   * to wait.
+   */
   holds(partition: number): boolean {
     return this.#reigns[partition] !== undefined;
   }
@@ -156,9 +163,9 @@ export class Ownership {
   }
 
   /**
-   * The members one of whom would have to own an active partition before anybody else could: while all of their grants
-   * hold, this node is its only owner, though no lease tells it so. None: grants prove nothing. It is what the table
-   * names, with what a change that was sent and has no answer yet may have made of it.
+   * The members one of which would have to be an active partition's next owner. With a peer lease from each,
+   * this node is the only owner even without its store lease. An empty list means that peer leases aren't
+   * enough. Covers the map's replicas and both outcomes of a change that was sent but is still undecided.
    */
   grantors(partition: number): readonly Member[] {
     const reign = this.#reigns[partition];
@@ -168,7 +175,10 @@ export class Ownership {
     return added.length === 0 ? reign.backups : [...reign.backups, ...added.map((fill) => fill.to)];
   }
 
-  /** Brings this node's part in line with `table`; to be called with every newer one, in the turn it becomes known. */
+  /**
+   * Reconciles this node's partitions with the map. Must be called with every newer map, in the tick in which
+   * it arrives.
+   */
   reconcile(table: Table): void {
     if (this.#stopped) return;
     this.#view = new View(table, this.#self, this.#options);
@@ -177,7 +187,7 @@ export class Ownership {
     table.rows.forEach((row, partition) => {
       const isOwner = isMember && row.owner === this.#self.id;
       const reign = this.#reigns[partition];
-      // With another `since` it went and came back in tables that weren't seen here.
+      // A different `since` means that the partition left and came back in maps that this node didn't see.
       const goesOn = isOwner && reign?.since === row.since;
       if (reign !== undefined && !goesOn) this.#lose(reign, isMember, table);
       if (goesOn) this.#review(reign!);
@@ -188,7 +198,7 @@ export class Ownership {
     this.#startWork();
   }
 
-  /** Looks again at everything owned: to be called when a member is found dead, or out of reach, or back. */
+  /** Re-evaluates all owned partitions. Call it when a member dies, or becomes unreachable or reachable. */
   check(): void {
     if (this.#stopped) return;
     for (const { reign } of this.#current()) this.#review(reign);
@@ -196,7 +206,7 @@ export class Ownership {
     this.#startWork();
   }
 
-  /** Everything is lost at once: this incarnation has been declared dead. It goes on as `self`. */
+  /** Gives up all partitions because this incarnation was declared dead. `self` is the new incarnation. */
   loseAll(self: Member): void {
     this.#self = self;
     for (const reign of this.#reigns) if (reign !== undefined) this.#lose(reign, false, undefined);
@@ -204,7 +214,9 @@ export class Ownership {
     this.#tellChanged();
   }
 
-  /** Runs onRelease for what this node still owns and stops; the hooks that were under way finish first. */
+  /**
+   * Stops, and runs `onRelease` for the partitions that this node still owns, after any hooks in progress.
+   */
   async stop(): Promise<void> {
     this.#stopped = true;
     this.#activations.stop();
@@ -239,7 +251,7 @@ export class Ownership {
     return reign;
   }
 
-  /** Brings what is done about the partition in line with its row in the newest table. */
+  /** Reconciles the partition's replicas, syncs and handover with its latest assignment. */
   #review(reign: OwnershipEpoch): void {
     const row = this.#view.rowOf(reign);
     if (row === undefined) return;
@@ -254,7 +266,7 @@ export class Ownership {
     this.#fills.review(reign, row, this.#view);
   }
 
-  /** Starts what the reviews have found to be done. */
+  /** Starts the work that the reviews have queued. */
   #startWork(): void {
     this.#changes.wake();
     this.#fills.start();
@@ -280,9 +292,10 @@ export class Ownership {
   }
 
   /**
-   * Owned no more, in a table that has this node as a living member (`isMember`) or by its death. Nobody but a living
-   * owner itself gives its partition away, so if it was sent the handover has taken place, whoever owns it by now: the
-   * table may count on the copy here. Otherwise what is here is void.
+   * Ends an ownership epoch, either by a map in which this node is alive (`isMember`) or by its death. Only
+   * the owner itself gives a partition away while it is alive. So if a handover was sent, it has succeeded,
+   * even if the partition has moved on since, and the map may rely on this node as a replica. Otherwise the
+   * local data is invalid.
    */
   #lose(reign: OwnershipEpoch, isMember: boolean, table: Table | undefined): void {
     const { partition, state } = reign;
@@ -303,7 +316,7 @@ export class Ownership {
     }
   }
 
-  /** Once in a turn, however many have changed in it. */
+  /** Coalesces the changes of one tick into one notification. */
   #tellChanged(): void {
     if (this.#telling) return;
     this.#telling = true;
@@ -314,7 +327,7 @@ export class Ownership {
   }
 
   #changesOf(table: Table): Change[] {
-    // A table that this node hasn't looked at yet isn't changed: it may say that the reign is over.
+    // Never change a map that hasn't been reconciled yet, because it may have ended an ownership epoch.
     if (table !== this.#view.table || !this.#view.isMember) return [];
     return this.#current().flatMap(({ reign, row }) => {
       const { partition, since, handover } = reign;
@@ -327,7 +340,8 @@ export class Ownership {
       }
       for (const { state, to } of reign.fills.values())
         if (state === "filled") changes.push({ partition, since, kind: "add", member: to });
-      // Last, and whatever is known of the new owner by now: once sent, it stays part of the change until it is decided.
+      // The handover comes last, regardless of the target's current health: once sent, it must be repeated
+      // until its outcome is known.
       if (handover?.phase === "handing")
         changes.push({ partition, since, kind: "hand", member: handover.to });
       return changes;

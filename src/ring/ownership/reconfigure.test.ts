@@ -40,7 +40,7 @@ describe("an owner", () => {
     expect(added).toEqual({
       epoch: 8,
       members: [a, b, c, d],
-      // Who adds serves, so it waits for nobody any more.
+      // An owner that adds a replica is serving, so `wait` is cleared.
       rows: [{ ...row, backups: ["b", "c", "d"], term: 8, wait: false }, row],
       writer: "",
     });
@@ -81,7 +81,7 @@ describe("an owner", () => {
   test("may do several things to one row at once, in their order", () => {
     const changes = [change("drop", c), change("add", d), change("hand", b)];
     expect(reconfigure(tableOf(), a, changes)?.rows[0]).toMatchObject({ owner: "b", backups: ["a", "d"] });
-    // Who is no backup any more doesn't get it, and who isn't the owner any more changes nothing.
+    // A dropped replica can't become the owner, and a former owner can't change anything.
     expect(reconfigure(tableOf(), a, [change("drop", b), change("hand", b)])?.rows[0]).toMatchObject({
       owner: "a",
       backups: ["c"],
@@ -171,7 +171,7 @@ test("whatever is asked for, a row keeps its form, its owner has what it gives a
         next.rows.forEach((after, partition) => {
           const before = rows[partition]!;
           if (after === before) return;
-          // Only the living owner's, and only what it may.
+          // Only the live owner's assignments change, and only in permitted ways.
           expect([before.owner, members[0]!.dead]).toEqual(["a", ""]);
           expect(after.term).toBe(6);
           expect(after.wanted).toEqual(before.wanted);
@@ -190,7 +190,7 @@ test("whatever is asked for, a row keeps its form, its owner has what it gives a
             expect(members.find((one) => one.id === id)?.dead).toBe("");
           }
         });
-        // One that was void may hold after an addition that came behind it.
+        // An ignored handover may become valid through a later addition in the list.
         const enabled = ({ partition, member }: Change, from: number): boolean =>
           changes.slice(from).some((later) => {
             return later.kind === "add" && later.partition === partition && later.member.id === member.id;

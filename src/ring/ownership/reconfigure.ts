@@ -1,26 +1,28 @@
 /**
- * What an owner changes about its own partitions. Only a living owner adds or drops backups or hands a partition over;
- * so it always knows at least the backups that the table could promote. (PacificA's reconfiguration by the primary: Lin
- * et al., "PacificA: Replication in Log-Based Distributed Storage Systems", 2008.)
+ * Applies an owner's changes to its own assignments. Only a live owner adds or drops replicas or hands a
+ * partition over, so it always knows every replica that could be promoted. (This is PacificA's
+ * reconfiguration by the primary: Lin et al., "PacificA: Replication in Log-Based Distributed Storage
+ * Systems", 2008.)
  */
 import type { PeerIdentity } from "../../peers/messages.ts";
 import { type Member, memberOf, type Row, type Table } from "../partition-map/partition-map.ts";
 
-/** `since` names the reign in which it was asked for: in a later one it is void. */
+/** `since` identifies the ownership epoch in which the change was requested. It is ignored in a later one. */
 export interface Change {
   readonly partition: number;
   readonly since: number;
   /**
-   * `add`: the member has a copy and no write is acknowledged without it. `drop`: it is a backup no more.
-   * `hand`: the backup becomes the owner, and the owner a backup.
+   * - `add`: the member is synced and already required for every write, and becomes a replica.
+   * - `drop`: the member stops being a replica.
+   * - `hand`: the replica becomes the owner, and the owner a replica.
    */
   readonly kind: "add" | "drop" | "hand";
   readonly member: PeerIdentity;
 }
 
 /**
- * The table after those of `owner`'s changes that still hold; undefined if none does. The writer is left empty. `epoch`: the same for several owners
- * whose changes make one table.
+ * Applies those of `owner`'s changes that are still valid, and returns the new map with an empty `writer`, or
+ * undefined if none is. Pass the same `epoch` when merging several owners' changes into one map.
  */
 export function reconfigure(
   table: Table,
@@ -47,10 +49,10 @@ function changeRow(row: Row, { kind, member }: Change, table: Table, epoch: numb
   const isBackup = row.backups.includes(id);
   switch (kind) {
     case "add":
-      // Who is wanted as a backup of the next owner may be the present one.
+      // `wanted` lists the next owner's replicas, so it may include the current owner.
       if (isBackup || id === row.owner || living(table, member) === undefined) return undefined;
       if (row.incoming !== id && !row.wanted.includes(id)) return undefined;
-      // It serves already: whatever it had to wait for is over.
+      // An owner that adds a replica is already serving, so its takeover delay is over.
       return { ...row, backups: [...row.backups, id], term: epoch, wait: false };
     case "drop":
       if (!isBackup || memberOf(table, id)?.incarnation !== member.incarnation) return undefined;

@@ -1,4 +1,4 @@
-/** What an owner does so that its partitions have the copies that they are to have. */
+/** Tests of how an owner maintains its partitions' replicas. */
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { a, b, c, d, member, Owner } from "../../../tests/support/owner.ts";
 import { until } from "../../../tests/support/recorder.ts";
@@ -92,7 +92,7 @@ describe("a member that lacks its copy", () => {
     node.bucket.faults.push("late", "lost");
     await node.keeper.end("fill 0 b");
     await until(() => node.bucket.writes === 1, "the addition was sent");
-    // It is found dead. The table may name it all the same: only the next table tells whether it is to be dropped.
+    // b is found dead, but may have been added anyway. Only the next map shows whether it must be dropped.
     node.dead.add("b1");
     node.ownership.check();
     await node.runtime.settle();
@@ -190,7 +190,7 @@ describe("a backup that is dead", () => {
     await node.keeper.end("ready 0");
     await node.keeper.end("ready 0");
     await until(() => node.ownership.isActive(0), "active");
-    // It is still wanted, but not filled.
+    // It is still wanted, but isn't synced.
     expect(fills()).toEqual([]);
   });
 

@@ -1,4 +1,7 @@
-/** The copies that this node makes of partitions that it owns: for their next owners, and for backups that are missing. */
+/**
+ * Schedules and retries the replica syncs of this node's partitions, both to incoming owners and to missing
+ * replicas.
+ */
 
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
@@ -18,7 +21,7 @@ export interface ReplicaSyncsOptions {
   readonly log: Log;
   readonly keeper: PartitionHost | undefined;
   readonly counters: MoveCounters;
-  /** The member has everything: it is to become a backup. */
+  /** A sync has completed, so its target should be added to the map as a replica. */
   filled(reign: OwnershipEpoch): void;
 }
 
@@ -33,10 +36,13 @@ export class ReplicaSyncs {
     this.#options = options;
   }
 
-  /** Brings what is copied of the partition in line with its row; {@link start} then starts what there is room for. */
+  /**
+   * Reconciles the partition's syncs with its assignment. {@link start} then runs as many as the concurrency
+   * limit allows.
+   */
   review(reign: OwnershipEpoch, row: Row, view: View): void {
     for (const fill of [...reign.fills.values()]) {
-      // Had the table been changed by it, the newer one would say so.
+      // A newer map shows whether the addition was applied.
       if (fill.sentOn !== undefined && view.table.epoch > fill.sentOn) fill.sentOn = undefined;
       if (row.backups.includes(fill.to.id)) this.#end(fill);
       else if (fill.sentOn === undefined && !view.isWanted(row, fill.to)) this.#callOff(fill);
@@ -49,7 +55,10 @@ export class ReplicaSyncs {
     }
   }
 
-  /** The reign is over; `table` is what ended it, if a table did. Who may be a backup all the same is not told to forget. */
+  /**
+   * Ends the partition's syncs along with its ownership epoch. `table` is the map that ended it, if any. A
+   * target that may have become a replica keeps its data.
+   */
   endReign(reign: OwnershipEpoch, table: Table | undefined): void {
     for (const fill of [...reign.fills.values()]) {
       if (fill.sentOn === undefined) this.#callOff(fill);
@@ -63,7 +72,7 @@ export class ReplicaSyncs {
     for (const queue of this.#waiting) {
       for (const fill of queue) {
         if (this.#running.size >= fillsMax) return;
-        // One whose partition is sealed just now has its turn when that is served again.
+        // The sync of a sealed partition waits until it is active again.
         if (fill.reign.state !== "active") continue;
         queue.delete(fill);
         this.#running.add(fill);
@@ -73,7 +82,7 @@ export class ReplicaSyncs {
     }
   }
 
-  /** Nothing more is started, and nothing that was is waited for. */
+  /** Starts no more syncs, and ignores the results of running ones. */
   stop(): void {
     this.#stopped = true;
     for (const fill of this.#running) fill.state = "ended";
@@ -111,7 +120,7 @@ export class ReplicaSyncs {
       if (fill.state === "running") this.#retry(fill, error);
       return;
     }
-    // Called off meanwhile, it has been forgotten already.
+    // The sync was cancelled meanwhile, and the host has already been notified.
     if (fill.state !== "running") {
       counters.copiesFailed++;
       return;
@@ -145,7 +154,7 @@ export class ReplicaSyncs {
     this.start();
   }
 
-  /** It is not to be: whatever it has of the partition is void. */
+  /** Cancels the sync, which invalidates the data that the target has received. */
   #callOff(fill: ReplicaSync): void {
     const { state, to } = fill;
     this.#end(fill);
