@@ -1,6 +1,6 @@
 /**
- * The record that a node leaves in the ring bucket when the store lacks the current partition map of its cluster. It
- * shows `ringcache recover --cluster` that the id belongs to this platform.
+ * The record that a node leaves in the ring bucket when the store lacks the current partition map of its
+ * cluster. It shows `ringcache recover --cluster` that the cluster id belongs to this `--platform`.
  */
 import { type Bucket, quietPrefix } from "../../coordination/coordination.ts";
 

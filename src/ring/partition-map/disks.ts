@@ -1,17 +1,18 @@
 /**
- * Nodes that keep their partitions on disks. A partition whose owner and backups have all died waits for the disk of one of them: each has
- * everything that was acknowledged. A disk is known by the start of its node that became a member last. It knows all of its starts since then, so an
- * older image of it, put back from a backup, is told from it.
+ * How the ring tracks nodes' disks. A partition whose owner and replicas have all died waits for one of their
+ * disks, since each has every acknowledged write. The cluster knows a disk by the boot ID with which its node
+ * last became a member. The disk records all its boot IDs since then, so an older image restored from a
+ * backup can be detected.
  */
 
 import { aboutOf, type Member, type Table } from "./partition-map.ts";
 import { decodePositions, type Position, unknownPosition } from "./position.ts";
 
-/** The copies that a node offers in its member record; see `recovery/copy-offer.ts`. */
+/** The partition data that a node offers in its member record; see `recovery/copy-offer.ts`. */
 export interface DiskReport {
-  /** The disk's latest starts, the present one last. Empty without a disk. */
+  /** The disk's recent boot IDs, the current one last. Empty without a disk. */
   readonly boots: readonly string[];
-  /** The partitions that it has whole: a bit for each, in base64. */
+  /** The partitions that the node has completely, as a base64 bitmap. */
   readonly partitions: string;
   /** Level 3: their positions, as written by `encodePositions`. */
   readonly positions?: string;
@@ -22,31 +23,33 @@ export interface DiskReport {
 }
 
 export interface FolderReport {
-  /** Up to this epoch, `ringcache recover --cluster` has said to take the folders as they are; else 0. */
+  /**
+   * The epoch up to which `ringcache recover --cluster` has accepted the folders as they are; otherwise 0.
+   */
   readonly recoveredEpoch: number;
 }
 
 /** What a data folder remembers of its cluster. */
 export interface SavedState {
   readonly boots: readonly string[];
-  /** The last table that this node knew as a member. In force if the store has lost it. */
+  /** The last map that this node knew as a member. It is used if the store has lost the map. */
   readonly table: Table | undefined;
 }
 
-/** What a ring is told of its node's disk. */
+/** The ring's view of this node's disk. */
 export interface RingDisk extends SavedState {
-  /** Names this start. */
+  /** The boot ID of this start. */
   readonly boot: string;
-  /** The start before this one, if its process has certainly ended. */
+  /** The previous start's boot ID, if its process has certainly ended. */
   readonly endedBoot: string | undefined;
   /**
-   * Adds a boot id to the disk as the node stops. Once the cluster knows the disk by it, a snapshot that was taken while the node
-   * ran is recognised as older. Undefined: the disk didn't take it.
+   * Adds a boot ID to the disk as the node stops. Once the cluster knows the disk by it, a snapshot that was
+   * taken while the node ran is recognised as older. Resolves with undefined if the write failed.
    */
   renewBoot(): Promise<string | undefined>;
 }
 
-/** What a returning node has of the member that it was. */
+/** Where a returning node still has the data of its previous incarnation. */
 export type Return = "memory" | "disk";
 
 export function diskReport(boots: readonly string[], has: Iterable<number>, partitions: number): DiskReport {
@@ -87,7 +90,7 @@ export function isPredecessor(member: Member, disk: Pick<RingDisk, "endedBoot"> 
   return disk?.endedBoot !== undefined && disk.endedBoot === aboutOf(member).disk;
 }
 
-/** The member without a disk: nobody waits for that any more. */
+/** Removes the disk from the member's metadata, so that no partition waits for it. */
 export function withoutDisk(member: Member): Member {
   const { disk: _, ...about } = aboutOf(member);
   return { ...member, about };

@@ -36,7 +36,7 @@ async function tableStore(writer: string): Promise<{ tables: MapStore; bucket: F
   return { tables, bucket };
 }
 
-/** The first table of a cluster in which every member knows what this release does. */
+/** The first map of a cluster whose feature level allows deltas. */
 function first(table: Table): Table | undefined {
   if (table.epoch > 0) return undefined;
   const rows = table.rows.map((row, partition) => ({
@@ -95,7 +95,7 @@ test("who comes later, and who has missed many tables, reads on what the newest 
 test("while what a table builds on can't be written, tables are written as a whole", async () => {
   const { tables, bucket } = await tableStore("a");
   await tables.publish(first);
-  // The table from before, which isn't there yet; then the table itself.
+  // The write of the base is lost, and the write of the map succeeds.
   bucket.faults.push("lost", "none");
   const published = tables.publish(move(1, ownerAfter(5)));
   await runtime.advance(5_000);

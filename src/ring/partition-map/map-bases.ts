@@ -1,9 +1,11 @@
 /**
- * How a table is kept in the store: as what differs from its base, see `map-wire.ts`. The base itself is under a key of which watches
- * aren't told. So every node that follows is sent only what has changed, and one that comes later, or has missed something, needs two reads.
+ * Stores each map as a delta from a base map (see `map-wire.ts`). Bases are kept under keys that watches
+ * skip. Watching nodes therefore receive only deltas, and a node that starts later or has missed the base
+ * needs two reads.
  *
- * What must hold: the store has the base of the table that it has. So a base is there before a table names it. A key is used again
- * for the table {@link keysMax} epochs later, and by then no table may name the one before: none builds on a base older than {@link ageMax}.
+ * Invariant: the store always has the base of its current map. A base is therefore stored before any map
+ * refers to it. Its key is reused {@link keysMax} epochs later, which is safe because no map builds on a base
+ * older than {@link ageMax} epochs.
  */
 
 import { messageOf } from "../../base/errors.ts";
@@ -14,22 +16,23 @@ import { decodeTable, encodeTable, parseTable, sameName, type TableName } from "
 import { featureLevelOf, type Table } from "./partition-map.ts";
 
 export const tableKey = "table";
-/** From this feature level on every member understands changes; before, each table is written as a whole. */
+/** The feature level from which every member understands deltas. Below it, each map is written in full. */
 const changesLevel = 2;
 const keysMax = 16;
-/** In a row, against others who write there too. */
+/** The maximum number of attempts to store a base when other nodes write the same key. */
 const keepsMax = 3;
 const ageMax = 12;
 /**
- * From so many bytes on a change should build on a newer base. That costs the store one whole table, and saves every node what has grown: about as
- * much with any number of nodes, as each has some dozen partitions.
+ * A larger delta should get a newer base. That costs the store one full map and saves every node the
+ * accumulated delta. The trade-off is about the same for any cluster size, since each node has a few dozen
+ * partitions.
  */
 const changeBytes = 1_024;
-/** Not all who publish at once make a new base then: one is enough. */
+/** Rebasing is randomized so that concurrent publishers don't all write a new base. */
 const rebaseChance = 0.3;
-/** Tables that others may have made the base of the next ones. */
+/** The number of recent maps kept, because another node may have made one of them a base. */
 const recentMax = 8;
-/** A store that answers with what is old gets so many chances. */
+/** The maximum number of stale reads while fetching a base. */
 const fetchesMax = 12;
 const fetchDelayMs = 50;
 const fetchDelayMsMax = 500;
@@ -38,10 +41,10 @@ export class MapBases {
   readonly #bucket: Bucket;
   readonly #partitions: number;
   readonly #runtime: Runtime;
-  /** The last ones that were in force here. */
+  /** The most recent maps that this node has used. */
   readonly #recent: Table[] = [];
   readonly #baseOf = new WeakMap<Table, Table>();
-  /** By key, of the last base there that this node knows of. */
+  /** The last known revision of each base key. */
   readonly #revisions = new Map<string, number>();
   #closed = false;
 
@@ -51,14 +54,14 @@ export class MapBases {
     this.#runtime = runtime;
   }
 
-  /** A published table is in force here. */
+  /** Must be called when this node adopts a published map. */
   follow(table: Table): void {
     this.#recent.push(table);
-    // Or each would hold its base, and that the one before, without end.
+    // Otherwise each map would retain its base, and that base its own, indefinitely.
     if (this.#recent.length > recentMax) this.#baseOf.delete(this.#recent.shift()!);
   }
 
-  /** The store has lost all: its revisions mean others from now on. */
+  /** Called when the store has lost its data, which invalidates all known revisions. */
   forget(): void {
     this.#revisions.clear();
   }
@@ -67,10 +70,10 @@ export class MapBases {
     this.#closed = true;
   }
 
-  /** Bytes that say `next`, which is to follow the published table `present`. */
+  /** Encodes `next`, the successor of the published map `present`, storing a new base first if necessary. */
   async encode(next: Table, present: Table): Promise<Uint8Array> {
     if (featureLevelOf(next) < changesLevel || !this.#recent.includes(present)) return encodeTable(next);
-    // A newcomer is sure to find what its first table builds on.
+    // A map that adds members gets a fresh base, so that newcomers are sure to find it.
     const isSame = next.members.length <= present.members.length;
     const base = this.#baseOf.get(present);
     const mayStay = base !== undefined && isSame && next.epoch - base.epoch <= ageMax;
@@ -85,7 +88,7 @@ export class MapBases {
     return encodeTable(next, base, this.#revisions.get(keyFor(base)));
   }
 
-  /** A table that is written as a whole, or why it isn't one. */
+  /** Decodes a full map, or returns the reason why it is invalid. */
   decode(value: Uint8Array): Table | string {
     try {
       return this.#check(decodeTable(value));
@@ -95,8 +98,9 @@ export class MapBases {
   }
 
   /**
-   * The table that the store has in that revision, or why it isn't one. Rows and members that say the same as in the table in force are
-   * the very same objects. Undefined: a newer table has taken its place before it could be read.
+   * Decodes the map stored at that revision, fetching its base if necessary, or returns the reason why it is
+   * invalid. Unchanged assignments and members are the same objects as in the current map. Resolves with
+   * undefined if a newer map replaced it before it could be read.
    */
   read(value: Uint8Array, revision: number): Table | string | Promise<Table | string | undefined> {
     try {
@@ -145,7 +149,7 @@ export class MapBases {
         if (latest !== undefined && latest.revision > revision) return undefined;
         fetches++;
       } catch {
-        // A store that doesn't answer says nothing about what it has.
+        // A failed read doesn't show that the base is missing, so it doesn't count.
       }
       await sleep(this.#runtime, delayMs);
       delayMs = Math.min(2 * delayMs, fetchDelayMsMax);
@@ -154,8 +158,9 @@ export class MapBases {
   }
 
   /**
-   * Puts the table where those that build on it are read. False: it isn't there. `canWait`: another table will do as well, so nothing is read
-   * if somebody else has written there too, which may well be the same.
+   * Stores the map as a base, and returns whether it is known to be there. `canWait` means that the old base
+   * is still usable. A conflict then ends the attempt without a read, since the other writer may well have
+   * stored the same base.
    */
   async #keep(table: Table, canWait: boolean): Promise<boolean> {
     const key = keyFor(table);
@@ -181,7 +186,7 @@ export class MapBases {
   }
 }
 
-/** Where the table is kept if others build on it. */
+/** The key under which the map is stored as a base. */
 export function keyFor({ epoch }: TableName): string {
   return `${quietPrefix}table-${epoch % keysMax}`;
 }

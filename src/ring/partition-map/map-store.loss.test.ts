@@ -1,4 +1,4 @@
-/** What becomes of the table when the store loses its data. */
+/** Tests of the partition map when the coordination store loses its data. */
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { FaultyBucket } from "../../../tests/support/faulty-bucket.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
@@ -12,7 +12,7 @@ import type { Table } from "./partition-map.ts";
 interface Node {
   readonly tables: MapStore;
   readonly bucket: FaultyBucket;
-  /** What was told, in order. */
+  /** The notifications received, in order. */
   readonly told: string[];
 }
 
@@ -29,7 +29,7 @@ afterEach(() => {
   for (const tables of made.splice(0)) tables.close();
 });
 
-/** `before`: what its disk has; then the store's first answer comes without the table. */
+/** `before` is the map on the node's disk. If it is given, the store's first answer omits the map. */
 async function node(writer: string, history = "ours", before?: Table): Promise<Node> {
   const bucket = new FaultyBucket(await new MemoryCoordination(store).openBucket("ring"));
   bucket.deaf = before !== undefined;
@@ -43,7 +43,7 @@ async function node(writer: string, history = "ours", before?: Table): Promise<N
   return { tables, bucket, told };
 }
 
-/** Publishes one more table, in which the first row's term grows: it counts how many were applied. */
+/** A change that increments the assignments' term, which thus counts the applied changes. */
 function bump(): (table: Table) => Table | undefined {
   let wanted = 0;
   return (table) => {
@@ -142,7 +142,7 @@ test("a write of before the loss that is still under way changes nothing after i
   await runtime.advance(1_000);
   await held;
   await runtime.settle();
-  // Carried out once, on the table that is in force now.
+  // The change was applied once, to the restored map.
   expect([term(a), term(b)]).toEqual([2, 2]);
   expect(b.tables.table.epoch).toBe(1_002);
 });
@@ -173,7 +173,7 @@ test("what another node has seen before the loss is learnt, what comes from else
   b.bucket.deaf = true;
   await publish(a, 1);
   const known = encodeTable(a.tables.table);
-  b.tables.learn(known); // No loss: it is in the store.
+  b.tables.learn(known); // Ignored, because the store hasn't lost the map.
   expect(b.tables.table.epoch).toBe(2);
   store.wipe();
   b.bucket.deaf = false;
@@ -210,7 +210,7 @@ test.each([
   expect(stranger.tables.table.epoch).toBe(tables);
   a.bucket.deaf = false;
   await runtime.settle();
-  await publish(stranger); // Unless it is told, the next is seen by a as one of the intruder's.
+  await publish(stranger); // a must treat this map as the intruder's too.
   expect(a.tables.table.epoch).toBe(3);
   expect(a.tables.isRestoring).toBe(true);
   await a.tables.writeBack();

@@ -34,11 +34,11 @@ async function tableStore(
   return { tables, bucket, outcomes };
 }
 
-/** Counts each application in the first row's term, so that one too many shows. */
+/** Counts each application in the assignments' term, so that a duplicate is visible. */
 function addOne(times: { left: number }): (table: Table) => Table | undefined {
   const done = new Set<number>();
   return (table) => {
-    // As the real changes do: it finds its own work in the table.
+    // Like real changes, it recognizes its own result in the map.
     if (done.has(table.rows[0]!.term) || times.left === 0) return undefined;
     const term = table.rows[0]!.term + 1;
     done.add(term);
@@ -88,7 +88,7 @@ test("a write that is carried out long after it was given up is the one that cou
   expect(a.tables.table.epoch).toBe(2);
   expect(a.tables.table.rows[0]!.term).toBe(2);
 
-  // And one that comes after the same change was tried again with success does nothing.
+  // A late write has no effect after a successful retry of the same change.
   a.bucket.faults.push("late");
   const again = a.tables.publish(addOne({ left: 1 }));
   await runtime.advance(5_000);

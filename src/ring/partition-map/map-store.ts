@@ -1,8 +1,11 @@
 /**
- * This node's view of the published table, and the one way to change it: compare-and-set on its revision. If the store
- * loses its data, what this node knows stays in force; nothing is published until a table is back in the store, written by
- * this node ({@link MapStore.writeBack}) or another. Its epoch is far above any that may have been lost, so that
- * epochs go up for every node, whatever it had seen. The same goes for a table that somebody else has removed or written over.
+ * This node's view of the published partition map, and the only way to change it: compare-and-set on its
+ * revision.
+ *
+ * If the store loses its data, the last known map stays in force, and nothing is published until this node
+ * ({@link MapStore.writeBack}) or another has restored it. The restored epoch is far above any that may have
+ * been lost, so epochs keep increasing for every node. A map that was deleted or overwritten externally is
+ * restored in the same way.
  */
 
 import { messageOf, RingcacheError } from "../../base/errors.ts";
@@ -18,10 +21,10 @@ import { announceNewerMap, decodeNewerMap, isAheadOf, type NewerMap, newerMapKey
 import { emptyTable, follows, isAnother, type Table, undoes, withHistory } from "./partition-map.ts";
 import { decodeRecoveryRequest, type RecoveryRequest, recoveryKey } from "./recovery-request.ts";
 
-/** Between two looks at a store that doesn't answer or answers with what is known to be old. */
+/** Delay between retries while the store doesn't answer or returns stale reads. */
 const retryDelayMs = 20;
 const retryDelayMsMax = 500;
-/** More tables than could have been published without any living node having seen one of them. */
+/** More maps than could have been published without any live node seeing one of them. */
 const restoredEpochStep = 1_000;
 
 export interface MapStoreOptions {
@@ -29,26 +32,26 @@ export interface MapStoreOptions {
   readonly partitions: number;
   readonly runtime: Runtime;
   readonly log: Log;
-  /** Names this process among the writers. */
+  /** Identifies this process in the `writer` of its maps. */
   readonly writer: string;
-  /** Names the history of tables if this node is the one to begin it, see {@link History}: no other node's. */
+  /** The {@link History} id to use if this node founds the cluster. Must be unique to this node. */
   readonly history?: string;
-  /** Told how each attempt to publish ended: with an error, or without one if the store has decided it. */
+  /** Reports the outcome of each publication attempt: an error, or none if the store answered. */
   readonly stored?: (error?: unknown) => void;
 }
 
 export interface LossListener {
   /**
-   * The store has lost the table, as `why` says; it is to be written back. Told again if it is lost again before that. Undefined: before this node was
-   * started, whose disk has it.
+   * The store has lost the map, which must be restored. Called again if it is lost again before that. `why`
+   * is undefined if the loss predates this node's start and the map comes from its disk.
    */
   lost(why: string | undefined): void;
-  /** A table is in force that knows nothing of tables which this node has seen, and may have acted on. */
+  /** The new map rolls back maps that this node has seen and may have acted on. */
   undone(): void;
 }
 
 export class MapStore {
-  /** The operator's latest, if the store has one. */
+  /** The operator's latest recovery request, if the store has one. */
   recoveryRequest: RecoveryRequest | undefined;
   #newerMap: NewerMap | undefined;
   readonly #options: MapStoreOptions;
@@ -57,23 +60,26 @@ export class MapStore {
   #lossListener: LossListener | undefined;
   #table: Table;
   #revision = 0;
-  /** Grows when what the store had before is void. */
+  /** Incremented whenever the store loses its data, which invalidates earlier revisions. */
   #life = 0;
-  /** Ends when what was found in the store so far has been read. */
+  /** Resolves when all maps received so far have been decoded, including fetching their bases. */
   #reading: Promise<void> = Promise.resolve();
   #attempts = 0;
   #watch: Watch | undefined;
   #closed = false;
   /** Publications of this node run one after the other: they would only conflict with each other. */
   #queue: Promise<void> = Promise.resolve();
-  /** Ends when a table is back in a store that lost it. */
+  /** Set while the store lacks the map. `ended` resolves once it is restored. */
   #restoration: { readonly ended: Promise<void>; readonly end: () => void } | undefined;
   #restorations = 0;
-  /** From this node's disk: the store may have a table all the same, and have answered without it. */
+  /** The map comes from this node's disk. The store may have one after all, if its first answer was stale. */
   #isRecalled = false;
-  /** A table in the store that isn't the one to be restored: of a node that was started on the empty store. */
+  /**
+   * A stored value that the restoration must overwrite, such as the map of a node that started on the empty
+   * store.
+   */
   #intruder = { revision: 0, epoch: 0 };
-  /** The last revision that took the table's place in a store that has lost nothing else; 0: none did. */
+  /** The last revision that overwrote or deleted the map in an otherwise intact store; 0 if none did. */
   #spoiltAt = 0;
 
   constructor(options: MapStoreOptions) {
@@ -90,29 +96,35 @@ export class MapStore {
     return this.#closed;
   }
 
-  /** The store has lost the table, and none is back yet as far as this node knows: it knows the last of those before. */
+  /**
+   * Whether the store has lost the map and this node hasn't seen it restored. The last known map stays in
+   * force meanwhile.
+   */
   get isRestoring(): boolean {
     return this.#restoration !== undefined;
   }
 
-  /** Of the store; another one while something has taken the table's place, so that nodes know who has noticed. */
+  /**
+   * The store's generation. It gets a suffix while the map is overwritten, so that nodes can tell which peers
+   * have noticed that.
+   */
   get generation(): string {
     const { generation } = this.#options.bucket;
     return this.#spoiltAt === 0 || generation === "" ? generation : `${generation}/${this.#spoiltAt}`;
   }
 
-  /** Called in the turn in which a newer table becomes known here. */
+  /** The listener is called in the tick in which this node learns of a newer map. */
   subscribe(listener: (table: Table, previous: Table) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
 
-  /** Who sees to it that a lost table comes back. */
+  /** Sets the component that restores a lost map. */
   onLoss(listener: LossListener): void {
     this.#lossListener = listener;
   }
 
-  /** Resolves when the table that was there has been seen. */
+  /** Starts watching, and resolves once the currently stored map has been read. */
   start(): Promise<void> {
     return new Promise((resolve, reject) => {
       this.#watch = this.#options.bucket.watch({
@@ -134,7 +146,7 @@ export class MapStore {
     });
   }
 
-  /** The store has no table, so the one from this node's disk is in force, and is to be written back. */
+  /** Adopts the map from this node's disk because the store has none, and starts restoring it. */
   recall(saved: Table): void {
     this.#isRecalled = true;
     this.#replace(saved);
@@ -146,7 +158,7 @@ export class MapStore {
     return this.#isRecalled;
   }
 
-  /** The operator has asked for the recalled table to be written back. */
+  /** Whether an operator has requested that the map from this node's disk be restored. */
   get isRecoveryRequested(): boolean {
     return this.#isRecalled && this.recoveryRequest !== undefined;
   }
@@ -156,13 +168,19 @@ export class MapStore {
     return isAheadOf(this.#newerMap, this.#table) ? this.#newerMap : undefined;
   }
 
-  /** Never rejects; to be repeated for as long as the folder is ahead. */
+  /**
+   * Records in the store that the node's data folder has a newer map. Never rejects; repeat it for as long as
+   * that is true.
+   */
   async announce(node: string, saved: Table): Promise<void> {
     if (this.newerMap === undefined)
       await announceNewerMap(this.#options.bucket, node, saved).catch(() => undefined);
   }
 
-  /** Never rejects. False: the store didn't answer. */
+  /**
+   * Records in the store that this cluster's map is missing. Never rejects, but returns false if the store
+   * didn't answer.
+   */
   claim(cluster: string): Promise<boolean> {
     return addClaim(this.#options.bucket, cluster).then(
       () => true,
@@ -179,10 +197,10 @@ export class MapStore {
   }
 
   /**
-   * Publishes `change(current table)` unless that is undefined. When this resolves the outcome is decided and
-   * {@link table} is at least as new as it: look there. A conflict or a lost answer runs `change` again on the
-   * newer table, so it must be a pure function that returns undefined once its work is done. While the store is
-   * without a table it waits. Rejects with CLOSED.
+   * Publishes the result of `change` on the current map, unless it is undefined. When this resolves, the
+   * outcome is decided and visible in {@link table}. After a conflict or a lost reply, `change` runs again on
+   * the newer map, so it must be pure and return undefined once its change is present. Waits while the map is
+   * being restored. Rejects with CLOSED.
    */
   publish(change: (table: Table) => Table | undefined): Promise<void> {
     const run = this.#queue.then(() => this.#publish(change));
@@ -190,7 +208,9 @@ export class MapStore {
     return run;
   }
 
-  /** Resolves when the table that is known then was the latest at some time after the call. */
+  /**
+   * A linearizable read: resolves once this node has a map that was the latest at some point after the call.
+   */
   confirm(): Promise<void> {
     const restorations = this.#restorations;
     return this.publish((table) =>
@@ -198,14 +218,15 @@ export class MapStore {
     );
   }
 
-  /** Reads the store: whether another node has written the table back, which the watch may show later. */
+  /** Reads the store to see whether another node has restored the map, because the watch may lag. */
   async look(): Promise<void> {
     if (this.isRestoring && !this.#closed) await this.#catchUp(0);
   }
 
   /**
-   * Writes the table that this node knows into a store that has lost it, unless another has. Only for who knows that no
-   * living node knows a newer one. Resolves after one attempt; {@link isRestoring} says whether there is to be another.
+   * Writes this node's map back to a store that has lost it, unless another node already has. The caller must
+   * be sure that no live node knows a newer map. Makes one attempt; {@link isRestoring} shows whether another
+   * is needed.
    */
   async writeBack(): Promise<void> {
     if (!this.isRestoring || this.#closed) return;
@@ -237,7 +258,10 @@ export class MapStore {
     await this.look();
   }
 
-  /** Nobody is left who could write the known table back: follows the one that the store has. False: it has none. */
+  /**
+   * Adopts the stored map, for when no node is left that could restore the known one. Returns false if the
+   * store has none.
+   */
   async giveWay(): Promise<boolean> {
     const entry = await this.#options.bucket.get(tableKey);
     const table = entry && (await this.#bases.read(entry.value, entry.revision));
@@ -249,14 +273,17 @@ export class MapStore {
     return true;
   }
 
-  /** A newer table than the known one that another node has seen before the store lost it. */
+  /** During a restoration, adopts a newer map that another node saw before the store lost it. */
   learn(value: Uint8Array): void {
     const table = this.#bases.decode(value);
     if (typeof table === "string" || !this.isRestoring || !follows(table, this.#table)) return;
     this.#replace(table);
   }
 
-  /** What the store holds as far as this node knows, to tell who knows only `epoch`; undefined if that isn't newer. */
+  /**
+   * The stored map as far as this node knows, encoded for a peer that is at `epoch`; undefined if it isn't
+   * newer.
+   */
   published(epoch: number): { value: Uint8Array; revision: number; generation: string } | undefined {
     const { generation } = this;
     if (this.isRestoring || this.#revision === 0 || generation === "") return undefined;
@@ -264,7 +291,10 @@ export class MapStore {
     return { value: encodeTable(this.#table), revision: this.#revision, generation };
   }
 
-  /** What another node has seen {@link published} in this life of the store, as if the watch had shown it. True if it was new. */
+  /**
+   * Adopts a peer's {@link published} map from the same store generation, as if the watch had delivered it.
+   * Returns true if it was newer.
+   */
   overhear(value: Uint8Array, revision: number): boolean {
     const { epoch } = this.#table;
     if (!this.isRestoring && epoch > 0) this.#adopt(value, revision);
@@ -284,7 +314,8 @@ export class MapStore {
       const { id = this.#options.history, restoredFrom = 0 } = history ?? {};
       const table = { ...next, writer: this.#nextWriter(), ...withHistory({ id, restoredFrom }) };
       const value = await this.#bases.encode(table, this.#table);
-      // The store may have lost all meanwhile: then this number is another revision's.
+      // The store may have lost its data meanwhile, in which case the same revision number means something
+      // else.
       if (life !== this.#life || base !== this.#revision || this.isRestoring) continue;
       try {
         const result =
@@ -293,14 +324,14 @@ export class MapStore {
             : await this.#options.bucket.update(tableKey, value, base);
         this.#options.stored?.();
         if (result.written) {
-          // Something may have taken its place before the answer came.
+          // The map may have been lost or overwritten before the reply arrived.
           if (this.isRestoring) this.learn(encodeTable(table));
           else this.#adopt(value, result.revision);
           return;
         }
       } catch (error) {
-        // No answer is not an answer: the write may be stored, or still be. Only a newer revision decides, either
-        // this one's or that of the same change tried again on the same base.
+        // Without a reply, the write may have been stored or still may be. Only a newer revision decides
+        // that: either this write's, or that of a retry on the same base.
         this.#options.log.debug(
           { event: "table-write-unanswered", error: messageOf(error) },
           "the coordination store did not confirm a partition map write",
@@ -341,15 +372,18 @@ export class MapStore {
     this.#revision = 0;
     this.#intruder = { revision: 0, epoch: 0 };
     this.#spoiltAt = 0;
-    // A node that has seen no table has nothing to restore.
+    // A node that has seen no map has nothing to restore.
     if (this.#closed || this.#table.epoch === 0) return;
     this.#beginRestoration("the coordination store has lost its data");
   }
 
-  /** Nobody publishes what isn't a table, or one before the known: it was written by hand, say. */
+  /**
+   * Handles an invalid or outdated value under the map's key. No node publishes one, so it was written
+   * externally, for example by hand.
+   */
   #spoilt(why: string, revision: number, epoch: number): void {
     if (this.#table.epoch === 0) {
-      // Whoever knows the table writes it back. If nobody does, this is where the first one goes.
+      // A node that knows the map will restore it. If there is none, the first map overwrites this revision.
       this.#revision = revision;
       if (this.recoveryRequest !== undefined) return;
       this.#options.log.error(
@@ -383,7 +417,7 @@ export class MapStore {
     this.#restoration = undefined;
   }
 
-  /** `value` undefined: it was removed. */
+  /** `value` is undefined if the key was deleted. */
   #adopt(value: Uint8Array | undefined, revision: number): void {
     if (!this.#isNew(revision)) return;
     const found = value === undefined ? "it was removed" : this.#bases.read(value, revision);
@@ -401,14 +435,14 @@ export class MapStore {
     return revision > Math.max(this.#revision, this.#intruder.revision) && !this.#closed;
   }
 
-  /** `found`: the table of that revision, or why there is none. */
+  /** `found` is the map at that revision, or the reason why there is none. */
   #take(found: Table | string, revision: number): void {
     const isTable = typeof found !== "string";
     const epoch = isTable ? found.epoch : 0;
     const known = this.#table;
     const isBack = isTable && this.#restoration !== undefined && this.#isBack(found);
     if (this.#restoration !== undefined && !isBack) {
-      // All have to speak of the same revision, and some may have seen only this one.
+      // All nodes must agree on the revision in `generation`, and some may have seen only this one.
       if (this.#spoiltAt > 0) this.#spoilt("it was overwritten again", revision, epoch);
       else this.#intruder = { revision, epoch };
       return;
@@ -435,12 +469,15 @@ export class MapStore {
     const previous = this.#table;
     this.#table = table;
     this.#bases.follow(table);
-    // Before anyone acts on the table.
+    // Report a rollback before any listener acts on the map.
     if (undoes(table, previous)) this.#lossListener?.undone();
     for (const listener of [...this.#listeners]) listener(table, previous);
   }
 
-  /** Written back after the loss, and not by a node that knew nothing of what was lost; or never lost. */
+  /**
+   * Whether this map ends the restoration: it was restored by a node that knew the lost history, or was never
+   * lost.
+   */
   #isBack(table: Table): boolean {
     const { epoch, history } = this.#table;
     const later = (table.history?.restoredFrom ?? 0) - (history?.restoredFrom ?? 0);

@@ -1,9 +1,10 @@
 /**
- * A table as bytes: in the store, on disks, and between nodes. JSON, with members named by their index: readable with `nats kv get`, and
- * 16,384 rows fit in one NATS message.
+ * The map's encoding in the store, on disk and between nodes. It is JSON, so `nats kv get` can show it, and
+ * refers to members by index, so 16,384 assignments fit in one NATS message.
  *
- * It can be written as what differs from an earlier one, its *base*. A change of some partitions then takes some hundred bytes, however
- * many members and partitions there are. Any table can be the base: what counts is what the two say, not what came between them.
+ * A map can be encoded as a delta from an earlier one, its *base*. Changing a few partitions then takes a few
+ * hundred bytes, regardless of cluster size. Any map can be the base, because the delta doesn't depend on the
+ * maps in between.
  */
 import { type Member, namedIn, type Row, redisAddressOf, type Table } from "./partition-map.ts";
 
@@ -23,7 +24,7 @@ type WireRow = [
 ];
 const wireRowLength = 8;
 
-/** Names a published table: no two have the same writer. */
+/** Identifies a published map. No two have the same `writer`. */
 export type TableName = Pick<Table, "epoch" | "writer">;
 
 export function sameName(a: TableName, b: TableName): boolean {
@@ -31,15 +32,15 @@ export function sameName(a: TableName, b: TableName): boolean {
 }
 
 interface WireTable extends Omit<Table, "rows" | "members" | "later"> {
-  /** With a base, so many of its members in a row stand for themselves. */
+  /** In a delta, `[from, count]` stands for a range of the base's members. */
   readonly members: readonly (Member | readonly [from: number, count: number])[];
-  /** With a base only those that differ, each after the number of its partition. */
+  /** A delta has only the changed assignments, each prefixed with its partition number. */
   readonly rows: readonly (WireRow | readonly [partition: number, ...WireRow])[];
-  /** Absent: this is all of the table. */
+  /** Absent in a full map. */
   readonly base?: BaseName;
 }
 
-/** `revision`: under which the store has it, if the writer knew. */
+/** `revision` is the base's revision in the store, if the writer knew it. */
 export interface BaseName extends TableName {
   readonly revision?: number;
 }
@@ -94,7 +95,7 @@ function runsOf(members: readonly Member[], base: readonly Member[]): WireTable[
   return runs;
 }
 
-/** Whether what was read from the store says who a member is, and nothing that would mislead. */
+/** Validates the member fields of a value that was read from the store. */
 export function isPeerLike(value: unknown): value is Omit<Member, "dead"> {
   if (typeof value !== "object" || value === null) return false;
   const { id, incarnation, host, port, http, redisCluster = "", zone, leaving } = value as Partial<Member>;
@@ -107,7 +108,7 @@ export function isPeerLike(value: unknown): value is Omit<Member, "dead"> {
   );
 }
 
-/** Throws if the bytes aren't all of a table, as {@link encodeTable} writes it. */
+/** Throws unless the bytes are a full map, as {@link encodeTable} writes it. */
 export function decodeTable(bytes: Uint8Array): Table {
   const { base, read } = parseTable(bytes);
   if (base !== undefined) throw new Error("it is an incomplete partition map");
@@ -115,8 +116,9 @@ export function decodeTable(bytes: Uint8Array): Table {
 }
 
 /**
- * `read`: takes the table that `base` names, if it names one. Rows and members that say the same as in `known` are the very same objects then, so that
- * what has changed can be found without comparing what all of them say. Both throw if the bytes aren't a table.
+ * Parses a full map or a delta. `read` completes the decoding, and needs the map that `base` names, if any.
+ * It reuses the unchanged assignments and members of `known`, so that changes can be found by identity
+ * comparison. Both steps throw if the bytes are invalid.
  */
 export function parseTable(bytes: Uint8Array): {
   readonly base: BaseName | undefined;

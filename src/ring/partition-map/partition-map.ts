@@ -1,15 +1,16 @@
 /**
- * The agreed state of a platform, as it is published under one key of the ring bucket by compare-and-set: who the
- * members are and, per partition, who serves it. Values here are immutable: a change makes a new table.
+ * The partition map: the cluster's agreed list of members, and each partition's owner and replicas. It is
+ * published under one key of the ring bucket by compare-and-set. All values are immutable, so a change
+ * creates a new map.
  */
 
 import { type About, firstReleases, isAboutLike } from "../../config/release.ts";
 import type { PeerAddress, PeerIdentity } from "../../peers/messages.ts";
 
 export interface Member extends PeerAddress {
-  /** Where the HTTP door listens, `host:port`; empty if there is none. */
+  /** The `host:port` of the member's HTTP server; empty if there is none. */
   readonly http: string;
-  /** Where clients of Redis Cluster reach it, `host:port`; absent if it has no such door. */
+  /** The `host:port` for Redis Cluster clients; absent if the member doesn't serve them. */
   readonly redisCluster?: string;
   /** @deprecated The name of {@link redisCluster} in 0.1.0. */
   readonly redis?: string;
@@ -18,44 +19,61 @@ export interface Member extends PeerAddress {
   /** A leaving member keeps what it owns until it has been handed over, and gets nothing new. */
   readonly leaving: boolean;
   /**
-   * Empty while it lives. A dead one stays in the table for as long as a row names it: `gone` if its process is known
-   * not to serve any more, `silent` if only its lease ran out, so that grants of its backups may still keep it serving.
+   * Empty while the member is alive. A dead member stays in the map while an assignment names it. It is
+   * `gone` if its process is known to have stopped serving, and `silent` if only its lease expired, so that
+   * it may still serve under its replicas' peer leases.
    */
   readonly dead: "" | "gone" | "silent";
-  /** Absent: see {@link aboutOf}. */
+  /** May be absent; use {@link aboutOf}. */
   readonly about?: About;
 }
 
 export interface Row {
   /** The id of the member that serves the partition; empty before the first assignment. */
   readonly owner: string;
-  /** Ids of the members that hold everything that the owner has acknowledged; never the owner's. */
+  /**
+   * Ids of the replicas, which hold every write that the owner has acknowledged. Never includes the owner.
+   */
   readonly backups: readonly string[];
-  /** The epoch at which owner or backups last changed. */
+  /** The epoch at which the owner or the replicas last changed. */
   readonly term: number;
-  /** The epoch at which the owner became the owner; what an owner of an earlier one still sends is void. */
+  /** The epoch at which the current ownership began. Messages from an earlier ownership epoch are invalid. */
   readonly since: number;
-  /** How the owner came to the partition: without data, by a handover, or as a backup of an owner that died. */
+  /**
+   * How the owner acquired the partition: without data, by a handover, or as a replica of an owner that died.
+   */
   readonly came: "empty" | "handover" | "promotion";
-  /** The owner before may still be kept serving by grants: the owner serves only when they have run out. */
+  /**
+   * The previous owner may still be serving under peer leases, so the new one must wait until they have
+   * expired.
+   */
   readonly wait: boolean;
-  /** The member that is to be the owner; empty if the present one stays. */
+  /** The planned next owner; empty if the current one stays. */
   readonly incoming: string;
-  /** Ids of the members that are to be the backups, once the owner is the one that is to be; the owner sees to it. */
+  /** Ids of the planned replicas, for after any planned move. The owner adds and drops replicas to match. */
   readonly wanted: readonly string[];
-  /** What a later release adds; kept as it is. Absent: nothing. */
+  /** Fields added by a later release, if any. They are preserved unchanged. */
   readonly later?: readonly unknown[];
 }
 
 export interface Table {
-  /** Grows by one with every published table; 0 is the table before the first. */
+  /**
+   * Increases by one with every published map, and by more when a lost map is restored. 0 until the first is
+   * published.
+   */
   readonly epoch: number;
   /** In the order in which they joined. Ids are unique. */
   readonly members: readonly Member[];
   readonly rows: readonly Row[];
-  /** Who published this table and which of its attempts it was: tells one's own ambiguous write from another's. */
+  /**
+   * The publisher and its attempt number, which distinguish a node's own unacknowledged write from another
+   * node's.
+   */
   readonly writer: string;
-  /** Absent in a platform's first tables, those made by hand, and those that a plan or a change makes: {@link MapStore} adds it. */
+  /**
+   * Added by {@link MapStore} on publication. Absent in a cluster's first maps, in handwritten ones, and in
+   * the unpublished result of a plan or change.
+   */
   readonly history?: History;
   /** What members may send to each other and store: see {@link featureLevelOf}. Only the coordinator raises it. */
   readonly featureLevel?: number;
@@ -67,35 +85,37 @@ export interface Table {
 
 export type Overrides = Readonly<Record<string, string | number>>;
 
-/** Which tables are the ones before this one. */
+/** Identifies the sequence of maps that a map descends from. */
 export interface History {
   /**
-   * The same in all tables from the first on, and in no others: not in those of another platform of the same name, nor in those
-   * that a node began with, started on a store that had lost its data, under the same settings.
+   * The cluster id, which is the same in all of a cluster's maps. It differs for another cluster of the same
+   * name, including one that a node founded with the same settings on a store that had lost its data.
    */
   readonly id: string;
-  /** The epoch of the table from which the store was last restored after it had lost its data; 0: it never was. */
+  /** The epoch of the map from which the store was last restored after losing its data; 0 if it never was. */
   readonly restoredFrom: number;
 }
 
-/** For a table; nothing if there is nothing to say. */
+/** The `history` field for spreading into a map, omitted if it would be empty. */
 export function withHistory({ id = "", restoredFrom }: { id: string | undefined; restoredFrom: number }): {
   history?: History;
 } {
   return id === "" && restoredFrom === 0 ? {} : { history: { id, restoredFrom } };
 }
 
-/** Whether they are known to be of two clusters. */
+/** Whether the two histories are known to belong to different clusters. */
 export function isAnother(a: History | undefined, b: History | undefined): boolean {
   return a !== undefined && b !== undefined && a.id !== b.id;
 }
 
-/** Whether it is a later one of the same history. */
+/** Whether the map is later than `known` in the same history. */
 export function follows(table: Table, known: Table): boolean {
   return table.epoch > known.epoch && !isAnother(table.history, known.history);
 }
 
-/** Whether it knows nothing of `known`, on which somebody may have acted. */
+/**
+ * Whether the map rolls back `known`: it belongs to another cluster, or was restored from an earlier epoch.
+ */
 export function undoes(table: Table, known: Table): boolean {
   const from = table.history?.restoredFrom ?? 0;
   const isRestored = from !== (known.history?.restoredFrom ?? 0);
@@ -117,12 +137,15 @@ export function emptyTable(partitions: number): Table {
   return { epoch: 0, members: [], rows: new Array<Row>(partitions).fill(emptyRow), writer: "" };
 }
 
-/** Every member knows this level, and nobody joins who doesn't. */
+/** Every member supports this level, and nodes that don't can't join. */
 export function featureLevelOf({ featureLevel }: Table): number {
   return featureLevel ?? firstReleases.level;
 }
 
-/** What can't be understood counts as nothing said: for its sake alone no table or record is refused. */
+/**
+ * Missing or invalid metadata counts as that of the first releases, so it never causes a map or record to be
+ * rejected.
+ */
 export function aboutOf({ about }: Member): About {
   return isAboutLike(about) ? about : firstReleases;
 }
@@ -139,19 +162,21 @@ export function memberOf(table: Table, id: string): Member | undefined {
   return table.members.find((member) => member.id === id);
 }
 
-/** Who holds a part of the row, or is to. */
+/** Whether the member is a current or planned owner or replica in the assignment. */
 export function namedIn(row: Row, id: string): boolean {
   return row.owner === id || row.incoming === id || row.backups.includes(id) || row.wanted.includes(id);
 }
 
-/** With more members, tables that each owner publishes would be many. */
+/** With more members, owners publishing their changes separately would produce too many maps. */
 const smallMembersMax = 8;
 
 export function isLarge({ members }: Table): boolean {
   return members.length > smallMembersMax;
 }
 
-/** Who else holds a part of what this one has a part of, or is to. */
+/**
+ * The ids of all current and planned holders of the partitions that this member holds or is planned to hold.
+ */
 export function partners({ rows }: Table, id: string): Set<string> {
   const found = new Set<string>();
   for (const row of rows) {
@@ -174,7 +199,7 @@ export function copiesOf(table: Table, partition: number): number {
   return [owner, ...backups].filter((id) => living.has(id)).length;
 }
 
-/** The partitions that lack an owner or one of the backups that they are to have. */
+/** The partitions that lack a live owner or one of their wanted replicas. */
 export function underReplicated(table: Table): number[] {
   const living = livingIds(table);
   return table.rows.flatMap((row, partition) => {
@@ -183,7 +208,9 @@ export function underReplicated(table: Table): number[] {
   });
 }
 
-/** The partitions that move, or lack an owner or one of their backups: while there are any, one more death may lose entries. */
+/**
+ * The partitions that are moving or under-replicated. While there are any, one more failure may lose entries.
+ */
 export function incompletePartitions(table: Table): number[] {
   const lacking = new Set(underReplicated(table));
   return table.rows.flatMap((row, partition) =>
@@ -191,7 +218,7 @@ export function incompletePartitions(table: Table): number[] {
   );
 }
 
-/** Settled, and every partition has exactly the backups that it is to have. */
+/** Whether the map is stable and every partition has exactly its wanted replicas. */
 export function isAtRest(table: Table): boolean {
   return (
     isSettled(table) &&
@@ -200,7 +227,7 @@ export function isAtRest(table: Table): boolean {
   );
 }
 
-/** Who has everything of a partition. */
+/** The members that hold a complete partition. */
 export type Holders = Pick<Row, "owner" | "backups">;
 
 export function holdersOf({ owner, backups }: Holders): string[] {
@@ -211,7 +238,7 @@ export function holds({ owner, backups }: Holders, id: string): boolean {
   return owner === id || backups.includes(id);
 }
 
-/** Whether one of those has everything of the partition. */
+/** Whether one of `ids` is the partition's owner or a replica. */
 export function isHeldBy({ owner, backups }: Holders, ids: ReadonlySet<string>): boolean {
   return ids.has(owner) || backups.some((id) => ids.has(id));
 }
@@ -225,8 +252,8 @@ function livingIds(table: Table): Set<string> {
 }
 
 /**
- * The table knows that the member leaves, so that no later one gives it anything, and the member has no part in any
- * partition. Without the first, a table that isn't the latest could seem to say the second.
+ * Whether the map marks the member as leaving and assigns it nothing. The mark ensures that no later map
+ * assigns it anything; without it, a stale map could make the member look drained.
  */
 export function isDrained(table: Table, { id, incarnation }: PeerIdentity): boolean {
   const member = memberOf(table, id);
@@ -242,7 +269,9 @@ export function partitionsByOwner(table: Table): Record<string, number> {
   return Object.fromEntries(counts);
 }
 
-/** Whether the members may be others, or something else may be said of one, than in `previous`. */
+/**
+ * Whether the member list or any member's details may have changed since `previous`. Compares by identity.
+ */
 export function membersDiffer({ members }: Table, previous: Table): boolean {
   return (
     members.length !== previous.members.length ||
@@ -250,7 +279,7 @@ export function membersDiffer({ members }: Table, previous: Table): boolean {
   );
 }
 
-/** Who came and who went; a new incarnation is both. */
+/** The members that joined and left. A new incarnation of an id appears in both lists. */
 export function memberChanges(table: Table, previous: Table): { joined: Member[]; left: Member[] } {
   if (!membersDiffer(table, previous)) return { joined: [], left: [] };
   const before = new Map(previous.members.map((member) => [member.incarnation, member]));
@@ -258,14 +287,16 @@ export function memberChanges(table: Table, previous: Table): { joined: Member[]
   return { joined, left: [...before.values()] };
 }
 
-/** The members that this table is the first to call dead. */
+/** The members that are dead in this map but were alive in `previous`. */
 export function newlyDead(table: Table, previous: Table): Member[] {
   if (!membersDiffer(table, previous)) return [];
   const living = new Set(livingMembers(previous).map(({ incarnation }) => incarnation));
   return table.members.filter(({ dead, incarnation }) => dead !== "" && living.has(incarnation));
 }
 
-/** The partitions whose rows may say something else than in `previous`; of tables that were published one after the other, only those. */
+/**
+ * The partitions whose assignments may have changed since `previous`. Exact for consecutively published maps.
+ */
 export function changedPartitions(table: Table, previous: Table): number[] {
   const changed: number[] = [];
   for (let partition = 0; partition < table.rows.length; partition++)
@@ -273,7 +304,7 @@ export function changedPartitions(table: Table, previous: Table): number[] {
   return changed;
 }
 
-/** The partitions that had an owner and have begun anew without data from `previous` to `table`. */
+/** The partitions that had an owner in `previous` and have since restarted without data. */
 export function lostPartitions(table: Table, previous: Table): number[] {
   return changedPartitions(table, previous).filter((partition) => {
     const [row, was] = [table.rows[partition]!, previous.rows[partition]!];

@@ -1,10 +1,19 @@
-/** How far a copy of a partition has got. Orders copies when a partition resumes after all its holders have ended. */
+/**
+ * A replica's position in its partition's write history. It decides which replica is newest when a partition
+ * resumes after all its holders have stopped.
+ */
 
-/** From this feature level on, nodes persist and report positions, and offer the copies in their memory after a pause. */
+/**
+ * From this feature level on, nodes persist and report positions, and offer the data in their memory after a
+ * pause.
+ */
 export const recoveryLevel = 3;
 
 export interface Position {
-  /** The latest ownership epoch (`Row.since`) whose owner this copy has matched. 0: unknown, stored below level 3. */
+  /**
+   * The latest ownership epoch (`Row.since`) whose owner this replica has matched. 0: unknown, stored below
+   * level 3.
+   */
   readonly epoch: number;
   readonly lsn: number;
 }

@@ -8,7 +8,10 @@ export interface RecoveryRequest {
   readonly cluster: string;
   /** The cluster whose map was removed for it; empty if there was none. Its folders may join, and their data goes to the attic. */
   readonly replaces: string;
-  /** Of the removed map. The restored one gets a higher epoch, so that versions and fencing tokens keep growing. */
+  /**
+   * The epoch of the removed map. The restored one gets a higher epoch, so that versions and fencing tokens
+   * keep growing.
+   */
   readonly epoch: number;
   /** The completed request that this one has overwritten, for `--cancel` to put back. */
   readonly previous?: RecoveryRequest | undefined;

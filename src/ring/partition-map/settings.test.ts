@@ -16,7 +16,7 @@ beforeEach(async () => {
   bucket = new FaultyBucket(await new MemoryCoordination(store).openBucket("ring"));
 });
 
-/** As a start does it. */
+/** Retries as a starting node does. */
 function agree(partitions = 64): Promise<Settings> {
   const startup = new Startup({ runtime, log: silentLog, timeoutMs: 60_000 });
   return startup.until("the settings", () => agreeOnSettings(bucket, runtime, "p", partitions));
@@ -100,7 +100,7 @@ describe("in a store that has lost them", () => {
     ).toBe(true);
     await runtime.settle();
     expect(told).toEqual([ours]);
-    // From here on, it is of that cluster.
+    // From here on, the node belongs to the restored cluster.
     store.wipe();
     await runtime.settle();
     await agreed(agree());

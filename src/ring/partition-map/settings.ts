@@ -1,4 +1,7 @@
-/** What a platform's creation fixed for good: it lies in the ring bucket, where only who may use the coordination store can read it. */
+/**
+ * The immutable settings chosen when a cluster is created. They are kept in the ring bucket, so reading them
+ * requires access to the coordination store.
+ */
 
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
@@ -12,11 +15,14 @@ const formatVersion = 1;
 
 export interface Settings {
   readonly partitions: number;
-  /** Every peer link begins with a proof of knowing it. */
+  /** The cluster secret, which authenticates every peer link. */
   readonly secret: Buffer;
 }
 
-/** Undefined: nobody has created the platform. `partitions`: any number if absent. Throws as {@link agreeOnSettings}. */
+/**
+ * Returns undefined if the cluster doesn't exist yet. Without `partitions`, any count is accepted. Throws as
+ * {@link agreeOnSettings}.
+ */
 export async function readSettings(
   bucket: Bucket,
   platform: string,
@@ -27,8 +33,9 @@ export async function readSettings(
 }
 
 /**
- * Creates the platform or joins it. Undefined: another node is creating it, so look again. Throws PARTITIONS_MISMATCH, and
- * what the store throws: whether the settings were stored then shows at the next call.
+ * Reads the cluster's settings, or creates them. Returns undefined if another node is creating them, so
+ * retry. Throws PARTITIONS_MISMATCH and store errors; after the latter, the next call shows whether the
+ * settings were stored.
  */
 export async function agreeOnSettings(
   bucket: Bucket,
@@ -43,8 +50,8 @@ export async function agreeOnSettings(
 }
 
 /**
- * Puts the settings back into a bucket that has lost them, over what can't be read and over those that a node may have made which
- * was started on the empty store. False: try again.
+ * Restores the settings to a bucket that has lost them. Overwrites an unreadable value, and settings created
+ * by a node that started on the empty store. Returns false if it must be retried.
  */
 export async function restoreSettings(bucket: Bucket, settings: Settings, log: Log): Promise<boolean> {
   try {
@@ -69,11 +76,11 @@ export async function restoreSettings(bucket: Bucket, settings: Settings, log: L
 
 export interface SettingsListener {
   /**
-   * They turn out to be others than those that this node agreed on: it was started on an empty store, whose cluster has put its
-   * own back. A node that has seen the loss itself is of that cluster, and hears nothing.
+   * The settings were replaced: this node started on an empty store, and the original cluster has restored
+   * its own. Not called on a node that saw the loss, because it belongs to the original cluster.
    */
   changed(settings: Settings): void;
-  /** They were removed, or written over with what can't be read: {@link restoreSettings}. */
+  /** The settings were deleted or overwritten with an unreadable value. See {@link restoreSettings}. */
   spoilt(): void;
 }
 
@@ -123,7 +130,7 @@ interface StoredSettings {
   readonly secret: string;
 }
 
-/** Throws if those aren't settings. Of another version only that is known. */
+/** Throws if the value is malformed. For another format version, only `version` is validated. */
 function decode(value: Uint8Array): StoredSettings {
   const found = JSON.parse(Buffer.from(value).toString("utf8")) as StoredSettings;
   const isOfNow = found.version === formatVersion;

@@ -4,7 +4,7 @@ import { crc16, partitionOf, slotCount, slotOf, slotRange } from "./slots.ts";
 
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 
-/** Bit by bit, without a table. */
+/** Bit by bit, without a lookup table. */
 function crc16Slow(input: Uint8Array): number {
   let crc = 0;
   for (const byte of input) {

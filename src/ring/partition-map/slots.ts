@@ -9,7 +9,10 @@ export const slotCount = 16_384;
 const openBrace = 0x7b;
 const closeBrace = 0x7d;
 
-/** CRC16-XMODEM: polynomial 0x1021, initial value 0, not reflected. In each 256 places: of a byte with 0, 1, 2 or 3 zeros behind it. */
+/**
+ * CRC16-XMODEM: polynomial 0x1021, initial value 0, not reflected. The four blocks of 256 entries hold the
+ * CRC of a byte followed by 0, 1, 2 or 3 zero bytes.
+ */
 const crcTable = new Uint16Array(1024);
 for (let byte = 0; byte < 256; byte++) {
   let crc = byte << 8;
@@ -21,7 +24,10 @@ for (let i = 256; i < 1024; i++) {
   crcTable[i] = (shorter << 8) ^ crcTable[shorter >> 8]!;
 }
 
-/** CRC16-XMODEM of `bytes[from..to)`: four bytes at a time, as each step has to wait for the one before. */
+/**
+ * CRC16-XMODEM of `bytes[from..to)`. Processes four bytes per step (slicing-by-4), because each step depends
+ * on the previous one.
+ */
 export function crc16(bytes: Uint8Array, from = 0, to = bytes.length): number {
   let crc = 0;
   let i = from;
@@ -37,11 +43,11 @@ export function crc16(bytes: Uint8Array, from = 0, to = bytes.length): number {
 }
 
 /**
- * The slot of the key `[from, to)`, 0 to 16383. If the key holds `{…}` with something between its first `{` and the first `}` after
- * that, only what stands between counts: keys with the same tag live together.
+ * The slot of the key `[from, to)`, 0 to 16383. If there is text between the first `{` and the next `}`, only
+ * that hash tag is hashed, so keys with the same tag share a slot.
  */
 export function slotOf(key: Uint8Array, from = 0, to: number = key.length): number {
-  // Plain loops: for keys of usual length they beat the call into native code that `indexOf` is.
+  // For typical key lengths, plain loops are faster than the native call to `indexOf`.
   let open = from;
   while (open < to && key[open] !== openBrace) open++;
   if (open < to) {

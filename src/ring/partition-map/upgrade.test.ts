@@ -123,6 +123,6 @@ test("a node that is older than the cluster's level, or speaks no protocol of a 
     "it runs ringcache 1.1.0, which has no protocol in common with ringcache 0.1.0 of a: " +
       "upgrade through an intermediate release",
   );
-  // Whoever is dead speaks with nobody.
+  // A dead member's protocols don't matter.
   expect(misfitOf(table([member("a", undefined, { dead: "silent" })], 1), member("b", after))).toBe("");
 });

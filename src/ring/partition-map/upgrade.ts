@@ -1,7 +1,7 @@
 /**
- * How a cluster goes over to what a new release brings. Its table names the feature level that members may use towards each other.
- * That rises when every member has been of a release that knows a higher one for an hour without a break, or when an operator says so.
- * Until then any of them can go back to the release before; afterwards older nodes aren't taken in.
+ * Rolling upgrades. The map holds the feature level that members may use with each other. It rises once all
+ * members have supported a higher level for an uninterrupted hour, or when an operator finishes the upgrade.
+ * Until then any member can be rolled back to the previous release. Afterwards older nodes are refused.
  */
 
 import { RingcacheError } from "../../base/errors.ts";
@@ -12,30 +12,35 @@ import type { Log } from "../../telemetry/log.ts";
 import type { MapStore } from "./map-store.ts";
 import { aboutOf, featureLevelOf, livingMembers, type Member, type Table } from "./partition-map.ts";
 
-/** From this feature level on members know clients. */
+/** The feature level from which members support client nodes. */
 const clientsLevel = 2;
 const hourMs = 3_600_000;
-/** Until a member that doesn't coordinate looks again whether it has to raise the level. */
+/** After the hour, how often a member rechecks whether it is the coordinator and must raise the level. */
 const lookAgainMs = 60_000;
 
-/** The highest level that all of them know: the dead too, as they may be back. */
+/** The highest level that all these members support. Dead members count, because they may return. */
 export function commonLevel(members: readonly Member[]): number {
   return members.reduce((lowest, member) => Math.min(lowest, aboutOf(member).level), Number.MAX_SAFE_INTEGER);
 }
 
-/** The table of a new platform, which begins with what its first members know. */
+/** Sets a new cluster's feature level to the highest that its first members support. */
 export function begun(table: Table): Table {
   return { ...table, featureLevel: commonLevel(table.members) };
 }
 
-/** The table with the highest level that its members and those clients know; undefined if it has that. */
+/**
+ * The next map, at the highest level that all members and clients support; undefined if it is already there.
+ */
 function raised(table: Table, clients: readonly Member[]): Table | undefined {
   const featureLevel = commonLevel([...table.members, ...clients]);
   const rises = table.members.length > 0 && featureLevel > featureLevelOf(table);
   return rises ? { ...table, epoch: table.epoch + 1, featureLevel } : undefined;
 }
 
-/** Why a node can't be a member beside those of the table, as a sentence about it without an end; empty if it can. */
+/**
+ * Why the node's release is incompatible with the cluster, as a sentence without a final period; empty if it
+ * is compatible.
+ */
 export function misfitOf(table: Table, node: Member): string {
   const about = aboutOf(node);
   const level = featureLevelOf(table);
@@ -62,13 +67,13 @@ export function misfitOf(table: Table, node: Member): string {
   );
 }
 
-/** Whether all living members beside that node have certificates for their links. */
+/** Whether there are other live members and all of them use certificates for their links. */
 export function isCertified(table: Table, id: string): boolean {
   const others = livingMembers(table).filter((member) => member.id !== id);
   return others.length > 0 && others.every((member) => aboutOf(member).links === "certificate");
 }
 
-/** Why its links can't be like those of the members; empty if they can. */
+/** Why the member's link protection is too weak for the cluster; empty if it isn't. */
 export function linkMisfitOf(table: Table, member: Member): string {
   const isWeaker = aboutOf(member).links !== "certificate" && isCertified(table, member.id);
   return isWeaker
@@ -91,7 +96,10 @@ export function requireFit(table: Table, self: Member, role: Role): void {
   );
 }
 
-/** Throws UPGRADE_INCOMPLETE if a member doesn't know all that another one does. `about`: that of `Ring.inside`. */
+/**
+ * Throws UPGRADE_INCOMPLETE if the members support different feature levels. Pass the `about` of
+ * `Ring.inside`.
+ */
 export function requireUpgraded(members: readonly Member[], about: (member: Member) => About): void {
   const highest = members.reduce((level, member) => Math.max(level, about(member).level), 0);
   const older = members.filter((member) => about(member).level < highest);
@@ -108,13 +116,13 @@ export interface UpgradeOptions {
   readonly log: Log;
   readonly tables: MapStore;
   coordinates(): boolean;
-  /** Those that live: they must understand what members tell them. */
+  /** The live clients, which must also support the level because members send them messages. */
   clients(): readonly Member[];
 }
 
 export class Upgrade {
   readonly #options: UpgradeOptions;
-  /** Runs while every member knows {@link #level}, which the cluster doesn't use yet. */
+  /** Runs while every member supports {@link #level} but the cluster doesn't use it yet. */
   #timer: Timer | undefined;
   #level = 0;
 

@@ -2,10 +2,13 @@ import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { MapStore } from "./map-store.ts";
 
-/** What isn't in the table is looked at this often. */
+/** Polling interval for conditions that don't depend on the map. */
 const pollMs = 100;
 
-/** Resolves once `holds`, asked at every new table and now and then. Rejects with DEADLINE_EXCEEDED, or CLOSED with the ring. */
+/**
+ * Resolves once `holds` returns true, checking at every new map and periodically. Rejects with
+ * DEADLINE_EXCEEDED, or with CLOSED if the ring closes.
+ */
 export function waitUntil(
   holds: () => boolean,
   what: string,
