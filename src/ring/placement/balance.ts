@@ -1,29 +1,33 @@
 /**
- * Which member is to own which partition: each its share (`shares.ts`), by the fewest moves, and of those by the ones
- * that copy the least.
+ * Chooses each partition's owner so that every member gets its share (`shares.ts`). It minimizes the number
+ * of moves first, and then the amount of data to transfer.
  */
 import type { Member } from "../partition-map/partition-map.ts";
 import { ownerShares } from "./shares.ts";
 
-/** What stands in for a member where there is none. */
+/** The member index that means "none". */
 export const nobody = -1;
 
-/** The living members by index, and per partition those that have to do with it. */
+/**
+ * The planner's working state: the live members and, per partition, the indexes of the members assigned to
+ * it.
+ */
 export interface Seats {
   readonly members: readonly Member[];
-  /** Who serves the partition; `nobody` if it is to begin anew. */
+  /** The current owner; `nobody` if the partition must restart empty. */
   readonly owner: Int32Array;
-  /** Who is to serve it in the end, always one that stays; `nobody` while undecided. */
+  /** The planned owner, never a leaving member; `nobody` while undecided. */
   readonly target: Int32Array;
-  /** The backups: they could serve it without any data being copied. */
+  /** The replicas, which could take over without a data transfer. */
   readonly backups: (readonly number[])[];
-  /** Partitions that wait for something else and count for nobody. */
+  /** Partitions that are blocked on something else, and don't count towards any member's share. */
   readonly apart: Uint8Array;
 }
 
 /**
- * Gives every partition that isn't apart a target, if any member stays. Counted by target, members that stay then have
- * their shares. Of the partitions that have a target or serve already, as few as possible change it.
+ * Gives every partition that isn't `apart` a target, unless all members are leaving. Counted by target, the
+ * staying members then have their shares. As few partitions as possible change their existing target or
+ * owner.
  */
 export function balance(seats: Seats, backups: number): void {
   const surplus = surplusOf(seats, backups);
@@ -35,8 +39,8 @@ export function balance(seats: Seats, backups: number): void {
 }
 
 /**
- * Per member, the rows it is the target of minus the rows it is to have; undefined if no member stays. A row to which
- * several members have the same claim goes to one that has it already, because every other choice moves one row more.
+ * Per member, the number of partitions that target it minus its share; undefined if no member stays. When
+ * members tie for an extra partition, one that already has it wins, because any other choice costs a move.
  */
 function surplusOf({ members, owner, target, apart }: Seats, backups: number): Int32Array | undefined {
   if (members.every(({ leaving }) => leaving)) return undefined;
@@ -52,7 +56,7 @@ function surplusOf({ members, owner, target, apart }: Seats, backups: number): I
   });
   const shares = ownerShares(members, size, backups, (i, share) => {
     if (count[i]! <= share) return 0;
-    // One that can give up a row whose data it hasn't got yet gives it up more cheaply.
+    // Giving up a partition is cheaper for a member that hasn't received its data yet.
     return owned[i]! > share ? 2 : 1;
   });
   return count.map((rows, i) => rows - shares[i]!);
@@ -62,7 +66,7 @@ function isUnderWay({ owner, target }: Seats, partition: number): boolean {
   return target[partition] !== owner[partition];
 }
 
-/** A move to a member with too much is best undone where the owner has too little: that saves a transfer. */
+/** First cancels moves from an owner below its share to a member above its share, which saves a transfer. */
 function takeBack(seats: Seats, surplus: Int32Array): void {
   const { owner, target } = seats;
   for (let partition = 0; partition < target.length; partition++) {
@@ -76,10 +80,13 @@ function takeBack(seats: Seats, surplus: Int32Array): void {
   }
 }
 
-/** Next, rows go to backups that have too little: that takes a handover and no transfer. */
+/**
+ * Next, gives surplus partitions to replicas that are below their share, which needs a handover but no
+ * transfer.
+ */
 function giveToBackups(seats: Seats, surplus: Int32Array, underWay: boolean): void {
   const { target, backups } = seats;
-  // From the end, so that what a member keeps tends to stay one range of slots.
+  // Iterate from the end, so that a member's remaining partitions tend to form one range of slots.
   for (let partition = target.length - 1; partition >= 0; partition--) {
     const from = target[partition]!;
     if (from === nobody || surplus[from]! <= 0 || isUnderWay(seats, partition) !== underWay) continue;
@@ -91,19 +98,22 @@ function giveToBackups(seats: Seats, surplus: Int32Array, underWay: boolean): vo
   }
 }
 
-/** What is still too much goes to whoever has too little. */
+/** Clears the targets of the remaining surplus, for {@link assign} to distribute. */
 function giveUp(seats: Seats, surplus: Int32Array, underWay: boolean): void {
   const { target } = seats;
   for (let partition = target.length - 1; partition >= 0; partition--) {
     const from = target[partition]!;
     if (from === nobody || surplus[from]! <= 0 || isUnderWay(seats, partition) !== underWay) continue;
-    // Its owner, if it isn't `from` itself, has enough: it would have taken it back.
+    // The owner, unless it is `from`, has its share. Otherwise the move would have been cancelled above.
     target[partition] = nobody;
     surplus[from]!--;
   }
 }
 
-/** As many rows are without a target as members lack. */
+/**
+ * Assigns the partitions without a target, preferring replicas. Their number equals the members' total
+ * deficit.
+ */
 function assign({ target, backups, apart }: Seats, surplus: Int32Array): void {
   for (let partition = 0; partition < target.length; partition++) {
     if (target[partition] !== nobody || apart[partition] === 1) continue;
@@ -121,7 +131,7 @@ function assign({ target, backups, apart }: Seats, surplus: Int32Array): void {
   }
 }
 
-/** Of the row's backups, the one that lacks the most. A leaving member has a surplus of none, so it never lacks. */
+/** The replica that is furthest below its share. A leaving member's surplus is 0, so it is never chosen. */
 function backupThatLacks(backups: readonly number[], surplus: Int32Array): number {
   let best = nobody;
   for (const i of backups) if (surplus[i]! < (best === nobody ? 0 : surplus[best]!)) best = i;

@@ -1,17 +1,17 @@
-/** An index for the search in `placement.ts`; everybody is named by a number below `count`. */
+/** An index for the search in `placement.ts`. Members are identified by numbers below `count`. */
 export interface PartitionList {
   readonly partitions: number[];
-  /** What comes before was given up. */
+  /** Entries before this index are no longer hosted by the member. */
   first: number;
 }
 
 /**
- * Which partitions each member is to be a backup of, by who is to own them: of partitions with the same owner one is
- * often as good as another. What was given up stays in the lists.
+ * Each member's planned replicas, grouped by planned owner, because partitions with the same owner are often
+ * interchangeable. Partitions that a member has given up aren't removed from the lists.
  */
 export class Hosted {
   readonly #count: number;
-  /** Per member, by who is to own the partitions, and whether it has their data. */
+  /** Per member, keyed by the planned owner and by whether the member has the data. */
   readonly #lists: readonly Map<number, PartitionList>[];
 
   constructor(count: number) {
@@ -26,7 +26,10 @@ export class Hosted {
     else list.partitions.push(partition);
   }
 
-  /** The member's lists, those of partitions whose data it hasn't got first: giving them up wastes nothing. */
+  /**
+   * The member's lists. Partitions whose data it doesn't have come first, because giving them up wastes
+   * nothing.
+   */
   of(i: number): PartitionList[] {
     return [...this.#lists[i]!].sort(([a], [b]) => a - b).map(([, list]) => list);
   }

@@ -1,4 +1,4 @@
-/** Sorts the members of the present and of the next table for planning: who survives, who has died, who is back. */
+/** Classifies the members of the current and the next map for planning: survivors, dead and returned. */
 import {
   type DiskReport,
   type FolderReport,
@@ -9,26 +9,26 @@ import {
 import type { Member, Table } from "../partition-map/partition-map.ts";
 import type { Position } from "../partition-map/position.ts";
 
-/** The copies that a newcomer has. */
+/** The partition data that a newcomer offers. */
 export interface Offer {
-  /** In {@link MemberStates.living}. */
+  /** The newcomer's index in {@link MemberStates.living}. */
   readonly index: number;
   positionOf(partition: number): Position | undefined;
 }
 
-/** A newcomer that has the data of the table's member with the same id. */
+/** A newcomer that has the data of the map's member with the same id. */
 export interface Returned extends Offer {
   readonly with: Return;
 }
 
-/** Who of the table and of those that should be in it lives. */
+/** The states of the map's current and prospective members. */
 export interface MemberStates {
   readonly living: readonly Member[];
-  /** By id, the index in `living` of each member of the present table that is still the same process. */
+  /** By id, the index in `living` of each member of the current map that is still the same incarnation. */
   readonly survivors: ReadonlyMap<string, number>;
-  /** By id, the dead of the present table, but for those whose id another incarnation has taken. */
+  /** By id, the dead members of the current map, except those whose id another incarnation has taken. */
   readonly dead: ReadonlyMap<string, Member>;
-  /** Living and dead, as they are to be in the table. */
+  /** Live and dead members, as the next map will list them. */
   readonly all: readonly Member[];
   /** By id. */
   readonly returned: ReadonlyMap<string, Returned>;

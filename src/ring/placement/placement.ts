@@ -1,22 +1,23 @@
 /**
- * Which members are to be the backups of which partition. A pure search that starts from what is there, so that it
- * changes little, and then evens the numbers out along exchanges.
+ * Chooses each partition's replicas. This is a pure search that starts from the current placement, so that it
+ * changes little, and then balances the replica counts through chains of exchanges.
  *
- * A partition gets as many backups as asked for or as there are members that may hold one: those that stay, other than
- * its owner and not in its owner's zone, if that is named. They are in as many different zones as possible; a member
- * without a named zone counts as a zone of its own. One that its owner can't reach is a backup only if there are too few others.
+ * A partition gets the configured number of replicas, or as many as there are eligible members. Eligible
+ * members aren't leaving, aren't the owner, and aren't in the owner's named zone. Replicas are spread over as
+ * many zones as possible, and a member without a zone counts as its own zone. A member that the owner can't
+ * reach is used only if there are too few others.
  *
- * If no member names a zone, each machine counts as one, but only as a preference: members on the owner's machine are
- * backups if there are too few elsewhere.
+ * If no member names a zone, each machine counts as one, but only as a preference: members on the owner's
+ * machine are used if there are too few elsewhere.
  *
- * Copies per member differ by one at most if no zones are named and all members, or none, share a machine.
- * Otherwise nobody has two more than another to whom
- * one of them could be passed on; with one backup per partition, where chains of exchanges never get in each other's
- * way, that is as even as the zones allow (least sum of squares). What is already so isn't changed. The search is bounded:
- * if one plan doesn't get to the end of it, the next one goes on from there.
+ * Replica counts differ by at most one if no zones are named and either all members or none share a machine.
+ * Otherwise, no member has two more replicas than another that could take one of them. With one replica per
+ * partition, chains of exchanges never conflict, so the result is as even as the zones allow (least sum of
+ * squares). A placement that already satisfies this isn't changed. The search is bounded, and the next plan
+ * continues an unfinished one.
  *
- * If memory limits differ, the same search evens out the ratio of all copies, owned ones included, to memory. A copy is
- * passed on if the receiver's ratio with it is lower than the giver's was.
+ * If memory limits differ, the same search balances the ratio of all copies, owned ones included, to memory.
+ * A replica is moved if the receiver's ratio after the move is lower than the giver's was before.
  */
 
 import type { Member } from "../partition-map/partition-map.ts";
@@ -26,41 +27,49 @@ import { Hosted } from "./hosted.ts";
 import type { Room } from "./room.ts";
 import { weightsOf } from "./shares.ts";
 
-/** After somebody was found, how many more partitions are looked at for somebody with fewer copies yet. */
+/** After a receiver is found, how many more partitions are examined for a less loaded one. */
 const betterLooks = 8;
-/** How many partitions that two members have in common are looked at first; all of them if nothing comes of it. */
+/** How many of the partitions shared by two members are examined first. If that finds nothing, all are. */
 const firstLooks = 32;
-/** Comparisons in one plan, some 50 ms of them; only zones of very different sizes in a large ring take so many. */
+/**
+ * Limit on comparisons per plan, about 50 ms of work. Only a large ring with very unequal zones reaches it.
+ */
 const effortMax = 4_000_000;
 
-/** Candidates for a backup, best first. A rank is used only if those before it have too few members. */
+/** Candidates for a replica, best first. A rank is used only if those before it have too few members. */
 const Rank = { elsewhere: 0, sameMachine: 1, unreachable: 2 } as const;
 
-/** Everybody is named by the index in `members`; the arrays have an element per partition. */
+/** Members are identified by their index in `members`. The other arrays have one element per partition. */
 export interface PlacementInput {
   readonly members: readonly Member[];
-  /** Who is to own the partition in the end, one that stays, or `nobody`: then it gets no backups. */
+  /** The planned owner, never a leaving member. A partition with `nobody` gets no replicas. */
   readonly target: Int32Array;
-  /** Who has the data: the present owner, or `nobody`, and the backups. They cost no transfer. */
+  /**
+   * The members that have the data and so need no transfer: the current owner, or `nobody`, and the replicas.
+   */
   readonly owner: Int32Array;
   readonly backups: readonly (readonly number[])[];
-  /** Who are to be the backups so far; `nobody` for one that can't be any more. */
+  /** The replicas planned so far; `nobody` for one that is no longer eligible. */
   readonly wanted: readonly (readonly number[])[];
-  /** Whether these two can't make copies for one another, see `separations` in `ring/health/components.ts`. Absent: all can. */
+  /**
+   * Whether these two members can't replicate to each other; see `separations` in
+   * `ring/health/components.ts`. If absent, all can.
+   */
   readonly areSeparated?: ((i: number, other: number) => boolean) | undefined;
   /** Absent: every member has room. */
   readonly room?: Room | undefined;
 }
 
 /**
- * Per partition the members that are to be its backups; the very array of the input where nothing changes. `evens`: whether copies that are where
- * they may be are passed on to others, so that all have as many.
+ * Returns each partition's planned replicas, reusing the input's array where nothing changes. With `evens`,
+ * validly placed replicas may also be moved to balance the load.
  */
 export function place(input: PlacementInput, backups: number, evens = true): readonly (readonly number[])[] {
   const placement = new Placement(input, backups);
   placement.fill();
   if (input.room !== undefined) placement.replaceRefusers(input.room);
-  // Anew until a search from scratch finds nothing: then the next plan, which starts from here, finds nothing either.
+  // Repeat until a fresh search finds nothing, so that the next plan, which starts from this result, changes
+  // nothing.
   while (evens && placement.even());
   return placement.wanted;
 }
@@ -71,16 +80,19 @@ class Placement {
   readonly #count: number;
   readonly #zone: Int32Array;
   readonly #staying: readonly boolean[];
-  /** At `target × count + i`: whether `i` may be a backup of a partition that `target` is to own. */
+  /** At `target × count + i`: whether `i` may be a replica of a partition whose planned owner is `target`. */
   readonly #mayHold: Uint8Array;
-  /** How many backups the target's partitions get, and in how many zones. */
+  /** Per target: how many replicas its partitions get, and in how many zones. */
   readonly #size: Int32Array;
   readonly #spread: Int32Array;
-  /** Whether two backups of one partition could be in the same zone. */
+  /** Whether two replicas of one partition could be in the same zone. */
   readonly #zonesMatter: boolean;
   readonly #load: Int32Array;
   readonly #weight: Float64Array;
-  /** How the present search reached each member: in the place of `#from` at `#at`; `nobody` if it didn't. */
+  /**
+   * The current search tree: each member would replace `#from` at partition `#at`. `nobody` if it wasn't
+   * reached.
+   */
   readonly #from: Int32Array;
   readonly #at: Int32Array;
   #effort = 0;
@@ -113,19 +125,21 @@ class Placement {
     return this.#load[i]! / this.#weight[i]!;
   }
 
-  /** With one more copy. */
+  /** The member's load ratio with one more replica. */
   #nextRatio(i: number): number {
     return (this.#load[i]! + 1) / this.#weight[i]!;
   }
 
-  /** Looks at every pair of members: with a thousand of them a million times, so nothing is allocated. */
+  /**
+   * Visits every pair of members, which is a million for a thousand members, so the loops allocate nothing.
+   */
   #findHolders(backups: number, isZoned: boolean): void {
     const { areSeparated } = this.#input;
     const count = this.#count;
     const zone = this.#zone;
     const staying = this.#staying;
     const mayHold = this.#mayHold;
-    /** For which target the zone was counted last. */
+    /** Per zone, the target for which it was last counted. */
     const countedFor = new Int32Array(2 * count).fill(nobody);
     for (let target = 0; target < count; target++) {
       const own = zone[target];
@@ -148,7 +162,7 @@ class Placement {
     }
   }
 
-  /** Gives every partition the backups it lacks, each to whoever has the fewest. */
+  /** Assigns each missing replica to the least loaded eligible member. */
   fill(): void {
     const { target } = this.#input;
     for (let partition = 0; partition < this.wanted.length; partition++) {
@@ -187,8 +201,9 @@ class Placement {
   }
 
   /**
-   * Passes copies on from those with the most to those with fewer, one at a time, each along the shortest
-   * chain of exchanges (breadth-first, as in a flow of least cost). True if any was passed on.
+   * Moves replicas from the most loaded members to less loaded ones, one at a time, each along the shortest
+   * chain of exchanges (breadth-first, as in min-cost flow). Returns true if any was moved and the effort
+   * limit wasn't reached.
    */
   even(): boolean {
     let hosted: Hosted | undefined;
@@ -207,7 +222,8 @@ class Placement {
       let search = this.#search(start, least, hosted, firstLooks);
       if (search.to === nobody) search = this.#search(start, least, hosted, Number.POSITIVE_INFINITY);
       if (this.#effort > effortMax) return false;
-      // Whoever was reached can pass on to nobody else either, and has no higher ratio than `start`.
+      // The members reached can't shed a replica either, since their ratios are no higher than that of
+      // `start`.
       if (search.to === nobody) for (const i of search.reached) stuck[i] = 1;
       else if (this.#pass(start, search.to, hosted)) passed = true;
       else stuck[start] = 1;
@@ -226,7 +242,10 @@ class Placement {
     return !this.#zonesMatter || this.#zonesIn(wanted, nobody) >= this.#spread[target]!;
   }
 
-  /** Those that may be backups, in as many zones as possible; who holds the data comes first. */
+  /**
+   * The current and planned holders that are eligible as replicas, in as many zones as possible, preferring
+   * those with the data.
+   */
   #keepable(partition: number, wanted: readonly number[]): number[] {
     const { target, owner, backups } = this.#input;
     const to = target[partition]!;
@@ -257,13 +276,13 @@ class Placement {
     return best;
   }
 
-  /** Whether `i` is in another zone than all of `among`, `except` left out. */
+  /** Whether the zone of `i` differs from those of all members in `among`, ignoring `except`. */
   #isNewZone(i: number, among: readonly number[], except: number): boolean {
     for (const other of among) if (other !== except && this.#zone[other] === this.#zone[i]) return false;
     return true;
   }
 
-  /** In how many zones `some` are, `except` left out. */
+  /** The number of distinct zones among `some`, ignoring `except`. */
   #zonesIn(some: readonly number[], except: number): number {
     let zones = 0;
     for (let at = 0; at < some.length; at++) {
@@ -291,12 +310,15 @@ class Placement {
     hosted.add(i, target[partition]!, hasData, partition);
   }
 
-  /** Whether without `from` there are too few zones. */
+  /** Whether the replicas would span too few zones without `from`. */
   #needsNewZone(target: number, wanted: readonly number[], from: number): boolean {
     return this.#zonesMatter && this.#zonesIn(wanted, from) < this.#spread[target]!;
   }
 
-  /** Whom `start` can pass a copy on to, by way of others if need be: the nearest whose ratio would stay below that of `start`. */
+  /**
+   * Finds the nearest member that can take a replica from `start`, directly or through exchanges, and keep a
+   * lower ratio than `start` has.
+   */
   #search(
     start: number,
     leastRatio: number,
@@ -306,7 +328,7 @@ class Placement {
     this.#from.fill(nobody);
     this.#from[start] = start;
     const reached = [start];
-    // Grows while it is walked.
+    // `reached` is the breadth-first queue, and grows during the loop.
     for (const from of reached) {
       let to = nobody;
       let left = betterLooks;
@@ -315,7 +337,7 @@ class Placement {
           const partition = list.partitions[at]!;
           const wanted = this.wanted[partition]!;
           if (!wanted.includes(from)) {
-            // It was given up. Most of those are at the beginning.
+            // Skip a partition that the member has given up. Most of those are at the front of the list.
             if (at === list.first) list.first++;
             continue;
           }
@@ -334,8 +356,9 @@ class Placement {
   }
 
   /**
-   * Adds those that may take the place of `from`. `found`: the one with the lowest ratio, if that would stay below that of `start`;
-   * `others`: at another partition of the same target somebody else might be found.
+   * Adds the members that could replace `from` at this partition to `reached`. `found` is the one with the
+   * lowest ratio, if that would stay below the ratio of `start`. `others` is true if another partition of the
+   * same target might reach more members.
    */
   #reach(partition: number, wanted: readonly number[], from: number, start: number, reached: number[]) {
     const target = this.#input.target[partition]!;
@@ -361,7 +384,7 @@ class Placement {
     return { found, others };
   }
 
-  /** Carries the exchanges out, from the end of the chain; false if they get in each other's way. */
+  /** Applies the exchanges, from the end of the chain. Undoes them and returns false if they conflict. */
   #pass(start: number, to: number, hosted: Hosted): boolean {
     const before: { partition: number; wanted: readonly number[]; to: number }[] = [];
     for (let i = to; i !== start; ) {

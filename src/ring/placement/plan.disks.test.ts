@@ -8,7 +8,7 @@ import { plan } from "./plan.ts";
 const partitions = 6;
 const all = [0, 1, 2, 3, 4, 5];
 
-/** The start `boot` of a node. */
+/** The member for a node's start number `boot`. */
 function started(id: string, boot: number, more: Partial<Member> = {}): Member {
   const about = { ...thisRelease, disk: `${id}${boot}` };
   return {
@@ -25,7 +25,7 @@ function started(id: string, boot: number, more: Partial<Member> = {}): Member {
   };
 }
 
-/** What those starts of a node, the last of which is the present one, have found on the disk. */
+/** Disk reports by incarnation. `boots` are the starts that the disk has recorded, the current one last. */
 function reports(
   ...found: [id: string, boots: readonly number[], has: readonly number[]][]
 ): Map<string, DiskReport> {
@@ -57,7 +57,7 @@ describe("when all nodes have died", () => {
     const a2 = started("a", 2);
     const next = plan(table, [...dead(b, c), a2], { ...backups, disks: reports(["a", [1, 2], all]) })!;
     expect(next.rows.map(({ owner, came }) => (came === "promotion" ? owner : "-")).join("")).toBe("aaa-a-");
-    // Nobody of the others may begin with what it has: this one has taken writes since.
+    // The other disks may no longer be used, because this owner has accepted writes since.
     expect(next.rows[0]).toMatchObject({ owner: "a", backups: [], since: 6 });
     expect(next.rows[3]).toMatchObject({ owner: "b", backups: ["c"], since: 1 });
     const b2 = started("b", 2);
@@ -75,7 +75,7 @@ describe("when all nodes have died", () => {
       new Map(),
     ]) {
       const next = plan(table, [...dead(b, c), a2], { ...backups, disks: found as Map<string, DiskReport> })!;
-      // What b or c has still waits for them.
+      // The partitions that b or c hold keep waiting for them.
       expect(owners(next)).toBe("bcbbcc");
       expect(next.rows.every(({ came }) => came === "empty")).toBe(true);
       expect(next.rows[0]).toMatchObject({ owner: "b", backups: [], since: 1 });

@@ -18,7 +18,7 @@ function member(id: string, zone = ""): Member {
 
 const finalOwner = (row: Row): string => (row.incoming === "" ? row.owner : row.incoming);
 
-/** One thing that happens to a cluster; `pick` chooses whom it happens to. */
+/** One cluster event. `picks` chooses the affected members or partitions. */
 type Happening =
   | { kind: "join"; count: number; zone: number }
   | { kind: "leave" | "die" | "vanish" | "fallSilent" | "dieSomehow" | "prove" | "restart"; picks: number[] }
@@ -51,7 +51,7 @@ interface World {
 
 const at = <T>(from: readonly T[], pick: number): T | undefined => from[pick % Math.max(from.length, 1)];
 
-/** What the owner of the row may do next, as `reconfigure` would be asked to. */
+/** The changes that the partition's owner could pass to `reconfigure` next. */
 function possible(table: Table, partition: number): Change[] {
   const row = table.rows[partition]!;
   const lives = (id: string): boolean => memberOf(table, id)?.dead === "";
@@ -85,7 +85,7 @@ function ownersAct(table: Table, chosen: readonly number[]): Table {
   return now;
 }
 
-/** Changes who is there, or lets owners do what they are told, in random order. */
+/** Changes the membership, or lets owners apply planned changes in random order. */
 function happen(world: World, what: Happening): void {
   const { members: of } = world;
   if (what.kind === "join") {
@@ -118,8 +118,9 @@ function happen(world: World, what: Happening): void {
 }
 
 /**
- * The fewest changes of target that balance needs, worked out without the planner: whatever has no valid target changes,
- * and of the rest a member may keep `floor` rows, as many of them as the remainder allows `floor + 1`.
+ * The minimum number of target changes that balance requires, computed independently of the planner. Every
+ * partition without a valid target changes. Of the rest, each member may keep `floor`, and as many members as
+ * the remainder allows `floor + 1`.
  */
 function fewestChanges(valid: readonly (string | undefined)[], staying: readonly string[]): number {
   if (staying.length === 0) return 0;
@@ -136,7 +137,7 @@ function fewestChanges(valid: readonly (string | undefined)[], staying: readonly
   return valid.length - kept - Math.min(above, larger);
 }
 
-/** What is true of the members that the planner was told of, seen from the table before. */
+/** The states of the members passed to the planner, relative to the previous map. */
 class View {
   readonly staying: readonly Member[];
   readonly living: readonly Member[];
@@ -150,7 +151,7 @@ class View {
     this.staying = this.living.filter((m) => !m.leaving);
   }
 
-  /** What the id stands for in the table before. */
+  /** The current state of the incarnation that had this id in the previous map. */
   state(id: string): "living" | "gone" | "silent" {
     const was = memberOf(this.#before, id);
     if (was === undefined || this.isTaken(id)) return "gone";
@@ -175,7 +176,7 @@ class View {
 
 type Fate = "stays" | "promoted" | "empty" | "orphan" | "nothing";
 
-/** Checks who owns the row and with which backups; the parts that only the owner changes else. */
+/** Checks the assignment's owner and replicas, which normally only the owner changes. */
 function checkOwner(old: Row, row: Row, view: View, epoch: number): Fate {
   const began = { term: epoch, since: epoch };
   if (view.lives(old.owner)) {
@@ -260,7 +261,7 @@ function checkWanted(rows: readonly Row[], view: View, backups: number): void {
     expect(wanted.every((m) => eligible.includes(m))).toBe(true);
     const spread = Math.min(size, zonesOf(eligible));
     expect(zonesOf(wanted)).toBeGreaterThanOrEqual(spread);
-    // Nobody could pass a copy on to one that has two fewer.
+    // No member could move a replica to one that has two fewer.
     for (const from of wanted) {
       for (const to of eligible) {
         if (wanted.includes(to) || load.get(from.id)! - load.get(to.id)! < 2) continue;
@@ -333,7 +334,7 @@ describe("over any history", () => {
     );
   });
 
-  /** Once every death is proven and owners have done all they are told, nothing is left to do. */
+  /** Once every death is proven and the owners have applied all planned changes, nothing is left to do. */
   function converge(world: World, backups: number): void {
     const of = world.members.map((m): Member => (m.dead === "silent" ? { ...m, dead: "gone" } : m));
     world.table = checkStep(world.table, of, backups);
@@ -344,7 +345,7 @@ describe("over any history", () => {
       for (const [partition] of table.rows.entries()) table = ownersAct(table, [partition]);
       const planned = plan(table, of, { backups });
       if (planned !== undefined) {
-        // The owners' own doing calls for no other aims, only for leaving out the dead that nobody names any more.
+        // The owners' changes need no new targets, only the removal of dead members that no assignment names.
         expect(planned.rows).toEqual(table.rows);
         table = planned;
       }
@@ -390,13 +391,14 @@ describe("over any history", () => {
           const placed = plan(emptyTable(partitions), of, { backups })!;
           const rows = placed.rows.map((row): Row => ({ ...row, backups: row.wanted }));
           const before: Table = { ...placed, rows };
-          /** Those that are to get data that they haven't got. */
+          /** The number of replica syncs that the map requires. */
           const fills = (table: Table): number =>
             table.rows.reduce((sum, row) => {
               const aims = new Set([row.incoming, ...row.wanted].filter((id) => id !== ""));
               return sum + [...aims].filter((id) => !holds(row, id)).length;
             }, 0);
-          // The new member's share, as owner and as backup; and as many backups again give way to an owner that they are.
+          // The new member's share as owner and replica, and as many again to replace replicas that become
+          // owners.
           const copies = partitions * (backups + 1);
           const share = Math.ceil(copies / (n + 1));
           expect(fills(plan(before, [...of, member("new")], { backups })!)).toBeLessThanOrEqual(

@@ -26,10 +26,10 @@ function row(owner: string, extra: Partial<Row> = {}): Row {
   };
 }
 
-/** What a row that changed its owner in the table after {@link tableOf} has. */
+/** The fields of an assignment whose owner changed in the map after {@link tableOf}. */
 const begun = { term: 6, since: 6 };
 
-/** A table at epoch 5 with these rows. */
+/** A map at epoch 5 with these assignments. */
 function tableOf(of: readonly Member[], rows: readonly Row[]): Table {
   return { epoch: 5, members: of, rows, writer: "w" };
 }
@@ -262,7 +262,7 @@ describe("another incarnation", () => {
   ])("%s: has none of what the earlier one had", (_, of) => {
     const after = plan(before, of, { backups: 1 })!;
     expect(after.members).toEqual([member("a"), member("c"), b2]);
-    // The id names the new one from now on: no row may call it a backup.
+    // The id now refers to the new incarnation, so no assignment may list it as a replica.
     expect(after.rows.map(({ owner, backups, term, since }) => ({ owner, backups, term, since }))).toEqual([
       { owner: "c", backups: [], term: 6, since: 6 },
       { owner: "c", backups: [], term: 6, since: 1 },
@@ -341,7 +341,7 @@ describe("backups", () => {
 
   test("zones of different sizes: as even as they allow", () => {
     const of = ["x", "x", "x", "y", "y"].map((zone, i) => member(`n${i}`, { zone }));
-    // Each owns 12: the rows of x need copies in y and the other way round.
+    // Each member owns 12 partitions. Those owned in x need replicas in y, and vice versa.
     expect(copies(plan(emptyTable(60), of, { backups: 1 })!)).toEqual([8, 8, 8, 18, 18]);
   });
 
@@ -398,7 +398,7 @@ test.each([
   const of = Array.from({ length: 50 }, (_, i) => member(`n${i}`, { zone: zoneOf(i) }));
   const tookMs: number[] = [];
   const timed = (table: Table, members: readonly Member[]): Table => {
-    // This process's own time: what else the machine does says nothing about the plan.
+    // Measure CPU time, so that other load on the machine doesn't count.
     const from = process.cpuUsage();
     const planned = plan(table, members, { backups: 2 })!;
     const { user, system } = process.cpuUsage(from);

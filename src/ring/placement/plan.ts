@@ -1,10 +1,10 @@
 /**
- * Planning: who should serve which partition, and who should hold copies of it. A pure function from one table to the
- * next, without clock or chance, so that two coordinators with the same view plan the same.
+ * The planner decides each partition's owner and replicas. It is a pure function from one map to the next,
+ * without a clock or randomness, so two coordinators with the same view produce the same plan.
  *
- * A living owner is never replaced here: it is told by `incoming` and `wanted` what is to become of its partition, and
- * changes owner and backups itself (`ring/ownership/reconfigure.ts`). Only a partition whose owner is dead gets another one directly:
- * one of its backups, which has everything that was acknowledged; or anyone, without data, if none of them is left.
+ * The planner never replaces a live owner. It only sets `incoming` and `wanted`, and the owner applies those
+ * changes itself (`ring/ownership/reconfigure.ts`). Only a dead owner is replaced directly: by a replica,
+ * which has every acknowledged write, or, if none is left, by any member without data.
  */
 
 import { type DiskReport, hasDisk, isStopping } from "../partition-map/disks.ts";
@@ -18,11 +18,14 @@ import { Room, redirectOwners } from "./room.ts";
 import { weightsOf } from "./shares.ts";
 
 export interface PlanOptions {
-  /** Synchronous copies per partition beside the owner's. */
+  /** Synchronous replicas per partition, not counting the owner. */
   readonly backups: number;
-  /** By id, those that a member can't reach and make no copies for: see `ring/health/components.ts`. */
+  /**
+   * By id, the members that a member can't reach and therefore can't replicate to; see
+   * `ring/health/components.ts`.
+   */
   readonly separated?: ReadonlyMap<string, ReadonlySet<string>>;
-  /** By incarnation, what those who aren't members yet have on their disks. */
+  /** By incarnation, the data that joining nodes have on their disks. */
   readonly disks?: ReadonlyMap<string, DiskReport>;
   /** Incarnations that were stopped a moment ago and are expected back with their disks. */
   readonly awaited?: ReadonlySet<string>;
@@ -31,22 +34,29 @@ export interface PlanOptions {
 }
 
 /**
- * What becomes of a row: it stays with its owner, a backup takes over, a node that is back has a copy, it begins anew; or nothing can be done
- * yet, as its owner may still serve or its holders are about to stop (`orphan`), or as a disk or a paused node that has it may be back (`awaited`).
+ * What happens to a partition's ownership.
+ *
+ * - `stays`: the owner is alive.
+ * - `promoted`: a replica takes over.
+ * - `restored`: a returning node resumes it from its data.
+ * - `empty`: it restarts without data.
+ * - `orphan`: it must wait, because its owner may still be serving or its holders are about to stop.
+ * - `awaited`: it must wait, because a disk or a paused node with its data may return.
  */
 type Fate = "stays" | "promoted" | "restored" | "empty" | "orphan" | "awaited";
 
 /**
- * The next table, or undefined if the present one needs no change. The writer is left empty for the caller to fill in.
+ * Returns the next map, or undefined if the current one needs no change. The caller sets its `writer`.
  *
- * `members`: who should be in the table now, in the order in which they joined, and those of the table that have died.
- * A member is the same as the table's only if id and incarnation are. One of the table that is missing here, or whose id
- * another incarnation has taken, is gone. Who is dead in the table stays dead, who is gone there stays gone. The dead
- * remain members for as long as a row names them as owner or backup.
+ * `members` are the nodes that should be in the map now, in join order, plus the map's members that have
+ * died. Members are matched by both id and incarnation. A member of the map that is missing from `members`,
+ * or whose id another incarnation has taken, is gone. A member that is dead or gone in the map stays so. Dead
+ * members remain in the map while an assignment names them as owner or replica.
  *
- * Balanced: counted by the final owner (`incoming`, else owner), living members that don't leave have their shares
- * (`shares.ts`), orphans apart, and no plan that is balanced changes the final owner of fewer rows that have a living owner, or
- * got one by promotion. Backups: see `placement.ts`. Members without room are an exception: see `room.ts`.
+ * The result is balanced: counted by final owner (`incoming`, else `owner`) and excluding orphans, all live
+ * members that aren't leaving have their shares (`shares.ts`). It is also minimal: no balanced plan changes
+ * the final owner of fewer partitions that have a live or promoted owner. See `placement.ts` for replicas,
+ * and `room.ts` for the exception of members without room.
  */
 export function plan(table: Table, members: readonly Member[], options: PlanOptions): Table | undefined {
   const epoch = table.epoch + 1;
@@ -54,7 +64,8 @@ export function plan(table: Table, members: readonly Member[], options: PlanOpti
   const fates = table.rows.map((row, partition) => fateOf(row, partition, cast, options.paused));
   const seats = seat(table, cast, fates);
   promote(table, fates, seats, cast);
-  // While somebody is expected back nothing moves, and nobody takes its place, unless a partition can't stay where it is.
+  // During a restart grace period nothing is rebalanced and the absent node isn't replaced, unless some
+  // partition has to move.
   const away = [...cast.dead.values()].filter(
     ({ incarnation }) => options.awaited?.has(incarnation) === true,
   );
@@ -108,14 +119,17 @@ function fateOf(row: Row, partition: number, cast: MemberStates, paused: PlanOpt
   if (resumersOf(row, partition, cast).length > 0) return "restored";
   const holders = holdersOf(row).flatMap((id) => dead.get(id) ?? []);
   if (holders.some(hasDisk)) return "awaited";
-  // An owner that was only silent may live and serve on by the grants of its backups for as long as all of those live
-  // too: only the proof that one of them doesn't ends that.
+  // A silent owner may still be alive and serving under its replicas' peer leases, as long as they are all
+  // alive too. Only the proven death of one of them rules that out.
   const isSilent = (id: string): boolean => dead.get(id)?.dead === "silent";
   if (isSilent(row.owner) && row.backups.length > 0 && row.backups.every(isSilent)) return "orphan";
   return holders.some(({ incarnation }) => paused?.has(incarnation)) ? "awaited" : "empty";
 }
 
-/** Holders that are stopped together all stay in the row, so that the partition can resume from any of their disks. */
+/**
+ * Holders that are stopped together all stay in the assignment, so that the partition can resume from any of
+ * their disks.
+ */
 function areAllStopping(row: Row, { dead, living, survivors }: MemberStates): boolean {
   return holdersOf(row).every((id) => {
     const member = dead.get(id) ?? living[survivors.get(id) ?? nobody];
@@ -123,7 +137,10 @@ function areAllStopping(row: Row, { dead, living, survivors }: MemberStates): bo
   });
 }
 
-/** Who are to be the backups so far, by place; `nobody` for one that can't be any more. Who is away keeps what it had. */
+/**
+ * The replicas planned so far, as indexes in `places`; `nobody` for one that is no longer eligible. A node
+ * that is expected back keeps its partitions.
+ */
 function wantedOf(
   row: Row,
   target: number,
@@ -148,7 +165,10 @@ function wantedOf(
   return next.length === wanted.length && next.every((i, at) => i === wanted[at]) ? wanted : next;
 }
 
-/** Who serves each row now, and which targets may stay as they are. */
+/**
+ * Builds the planner's initial state: each partition's current owner and replicas, and the targets that are
+ * still valid.
+ */
 function seat(table: Table, cast: MemberStates, fates: readonly Fate[]): Seats {
   const { living, survivors } = cast;
   const size = table.rows.length;
@@ -166,7 +186,7 @@ function seat(table: Table, cast: MemberStates, fates: readonly Fate[]): Seats {
     if (fate === "restored") return resumersOf(row, partition, cast);
     const copies = indexesOf(row.backups, cast);
     if (fate === "promoted") return copies;
-    // Who is back with its disk lacks only what has changed meanwhile.
+    // A node that has returned with its disk needs only a delta.
     const back = [...cast.returned.values()].filter(
       ({ index, positionOf }) => hasDisk(living[index]!) && positionOf(partition) !== undefined,
     );
@@ -176,7 +196,10 @@ function seat(table: Table, cast: MemberStates, fates: readonly Fate[]): Seats {
   return { members: living, owner, target, backups, apart };
 }
 
-/** Whoever has everything follows each dead owner: of the backups the one that was to own the row anyway, else of those that stay whoever has least. */
+/**
+ * Replaces each dead owner with a member that has all its data: the incoming owner if it is a replica,
+ * otherwise the least loaded one, preferring members that aren't leaving.
+ */
 function promote(table: Table, fates: readonly Fate[], seats: Seats, { survivors }: MemberStates): void {
   const { members, owner, target, backups } = seats;
   const load = new Int32Array(members.length);
@@ -193,7 +216,7 @@ function promote(table: Table, fates: readonly Fate[], seats: Seats, { survivors
     const heir = incoming !== undefined && staying.includes(incoming) ? incoming : least;
     owner[partition] = heir;
     target[partition] = members[heir]!.leaving ? nobody : heir;
-    // What others have on their disks is of before, once this one has taken its first write.
+    // The other disks are stale as soon as the restored owner accepts a write.
     backups[partition] = fate === "restored" ? [] : copies.filter((i) => i !== heir);
     load[heir]!++;
   });
@@ -204,7 +227,10 @@ function indexesOf(ids: readonly string[], { survivors }: MemberStates): number[
   return ids.flatMap((id) => survivors.get(id) ?? []);
 }
 
-/** The row with an owner that lives, if there may be one; `row` itself if it keeps owner and backups. */
+/**
+ * Gives the assignment a live owner if possible. Returns the same object if its owner and replicas don't
+ * change.
+ */
 function ownedRow(
   row: Row,
   fate: Fate,
@@ -220,24 +246,26 @@ function ownedRow(
     case "orphan":
       return row;
     case "awaited": {
-      // An id that is another's now, or whose disk came without it, names nobody who has it.
+      // Drop the holders whose id was taken by a node that came without this partition.
       const [first, ...others] = holdersOf(row).filter((id) => dead.has(id));
       const isSame = first === row.owner && others.length === row.backups.length;
       return isSame ? row : { ...row, owner: first!, backups: others, term: epoch, wait: true };
     }
     case "stays": {
-      // Dead backups are the owner's to drop. But an id that is another's now names nobody who has a copy.
+      // The owner drops dead replicas itself. But an id that a new incarnation has taken must go now, because
+      // that node has no data.
       const isStill = (id: string): boolean => survivors.has(id) || dead.has(id);
       if (row.backups.every(isStill)) return row;
       const backups = row.backups.filter(isStill);
-      // The owner, which had no part in this, may go on relying on its last backup's grant: who follows it has to wait.
+      // The owner didn't make this change, and may still rely on its last replica's peer lease. Its successor
+      // must therefore wait.
       return { ...row, backups, term: epoch, wait: row.wait || backups.length === 0 };
     }
     case "promoted":
     case "restored": {
       const owner = idOf(seats.owner[partition]!);
       const backups = seats.backups[partition]!.map(idOf);
-      // Whoever owned the row before the one that died now may still serve too, if the wait for that wasn't over.
+      // If the dead owner's own takeover delay wasn't over, its predecessor may still be serving too.
       const isUncertain = (id: string): boolean => dead.get(id)?.dead === "silent";
       const wait = row.wait || (fate === "restored" ? holdersOf(row).some(isUncertain) : ownerIsSilent);
       return { ...row, owner, backups, term: epoch, since: epoch, came: "promotion", wait };
@@ -245,14 +273,15 @@ function ownedRow(
     case "empty": {
       const owner = idOf(seats.target[partition]!);
       if (owner === row.owner && row.owner === "") return row;
-      // With a backup, a silent owner may still be kept serving by grants. Without one it isn't: it drops them itself.
+      // A silent owner with replicas may still be serving under peer leases. One without can't be, since it
+      // dropped them itself.
       const wait = row.wait || (ownerIsSilent && row.backups.length > 0);
       return { ...row, owner, backups: [], term: epoch, since: epoch, came: "empty", wait };
     }
   }
 }
 
-/** The row with what is to become of it; `row` itself if that is in it already. */
+/** Sets the assignment's `incoming` and `wanted`. Returns the same object if they don't change. */
 function aimedRow(row: Row, target: string, wanted: readonly string[]): Row {
   const incoming = target === row.owner ? "" : target;
   const isSame =

@@ -1,4 +1,4 @@
-/** Chooses the copy from which a partition resumes when none of its holders is a living member. Pure. */
+/** Chooses the replica from which a partition resumes when none of its holders is a live member. Pure. */
 import { mutants } from "../../base/mutants.ts";
 import { hasDisk } from "../partition-map/disks.ts";
 import { holdersOf, holds, type Row, type Table } from "../partition-map/partition-map.ts";
@@ -10,7 +10,7 @@ interface Candidate {
   readonly position: Position;
 }
 
-/** The joining nodes with the newest copy, as indexes in `cast.living`. */
+/** The joining nodes with the newest data, as indexes in {@link MemberStates.living}. */
 export function resumersOf(row: Row, partition: number, cast: MemberStates): number[] {
   const named = namedCopies(row, partition, cast);
   const others = copiesIn(cast.folders.values(), partition);
@@ -32,15 +32,17 @@ export function lacksReports(table: Table, cast: MemberStates): boolean {
   });
 }
 
-/** The copies of the holders that the row names, on the disks or in the processes by which the map knows them. */
+/**
+ * The data offered by the assignment's own holders, from the disks or processes by which the map knows them.
+ */
 function namedCopies(row: Row, partition: number, { returned }: MemberStates): Candidate[] {
   const holders = [...returned].filter(([id]) => holds(row, id)).map(([, node]) => node);
   return copiesIn(holders, partition).filter(({ position }) => !isObsolete(position, row));
 }
 
 /**
- * Any other copy may lack acknowledged writes, so it never stands in for a missing holder unless the operator says so. It does beat
- * a holder's copy that is even older, which must have been rolled back.
+ * Data from any other node may lack acknowledged writes, so it never stands in for a missing holder unless
+ * the operator says so. It does beat a holder's data that is even older, which must have been rolled back.
  */
 function competes(row: Row, named: Candidate[], cast: MemberStates): (other: Candidate) => boolean {
   const [best] = newest(named);
@@ -73,7 +75,10 @@ function predates({ epoch }: Position, row: Row): boolean {
   return epoch !== 0 && epoch < row.since;
 }
 
-/** The partition has restarted empty since this copy was current: deleted keys must not come back. */
+/**
+ * Whether the partition has restarted empty since this position. Such data is never used, because deleted
+ * keys must not come back.
+ */
 function isObsolete(position: Position, row: Row): boolean {
   return row.came === "empty" && predates(position, row);
 }

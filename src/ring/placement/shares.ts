@@ -24,7 +24,10 @@ function limitOf(member: Member): number | undefined {
 /** Between members with the same claim to one more partition, the higher preference wins, and then the older member. */
 export type Preference = (member: number, share: number) => number;
 
-/** Per member, how many of `count` partitions it is to own. At least one member must stay; those that leave get none. */
+/**
+ * Per member, how many of `count` partitions it should own. At least one member must stay; leaving members
+ * get none.
+ */
 export function ownerShares(
   members: readonly Member[],
   count: number,
