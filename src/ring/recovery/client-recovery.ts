@@ -1,6 +1,6 @@
 /**
- * What a client does where a member restores what the store has lost: it waits for the members to write their table back. Should none of
- * them be left, there will be another cluster, and the client follows that.
+ * A client's handling of a store that has lost its data: it waits for the members to restore the map. If no
+ * member is left, the client follows the new cluster that takes their place.
  */
 
 import { messageOf, RingcacheError } from "../../base/errors.ts";
@@ -42,7 +42,7 @@ export class ClientRecovery {
     this.#stopWatch = () => watch.stop();
   }
 
-  /** Nobody may rest on what a client knows. */
+  /** A client reports no map, because a restoration must not depend on clients. */
   lastTable(): undefined {
     return undefined;
   }

@@ -1,4 +1,7 @@
-/** What a joining node's member record says about the copies that it has from before a restart or from before it was fenced. */
+/**
+ * Builds the report in a joining node's member record of the partition data that it retains from before a
+ * restart or fencing.
+ */
 import { type DiskReport, diskReport, type RingDisk } from "../partition-map/disks.ts";
 import { featureLevelOf, isAnother, type Table } from "../partition-map/partition-map.ts";
 import { encodePositions, type Position, recoveryLevel } from "../partition-map/position.ts";

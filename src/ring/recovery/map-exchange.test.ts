@@ -1,4 +1,4 @@
-/** What a node that can't reach the store learns from those that have seen more. */
+/** Tests of the direct exchange of maps while a node can't reach the store. */
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { FaultyBucket } from "../../../tests/support/faulty-bucket.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
@@ -82,7 +82,7 @@ async function node(id: string): Promise<Node> {
   return whole;
 }
 
-/** Tables of a and b, one epoch further each time. */
+/** Publishes the next map, with the members a and b. */
 async function publish({ tables }: Node): Promise<void> {
   const epoch = tables.table.epoch + 1;
   await tables.publish((table) =>

@@ -1,9 +1,10 @@
 /**
- * While a node can't reach the store, it asks the other members for tables that it hasn't seen. One that was published
- * just before the store went away may have come to some members only: without it, who handed a partition over
- * doesn't know that it may let go, and the new owner waits for it until the store is back.
+ * While a node can't reach the coordination store, it asks the other members for newer maps. A map published
+ * just before the outage may have reached only some members. Without this exchange, an owner that handed a
+ * partition over wouldn't learn that it may release it, and the new owner would wait until the store is back.
  *
- * What is learned so is what the watch would have shown: a published table with its revision, of the same life of the store.
+ * The exchange delivers only what the watch would have: a published map with its revision, from the same
+ * store generation.
  */
 
 import type { IncomingRequest } from "../../peers/messages.ts";
@@ -21,15 +22,15 @@ export interface MapExchangeOptions {
   readonly peers: Pick<Peers, "call" | "handle">;
   readonly tables: MapStore;
   readonly selfId: string;
-  /** Between two rounds of questions. */
+  /** The polling interval. */
   readonly intervalMs: number;
-  /** The store can't be reached, or doesn't answer: watches show nothing. */
+  /** Whether the store is unreachable or unresponsive, so that watches deliver nothing. */
   isCutOff(): boolean;
 }
 
 export class MapExchange {
   readonly #options: MapExchangeOptions;
-  /** Incarnations that have been asked and haven't answered: one question at a time to each. */
+  /** Incarnations with a request in flight. Each gets only one at a time. */
   readonly #asked = new Set<string>();
 
   constructor(options: MapExchangeOptions) {

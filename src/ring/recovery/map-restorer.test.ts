@@ -1,4 +1,7 @@
-/** A store that loses its data under a ring of nodes, some of which know more than others or can't be reached. */
+/**
+ * Tests of map restoration in a running ring, where some nodes know newer maps than others or are
+ * unreachable.
+ */
 import { afterEach, beforeEach, expect, onTestFinished, test, vi } from "vitest";
 import { FaultyBucket } from "../../../tests/support/faulty-bucket.ts";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
@@ -21,7 +24,7 @@ let store: MemoryStore;
 let network: MemoryTransport;
 let nodes: Node[];
 
-/** One node's network, which can be cut: nothing is refused, nothing arrives. */
+/** One node's network. While it is cut, traffic is silently dropped. */
 class Cable implements Transport {
   cut = false;
 
@@ -128,7 +131,7 @@ class Node {
     return this.ring.table;
   }
 
-  /** Hears nothing of the store, and gets no answer. */
+  /** Blocks both the store's watch updates and its replies. */
   set storeCut(cut: boolean) {
     for (const bucket of this.coordination.buckets) {
       bucket.cutOff = cut;
@@ -137,7 +140,7 @@ class Node {
     this.coordination.status = cut ? "disconnected" : "connected";
   }
 
-  /** Hears nothing of the store. */
+  /** Blocks the store's watch updates. */
   set deaf(deaf: boolean) {
     for (const bucket of this.coordination.buckets) bucket.deaf = deaf;
   }
@@ -179,7 +182,7 @@ function isSettled(...some: Node[]): boolean {
   );
 }
 
-/** The time that it took. */
+/** Returns the elapsed milliseconds. */
 async function until(condition: () => boolean, timeoutMs: number, what: string): Promise<number> {
   const sinceMs = runtime.nowMs;
   while (!condition()) {
@@ -193,7 +196,7 @@ const isBack = (node: Node): boolean => node.table.history!.restoredFrom > 0;
 const owners = (table: Table): string => table.rows.map((row) => `${row.owner}@${row.since}`).join(" ");
 const has = (node: Node, event: string): boolean => node.events.includes(event);
 
-/** As a planner would: one more table, with every row at a new term. Only `by` hears of it. */
+/** Publishes a map in which every assignment has a new term, as a planner would. Only `by` receives it. */
 async function publishUnheard(by: Node, ...others: Node[]): Promise<void> {
   for (const node of others) node.deaf = true;
   const bucket = by.coordination.buckets.find(({ name }) => name.endsWith("-ring"))!;
@@ -291,7 +294,7 @@ test("a member that the others have never heard of is heard by its record", asyn
   for (const node of [b, c]) node.deaf = true;
   const d = await start("d");
   expect(b.table.members.map(({ id }) => id)).not.toContain("d");
-  await a.ring.stop(); // The only other one who knew.
+  await a.ring.stop(); // The only other member that knew of d.
   nodes.splice(nodes.indexOf(a), 1);
   const { epoch } = d.table;
   expect(epoch).toBeGreaterThan(b.table.epoch);
@@ -313,7 +316,7 @@ test("a member that knew more and couldn't be asked by anyone gives itself up an
   const tookMs = await until(() => isBack(b) && isBack(c), 2 * leaseMs, "the table is back");
   expect(tookMs).toBeGreaterThanOrEqual(leaseMs);
   expect(b.table.history?.restoredFrom).toBe(a.table.epoch - 1);
-  // By then it serves nothing: it has neither lease nor grants.
+  // By then it serves nothing, because its store lease and peer leases have expired.
   expect(a.table.rows.some((_, partition) => a.ring.serves(partition))).toBe(false);
   a.storeCut = false;
   await until(() => a.ring.incarnation !== incarnation, 2_000, "it gives itself up");
@@ -423,10 +426,10 @@ test("a platform begun under the settings that were put back is another one all 
   store.wipe();
   await runtime.advance(leaseMs / 2);
   expect(isBack(b)).toBe(false);
-  // It is gone too, after it has put the settings back, and before the table.
+  // b is cut off too, after restoring the settings but before restoring the map.
   b.storeCut = true;
   b.cable.cut = true;
-  // Its record tells that there was a table, until its lease is over.
+  // Until its lease expires, b's record shows that a map existed.
   const strangers = [await start("s", 2 * leaseMs), await start("t"), await start("u")];
   await until(() => isSettled(...strangers), 5_000, "they serve everything");
   expect(strangers[0]!.table.epoch).toBeGreaterThan(before.epoch);
@@ -439,7 +442,7 @@ test("a platform begun under the settings that were put back is another one all 
   await until(() => [a, b, ...strangers].every(isBack), 3 * leaseMs, "the table is back");
   expect(a.table.history?.id).toBe(before.history?.id);
   await until(() => isSettled(a, b, ...strangers), 20_000, "they are all of one cluster");
-  // What they had of a platform that never was is gone with them.
+  // The interim cluster's state ends with its members' incarnations.
   for (const [i, { events, ring }] of strangers.entries()) {
     expect(events).toContain("platform-replaced");
     expect(ring.incarnation).not.toBe(incarnations[i]);
@@ -465,7 +468,7 @@ test("a second loss before the first is repaired, and a third after it", async (
   }
 });
 
-/** Somebody writes into the store, or removes what is there: by hand, or with a tool of another application. */
+/** Overwrites or deletes a key externally, as an operator or another application might. */
 async function spoil(
   bucket: "ring" | "members",
   key: string,

@@ -1,9 +1,13 @@
 /**
- * Brings the table back into a store that has lost its data. Any member may write back the last one that it knows, but
- * only if no living member knows a newer one: that may have given a partition to another owner, which serves by it. So
- * each asks the others directly, and each says in its member record what it knows; who has noticed the loss learns of
- * no newer table of before, so its answer is final. A member that neither answers nor is known to be dead is waited for,
- * for a full lease, and one that runs on another store until it comes to this one ({@link StrayMembers}). What is found out too late to be undone {@link MapStore} tells: the node gives itself up.
+ * Restores the partition map to a coordination store that has lost its data. Any member may write back its
+ * last known map, but only if no live member knows a newer one, under which another owner could be serving a
+ * partition.
+ *
+ * Each member therefore asks the others directly, and also publishes its epoch in its member record. The
+ * answer of a member that has noticed the loss is final, because it can receive no more maps from the old
+ * store. A member that neither answers nor is known to be dead is awaited for a full lease. One that runs on
+ * another store is awaited until it moves to this one ({@link StrayMembers}). If a newer map was rolled back
+ * anyway, {@link MapStore} reports that on the nodes that knew it, which fence themselves.
  */
 
 import { type Runtime, sleep } from "../../base/runtime.ts";
@@ -42,7 +46,7 @@ export interface MapRestorerOptions {
     Membership,
     "self" | "leaseHolds" | "reports" | "sightings" | "isGone" | "renew" | "isolate"
   >;
-  /** Whether the store can't reach this node just now. */
+  /** Whether this node is currently disconnected from the store. */
   isCutOff(): boolean;
   /** The process of this incarnation is known to be dead. */
   isDead(peer: PeerIdentity): boolean;
@@ -50,18 +54,21 @@ export interface MapRestorerOptions {
 
 export class MapRestorer {
   readonly #options: MapRestorerOptions;
-  /** Incarnations from which nothing newer is to be expected. */
+  /** Incarnations that are confirmed not to know a newer map. */
   readonly #heard = new Set<string>();
   /** Incarnations whose latest answer was that they know of no loss and hold their lease. */
   readonly #leased = new Set<string>();
   readonly #strays: StrayMembers;
   /** Why the map isn't written back, once that has taken a lease. */
   #waitsFor = "";
-  /** The cluster's, as far as this node knows. */
+  /** The cluster's settings, as far as this node knows. */
   #settings: Settings;
   #generation = "";
   #sinceMs = 0;
-  /** This node's lease held when the loss was noticed: it was a member, and has missed nothing but the very last. */
+  /**
+   * Whether this node's lease was valid when it noticed the loss. If so, it was a member and can have missed
+   * only the very latest maps.
+   */
   #wasCurrent = false;
   #complainedAtMs = Number.NEGATIVE_INFINITY;
   #running = false;
@@ -107,7 +114,10 @@ export class MapRestorer {
     return this.#options.tables.isRestoring ? this.#waitsFor : "";
   }
 
-  /** What this node's record says of the table. Always, so that who starts on an empty store knows that there was one. */
+  /**
+   * The map's epoch for this node's record. It is always published, so that a node starting on an empty store
+   * knows that a map existed.
+   */
   lastTable(): LastTable | undefined {
     const { generation, table } = this.#options.tables;
     const { epoch, history } = table;
@@ -133,7 +143,7 @@ export class MapRestorer {
         { event: "table-recalled", epoch },
         `the coordination store has no partition map: this node's disk has map ${epoch}`,
       );
-    // So that the others know what this node knows.
+    // Publish this node's last known epoch immediately.
     void membership.renew();
     if (this.#running) return;
     this.#running = true;
@@ -162,7 +172,7 @@ export class MapRestorer {
     }
   }
 
-  /** Those of the known table that live as far as it says. */
+  /** The other members that are alive in the known map. */
   #others(): Member[] {
     const { membership, tables } = this.#options;
     return tables.table.members.filter(({ id, dead }) => dead === "" && id !== membership.self.id);
@@ -186,14 +196,17 @@ export class MapRestorer {
     for (const [index, { incarnation }] of asked.entries()) if (answers[index]) this.#heard.add(incarnation);
   }
 
-  /** Its process has ended. During an operator's recovery all have, and it is their disks that are waited for. */
+  /**
+   * Whether the member's process has ended, so that it can't know a newer map. During an operator's recovery
+   * all processes have ended, and their disks are awaited instead.
+   */
   #knowsNothing(member: Member): boolean {
     const { isDead, membership, tables } = this.#options;
     if ((tables.isRecoveryRequested && hasDisk(member)) || this.#strays.includes(member)) return false;
     return isDead(member) || membership.isGone(member);
   }
 
-  /** Its process is gone, and its disk is here with all that it knew. */
+  /** Whether the member has rejoined with its data, and reports no newer map. */
   #isBack(member: Member): boolean {
     return this.#options.membership.reports().some(({ id, disk, lastTable }) => {
       const isOldNews = lastTable?.generation === this.#generation && this.#isOldNews(lastTable);
@@ -210,7 +223,7 @@ export class MapRestorer {
     return own !== undefined && history !== undefined && own !== history;
   }
 
-  /** True: the member will never know of a newer table of before the loss than this node does. */
+  /** Returns true if the member can never know a newer map from before the loss than this node now does. */
   async #ask(member: PeerAddress): Promise<boolean> {
     const { leaseMs, peers, tables } = this.#options;
     const question: LastTable = { generation: this.#generation, epoch: tables.table.epoch };
@@ -224,7 +237,7 @@ export class MapRestorer {
       if (answer[0] === TableAnswer.newer) tables.learn(answer.subarray(1));
       return answer[0] === TableAnswer.newer || answer[0] === TableAnswer.notNewer;
     } catch {
-      // Nor does it prove anything that it can't be reached; whether it is dead is found out elsewhere.
+      // Being unreachable proves nothing. Deaths are detected elsewhere.
       return false;
     }
   }
@@ -232,7 +245,8 @@ export class MapRestorer {
   #answer(request: IncomingRequest): void {
     const { isCutOff, membership, tables } = this.#options;
     const { generation, epoch } = JSON.parse(request.payload.toString("utf8")) as LastTable;
-    // Without the store this node learns of no table either, and what it still gets to know of the old one is thrown away.
+    // A disconnected node's answer is final too: it receives no maps, and discards late deliveries from the
+    // old store.
     const isFinal = (tables.isRestoring && tables.generation === generation) || isCutOff();
     if (!isFinal) request.reply(Buffer.of(TableAnswer.unknown, Number(membership.leaseHolds)));
     else if (tables.table.epoch <= epoch) request.reply(Buffer.of(TableAnswer.notNewer));
@@ -243,7 +257,8 @@ export class MapRestorer {
     const { leaseMs, membership, runtime, tables } = this.#options;
     const nowMs = runtime.monotonicMs();
     const waitMs = leaseMs * (1 + clockDriftMax);
-    // Who knows a newer one writes it, if it doesn't die over it. Nodes that began a cluster of their own count their own tables.
+    // Leave the restoration to a live member with a newer map. The epochs of nodes that founded their own
+    // cluster aren't comparable.
     const ahead = membership.reports().find(({ lastTable, seenAtMs }) => {
       const isOfNow = lastTable?.generation === this.#generation && nowMs - seenAtMs < waitMs;
       return isOfNow && !this.#isForeign(lastTable) && lastTable.epoch > tables.table.epoch;
@@ -272,8 +287,8 @@ export class MapRestorer {
   }
 
   /**
-   * This node's lease had lapsed before, so the cluster may have gone on without it: then it needs most of the members,
-   * or half of them with the oldest.
+   * The quorum for a node whose lease had lapsed, so that the cluster may have continued without it: a
+   * majority of the members, or half including the oldest.
    */
   #isMainPart(members: number, missing: readonly Member[]): boolean {
     const present = members - missing.length;

@@ -32,8 +32,8 @@ interface StoredRecord extends Entry {
 }
 
 /**
- * Throws COORDINATION_REFUSED unless the store shows that the cluster belongs to this platform. A request for any other
- * would recover nothing, and keep this platform's nodes from starting.
+ * Throws COORDINATION_REFUSED unless the store shows that the cluster id belongs to this `--platform`. A
+ * request for any other id would recover nothing, and keep the nodes from starting.
  */
 export async function requireKnownCluster(
   coordination: Coordination,
@@ -84,8 +84,9 @@ export async function requestRecovery(
 }
 
 /**
- * Withdraws a request that no node has carried out, and puts back the map that it removed. Returns the requested
- * cluster, or undefined if no request is pending. Throws as {@link requestRecovery}, and can be repeated like it.
+ * Withdraws a request that no node has executed, and restores the map that it removed. Returns the requested
+ * cluster, or undefined if no request is pending. Throws as {@link requestRecovery}, and can be repeated like
+ * it.
  */
 export async function cancelRecovery(
   coordination: Coordination,
@@ -98,7 +99,7 @@ export async function cancelRecovery(
   const request = decodeRecoveryRequest(stored?.value);
   if (request === undefined || (map !== undefined && !isSame(map, removed))) return undefined;
   await requireStopped(coordination, platform, await coordination.openBucket(`${platform}-members`), runtime);
-  // First, for the same reason as above.
+  // Restore the map first: a node that found neither a map nor the request would found a new cluster.
   if (map === undefined && removed !== undefined) requireWritten(await ring.create(tableKey, removed.value));
   if (request.previous === undefined) requireWritten(await ring.remove(recoveryKey, stored!.revision));
   else await put(ring, recoveryKey, encodeRecoveryRequest(request.previous), stored);

@@ -41,8 +41,8 @@ export function decideStart({ node, saved, table, request, hasWaited }: StartFac
   const member = memberOf(table, node);
   const boot = member && aboutOf(member).disk;
   const isOlder = boot !== undefined && !saved.boots.includes(boot);
-  // Joining would tell the cluster that the newer disk is gone. That is harmless once other nodes have taken over, and
-  // an operator's recovery has given it up.
+  // Joining would tell the cluster that the newer disk is gone. That is harmless once other nodes have taken
+  // over, or an operator's recovery has given that disk up.
   const dependsOnIt = (row: Row): boolean => holds(row, node) && row.since > (request?.epoch ?? 0);
   if (isOlder && table.rows.some(dependsOnIt)) return { action, reason: "folder-older" };
   return { action: "join" };

@@ -20,7 +20,7 @@ export interface StrayMembersOptions {
   readonly peers: Pick<Peers, "identify">;
   readonly tables: MapStore;
   readonly membership: Pick<Membership, "sightings">;
-  /** As the member said last. */
+  /** Whether the member held its lease according to its last answer. */
   holdsLease(member: Member): boolean;
 }
 
@@ -50,13 +50,16 @@ export class StrayMembers {
     return this.#answeringSinceMs.has(id);
   }
 
-  /** It answers, or has answered and may have newer data on its disk. An operator's recovery gives that disk up. */
+  /**
+   * Whether the member answers, or has answered and may have newer data on its disk. An operator's recovery
+   * gives that disk up.
+   */
   includes(member: Member): boolean {
     const isAwaited = this.#awaited.has(member.id) && !this.#options.tables.isRecoveryRequested;
     return isAwaited || this.isAnswering(member);
   }
 
-  /** `missing`: the members that haven't told this node their partition map. */
+  /** Probes `missing`, the members that haven't reported their partition map to this node. */
   async look(missing: readonly Member[]): Promise<void> {
     const { leaseMs, runtime } = this.#options;
     const nowMs = runtime.monotonicMs();
@@ -90,7 +93,7 @@ export class StrayMembers {
         for (const id of (await addClaim(bucket, cluster, this.#awaited)).awaited) this.#awaited.add(id);
       this.isKnown = true;
     } catch {
-      // The next look tries again.
+      // The next check retries.
     }
   }
 
@@ -102,7 +105,7 @@ export class StrayMembers {
     // Records from before the loss are still known, at revision 0.
     const { sightings } = membership;
     if (sightings.living().some((one) => isHere(one) && sightings.get(one.id)!.revision > 0)) return false;
-    // One that has merely failed to notice the loss can't renew its lease.
+    // A member that has merely failed to notice the loss can't renew its lease.
     if (found === "alive") return tables.isRecalled || holdsLease(member);
     // The process may be a proxy, or a node that waits for this recovery.
     if (tables.isRecoveryRequested) return false;
