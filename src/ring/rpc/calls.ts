@@ -1,4 +1,4 @@
-/** Calls from member to member by name, by key and to all. */
+/** RPC between nodes: to a node by id, to a key's owner, or to all members. */
 import { RingcacheError } from "../../base/errors.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
 import type { Peers } from "../../peers/peers.ts";
@@ -20,7 +20,7 @@ export const PeerKind = {
   presence: 10,
   dialBack: 11,
   meet: 12,
-  /** A request to be passed on, and one that was. */
+  /** A request to a relay, and the request that the relay forwards. */
   relay: 13,
   relayed: 14,
   near: 15,
@@ -36,12 +36,12 @@ export const PeerKind = {
   meshRequest: 26,
 } as const;
 
-/** The copy of a partition is made of what arrives in this order. */
+/** Replica syncs and replicated writes must arrive in the order in which they were sent. */
 export const orderedKinds: readonly number[] = [PeerKind.handoff, PeerKind.replica];
-/** All that a copy is made of is copied into the store at once. */
+/** Replica sync payloads are copied into storage immediately, so their receive buffer can be reused. */
 export const briefKinds: readonly number[] = [PeerKind.handoff];
 
-/** Until the owner is looked up again, after it wasn't the owner or couldn't be reached. */
+/** Delay before the owner is looked up again, after the called node wasn't the owner or was unreachable. */
 const retryMs = 10;
 
 export type BroadcastResult =
@@ -111,7 +111,7 @@ export class Calls {
     );
   }
 
-  /** Undefined: nobody could be asked just now, and nothing was carried out. */
+  /** Returns undefined if no owner could be called right now, in which case nothing was executed. */
   async #askOwner(
     partition: number,
     method: string,

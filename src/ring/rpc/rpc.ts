@@ -1,7 +1,7 @@
 /**
- * Calls between the members of a ring. A payload is bytes, which travel as they are, or any JSON value. A call to
- * the owner of a key names the partition, so that a node which doesn't own it any more refuses and the caller asks
- * the next.
+ * Encoding and dispatch of calls between the members of a ring. A payload is raw bytes or any JSON value. A
+ * call to a key's owner includes the partition, so that a former owner refuses it and the caller retries with
+ * the new one.
  */
 import { messageOf, RingcacheError } from "../../base/errors.ts";
 import { payloadSizeBytesMax } from "../../peers/frames.ts";
@@ -21,7 +21,7 @@ const noPartition = 0xffff_ffff;
 /** UTF-8 bytes of a method's name. */
 export const methodSizeBytesMax = 255;
 const callHeaderBytes = 6;
-/** What a call or an answer may carry: with its header it fits into a message between nodes. */
+/** The maximum payload of a call or reply, so that it fits in a peer message together with its header. */
 export const rpcPayloadSizeBytesMax: number = payloadSizeBytesMax - callHeaderBytes - methodSizeBytesMax;
 
 /** Throws VALUE_TOO_LARGE before any copy is made. */
@@ -74,7 +74,10 @@ function encodeAnswer(status: number, payload: unknown): Buffer {
   return frame;
 }
 
-/** The answer's payload; undefined status `notOwner` is the caller's to handle. Throws what the other side threw. */
+/**
+ * Decodes a reply. The caller must handle `notOwner`. Throws METHOD_UNKNOWN, or HANDLER_FAILED with the
+ * remote handler's message.
+ */
 export function decodeAnswer(
   frame: Buffer,
   method: string,
@@ -98,7 +101,7 @@ export class Handlers {
     this.#handlers.set(method, handler);
   }
 
-  /** Runs a handler of this node for this node. */
+  /** Runs a handler for a local call. */
   async run(method: string, payload: unknown, from: string, node: string): Promise<unknown> {
     const handler = this.#handlers.get(method);
     if (handler === undefined)
@@ -107,8 +110,8 @@ export class Handlers {
   }
 
   /**
-   * Serves one request from a peer; `owns` tells whether this node serves the partition that the caller named. Throws
-   * at once, and never later, if the request isn't one that {@link encodeCall} made: then the link is to be closed.
+   * Serves one request from a peer. `owns` says whether this node serves the partition that the caller named.
+   * A malformed request throws synchronously, never later, and the link must then be closed.
    */
   serve(request: IncomingRequest, owns: (partition: number) => boolean): void {
     const frame = request.payload;
