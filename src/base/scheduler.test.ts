@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
 import { Scheduler } from "./scheduler.ts";
 
-test("pieces share 2 ms of each turn, for one client after the other, and a defect ends only its own", async () => {
+test("chunks share 2 ms per tick, run round-robin by owner, and an exception fails only its own chunk", async () => {
   const runtime = new ManualRuntime();
   const thrown: unknown[] = [];
   const scheduler = new Scheduler(runtime);
@@ -35,7 +35,7 @@ test("pieces share 2 ms of each turn, for one client after the other, and a defe
   expect(thrown).toEqual([new Error("broken")]);
 });
 
-test("a hundred thousand pieces of which each adds the next need no more stack than one", async () => {
+test("a chain of 100,000 chunks, each scheduling the next, doesn't overflow the stack", async () => {
   const runtime = new ManualRuntime();
   const scheduler = new Scheduler(runtime);
   let left = 100_000;

@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { thisRelease } from "./release.ts";
 
-test("a node tells the others the release that its package has", () => {
+test("the advertised release matches the version in package.json", () => {
   const text = readFileSync(new URL("../../package.json", import.meta.url), "utf8");
   expect(thisRelease.release).toBe((JSON.parse(text) as { version: string }).version);
 });

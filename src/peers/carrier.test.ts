@@ -185,7 +185,7 @@ describe.each([
     ]);
   });
 
-  it("leave in one write, with the replies of the same turn and what is called at its end", async () => {
+  it("are sent in one write with the same tick's replies and end-of-tick calls", async () => {
     const { a, b } = await pair(transportOf());
     let writes = 0;
     const { stream } = a.dialed[0]!;
@@ -206,7 +206,7 @@ describe.each([
     expect(writes).toBe(1);
   });
 
-  it("end when nothing comes in for too long, and go on over new connections once those work", async () => {
+  it("fail when the connection stays silent, and resume once new connections work", async () => {
     const { a, b } = await pair(transportOf());
     for (const node of [a, b]) node.cut(true);
     const errors = await Promise.all([a.ends(b), b.ends(a)]);
@@ -223,7 +223,7 @@ describe.each([
     await carried(a, b);
   });
 
-  it("all end when the shared connection breaks, and go on over new ones", async () => {
+  it("all fail when the shared connection breaks, and resume over new connections", async () => {
     const { a, b } = await pair(transportOf());
     const sent = [a.ends(b), b.ends(a)];
     await Promise.all([a.holds(1), b.holds(1)]);
@@ -238,7 +238,7 @@ describe.each([
     await carried(a, b);
   });
 
-  it("end for the node whose own connection breaks, without a word to the other; late replies are nobody's", async () => {
+  it("fail only for the node whose idle connection breaks, and late replies are discarded", async () => {
     const { a, b } = await pair(transportOf());
     const [ofA, ofB] = [a.ends(b), b.ends(a)];
     await Promise.all([a.holds(1), b.holds(1)]);
@@ -259,14 +259,14 @@ describe.each([
   it.each([
     ["lower", 0],
     ["higher", 1],
-  ])("tell a process that ended from a connection that broke, to the node with the %s id", async (_, at) => {
+  ])("let the node with the %s id distinguish a process exit from a broken connection", async (_, at) => {
     const { a, b } = await pair(transportOf());
     const [self, other] = at === 0 ? [a, b] : [b, a];
     await other.peers.close();
     await Promise.all([self.waitFor("closed"), self.waitFor("refused")]);
   });
 
-  it("of one node end when it wants no link any more; those of the other go on", async () => {
+  it("fail for the node that drops its link, and continue for the other node", async () => {
     const { a, b } = await pair(transportOf());
     const [ofA, ofB] = [a.ends(b), b.ends(a)];
     await Promise.all([a.holds(1), b.holds(1)]);
@@ -280,7 +280,7 @@ describe.each([
     expect(await b.echo(a, "back")).toBe("back");
   });
 
-  it("change over under load, in the order in which they were made", async () => {
+  it("keep their order while switching to the shared connection under load", async () => {
     const over = transportOf();
     const [a, b] = [new Node(low, over), new Node(high, over)];
     await Promise.all([a.listen(), b.listen()]);
@@ -308,7 +308,7 @@ describe.each([
     expect(got).toEqual(Array.from({ length: made }, (_, i) => i));
   });
 
-  it("stay where they are while one isn't answered", async () => {
+  it("don't switch to the shared connection while a call is unanswered", async () => {
     const over = transportOf();
     const [a, b] = [new Node(low, over), new Node(high, over)];
     await Promise.all([a.listen(), b.listen()]);

@@ -7,7 +7,7 @@ import { Protections } from "./protection.ts";
 import { SilenceWatch } from "./silence.ts";
 import type { StreamHandlers } from "./transport.ts";
 
-test("a connection that lingers tells that the other machine has closed it, though a busy one takes its time", async () => {
+test("a lingering connection reports a clean close that a busy machine sends late", async () => {
   const runtime = new ManualRuntime();
   let connection: StreamHandlers | undefined;
   const stream = { remote: "", queuedBytes: 0, write() {}, pause() {}, resume() {}, end() {}, destroy() {} };

@@ -46,7 +46,7 @@ class Sink implements ByteStream {
 const turn = (): Promise<void> => new Promise((resolve) => systemRuntime.soon(resolve));
 
 describe("FrameWriter", () => {
-  it("writes the frames of one turn at once, in order, safe from reuse of the payload", async () => {
+  it("sends a tick's frames in one write, in order, even if the payload buffer is reused", async () => {
     const sink = new Sink();
     const writer = new FrameWriter(systemRuntime, sink);
     const payload = Buffer.alloc(100);
@@ -65,7 +65,7 @@ describe("FrameWriter", () => {
     );
   });
 
-  it("sends the first of many frames before the turn ends, so that the other side begins", async () => {
+  it("sends the start of a large batch before the tick ends", async () => {
     const sink = new Sink(true);
     const writer = new FrameWriter(systemRuntime, sink);
     const sizes = (): number[] => sink.writes.map((parts) => Buffer.concat(parts).length);
@@ -96,7 +96,7 @@ describe("FrameWriter", () => {
     expect(got.every((f, i) => f.payload.every((byte) => byte === i + 1))).toBe(true);
   });
 
-  it("uses its memory again once the stream has taken what was in it, and not before", async () => {
+  it("reuses a slab only after the stream has consumed it", async () => {
     for (const takes of [true, false]) {
       const sink = new Sink(takes);
       const places = new Set<number>();
@@ -147,7 +147,7 @@ describe("FrameWriter", () => {
     expect(got.map(({ callId }) => callId)).toEqual([3, 4, 1, 2]);
   });
 
-  it("hands parts to the stream only while little is queued there, and keeps them until then", async () => {
+  it("holds parts back while the stream's queue is long", async () => {
     const sink = new Sink(true);
     const writer = new FrameWriter(systemRuntime, sink);
     sink.queuedBytes = 10_000_000;
@@ -165,7 +165,7 @@ describe("FrameWriter", () => {
     expect(got.map(({ callId }) => callId)).toEqual([2, 3, 1]);
   });
 
-  it("goes on with parts once the small frames that held them up are sent", async () => {
+  it("resumes sending parts once the small frames that blocked them are sent", async () => {
     const sink = new Sink(true);
     const writer = new FrameWriter(systemRuntime, sink);
     const write = sink.write.bind(sink);
@@ -190,7 +190,7 @@ describe("FrameWriter", () => {
     expect(got.map(({ callId }) => callId)).toEqual([1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11]);
   });
 
-  it("copies a payload that isn't small unless it stays as it is, and a small one always", async () => {
+  it("always copies small payloads, and larger ones unless they are marked immutable", async () => {
     const sink = new Sink(true);
     const sent: Buffer[] = [];
     const write = sink.write.bind(sink);
@@ -220,7 +220,7 @@ describe("FrameWriter", () => {
     expect([copied, kept, medium].map(shares)).toEqual([false, true, true]);
   });
 
-  it("hands everything over when it is finished", () => {
+  it("writes everything to the stream on finish", () => {
     const sink = new Sink();
     const writer = new FrameWriter(systemRuntime, sink);
     writer.write(FrameType.reply, 1, 1, large);

@@ -94,14 +94,14 @@ describe("FrameDecoder", () => {
     expect(() => decode.push(bytes.subarray(bytes.length - 1))).toThrow(refusal);
   });
 
-  it("takes a frame of exactly the largest size", () => {
+  it("accepts a frame of exactly the maximum size", () => {
     const got: Frame[] = [];
     const bytes = encodeFrame(FrameType.reply, 0, 1, Buffer.alloc(handshakeFrameSizeBytesMax - 10));
     decoder(got, handshakeFrameSizeBytesMax).push(bytes);
     expect(got.length).toBe(1);
   });
 
-  it("hands on nothing after stop, not even of the same chunk", () => {
+  it("delivers no frames after stop, even from the same chunk", () => {
     let count = 0;
     const decode: FrameDecoder = new FrameDecoder({
       frame: () => {
@@ -151,18 +151,18 @@ describe("FrameDecoder", () => {
     ["a second one before the first is whole", [1, 2].map((id) => encodeAnnouncement(request, 0, id, 10))],
     ["a part of nothing", [one]],
     ["more than was announced", [encodeAnnouncement(request, 0, 1, 1), Buffer.concat([one, one])]],
-  ])("refuses %s, before there is memory for it", (_, sent) => {
+  ])("rejects %s before allocating memory for it", (_, sent) => {
     const decode = decoder([]);
     expect(() => decode.push(Buffer.concat(sent))).toThrow(/FRAME_INVALID|is unexpected|remaining/);
   });
 
-  it("takes no large payload from a stranger", () => {
+  it("rejects a large payload from an unauthenticated peer", () => {
     const decode = decoder([], handshakeFrameSizeBytesMax);
     expect(() => decode.push(encodeAnnouncement(request, 0, 1, 10_000))).toThrow(/is unexpected/);
   });
 });
 
-it("requests whose bytes nobody keeps are collected in the same place, one after the other", () => {
+it("split requests of transient kinds are assembled in one reused buffer", () => {
   const [brief, other] = [7, 8];
   const heard: { kind: number; text: string; buffer: ArrayBufferLike }[] = [];
   const frame: FrameHandler["frame"] = (_type, kind, _callId, payload) =>

@@ -22,20 +22,20 @@ const hello = encodeHello(secret, said, random(1));
 const welcome = encodeWelcome(secret, answered, random(2), hello);
 
 describe("handshake", () => {
-  it("authenticates both sides, and tells which versions each speaks", () => {
+  it("authenticates both sides and exchanges their protocol versions", () => {
     expect(decodeHello(secret, "p", hello)).toEqual(said);
     expect(decodeWelcome(secret, welcome, hello)).toEqual(answered);
     expect(proofIsRight(secret, encodeProof(secret, hello, welcome), hello, welcome)).toBe(true);
   });
 
-  it("takes nothing under another secret or platform", () => {
+  it("rejects a different secret or cluster name", () => {
     expect(decodeHello(other, "p", hello)).toBeUndefined();
     expect(decodeHello(secret, "q", hello)).toBeUndefined();
     expect(decodeWelcome(other, welcome, hello)).toBeUndefined();
     expect(proofIsRight(other, encodeProof(secret, hello, welcome), hello, welcome)).toBe(false);
   });
 
-  it("takes no message with any byte changed, cut short or lengthened", () => {
+  it("rejects modified, truncated and extended messages", () => {
     for (let i = 0; i < hello.length; i++) {
       const changed = Buffer.from(hello);
       changed[i] = changed[i]! ^ 1;
@@ -50,7 +50,7 @@ describe("handshake", () => {
     expect(decodeHello(secret, "p", Buffer.concat([hello, Buffer.of(0)]))).toBeUndefined();
   });
 
-  it("takes no message in another's place, nor one of another handshake", () => {
+  it("rejects a message of the wrong step or from another handshake", () => {
     expect(decodeWelcome(secret, hello, hello)).toBeUndefined();
     expect(decodeHello(secret, "p", welcome)).toBeUndefined();
     expect(proofIsRight(secret, welcome.subarray(-32), hello, welcome)).toBe(false);
@@ -61,7 +61,7 @@ describe("handshake", () => {
   });
 
   // As ringcache 0.1.0 sent them, with nonces of 32 random bytes.
-  it("takes the hello and the welcome of the first releases, which speak version 2", () => {
+  it("accepts the hello and welcome of the first releases as protocol version 2", () => {
     const old = {
       hello:
         "02017001610131016201320909090909090909090909090909090909090909090909090909090909090909" +

@@ -9,48 +9,45 @@ test.each([
   ["one in each read", encodeFrame(FrameType.request, 1, 0, Buffer.alloc(30)).length],
   // TLS delivers at most 16 KiB at a time, so this is how large frames arrive.
   ["each split across reads", 17],
-])(
-  "requests that take long are carried out over many turns, in their order, and nothing more is read meanwhile: %s",
-  async (_, readBytes) => {
-    const runtime = new ManualRuntime();
-    const served: number[] = [];
-    let turns = 0;
-    let mostInTurn = 0;
-    let inTurn = 0;
-    const decoder = new FrameDecoder({
-      frame(_type, _kind, callId) {
-        if (inTurn++ === 0) {
-          turns++;
-          setImmediate(() => {
-            inTurn = 0;
-          });
-        }
-        mostInTurn = Math.max(mostInTurn, inTurn);
-        served.push(callId);
-        runtime.stall(3);
-      },
-    });
-    const reads: string[] = [];
-    const stream = {
-      ...{ remote: "", queuedBytes: 0, write() {}, end() {}, destroy() {} },
-      pause: () => void reads.push("pause"),
-      resume: () => void reads.push("resume"),
-    };
-    const intake = new Intake(runtime, stream, decoder, (thrown) => {
-      throw thrown;
-    });
-    const count = 20;
-    const bytes = Buffer.concat(
-      Array.from({ length: count }, (_, i) => encodeFrame(FrameType.request, 1, i, Buffer.alloc(30))),
-    );
-    // Data that was read before the pause is still delivered.
-    for (let at = 0; at < bytes.length; at += readBytes) intake.push(bytes.subarray(at, at + readBytes));
-    while (served.length < count) await new Promise((resolve) => setImmediate(resolve));
-    await runtime.settle();
-    expect(served).toEqual(Array.from({ length: count }, (_, i) => i));
-    expect(mostInTurn).toBeLessThanOrEqual(2);
-    expect(turns).toBeGreaterThanOrEqual(count / 2);
-    expect(reads[0]).toBe("pause");
-    expect(reads.at(-1)).toBe("resume");
-  },
-);
+])("slow requests run in order across many ticks while reading is paused: %s", async (_, readBytes) => {
+  const runtime = new ManualRuntime();
+  const served: number[] = [];
+  let turns = 0;
+  let mostInTurn = 0;
+  let inTurn = 0;
+  const decoder = new FrameDecoder({
+    frame(_type, _kind, callId) {
+      if (inTurn++ === 0) {
+        turns++;
+        setImmediate(() => {
+          inTurn = 0;
+        });
+      }
+      mostInTurn = Math.max(mostInTurn, inTurn);
+      served.push(callId);
+      runtime.stall(3);
+    },
+  });
+  const reads: string[] = [];
+  const stream = {
+    ...{ remote: "", queuedBytes: 0, write() {}, end() {}, destroy() {} },
+    pause: () => void reads.push("pause"),
+    resume: () => void reads.push("resume"),
+  };
+  const intake = new Intake(runtime, stream, decoder, (thrown) => {
+    throw thrown;
+  });
+  const count = 20;
+  const bytes = Buffer.concat(
+    Array.from({ length: count }, (_, i) => encodeFrame(FrameType.request, 1, i, Buffer.alloc(30))),
+  );
+  // Data that was read before the pause is still delivered.
+  for (let at = 0; at < bytes.length; at += readBytes) intake.push(bytes.subarray(at, at + readBytes));
+  while (served.length < count) await new Promise((resolve) => setImmediate(resolve));
+  await runtime.settle();
+  expect(served).toEqual(Array.from({ length: count }, (_, i) => i));
+  expect(mostInTurn).toBeLessThanOrEqual(2);
+  expect(turns).toBeGreaterThanOrEqual(count / 2);
+  expect(reads[0]).toBe("pause");
+  expect(reads.at(-1)).toBe("resume");
+});

@@ -51,7 +51,7 @@ test("bytes of both directions count for the peer, whichever side made the conne
   await pending;
 });
 
-test("counts go on over a lost link and another incarnation, and go when the peer isn't a member any more", async () => {
+test("counters survive a lost link and a new incarnation, and are dropped when the peer is no longer retained", async () => {
   const a = await start({ id: "a", incarnation: "a1" });
   const first = await start({ id: "b", incarnation: "b1" });
   a.peers.retain([first.address]);

@@ -116,7 +116,7 @@ describe.each([
     expect([answered, wrong, from.stats().inFlight]).toEqual([count, 0, 0]);
   });
 
-  it("carries 16 MiB payloads, safe from reuse, small ones around them", async () => {
+  it("carries a 16 MiB payload between small ones, even if its buffer is reused", async () => {
     const transport = transportOf();
     const { address } = await listening(b, { transport });
     const from = make(a, { transport });
@@ -135,7 +135,7 @@ describe.each([
     ]);
   });
 
-  it("ends a call at its deadline; a late reply is nobody else's", async () => {
+  it("fails a call at its deadline, and doesn't deliver its late reply to another call", async () => {
     const transport = transportOf();
     const { peers, address } = await listening(b, { transport });
     const late: IncomingRequest[] = [];
@@ -149,7 +149,7 @@ describe.each([
     expect((await next).toString()).toBe("next");
   });
 
-  it("tells up, then refused when the process is gone, then up again", async () => {
+  it("emits up, then refused when the peer stops, then up when it returns", async () => {
     const transport = transportOf();
     const first = await listening(b, { transport });
     const from = make(a, { transport });
@@ -164,7 +164,7 @@ describe.each([
     await again;
   });
 
-  it("tells replaced when another incarnation answers, and probes alike", async () => {
+  it("reports replaced, in events and probes, when another incarnation answers", async () => {
     const transport = transportOf();
     const { peers, address } = await listening(b, { transport });
     const from = make(a, { transport });
@@ -182,7 +182,7 @@ describe.each([
     expect(await from.probe(address, 5_000)).toBe("refused");
   });
 
-  it("says LINK_LOST, outcome unknown, for what was sent, and none for what never was", async () => {
+  it("fails with LINK_LOST: outcome unknown for sent calls, none for unsent ones", async () => {
     const transport = transportOf();
     const { peers, address } = await listening(b, { transport });
     const from = make(a, { transport });
@@ -200,7 +200,7 @@ describe.each([
     ]);
   });
 
-  it("goes on with what somebody is asked who isn't to be kept", async () => {
+  it("doesn't interrupt a pending call to a peer that was never retained", async () => {
     const transport = transportOf();
     const { peers, address } = await listening(b, { transport });
     const from = make(a, { transport });
@@ -212,7 +212,7 @@ describe.each([
     expect((await answer).toString()).toBe("welcome");
   });
 
-  it("ends calls to a peer that is given up, at once and not at their deadlines, and dials it anew if it is retained", async () => {
+  it("fails calls to an abandoned peer immediately, and redials it if it is retained", async () => {
     const transport = transportOf();
     const { peers, address } = await listening(b, { transport });
     const from = make(a, { transport });
@@ -229,7 +229,7 @@ describe.each([
     expect((await from.requestPromise(address, echo, Buffer.from("x"), 10_000)).toString()).toBe("x");
   });
 
-  it("fails what is under way with CLOSED at close, after sending the replies it has given", async () => {
+  it("sends queued replies on close, and fails pending calls with CLOSED", async () => {
     const transport = transportOf();
     const { peers, address } = await listening(b, { transport });
     const from = make(a, { transport });
@@ -304,7 +304,7 @@ describe.each([
     expect([error.code, error.outcome]).toEqual(["VALUE_TOO_LARGE", "none"]);
   });
 
-  it("drops large replies that pile up, tells their callers, and keeps the link", async () => {
+  it("drops large replies that pile up, fails their calls, and keeps the link", async () => {
     const transport = transportOf();
     const { peers, address } = await listening(b, { transport, queuedBytesMax: 1_000_000 });
     peers.handle(3, (request) => {
@@ -351,7 +351,7 @@ describe.each([
     expect([events, peers.stats().inFlightIncoming]).toEqual([["up"], 0]);
   });
 
-  it("sends no kind of later to a node that would close the link for it, asked before or after the link is open", async () => {
+  it("never sends a newer request kind to a version 2 peer, whether called before or after the link opens", async () => {
     const transport = transportOf();
     const { peers, address } = await listening(b, { transport, protocols: [2, 2] });
     let requests = 0;
@@ -365,7 +365,7 @@ describe.each([
     expect(requests).toBe(0);
   });
 
-  it("opens no link to a node with which it has no version of the protocol in common, and says which both speak", async () => {
+  it("opens no link without a common protocol version, and reports both version ranges", async () => {
     const transport = transportOf();
     const { address } = await listening(b, { transport, protocols: [4, 5] });
     const error = await failure(make(a, { transport, protocols: [2, 3] }), address, echo);
@@ -397,7 +397,7 @@ describe.each([
   });
 });
 
-describe("Peers against strangers, over TCP", () => {
+describe("Peers with unauthenticated connections, over TCP", () => {
   const said = { platform: "p", from: a, to: b, protocols: [2, 3] as const };
   const hello = encodeHello(createSecretKey(secret), said, Buffer.alloc(16, 9));
   const wrong = encodeHello(createSecretKey(Buffer.alloc(32, 2)), said, Buffer.alloc(16, 9));
@@ -420,7 +420,7 @@ describe("Peers against strangers, over TCP", () => {
     expect(lost).toEqual([]);
   });
 
-  it("takes no request after a replayed hello and a made-up or reflected proof", async () => {
+  it("accepts no request after a replayed hello and a forged or reflected proof", async () => {
     const { peers, address } = await listening(b);
     let requests = 0;
     peers.handle(3, () => requests++);
@@ -434,7 +434,7 @@ describe("Peers against strangers, over TCP", () => {
     expect(requests).toBe(0);
   });
 
-  it("can't be reached under another secret, and says so", async () => {
+  it("fails calls with PEER_UNREACHABLE if the secrets differ", async () => {
     const { address } = await listening(b);
     const from = make(a, { secret: Buffer.alloc(32, 2) });
     const error = await failure(from, address, echo);

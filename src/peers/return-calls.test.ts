@@ -37,7 +37,7 @@ async function memberAndClient(memberId: string, options: Partial<PeersOptions> 
   return { member, client, address, nowhere: { ...self, host: "", port: 0 } };
 }
 
-test.each(["a", "z"])("member %s calls a client over the connection that this made", async (id) => {
+test.each(["a", "z"])("member %s calls a client over the connection that the client dialed", async (id) => {
   const { member, client, address, nowhere } = await memberAndClient(id);
   await expect(member.requestPromise(nowhere, echo, payload, 1_000)).rejects.toMatchObject({
     ...{ code: "PEER_UNREACHABLE", outcome: "none" },

@@ -4,7 +4,7 @@ import { SilenceWatch } from "./silence.ts";
 
 const quietLooksMax = 8;
 
-test("a connection on which a call waits is silent once nothing has come in for too many looks", async () => {
+test("a connection with a pending call is reported silent after too many checks without input", async () => {
   const runtime = new ManualRuntime();
   const silence = new SilenceWatch(runtime, quietLooksMax);
   const silent: string[] = [];

@@ -65,7 +65,7 @@ function numbered(from: number, count: number): Buffer {
 }
 
 describe.each(transports)("a stream over %s", (_, transport) => {
-  test("what was read stays as it is, whatever comes after it, on both ends", async () => {
+  test("received buffers are never overwritten by later reads, at either end", async () => {
     const { near, far, nearStream, farStream } = await pair(transport);
     const total = 400_000;
     for (let sent = 0, size = 1; sent < total; sent += size) {
@@ -87,7 +87,7 @@ describe.each(transports)("a stream over %s", (_, transport) => {
     expect(far.reason).toEqual({ refused: false, error: undefined });
   });
 
-  test("an end that closes is told to the other one", async () => {
+  test("a clean close is reported to the other end without an error", async () => {
     const { near, far, nearStream } = await pair(transport);
     nearStream.write([Buffer.from("last")]);
     nearStream.end();
@@ -97,7 +97,7 @@ describe.each(transports)("a stream over %s", (_, transport) => {
   });
 
   test.each(["near", "far"] as const)(
-    "a connection that the %s end gives up ends with an error at the other: no process is over",
+    "destroying the %s end is an error at the other end, so it doesn't look like a process exit",
     async (side) => {
       const { near, far, nearStream, farStream } = await pair(transport);
       (side === "near" ? nearStream : farStream).destroy();
@@ -128,7 +128,7 @@ describe.each(transports)("a stream over %s", (_, transport) => {
     );
   });
 
-  test("a write of several parts arrives in order, and is told when the other side has taken it", async () => {
+  test("a write of several parts arrives in order, and calls back once it has been sent", async () => {
     const { far, nearStream } = await pair(transport);
     const sizes = [10, 3_000_000, 1, 70_000];
     const parts = sizes.map((size, i) =>
@@ -144,7 +144,7 @@ describe.each(transports)("a stream over %s", (_, transport) => {
     expect(Buffer.concat(far.chunks).equals(numbered(0, total))).toBe(true);
   });
 
-  test("what is written once the stream ends is not taken, and leaves alone what is still to be sent", async () => {
+  test("a write after end is ignored and doesn't affect queued data", async () => {
     const { far, nearStream } = await pair(transport);
     const sent = numbered(0, 16 * 1024 * 1024);
     nearStream.write([sent]);

@@ -99,7 +99,7 @@ async function wiretapped(): Promise<{ a: Node; b: Node; tap: Wiretap; through: 
   return { a, b, tap, through };
 }
 
-test("a recording of a link has nothing of what went over it, and opens no other one", async () => {
+test("recorded link traffic contains no plaintext, and replaying it opens no link", async () => {
   const { a, b, tap, through } = await wiretapped();
   const recorded = Buffer.concat(tap.heard);
   expect(recorded.length).toBeGreaterThan(500);
@@ -124,7 +124,7 @@ test.each<[string, (bytes: Buffer) => Buffer]>([
   ["sent twice", (bytes) => Buffer.concat([bytes, bytes])],
   ["put between", (bytes) => Buffer.concat([Buffer.from([0, 0, 0, 9, 4, 1, 0, 0, 0, 1, 65, 65, 65]), bytes])],
 ])(
-  "bytes that somebody has %s break that link and nothing else, and pass for nobody's end",
+  "bytes that an attacker has %s break only that link, and don't look like a process exit",
   async (_, alter) => {
     const { a, b, tap, through } = await wiretapped();
     const c = await start("c");
@@ -149,7 +149,7 @@ test.each<[string, (bytes: Buffer) => Buffer]>([
   },
 );
 
-test("a process that is killed ends its links in the regular way: that is evidence of its death", async () => {
+test("a killed process's links close cleanly, which is evidence of its crash", async () => {
   const a = await start("a");
   const killed = fork(new URL("../../tests/support/tls-peer.mjs", import.meta.url), [String(a.address.port)]);
   opened.push({ close: () => killed.kill("SIGKILL") });
@@ -164,7 +164,7 @@ test("a process that is killed ends its links in the regular way: that is eviden
   await expect.poll(() => a.events).toContain("refused");
 });
 
-describe("who is let in", () => {
+describe("peer authentication", () => {
   const certificates: LiveFiles<Certificates>[] = [];
   afterAll(() => {
     for (const one of certificates) one.close();
@@ -186,12 +186,12 @@ describe("who is let in", () => {
     }
   }
 
-  test("nobody with another secret", async () => {
+  test("rejects a node with a different secret", async () => {
     const [a, b] = [await start("a"), await start("b", undefined, 2)];
     expect(await refusalOf(a, b)).toBe("the two nodes have different secrets");
   });
 
-  test("with certificates: whoever the certificate names, if an authority of the cluster has signed it", async () => {
+  test("accepts a certificate only if it names the node and is signed by the cluster's CA", async () => {
     const strangers = await TestAuthority.create();
     const a = await start("a", await certified(authority, "a"));
     const b = await start("b", await certified(authority, "other", "b"));
@@ -206,7 +206,7 @@ describe("who is let in", () => {
     await strangers.remove();
   });
 
-  test("the secret is enough for who has no certificate, until all others have one", async () => {
+  test("accepts the secret from a node without a certificate until all members have one", async () => {
     const a = await start("a", await certified(authority, "a"));
     const b = await start("b");
     const about = { release: "1.0.0", protocols: [2, 3], level: 2 } as const;

@@ -36,11 +36,17 @@ test.each([
   ["one address to listen on", { ...nothing, peerHost: "10.0.0.1" }, "127.0.0.1", "10.0.0.1", "10.0.0.1"],
   ["any address to listen on", { ...nothing, peerHost: "0.0.0.0" }, "192.0.2.7", "192.0.2.7", "0.0.0.0"],
   ["advertised", { ...nothing, advertiseHost: "2001:db8::1" }, "127.0.0.1", "2001:db8::1", "::"],
-])("%s", async (_name, given, towardsStore, advertiseHost, peerHost) => {
-  expect(await chooseHosts(given, async () => towardsStore, interfaces)).toEqual({ advertiseHost, peerHost });
-});
+])(
+  "chooses the advertised and bind addresses: %s",
+  async (_name, given, towardsStore, advertiseHost, peerHost) => {
+    expect(await chooseHosts(given, async () => towardsStore, interfaces)).toEqual({
+      advertiseHost,
+      peerHost,
+    });
+  },
+);
 
-test("a machine that has only a link-local address needs to be told another", async () => {
+test("a machine with only a link-local address requires --advertise", async () => {
   await expect(chooseHosts(nothing, async () => "fe80::9%eth2", interfaces)).rejects.toMatchObject({
     code: "OPTION_INVALID",
     message: expect.stringMatching(/fe80::9%eth2.*--advertise/),

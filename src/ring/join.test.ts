@@ -15,12 +15,12 @@ test.each<[Partial<NodeConfig>, string]>([
   [{ backups: 0.5 }, `backups must be a whole number from 0 to ${backupsMax}, not 0.5`],
   [{ zone: "a b" }, 'zone must be empty, or 1 to 64 letters, digits, "-", "_" or ".", not "a b"'],
   [{ zone: "z".repeat(65) }, expect.stringMatching(/^zone must be/)],
-])("%j is refused in one sentence", async (given, message) => {
+])("the options %j are rejected with a one-sentence message", async (given, message) => {
   await expect(open(given)).rejects.toMatchObject({ code: "OPTION_INVALID", message });
 });
 
 test.each<Partial<NodeConfig>>([{ backups: 0 }, { backups: backupsMax }, { zone: "" }, { zone: "eu-1.a_b" }])(
-  "%j is taken",
+  "the options %j are accepted",
   async (given) => {
     const membership = await open(given);
     expect(membership.config).toMatchObject(given);
@@ -28,7 +28,7 @@ test.each<Partial<NodeConfig>>([{ backups: 0 }, { backups: backupsMax }, { zone:
   },
 );
 
-test("a node that is told nothing has one backup and no zone", async () => {
+test("a node defaults to one replica and no zone", async () => {
   const membership = await open({});
   expect(membership.config).toMatchObject({ backups: 1, zone: "" });
   await membership.release();

@@ -8,7 +8,7 @@ class Emitter extends RingEmitter {
   }
 }
 
-test("a listener that throws is logged, and those behind it are told all the same", () => {
+test("a listener that throws is logged, and later listeners are still called", () => {
   const errors: object[] = [];
   const emitter = new Emitter({ ...silentLog, error: (fields) => void errors.push(fields) });
   const told: number[][] = [];

@@ -6,7 +6,7 @@ import type { Log } from "../telemetry/log.ts";
 import { joinRing } from "./index.ts";
 import { Embedded } from "./member-options.ts";
 
-test("a node that leaves with what it couldn't hand over serves none of it any more", async () => {
+test("a node that leaves after an incomplete drain stops serving its remaining partitions", async () => {
   const common = { nats: new Embedded(), partitions: 64, backups: 1 };
   let start: () => void = () => {};
   let end: () => void = () => {};
@@ -41,7 +41,7 @@ test("a node that leaves with what it couldn't hand over serves none of it any m
   await two.close();
 });
 
-test("a node that was fenced and isn't a member again leaves at once: it has nothing to hand over", async () => {
+test("a fenced node that hasn't rejoined leaves immediately, without draining", async () => {
   // Expect two connections: the other node's link, and the probe from the node that is rejoining.
   let connections = 0;
   let probed = (): void => {};
@@ -77,7 +77,7 @@ test("a node that was fenced and isn't a member again leaves at once: it has not
   silent.close();
 });
 
-test("a node that is declared dead again and again waits before it joins anew, and says why", async () => {
+test("a node that is repeatedly declared dead backs off before rejoining, and logs why", async () => {
   const nats = new Embedded();
   const lines: string[] = [];
   const note = ({ event }: { event: string }, message: string): void =>

@@ -28,7 +28,7 @@ function outcome<T>(step: Promise<T>): Promise<unknown> {
   return step.catch((error: unknown) => error);
 }
 
-test("a start that waits too long ends with the last error of the store, which was logged once", async () => {
+test("a startup timeout reports the store's last error, which is logged only once", async () => {
   const ended = outcome(startup.until("the bucket b", () => Promise.reject(noAnswer)));
   await runtime.advance(timeoutMs);
   const error = await ended;
@@ -37,7 +37,7 @@ test("a start that waits too long ends with the last error of the store, which w
   expect(logged).toEqual([{ event: "start-waits", for: "the bucket b", error: noAnswer.message }]);
 });
 
-test("what may pass is tried again until it goes well", async () => {
+test("transient failures are retried until the step succeeds", async () => {
   const answers = [
     () => Promise.reject(noAnswer),
     () => Promise.resolve(undefined),
@@ -48,18 +48,18 @@ test("what may pass is tried again until it goes well", async () => {
   expect(await found).toBe(7);
 });
 
-test("a refusal ends the start at once, whatever it waits for", async () => {
+test("a permanent store error aborts startup immediately, whichever step is pending", async () => {
   const ended = outcome(startup.within("something else", never()));
   startup.storeFailed(noRoom);
   expect(await ended).toBe(noRoom);
 });
 
-test("another error than one of the store isn't tried again", async () => {
+test("an error that doesn't come from the store isn't retried", async () => {
   const mismatch = new RingcacheError("PARTITIONS_MISMATCH", "64, not 32");
   expect(await outcome(startup.until("the settings", () => Promise.reject(mismatch)))).toBe(mismatch);
 });
 
-test("a start that is ended from outside stops waiting, also between two attempts", async () => {
+test("abort rejects pending steps, even between two attempts", async () => {
   const waiting = outcome(startup.within("something", never()));
   const trying = outcome(startup.until("something else", () => Promise.resolve(undefined)));
   await runtime.settle();
@@ -68,7 +68,7 @@ test("a start that is ended from outside stops waiting, also between two attempt
   expect(startup.isAborted).toBe(true);
 });
 
-test("work of the node's own may take as long as it does, and the rest has its time afterwards", async () => {
+test("untimed work pauses the startup deadline", async () => {
   await runtime.advance(timeoutMs / 2);
   const own = startup.untimed(new Promise((resolve) => runtime.after(9 * timeoutMs, () => resolve("read"))));
   await runtime.advance(9 * timeoutMs);
@@ -85,7 +85,7 @@ test("work of the node's own may take as long as it does, and the rest has its t
   expect(await ended).toMatchObject({ code: "DEADLINE_EXCEEDED" });
 });
 
-test("nothing ends a start that has succeeded", async () => {
+test("aborts, store errors and the deadline have no effect after startup has succeeded", async () => {
   const later = startup.within(
     "something",
     new Promise((resolve) => runtime.after(2 * timeoutMs, () => resolve("done"))),

@@ -69,7 +69,7 @@ async function start(id: string): Promise<Node> {
   return node;
 }
 
-test("the first node takes itself in; the others come once they have met it", async () => {
+test("the first node admits itself, and others once they pass its connectivity check", async () => {
   const [a, b] = [await start("a"), await start("b")];
   expect(a.admits([], [a, b])).toEqual(["a"]);
   await a.changed();
@@ -77,7 +77,7 @@ test("the first node takes itself in; the others come once they have met it", as
   expect(a.admission.refusals()).toEqual([]);
 });
 
-test("two members meet a newcomer, of however many", async () => {
+test("only two members test a newcomer, however large the cluster is", async () => {
   const members = await Promise.all(["a", "b", "c", "d"].map(start));
   const e = await start("e");
   expect(members[0]!.admits(members, [e])).toEqual(["a", "b", "c", "d"]);
@@ -87,7 +87,7 @@ test("two members meet a newcomer, of however many", async () => {
   expect(met).toHaveLength(2);
 });
 
-test("a newcomer that nobody reaches is refused with a reason, and taken in once it is reached", async () => {
+test("an unreachable newcomer is refused with a reason, and admitted once it is reachable", async () => {
   const [a, b, c] = [await start("a"), await start("b"), await start("c")];
   const { port } = c.member;
   c.member = { ...c.member, port: 99 };
@@ -110,7 +110,7 @@ test("a newcomer that nobody reaches is refused with a reason, and taken in once
   expect(a.admission.refusals()).toEqual([]);
 });
 
-test("a member with an address that nobody can use keeps others out, who are told how to remove it", async () => {
+test("a member with a wrong address blocks newcomers, and the refusal explains how to fix it", async () => {
   const [a, b] = [await start("a"), await start("b")];
   // To b, this address is its own.
   a.member = { ...a.member, port: b.member.port };
@@ -122,7 +122,7 @@ test("a member with an address that nobody can use keeps others out, who are tol
   );
 });
 
-test("a newcomer that one member can't reach is met by two others", async () => {
+test("a newcomer that fails the check with one member is admitted by two others", async () => {
   const members = await Promise.all(["a", "b", "c"].map(start));
   const d = await start("d");
   const [a, b] = members;

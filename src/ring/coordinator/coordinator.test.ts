@@ -124,7 +124,7 @@ function cutOff(node: Node, off = true): void {
   node.ring.cutOff = off;
 }
 
-test("the first node coordinates, takes itself in and owns everything", async () => {
+test("the first node becomes coordinator, admits itself and owns all partitions", async () => {
   const [a] = await ringOf("a");
   expect(a!.coordinator.holder).toBe("a");
   expect(a!.tables.table.rows.map((row) => row.owner)).toEqual(new Array(partitions).fill("a"));
@@ -132,7 +132,7 @@ test("the first node coordinates, takes itself in and owns everything", async ()
 });
 
 test.each(["process", "lease"])(
-  "a leaving node whose only fellow died takes the office: by its %s",
+  "a leaving node becomes coordinator when the only other member dies (proof: %s)",
   async (proof) => {
     const [a, b] = (await ringOf("a", "b")) as [Node, Node];
     await b.membership.announce({ leaving: true });
@@ -146,7 +146,7 @@ test.each(["process", "lease"])(
   },
 );
 
-test("the first of nodes that join together is taken in at once, and the others together, also across a heartbeat of the coordinator", async () => {
+test("of nodes that join together, the first is admitted immediately and the rest in one map, even across a heartbeat", async () => {
   const [a] = await ringOf("a");
   const toBeatMs = heartbeatMs - a!.membership.leaseAgeMs;
   await runtime.advance(toBeatMs - 20);
@@ -161,7 +161,7 @@ test("the first of nodes that join together is taken in at once, and the others 
   expect(a!.tables.table.epoch).toBe(before + 2);
 });
 
-test("a node that starts on a store that has lost its table makes up none while somebody lives who knows one", async () => {
+test("a node creates no new map in a wiped store while a live member knows the old one", async () => {
   const [a] = await ringOf("a");
   await runtime.advance(heartbeatMs);
   // This test has no map restorer, so the map stays missing.
@@ -181,7 +181,7 @@ test.each([
   [firstReleases, 10],
   [thisRelease, 2],
 ])(
-  "a coordinator that falls silent is followed after its lease, and buried by its follower",
+  "a silent coordinator is replaced after its lease, and marked dead by its successor",
   async (release, renewals) => {
     about = release;
     const [a, b, c] = await ringOf("a", "b", "c");
@@ -201,7 +201,7 @@ test.each([
   },
 );
 
-test("a coordinator whose process is known dead is followed and buried at once", async () => {
+test("a coordinator whose crash is proven is replaced and marked dead immediately", async () => {
   const [a, b] = await ringOf("a", "b");
   kill(a!);
   b!.coordinator.processIsDead({ id: "a", incarnation: "a1" });
@@ -211,14 +211,14 @@ test("a coordinator whose process is known dead is followed and buried at once",
   expect(b!.tables.table.rows.map((row) => row.owner)).toEqual(new Array(partitions).fill("b"));
 });
 
-test("a proof is of one incarnation: the next one under that id is left alone", async () => {
+test("a crash proof doesn't affect a later incarnation with the same id", async () => {
   const [a] = await ringOf("a", "b");
   a!.coordinator.processIsDead({ id: "b", incarnation: "b0" });
   await runtime.advance(500);
   expect(ids(a!)).toEqual(["a", "b"]);
 });
 
-test("a coordinator that resigns is followed at once", async () => {
+test("a coordinator that resigns is replaced immediately", async () => {
   const [a, b, c] = await ringOf("a", "b", "c");
   await a!.coordinator.resign();
   await runtime.advance(150);
@@ -227,7 +227,7 @@ test("a coordinator that resigns is followed at once", async () => {
   expect(ids(b!)).toContain("a");
 });
 
-test("an office taken by a write without an answer is held none the less", async () => {
+test("a node becomes coordinator if its claim was stored but not acknowledged", async () => {
   const [a, b] = await ringOf("a", "b");
   b!.ring.faults.push("stored-unanswered");
   await a!.coordinator.resign();
@@ -235,7 +235,7 @@ test("an office taken by a write without an answer is held none the less", async
   expect(b!.coordinator.isCoordinator).toBe(true);
 });
 
-test("a coordinator that was cut off gives up in time, and buries nobody when it comes back", async () => {
+test("a coordinator cut off from the store steps down in time, and marks no member dead when it reconnects", async () => {
   const [a, b, c] = await ringOf("a", "b", "c");
   cutOff(a!);
   await runtime.advance(leaseMs);
@@ -251,7 +251,7 @@ test("a coordinator that was cut off gives up in time, and buries nobody when it
   expect(nodes.filter((node) => node.coordinator.isCoordinator)).toHaveLength(1);
 });
 
-test("a member that left is taken out, and its rows go to those that stay", async () => {
+test("a member that left is removed from the map, and its partitions are reassigned", async () => {
   const [a, b] = await ringOf("a", "b");
   const left = b!.membership.leave();
   await runtime.settle();
@@ -263,7 +263,7 @@ test("a member that left is taken out, and its rows go to those that stay", asyn
 });
 
 test.each(["died", "left"])(
-  "a coordinator that sees members late leaves alone one that is back after its earlier life %s",
+  "a coordinator with stale member records keeps a node that rejoined after its previous incarnation %s",
   async (how) => {
     const [c, a, b] = await ringOf("c", "a", "b");
     a!.members.deaf = true;
@@ -289,7 +289,7 @@ test.each(["died", "left"])(
   },
 );
 
-test("who isn't taken in leaves the office to the members for as long as one lives", async () => {
+test("a node that isn't admitted doesn't become coordinator while any member is alive", async () => {
   const [a, b] = await ringOf("a", "b");
   outside.add("c1");
   const c = await join("c");
@@ -305,7 +305,7 @@ test("who isn't taken in leaves the office to the members for as long as one liv
   expect(ids(c)).toEqual(["c"]);
 });
 
-test("a settled ring publishes nothing", async () => {
+test("a stable ring publishes no new map", async () => {
   const [a] = await ringOf("a", "b");
   const { epoch } = a!.tables.table;
   a!.coordinator.planNow();
@@ -313,7 +313,7 @@ test("a settled ring publishes nothing", async () => {
   expect(a!.tables.table.epoch).toBe(epoch);
 });
 
-describe("with backups", () => {
+describe("with replicas", () => {
   const dead = (node: Node) =>
     node.tables.table.members.flatMap((member) =>
       member.dead === "" ? [] : [`${member.id} ${member.dead}`],
@@ -336,7 +336,7 @@ describe("with backups", () => {
     return joined;
   }
 
-  test("a proven death is followed by promotions at once, though a join waits to be planned", async () => {
+  test("a proven crash triggers promotions immediately, even while a join is waiting to be planned", async () => {
     const [a, b] = await replicated("a", "b", "c");
     await join("d");
     kill(b!);
@@ -353,7 +353,7 @@ describe("with backups", () => {
     expect(dead(a!)).toEqual(["b gone"]);
   });
 
-  test("a renewal of the last moment delays it no longer than it takes to see it", async () => {
+  test("a crashed member's final renewal delays failover only until it has been seen", async () => {
     const [a, b] = await replicated("a", "b", "c");
     kill(b!);
     a!.members.faults.push("conflict", "conflict");
@@ -364,7 +364,7 @@ describe("with backups", () => {
     expect(rowsOf(a!, "b")).toEqual([]);
   });
 
-  test("a silent owner's follower has to wait; a proof that comes later is published", async () => {
+  test("a silent owner's successor must wait, and a later crash proof is published", async () => {
     const [a, b] = await replicated("a", "b", "c");
     const backupOfA = a!.tables.table.rows.some((row) => row.owner !== "b" && row.backups.includes("b"));
     expect(backupOfA).toBe(true);
@@ -380,7 +380,7 @@ describe("with backups", () => {
     expect(dead(a!)).toEqual(["b gone"]);
   });
 
-  test("what is proven stays so for a coordinator that has no proof", async () => {
+  test("a member stays gone under a new coordinator that has no proof of the crash", async () => {
     const [a, b, c] = await replicated("a", "b", "c");
     kill(b!);
     a!.coordinator.processIsDead({ id: "b", incarnation: "b1" });
@@ -391,7 +391,7 @@ describe("with backups", () => {
     expect(dead(c!)).toEqual(["b gone"]);
   });
 
-  test("partitions whose copies all fell silent wait until one of them is known dead", async () => {
+  test("partitions whose holders are all silent wait until one of them is proven dead", async () => {
     const [a, b, c] = await replicated("a", "b", "c");
     await a!.tables.publish((table) => {
       const shared = { owner: "b", backups: ["c"], wanted: ["c"], incoming: "" };
@@ -410,7 +410,7 @@ describe("with backups", () => {
     expect(ids(a!)).toEqual(["a", "c"]);
   });
 
-  test("a member that comes back as another incarnation is no backup any more, nor an owner", async () => {
+  test("a member that rejoins as a new incarnation is no longer an owner or replica", async () => {
     const [a, b] = await replicated("a", "b", "c");
     kill(b!);
     a!.coordinator.processIsDead({ id: "b", incarnation: "b1" });
@@ -424,7 +424,7 @@ describe("with backups", () => {
     ]);
   });
 
-  test("it comes back also if the coordinator has never heard of its earlier life", async () => {
+  test("a member can rejoin even if the coordinator never saw its previous incarnation's record", async () => {
     const [a, b] = await replicated("a", "b", "c");
     kill(b!);
     a!.coordinator.processIsDead({ id: "b", incarnation: "b1" });
@@ -443,7 +443,7 @@ describe("with backups", () => {
     expect(memberOf(late.tables.table, "b")?.incarnation).toBe("b2");
   });
 
-  test("one that removed its record is gone, and followed at once", async () => {
+  test("a member that removed its record is gone, and is replaced immediately", async () => {
     const [a, b] = await replicated("a", "b", "c");
     const left = b!.membership.leave();
     await runtime.settle();
@@ -454,7 +454,7 @@ describe("with backups", () => {
     expect(rowsOf(a!, "b")).toEqual([]);
   });
 
-  test("a member that is dead in the table doesn't come back by an old record of it", async () => {
+  test("a stale record doesn't revive a member that is dead in the map", async () => {
     const [c, a, b] = await replicated("c", "a", "b");
     a!.members.deaf = true;
     a!.members.staleGets.push(...new Array(100).fill(await a!.members.get("b")));

@@ -15,7 +15,7 @@ function clientOf(id: string): Member {
   return { ...address, leaving: false, dead: "" };
 }
 
-test("an hour after clients have left nothing is left of them, here and in the store", async () => {
+test("departed clients are purged from memory and from the store after an hour", async () => {
   const runtime = new ManualRuntime();
   const store = new MemoryStore(runtime);
   const bucket = await new MemoryCoordination(store).openBucket("members");
@@ -51,7 +51,7 @@ test("an hour after clients have left nothing is left of them, here and in the s
   expect(sightings.clients().map(({ id }) => id)).toEqual(["lives"]);
 });
 
-test("a client that left while nobody here heard of it can be buried all the same", async () => {
+test("a client can be marked dead even if this node missed its departure and purge", async () => {
   const runtime = new ManualRuntime();
   const bucket = await new MemoryCoordination(new MemoryStore(runtime)).openBucket("members");
   const client = clientOf("ghost");

@@ -32,24 +32,24 @@ function tableOf(members: readonly Member[], restoredFrom = 0): Table {
   return { epoch: 1, members, rows: [], writer: "", history: { id: "h", restoredFrom } };
 }
 
-test("those of the table first, in their order, with what their records say now; then the new ones", () => {
+test("lists the map's members first, in order and with their current records, then new members", () => {
   const moved = { ...a1, http: "h:8080" };
   living = [member("c", "c1"), b1, moved];
   expect(roster.expected(tableOf([a1, b1]))).toEqual([moved, b1, member("c", "c1")]);
 });
 
-test("who isn't known to be gone stays as it is", () => {
+test("a member that isn't known to be gone stays unchanged", () => {
   living = [b2];
   expect(roster.expected(tableOf([a1, b1]))).toEqual([a1, b1]);
 });
 
-test("who leaves leaves, whatever an older record says", () => {
+test("a leaving member stays leaving despite a stale record", () => {
   living = [a1];
   const leaving = { ...a1, leaving: true };
   expect(roster.expected(tableOf([leaving]))).toEqual([leaving]);
 });
 
-test("declared dead is silent; with proof, or once its record shows its end, it is gone", () => {
+test("a member declared dead is silent, and gone once a proof or its record shows that it has ended", () => {
   gone = ["a1", "b1"];
   const silent = [member("a", "a1", "silent"), member("b", "b1", "silent")];
   expect(roster.expected(tableOf([a1, b1]))).toEqual(silent);
@@ -61,13 +61,13 @@ test("declared dead is silent; with proof, or once its record shows its end, it 
   expect(roster.expected(tableOf(silent))).toEqual(proven);
 });
 
-test("a proof alone takes nobody out: its record must be marked first", () => {
+test("a crash proof removes no member until its record is marked dead", () => {
   living = [a1];
   roster.prove(a1);
   expect(roster.expected(tableOf([a1]))).toEqual([a1]);
 });
 
-test("one that is back stands beside its earlier life once that is certain", () => {
+test("a new incarnation is listed only once the previous one is certainly gone", () => {
   living = [b2];
   const silent = member("b", "b1", "silent");
   expect(roster.expected(tableOf([silent]))).toEqual([silent]);
@@ -76,7 +76,7 @@ test("one that is back stands beside its earlier life once that is certain", () 
   expect(roster.expected(tableOf([silent]))).toEqual([member("b", "b1", "gone"), b2]);
 });
 
-test("one that is back is the youngest, whatever its place was: it holds nothing", () => {
+test("a member that rejoins is listed after the existing members, whatever its former position", () => {
   const a2 = member("a", "a2");
   living = [a2, b1, member("c", "c1")];
   gone = ["a1"];
@@ -84,7 +84,7 @@ test("one that is back is the youngest, whatever its place was: it holds nothing
   expect(roster.expected(tableOf([a1, b1]))).toEqual(expected);
 });
 
-test("an incarnation that has departed doesn't come back by an old record", () => {
+test("a stale record doesn't revive a departed incarnation", () => {
   living = [a1, b1];
   roster.tableChanged(tableOf([a1]), tableOf([a1, b1]));
   expect(roster.expected(tableOf([a1]))).toEqual([a1]);
@@ -94,7 +94,7 @@ test("an incarnation that has departed doesn't come back by an old record", () =
   expect(roster.expected(tableOf([a1]))).toEqual([a1]);
 });
 
-test("one that is missing in a table that was restored from an older one may live", () => {
+test("a member missing from a map that was restored from an older one isn't treated as departed", () => {
   living = [a1, b1];
   roster.tableChanged(tableOf([a1], 1), tableOf([a1, b1]));
   expect(roster.expected(tableOf([a1], 1))).toEqual([a1, b1]);

@@ -13,13 +13,13 @@ function members(...specs: string[]): Reachability[] {
 const main = (...specs: string[]): string[] => [...mainComponent(members(...specs))].sort();
 
 describe("the main component", () => {
-  test("is everybody when nothing is cut, and nobody of none", () => {
+  test("contains all members when no link is cut, and is empty without members", () => {
     expect(main("a", "b", "c")).toEqual(["a", "b", "c"]);
     expect(main("a")).toEqual(["a"]);
     expect(main()).toEqual([]);
   });
 
-  test("is without the one that the others can't reach, whoever says so", () => {
+  test("excludes an unreachable member, whichever side reports the cut", () => {
     expect(main("a:b,c", "b", "c")).toEqual(["b", "c"]);
     expect(main("a", "b:a", "c:a")).toEqual(["b", "c"]);
     expect(main("a:b", "b", "c:a")).toEqual(["b", "c"]);
@@ -29,20 +29,20 @@ describe("the main component", () => {
     expect(main("a", "b:c", "c:b")).toEqual(["a", "b", "c"]);
   });
 
-  test("is the one with the first member when two are as large", () => {
+  test("is the one with the first member when two have the same size", () => {
     expect(main("a:b", "b:a")).toEqual(["a"]);
     expect(main("b:a", "a:b")).toEqual(["b"]);
     expect(main("c:a,b", "a:d", "b:d", "d:a,b")).toEqual(["c", "d"]);
   });
 
-  test("doesn't depend on where those are that leave", () => {
+  test("counts leaving members only to break ties", () => {
     const [a, b, c] = members("a:b,c", "b:a", "c:a") as [Reachability, Reachability, Reachability];
     expect([...mainComponent([b, { ...c, leaving: true }, a])]).toEqual(["b", "c"]);
     expect([...mainComponent([{ ...b, leaving: true }, { ...c, leaving: true }, a])]).toEqual(["a"]);
     expect([...mainComponent([a, b, { ...c, leaving: true }])]).toEqual(["b", "c"]);
   });
 
-  test("is the one with a copy of the most partitions, though others are more", () => {
+  test("is the one that holds the most partitions, even if another has more members", () => {
     const torn = members("a:b,c", "b:a", "c:a");
     const alone = { owner: "a", backups: [] };
     const both = { owner: "b", backups: ["a"] };
@@ -52,16 +52,16 @@ describe("the main component", () => {
     expect([...mainComponent(torn, [alone, alone, { owner: "c", backups: ["b"] }])]).toEqual(["a"]);
   });
 
-  test("counts no copies of one that comes anew", () => {
+  test("doesn't count partitions assigned to a newcomer's id", () => {
     const [a, b] = members("a:b", "b:a") as [Reachability, Reachability];
     expect([...mainComponent([b, { ...a, isNewcomer: true }], [{ owner: "a", backups: [] }])]).toEqual(["b"]);
   });
 
-  test("of two of which one is larger is that one, whatever the order", () => {
+  test("is the larger of two components, regardless of order", () => {
     expect(main("a:b,c", "b", "c")).toEqual(["b", "c"]);
   });
 
-  test("doesn't care for members that aren't there", () => {
+  test("ignores unreachable ids that aren't members", () => {
     expect(main("a:x,y", "b:x")).toEqual(["a", "b"]);
   });
 });
@@ -108,7 +108,7 @@ describe("for any members and cuts", () => {
     );
   });
 
-  test("who says that two can't reach each other makes no difference", () => {
+  test("it doesn't matter which side reports a cut", () => {
     fc.assert(
       fc.property(anyMembers, (given) => {
         const told = given.map(({ id, unreachable }) => ({
@@ -143,12 +143,12 @@ describe("separations", () => {
   const separated = (...specs: string[]): Record<string, string[]> =>
     Object.fromEntries([...separations(members(...specs))].map(([id, others]) => [id, [...others]]));
 
-  test("are of two that both say so, and reach a third", () => {
+  test("require that both members report the cut and reach a third", () => {
     expect(separated("a:b", "b:a", "c")).toEqual({ a: ["b"], b: ["a"] });
     expect(separated("a:b", "b:a")).toEqual({});
   });
 
-  test("aren't of one that hangs, nor of one that nobody reaches", () => {
+  test("exclude a hung member and one that is cut off from all others", () => {
     expect(separated("a:b", "b", "c:b")).toEqual({});
     expect(separated("a:b", "b:a,c", "c:b")).toEqual({});
   });

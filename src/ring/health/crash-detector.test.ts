@@ -82,7 +82,7 @@ function tell(...events: LinkEvent[]): void {
 }
 
 test.each(["refused", "replaced"] as const)(
-  "a process that has ended is known to be dead at once: %s",
+  "a crash is proven within 70 ms if the address is reported as %s",
   async (how) => {
     await known();
     presence = "absent";
@@ -97,7 +97,7 @@ test.each(["refused", "replaced"] as const)(
   },
 );
 
-test("a store that can't tell never proves the crash of a member whose lease may hold", async () => {
+test("a store without presence detection never proves the crash of a member whose lease may be valid", async () => {
   await known();
   [presence, mayLackPresence] = ["unknown", true];
   tell("up", "closed", "down");
@@ -108,7 +108,7 @@ test("a store that can't tell never proves the crash of a member whose lease may
   expect(dead).toEqual([]);
 });
 
-test("the order in which its connections end doesn't matter", async () => {
+test("a crash is proven regardless of the order of link events", async () => {
   await known();
   presence = "absent";
   tell("up", "down", "refused", "closed");
@@ -116,7 +116,7 @@ test("the order in which its connections end doesn't matter", async () => {
   expect(dead).toEqual(["b"]);
 });
 
-test("a refused connection alone proves nothing: nobody's machine has closed a link", async () => {
+test("refused connections prove no crash without a clean close", async () => {
   await known();
   presence = "absent";
   tell("up", "down", "refused", "refused");
@@ -124,7 +124,7 @@ test("a refused connection alone proves nothing: nobody's machine has closed a l
   expect(dead).toEqual([]);
 });
 
-test("a connection that was closed while the link went on says nothing about a later end", async () => {
+test("a clean close that the link outlived is no evidence of a later crash", async () => {
   await known();
   tell("up", "closed");
   await runtime.advance(5_000);
@@ -134,7 +134,7 @@ test("a connection that was closed while the link went on says nothing about a l
   expect(dead).toEqual([]);
 });
 
-test("who answers after a link was closed lives: it had no more use for the link, and that proves nothing later", async () => {
+test("a clean close is discarded as evidence if the member answers afterwards", async () => {
   await known();
   tell("up", "down", "replaced", "closed");
   await runtime.advance(100);
@@ -161,14 +161,17 @@ describe("a member that this node has never had a link to", () => {
     { isLocal: true, seen: "present", port: "refused", expected: [] },
     { isLocal: true, seen: "absent", port: "silent", expected: [] },
     { isLocal: true, seen: "absent", port: "replaced", expected: [] },
-  ] as const)("on this machine: $isLocal, $seen, port $port: dead are $expected", async (given) => {
-    vantage = { ...vantage, isLocal: given.isLocal };
-    presence = given.seen;
-    probed = given.port;
-    await known();
-    await runtime.advance(5_000);
-    expect(dead).toEqual(given.expected);
-  });
+  ] as const)(
+    "with isLocal $isLocal, presence $seen and port $port, the dead members are $expected",
+    async (given) => {
+      vantage = { ...vantage, isLocal: given.isLocal };
+      presence = given.seen;
+      probed = given.port;
+      await known();
+      await runtime.advance(5_000);
+      expect(dead).toEqual(given.expected);
+    },
+  );
 
   test("is dead if it is absent from this machine and this node has its port", async () => {
     vantage = { ...vantage, isLocal: true };
@@ -179,7 +182,7 @@ describe("a member that this node has never had a link to", () => {
   });
 });
 
-describe("a member that fell silent, whose links nobody here saw close,", () => {
+describe("a silent member whose links this node didn't see close", () => {
   const look = async (event: LinkEvent, seconds: number): Promise<void> => {
     for (let i = 0; i < seconds; i++) {
       tell(event);
@@ -193,7 +196,7 @@ describe("a member that fell silent, whose links nobody here saw close,", () => 
     await runtime.advance(10);
   });
 
-  test("is dead once it has been missed everywhere for two minutes", async () => {
+  test("is dead after two minutes of refused connections and absence from the store", async () => {
     await look("refused", 110);
     expect(dead).toEqual([]);
     await look("refused", 15);
@@ -204,7 +207,7 @@ describe("a member that fell silent, whose links nobody here saw close,", () => 
     ["its address was silent for a moment", () => tell("down")],
     ["it answered for a moment", () => tell("up", "down")],
     ["the store saw it, or couldn't say", () => (presence = "unknown")],
-  ])("is given its time anew: %s", async (_, happens) => {
+  ])("gets another two minutes if %s", async (_, happens) => {
     await look("refused", 110);
     happens();
     await look("refused", 1);
@@ -213,7 +216,7 @@ describe("a member that fell silent, whose links nobody here saw close,", () => 
     expect(dead).toEqual([]);
   });
 
-  test("needs only two minutes of refusals where the store can't tell", async () => {
+  test("is dead after two minutes of refused connections if the store has no presence detection", async () => {
     [presence, mayLackPresence] = ["unknown", true];
     await look("refused", 110);
     expect([dead, evidence.isMissing(b)]).toEqual([[], true]);
@@ -221,7 +224,7 @@ describe("a member that fell silent, whose links nobody here saw close,", () => 
     expect(dead).toContain("b");
   });
 
-  test("isn't missed while this node stands still", async () => {
+  test("isn't counted as missing while this node is paused", async () => {
     await look("refused", 10);
     await runtime.advance(200_000);
     await look("refused", 10);
@@ -235,7 +238,7 @@ describe("a member that fell silent, whose links nobody here saw close,", () => 
   });
 });
 
-test("who has never answered through the store isn't missed there, and that is said", async () => {
+test("absence is no evidence for a member that never answered through the store, and a warning is logged", async () => {
   presence = "absent";
   await known();
   tell("up", "closed", "refused");
@@ -244,7 +247,7 @@ test("who has never answered through the store isn't missed there, and that is s
   expect(lines).toEqual([expect.stringMatching(/^presence-unknown: b can't be probed/)]);
 });
 
-test("a member that is too busy to answer at first is missed all the same once it has", async () => {
+test("a crash is detected for a member that was slow to answer its first presence probe", async () => {
   presence = "unknown";
   await known();
   await runtime.advance(900);
@@ -256,7 +259,7 @@ test("a member that is too busy to answer at first is missed all the same once i
   expect(dead).toEqual(["b"]);
 });
 
-test("without an answer of the store nobody is dead, and it is asked again at the next attempt", async () => {
+test("no crash is proven while the store doesn't answer, and the next refused connection retries", async () => {
   await known();
   presence = "unknown";
   tell("up", "closed", "refused");
@@ -268,7 +271,7 @@ test("without an answer of the store nobody is dead, and it is asked again at th
   expect(dead).toEqual(["b"]);
 });
 
-test("who answers through the store lives, whatever its address does; one line says what is wrong", async () => {
+test("a member that answers through the store is alive despite refused connections, and one warning is logged", async () => {
   await known();
   for (let attempt = 0; attempt < 20; attempt++) {
     tell("closed", "refused");
@@ -283,7 +286,7 @@ test("who answers through the store lives, whatever its address does; one line s
   expect(evidence.suspicions()).toEqual([]);
 });
 
-test("a client that has another connection within 50 ms isn't missed", async () => {
+test("a member that reconnects to the store within 50 ms isn't declared dead", async () => {
   await known();
   presence = "absent";
   tell("up", "closed", "refused");
@@ -308,9 +311,12 @@ test.each([
   expect(dead).toEqual(expected);
 });
 
-test.each(["", "a b", "\0", "x".repeat(300)])("a question that names nobody gets an answer: %j", (name) => {
-  const replies: string[] = [];
-  const reply = (bytes: Uint8Array): void => void replies.push(Buffer.from(bytes).toString());
-  asked({ from: c, payload: Buffer.from(name), reply, hasRoom: () => true });
-  expect(replies).toEqual(['{"presence":"unknown","server":"one"}']);
-});
+test.each(["", "a b", "\0", "x".repeat(300)])(
+  "a presence query with an invalid incarnation is answered with unknown: %j",
+  (name) => {
+    const replies: string[] = [];
+    const reply = (bytes: Uint8Array): void => void replies.push(Buffer.from(bytes).toString());
+    asked({ from: c, payload: Buffer.from(name), reply, hasRoom: () => true });
+    expect(replies).toEqual(['{"presence":"unknown","server":"one"}']);
+  },
+);

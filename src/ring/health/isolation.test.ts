@@ -172,8 +172,8 @@ afterEach(() => {
   for (const made of clusters.splice(0)) made.stop();
 });
 
-describe("a node gives itself up", () => {
-  test("when it has been cut off from the others for two heartbeats, once", async () => {
+describe("a node fences itself", () => {
+  test("exactly once, after being cut off from the others for two heartbeats", async () => {
     const abc = await cluster("a", "b", "c");
     const cutAtMs = runtime.nowMs;
     abc.cut(["a", "b"], ["c"]);
@@ -185,7 +185,7 @@ describe("a node gives itself up", () => {
     expect(atMs! - cutAtMs).toBeLessThanOrEqual(goneMs);
   });
 
-  test("also if only the others can't reach it", async () => {
+  test("even if only the others report it unreachable", async () => {
     const abc = await cluster("a", "b", "c");
     abc.node("a").setUnreachable(["c"]);
     abc.node("b").setUnreachable(["c"]);
@@ -193,14 +193,14 @@ describe("a node gives itself up", () => {
     expect(isolated(abc)).toEqual(["c"]);
   });
 
-  test("of two, when it is the younger", async () => {
+  test("if it is the younger of two members", async () => {
     const ab = await cluster("a", "b");
     ab.cut(["a"], ["b"]);
     await runtime.advance(10 * leaseMs);
     expect(isolated(ab)).toEqual(["b"]);
   });
 
-  test("as a newcomer, not as the one that has the only copies", async () => {
+  test("if it holds no data and the other side does, even if its own side is larger", async () => {
     const abc = await cluster("a", "b", "c");
     abc.rows = [{ ...emptyTable(1).rows[0]!, owner: "c" }];
     abc.cut(["a", "b"], ["c"]);
@@ -210,7 +210,7 @@ describe("a node gives itself up", () => {
     expect(abc.node("c").isolations).toBe(0);
   });
 
-  test("not while it has a copy that nobody has who goes on", async () => {
+  test("only once the main component holds all of its partitions", async () => {
     const abc = await cluster("a", "b", "c");
     const row = emptyTable(1).rows[0]!;
     abc.rows = [
@@ -226,7 +226,7 @@ describe("a node gives itself up", () => {
     expect(isolated(abc)).toEqual(["c"]);
   });
 
-  test("with those that it still reaches", async () => {
+  test("together with the rest of its minority", async () => {
     const many = await cluster("a", "b", "c", "d", "e");
     many.cut(["a", "d"], ["b", "c", "e"]);
     await runtime.advance(10 * leaseMs);
@@ -234,8 +234,8 @@ describe("a node gives itself up", () => {
   });
 });
 
-describe("nobody gives itself up", () => {
-  test("for links that have not been there yet, nor is anybody dropped by way of them", async () => {
+describe("no node fences itself", () => {
+  test("over untested links, which also don't count as connections when dropping replicas", async () => {
     const abcd = await cluster("a", "b", "c", "d");
     for (const id of ["a", "b", "c"]) abcd.node(id).unknown = ["d"];
     abcd.node("d").unknown = ["a", "b", "c"];
@@ -249,7 +249,7 @@ describe("nobody gives itself up", () => {
     expect(abcd.node("a").isolation.shouldDrop(member("c"))).toBe(true);
   });
 
-  test("for a cut between two that a third reaches", async () => {
+  test("over a cut between two members that both reach a third", async () => {
     const abc = await cluster("a", "b", "c");
     abc.cut(["b"], ["c"]);
     await runtime.advance(10 * leaseMs);
@@ -267,7 +267,7 @@ describe("nobody gives itself up", () => {
     expect(isolated(abc)).toEqual([]);
   });
 
-  test("because an older one hangs or died: it doesn't renew", async () => {
+  test("because of an older member that has stopped renewing its record", async () => {
     const ab = await cluster("a", "b");
     ab.silent.add("a");
     ab.node("a").leaseHolds = false;
@@ -277,7 +277,7 @@ describe("nobody gives itself up", () => {
     expect(isolated(ab)).toEqual([]);
   });
 
-  test("for what those say who are no members, or dead", async () => {
+  test("because of reports from non-members or dead members", async () => {
     const abc = await cluster("a", "b", "c");
     abc.members = [member("a", "a2"), member("b", "b1", { dead: "silent" }), member("c")];
     abc.cut(["a", "b"], ["c"]);
@@ -285,7 +285,7 @@ describe("nobody gives itself up", () => {
     expect(isolated(abc)).toEqual([]);
   });
 
-  test("without a lease, nor before two heartbeats with one", async () => {
+  test("without a lease, or within two heartbeats of regaining it", async () => {
     const abc = await cluster("a", "b", "c");
     const c = abc.node("c");
     c.leaseHolds = false;
@@ -299,7 +299,7 @@ describe("nobody gives itself up", () => {
     expect(isolated(abc)).toEqual(["c"]);
   });
 
-  test("before a table has it", async () => {
+  test("before it is in the map", async () => {
     const abc = await cluster("a", "b", "c");
     abc.members = [member("a"), member("b")];
     abc.cut(["a", "b"], ["c"]);
@@ -307,7 +307,7 @@ describe("nobody gives itself up", () => {
     expect(isolated(abc)).toEqual([]);
   });
 
-  test("because it stalled: what was outside before says nothing about the time between", async () => {
+  test("because of time that passed while it was stalled", async () => {
     const abc = await cluster("a", "b", "c");
     abc.cut(["a", "b"], ["c"]);
     await runtime.advance(intervalMs);
@@ -318,7 +318,7 @@ describe("nobody gives itself up", () => {
     expect(isolated(abc)).toEqual([]);
   });
 
-  test("on both sides, if a report is late on one of them", async () => {
+  test("on the winning side because one of that side's reports is stale", async () => {
     const many = await cluster("a", "b", "c", "d");
     many.silent.add("b");
     many.cut(["a", "b"], ["c", "d"]);
@@ -327,8 +327,8 @@ describe("nobody gives itself up", () => {
   });
 });
 
-describe("a backup that can't be reached", () => {
-  test("is dropped by one that stays, after the other has had the time to go", async () => {
+describe("an unreachable replica", () => {
+  test("is dropped by an owner in the main component, after it has had time to leave", async () => {
     const abc = await cluster("a", "b", "c");
     abc.cut(["a", "b"], ["c"]);
     const cutAtMs = runtime.nowMs;
@@ -338,7 +338,7 @@ describe("a backup that can't be reached", () => {
     expect(abc.node("a").isolation.shouldDrop(member("b"))).toBe(false);
   });
 
-  test("is never dropped by the one that has to go", async () => {
+  test("is never dropped by an owner outside the main component", async () => {
     for (const ids of [
       ["a", "b", "c"],
       ["c", "b", "a"],
@@ -356,7 +356,7 @@ describe("a backup that can't be reached", () => {
     }
   });
 
-  test("is dropped as soon as both say so and another reaches both: nobody goes for a cut between two", async () => {
+  test("is dropped as soon as both sides report the cut and a third member reaches both", async () => {
     const abc = await cluster("a", "b", "c");
     const cutAtMs = runtime.nowMs;
     abc.cut(["b"], ["c"]);
@@ -367,7 +367,7 @@ describe("a backup that can't be reached", () => {
     expect(abc.node("a").isolation.shouldDrop(member("b"))).toBe(false);
   });
 
-  test("is given a little longer if it says nothing: it may only be slow", async () => {
+  test("gets a little more time if it reports nothing, because it may only be slow", async () => {
     const abc = await cluster("a", "b", "c");
     abc.silent.add("c");
     abc.cut(["b"], ["c"]);
@@ -433,7 +433,7 @@ describe("a node that was fenced", () => {
     expect(abc.node("c").isolation.mayRejoin()).toBe(true);
   });
 
-  test("stands behind a member that it doesn't reach, though it was the older of the two: that one holds what it has lost", async () => {
+  test("doesn't rejoin while it can't reach the only other member, even if it was the older one", async () => {
     const ab = await cluster("a", "b");
     ab.cut(["a"], ["b"]);
     ab.node("a").leaseHolds = false; // Declared dead, but still in the map.
@@ -443,7 +443,7 @@ describe("a node that was fenced", () => {
     expect(ab.node("a").isolation.mayRejoin()).toBe(true);
   });
 
-  test("comes back if the others are no more", async () => {
+  test("rejoins if all other members are silent", async () => {
     const abc = await withoutC();
     abc.silent.add("a").add("b");
     await runtime.advance(20 * leaseMs);
@@ -456,7 +456,7 @@ describe("a node that was fenced", () => {
     expect(abc.node("c").isolation.mayRejoin()).toBe(true);
   });
 
-  test("waits longer and longer if it has to go again soon, and isn't asked to go before it is back", async () => {
+  test("backs off if it is isolated again soon, and isn't isolated again before it has rejoined", async () => {
     const abc = await withoutC();
     const c = abc.node("c");
     const waits: number[] = [];

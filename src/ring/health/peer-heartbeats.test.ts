@@ -137,7 +137,7 @@ describe("pings", () => {
     expect(wire.pings("d")).toBe(0);
   });
 
-  test("go out with the answer to the other's, so that both nodes wake up once for them", async () => {
+  test("are sent with the reply to the peer's ping, so that both nodes wake up only once", async () => {
     contacts.setMembers(self, [member("b")]);
     await runtime.settle();
     const asked = async (afterMs: number): Promise<number> => {
@@ -153,7 +153,7 @@ describe("pings", () => {
     expect(wire.pings("b")).toBe(4);
   });
 
-  test("go once per lease where no grant is needed", async () => {
+  test("are sent only once per lease to members whose peer lease isn't needed", async () => {
     const members = [member("b"), member("c")];
     contacts.setMembers(self, members, new Set(["b"]));
     await runtime.advance(3 * leaseMs);
@@ -165,7 +165,7 @@ describe("pings", () => {
     expect(wire.pings("c")).toBe(2 + 3 + 9);
   });
 
-  test("go on to a partner each time until it grants, but not to others", async () => {
+  test("are repeated every interval until a peer lease is granted, but only to partners", async () => {
     for (const id of ["b", "c"]) wire.answers.set(id, 0);
     contacts.setMembers(self, [member("b"), member("c")], new Set(["b"]));
     await runtime.advance(2 * intervalMs);
@@ -179,7 +179,7 @@ describe("pings", () => {
     expect(contacts.holdsGrant(member("b"))).toBe(true);
   });
 
-  test("go as often to one from whom answers are missing, who is then found to be out of reach as soon as any", async () => {
+  test("are sent every interval to a non-partner with pending calls, so its failure is detected quickly", async () => {
     contacts.setMembers(self, [member("b"), member("c")], new Set());
     await runtime.advance(leaseMs / 2);
     for (const id of ["b", "c"]) wire.answers.set(id, "held");
@@ -190,7 +190,7 @@ describe("pings", () => {
     expect(contacts.unreachable()).toEqual(["b", "c"]);
   });
 
-  test("go on to a member that stays in the table, and end with one that doesn't", async () => {
+  test("continue to a member that stays in the map, and stop for one that is removed", async () => {
     contacts.setMembers(self, [member("b"), member("c")]);
     contacts.setMembers(self, [member("b", "b1", { leaving: true })]);
     expect(wire.sent).toHaveLength(2);
@@ -219,8 +219,8 @@ describe("pings", () => {
   });
 });
 
-describe("a grant", () => {
-  test("holds from before the ping was sent, not from its answer", async () => {
+describe("a peer lease held by this node", () => {
+  test("counts from before the ping was sent, not from the reply", async () => {
     wire.answers.set("b", "held");
     contacts.setMembers(self, [member("b")]);
     expect(contacts.holdsGrant(member("b"))).toBe(false);
@@ -234,7 +234,7 @@ describe("a grant", () => {
     expect(contacts.holdsGrant(member("b"))).toBe(false);
   });
 
-  test("holds from its answer only where that bug is planted", async () => {
+  test("counts from the reply with the leaseFromAnswer mutant", async () => {
     mutants.leaseFromAnswer = true;
     wire.answers.set("b", "held");
     contacts.setMembers(self, [member("b")]);
@@ -253,7 +253,7 @@ describe("a grant", () => {
     expect(contacts.holdsGrant(member("b"))).toBe(false);
   });
 
-  test("that is refused is none, takes none away, and is a sign of life", async () => {
+  test("is neither extended nor revoked by a refusal, which still shows that the peer is reachable", async () => {
     contacts.setMembers(self, [member("b"), member("c")]);
     await runtime.settle();
     wire.answers.set("b", 0);
@@ -265,7 +265,7 @@ describe("a grant", () => {
     expect(contacts.unreachable()).toEqual([]);
   });
 
-  test("is of one incarnation of the other", async () => {
+  test("is tied to the grantor's incarnation", async () => {
     contacts.setMembers(self, [member("b")]);
     await runtime.settle();
     expect(contacts.holdsGrant(member("b"))).toBe(true);
@@ -278,7 +278,7 @@ describe("a grant", () => {
     expect(contacts.holdsGrant(member("b", "b2"))).toBe(true);
   });
 
-  test("is for one incarnation of this node: nothing of before counts, an answer under way least", async () => {
+  test("is tied to this node's incarnation, even if the reply is still in flight", async () => {
     contacts.setMembers(self, [member("b")]);
     await runtime.settle();
     wire.answers.set("b", "held");
@@ -295,10 +295,10 @@ describe("a grant", () => {
   });
 });
 
-describe("a promise", () => {
+describe("a peer lease granted by this node", () => {
   const b = member("b");
 
-  test("is given for what was asked for and the drift between two clocks, from when it was asked", () => {
+  test("lasts the requested time plus clock drift, from when the request arrived", () => {
     expect(contacts.grantedUntilMs("b1")).toBe(Number.NEGATIVE_INFINITY);
     expect(wire.ask(b, asking(leaseMs))).toEqual([1]);
     expect(contacts.grantedUntilMs("b1")).toBe(runtime.nowMs + promiseMs);
@@ -307,34 +307,34 @@ describe("a promise", () => {
     expect(contacts.grantedUntilMs("b1")).toBe(runtime.nowMs - 100 + promiseMs);
   });
 
-  test("covers the grant that its owner counts on, whatever the way takes", async () => {
+  test("outlasts the holder's view of it, whatever the network delay", async () => {
     const answer = wire.ask(b, asking(leaseMs));
     expect(answer).toEqual([1]);
     expect(contacts.grantedUntilMs("b1")).toBeGreaterThan(runtime.nowMs + leaseMs);
   });
 
-  test("is given to nobody who may not have it", () => {
+  test("is refused to an incarnation that isn't eligible", () => {
     mayGrant = ({ incarnation }) => incarnation === "b1";
     expect(wire.ask(member("b", "b0"), asking(leaseMs))).toEqual([0]);
     expect(contacts.grantedUntilMs("b0")).toBe(Number.NEGATIVE_INFINITY);
     expect(wire.ask(b, asking(leaseMs))).toEqual([1]);
   });
 
-  test("isn't given to what can't be read, nor for longer than ten minutes", () => {
+  test("is refused for a malformed request, or for more than ten minutes", () => {
     for (const payload of [Buffer.alloc(0), Buffer.alloc(3), Buffer.alloc(5), asking(600_001)]) {
       expect(wire.ask(b, payload)).toEqual([0]);
     }
     expect(wire.ask(b, asking(600_000))).toEqual([1]);
   });
 
-  test("outlives what this node itself was", () => {
+  test("stays valid when this node becomes a new incarnation", () => {
     wire.ask(b, asking(leaseMs));
     contacts.revoke();
     contacts.setMembers(member("a", "a2"), []);
     expect(contacts.grantedUntilMs("b1")).toBe(runtime.nowMs + promiseMs);
   });
 
-  test("is forgotten when it is over, and not before", async () => {
+  test("is forgotten only after it has expired", async () => {
     wire.ask(b, asking(leaseMs));
     const untilMs = runtime.nowMs + promiseMs;
     await runtime.advance(promiseMs - 1);
@@ -343,14 +343,14 @@ describe("a promise", () => {
     expect(contacts.grantedUntilMs("b1")).toBe(Number.NEGATIVE_INFINITY);
   });
 
-  test("is refused while too many are out, except for those that have one", () => {
+  test("is refused to new holders while too many are outstanding", () => {
     const ask = (i: number): number[] => wire.ask(member("x", `x${i}`), asking(leaseMs));
     for (let i = 0; i < 4_096; i++) expect(ask(i)).toEqual([1]);
     expect(ask(4_096)).toEqual([0]);
     expect(ask(17)).toEqual([1]);
   });
 
-  test("the latest of those that aren't excepted", () => {
+  test("counts towards the latest expiry unless its holder is excepted", () => {
     expect(contacts.latestGrantMs(() => false)).toBe(Number.NEGATIVE_INFINITY);
     wire.ask(member("b"), asking(1_000));
     wire.ask(member("c"), asking(3_000));
@@ -360,9 +360,9 @@ describe("a promise", () => {
   });
 });
 
-describe("a member is unreachable", () => {
+describe("a member", () => {
   test.each(["held", "PEER_REFUSED", "PEER_UNREACHABLE"] as const)(
-    "after half a lease of failed pings, not before: %s",
+    "becomes unreachable after half a lease of failed pings, and not before: %s",
     async (answer) => {
       contacts.setMembers(self, [member("b"), member("c")]);
       await runtime.advance(leaseMs);
@@ -375,7 +375,7 @@ describe("a member is unreachable", () => {
     },
   );
 
-  test("a heartbeat later if nothing waits for it: this node rests so long while all is well", async () => {
+  test("becomes unreachable one heartbeat later if no calls to it are pending", async () => {
     contacts.setMembers(self, [member("b"), member("c")]);
     await runtime.advance(leaseMs);
     expect(runtime.timers).toBe(1);
@@ -386,7 +386,7 @@ describe("a member is unreachable", () => {
     expect(contacts.unreachable()).toEqual(["b"]);
   });
 
-  test("and not known to be reached before it has answered once", async () => {
+  test("has unknown reachability until it first answers", async () => {
     wire.answers.set("b", "held");
     contacts.setMembers(self, [member("b"), member("c")]);
     await runtime.settle();
@@ -400,7 +400,7 @@ describe("a member is unreachable", () => {
     expect(changes).toEqual([["b"]]);
   });
 
-  test("until one ping is answered, however late", async () => {
+  test("becomes reachable again when any ping is answered, however late", async () => {
     contacts.setMembers(self, [member("b")]);
     await runtime.settle();
     wire.fail("b", "held");
@@ -411,7 +411,7 @@ describe("a member is unreachable", () => {
     expect(changes).toEqual([["b"], []]);
   });
 
-  test("not if answers come late but keep coming", async () => {
+  test("stays reachable if its replies are late but keep arriving", async () => {
     wire.answers.set("b", "held");
     contacts.setMembers(self, [member("b")]);
     for (let i = 0; i < 20; i++) {
@@ -421,14 +421,14 @@ describe("a member is unreachable", () => {
     expect(changes).toEqual([]);
   });
 
-  test("not because this node has too much to send", async () => {
+  test("stays reachable if pings fail because this node is overloaded", async () => {
     wire.answers.set("b", "OVERLOADED");
     contacts.setMembers(self, [member("b")]);
     await runtime.advance(10 * leaseMs);
     expect(changes).toEqual([]);
   });
 
-  test("not because this node stalled, again and again", async () => {
+  test("stays reachable while this node stalls repeatedly", async () => {
     contacts.setMembers(self, [member("b"), member("c")]);
     wire.answers.set("b", "held");
     for (let i = 0; i < 10; i++) {
@@ -443,7 +443,7 @@ describe("a member is unreachable", () => {
     expect(contacts.unreachable()).toEqual(["b"]);
   });
 
-  test("only by silence since this node's last stall", async () => {
+  test("becomes unreachable only through silence since this node's last stall", async () => {
     contacts.setMembers(self, [member("b")]);
     wire.answers.set("b", "held");
     await runtime.advance(leaseMs / 2);
@@ -454,7 +454,7 @@ describe("a member is unreachable", () => {
     expect(contacts.unreachable()).toEqual(["b"]);
   });
 
-  test("for as long as this node has been running since", async () => {
+  test("accumulates unreachable time only while this node is running", async () => {
     contacts.setMembers(self, [member("b"), member("c")]);
     wire.fail("b", "held");
     await runtime.advance(noticedMs);
@@ -469,7 +469,7 @@ describe("a member is unreachable", () => {
     expect(contacts.isUnreachableFor(member("b", "b2"), 0)).toBe(false);
   });
 
-  test("no more when it isn't a member or is another incarnation", async () => {
+  test("is no longer listed as unreachable once it leaves or changes incarnation", async () => {
     contacts.setMembers(self, [member("b"), member("c"), member("d")]);
     for (const id of ["b", "c", "d"]) wire.fail(id, "PEER_UNREACHABLE");
     await runtime.advance(noticedMs);
@@ -479,7 +479,7 @@ describe("a member is unreachable", () => {
     expect(changes.at(-1)).toEqual(["b"]);
   });
 
-  test("in the same time with short heartbeats", async () => {
+  test("becomes unreachable within the same time with short heartbeats", async () => {
     const often = new Wire(runtime);
     const other = new PeerHeartbeats({
       runtime,
@@ -541,7 +541,7 @@ describe("over real links", () => {
     return made;
   }
 
-  test("two nodes grant each other, until one is gone", async () => {
+  test("two nodes grant each other peer leases until one stops", async () => {
     const transport = new MemoryTransport(runtime);
     const a = await node(transport, "a");
     const b = await node(transport, "b");
@@ -559,7 +559,7 @@ describe("over real links", () => {
     expect(a.contacts.unreachable()).toEqual(["b"]);
   });
 
-  test("a node that became another incarnation holds nothing, and then what is granted to the new one", async () => {
+  test("a new incarnation starts without peer leases, and then obtains its own", async () => {
     const transport = new MemoryTransport(runtime);
     const a = await node(transport, "a");
     const b = await node(transport, "b");

@@ -75,7 +75,7 @@ function cut(one: Node, other: Node): void {
   }
 }
 
-test("a member that can't be reached is asked by way of another, and sees who asked", async () => {
+test("a request to an unreachable member is relayed, and keeps its original sender", async () => {
   const [a, b, c] = await nodes();
   expect(await a.ask(b)).toBe("a-1: hello");
   cut(a, b);
@@ -84,7 +84,7 @@ test("a member that can't be reached is asked by way of another, and sees who as
   expect([b.served, c.served, linksUp]).toEqual([2, 0, 2]);
 });
 
-test("who asked hears whether the request may have been carried out", async () => {
+test("a failed relayed request reports whether it may have been executed", async () => {
   const [a, b, c] = await nodes();
   cut(a, b);
   b.answers = false;
@@ -96,7 +96,7 @@ test("who asked hears whether the request may have been carried out", async () =
   expect([refused.code, refused.outcome, b.served]).toEqual(["PEER_UNREACHABLE", "none", 1]);
 });
 
-test("a request that the member doesn't know is refused, whichever way it comes, and no link breaks for it", async () => {
+test("an unknown request kind is refused without breaking a link, whether direct or relayed", async () => {
   const [a, b, c] = await nodes();
   for (const isCut of [false, true]) {
     if (isCut) cut(a, b);
@@ -108,7 +108,7 @@ test("a request that the member doesn't know is refused, whichever way it comes,
   expect(lost.every((links) => links === 0)).toBe(true);
 });
 
-test("one that is dead isn't asked, though who asks doesn't know that yet", async () => {
+test("a relay doesn't forward to a dead member, even if the caller believes it is alive", async () => {
   const [a, b] = await nodes();
   cut(a, b);
   b.answers = false;

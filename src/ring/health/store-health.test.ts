@@ -18,7 +18,7 @@ beforeEach(() => {
   health = new StoreHealth(coordination, { ...silentLog, warn: write, info: write });
 });
 
-test("a refusal counts at once, and is over when the same writer succeeds", () => {
+test("a rejected write is reported immediately, until the same writer succeeds", () => {
   const [heartbeat, coordinator] = [health.writer("heartbeat"), health.writer("coordinator")];
   heartbeat(noRoom);
   heartbeat(noRoom);
@@ -30,7 +30,7 @@ test("a refusal counts at once, and is over when the same writer succeeds", () =
   expect(events).toEqual(["store-refuses", "store-takes"]);
 });
 
-test("a write without an answer counts when it is the second in a row", () => {
+test("unanswered writes are reported from the second consecutive one", () => {
   const heartbeat = health.writer("heartbeat");
   heartbeat(noAnswer);
   heartbeat();
@@ -40,7 +40,7 @@ test("a write without an answer counts when it is the second in a row", () => {
   expect(health.problem).toBe("NATS didn't answer");
 });
 
-test("without a connection nothing is refused", () => {
+test("no write problem is reported while the store is disconnected", () => {
   const heartbeat = health.writer("heartbeat");
   coordination.status = "disconnected";
   for (let i = 0; i < 5; i++) heartbeat(noAnswer);

@@ -18,7 +18,7 @@ function world() {
   return { runtime, clocks, told, warned: () => lines.splice(0).map(({ members }) => members) };
 }
 
-test("the most exact measurement counts, until a clock is set or it is old", () => {
+test("the most precise measurement is kept until it expires or a clock is changed", () => {
   const { runtime, clocks, told } = world();
   told("b", 200, 4);
   expect(clocks.aheadMs()).toEqual({ b: 200 });
@@ -31,7 +31,7 @@ test("the most exact measurement counts, until a clock is set or it is old", () 
   expect(clocks.aheadMs()).toEqual({ b: -5_010 });
 });
 
-test("a clock is called wrong once, when it is certainly more than a second off, and once when it is right again", () => {
+test("an offset that certainly exceeds a second is logged once, and again when it is resolved", () => {
   const { clocks, told, warned } = world();
   told("b", 1_400, 1_000);
   expect(warned()).toEqual([]);

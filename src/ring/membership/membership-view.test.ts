@@ -40,7 +40,7 @@ function seeNothing(): void {
   sightings.sight({ key: "b", value: undefined, revision: ++revision });
 }
 
-test("what a member says of itself is news, and its renewals aren't", () => {
+test("a change of a member's metadata is reported, but a renewal isn't", () => {
   const about = { release: "1", protocols: [2, 3], level: 2 } as const;
   const say = (change: Partial<Member>, beat: number): void => {
     const record = { ...b1, ...change, dead: false, beat };
@@ -54,7 +54,7 @@ test("what a member says of itself is news, and its renewals aren't", () => {
   expect(changes).toBe(2);
 });
 
-test("clients are no members, and nobody who looks after members hears of them", () => {
+test("clients aren't listed as members, and their changes are reported separately", () => {
   let clientChanges = 0;
   const clientsChanged = (): void => void clientChanges++;
   const changed = (): void => void changes++;
@@ -78,13 +78,13 @@ describe("hasEnded", () => {
   const isGone = (): boolean => sightings.isGone(b1);
   const hasEnded = (): boolean => sightings.hasEnded(b1);
 
-  test("not of one that lives, nor of one that was never seen", () => {
+  test("is false for a live incarnation and for one that was never seen", () => {
     expect([isGone(), hasEnded()]).toEqual([false, false]);
     see("b1");
     expect([isGone(), hasEnded()]).toEqual([false, false]);
   });
 
-  test("one that removed its record, or is followed by another", () => {
+  test("is true for an incarnation that deleted its record or was replaced", () => {
     see("b1");
     seeNothing();
     expect([isGone(), hasEnded()]).toEqual([true, true]);
@@ -92,7 +92,7 @@ describe("hasEnded", () => {
     expect([isGone(), hasEnded()]).toEqual([true, true]);
   });
 
-  test("a mark of death is no proof, also when it has been collected, until another follows", () => {
+  test("is false after a death record, even a deleted one, until another incarnation replaces it", () => {
     see("b1");
     see("b1", true);
     expect([isGone(), hasEnded()]).toEqual([true, false]);

@@ -74,7 +74,7 @@ async function wipe(): Promise<void> {
 
 const living = ({ membership }: Node): string[] => membership.living().map(({ incarnation }) => incarnation);
 
-test("members write their records again at once, keep their leases, and nobody seems dead", async () => {
+test("after a store wipe, members rewrite their records immediately, keep their leases, and none appears dead", async () => {
   const a = await started(member("a"));
   const b = await started(member("b"));
   await runtime.advance(10.5 * heartbeatMs);
@@ -97,7 +97,7 @@ test("members write their records again at once, keep their leases, and nobody s
   expect(decodeRecord((await b.bucket.get("a"))!.value)).toMatchObject({ incarnation: "a1", dead: false });
 });
 
-test("a member that doesn't come back is dead after a full lease, and finds that when it does", async () => {
+test("a member that doesn't rewrite its record is declared dead after a full lease, and fenced when it reconnects", async () => {
   const a = await started(member("a"));
   const b = await started(member("b"));
   await runtime.advance(10 * heartbeatMs);
@@ -119,7 +119,7 @@ test("a member that doesn't come back is dead after a full lease, and finds that
   expect(living(a)).toEqual(["a1"]);
 });
 
-test("a member that writes its record again can't be declared dead on the one that is lost", async () => {
+test("a member that has rewritten its record can't be declared dead based on the lost one", async () => {
   const a = await started(member("a"));
   const b = await started(member("b"));
   await runtime.advance(heartbeatMs);
@@ -131,7 +131,7 @@ test("a member that writes its record again can't be declared dead on the one th
   expect(b.membership.leaseHolds).toBe(true);
 });
 
-test("who was declared dead stays dead for those who know, and asks the table before it trusts its new record", async () => {
+test("a member declared dead stays dead after a store wipe, and checks the map before trusting its new record", async () => {
   const a = await started(member("a"));
   const b = await started(member("b"));
   await runtime.advance(10 * heartbeatMs);
@@ -159,7 +159,7 @@ test("who was declared dead stays dead for those who know, and asks the table be
   expect(b.membership.leaseHolds).toBe(true);
 });
 
-test("a lapsed lease comes back when the table says that this member lives", async () => {
+test("after a store wipe, a lapsed lease is regained once the map lists the member as alive", async () => {
   const a = await started(member("a"));
   await runtime.advance(heartbeatMs);
   a.bucket.cutOff = true;
@@ -177,7 +177,7 @@ test("a lapsed lease comes back when the table says that this member lives", asy
 });
 
 test.each(["lost", "stored-unanswered", "conflict"] as const)(
-  "a first renewal after the loss that is %s does no harm",
+  "a fault in the first renewal after a store wipe is harmless: %s",
   async (fault) => {
     const a = await started(member("a"));
     const b = await started(member("b"));
@@ -191,7 +191,7 @@ test.each(["lost", "stored-unanswered", "conflict"] as const)(
   },
 );
 
-test("who finds another in the place of its record gives up", async () => {
+test("a member is fenced if another incarnation takes its id after a store wipe", async () => {
   const a = await started(member("a"));
   await runtime.advance(heartbeatMs);
   a.bucket.deaf = true;
@@ -204,7 +204,7 @@ test("who finds another in the place of its record gives up", async () => {
   expect(other.membership.leaseHolds).toBe(true);
 });
 
-test("leaving just after the loss leaves no record", async () => {
+test("leaving just after a store wipe leaves no record", async () => {
   const a = await started(member("a"));
   const b = await started(member("b"));
   a.bucket.faults.push("lost");

@@ -109,7 +109,7 @@ describe("the lease", () => {
     expect(membership.leaseHolds).toBe(false);
   });
 
-  test("lapses when the node is cut off, and is told when it is regained", async () => {
+  test("lapses when the node is cut off, and is reported when it is regained", async () => {
     const { membership, bucket, events } = await started(member("a"));
     expect(events).toEqual(["regained"]);
     bucket.cutOff = true;
@@ -121,7 +121,7 @@ describe("the lease", () => {
     expect(events).toEqual(["regained", "regained"]);
   });
 
-  test("an answer that comes after the lease it brings has run out gives none", async () => {
+  test("isn't extended by a reply that arrives more than a lease after the request", async () => {
     const { membership, bucket, events } = await started(member("a"));
     bucket.faults.push("held");
     await runtime.advance(heartbeatMs);
@@ -132,7 +132,7 @@ describe("the lease", () => {
     expect(events).toEqual(["regained"]);
   });
 
-  test("a store that doesn't answer doesn't let renewals pile up", async () => {
+  test("renewals don't pile up while the store doesn't answer", async () => {
     const { bucket } = await started(member("a"));
     bucket.faults.push("held");
     await runtime.advance(60 * heartbeatMs);
@@ -144,7 +144,7 @@ describe("the lease", () => {
 });
 
 describe("a renewal", () => {
-  test("whose answer was lost is found again, and the next goes on from it", async () => {
+  test("whose reply was lost is recognized, and the next one builds on its revision", async () => {
     const { membership, bucket, events } = await started(member("a"));
     bucket.faults.push("stored-unanswered");
     await runtime.advance(2 * heartbeatMs);
@@ -169,7 +169,7 @@ describe("a renewal", () => {
     }
   });
 
-  test("finds the record overwritten: fenced, and the lease is gone in that turn", async () => {
+  test("that finds the record overwritten fences the node and ends its lease immediately", async () => {
     const a = await started(member("a"));
     const b = await started(member("b"));
     a.bucket.deaf = true;
@@ -189,7 +189,7 @@ describe("a renewal", () => {
     expect(a.membership.leaseAgeMs).toBe(0);
   });
 
-  test("finds the record removed: fenced", async () => {
+  test("that finds the record deleted fences the node", async () => {
     const { bucket, events } = await started(member("a"));
     await bucket.remove("a", (await bucket.get("a"))!.revision);
     await runtime.advance(heartbeatMs);
@@ -198,13 +198,13 @@ describe("a renewal", () => {
 });
 
 describe("an id in use", () => {
-  test("is refused when the other answers", async () => {
+  test("is refused if its holder answers", async () => {
     await started(member("a", "other"));
     const { membership } = await node(member("a"), true);
     await expect(membership.start()).rejects.toMatchObject({ code: "NODE_ID_IN_USE" });
   });
 
-  test("is taken at once when the others have declared it dead", async () => {
+  test("is taken immediately once its holder is declared dead", async () => {
     const other = await started(member("a", "other"));
     const b = await started(member("b"));
     other.membership.stop();
@@ -217,7 +217,7 @@ describe("an id in use", () => {
     expect(seen.result).toBe("started");
   });
 
-  test("is refused when the other renews, though it can't be reached", async () => {
+  test("is refused if its holder is unreachable but still renews", async () => {
     await started(member("a", "other"));
     const { membership } = await node(member("a"));
     const seen = outcome(membership.start());
@@ -239,7 +239,7 @@ describe("an id in use", () => {
     expect(other.events).toContain("fenced");
   });
 
-  test("is taken at once by whoever knows that the process before it has ended, whatever that one sent last", async () => {
+  test("is taken immediately from a known predecessor, even if its last renewal is still in flight", async () => {
     const before = await started(member("a", "before"));
     const b = await started(member("b"));
     before.bucket.faults.push("held");
@@ -255,7 +255,7 @@ describe("an id in use", () => {
     expect([membership.leaseHolds, b.membership.hasEnded(member("a", "before"))]).toEqual([true, true]);
   });
 
-  test("a start whose write had no answer and that was declared dead since is fenced: the mark of death stays", async () => {
+  test("a node declared dead after an unacknowledged registration is fenced, and its death record stays", async () => {
     const other = await started(member("b"));
     const { membership, bucket, events } = await node(member("a"));
     bucket.faults.push("stored-unanswered");
@@ -273,7 +273,7 @@ describe("an id in use", () => {
     expect(other.membership.isGone(member("a"))).toBe(true);
   });
 
-  test("a start whose write has no answer ends up registered once", async () => {
+  test("a failed or unacknowledged registration write still registers the node exactly once", async () => {
     for (const fault of ["lost", "stored-unanswered", "conflict"] as const) {
       const made = await node(member(fault));
       made.bucket.faults.push(fault);
@@ -297,7 +297,7 @@ describe("declaring dead", () => {
     expect(b.membership.isGone(member("a"))).toBe(false);
   });
 
-  test("without an answer is not known to have worked, whatever became of it", async () => {
+  test("returns false without a reply, even if the write is applied later", async () => {
     const a = await started(member("a"));
     const b = await started(member("b"));
     a.bucket.cutOff = true;
@@ -310,7 +310,7 @@ describe("declaring dead", () => {
     expect(await b.membership.declareDead(member("a"))).toBe(true);
   });
 
-  test("what has no record can be declared dead, and can't come back under that incarnation", async () => {
+  test("creates a death record for an incarnation that has no record", async () => {
     const b = await started(member("b"));
     expect(await b.membership.declareDead(member("a", "never seen"))).toBe(true);
     expect(b.membership.isGone(member("a", "never seen"))).toBe(true);
@@ -318,7 +318,7 @@ describe("declaring dead", () => {
   });
 });
 
-describe("the judgement of a lease", () => {
+describe("detection of another member's expired lease", () => {
   test("waits a lease and the drift between two clocks, counted from the last renewal that was seen", async () => {
     const a = await started(member("a"));
     const b = await started(member("b"));
@@ -332,7 +332,7 @@ describe("the judgement of a lease", () => {
     expect(b.membership.leaseRanOut(member("never seen"))).toBe(true);
   });
 
-  test("is not passed by a node that has no lease, nor within a lease after it got it back", async () => {
+  test("is suspended while the observer has no lease, and for one lease after it regains it", async () => {
     const a = await started(member("a"));
     const b = await started(member("b"));
     await runtime.advance(10 * heartbeatMs);
@@ -349,7 +349,7 @@ describe("the judgement of a lease", () => {
     expect(b.membership.leaseRanOut(member("a"))).toBe(true);
   });
 
-  test("begins anew after a gap that was too short to cost the lease", async () => {
+  test("restarts after a gap in the observer's renewals, even if its lease didn't lapse", async () => {
     const a = await started(member("a"));
     const b = await started(member("b"));
     await runtime.advance(10 * heartbeatMs);
@@ -366,7 +366,7 @@ describe("the judgement of a lease", () => {
     expect(a.events).toEqual(["regained", "regained"]);
   });
 
-  test("is not passed while the store is silent to the judge too, though it still has its lease", async () => {
+  test("is suspended while the observer's own renewal is overdue, although its lease is valid", async () => {
     const a = await started(member("a"));
     const b = await started(member("b"));
     await runtime.advance(10 * heartbeatMs);
@@ -409,7 +409,7 @@ test("a member is gone once another incarnation has its id", async () => {
   expect(b.membership.isGone(member("a", "a2"))).toBe(false);
 });
 
-test("a member isn't gone because a record of the time before it is the last that was seen", async () => {
+test("a member isn't gone just because the last record seen is its predecessor's", async () => {
   const old = await started(member("a", "a1"));
   const b = await started(member("b"));
   b.bucket.deaf = true;
@@ -424,7 +424,7 @@ test("a member isn't gone because a record of the time before it is the last tha
   expect(back.membership.leaseAgeMs).toBeLessThan(heartbeatMs);
 });
 
-test("a member that a start has never seen is found gone, and whoever has its id now isn't harmed", async () => {
+test("declaring an unseen incarnation dead doesn't harm the current holder of its id", async () => {
   const now = await started(member("a", "a3"));
   const b = await started(member("b"));
   expect(b.membership.isGone(member("a", "a2"))).toBe(false);
@@ -436,7 +436,7 @@ test("a member that a start has never seen is found gone, and whoever has its id
   expect(now.membership.leaseAgeMs).toBe(0);
 });
 
-test("what a newer release writes into its record is still there when another member writes it again", async () => {
+test("unknown fields from a newer release survive when another member rewrites the record", async () => {
   const b = await started(member("b"));
   const newer = { ...member("a", "a3"), dead: false, leaseMs, colour: "red", beat: 1 };
   await b.bucket.create("a", Buffer.from(JSON.stringify(newer)));
@@ -447,7 +447,7 @@ test("what a newer release writes into its record is still there when another me
   expect(JSON.parse(text(entry?.value) ?? "")).toEqual(newer);
 });
 
-test("what a member can't reach is in its record from the next renewal on, and is a change", async () => {
+test("unreachable peers are published with the next renewal, and reported as a change", async () => {
   const a = await started(member("a"));
   const b = await started(member("b"));
   await runtime.advance(heartbeatMs);
@@ -471,7 +471,7 @@ test("what a member can't reach is in its record from the next renewal on, and i
   ]);
 });
 
-test("a record of an older version reports nothing, and a dead member's nothing either", async () => {
+test("an older release's record reports no unreachable peers, and a dead member has no report", async () => {
   const b = await started(member("b"));
   const old = { ...member("a"), leaseMs, beat: 1 };
   const written = await b.bucket.create("a", Buffer.from(JSON.stringify({ ...old, dead: undefined })));
@@ -483,8 +483,8 @@ test("a record of an older version reports nothing, and a dead member's nothing 
   expect(b.membership.reports().map(({ id }) => id)).toEqual(["b"]);
 });
 
-describe("a node that gives itself up", () => {
-  test("has no lease and is told before its record goes", async () => {
+describe("a node that fences itself", () => {
+  test("loses its lease and stops serving before its record is deleted", async () => {
     const a = await started(member("a"));
     const b = await started(member("b"));
     a.bucket.faults.push("held");
@@ -506,7 +506,7 @@ describe("a node that gives itself up", () => {
     expect((await b.bucket.get("a"))?.value).toBeUndefined();
   });
 
-  test("gets no lease from a renewal that was under way, and removes what that one wrote", async () => {
+  test("gets no lease from a renewal in flight, and deletes the record that it wrote", async () => {
     const a = await started(member("a"));
     const b = await started(member("b"));
     a.bucket.faults.push("held");
@@ -521,7 +521,7 @@ describe("a node that gives itself up", () => {
     expect(b.membership.isGone(member("a"))).toBe(true);
   });
 
-  test("is told once, also if it finds itself declared dead meanwhile", async () => {
+  test("is fenced only once, even if it is declared dead at the same time", async () => {
     for (let turns = 0; turns < 30; turns++) {
       const self = member(`a${turns}`);
       const a = await started(self);
@@ -556,7 +556,7 @@ describe("a node that gives itself up", () => {
     expect(a.events).toEqual(["regained", "fenced", "regained", "fenced"]);
   });
 
-  test("comes back though the store never said whether the record went", async () => {
+  test("rejoins even if the store never confirmed the deletion of its record", async () => {
     for (const fault of ["lost", "stored-unanswered", "conflict"] as const) {
       const made = await started(member(fault));
       made.bucket.faults.push(fault);

@@ -16,7 +16,7 @@ test("a ring is refused in a cache's cluster, unless it is a client", async () =
   await cache.close();
 });
 
-test("a cache is refused in a ring's cluster, until that has died", async () => {
+test("a cache is refused in a ring's cluster until the ring has died", async () => {
   const options = { nats: new Embedded(), heartbeatMs: 200, leaseMs: 1_000 };
   const ring = await joinRing({ ...options, node: "worker" });
   for (const role of ["member", "client"] as const) {

@@ -19,7 +19,7 @@ function listsOf(...tables: Table[]): ReachLists {
 const recordOf = (told: object): MemberRecord => ({ ...member("node-1"), ...told, dead: false, beat: 1 });
 const most: Reach = { unreachable: ids.filter((_, i) => i % 3 !== 0), unknown: ids.slice(0, 9) };
 
-test("a record names a few members, and has a bit for each once they are more", () => {
+test("a record lists a few unreachable members by id, and many as a bitmap", () => {
   const lists = listsOf(tableOf(ids));
   const few = { unreachable: ["node-7", "node-8"], unknown: ["node-9"] };
   expect(lists.tell(few)).toEqual(few);
@@ -28,12 +28,12 @@ test("a record names a few members, and has a bit for each once they are more", 
   for (const reach of [few, most]) expect(lists.read(recordOf(lists.tell(reach)))).toEqual(reach);
 });
 
-test("members of releases that don't know bits are told names", () => {
+test("ids are listed while the feature level doesn't allow bitmaps", () => {
   expect(listsOf(tableOf(ids, 1)).tell(most)).toEqual(most);
   expect(new ReachLists().tell(most)).toEqual(most);
 });
 
-test("a record is read by the members that it was written by", () => {
+test("a bitmap is decoded with the member list that it was encoded with", () => {
   const told = recordOf(listsOf(tableOf(ids)).tell(most));
   expect(listsOf(tableOf(ids), tableOf(ids.slice(5))).read(told)).toEqual(most);
   // Without that member list, no member counts as either unreachable or reached.

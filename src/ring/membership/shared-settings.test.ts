@@ -5,7 +5,7 @@ import { differencesOf, SettingsComparison, sharedSettings } from "./shared-sett
 
 const usual = sharedSettings(defaultNodeConfig);
 
-test("members with the same settings, other zones and other own settings don't differ", () => {
+test("different zone names and node-local settings are no mismatch", () => {
   const a = sharedSettings({ ...defaultNodeConfig, zone: "a", maxMemoryBytes: 1e9 });
   const b = sharedSettings({ ...defaultNodeConfig, zone: "b", leaseMs: 9_000 });
   expect(
@@ -16,7 +16,7 @@ test("members with the same settings, other zones and other own settings don't d
   ).toEqual([]);
 });
 
-test("a difference names the members of each value, of many only some", () => {
+test("a mismatch lists the members with each value, and truncates long lists", () => {
   const others = Array.from({ length: 8 }, (_, i) => ({ id: `n${i}`, settings: usual }));
   const odd = sharedSettings({ ...defaultNodeConfig, backups: 2, eviction: "none", zone: "a" });
   expect(differencesOf([...others, { id: "x", settings: odd }])).toEqual([
@@ -26,14 +26,14 @@ test("a difference names the members of each value, of many only some", () => {
   ]);
 });
 
-test("what another release doesn't tell, or tells beyond this one, is no difference", () => {
+test("settings that another release omits or adds are no mismatch", () => {
   const { eviction: _, ...older } = usual;
   const newer = { ...usual, colour: "red" };
   const members = [{ id: "a", settings: usual }, { id: "b", settings: older }, { id: "c" }];
   expect(differencesOf([...members, { id: "d", settings: newer }])).toEqual([]);
 });
 
-test("--no-evict differs from a member of any release without it, but not by its order", () => {
+test("--no-evict is a mismatch with any member that lacks it, but pattern order is ignored", () => {
   const member = (id: string, noEvict: string[]) => ({
     id,
     settings: sharedSettings({ ...defaultNodeConfig, noEvict }),
@@ -45,7 +45,7 @@ test("--no-evict differs from a member of any release without it, but not by its
   ]);
 });
 
-test("a difference is logged once, and when it is over", () => {
+test("a mismatch is logged once, and again when it is resolved", () => {
   const logged: object[] = [];
   const write = (fields: object): void => void logged.push(fields);
   const comparison = new SettingsComparison({ ...silentLog, warn: write, info: write });

@@ -129,7 +129,7 @@ async function cluster(): Promise<Node[]> {
   return nodes;
 }
 
-test("the store tells one node of heartbeats, and that one tells the others", async () => {
+test("only one node watches the store, and forwards changes to the others", async () => {
   const [a, , , d] = await cluster();
   expect(await delivered(5)).toEqual([20, 0, 0, 0]);
   await a!.beat("new");
@@ -141,7 +141,7 @@ test("the store tells one node of heartbeats, and that one tells the others", as
   expect(d!.seen.get("c")).toBeUndefined();
 });
 
-test("another node watches for all if the first is silent, and each for itself if that is too", async () => {
+test("nodes fall back to the second source if the first is silent, and then to the store", async () => {
   await cluster();
   silent.add("a");
   await beats(3);
@@ -154,7 +154,7 @@ test("another node watches for all if the first is silent, and each for itself i
   expect(await delivered(3)).toEqual([12, 0, 0, 0]);
 });
 
-test("a node whose own heartbeats don't come back asks another", async () => {
+test("a node that stops seeing its own heartbeats polls another member", async () => {
   const [a, , , d] = await cluster();
   a!.bucket.deaf = true;
   await beats(4);
@@ -167,7 +167,7 @@ test("a node whose own heartbeats don't come back asks another", async () => {
   ]);
 });
 
-test("a node that is about to go says so, and the next one is asked at once", async () => {
+test("when a source shuts down, its pollers switch to the next one immediately", async () => {
   const [a, b, , d] = await cluster();
   a!.watch.stop();
   await runtime.advance(300);
@@ -176,7 +176,7 @@ test("a node that is about to go says so, and the next one is asked at once", as
   expect(d!.seen.get("b")).toContain("new");
 });
 
-test("every node notices that the store has lost its data, and hears at once who writes its record again", async () => {
+test("every node notices a store wipe, and sees rewritten records immediately", async () => {
   const [, , , d] = await cluster();
   store.wipe();
   await runtime.settle();
@@ -188,7 +188,7 @@ test("every node notices that the store has lost its data, and hears at once who
   expect(await delivered(2)).toEqual([8, 0, 0, 0]);
 });
 
-test("the member that coordinates watches for the others, and none does in a small cluster", () => {
+test("the coordinator is the preferred source, and a small cluster has none", () => {
   const member = (id: string, leaving = false) => ({
     ...addressOf(id),
     http: "",

@@ -28,7 +28,7 @@ function askedByB(epoch: number, writer: string): OwnersChanges {
 const moving = { 0: { owner: "a", wanted: ["d"] }, 1: { owner: "b", wanted: ["c"] } };
 
 describe("in a large cluster", () => {
-  test("what several owners change at the same time is one table", async () => {
+  test("concurrent changes from several owners are published as one map", async () => {
     node.gather = async (asked) => gathered.add(asked);
     await node.publish(moving, all);
     const { epoch, writer } = node.planner.table;
@@ -41,7 +41,7 @@ describe("in a large cluster", () => {
     ]);
   });
 
-  test("what was asked for an earlier table isn't changed in a later one", async () => {
+  test("a change based on an earlier map isn't applied to a later one", async () => {
     await node.publish({ 1: { owner: "b", wanted: ["c"] } }, all);
     const { epoch, writer } = node.planner.table;
     const asked = askedByB(epoch, writer);
@@ -55,7 +55,7 @@ describe("in a large cluster", () => {
     expect(node.planner.table.epoch).toBe(epoch + 1);
   });
 
-  test("an owner publishes its changes itself if the coordinator can't be asked", async () => {
+  test("an owner publishes its changes itself if the coordinator is unreachable", async () => {
     await node.publish(moving, all);
     expect(node.row(0).backups).toEqual(["d"]);
   });

@@ -22,8 +22,8 @@ async function sealed(partition = 0): Promise<void> {
   await until(() => node.events.includes(`seal ${partition}`), "it is being sealed");
 }
 
-describe("a partition that goes", () => {
-  test("is copied to who is to own it, sealed, released and handed over; whoever owns it drops the rest", async () => {
+describe("a partition that is handed over", () => {
+  test("is synced to the incoming owner, sealed, released and switched, and the new owner drops surplus replicas", async () => {
     for (const step of ["fill", "seal"] as const) node.keeper.manual.add(step);
     await node.publish({ 0: { owner: "a" } });
     const finish = node.slowHook("release");
@@ -56,7 +56,7 @@ describe("a partition that goes", () => {
     expect(node.taken()).toEqual(["keep 0 handover", "backups 0 b1", "ready 0", "activate 0", "backups 0 -"]);
   });
 
-  test("goes with others to the same node in one table, eight at most, one node after the other", async () => {
+  test("is batched into one map with up to seven others, one target node at a time", async () => {
     node.keeper.manual.add("seal");
     const rows = Array.from({ length: 10 }, () => goes);
     await node.publish({ ...rows, 10: { owner: "a", backups: ["c"], incoming: "c" } });
@@ -73,7 +73,7 @@ describe("a partition that goes", () => {
     expect(node.bucket.writes).toBe(3);
   });
 
-  test("needs no keeper", async () => {
+  test("needs no partition host", async () => {
     node.stop();
     node = await Owner.start({ keeps: false });
     await node.publish({ 0: { owner: "a", incoming: "b" } });
@@ -81,13 +81,13 @@ describe("a partition that goes", () => {
     expect(node.row(0).backups).toEqual(["a"]);
   });
 
-  test("goes though a hook throws", async () => {
+  test("moves even if a hook throws", async () => {
     node.release.push(() => Promise.reject(new Error("a hook's own trouble")));
     await node.publish({ 0: goes });
     await until(() => node.row(0).owner === "b", "handed over");
   });
 
-  test("isn't sealed before backups that are dead have left", async () => {
+  test("isn't sealed until its dead replicas have been dropped", async () => {
     node.dead.add("c1");
     await node.publish({ 0: { ...goes, backups: ["b", "c"] } });
     await until(() => node.row(0).owner === "b", "handed over");
@@ -110,8 +110,8 @@ describe("a partition that goes", () => {
   });
 });
 
-describe("a move that is called off", () => {
-  test("while the partition is sealed: it is served again, without any hook", async () => {
+describe("a move that is cancelled", () => {
+  test("while the partition is sealed resumes serving without running a hook", async () => {
     node.noteHooks();
     node.keeper.manual.add("seal");
     await node.publish({ 0: { ...goes, wanted: ["b"] } });
@@ -126,7 +126,7 @@ describe("a move that is called off", () => {
     expect(node.row(0).owner).toBe("a");
   });
 
-  test("in favour of another node: that gets it", async () => {
+  test("in favour of another node hands the partition to that node", async () => {
     node.keeper.manual.add("seal");
     await node.publish({ 0: { ...goes, backups: ["b", "c"] } });
     await sealed();
@@ -138,7 +138,7 @@ describe("a move that is called off", () => {
     expect(node.taken()).toEqual(["unseal 0", "seal 0", "hand 0"]);
   });
 
-  test("while another of its batch is being sealed: it runs no onRelease", async () => {
+  test("while another partition of its batch is being sealed doesn't run onRelease", async () => {
     node.noteHooks();
     node.keeper.manual.add("seal");
     await node.publish({ 0: { ...goes, wanted: ["b"] }, 1: goes });
@@ -153,7 +153,7 @@ describe("a move that is called off", () => {
   });
 
   test.each(["while onRelease runs", "after onRelease has run"])(
-    "%s: it is served again after another onOwn",
+    "%s resumes serving after another onOwn",
     async (when) => {
       node.own.push((of) => void node.events.push(`own ${of.join()}`));
       const finish = node.slowHook("release");
@@ -180,7 +180,7 @@ describe("a move that is called off", () => {
     },
   );
 
-  test("by the death of the next owner, known here only: it is served again", async () => {
+  test("by a locally detected crash of the next owner resumes serving", async () => {
     node.keeper.manual.add("seal");
     await node.publish({ 0: { ...goes, wanted: ["c"] } });
     await sealed();
@@ -197,7 +197,7 @@ describe("a partition that can't be sealed", () => {
   test.each([
     ["fails", () => node.keeper.end("seal 0", new Error("unreachable"))],
     ["takes too long", () => node.runtime.advance(1_001)],
-  ])("because that %s is served meanwhile and tried again, ever less often", async (_how, fail) => {
+  ])("because sealing %s is served meanwhile, and retried with back-off", async (_how, fail) => {
     node.keeper.manual.add("seal");
     await node.publish({ 0: goes });
     await sealed();
@@ -222,8 +222,8 @@ describe("a partition that can't be sealed", () => {
   });
 });
 
-describe("a handover without an answer", () => {
-  test("keeps the partition sealed until a table says who owns it", async () => {
+describe("a handover whose map write is unanswered", () => {
+  test("keeps the partition sealed until a map shows its owner", async () => {
     node.bucket.faults.push("late", ...new Array<"lost">(20).fill("lost"));
     await node.publish({ 0: goes });
     await until(() => node.bucket.writes >= 1, "it was sent");
@@ -239,7 +239,7 @@ describe("a handover without an answer", () => {
     expect(node.taken()).toEqual(["hand 0"]);
   });
 
-  test("that was stored is found out", async () => {
+  test("completes without a second write if the first was stored", async () => {
     node.bucket.faults.push("stored-unanswered");
     await node.publish({ 0: goes });
     await until(() => node.row(0).owner === "b", "handed over");
@@ -248,7 +248,7 @@ describe("a handover without an answer", () => {
     expect(node.taken().at(-1)).toBe("hand 0");
   });
 
-  test("that lost against another table is sent again on that one, without a gap in the seal", async () => {
+  test("is retried on the map that it conflicted with, and stays sealed throughout", async () => {
     node.bucket.faults.push("conflict", "lost");
     await node.publish({ 0: goes });
     await until(() => node.bucket.writes === 1, "it was sent");
@@ -259,7 +259,7 @@ describe("a handover without an answer", () => {
     expect(node.taken()).toEqual(["hand 0"]);
   });
 
-  test("serves again a partition whose change was never sent, because another publication hangs", async () => {
+  test("resumes serving if its change was never sent because another publication hangs", async () => {
     node.keeper.manual.add("seal");
     await node.publish({ 0: { ...goes, wanted: ["b"] }, 1: goes });
     await sealed(1);
@@ -282,7 +282,7 @@ describe("a handover without an answer", () => {
     await until(() => node.row(0).owner === "b", "handed over");
   });
 
-  test("planted: unseals by timer", async () => {
+  test("unseals after a timeout with the unsealByTimer mutant", async () => {
     mutants.unsealByTimer = true;
     node.bucket.faults.push("late", ...new Array<"lost">(20).fill("lost"));
     await node.publish({ 0: goes });
@@ -294,7 +294,7 @@ describe("a handover without an answer", () => {
   });
 });
 
-describe("a handover that was sent, and tables that weren't seen here", () => {
+describe("after a handover whose map this node never saw", () => {
   /** The change is stored, but this node sees only the map after it. */
   async function unseen(row: Parameters<Owner["publish"]>[0][0]): Promise<string[]> {
     node.noteHooks();
@@ -310,21 +310,21 @@ describe("a handover that was sent, and tables that weren't seen here", () => {
     return node.taken();
   }
 
-  test("this node is promoted: it takes its copy up again", async () => {
+  test("this node serves its retained data again if it is promoted", async () => {
     const events = await unseen({ owner: "a", backups: ["c"], came: "promotion" });
     expect(events).toEqual([
       ...["hand 0", "keep 0 promotion", "backups 0 c1", "own 0", "ready 0", "activate 0"],
     ]);
   });
 
-  test("another backup is promoted: the copy here counts on", async () => {
+  test("this node keeps its data as a replica if another replica is promoted", async () => {
     const events = await unseen({ owner: "c", backups: ["a"], came: "promotion" });
     expect(events).toEqual(["hand 0"]);
   });
 });
 
 describe("a handover during which this node", () => {
-  test("is declared dead: nothing of it is kept, nor sent again", async () => {
+  test("is declared dead drops the partition and isn't retried", async () => {
     node.noteHooks();
     node.bucket.faults.push("lost");
     await node.publish({ 0: goes, 1: { owner: "a" } });
@@ -337,7 +337,7 @@ describe("a handover during which this node", () => {
     expect(node.row(0).owner).toBe("a");
   });
 
-  test("is dead in the table: nothing of it is kept", async () => {
+  test("is marked dead in the map drops the partition", async () => {
     node.bucket.faults.push("lost", "lost");
     await node.publish({ 0: goes });
     await until(() => node.bucket.writes === 1, "it was sent");
@@ -359,7 +359,7 @@ describe("a handover during which this node", () => {
     expect(node.taken()).toEqual([]);
   });
 
-  test("stops while it is sealed: nothing is handed over", async () => {
+  test("stops while sealing hands nothing over", async () => {
     node.noteHooks();
     node.keeper.manual.add("seal");
     await node.publish({ 0: goes });

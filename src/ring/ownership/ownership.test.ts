@@ -10,8 +10,8 @@ beforeEach(async () => {
 
 afterEach(() => node.stop());
 
-describe("a partition that comes", () => {
-  test("is served when its backups have everything, and only if this incarnation lives and is the owner", async () => {
+describe("a newly assigned partition", () => {
+  test("is served once its replicas are up to date, and only if this incarnation is its live owner", async () => {
     await node.publish({ 0: { owner: "a", backups: ["b", "c"], wanted: ["b", "c"] }, 1: { owner: "b" } });
     expect(node.taken()).toEqual(["keep 0 empty", "backups 0 b1,c1", "ready 0", "activate 0"]);
     expect([0, 1].map((partition) => node.ownership.isActive(partition))).toEqual([true, false]);
@@ -22,7 +22,7 @@ describe("a partition that comes", () => {
     expect(node.ownership.active()).toEqual([]);
   });
 
-  test("is served in the very turn in which that is known, if there is neither hook nor data", async () => {
+  test("is served in the same tick if there are no hooks and no host", async () => {
     node.stop();
     node = await Owner.start({ keeps: false });
     let served: boolean | undefined;
@@ -33,7 +33,7 @@ describe("a partition that comes", () => {
     expect(served).toBe(true);
   });
 
-  test("is served after onOwn has finished, also if it throws, with what it came by", async () => {
+  test("is served after onOwn has finished or thrown, and the host learns how it was acquired", async () => {
     const finish = node.slowHook("own");
     node.own.push(() => {
       throw new Error("a hook's own trouble");
@@ -60,7 +60,7 @@ describe("a partition that comes", () => {
     ]);
   });
 
-  test("isn't taken by a node that has left: its backups would lose what they have to a copy that is gone", async () => {
+  test("is ignored by a node that has left, which would otherwise empty its replicas", async () => {
     await node.publish({ 0: { owner: "a", backups: ["b"] }, 1: { owner: "b", backups: ["a", "c"] } });
     node.taken();
     node.hasLeft = true;
@@ -69,7 +69,7 @@ describe("a partition that comes", () => {
     expect([0, 1].map((partition) => node.ownership.holds(partition))).toEqual([true, false]);
   });
 
-  test("whose backups change while it waits for them waits for the present ones", async () => {
+  test("waits for the current replicas if they change during activation", async () => {
     node.keeper.manual.add("ready");
     await node.publish({ 0: { owner: "a", backups: ["b"], wanted: ["b"] } });
     await node.publish({ 0: { backups: ["b", "c"] } });
@@ -81,7 +81,7 @@ describe("a partition that comes", () => {
     await until(() => node.ownership.isActive(0), "active");
   });
 
-  test("whose backups can't be brought up to date is tried again", async () => {
+  test("is retried if its replicas can't be brought up to date", async () => {
     node.keeper.manual.add("ready");
     await node.publish({ 0: { owner: "a", backups: ["b"], wanted: ["b"] } });
     await node.keeper.end("ready 0", new Error("a defect"));
@@ -90,7 +90,7 @@ describe("a partition that comes", () => {
     await until(() => node.ownership.isActive(0), "active");
   });
 
-  test("an onOwn that ends after the partition went and came again doesn't open it for the later one", async () => {
+  test("isn't activated by the onOwn of an earlier ownership epoch", async () => {
     const gates: (() => void)[] = [];
     node.own.push(
       (of) =>
@@ -121,8 +121,8 @@ describe("a partition that comes", () => {
   });
 });
 
-describe("a partition whose owner before may still serve", () => {
-  test("waits, and its hooks with it, for as long as it must, or until there is nothing to wait for", async () => {
+describe("a partition whose previous owner may still be serving", () => {
+  test("delays activation and onOwn until the takeover delay has passed or is lifted", async () => {
     node.noteHooks();
     node.waitMs = 500;
     await node.publish({ 0: { owner: "a", wait: true }, 1: { owner: "a" } });
@@ -144,7 +144,7 @@ describe("a partition whose owner before may still serve", () => {
     expect(node.taken().slice(-5)).toEqual(["own 2,3", "ready 2", "ready 3", "activate 2", "activate 3"]);
   });
 
-  test("runs no onRelease if it goes before its onOwn was to run", async () => {
+  test("doesn't run onRelease if it is reassigned before onOwn", async () => {
     node.noteHooks();
     node.waitMs = 500;
     await node.publish({ 0: { owner: "a", wait: true } });
@@ -155,7 +155,7 @@ describe("a partition whose owner before may still serve", () => {
   });
 });
 
-describe("a partition that is taken", () => {
+describe("a partition that is taken away", () => {
   test("is dropped, and its onRelease runs once", async () => {
     node.noteHooks();
     await node.publish({ 0: { owner: "a" }, 1: { owner: "a" } });
@@ -173,7 +173,7 @@ describe("a partition that is taken", () => {
     expect(node.taken().slice(0, 1)).toEqual(["keep 1 empty"]);
   });
 
-  test("and given back in tables that weren't seen here opens anew", async () => {
+  test("and given back in maps that this node missed is activated again", async () => {
     node.noteHooks();
     await node.publish({ 0: { owner: "a" } });
     node.taken();
@@ -183,7 +183,7 @@ describe("a partition that is taken", () => {
     ]);
   });
 
-  test("with a copy under way has it forgotten, unless the table counts on it", async () => {
+  test("cancels its replica syncs, unless the map lists their target", async () => {
     node.keeper.manual.add("fill");
     const row = { owner: "a", wanted: ["b", "c"] };
     await node.publish({ 0: row, 1: row, 2: row });
@@ -199,7 +199,7 @@ describe("a partition that is taken", () => {
     expect(node.taken()).toEqual(["forget 2 b", "forget 2 c", "drop 2"]);
   });
 
-  test("by the death of this incarnation isn't changed any more, and what may have been added isn't forgotten", async () => {
+  test("by fencing publishes no more changes, and doesn't cancel a sync whose target may have been added", async () => {
     node.keeper.manual.add("fill");
     await node.publish({ 0: { owner: "a", backups: ["c"], wanted: ["b", "c"] } });
     node.bucket.faults.push("late");
@@ -219,7 +219,7 @@ describe("a partition that is taken", () => {
 });
 
 describe("a node that stops", () => {
-  test("runs onRelease for what has arrived here, and changes nothing any more", async () => {
+  test("runs onRelease only for partitions that had onOwn, and publishes no more changes", async () => {
     node.noteHooks();
     node.waitMs = 500;
     node.keeper.manual.add("fill");
@@ -241,7 +241,7 @@ describe("a node that stops", () => {
     expect(node.ownership.holds(0)).toBe(false);
   });
 
-  test("waits for the hooks that are under way", async () => {
+  test("waits for running hooks", async () => {
     const finish = node.slowHook("own");
     node.release.push((of) => void node.events.push(`release ${of.join()}`));
     await node.publish({ 0: { owner: "a" } });

@@ -35,7 +35,7 @@ const change = (kind: Change["kind"], of: Change["member"], since = 3): Change =
 });
 
 describe("an owner", () => {
-  test("adds who is wanted, or is to be the owner", () => {
+  test("adds a wanted member or the incoming owner as a replica", () => {
     const added = reconfigure(tableOf(), a, [change("add", d)]);
     expect(added).toEqual({
       epoch: 8,
@@ -54,7 +54,7 @@ describe("an owner", () => {
     });
   });
 
-  test("drops any backup, dead or alive", () => {
+  test("drops any replica, dead or alive", () => {
     const dead = tableOf({}, [a, { ...b, dead: "silent" }, c, d]);
     for (const table of [dead, tableOf()]) {
       expect(reconfigure(table, a, [change("drop", b)])?.rows[0]).toEqual({
@@ -65,7 +65,7 @@ describe("an owner", () => {
     }
   });
 
-  test("hands over to the backup that is to be the owner, and becomes a backup", () => {
+  test("hands over to the incoming replica, and becomes a replica itself", () => {
     expect(reconfigure(tableOf(), a, [change("hand", b)])?.rows[0]).toEqual({
       ...row,
       owner: "b",
@@ -78,7 +78,7 @@ describe("an owner", () => {
     });
   });
 
-  test("may do several things to one row at once, in their order", () => {
+  test("applies several changes to one assignment in order", () => {
     const changes = [change("drop", c), change("add", d), change("hand", b)];
     expect(reconfigure(tableOf(), a, changes)?.rows[0]).toMatchObject({ owner: "b", backups: ["a", "d"] });
     // A dropped replica can't become the owner, and a former owner can't change anything.
@@ -92,7 +92,7 @@ describe("an owner", () => {
   });
 });
 
-describe("a change is void", () => {
+describe("a change is ignored", () => {
   const cases: [string, Table, Member | typeof another, Change][] = [
     ["by who isn't a member", tableOf(), { id: "x", incarnation: "x1" } as Member, change("drop", b)],
     ["by an earlier incarnation", tableOf(), { ...a, incarnation: "a0" }, change("drop", b)],
@@ -119,13 +119,13 @@ describe("a change is void", () => {
     expect(reconfigure(table, owner, [of])).toBeUndefined();
   });
 
-  test("on its own: others of the same owner hold", () => {
+  test("without affecting the same owner's valid changes", () => {
     const table = reconfigure(tableOf(), a, [change("add", c), { ...change("drop", c), partition: 1 }]);
     expect(table?.rows).toEqual([row, { ...row, backups: ["b"], term: 8 }]);
   });
 });
 
-test("whatever is asked for, a row keeps its form, its owner has what it gives away, and a second time does nothing", () => {
+test("any changes keep assignments well-formed, keep the old owner as a replica, and can't repeat a handover", () => {
   const ids = ["a", "b", "c", "d"];
   const rowOf = fc.record({
     owner: fc.constantFrom(...ids),

@@ -13,8 +13,8 @@ afterEach(() => node.stop());
 
 const fills = (): string[] => node.taken().filter((event) => event.startsWith("fill"));
 
-describe("a member that lacks its copy", () => {
-  test("is filled, becomes a backup, and only then what is too many is dropped", async () => {
+describe("a missing replica", () => {
+  test("is synced and added before surplus replicas are dropped", async () => {
     node.keeper.manual.add("fill");
     await node.publish({ 0: { owner: "a", backups: ["d"], wanted: ["b", "c"] } });
     expect(node.taken().slice(-3)).toEqual(["activate 0", "fill 0 b", "fill 0 c"]);
@@ -30,7 +30,7 @@ describe("a member that lacks its copy", () => {
     expect(node.row(0).since).toBe(1);
   });
 
-  test("is tried again when that fails, for as long as it is wanted", async () => {
+  test("is retried after a failed sync for as long as it is wanted", async () => {
     node.keeper.manual.add("fill");
     await node.publish({ 0: { owner: "a", wanted: ["b"] } });
     await node.keeper.end("fill 0 b", new Error("unreachable"));
@@ -63,7 +63,7 @@ describe("a member that lacks its copy", () => {
     ["another process has its id", () => node.publish({}, [a, member("b", "b2"), c, d])],
     ["its process is known to be dead", () => node.dead.add("b1")],
     ["it is out of reach", () => node.unreachable.add("b1")],
-  ])("is forgotten, while it is filled, when %s", async (_why, change) => {
+  ])("has its running sync cancelled when %s", async (_why, change) => {
     node.keeper.manual.add("fill");
     await node.publish({ 0: { owner: "a", wanted: ["b"] } });
     node.taken();
@@ -76,7 +76,7 @@ describe("a member that lacks its copy", () => {
     expect(node.ownership.isActive(0)).toBe(true);
   });
 
-  test("that came back is filled", async () => {
+  test("is synced once it is reachable again", async () => {
     node.unreachable.add("b1");
     await node.publish({ 0: { owner: "a", wanted: ["b"] } });
     expect(fills()).toEqual([]);
@@ -85,7 +85,7 @@ describe("a member that lacks its copy", () => {
     await until(() => node.row(0).backups.join() === "b", "b is added");
   });
 
-  test("isn't forgotten between its last byte and the table, even if it isn't wanted any more", async () => {
+  test("isn't cancelled while its addition to the map is undecided, even if it is no longer wanted", async () => {
     node.keeper.manual.add("fill");
     await node.publish({ 0: { owner: "a", wanted: ["b"] }, 1: { owner: "a", wanted: ["b"] } });
     node.taken();
@@ -104,7 +104,7 @@ describe("a member that lacks its copy", () => {
     expect(node.taken().filter((event) => event.startsWith("forget"))).toEqual([]);
   });
 
-  test("is forgotten when another table wins that doesn't want it", async () => {
+  test("is cancelled when a competing map no longer wants it", async () => {
     node.keeper.manual.add("fill");
     await node.publish({ 0: { owner: "a", wanted: ["b"] } });
     node.bucket.faults.push("lost");
@@ -117,7 +117,7 @@ describe("a member that lacks its copy", () => {
     expect(node.row(0).backups).toEqual([]);
   });
 
-  test("whose copy ends well though it was forgotten doesn't become a backup", async () => {
+  test("isn't added if a cancelled sync completes anyway", async () => {
     node.keeper.manual.add("fill");
     node.keeper.forgetsLate = true;
     await node.publish({ 0: { owner: "a", wanted: ["b"] } });
@@ -131,7 +131,7 @@ describe("a member that lacks its copy", () => {
     await until(() => node.row(0).backups.join() === "b", "b is added");
   });
 
-  test("isn't filled while the partition is sealed", async () => {
+  test("isn't synced while the partition is sealed", async () => {
     node.keeper.manual.add("fill").add("seal");
     await node.publish({ 0: { owner: "a", backups: ["b"], wanted: ["c"] } });
     await node.keeper.end("fill 0 c", new Error("unreachable"));
@@ -143,7 +143,7 @@ describe("a member that lacks its copy", () => {
     expect(node.taken()).toEqual(["unseal 0", "fill 0 c"]);
   });
 
-  test("waits for its turn: eight at a time, those of moves and of partitions without any backup first", async () => {
+  test("is queued behind eight running syncs, with moves and unreplicated partitions first", async () => {
     node.keeper.manual.add("fill");
     const rows = Array.from({ length: 12 }, () => ({ owner: "a", backups: ["b"], wanted: ["b", "c"] }));
     await node.publish({
@@ -158,7 +158,7 @@ describe("a member that lacks its copy", () => {
     expect(fills()).toEqual(["fill 10 d", "fill 11 d", "fill 12 d", "fill 8 c", "fill 9 c"]);
   });
 
-  test("is filled first if no node that stays has the partition, when this one leaves", async () => {
+  test("is synced first if only leaving nodes hold the partition", async () => {
     node.keeper.manual.add("fill").add("seal");
     const owned = { owner: "a", backups: ["b"], wanted: ["b"] };
     const rows = Array.from({ length: 8 }, () => owned);
@@ -169,7 +169,7 @@ describe("a member that lacks its copy", () => {
     expect(fills().slice(0, 2)).toEqual(["fill 8 d", "fill 9 d"]);
   });
 
-  test("of a partition that moves is filled by the next owner, if that can have it now", async () => {
+  test("of a moving partition is left to the next owner, unless the handover fails", async () => {
     node.keeper.manual.add("fill").add("seal");
     await node.publish({ 0: { owner: "a", backups: ["b"], wanted: ["c"], incoming: "b" } });
     expect(fills()).toEqual([]);
@@ -179,8 +179,8 @@ describe("a member that lacks its copy", () => {
   });
 });
 
-describe("a backup that is dead", () => {
-  test("leaves the table while the partition waits for it, before that is served", async () => {
+describe("a dead replica", () => {
+  test("is dropped from the map while the partition's activation waits for it", async () => {
     node.keeper.manual.add("ready");
     node.dead.add("b1");
     await node.publish({ 0: { owner: "a", backups: ["b", "c"], wanted: ["b", "c"] } });
@@ -199,7 +199,7 @@ describe("a backup that is dead", () => {
     ["is known here", () => node.dead.add("b1")],
     ["is out of reach", () => node.unreachable.add("b1")],
     ["has no copy", () => node.keeper.broken.add("b")],
-  ])("is dropped while the partition is served: it %s", async (_how, change) => {
+  ])("is dropped while the partition is served (%s)", async (_how, change) => {
     const row = { owner: "a", backups: ["b"], wanted: ["b"] };
     await node.publish({ 0: row, 1: row, 2: { owner: "c", backups: ["b"] } });
     const writes = node.bucket.writes;
@@ -215,7 +215,7 @@ describe("a backup that is dead", () => {
     expect(node.ownership.isActive(0)).toBe(true);
   });
 
-  test("is dropped while the partition is sealed, and the handover goes on without it", async () => {
+  test("is dropped while the partition is sealed, and the handover continues without it", async () => {
     node.keeper.manual.add("seal");
     await node.publish({ 0: { owner: "a", backups: ["b", "c"], wanted: ["b"], incoming: "c" } });
     await until(() => node.events.includes("seal 0"), "sealed");
@@ -229,7 +229,7 @@ describe("a backup that is dead", () => {
     expect(node.taken()).toEqual(["backups 0 c1", "hand 0"]);
   });
 
-  test("though its id has another process already, is the one that is waited for until it has left", async () => {
+  test("isn't confused with a new incarnation of its id, which is synced after the drop", async () => {
     await node.publish({ 0: { owner: "a", backups: ["b"], wanted: ["b"] } });
     node.taken();
     node.bucket.faults.push("late");
@@ -239,7 +239,7 @@ describe("a backup that is dead", () => {
     await until(() => node.taken().includes("fill 0 b"), "the new one is filled");
   });
 
-  test("is known by its process even if it was added in a table that wasn't seen here", async () => {
+  test("is identified by its incarnation even if it was added in a map that this node missed", async () => {
     node.keeper.manual.add("fill");
     await node.publish({ 0: { owner: "a", wanted: ["b"] } });
     node.bucket.faults.push("late", ...new Array<"lost">(20).fill("lost"));
@@ -256,7 +256,7 @@ describe("a backup that is dead", () => {
     expect(node.taken().slice(0, 2)).toEqual(["backups 0 -", "fill 0 b"]);
   });
 
-  test("is dropped once: what comes up while a table is published goes together into the next", async () => {
+  test("is dropped once, and drops that arise during a publication are batched into the next", async () => {
     const row = { owner: "a", backups: ["b", "c"], wanted: ["b", "c"] };
     await node.publish({ 0: row, 1: row, 2: row });
     node.bucket.faults.push("held");
@@ -272,8 +272,8 @@ describe("a backup that is dead", () => {
   });
 });
 
-describe("a backup too many", () => {
-  test("stays for as long as one of those that are to be there is missing, or the partition moves", async () => {
+describe("a surplus replica", () => {
+  test("is kept while a wanted replica is missing or the partition is moving", async () => {
     node.keeper.manual.add("fill").add("seal");
     node.dead.add("c1");
     await node.publish({
@@ -286,7 +286,7 @@ describe("a backup too many", () => {
     expect([0, 1].map((i) => node.row(i).backups.join())).toEqual(["b", "b,d"]);
   });
 
-  test("stays while this node has no lease: declared dead, it would leave nothing", async () => {
+  test("is kept while the owner has no lease and could be declared dead", async () => {
     node.isLeased = false;
     await node.publish({ 0: { owner: "a", backups: ["b"], wanted: [] } });
     await node.runtime.advance(500);
@@ -297,8 +297,8 @@ describe("a backup too many", () => {
   });
 });
 
-describe("the members whose grants tell that nobody else owns a partition", () => {
-  test("are the backups, if there are any", async () => {
+describe("the members whose peer leases let an owner serve", () => {
+  test("are the replicas, if there are any", async () => {
     await node.publish({
       0: { owner: "a", backups: ["b"], wanted: ["b"] },
       1: { owner: "a" },
@@ -307,7 +307,7 @@ describe("the members whose grants tell that nobody else owns a partition", () =
     expect([0, 1, 2].map((i) => node.ownership.grantors(i))).toEqual([[b], [], []]);
   });
 
-  test("are none while the table may have lost the last backup, and again all when it hasn't", async () => {
+  test("are none while a drop of the last replica is undecided, and are restored if it failed", async () => {
     await node.publish({ 0: { owner: "a", backups: ["b"], wanted: ["b"] } });
     node.bucket.faults.push("lost");
     node.unreachable.add("b1");
@@ -319,7 +319,7 @@ describe("the members whose grants tell that nobody else owns a partition", () =
     expect(node.ownership.grantors(0)).toEqual([b]);
   });
 
-  test("include the one that may have become a backup", async () => {
+  test("include a member whose addition as a replica is undecided", async () => {
     node.keeper.manual.add("fill");
     await node.publish({ 0: { owner: "a", backups: ["b"], wanted: ["b", "c"] } });
     node.bucket.faults.push("lost");

@@ -58,7 +58,7 @@ function move(partition: number, owner: string): (table: Table) => Table | undef
 
 const ownerAfter = (epoch: number): string => members[(epoch + 1) % membersCount]!.id;
 
-test("a change of one partition of many takes few bytes, and who follows has the rest from before", async () => {
+test("a change to one of many partitions is stored as a small delta, and watchers reuse the unchanged assignments", async () => {
   const [a, b] = [await tableStore("a"), await tableStore("b")];
   await a.tables.publish(first);
   await runtime.settle();
@@ -77,7 +77,7 @@ test("a change of one partition of many takes few bytes, and who follows has the
   expect(b.tables.table.rows[60]!.owner).toBe(ownerAfter(60));
 });
 
-test("who comes later, and who has missed many tables, reads on what the newest one builds", async () => {
+test("a node that starts late or has missed many maps fetches the latest map's base", async () => {
   const [a, b] = [await tableStore("a"), await tableStore("b")];
   await a.tables.publish(first);
   await runtime.settle();
@@ -92,7 +92,7 @@ test("who comes later, and who has missed many tables, reads on what the newest 
   expect(b.tables.table).toEqual(a.tables.table);
 });
 
-test("while what a table builds on can't be written, tables are written as a whole", async () => {
+test("maps are written in full while their base can't be stored", async () => {
   const { tables, bucket } = await tableStore("a");
   await tables.publish(first);
   // The write of the base is lost, and the write of the map succeeds.
@@ -103,7 +103,7 @@ test("while what a table builds on can't be written, tables are written as a who
   expect(decodeTable((await bucket.get("table"))!.value)).toEqual(tables.table);
 });
 
-test("somebody removes what the newest table builds on: a node that comes later can read the one that takes it in", async () => {
+test("after the latest map's base is deleted, a newcomer can still read the map that admits it", async () => {
   const a = await tableStore("a");
   await a.tables.publish(first);
   await a.tables.publish(move(1, ownerAfter(5)));

@@ -67,7 +67,7 @@ async function wipe(): Promise<void> {
   await runtime.settle();
 }
 
-test("stays in force where it is known, and is published by nobody until it is written back", async () => {
+test("a lost map stays in force, and publications wait until it is restored", async () => {
   const a = await node("a");
   const b = await node("b");
   await publish(a, 3);
@@ -92,7 +92,7 @@ test("stays in force where it is known, and is published by nobody until it is w
   }
 });
 
-test("is written back once by any number of nodes, again after another loss, and rows keep their terms", async () => {
+test("concurrent nodes restore a lost map exactly once per loss, and assignments keep their terms", async () => {
   const nodes = [await node("a"), await node("b"), await node("c")];
   await publish(nodes[0]!, 2);
   for (const [from, epoch] of [
@@ -112,7 +112,7 @@ test("is written back once by any number of nodes, again after another loss, and
 });
 
 test.each(["lost", "stored-unanswered", "conflict"] as const)(
-  "a write back that is %s is found out or tried again",
+  "restoring the map succeeds despite a write fault: %s",
   async (fault) => {
     const a = await node("a");
     await publish(a, 2);
@@ -127,7 +127,7 @@ test.each(["lost", "stored-unanswered", "conflict"] as const)(
   },
 );
 
-test("a write of before the loss that is still under way changes nothing after it, at the same revision too", async () => {
+test("a write in flight from before the loss has no effect after it, even if the revision matches", async () => {
   const a = await node("a");
   const b = await node("b");
   await publish(a);
@@ -147,7 +147,7 @@ test("a write of before the loss that is still under way changes nothing after i
   expect(b.tables.table.epoch).toBe(1_002);
 });
 
-test("who knew more than what was written back is told before anyone acts on it, and goes on from it", async () => {
+test("a node that knew a later map than the restored one is notified of the rollback first, and adopts it", async () => {
   const a = await node("a");
   const b = await node("b");
   await publish(a, 2);
@@ -166,7 +166,7 @@ test("who knew more than what was written back is told before anyone acts on it,
   expect(a.told.filter((each) => each === "undone")).toHaveLength(1);
 });
 
-test("what another node has seen before the loss is learnt, what comes from elsewhere isn't", async () => {
+test("during a restoration, a peer's newer map is adopted, but an invalid, old or foreign one isn't", async () => {
   const a = await node("a");
   const b = await node("b");
   await publish(a, 2);
@@ -200,7 +200,7 @@ test.each([
   ["of its own platform, with more tables than this one had", "theirs", 5],
   ["with this platform's settings", "ours", 1],
   ["with this platform's settings, and more tables than this one had", "ours", 5],
-])("a node that started on the empty store %s follows", async (_, history, tables) => {
+])("a node that started on the empty store adopts the restored map (%s)", async (_, history, tables) => {
   const a = await node("a");
   await publish(a, 3);
   a.bucket.deaf = true;
@@ -224,7 +224,7 @@ test.each([
   expect([term(a), term(stranger)]).toEqual([4, 4]);
 });
 
-test("what can't be read is overwritten", async () => {
+test("a restoration overwrites an unreadable value", async () => {
   const a = await node("a");
   await publish(a, 2);
   a.bucket.deaf = true;
@@ -239,7 +239,7 @@ test("what can't be read is overwritten", async () => {
   expect(term(a)).toBe(3);
 });
 
-test("a node that has seen no table has none to restore", async () => {
+test("a node that has seen no map has none to restore", async () => {
   const a = await node("a");
   await wipe();
   expect(a.tables.isRestoring).toBe(false);
@@ -248,7 +248,7 @@ test("a node that has seen no table has none to restore", async () => {
   expect(a.tables.table.epoch).toBe(1);
 });
 
-test("confirming takes a table that was the latest after the call", async () => {
+test("confirm yields a map that was the latest after the call", async () => {
   const a = await node("a");
   const b = await node("b");
   await publish(a, 2);
@@ -271,7 +271,7 @@ test("confirming takes a table that was the latest after the call", async () => 
   expect(a.tables.table.epoch).toBe(1_004);
 });
 
-test("a store that is closed while it waits for the table publishes nothing", async () => {
+test("a map store that is closed during a restoration publishes nothing", async () => {
   const a = await node("a");
   await publish(a);
   await wipe();
@@ -284,7 +284,7 @@ test("a store that is closed while it waits for the table publishes nothing", as
 });
 
 test.each([0, 2])(
-  "isn't written back from a disk if it was there all the time, %i tables later",
+  "a map isn't restored from disk if the store has it after all, %i epochs later",
   async (later) => {
     const a = await node("a");
     await publish(a, 3);

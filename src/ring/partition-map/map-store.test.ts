@@ -46,7 +46,7 @@ function addOne(times: { left: number }): (table: Table) => Table | undefined {
   };
 }
 
-test("whoever watches over the store is told how each attempt ended", async () => {
+test("the outcome of each publication attempt is reported", async () => {
   const { tables, bucket, outcomes } = await tableStore("a");
   bucket.faults.push("lost", "conflict");
   const published = tables.publish(addOne({ left: 1 }));
@@ -76,7 +76,7 @@ test.each([
   }
 });
 
-test("a write that is carried out long after it was given up is the one that counts, and only once", async () => {
+test("a write that is stored long after it timed out applies its change only once", async () => {
   const a = await tableStore("a");
   await a.tables.publish(addOne({ left: 1 }));
   a.bucket.faults.push("late", "lost");
@@ -117,7 +117,7 @@ test("changes of two nodes at once are both applied", async () => {
   expect(a.tables.table.epoch).toBe(2);
 });
 
-test("a stale read doesn't take the table back, and every table is told once, newest last", async () => {
+test("a stale read doesn't roll the map back, and listeners get each map once, in order", async () => {
   const a = await tableStore("a");
   const b = await tableStore("b");
   const epochs: number[] = [];
@@ -139,7 +139,7 @@ test("a stale read doesn't take the table back, and every table is told once, ne
   expect(epochs.at(-1)).toBe(3);
 });
 
-test("what can't be read, is older, or has another number of rows is refused", async () => {
+test("a map that is unreadable, outdated or has a different partition count is rejected", async () => {
   const a = await tableStore("a");
   const b = await tableStore("b");
   await a.tables.publish(addOne({ left: 1 }));

@@ -50,7 +50,7 @@ const table: fc.Arbitrary<Table> = fc
     });
   });
 
-test("a table comes back as it was written", () => {
+test("a map survives encoding and decoding unchanged", () => {
   fc.assert(
     fc.property(table, (written) => {
       expect(decodeTable(encodeTable(written))).toEqual(written);
@@ -58,7 +58,7 @@ test("a table comes back as it was written", () => {
   );
 });
 
-test("what differs from another table says the same as the whole, whatever the two have in common", () => {
+test("a delta from any base decodes to the same map as the full encoding", () => {
   const pair = fc.tuple(table, table, fc.infiniteStream(fc.boolean()));
   fc.assert(
     fc.property(pair, ([base, other, chances]) => {
@@ -76,7 +76,7 @@ test("what differs from another table says the same as the whole, whatever the t
   );
 });
 
-test("what a later release adds to a table stays in it, whoever changes it", () => {
+test("fields added by a later release survive changes by owners and the planner", () => {
   const about = { release: "9.0.0", protocols: [2, 9] as const, level: 9, disk: "d1" };
   const address = { host: "h", port: 1, http: "", zone: "", leaving: false };
   const members = ["a", "b"].map((id) => ({
@@ -103,12 +103,12 @@ test("what a later release adds to a table stays in it, whoever changes it", () 
   });
 });
 
-test("what isn't a table throws", () => {
+test("decoding an invalid map throws", () => {
   for (const text of ["", "null", "{}", '{"epoch":1}', '{"epoch":"1","members":[],"rows":[]}'])
     expect(() => decodeTable(Buffer.from(text)), text).toThrow();
 });
 
-describe("what a table says of itself", () => {
+describe("queries on a map", () => {
   const of = (...ids: string[]): Member[] =>
     ids.map((id) => {
       const dead = id.startsWith("dead") ? "gone" : "";
@@ -156,7 +156,7 @@ describe("what a table says of itself", () => {
       { copies: 1, settled: false, under: true, atRest: false },
     ],
     [{ owner: "" }, { copies: 0, settled: false, under: true, atRest: false }],
-  ])("%o", (row, { copies, settled, under, atRest }) => {
+  ])("holder count, stability and replication status of %o", (row, { copies, settled, under, atRest }) => {
     const it = tableOf(row);
     expect(copiesOf(it, 0)).toBe(copies);
     expect(isSettled(it)).toBe(settled);
@@ -164,7 +164,7 @@ describe("what a table says of itself", () => {
     expect(isAtRest(it)).toBe(atRest);
   });
 
-  test("drained: known to be leaving, and no row names it in any part", () => {
+  test("a member is drained if it is marked as leaving and no assignment names it", () => {
     const leaving = { ...tableOf({}), members: members.map((m) => ({ ...m, leaving: m.id === "b" })) };
     const b = members[1]!;
     expect(isDrained(leaving, b)).toBe(true);
@@ -175,13 +175,13 @@ describe("what a table says of itself", () => {
     }
   });
 
-  test("partners: whoever is named in the same rows", () => {
+  test("partners are the members named in the same assignments", () => {
     const table = tableOf({ backups: ["b"], wanted: ["c"] }, { owner: "b", incoming: "a" }, { owner: "d" });
     for (const id of ["b", "c"]) expect(partners(table, "a")).toContain(id);
     expect(partners(table, "a")).not.toContain("d");
   });
 
-  test("lost: begun anew without data after there was an owner", () => {
+  test("a partition is lost if it had an owner and restarted without data", () => {
     const before = tableOf({}, {}, {}, { owner: "" }, {});
     const after = tableOf(
       { owner: "b", since: 2 },

@@ -22,7 +22,7 @@ function agree(partitions = 64): Promise<Settings> {
   return startup.until("the settings", () => agreeOnSettings(bucket, runtime, "p", partitions));
 }
 
-test("nodes that create a platform at once end up with one secret", async () => {
+test("nodes that create a cluster concurrently agree on one secret", async () => {
   const agreed = Promise.all([1, 2, 3].map(() => agree()));
   await runtime.advance(1_000);
   const secrets = (await agreed).map(({ secret }) => secret.toString("hex"));
@@ -31,7 +31,7 @@ test("nodes that create a platform at once end up with one secret", async () => 
 });
 
 test.each(["lost", "stored-unanswered", "conflict"] as const)(
-  "a creation that is %s is looked at again",
+  "creating the settings succeeds despite a write fault: %s",
   async (fault) => {
     bucket.faults.push(fault);
     const first = agree();
@@ -41,7 +41,7 @@ test.each(["lost", "stored-unanswered", "conflict"] as const)(
   },
 );
 
-test("another number of partitions is refused, in a sentence that says which one to take", async () => {
+test("a different partition count is refused, and the message names the right one", async () => {
   await agree();
   await expect(agree(32)).rejects.toMatchObject({
     code: "PARTITIONS_MISMATCH",
@@ -57,7 +57,7 @@ test("a bucket that another application uses is refused", async () => {
   });
 });
 
-describe("in a store that has lost them", () => {
+describe("after the store has lost the settings", () => {
   const ours: Settings = { partitions: 64, secret: Buffer.alloc(32, 1) };
   const stored = async (): Promise<Settings> => agreed(agree());
 
@@ -67,7 +67,7 @@ describe("in a store that has lost them", () => {
   }
 
   test.each([[], ["lost"], ["stored-unanswered"], ["conflict"]] as const)(
-    "the same are put back %s",
+    "the same settings are restored %s",
     async (...faults) => {
       bucket.faults.push(...faults);
       while (!(await restoreSettings(bucket, ours, silentLog)));
@@ -77,7 +77,7 @@ describe("in a store that has lost them", () => {
   );
 
   test.each([[], ["lost"], ["stored-unanswered"], ["none", "conflict"]] as const)(
-    "those of a node that started too early are overwritten %s",
+    "the settings of a node that started on the empty store are overwritten %s",
     async (...faults) => {
       await agreed(agree());
       bucket.faults.push(...faults);
@@ -86,7 +86,7 @@ describe("in a store that has lost them", () => {
     },
   );
 
-  test("a node that started too early is told, one that was there before isn't", async () => {
+  test("only a node that started on the empty store is notified of changed settings", async () => {
     const theirs = await agreed(agree());
     const told: Settings[] = [];
     followSettings(bucket, theirs, silentLog, {
@@ -107,7 +107,7 @@ describe("in a store that has lost them", () => {
     expect(told).toEqual([ours]);
   });
 
-  test("another number of partitions isn't taken over by a node that runs", async () => {
+  test("a running node refuses restored settings with a different partition count", async () => {
     await agreed(agree());
     const errors: object[] = [];
     const log = { ...silentLog, error: (fields: object) => void errors.push(fields) };

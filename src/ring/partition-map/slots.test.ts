@@ -15,7 +15,7 @@ function crc16Slow(input: Uint8Array): number {
 }
 
 describe("slotOf", () => {
-  test("the check value of CRC16-XMODEM", () => {
+  test("matches the check value of CRC16-XMODEM", () => {
     expect(crc16(bytes("123456789"))).toBe(0x31c3);
     expect(slotOf(bytes("123456789"))).toBe(0x31c3);
   });
@@ -35,15 +35,15 @@ describe("slotOf", () => {
     ["foo{{bar}}zap", "{bar"],
     ["foo{bar}{zap}", "bar"],
     ["a}b{c}d", "c"],
-  ])("%j counts as %j alone", (key, tag) => {
+  ])("%j is hashed by its tag %j", (key, tag) => {
     expect(slotOf(bytes(key))).toBe(crc16(bytes(tag)) % slotCount);
   });
 
-  test.each(["foo{}{bar}", "{}", "{", "}{", "foo{bar", "a{}"])("%j counts as a whole", (key) => {
+  test.each(["foo{}{bar}", "{}", "{", "}{", "foo{bar", "a{}"])("%j is hashed as a whole", (key) => {
     expect(slotOf(bytes(key))).toBe(crc16(bytes(key)) % slotCount);
   });
 
-  test("the table agrees with the definition", () => {
+  test("the lookup-table CRC matches the bitwise definition", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (input) => {
         expect(crc16(input)).toBe(crc16Slow(input));

@@ -49,7 +49,7 @@ async function publish(members: readonly Member[], featureLevel = 3): Promise<vo
 
 const level = (): number => featureLevelOf(tables.table);
 
-test("the level rises by itself once all members have known a higher one for an hour", async () => {
+test("the feature level rises automatically once all members have supported a higher one for an hour", async () => {
   await publish([member("a", after), member("b", after)]);
   await runtime.advance(59 * minuteMs);
   expect(level()).toBe(3);
@@ -57,7 +57,7 @@ test("the level rises by itself once all members have known a higher one for an 
   expect(level()).toBe(4);
 });
 
-test("a member that goes back to the release before, or is dead and of that, begins the hour anew", async () => {
+test("a member of the previous release, even a dead one, restarts the hour", async () => {
   const all = [member("a", after), member("b", after)];
   await publish(all);
   await runtime.advance(59 * minuteMs);
@@ -72,7 +72,7 @@ test("a member that goes back to the release before, or is dead and of that, beg
   expect(level()).toBe(4);
 });
 
-test("only the member that coordinates raises the level, also if it does so only after the hour", async () => {
+test("only the coordinator raises the feature level, even if it is elected after the hour", async () => {
   coordinates = false;
   await publish([member("a", after)]);
   await runtime.advance(90 * minuteMs);
@@ -82,7 +82,7 @@ test("only the member that coordinates raises the level, also if it does so only
   expect(level()).toBe(4);
 });
 
-test("an operator needn't wait for the hour, but for the last older member", async () => {
+test("an operator can skip the hour, but can't raise the level above the oldest member's", async () => {
   await publish([member("a", after), member("b")], 1);
   expect(await upgrade.finish()).toBe(1);
   await publish([member("a", after), member("b", before)], 1);
@@ -91,7 +91,7 @@ test("an operator needn't wait for the hour, but for the last older member", asy
   expect(await upgrade.finish()).toBe(4);
 });
 
-test("the level waits for clients, which members talk to as well", async () => {
+test("a client of an older release holds the feature level back", async () => {
   clients = [member("job", before)];
   await publish([member("a", after)]);
   await runtime.advance(61 * minuteMs);
@@ -102,14 +102,14 @@ test("the level waits for clients, which members talk to as well", async () => {
   expect(level()).toBe(4);
 });
 
-test("a client is refused while a member may take it for one of its own", () => {
+test("a client is refused while an older member could mistake it for a member", () => {
   const table = { ...emptyTable(1), members: [member("a", after)], featureLevel: 1 };
   expect(() => requireFit(table, member("job", after), "client")).toThrow(/an older release/);
   expect(() => requireFit(table, member("b", after), "member")).not.toThrow();
   expect(() => requireFit({ ...table, featureLevel: 2 }, member("job", after), "client")).not.toThrow();
 });
 
-test("a node that is older than the cluster's level, or speaks no protocol of a member, doesn't fit", () => {
+test("a node is incompatible if it lacks the cluster's feature level or shares no protocol with a member", () => {
   const table = (members: Member[], featureLevel: number): Table => {
     return { ...emptyTable(1), members, featureLevel };
   };

@@ -18,7 +18,7 @@ function imbalanceOf({ members, rows }: Table): number {
 }
 
 test.each([1, 2, 3])(
-  "%i backups are complete and on as many machines as possible after every join",
+  "%i replicas are all placed, on as many machines as possible, after every join",
   (backups) => {
     const grow = (hosts: string, before: Table): void => {
       const members = membersOn(hosts);
@@ -35,7 +35,7 @@ test.each([1, 2, 3])(
 );
 
 test.each(["aaaa", "aabb", "aaaabbbb", "aabbcc"])(
-  "backups are balanced on the equal machines %s",
+  "replicas are balanced across the equally sized machines %s",
   (hosts) => {
     for (const backups of [1, 2, 3]) {
       expect(imbalanceOf(plan(emptyTable(48), membersOn(hosts), { backups })!)).toBeLessThanOrEqual(1);

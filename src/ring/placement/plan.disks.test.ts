@@ -53,7 +53,7 @@ const owners = ({ rows }: Table): string => rows.map(({ owner }) => owner).join(
 const backups = { backups: 1 };
 
 describe("when all nodes have died", () => {
-  test("a partition begins with the disk of any node that the row names, and waits for one of them", () => {
+  test("a partition waits for the disk of any of its holders, and resumes from it", () => {
     const a2 = started("a", 2);
     const next = plan(table, [...dead(b, c), a2], { ...backups, disks: reports(["a", [1, 2], all]) })!;
     expect(next.rows.map(({ owner, came }) => (came === "promotion" ? owner : "-")).join("")).toBe("aaa-a-");
@@ -66,7 +66,7 @@ describe("when all nodes have died", () => {
     expect([after.rows[3]!.owner, after.rows[5]!.owner]).toEqual(["b", "b"]);
   });
 
-  test("neither an older image of a disk nor another disk is taken for it, nor a partition that it has lost", () => {
+  test("a partition doesn't resume from an older disk image, a different disk, or a disk that lacks it", () => {
     const a2 = started("a", 2);
     for (const found of [
       reports(["a", [0, 2], all]),
@@ -82,7 +82,7 @@ describe("when all nodes have died", () => {
     }
   });
 
-  test("what only forgotten disks have begins anew", () => {
+  test("partitions that exist only on forgotten disks restart empty", () => {
     const a2 = started("a", 2);
     const lost = dead(b, c).map(withoutDisk);
     const next = plan({ ...table, members: [a, ...lost] }, [...lost, a2], {
@@ -96,12 +96,12 @@ describe("when all nodes have died", () => {
   });
 });
 
-describe("when a node was stopped for a while", () => {
+describe("during a stopped node's restart grace period", () => {
   const away = started("a", 1, { about: { ...a.about!, returns: true }, dead: "gone" });
   const stopped: Table = { ...table, members: [away, b, c] };
   const awaited = new Set([away.incarnation]);
 
-  test("its backups take over, and nobody takes its place", () => {
+  test("its replicas take over, and it isn't replaced", () => {
     const next = plan(stopped, [away, b, c], { ...backups, awaited })!;
     expect(owners(next)).toBe("bcbbcc");
     expect(next.rows.map(({ incoming }) => incoming).join("")).toBe("");
@@ -112,7 +112,7 @@ describe("when a node was stopped for a while", () => {
     expect(plan({ ...next, rows: dropped }, [away, b, c], { ...backups, awaited })).toBeUndefined();
   });
 
-  test("it gets back what it had, and after too long others do", () => {
+  test("it gets its partitions back if it returns, and is replaced once the period ends", () => {
     const next = plan(stopped, [away, b, c], { ...backups, awaited })!;
     const rested = {
       ...next,

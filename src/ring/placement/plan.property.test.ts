@@ -309,7 +309,7 @@ function checkStep(before: Table, of: readonly Member[], backups: number): Table
 }
 
 describe("over any history", () => {
-  test.each([false, true])("the plan keeps its promises and converges; zones: %s", (zones) => {
+  test.each([false, true])("the planner keeps its invariants and converges; zones: %s", (zones) => {
     fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 40 }),
@@ -357,7 +357,7 @@ describe("over any history", () => {
     expect(table.members.every((m) => m.dead === "")).toBe(true);
   }
 
-  test("a single join or leave in a settled ring moves no row more than its share", () => {
+  test("a single join or leave in a stable ring moves only that member's share", () => {
     fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 200 }),
@@ -379,7 +379,7 @@ describe("over any history", () => {
     );
   });
 
-  test("a join or a death in a ring at rest changes few backups", () => {
+  test("a join or a death in a stable ring causes few replica syncs", () => {
     fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 300 }),

@@ -50,7 +50,7 @@ function settled(of: readonly Member[], partitions: number): Table {
 }
 
 describe("owners", () => {
-  test("the first members get everything directly", () => {
+  test("the first members become owners of all partitions directly", () => {
     const table = settled(members("a", "b", "c"), 7);
     expect(table.epoch).toBe(1);
     expect(table.writer).toBe("");
@@ -58,7 +58,7 @@ describe("owners", () => {
     expect([...targets(table).values()].sort()).toEqual([2, 2, 3]);
   });
 
-  test("no member, no owner, and nothing to publish", () => {
+  test("without a staying member, no partition gets an owner", () => {
     expect(plan(emptyTable(4), [], noBackups)).toBeUndefined();
     expect(plan(emptyTable(4), [member("a", { leaving: true })], noBackups)?.rows).toEqual(
       emptyTable(4).rows,
@@ -75,7 +75,7 @@ describe("owners", () => {
     });
   });
 
-  test("a leaving member's rows are to move, and stay its own until then", () => {
+  test("a leaving member's partitions are planned to move, and it owns them until then", () => {
     const before = settled(members("a", "b", "c"), 9);
     const after = plan(before, [member("a"), member("b", { leaving: true }), member("c")], noBackups)!;
     expect(moves(after)).toBe(3);
@@ -88,7 +88,7 @@ describe("owners", () => {
     expect(plan(before, of, noBackups)!.rows).toEqual(before.rows);
   });
 
-  test("a move towards a dead, replaced or leaving member is taken back", () => {
+  test("a move to a dead, replaced or leaving member is cancelled", () => {
     const before = tableOf(members("a", "b"), [row("a"), row("a", { incoming: "b" })]);
     const takenBack = [row("a"), row("a")];
     expect(plan(before, members("a"), noBackups)!.rows).toEqual(takenBack);
@@ -98,7 +98,7 @@ describe("owners", () => {
     expect(plan(before, leaving, noBackups)!.rows).toEqual(takenBack);
   });
 
-  test("a move under way goes on", () => {
+  test("a move in progress continues", () => {
     const of = members("a", "b");
     const before = tableOf(of, [row("a"), row("a", { incoming: "b" }), row("a"), row("a")]);
     const after = plan(before, of, noBackups)!;
@@ -106,7 +106,7 @@ describe("owners", () => {
     expect(moves(after)).toBe(2);
   });
 
-  test("what is given up again is what hasn't moved yet, best of all back to its owner", () => {
+  test("a member with a surplus gives up pending moves first, preferably to their current owner", () => {
     const of = members("a", "b", "c", "d");
     const moving = [row("a", { incoming: "b" }), row("c", { incoming: "b" }), row("c"), row("d")];
     expect(plan(tableOf(of, moving), of, noBackups)!.rows).toEqual([row("a"), ...moving.slice(1)]);
@@ -114,7 +114,7 @@ describe("owners", () => {
     expect(plan(tableOf(of, atRest), of, noBackups)!.rows.map((r) => r.incoming)).toEqual(["", "a", "", ""]);
   });
 
-  test("of equal moves those are made that need no transfer", () => {
+  test("among equivalent moves, those that need no transfer are chosen", () => {
     const of = members("a", "b", "c");
     const rows = ["c", "b", "b", "b", "b"].map((id) => row("a", { backups: [id], wanted: [id] }));
     const toC = plan(tableOf(of, [...rows, row("b", { backups: ["c"] })]), of, { backups: 1 })!;
@@ -127,12 +127,12 @@ describe("owners", () => {
     expect(plan(given, leaving, { backups: 1 })!.rows.map((r) => r.incoming)).toEqual(["c", "c", "b", "b"]);
   });
 
-  test("an incoming that is the owner is cleared", () => {
+  test("an incoming owner that already owns the partition is cleared", () => {
     const of = members("a");
     expect(plan(tableOf(of, [row("a", { incoming: "a" })]), of, noBackups)!.rows).toEqual([row("a")]);
   });
 
-  test("a changed address is published without touching a row", () => {
+  test("a changed address is published without changing any assignment", () => {
     const before = settled(members("a", "b"), 4);
     const after = plan(before, [member("a"), member("b", { http: "h:8080" })], noBackups)!;
     expect(after.rows).toEqual(before.rows);
@@ -144,7 +144,7 @@ describe("a dead owner", () => {
   const silentA = member("a", { dead: "silent" });
   const goneA = member("a", { dead: "gone" });
 
-  test("of rows without copies is followed at once by others, without data", () => {
+  test("without replicas is replaced immediately, and its partitions restart empty", () => {
     const before = settled(members("a", "b", "c"), 9);
     const after = plan(before, [member("a"), member("b", { dead: "gone" }), member("c")], noBackups)!;
     after.rows.forEach((r, i) => {
@@ -155,7 +155,7 @@ describe("a dead owner", () => {
     expect(plan(before, members("a", "c"), noBackups)).toEqual(after);
   });
 
-  test("is followed by a backup that stays, the other copies kept", () => {
+  test("is replaced by a replica that isn't leaving, and the other replicas are kept", () => {
     const before = tableOf(members("a", "b", "c", "d"), [
       row("a", { backups: ["b", "c"], wanted: ["b", "c"] }),
     ]);
@@ -165,26 +165,26 @@ describe("a dead owner", () => {
     ]);
   });
 
-  test("is followed by the backup that was to own the row anyway", () => {
+  test("is replaced by the replica that was already the incoming owner", () => {
     const before = tableOf(members("a", "b", "c"), [row("a", { backups: ["b", "c"], incoming: "c" })]);
     const after = plan(before, [goneA, member("b"), member("c")], { backups: 1 })!;
     expect(after.rows).toEqual([row("c", { ...begun, came: "promotion", backups: ["b"], wanted: ["b"] })]);
   });
 
-  test("is followed by a leaving backup if there is no other; it hands over", () => {
+  test("is replaced by a leaving replica if there is no other, which then hands over", () => {
     const before = tableOf(members("a", "b", "c"), [row("a", { backups: ["b"] })]);
     const after = plan(before, [goneA, member("b", { leaving: true }), member("c")], { backups: 1 })!;
     expect(after.rows).toEqual([row("b", { ...begun, came: "promotion", incoming: "c" })]);
   });
 
-  test("is followed so that the rows are spread", () => {
+  test("has its partitions spread evenly over its replicas", () => {
     const rows = Array.from({ length: 6 }, () => row("a", { backups: ["b", "c", "d"] }));
     const after = plan(tableOf(members("a", "b", "c", "d"), rows), members("b", "c", "d"), { backups: 2 })!;
     expect([...targets(after).values()]).toEqual([2, 2, 2]);
     expect(moves(after)).toBe(0);
   });
 
-  test("that was only silent makes its follower wait, and stays a member only if a row names it", () => {
+  test("that is only silent makes its successor wait, and stays in the map only while an assignment names it", () => {
     const before = tableOf(members("a", "b", "c"), [
       row("a", { backups: ["b"], wanted: ["b"] }),
       row("c", { backups: ["a"], wanted: ["a"] }),
@@ -201,7 +201,7 @@ describe("a dead owner", () => {
     );
   });
 
-  test("whose follower dies before its wait is over still makes the next one wait", () => {
+  test("whose successor dies during the takeover delay makes the next owner wait too", () => {
     const promoted = row("a", { came: "promotion", wait: true, backups: ["b"], term: 4, since: 4 });
     const of = [goneA, member("b")];
     const after = plan(tableOf(members("a", "b"), [promoted, { ...promoted, backups: [] }]), of, noBackups)!;
@@ -211,12 +211,12 @@ describe("a dead owner", () => {
     ]);
   });
 
-  test("silent and without a backup: no grants can keep it serving", () => {
+  test("that is silent and has no replicas needs no takeover delay", () => {
     const before = tableOf(members("a", "b"), [row("a", { term: 4, since: 3 })]);
     expect(plan(before, [silentA, member("b")], { backups: 1 })!.rows).toEqual([row("b", begun)]);
   });
 
-  test("silent together with all backups is waited for: they may serve, cut off from the rest", () => {
+  test("that is silent along with all its replicas isn't replaced, because it may still be serving", () => {
     const of = members("a", "b", "c", "d");
     const before = tableOf(of, [row("a", { backups: ["b", "c"], wanted: ["b", "c"] }), row("d")]);
     const silent = [silentA, member("b", { dead: "silent" }), member("c", { dead: "silent" }), member("d")];
@@ -232,7 +232,7 @@ describe("a dead owner", () => {
     expect(plan(after, ownerProven, { backups: 2 })!.rows[0]).toEqual({ ...emptied, wait: false });
   });
 
-  test("that is dead in the table doesn't come back to life, nor from gone to silent", () => {
+  test("never changes back to alive, nor from gone to silent", () => {
     const before = tableOf([member("a", { dead: "gone" }), member("b")], [row("b", { backups: ["a"] })]);
     for (const dead of ["", "silent"] as const) {
       const after = plan(before, [member("a", { dead }), member("b")], { backups: 1 });
@@ -240,7 +240,7 @@ describe("a dead owner", () => {
     }
   });
 
-  test("the last member dies: its rows have no owner, at a new term", () => {
+  test("that was the last member leaves its partitions unowned, at a new term", () => {
     const after = plan(settled(members("a"), 2), [], noBackups)!;
     expect(after.rows).toEqual([row("", { term: 2, since: 2 }), row("", { term: 2, since: 2 })]);
     expect(after.members).toEqual([]);
@@ -248,7 +248,7 @@ describe("a dead owner", () => {
   });
 });
 
-describe("another incarnation", () => {
+describe("a new incarnation", () => {
   const before = tableOf(members("a", "b", "c"), [
     row("b", { backups: ["c"], wanted: ["c"] }),
     row("c", { backups: ["b"], wanted: ["b"] }),
@@ -259,7 +259,7 @@ describe("another incarnation", () => {
   test.each([
     ["alone", [member("a"), member("c"), b2]],
     ["beside the dead one", [member("a"), member("b", { dead: "silent" }), member("c"), b2]],
-  ])("%s: has none of what the earlier one had", (_, of) => {
+  ])("inherits no partitions from the previous one (%s)", (_, of) => {
     const after = plan(before, of, { backups: 1 })!;
     expect(after.members).toEqual([member("a"), member("c"), b2]);
     // The id now refers to the new incarnation, so no assignment may list it as a replica.
@@ -271,7 +271,7 @@ describe("another incarnation", () => {
     expect([...targets(after).values()]).toEqual([1, 1, 1]);
   });
 
-  test("of the last backup: the owner may not know, and rely on grants; who follows it has to wait", () => {
+  test("of the last replica makes the owner's successor wait, since the owner may rely on the old peer lease", () => {
     const after = plan(before, [member("a"), member("c"), b2], { backups: 1 })!;
     expect(after.rows.map((r) => r.wait)).toEqual([false, true, true]);
     const silentC = plan(after, [member("a"), member("c", { dead: "silent" }), b2], { backups: 1 })!;
@@ -285,14 +285,14 @@ describe("another incarnation", () => {
   });
 });
 
-describe("backups", () => {
+describe("replica placement", () => {
   function copies(table: Table): number[] {
     const counts = new Map(table.members.map((m) => [m.id, 0]));
     for (const r of table.rows) for (const id of r.wanted) counts.set(id, counts.get(id)! + 1);
     return [...counts.values()];
   }
 
-  test("as many as asked for, or as there are others; never the owner", () => {
+  test("plans the configured number, limited by the other members, and never on the owner", () => {
     for (const [n, backups, wanted] of [
       [1, 1, 0],
       [2, 1, 1],
@@ -309,7 +309,7 @@ describe("backups", () => {
     }
   });
 
-  test("never in the owner's zone, and in different zones if there are enough", () => {
+  test("avoids the owner's zone, and uses different zones if there are enough", () => {
     const of = ["x", "x", "y", "y", "z", "z"].map((zone, i) => member(`n${i}`, { zone }));
     const zone = new Map(of.map((m) => [m.id, m.zone]));
     const table = plan(emptyTable(60), of, { backups: 2 })!;
@@ -325,7 +325,7 @@ describe("backups", () => {
     }
   });
 
-  test("zones that are named later spread what is there, the fewest copies moved", () => {
+  test("spreads existing replicas with the fewest moves when zones are added later", () => {
     const zones = ["x", "y", "y", "z"];
     const of = zones.map((zone, i) => member(`n${i}`, { zone }));
     const pair = { backups: ["n1", "n2"], wanted: ["n1", "n2"] };
@@ -334,31 +334,31 @@ describe("backups", () => {
     expect(only).toEqual(row("n0", { backups: ["n1", "n2"], wanted: ["n1", "n3"] }));
   });
 
-  test("one zone for all leaves nowhere to put a copy", () => {
+  test("plans no replicas if all members are in one zone", () => {
     const of = members("a", "b").map((m) => ({ ...m, zone: "x" }));
     expect(plan(emptyTable(2), of, { backups: 1 })!.rows.map((r) => r.wanted)).toEqual([[], []]);
   });
 
-  test("zones of different sizes: as even as they allow", () => {
+  test("is as even as zones of different sizes allow", () => {
     const of = ["x", "x", "x", "y", "y"].map((zone, i) => member(`n${i}`, { zone }));
     // Each member owns 12 partitions. Those owned in x need replicas in y, and vice versa.
     expect(copies(plan(emptyTable(60), of, { backups: 1 })!)).toEqual([8, 8, 8, 18, 18]);
   });
 
-  test("a dead backup isn't wanted any more; leaving the table is its owner's business", () => {
+  test("replaces a dead replica in the plan, but leaves dropping it to the owner", () => {
     const before = tableOf(members("a", "b", "c"), [row("a", { backups: ["b"], wanted: ["b"] })]);
     const after = plan(before, [member("a"), member("b", { dead: "gone" }), member("c")], { backups: 1 })!;
     expect(after.rows).toEqual([row("a", { backups: ["b"], wanted: ["c"] })]);
     expect(after.members.map((m) => m.dead)).toEqual(["", "gone", ""]);
   });
 
-  test("once no row names a dead member it leaves the table", () => {
+  test("removes a dead member from the map once no assignment names it", () => {
     const of = [member("a"), member("b", { dead: "silent" }), member("c")];
     const before = tableOf(of, [row("a", { wanted: ["c"] })]);
     expect(plan(before, of, { backups: 1 })!.members).toEqual(members("a", "c"));
   });
 
-  test("a leaving member isn't wanted any more", () => {
+  test("plans no replicas on a leaving member", () => {
     const of = members("a", "b", "c");
     const before = tableOf(of, [row("a", { backups: ["b"], wanted: ["b"] }), row("c", { wanted: ["a"] })]);
     const after = plan(before, [member("a"), member("b", { leaving: true }), member("c")], { backups: 1 })!;
@@ -366,7 +366,7 @@ describe("backups", () => {
     expect(after.rows.map((r) => r.backups)).toEqual([["b"], []]);
   });
 
-  test("who has the data is preferred: a backup, then the owner of a row that moves", () => {
+  test("prefers members with the data: a replica, then the owner of a moving partition", () => {
     const of = members("a", "b", "c", "d");
     const kept = tableOf(of, [row("a", { backups: ["d"] })]);
     expect(plan(kept, of, { backups: 1 })!.rows[0]!.wanted).toEqual(["d"]);
@@ -374,7 +374,7 @@ describe("backups", () => {
     expect(plan(moving, of, { backups: 1 })!.rows[0]!.wanted).toEqual(["d"]);
   });
 
-  test("what is placed well stays, whatever copies there are so far", () => {
+  test("keeps a valid plan, whichever replicas exist so far", () => {
     const of = members("a", "b", "c");
     const before = plan(emptyTable(9), of, { backups: 1 })!;
     const third = (r: Row): string => of.find((m) => m.id !== r.owner && !r.wanted.includes(m.id))!.id;
@@ -382,7 +382,7 @@ describe("backups", () => {
     expect(plan({ ...before, rows }, of, { backups: 1 })).toBeUndefined();
   });
 
-  test("fewer backups than before: the rest isn't wanted", () => {
+  test("drops the surplus from the plan when the replica count is lowered", () => {
     const of = members("a", "b", "c");
     const before = tableOf(of, [row("a", { backups: ["b", "c"], wanted: ["b", "c"] })]);
     expect(plan(before, of, { backups: 1 })!.rows[0]!.wanted).toEqual(["b"]);
@@ -394,7 +394,7 @@ test.each([
   ["no zones", () => ""],
   ["five zones", (i: number) => `z${i % 5}`],
   ["one large zone and two small ones", (i: number) => (i < 40 ? "x" : i < 45 ? "y" : "z")],
-])("16,384 partitions and 50 members are planned in a moment; %s", (_, zoneOf) => {
+])("16,384 partitions and 50 members are planned quickly: %s", (_, zoneOf) => {
   const of = Array.from({ length: 50 }, (_, i) => member(`n${i}`, { zone: zoneOf(i) }));
   const tookMs: number[] = [];
   const timed = (table: Table, members: readonly Member[]): Table => {
@@ -426,7 +426,7 @@ describe("two members that can't reach each other, but reach the others,", () =>
   test.each([
     [1, ["a", "b", "c"]],
     [2, ["a", "b", "c", "d"]],
-  ])("are no backups of one another while there are others: %i of %s", (backups, ids) => {
+  ])("aren't each other's replicas if there are enough others: %i replicas among %s", (backups, ids) => {
     const of = members(...ids);
     const whole = plan(emptyTable(24), of, { backups })!;
     expect(whole.rows.some(isAtBoth)).toBe(true);
@@ -443,7 +443,7 @@ describe("two members that can't reach each other, but reach the others,", () =>
     expect(Math.max(...copies) - Math.min(...copies)).toBeLessThanOrEqual(1);
   });
 
-  test("are to be, for want of others; whom the owner reaches comes first", () => {
+  test("are each other's replicas if there are too few others, but reachable members come first", () => {
     const of = members("a", "b", "c");
     const { rows } = plan(emptyTable(6), of, { backups: 2, separated })!;
     for (const { wanted } of rows) expect(wanted).toHaveLength(2);

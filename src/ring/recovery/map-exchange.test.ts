@@ -107,7 +107,7 @@ async function pair(): Promise<[Node, Node]> {
   return [a, b];
 }
 
-test("a node that can't reach the store learns a table that another has seen, and can publish on it", async () => {
+test("a node that can't reach the store gets a newer map from a peer, and can later publish on top of it", async () => {
   const [a, b] = await pair();
   const epochs: number[] = [];
   b.tables.subscribe(({ epoch }) => void epochs.push(epoch));
@@ -124,7 +124,7 @@ test("a node that can't reach the store learns a table that another has seen, an
   expect([a.tables.table.epoch, b.tables.table.epoch]).toEqual([3, 3]);
 });
 
-test("nobody is asked while the store can be reached, and one question at a time is open", async () => {
+test("peers are polled only while the store is unreachable, with one request in flight each", async () => {
   const [, b] = await pair();
   for (let i = 0; i < 3; i++) await interval();
   expect(asked).toEqual([]);
@@ -136,7 +136,7 @@ test("nobody is asked while the store can be reached, and one question at a time
   handlers.set("a", answer);
 });
 
-test("a member that is gone doesn't keep the others from being asked again", async () => {
+test("a failed request doesn't stop further polling", async () => {
   const [, b] = await pair();
   handlers.delete("a");
   b.isCutOff = true;
@@ -144,7 +144,7 @@ test("a member that is gone doesn't keep the others from being asked again", asy
   expect(asked).toEqual(["b a", "b a", "b a"]);
 });
 
-test("a table of another life of the store isn't told: its revisions mean nothing here", async () => {
+test("a map from another store generation isn't exchanged", async () => {
   const [a, b] = await pair();
   store.wipe();
   await runtime.settle();
@@ -157,7 +157,7 @@ test("a table of another life of the store isn't told: its revisions mean nothin
   expect(b.tables.table.epoch).toBe(1);
 });
 
-test("a question that is none gets an empty answer", async () => {
+test("a malformed request gets an empty reply", async () => {
   await pair();
   const replies: number[] = [];
   const reply = (answer: Uint8Array): void => void replies.push(answer.length);

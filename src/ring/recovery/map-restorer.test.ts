@@ -209,7 +209,7 @@ async function publishUnheard(by: Node, ...others: Node[]): Promise<void> {
   for (const node of others) expect(node.table.epoch).toBe(epoch - 1);
 }
 
-test("all notice: the table is back at once, nothing moves, everything is served throughout", async () => {
+test("if all members notice a store wipe, the map is restored immediately, with no moves and no downtime", async () => {
   const three = await threeNodes();
   const before = three[0].table;
   store.wipe();
@@ -229,7 +229,7 @@ test("all notice: the table is back at once, nothing moves, everything is served
   }
 });
 
-test("a member that hasn't noticed is waited for, a lease and no longer", async () => {
+test("a member that hasn't noticed the wipe delays the restoration by one lease", async () => {
   const [a, b, c] = await threeNodes();
   c.deaf = true;
   store.wipe();
@@ -238,7 +238,7 @@ test("a member that hasn't noticed is waited for, a lease and no longer", async 
   expect(tookMs).toBeLessThan(1.3 * leaseMs);
 });
 
-test("a member that is cut off from the store is asked, and not waited for", async () => {
+test("a member that is cut off from the store answers directly, and doesn't delay the restoration", async () => {
   const [a, b, c] = await threeNodes();
   c.storeCut = true;
   store.wipe();
@@ -249,7 +249,7 @@ test("a member that is cut off from the store is asked, and not waited for", asy
   expect(has(c, "fenced")).toBe(false);
 });
 
-test("a member whose process is dead isn't waited for", async () => {
+test("a crashed member doesn't delay the restoration", async () => {
   const [a, b, c] = await threeNodes();
   store.wipe();
   await c.ring.stop();
@@ -259,7 +259,7 @@ test("a member whose process is dead isn't waited for", async () => {
   await until(() => isSettled(a, b), 3_000, "what it owned is served");
 });
 
-test("a member that the others can't reach directly says in its record what it knows", async () => {
+test("members that can't reach each other restore the map by way of their records", async () => {
   const [a, b, c] = await threeNodes();
   for (const node of [a, b, c]) node.cable.cut = true;
   store.wipe();
@@ -268,7 +268,7 @@ test("a member that the others can't reach directly says in its record what it k
 });
 
 test.each(["alone", "that nobody reaches directly", "that is cut off from the store"])(
-  "what one member %s knows is what comes back, and nobody has to go",
+  "a newer map known to one member %s is restored, and no node is fenced",
   async (how) => {
     const [a, b, c] = await threeNodes();
     await publishUnheard(a, b, c);
@@ -289,7 +289,7 @@ test.each(["alone", "that nobody reaches directly", "that is cut off from the st
   },
 );
 
-test("a member that the others have never heard of is heard by its record", async () => {
+test("the newer map of a member unknown to the others is found through its record", async () => {
   const [a, b, c] = await threeNodes();
   for (const node of [b, c]) node.deaf = true;
   const d = await start("d");
@@ -305,7 +305,7 @@ test("a member that the others have never heard of is heard by its record", asyn
   expect(d.events).not.toContain("table-undone");
 });
 
-test("a member that knew more and couldn't be asked by anyone gives itself up and joins anew", async () => {
+test("an unreachable member whose newer map was rolled back fences itself and rejoins", async () => {
   const [a, b, c] = await threeNodes();
   await publishUnheard(a, b, c);
   const { incarnation } = a.ring;
@@ -325,7 +325,7 @@ test("a member that knew more and couldn't be asked by anyone gives itself up an
   await until(() => isSettled(a, b, c), 20_000, "it is a member again");
 });
 
-test("the smaller part of a cluster that was without the store for long waits for the larger", async () => {
+test("after a long store outage, a minority waits for the majority before restoring the map", async () => {
   const [a, b, c] = await threeNodes();
   for (const node of [a, b, c]) node.storeCut = true;
   await runtime.advance(2 * leaseMs);
@@ -345,7 +345,7 @@ test("the smaller part of a cluster that was without the store for long waits fo
   expect([a, b, c].flatMap(({ events }) => events)).not.toContain("fenced");
 });
 
-test("the larger part doesn't wait for the smaller one longer than a lease", async () => {
+test("after a long store outage, a majority waits only one lease for the minority", async () => {
   const [a, b, c] = await threeNodes();
   for (const node of [a, b, c]) node.storeCut = true;
   await runtime.advance(2 * leaseMs);
@@ -357,7 +357,7 @@ test("the larger part doesn't wait for the smaller one longer than a lease", asy
   expect([a, b].every(({ ring }) => ring.isMember)).toBe(true);
 });
 
-test("a node that was declared dead before the loss finds no trace of that, and still serves nothing it had", async () => {
+test("a node declared dead before a store wipe doesn't resume serving its old partitions", async () => {
   const [a, b, c] = await threeNodes();
   const { incarnation } = c.ring;
   c.storeCut = true;
@@ -374,7 +374,7 @@ test("a node that was declared dead before the loss finds no trace of that, and 
   await until(() => isSettled(a, b, c), 20_000, "it is a member again");
 });
 
-test("a node that starts on the empty store makes a platform of its own, until the cluster is back", async () => {
+test("a node that starts on the empty store founds its own cluster, and joins the original once that is restored", async () => {
   const [a, b, c] = await threeNodes();
   const before = a.table;
   for (const node of [a, b, c]) node.storeCut = true;
@@ -400,7 +400,7 @@ test("a node that starts on the empty store makes a platform of its own, until t
   );
 });
 
-test("a cluster of strangers that has had more tables than the one that is back doesn't keep it away", async () => {
+test("a cluster founded on the empty store doesn't block the restoration, even with a higher epoch", async () => {
   const [a, b] = [await start("a"), await start("b")];
   const before = a.table;
   for (const node of [a, b]) node.storeCut = true;
@@ -417,7 +417,7 @@ test("a cluster of strangers that has had more tables than the one that is back 
   await until(() => isSettled(a, b, ...strangers), 20_000, "they are all of one cluster");
 });
 
-test("a platform begun under the settings that were put back is another one all the same, until who knew the table is back", async () => {
+test("a cluster founded with the restored settings is still a different one, and is replaced when the map is restored", async () => {
   const [a, b] = [await start("a"), await start("b")];
   await until(() => isSettled(a, b), 5_000, "the ring is settled");
   const before = a.table;
@@ -449,7 +449,7 @@ test("a platform begun under the settings that were put back is another one all 
   }
 });
 
-test("a second loss before the first is repaired, and a third after it", async () => {
+test("the map survives a second wipe during the restoration, and a third after it", async () => {
   const three = await threeNodes();
   const before = owners(three[0].table);
   three[2].deaf = true;
@@ -492,7 +492,7 @@ test.each([
     "is of another cluster",
     (table: Table) => encodeTable({ ...table, epoch: 99, rows: table.rows.slice(1) }),
   ],
-])("the table in the store %s: the last good one is written back at once", async (how, spoilt) => {
+])("if the stored map %s, the last valid one is restored immediately", async (how, spoilt) => {
   const three = await threeNodes();
   const before = three[0].table;
   await spoil("ring", "table", spoilt(before));
@@ -505,7 +505,7 @@ test.each([
   await until(() => isSettled(...three, nodes[3]!), 5_000, "the ring is settled again");
 });
 
-test("the table in the store is spoilt again and again: it is back in the end", async () => {
+test("a map that is corrupted repeatedly is eventually restored", async () => {
   const three = await threeNodes();
   const before = three[0].table;
   three[1].deaf = true;
@@ -518,7 +518,7 @@ test("the table in the store is spoilt again and again: it is back in the end", 
   for (const { table } of three) expect(owners(table)).toBe(owners(before));
 });
 
-test("a table that one member alone has seen before it was spoilt is the one that is written back", async () => {
+test("a corrupted map is restored even if only one member had seen it", async () => {
   const [a, b, c] = await threeNodes();
   await publishUnheard(c, a, b);
   const latest = c.table;
@@ -529,7 +529,7 @@ test("a table that one member alone has seen before it was spoilt is the one tha
   expect(allEvents()).not.toContain("table-undone");
 });
 
-test("nobody who lives knows the table that can't be read: a cluster begins anew over it", async () => {
+test("if no live node knows an unreadable map, a new cluster overwrites it", async () => {
   const a = await start("a");
   await a.ring.stop();
   await spoil("ring", "table", "colour=red");
@@ -539,7 +539,7 @@ test("nobody who lives knows the table that can't be read: a cluster begins anew
 });
 
 test.each([["colour=red"], ['{"version":1,"partitions":8}'], [undefined]])(
-  "the settings in the store are spoilt: they are put back, and nodes can join (%s)",
+  "corrupted settings are restored, and nodes can join (%s)",
   async (spoilt) => {
     const three = await threeNodes();
     await spoil("ring", "settings", spoilt);
@@ -551,7 +551,7 @@ test.each([["colour=red"], ['{"version":1,"partitions":8}'], [undefined]])(
 );
 
 test.each(["colour=red", "{}", '{"id":"b","incarnation":"b1","unreachable":7}'])(
-  "a member's record is spoilt: it lives on, and can still be found dead (%s)",
+  "a member survives the corruption of its record, and can still be declared dead (%s)",
   async (spoilt) => {
     const three = await threeNodes();
     const [a, b, c] = three;

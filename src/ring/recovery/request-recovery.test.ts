@@ -40,13 +40,13 @@ test.each([
   ["present", true, stillRunning],
   ["unknown", false, stillRunning],
 ] as const)(
-  "a member that is %s (store may lack presence: %s) needs no wait",
+  "a recovery request is decided immediately if a member is %s (store may lack presence: %s)",
   async (presence, mayLack, outcome) => {
     expect((await recover(presence, mayLack)).state).toEqual({ outcome });
   },
 );
 
-test("where the store can't tell, a record that isn't renewed for its own lease counts as stopped", async () => {
+test("without presence detection, a member that doesn't renew within its lease counts as stopped", async () => {
   const { runtime, members, ring, state } = await recover("unknown", true);
   await runtime.advance(leaseMs);
   expect(state.outcome).toBe("waiting");
@@ -56,7 +56,7 @@ test("where the store can't tell, a record that isn't renewed for its own lease 
   expect(await ring.get(recoveryKey)).toBeDefined();
 });
 
-test("where the store can't tell, a renewal prevents the recovery and nothing is changed", async () => {
+test("without presence detection, a renewal prevents the recovery and nothing is changed", async () => {
   const { runtime, members, ring, state, renew } = await recover("unknown", true);
   await runtime.advance(leaseMs - 1);
   await renew();

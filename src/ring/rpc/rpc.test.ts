@@ -35,11 +35,11 @@ test.each([[Buffer.from([0, 255, 10])], [{ a: [1, null, "ü"] }], [""], [0], [nu
   },
 );
 
-test("no payload is undefined, and the caller's name is told", async () => {
+test("a missing payload arrives as undefined, and the handler gets the caller's id", async () => {
   expect(decodeAnswer(await ask(echo(), encodeCall("echo", undefined)), "echo", "b").payload).toBe("caller");
 });
 
-test("bytes that a handler gets are its own", async () => {
+test("a handler gets its own copy of a binary payload", async () => {
   const handlers = new Handlers();
   let kept: Uint8Array | undefined;
   handlers.set("keep", (payload) => {
@@ -51,7 +51,7 @@ test("bytes that a handler gets are its own", async () => {
   expect(Buffer.from(kept!).toString()).toBe("mine");
 });
 
-test("an unknown method, a handler that throws, and an answer without a form are errors of the caller's", async () => {
+test("an unknown method, a throwing handler and an unserializable result are reported to the caller", async () => {
   const handlers = echo();
   handlers.set("throw", () => {
     throw new Error("its own words");
@@ -89,7 +89,7 @@ test("a call to a partition that isn't served here runs nothing", async () => {
   expect(asked).toEqual([8, 7]);
 });
 
-test("a request that ends early throws in that turn, so that the link is closed and the process lives", () => {
+test("a truncated request throws synchronously, so that it closes the link instead of crashing the process", () => {
   for (const payload of [Buffer.alloc(0), Buffer.alloc(4), Buffer.alloc(5)]) {
     const request = { from: { id: "a", incarnation: "1" }, payload, hasRoom: () => true, reply: () => {} };
     expect(() => echo().serve(request, () => true)).toThrow(RangeError);
@@ -103,7 +103,7 @@ test("a method's name has 1 to 255 bytes", () => {
   expect(() => encodeCall("x", () => {})).toThrow(/JSON/);
 });
 
-test("a payload or a result that no message can carry is refused before it is copied", async () => {
+test("an oversized payload or result is rejected before it is copied", async () => {
   const large = new Uint8Array(rpcPayloadSizeBytesMax + 1);
   const before = process.memoryUsage().arrayBuffers;
   expect(() => encodeCall("x", large)).toThrow(/at most/);
