@@ -2,14 +2,29 @@
  * Places a replica or an export in its partition's history, so that its writes can be compared with
  * another's.
  */
+
 import { comparePositions } from "../../ring/partition-map/position.ts";
-import type { Ancestor, Ancestry } from "../partition/ancestry.ts";
+import type { Ancestor } from "../partition/ancestry.ts";
+import { ancestorFromWire, ancestorToWire, type WireAncestor } from "../partition/ancestry-wire.ts";
 import { ancestryOf, type Partition, positionOf } from "../partition/partition.ts";
 
-export interface Origin extends Ancestor, Ancestry {}
+/** Sent and stored as JSON. */
+export interface Origin extends WireAncestor {
+  readonly ancestors: readonly WireAncestor[];
+}
 
 export function originOf(data: Partition, settled: number): Origin {
-  return { ...positionOf(data), settled, ancestors: ancestryOf(data).ancestors };
+  const ancestors = ancestryOf(data).ancestors.map(ancestorToWire);
+  return { ...ancestorToWire({ ...positionOf(data), settled }), ancestors };
+}
+
+/** The position of the replica itself, followed by its ancestors. */
+function chainOf(origin: Origin): Ancestor[] {
+  return [origin, ...origin.ancestors].map(ancestorFromWire);
+}
+
+export function replicationIdOf(origin: Origin): string {
+  return ancestorFromWire(origin).lineage;
 }
 
 /**
@@ -17,8 +32,9 @@ export function originOf(data: Partition, settled: number): Origin {
  * in common, because one of them started empty.
  */
 export function knownUpTo(subject: Origin, other: Origin): number | undefined {
-  for (const own of [subject, ...subject.ancestors]) {
-    const shared = [other, ...other.ancestors].find(({ lineage }) => lineage === own.lineage);
+  const others = chainOf(other);
+  for (const own of chainOf(subject)) {
+    const shared = others.find(({ lineage }) => lineage === own.lineage);
     if (shared === undefined) continue;
     if (comparePositions(own, shared) <= 0) return own.lsn;
     // Under different owners, the same LSN can name different writes unless it was committed.

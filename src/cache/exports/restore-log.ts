@@ -2,9 +2,11 @@
  * Which attic copies were restored into a partition, and by which writes. A restored key gets a new version like any
  * other, so only this log tells a later restore that the key came from an attic and hasn't changed since.
  */
+
 import type { Keyspace } from "../keyspace/keyspace.ts";
 import { restoreLogKey } from "../operations/types/restore-log.ts";
 import type { AtticAbout } from "./exported-partition.ts";
+import { replicationIdOf } from "./origin.ts";
 
 const format = 1;
 /** Beyond this limit, the oldest attic copy is dropped from the log. */
@@ -73,5 +75,5 @@ export class RestoreLog {
 }
 
 export function isSameCopy(a: AtticCopy, b: AtticCopy): boolean {
-  return a.node === b.node && a.atMs === b.atMs && a.origin.lineage === b.origin.lineage;
+  return a.node === b.node && a.atMs === b.atMs && replicationIdOf(a.origin) === replicationIdOf(b.origin);
 }

@@ -1,8 +1,10 @@
 /** Builds replicas from the checkpoints and the journal as they are read at startup. */
+
 import type { PartitionLoader, SalvageMode } from "../../disk/recovery.ts";
 import { recoveryLevel } from "../../ring/partition-map/position.ts";
 import { encodeSeed, seedOf } from "../../storage/hash.ts";
-import type { Ancestor, Ancestry } from "../partition/ancestry.ts";
+import type { Ancestry } from "../partition/ancestry.ts";
+import { ancestorFromWire, ancestorToWire, type WireAncestor } from "../partition/ancestry-wire.ts";
 import { DedupRecords } from "../partition/deduplication.ts";
 import { History } from "../partition/history.ts";
 import { discard } from "../partition/partition.ts";
@@ -27,12 +29,12 @@ interface About {
   /** From feature level 3. See `Position.epoch`. */
   readonly epoch?: number;
   /** From feature level 3. */
-  readonly ancestors?: readonly Ancestor[];
+  readonly ancestors?: readonly WireAncestor[];
 }
 
 /** See `ancestryOfSeed`. */
 function ancestryIn({ lineage, seed, ancestors = [] }: About): Ancestry {
-  return { lineage: lineage || seed, ancestors };
+  return { lineage: lineage || seed, ancestors: ancestors.map(ancestorFromWire) };
 }
 
 export function encodeAbout({ data, settled }: Found, featureLevel: number): Buffer {
@@ -45,7 +47,10 @@ export function encodeAbout({ data, settled }: Found, featureLevel: number): Buf
     settled,
     lineage: history?.lineage ?? "",
     seed,
-    ...(featureLevel >= recoveryLevel && { epoch: data.epoch, ancestors: history?.ancestors }),
+    ...(featureLevel >= recoveryLevel && {
+      epoch: data.epoch,
+      ancestors: history?.ancestors.map(ancestorToWire),
+    }),
     ...(store.invalidations.last !== 0 && { invalidations: store.invalidations.encode().toString("base64") }),
   };
   return Buffer.from(JSON.stringify(about));

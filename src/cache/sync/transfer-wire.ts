@@ -7,7 +7,8 @@ import { recoveryLevel } from "../../ring/partition-map/position.ts";
 import type { StoredEntry } from "../../storage/access.ts";
 import { encodeSeed, type HashSeed, seedBytes, seedOf } from "../../storage/hash.ts";
 import { noBytes } from "../keyspace/limits.ts";
-import type { Ancestor, Ancestry } from "../partition/ancestry.ts";
+import type { Ancestry } from "../partition/ancestry.ts";
+import { ancestorFromWire, ancestorToWire, type WireAncestor } from "../partition/ancestry-wire.ts";
 
 export const TransferStage = {
   /**
@@ -180,21 +181,23 @@ export function decodeBegin(body: Buffer): Begin {
 interface WireAncestry {
   readonly lineage: string;
   /** Level 3. */
-  readonly ancestors?: readonly Ancestor[];
+  readonly ancestors?: readonly WireAncestor[];
   /** Level 2 knows only the parent, and not its position. */
-  readonly before?: Pick<Ancestor, "lineage" | "settled"> | undefined;
+  readonly before?: Pick<WireAncestor, "lineage" | "settled"> | undefined;
 }
 
 /** `level` is the highest feature level that the receiver supports. */
 export function encodeAncestry({ lineage, ancestors }: Ancestry, level: number): Buffer {
   const before = ancestors[0] && { lineage: ancestors[0].lineage, settled: ancestors[0].settled };
-  const wire: WireAncestry = level >= recoveryLevel ? { lineage, ancestors } : { lineage, before };
+  const wire: WireAncestry =
+    level >= recoveryLevel ? { lineage, ancestors: ancestors.map(ancestorToWire) } : { lineage, before };
   return Buffer.from(JSON.stringify(wire));
 }
 
 export function decodeAncestry(body: Buffer): Ancestry {
   const { lineage, ancestors, before } = JSON.parse(body.toString("utf8")) as WireAncestry;
-  return { lineage, ancestors: ancestors ?? (before ? [{ ...before, epoch: 0, lsn: before.settled }] : []) };
+  const listed = ancestors ?? (before ? [{ ...before, epoch: 0, lsn: before.settled }] : []);
+  return { lineage, ancestors: listed.map(ancestorFromWire) };
 }
 
 export interface Fixed {

@@ -1,0 +1,18 @@
+/** An ancestor as JSON, in checkpoints, attic files and peer messages. These formats fix the field names. */
+import type { Position } from "../../ring/partition-map/position.ts";
+import type { Ancestor } from "./ancestry.ts";
+
+export interface WireAncestor extends Position {
+  /** The replication ID. */
+  readonly lineage: string;
+  /** The LSN of the last committed write. */
+  readonly settled: number;
+}
+
+export function ancestorToWire({ lineage, epoch, lsn, settled }: Ancestor): WireAncestor {
+  return { lineage, epoch, lsn, settled };
+}
+
+export function ancestorFromWire(wire: WireAncestor): Ancestor {
+  return { lineage: wire.lineage, epoch: wire.epoch, lsn: wire.lsn, settled: wire.settled };
+}
