@@ -65,7 +65,7 @@ export async function run({ rounds }) {
   for (const size of tables) {
     next(`a table of ${size.nodes} nodes`);
     const add = adder(results, size);
-    const worker = startWorker("tables", "large-tables.mjs");
+    const worker = startWorker("tables", "large-maps.mjs");
     const took = await worker.call("measure", size.nodes, size.partitions, rounds);
     await worker.kill();
     add("plan of a join", "ms", took.planMs, size.planMsMax);

@@ -53,7 +53,7 @@ async function start(url, partitions, slowness, node) {
     ...{ peerHost: "127.0.0.1", advertiseHost: "127.0.0.1", startTimeoutMs: 300_000 },
   };
   const started = await CacheNode.start({ config, coordination, runtime, transport, log });
-  started.ring.on("table", () => {
+  started.ring.on("map", () => {
     changedAtMs = performance.timeOrigin + performance.now();
   });
   nodes.push(started);
@@ -130,10 +130,10 @@ serve({
    */
   rest(members) {
     if (failure !== undefined) throw failure;
-    const { table } = nodes[0]?.ring ?? {};
-    const isKnown = nodes.length === expected && nodes.every(({ ring }) => ring.table.epoch === table.epoch);
-    return isKnown && table.members.length === members && isAtRest(table)
-      ? { epoch: table.epoch, sinceMs: changedAtMs }
+    const { map } = nodes[0]?.ring ?? {};
+    const isKnown = nodes.length === expected && nodes.every(({ ring }) => ring.map.epoch === map.epoch);
+    return isKnown && map.members.length === members && isAtRest(map)
+      ? { epoch: map.epoch, sinceMs: changedAtMs }
       : undefined;
   },
   published: () => published,

@@ -106,7 +106,7 @@ export const mutants = {
   /** A map delta is applied to the wrong base. */
   anyBase: false,
   /** A change that an owner requested for one map is applied to a later map. */
-  gatherForAnyTable: false,
+  gatherForAnyMap: false,
   /** A compare-and-set without an answer is taken as failed. */
   timeoutIsFailure: false,
   /** A node keeps serving after a pause without checking its lease. */

@@ -23,7 +23,7 @@ import type { WriteAnswer } from "./protocol/wire.ts";
 import { LeaseGrantor } from "./replica-reads/lease-grantor.ts";
 import { ReplicaReader } from "./replica-reads/replica-reader.ts";
 import { CertificateWatch } from "./reports/certificate-watch.ts";
-import { TablesSeen } from "./reports/cluster-view.ts";
+import { RecentMaps } from "./reports/cluster-view.ts";
 import type { CountedParts } from "./reports/snapshot.ts";
 import { hashOf, libraryCaller } from "./routing/key-order.ts";
 import { serveLegacyBatches } from "./routing/legacy-batches.ts";
@@ -68,7 +68,7 @@ export interface CacheNodeOptions extends Omit<RingOptions, "keeper" | "closed">
 
 export interface Parts extends CountedParts {
   readonly watches: Watches;
-  readonly tables: TablesSeen;
+  readonly maps: RecentMaps;
 }
 
 /** Joins the ring. Throws the same errors as {@link Ring.join}, after closing everything that it opened. */
@@ -95,7 +95,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
       };
       const saved = await startup.untimed(readSavedState(options.data.disk, config));
       await precheckStart({ ...options, startup, saved });
-      const featureLevel = (): number | undefined => parts.current?.router.ring.table.featureLevel;
+      const featureLevel = (): number | undefined => parts.current?.router.ring.map.featureLevel;
       persistence = await startup.untimed(
         Persistence.open({ ...config, ...options.data, failed, runtime, log, stores, featureLevel }),
       );
@@ -158,9 +158,9 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
             hasEarlier: (partition, hash) => router.hasEarlier(partition, hash),
           };
         }
-        joining.on("table", (table) => {
-          keeper.tableChanged();
-          persistence?.saveTable(table);
+        joining.on("map", (map) => {
+          keeper.mapChanged();
+          persistence?.saveMap(map);
         });
         joining.on("clients", () => partitions.reviewFlights(joining.departed()));
         joining.on("fenced", () => {
@@ -184,7 +184,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
             );
           },
         });
-        const tables = new TablesSeen(joining);
+        const maps = new RecentMaps(joining);
         parts.current = {
           partitions,
           router,
@@ -192,7 +192,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
           stores,
           counters,
           namespaces,
-          tables,
+          maps,
           budget,
           persistence,
           readers,
@@ -206,7 +206,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
         return keeper;
       },
     });
-    await persistence?.commit(ring.table);
+    await persistence?.commit(ring.map);
     return { ring, parts: parts.current! };
   } catch (error) {
     startup.close();

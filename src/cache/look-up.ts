@@ -21,13 +21,13 @@ export function lookUp({ ring, execute }: LookUpOptions, key: Buffer, done: Look
     }
     const [expiry, sizes] = results as [number, readonly number[] | null];
     const partition = ring.partitionFor(key);
-    const row = ring.table.rows[partition];
+    const assignment = ring.map.assignments[partition];
     done(undefined, {
       slot: slotOf(key),
       partition,
-      owner: row?.owner ?? "",
-      backups: row?.backups ?? [],
-      incoming: row?.incoming ?? "",
+      owner: assignment?.owner ?? "",
+      backups: assignment?.backups ?? [],
+      incoming: assignment?.incoming ?? "",
       found: sizes !== null,
       ttl_seconds: expiry > 0 ? expiry / 1000 : null,
       value_bytes: sizes?.[0] ?? null,

@@ -99,7 +99,7 @@ export class CacheNode implements CacheService {
       runtime,
       log,
       ...config,
-      tables: parts.tables,
+      maps: parts.maps,
       measure: () => measuresOf(ring, parts, runtime),
       standing: () => standingOf(ring, parts),
       sampleEveryMs,
@@ -125,7 +125,7 @@ export class CacheNode implements CacheService {
   }
 
   get partitionCount(): number {
-    return this.ring.table.rows.length;
+    return this.ring.map.assignments.length;
   }
 
   get ready(): boolean {
@@ -224,7 +224,7 @@ export class CacheNode implements CacheService {
     const { partitions, keeper, stores } = this.#parts;
     return statsReport({
       node: this.nodeId,
-      table: this.ring.table,
+      map: this.ring.map,
       owned: this.ring.ownedPartitions(),
       totals: {
         ...partitions.totals(),
@@ -242,11 +242,11 @@ export class CacheNode implements CacheService {
   }
 
   status(): StatusReport {
-    const { table, coordinator, clients } = this.ring;
+    const { map, coordinator, clients } = this.ring;
     const { about } = this.ring.inside();
     return statusReport({
       config: this.#config,
-      table,
+      map,
       coordinator,
       clients,
       about,

@@ -64,7 +64,7 @@ export class RuntimeConfig {
     this.#options = options;
     this.#own = { slowLogThresholdMs: slowLog.thresholdMs, maxMemoryBytes: memory.limitBytes };
     this.#apply();
-    ring.on("table", () => this.#apply());
+    ring.on("map", () => this.#apply());
     ring.handle<number, void>(confirmMethod, async (epoch) => {
       await ring.waitForEpoch(epoch, ring.config.requestDeadlineMs);
       await this.#applied;
@@ -123,7 +123,7 @@ export class RuntimeConfig {
   /** A node that doesn't answer in time applies the overrides when it gets the map. */
   async #confirm(): Promise<void> {
     const { ring, runtime } = this.#options;
-    const question = { method: confirmMethod, payload: ring.table.epoch };
+    const question = { method: confirmMethod, payload: ring.map.epoch };
     const endMs = runtime.monotonicMs() + ring.config.requestDeadlineMs;
     for (let waiting = nodesOf(ring); waiting.length > 0 && runtime.monotonicMs() < endMs; ) {
       const { missing } = await poll(ring, question, waiting);
@@ -134,7 +134,7 @@ export class RuntimeConfig {
 
   #apply(): void {
     const { ring, log, logControl, slowLog } = this.#options;
-    const overrides: ClusterSettings = ring.table.overrides ?? {};
+    const overrides: ClusterSettings = ring.map.overrides ?? {};
     if (isDeepStrictEqual(overrides, this.#overrides)) return;
     this.#overrides = overrides;
     log.info(

@@ -4,7 +4,7 @@ import { calmDisk, SimDisk } from "../../tests/simulation/sim-disk.ts";
 import { DiskNode } from "../../tests/support/disk-node.ts";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
 import type { DataFolderOptions } from "./data-folder.ts";
-import { readTableFile } from "./data-folder.ts";
+import { readMapFile } from "./data-folder.ts";
 import { writeJson } from "./json-file.ts";
 
 /** A simulated machine that runs one process after another on the same disk. */
@@ -246,11 +246,11 @@ test("a disk failure is reported once, and no write is confirmed afterwards", as
 test("the saved partition map survives a power loss, and is ignored if corrupt", async () => {
   const machine = new Machine();
   let node = await machine.start();
-  expect(await node.settle(readTableFile(node.process))).toBeUndefined();
-  await node.settle(node.folder.saveTable({ epoch: 7, rows: ["ä"] }));
+  expect(await node.settle(readMapFile(node.process))).toBeUndefined();
+  await node.settle(node.folder.saveMap({ epoch: 7, rows: ["ä"] }));
   machine.disk.cutPower(0);
   node = await machine.start();
-  expect(await node.settle(readTableFile(node.process))).toEqual({ epoch: 7, rows: ["ä"] });
+  expect(await node.settle(readMapFile(node.process))).toEqual({ epoch: 7, rows: ["ä"] });
   machine.damage("table.json");
-  expect(await node.settle(readTableFile(node.process))).toBeUndefined();
+  expect(await node.settle(readMapFile(node.process))).toBeUndefined();
 });

@@ -40,7 +40,7 @@ import { Lock } from "./lock.ts";
 import { type PartitionLoader, type ReadProgress, Recovery } from "./recovery.ts";
 import { Reserve } from "./reserve.ts";
 
-const tableName = "table.json";
+const mapName = "table.json";
 const defaultJournalBytesMin = 128 * 1024 * 1024;
 
 export interface DataFolderOptions {
@@ -169,8 +169,8 @@ export class DataFolder {
   }
 
   /** Saves the partition map as JSON. Calls must not overlap. */
-  saveTable(table: unknown): Promise<void> {
-    return writeJson(this.#disk, tableName, table);
+  saveMap(map: unknown): Promise<void> {
+    return writeJson(this.#disk, mapName, map);
   }
 
   /** Releases the folder for other processes. Rejects if any write couldn't be made durable. */
@@ -186,10 +186,10 @@ export class DataFolder {
   }
 }
 
-/** The map last saved by {@link DataFolder.saveTable}; undefined if there is none or the file is corrupt. */
-export async function readTableFile(disk: Disk): Promise<unknown> {
+/** The map last saved by {@link DataFolder.saveMap}; undefined if there is none or the file is corrupt. */
+export async function readMapFile(disk: Disk): Promise<unknown> {
   try {
-    return await readJson(disk, tableName);
+    return await readJson(disk, mapName);
   } catch (error) {
     if (error instanceof RingcacheError) return undefined;
     throw error;

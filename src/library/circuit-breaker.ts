@@ -142,9 +142,9 @@ export class CircuitBreaker {
    * may have owned every partition. Only clients check, because a member is itself a survivor.
    */
   async #dialMembers(sampledAtMs: number): Promise<void> {
-    const { config, peers, table } = this.#host.node.ring;
+    const { config, peers, map } = this.#host.node.ring;
     if (!this.#isSilent || config.role !== "client") return;
-    const results = await Promise.all(livingMembers(table).map((member) => peers.probe(member, outageMsMax)));
+    const results = await Promise.all(livingMembers(map).map((member) => peers.probe(member, outageMsMax)));
     if (this.#sampledAtMs === sampledAtMs) this.#areMembersDown = !results.includes("alive");
   }
 

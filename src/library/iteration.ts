@@ -68,7 +68,7 @@ async function* pagesOf(
   const pattern = patternOf(scope.prefix + prefix);
   if (scope.host.joining !== undefined) await scope.joined(options);
   const { ring } = scope.host.node;
-  const partitions = ring.table.rows.length;
+  const partitions = ring.map.assignments.length;
   for (let partition = 0; partition < partitions; partition++) {
     for (let cursor = 0; cursor < cursorEnd; ) {
       const scan = scanOf(0, cursor, pageEntries, pattern);

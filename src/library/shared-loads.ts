@@ -70,7 +70,7 @@ export class FlightRoom {
   get clusterId(): string | object {
     if (this.#host.joining !== undefined) return this;
     const { ring } = this.#host.node;
-    return ring.table.history?.id ?? ring.incarnation;
+    return ring.map.history?.id ?? ring.incarnation;
   }
 
   /**

@@ -22,7 +22,7 @@ export interface DepartureOptions {
   readonly config: NodeConfig;
   readonly runtime: Runtime;
   readonly log: Log;
-  readonly tables: MapStore;
+  readonly mapStore: MapStore;
   readonly membership: Membership;
   readonly refusals: JoinRefusals;
   readonly coordinator: Coordinator;
@@ -105,13 +105,13 @@ export class Departure {
    * either may be out of date here.
    */
   hasOthers(): boolean {
-    const { membership, refusals, tables } = this.#options;
+    const { membership, refusals, mapStore } = this.#options;
     // A node whose join was refused can't receive partitions.
     const refused = new Set(refusals.all().map(({ incarnation }) => incarnation));
     const records = membership.living().filter(({ incarnation }) => !refused.has(incarnation));
     const known = new Set(records.map(({ id }) => id));
     const isKnown = (member: Member): boolean => known.has(member.id) || membership.isGone(member);
-    const named = livingMembers(tables.table).filter((member) => !isKnown(member));
+    const named = livingMembers(mapStore.map).filter((member) => !isKnown(member));
     return [...records, ...named].some(({ id, leaving }) => !leaving && id !== membership.self.id);
   }
 
@@ -131,14 +131,14 @@ export class Departure {
       const confirmed = (): void => {
         alone.isConfirmed = true;
       };
-      this.#options.tables.confirm().then(confirmed, () => undefined);
+      this.#options.mapStore.confirm().then(confirmed, () => undefined);
     }
     return this.#alone.isConfirmed;
   }
 
   get #member() {
-    const { config, tables } = this.#options;
-    return memberOf(tables.table, config.node);
+    const { config, mapStore } = this.#options;
+    return memberOf(mapStore.map, config.node);
   }
 
   async #resign(): Promise<void> {
@@ -156,12 +156,12 @@ export class Departure {
   }
 
   async #handOver(): Promise<void> {
-    const { config, coordinator, incarnation, log, owned, membership, tables } = this.#options;
+    const { config, coordinator, incarnation, log, owned, membership, mapStore } = this.#options;
     try {
       await membership.announce({ leaving: true });
       coordinator.planNow();
       const drained = (): boolean =>
-        isDrained(tables.table, membership.self) ||
+        isDrained(mapStore.map, membership.self) ||
         // The node was fenced and hasn't rejoined. It holds nothing, and won't rejoin now that it is leaving.
         this.#member?.incarnation !== incarnation() ||
         membership.isGone(membership.self) ||
@@ -174,7 +174,7 @@ export class Departure {
   }
 
   #waitFor(holds: () => boolean, timeoutMs: number, what: string): Promise<void> {
-    const { runtime, tables } = this.#options;
-    return waitUntil(holds, what, timeoutMs, runtime, tables);
+    const { runtime, mapStore } = this.#options;
+    return waitUntil(holds, what, timeoutMs, runtime, mapStore);
   }
 }

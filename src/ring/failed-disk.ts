@@ -7,10 +7,10 @@ import type { Coordinator } from "./coordinator/coordinator.ts";
 import type { Membership } from "./membership/membership.ts";
 import { hasDisk, withoutDisk } from "./partition-map/disks.ts";
 import type { MapStore } from "./partition-map/map-store.ts";
-import { aboutOf, memberOf, type Table } from "./partition-map/partition-map.ts";
+import { aboutOf, memberOf, type PartitionMap } from "./partition-map/partition-map.ts";
 
 export interface FailedDiskOptions {
-  readonly tables: MapStore;
+  readonly mapStore: MapStore;
   readonly membership: Membership;
   readonly coordinator: Coordinator;
   /** Called when the requests that had to wait can be served again. */
@@ -28,11 +28,11 @@ export class FailedDisk {
 
   /** Announces the failure, and resolves once the cluster no longer relies on the disk. */
   async failed(): Promise<void> {
-    const { coordinator, membership, tables } = this.#options;
+    const { coordinator, membership, mapStore } = this.#options;
     this.isCounted = true;
     const forgotten = new Promise<void>((resolve) => {
-      const stop = tables.subscribe((table) => {
-        if (!this.#isForgotten(table)) return;
+      const stop = mapStore.subscribe((map) => {
+        if (!this.#isForgotten(map)) return;
         stop();
         resolve();
       });
@@ -44,9 +44,9 @@ export class FailedDisk {
     this.#options.regained();
   }
 
-  #isForgotten(table: Table): boolean {
+  #isForgotten(map: PartitionMap): boolean {
     const { id, incarnation } = this.#options.membership.self;
-    const member = memberOf(table, id);
+    const member = memberOf(map, id);
     return member?.incarnation === incarnation && !hasDisk(member);
   }
 }

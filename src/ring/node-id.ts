@@ -40,17 +40,17 @@ export async function unnamedMemberId({
     const opened = await coordination.openBucket(`${platform}-ring`);
     return { bucket: opened, exists: (await readSettings(opened, platform, partitions)) !== undefined };
   });
-  const tables = new MapStore({ bucket, partitions, runtime, log: silentLog, writer: "" });
+  const mapStore = new MapStore({ bucket, partitions, runtime, log: silentLog, writer: "" });
   try {
-    await startup.within("the partition map", tables.start());
-    const { epoch, members } = tables.table;
+    await startup.within("the partition map", mapStore.start());
+    const { epoch, members } = mapStore.map;
     // Without a map, a cluster is still being created or waits to be restored from data folders.
-    const mayBeAwaited = epoch === 0 && (exists || tables.recoveryRequest !== undefined);
+    const mayBeAwaited = epoch === 0 && (exists || mapStore.recoveryRequest !== undefined);
     return mayBeAwaited || members.some(({ id, http }) => id === node || http !== "")
       ? generateNodeId()
       : node;
   } finally {
-    tables.close();
+    mapStore.close();
   }
 }
 

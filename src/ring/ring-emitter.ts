@@ -1,7 +1,13 @@
 import { EventEmitter } from "node:events";
 import { messageOf } from "../base/errors.ts";
 import type { Log } from "../telemetry/log.ts";
-import { livingMembers, lostPartitions, memberChanges, type Table } from "./partition-map/partition-map.ts";
+import {
+  livingMembers,
+  lostPartitions,
+  memberChanges,
+  type PartitionMap,
+} from "./partition-map/partition-map.ts";
+import { releasedMapOf } from "./partition-map/released-map.ts";
 import type { RingEvents } from "./ring-options.ts";
 
 /**
@@ -17,9 +23,9 @@ export class RingEmitter extends EventEmitter<RingEvents> {
   }
 
   /** Emits the events that follow from a new map, and the `"table"` event last. */
-  protected tellTable(table: Table, previous: Table, nodeId: string): void {
-    const { joined, left } = memberChanges(table, previous);
-    const members = livingMembers(table).length;
+  protected notifyMap(map: PartitionMap, previous: PartitionMap, nodeId: string): void {
+    const { joined, left } = memberChanges(map, previous);
+    const members = livingMembers(map).length;
     for (const member of joined) {
       // Don't log the members that joined before this node.
       if (previous.epoch > 0)
@@ -33,14 +39,15 @@ export class RingEmitter extends EventEmitter<RingEvents> {
       );
       this.tell("left", member);
     }
-    const lost = lostPartitions(table, previous);
+    const lost = lostPartitions(map, previous);
     if (lost.length > 0) {
-      const here = lost.filter((partition) => table.rows[partition]!.owner === nodeId);
+      const here = lost.filter((partition) => map.assignments[partition]!.owner === nodeId);
       const message = `${lost.length} partitions lost their owner and its entries; ${here.length} start empty here`;
-      this.#events.error({ event: "partitions-lost", partitions: lost, here, epoch: table.epoch }, message);
+      this.#events.error({ event: "partitions-lost", partitions: lost, here, epoch: map.epoch }, message);
       this.tell("lost", lost);
     }
-    this.tell("table", table, previous);
+    this.tell("map", map, previous);
+    if (this.listenerCount("table") > 0) this.tell("table", releasedMapOf(map), releasedMapOf(previous));
   }
 
   protected tell<E extends keyof RingEvents>(event: E, ...args: RingEvents[E]): void {

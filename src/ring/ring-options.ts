@@ -9,7 +9,8 @@ import type { Log } from "../telemetry/log.ts";
 import type { PartitionsHook } from "./ownership/ownership.ts";
 import type { PartitionHost } from "./ownership/partition-host.ts";
 import type { RingDisk } from "./partition-map/disks.ts";
-import type { Member, Table } from "./partition-map/partition-map.ts";
+import type { Member, PartitionMap } from "./partition-map/partition-map.ts";
+import type { Table } from "./partition-map/released-map.ts";
 import type { Startup } from "./startup.ts";
 
 /** `R` is the type of the ring being created. */
@@ -45,6 +46,8 @@ export interface RingOptions<R = never> {
 export interface RingEvents {
   /** This node has received a newer partition map. */
   table: [table: Table, previous: Table];
+  /** The same event for internal listeners, which are called first. */
+  map: [map: PartitionMap, previous: PartitionMap];
   joined: [member: Member];
   left: [member: Member];
   /** A client has joined or left. Passes all live clients. */

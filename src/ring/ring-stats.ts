@@ -10,20 +10,20 @@ import {
   isSettled,
   livingMembers,
   type Member,
+  type PartitionMap,
   partitionsByOwner,
-  type Table,
 } from "./partition-map/partition-map.ts";
 import type { RingStats } from "./ring-options.ts";
 import type { RingServices } from "./services.ts";
 
-export function ringStats(table: Table, owned: number, isCoordinator: boolean): RingStats {
+export function ringStats(map: PartitionMap, owned: number, isCoordinator: boolean): RingStats {
   return {
-    num_partitions: table.rows.length,
-    num_nodes: livingMembers(table).length,
+    num_partitions: map.assignments.length,
+    num_nodes: livingMembers(map).length,
     owned_partitions: owned,
     is_coordinator: isCoordinator,
-    is_rebalancing: !isSettled(table),
-    partitions_by_node: partitionsByOwner(table),
+    is_rebalancing: !isSettled(map),
+    partitions_by_node: partitionsByOwner(map),
   };
 }
 

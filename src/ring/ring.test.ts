@@ -27,8 +27,8 @@ test("a node that leaves after an incomplete drain stops serving its remaining p
   const owned = one.ownedPartitions().filter((partition) => one.serves(partition));
   expect(owned.length).toBeGreaterThan(0);
   const followed = new Promise<number[]>((resolve) => {
-    two.on("table", (table) => {
-      if (table.rows.some(({ came }) => came === "promotion")) {
+    two.on("map", (map) => {
+      if (map.assignments.some(({ came }) => came === "promotion")) {
         resolve(owned.filter((partition) => one.serves(partition)));
       }
     });

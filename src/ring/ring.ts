@@ -28,8 +28,9 @@ import {
   type Member,
   memberOf,
   type Overrides,
-  type Table,
+  type PartitionMap,
 } from "./partition-map/partition-map.ts";
+import { releasedMapOf, type Table } from "./partition-map/released-map.ts";
 import { partitionOf, slotOf } from "./partition-map/slots.ts";
 import { requireFit } from "./partition-map/upgrade.ts";
 import { waitUntil } from "./partition-map/wait.ts";
@@ -57,7 +58,7 @@ export class Ring extends RingEmitter {
   readonly coordination: Coordination;
   readonly #log: Log;
   readonly #runtime: Runtime;
-  readonly #tables: MapStore;
+  readonly #mapStore: MapStore;
   readonly #services: RingServices;
   readonly #coordinator: Coordinator;
   readonly #ownership: Ownership;
@@ -110,7 +111,7 @@ export class Ring extends RingEmitter {
     this.#closed = options.closed;
     if (options.onOwn !== undefined) this.#own.push(options.onOwn);
     if (options.onRelease !== undefined) this.#release.push(options.onRelease);
-    const tables = new MapStore({
+    const mapStore = new MapStore({
       bucket,
       runtime,
       log,
@@ -119,7 +120,7 @@ export class Ring extends RingEmitter {
       history: self.incarnation,
       stored: (error) => this.#services.store.writer("table")(error),
     });
-    this.#tables = tables;
+    this.#mapStore = mapStore;
     const regained = (): void => {
       this.tell("lease");
       this.#ownership.check();
@@ -128,7 +129,7 @@ export class Ring extends RingEmitter {
     this.#services = new RingServices({
       ...options,
       ...parts,
-      tables,
+      mapStore,
       coordinator: () => this.coordinator,
       grantors: (partition) => this.#ownership.grantors(partition),
       membersChanged: () => this.#coordinator.membersChanged(),
@@ -140,7 +141,7 @@ export class Ring extends RingEmitter {
       peersChanged: () => this.#ownership.check(),
       processIsDead: (peer) => this.#coordinator.processIsDead(peer),
       regained,
-      offer: () => offer.report(tables.table, tables.recoveryRequest),
+      offer: () => offer.report(mapStore.map, mapStore.recoveryRequest),
       fenced: () => {
         offer.fenced(this.incarnation);
         void this.#rejoin();
@@ -154,20 +155,20 @@ export class Ring extends RingEmitter {
       bucket,
       runtime,
       log,
-      tables,
+      mapStore,
       membership,
       admission,
       ...config,
       stored: store.writer("coordinator"),
       mayBePaused: (member) => keeper !== undefined && !this.#services.evidence.isMissing(member),
     });
-    this.#failedDisk = new FailedDisk({ tables, membership, coordinator: this.#coordinator, regained });
+    this.#failedDisk = new FailedDisk({ mapStore, membership, coordinator: this.#coordinator, regained });
     const keeper = options.keeper?.(this);
     this.#ownership = new Ownership(
       {
         runtime,
         log,
-        tables,
+        mapStore,
         keeper,
         onOwn: () => this.#own,
         onRelease: () => this.#release,
@@ -176,7 +177,7 @@ export class Ring extends RingEmitter {
         isBroken: (partition, member) => keeper?.isBroken(partition, member) === true,
         hasLeft: () => this.#departure.state === "left",
         isLeased: () => this.#services.membership.leaseHolds,
-        waitMs: (row) => this.#services.waits.leftMs(row),
+        waitMs: (assignment) => this.#services.waits.leftMs(assignment),
         gather: (asked) => this.call(this.coordinator, changeMethod, asked),
         changed: () => this.tell("owned"),
       },
@@ -187,7 +188,7 @@ export class Ring extends RingEmitter {
       config,
       runtime,
       log,
-      tables,
+      mapStore,
       membership,
       refusals: this.#services.refusals,
       coordinator: this.#coordinator,
@@ -201,17 +202,17 @@ export class Ring extends RingEmitter {
 
   async #start(options: RingOptions<Ring>, startup: Startup): Promise<void> {
     const { startTimeoutMs } = this.config;
-    this.#tables.subscribe((table, previous) => this.#onTable(table, previous));
+    this.#mapStore.subscribe((map, previous) => this.#onMap(map, previous));
     this.peers.onLink((peer, event) => this.#services.evidence.linkEvent(peer, event));
     startup.cause = () => this.#services.restoreWaitsFor;
     // Load the member records and the map in parallel. A failure surfaces later, where the records are
     // awaited.
     this.#services.membership.look().catch(() => undefined);
-    await passStartGate(this.#tables, { ...options, startup, saved: options.disk });
-    const isThere = (): boolean => livingMembers(this.table).length > 0;
+    await passStartGate(this.#mapStore, { ...options, startup, saved: options.disk });
+    const isThere = (): boolean => livingMembers(this.map).length > 0;
     if (this.isClient) await startup.within("a member", this.#waitFor(isThere, startTimeoutMs, "a member"));
     const { self } = this.#services.membership;
-    requireFit(this.table, self, this.config.role);
+    requireFit(this.map, self, this.config.role);
     await startup.within("the members", requireSameKind(this, self));
     await startup.within(`the id ${this.nodeId} to be free`, this.#services.membership.start());
     await startup.within("the coordinator record", this.#coordinator.start());
@@ -220,7 +221,7 @@ export class Ring extends RingEmitter {
         "admission by the coordinator",
         this.#waitFor(isDecided, startTimeoutMs, "a partition map that includes this node"),
       );
-    await admission(() => this.isMember || kindMisfitOf(livingMembers(this.table), self) !== "");
+    await admission(() => this.isMember || kindMisfitOf(livingMembers(this.map), self) !== "");
     if (this.isMember) return;
     // A node of the other kind may have founded the cluster meanwhile.
     await startup.within("the members", requireSameKind(this, self));
@@ -249,9 +250,14 @@ export class Ring extends RingEmitter {
     return this.peers.self.incarnation;
   }
 
+  /** The latest partition map that this node knows. For internal use; applications read the getter below. */
+  get map(): PartitionMap {
+    return this.#mapStore.map;
+  }
+
   /** The latest partition map that this node knows. */
   get table(): Table {
-    return this.#tables.table;
+    return releasedMapOf(this.map);
   }
 
   /**
@@ -271,7 +277,7 @@ export class Ring extends RingEmitter {
   get isMember(): boolean {
     const { leaseHolds, self } = this.#services.membership;
     if (this.isClient) return leaseHolds;
-    return leaseHolds && memberOf(this.table, self.id)?.incarnation === self.incarnation;
+    return leaseHolds && memberOf(this.map, self.id)?.incarnation === self.incarnation;
   }
 
   /**
@@ -280,7 +286,7 @@ export class Ring extends RingEmitter {
    */
   get mayServe(): boolean {
     if (this.isMember || this.isClient) return true;
-    const isKnown = memberOf(this.table, this.nodeId)?.incarnation === this.incarnation;
+    const isKnown = memberOf(this.map, this.nodeId)?.incarnation === this.incarnation;
     return isKnown && this.ownedPartitions().every((partition) => this.#services.fencing.mayServe(partition));
   }
 
@@ -336,15 +342,15 @@ export class Ring extends RingEmitter {
    * is unavailable.
    */
   publishOverrides(change: (current: Overrides) => Overrides | undefined): Promise<void> {
-    return this.#tables.publish((table) => {
-      const overrides = change(table.overrides ?? {});
-      return overrides && { ...table, epoch: table.epoch + 1, overrides };
+    return this.#mapStore.publish((map) => {
+      const overrides = change(map.overrides ?? {});
+      return overrides && { ...map, epoch: map.epoch + 1, overrides };
     });
   }
 
   /** Resolves when this node knows that partition map or a later one. Throws DEADLINE_EXCEEDED. */
   waitForEpoch(epoch: number, timeoutMs: number): Promise<void> {
-    return this.#waitFor(() => this.table.epoch >= epoch, timeoutMs, `partition map ${epoch}`);
+    return this.#waitFor(() => this.map.epoch >= epoch, timeoutMs, `partition map ${epoch}`);
   }
 
   /** Whether this node owns the partition, even if it is currently sealed, activating or without a lease. */
@@ -367,7 +373,7 @@ export class Ring extends RingEmitter {
    * `config/release.ts`.
    */
   get featureLevel(): number {
-    return featureLevelOf(this.table);
+    return featureLevelOf(this.map);
   }
 
   partitionFor(key: string | Uint8Array): number {
@@ -376,7 +382,7 @@ export class Ring extends RingEmitter {
 
   /** The id of the partition's owner; empty while it has none. */
   nodeForPartition(partition: number): string {
-    return this.table.rows[partition]?.owner ?? "";
+    return this.map.assignments[partition]?.owner ?? "";
   }
 
   nodeFor(key: string | Uint8Array): string {
@@ -443,13 +449,13 @@ export class Ring extends RingEmitter {
 
   /** By how many milliseconds that member's wall clock is ahead of this node's; undefined: not measured yet. */
   aheadMs(incarnation: string): number | undefined {
-    const member = this.table.members.find((one) => one.incarnation === incarnation);
+    const member = this.map.members.find((one) => one.incarnation === incarnation);
     return member && this.#services.clocks.aheadMsOf(member.id);
   }
 
   /** The incarnations of members and clients that are certain to have died or left. */
   departed(): ReadonlySet<string> {
-    return this.#services.membership.sightings.departed(this.table.members);
+    return this.#services.membership.sightings.departed(this.map.members);
   }
 
   /** Local diagnostics that aren't in the partition map. */
@@ -458,17 +464,17 @@ export class Ring extends RingEmitter {
   }
 
   stats(): RingStats {
-    return ringStats(this.table, this.#ownership.active().length, this.#coordinator.isCoordinator);
+    return ringStats(this.map, this.#ownership.active().length, this.#coordinator.isCoordinator);
   }
 
   /** Resolves when the map has at least `count` live members. Throws DEADLINE_EXCEEDED. */
   waitForNodes(count: number, timeoutMs = 30_000): Promise<void> {
-    return this.#waitFor(() => livingMembers(this.table).length >= count, timeoutMs, `${count} nodes`);
+    return this.#waitFor(() => livingMembers(this.map).length >= count, timeoutMs, `${count} nodes`);
   }
 
   /** Resolves when every partition has an owner and none moves; onOwn may still run. Throws DEADLINE_EXCEEDED. */
   waitForPartitions(timeoutMs = 30_000): Promise<void> {
-    const settled = (): boolean => this.isMember && isSettled(this.table);
+    const settled = (): boolean => this.isMember && isSettled(this.map);
     return this.#waitFor(settled, timeoutMs, "every partition to be settled");
   }
 
@@ -527,7 +533,7 @@ export class Ring extends RingEmitter {
     this.#services.stop();
     this.mesh.stop();
     this.#coordinator.stop();
-    this.#tables.close();
+    this.#mapStore.close();
     await this.#ownership.stop();
     await this.peers.close();
     this.removeAllListeners();
@@ -547,15 +553,15 @@ export class Ring extends RingEmitter {
     await this.#services.fencing.rejoin(identity.incarnation, () => this.#departure.state === "open");
   }
 
-  #onTable(table: Table, previous: Table): void {
-    this.peers.retain(table.members.filter((member) => member.id !== this.nodeId));
-    this.#services.tableChanged(table, previous);
-    this.#ownership.reconcile(table);
+  #onMap(map: PartitionMap, previous: PartitionMap): void {
+    this.peers.retain(map.members.filter((member) => member.id !== this.nodeId));
+    this.#services.mapChanged(map, previous);
+    this.#ownership.reconcile(map);
     this.mesh.membershipChanged();
-    this.tellTable(table, previous, this.nodeId);
+    this.notifyMap(map, previous, this.nodeId);
   }
 
   #waitFor(holds: () => boolean, timeoutMs: number, what: string): Promise<void> {
-    return keptAlive(this.#runtime, waitUntil(holds, what, timeoutMs, this.#runtime, this.#tables));
+    return keptAlive(this.#runtime, waitUntil(holds, what, timeoutMs, this.#runtime, this.#mapStore));
   }
 }

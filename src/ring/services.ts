@@ -24,7 +24,13 @@ import type { DiskReport, RingDisk } from "./partition-map/disks.ts";
 import { isPredecessor } from "./partition-map/disks.ts";
 import type { MapStore } from "./partition-map/map-store.ts";
 import { describeNewerMap } from "./partition-map/newer-map.ts";
-import { type Member, memberOf, newlyDead, partners, type Table } from "./partition-map/partition-map.ts";
+import {
+  type Member,
+  memberOf,
+  newlyDead,
+  type PartitionMap,
+  partners,
+} from "./partition-map/partition-map.ts";
 import type { Settings } from "./partition-map/settings.ts";
 import { isCertified } from "./partition-map/upgrade.ts";
 import { ClientRecovery } from "./recovery/client-recovery.ts";
@@ -46,7 +52,7 @@ export interface RingServicesOptions {
   readonly runtime: Runtime;
   readonly log: Log;
   readonly peers: Peers;
-  readonly tables: MapStore;
+  readonly mapStore: MapStore;
   readonly self: Member;
   /** See {@link RingOptions.disk}. */
   readonly disk?: RingDisk;
@@ -104,7 +110,7 @@ export class RingServices {
 
   constructor(options: RingServicesOptions) {
     this.#options = options;
-    const { config, members, runtime, log, peers, self, tables } = options;
+    const { config, members, runtime, log, peers, self, mapStore } = options;
     const { heartbeatMs, leaseMs } = config;
     const isClient = config.role === "client";
     this.#renewals = new Pacer(runtime, heartbeatMs / 2, () => void this.membership.renew());
@@ -127,12 +133,12 @@ export class RingServices {
         return refusals.length === 0 ? reach : { ...reach, refusals };
       },
       disk: () => (this.#joinedAs === this.membership.self.incarnation ? undefined : options.offer()),
-      lastTable: () => this.#restorer.lastTable(),
+      lastMap: () => this.#restorer.lastMap(),
       isStillMember: async () => {
         // Clients aren't in the map, so a client can't tell whether it was declared dead. It rejoins.
         if (isClient) return false;
-        await tables.confirm();
-        const member = memberOf(tables.table, self.id);
+        await mapStore.confirm();
+        const member = memberOf(mapStore.map, self.id);
         return member?.incarnation === this.membership.self.incarnation && member.dead === "";
       },
       isAlive: async (peer) => {
@@ -159,8 +165,8 @@ export class RingServices {
       beat: options.beat,
     });
     peers.know({
-      find: (id) => this.membership.sightings.get(id)?.record ?? memberOf(tables.table, id),
-      isCertified: () => isCertified(tables.table, self.id),
+      find: (id) => this.membership.sightings.get(id)?.record ?? memberOf(mapStore.map, id),
+      isCertified: () => isCertified(mapStore.map, self.id),
     });
     this.#heartbeats = new PeerHeartbeats({
       runtime,
@@ -169,7 +175,7 @@ export class RingServices {
       leaseMs,
       heartbeatMs,
       mayGrant: ({ id, incarnation }) => {
-        const member = memberOf(options.tables.table, id);
+        const member = memberOf(options.mapStore.map, id);
         return member?.incarnation === incarnation && member.dead === "";
       },
       changed: () => {
@@ -181,7 +187,7 @@ export class RingServices {
     });
     this.waits = new TakeoverDelay({
       runtime,
-      tables,
+      mapStore,
       contacts: this.#heartbeats,
       membership: this.membership,
       mayHaveGranted: options.disk !== undefined,
@@ -190,7 +196,7 @@ export class RingServices {
     this.relay = new Relay({
       peers,
       self: () => this.membership.self,
-      table: () => options.tables.table,
+      map: () => options.mapStore.map,
       client: (id) => {
         const record = this.membership.sightings.get(id)?.record;
         return record?.role === undefined || record.dead === true ? undefined : memberOfRecord(record);
@@ -205,7 +211,7 @@ export class RingServices {
       leaseMs,
       contacts: this.#heartbeats,
       membership: this.membership,
-      tables: options.tables,
+      maps: options.mapStore,
       isolated: () => void this.membership.isolate(),
     });
     this.#restorer = isClient
@@ -221,7 +227,7 @@ export class RingServices {
     this.#exchange = new MapExchange({
       log,
       peers,
-      tables,
+      mapStore,
       selfId: self.id,
       intervalMs: pingIntervalMs(heartbeatMs, leaseMs),
       isCutOff: () => options.coordination.status === "disconnected" || !this.membership.leaseHolds,
@@ -249,7 +255,7 @@ export class RingServices {
       },
     });
     const { membership, isolation } = this;
-    this.refusals = new JoinRefusals({ log, membership, tables });
+    this.refusals = new JoinRefusals({ log, membership, mapStore });
     this.fencing = new Fencing({ ...options, membership, isolation, contacts: this.#heartbeats });
   }
 
@@ -259,24 +265,24 @@ export class RingServices {
 
   /** Why the cluster has no current partition map, and what an operator can do; empty if nothing is awaited. */
   get restoreWaitsFor(): string {
-    const { config, tables } = this.#options;
+    const { config, mapStore } = this.#options;
     if (this.#restorer instanceof MapRestorer && this.#restorer.waitsFor !== "")
       return this.#restorer.waitsFor;
-    const { newerMap } = tables;
+    const { newerMap } = mapStore;
     return newerMap === undefined || this.#joinedAs !== "" ? "" : describeNewerMap(newerMap, config.platform);
   }
 
   /** Must be called with every new map. */
-  tableChanged(table: Table, previous: Table): void {
+  mapChanged(map: PartitionMap, previous: PartitionMap): void {
     const { id, incarnation } = this.membership.self;
-    if (memberOf(table, id)?.incarnation === incarnation) this.#joinedAs = incarnation;
-    this.membership.sightings.reach.follow(table);
+    if (memberOf(map, id)?.incarnation === incarnation) this.#joinedAs = incarnation;
+    this.membership.sightings.reach.follow(map);
     // Otherwise calls to a hung member would wait until their deadlines, although its partitions have new
     // owners.
-    for (const member of newlyDead(table, previous)) this.#options.peers.giveUp(member);
-    this.#heartbeats.setMembers(this.membership.self, table.members, partners(table, id));
+    for (const member of newlyDead(map, previous)) this.#options.peers.giveUp(member);
+    this.#heartbeats.setMembers(this.membership.self, map.members, partners(map, id));
     this.#seekDeaths();
-    this.evidence.pruneProofs(table.members);
+    this.evidence.pruneProofs(map.members);
   }
 
   /**
@@ -284,17 +290,17 @@ export class RingServices {
    * itself.
    */
   #tellers(): readonly Member[] {
-    const { config, coordinator, selfWatchingMax, tables } = this.#options;
+    const { config, coordinator, selfWatchingMax, mapStore } = this.#options;
     const { id, incarnation } = this.membership.self;
-    const isTakenIn = config.role === "client" || memberOf(tables.table, id)?.incarnation === incarnation;
-    return isTakenIn ? tellersOf(tables.table, coordinator(), selfWatchingMax) : [];
+    const isTakenIn = config.role === "client" || memberOf(mapStore.map, id)?.incarnation === incarnation;
+    return isTakenIn ? tellersOf(mapStore.map, coordinator(), selfWatchingMax) : [];
   }
 
   /** Points the crash detector at the other members and the clients. Clients don't detect crashes. */
   #seekDeaths(): void {
-    const { config, tables } = this.#options;
+    const { config, mapStore } = this.#options;
     if (config.role === "client") return;
-    const members = tables.table.members.filter(({ dead }) => dead !== "gone");
+    const members = mapStore.map.members.filter(({ dead }) => dead !== "gone");
     const others = [...members, ...this.membership.clients()];
     this.evidence.setMembers(others.filter(({ id }) => id !== this.membership.self.id));
   }

@@ -28,42 +28,42 @@ export interface StartGateOptions {
 /** Decides before the data folder is opened, so that a refused start changes no byte of it. Throws as {@link passStartGate}. */
 export async function precheckStart(options: StartGateOptions): Promise<void> {
   const { config, coordination, runtime, log, startup, saved } = options;
-  if (saved?.table === undefined) return;
+  if (saved?.map === undefined) return;
   const { platform, partitions } = config;
   const bucket = await startup.until(coordination.name, async () => {
     const opened = await coordination.openBucket(`${platform}-ring`);
     await readSettings(opened, platform, partitions);
     return opened;
   });
-  const tables = new MapStore({ bucket, partitions, runtime, log, writer: "" });
+  const mapStore = new MapStore({ bucket, partitions, runtime, log, writer: "" });
   try {
-    await passStartGate(tables, options);
+    await passStartGate(mapStore, options);
   } finally {
-    tables.close();
+    mapStore.close();
   }
 }
 
-/** Starts `tables` and waits for a decision. Throws DATA_DIR_FOREIGN, DATA_DIR_OUT_OF_SYNC and the errors of `startup`. */
-export async function passStartGate(tables: MapStore, options: StartGateOptions): Promise<void> {
+/** Starts `mapStore` and waits for a decision. Throws DATA_DIR_FOREIGN, DATA_DIR_OUT_OF_SYNC and the errors of `startup`. */
+export async function passStartGate(mapStore: MapStore, options: StartGateOptions): Promise<void> {
   const { config, runtime, startup, saved } = options;
-  await startup.within("the partition map", tables.start());
+  await startup.within("the partition map", mapStore.start());
   const untilMs = runtime.monotonicMs() + Math.min(waitLeases * config.leaseMs, config.startTimeoutMs / 2);
-  let unclaimed = saved?.table?.history?.id;
+  let unclaimed = saved?.map?.history?.id;
   for (;;) {
-    const table = tables.table.epoch === 0 ? undefined : tables.table;
-    const request = tables.recoveryRequest;
+    const map = mapStore.map.epoch === 0 ? undefined : mapStore.map;
+    const request = mapStore.recoveryRequest;
     const decision = decideStart({
       node: config.node,
       saved,
-      table,
+      map,
       request,
       hasWaited: runtime.monotonicMs() >= untilMs,
     });
-    if (decision.action === "restore") tables.recall(saved!.table!);
+    if (decision.action === "restore") mapStore.recall(saved!.map!);
     if (!("reason" in decision) || mutants.joinDespiteConflict) return;
-    if (unclaimed !== undefined && (await startup.within("the partition map", tables.claim(unclaimed))))
+    if (unclaimed !== undefined && (await startup.within("the partition map", mapStore.claim(unclaimed))))
       unclaimed = undefined;
-    if (decision.reason === "nats-older") await tables.announce(config.node, saved!.table!);
+    if (decision.reason === "nats-older") await mapStore.announce(config.node, saved!.map!);
     if (decision.action === "refuse") throw refusalOf(decision.reason, options);
     const what =
       decision.reason === "recovery-pending"
@@ -75,7 +75,7 @@ export async function passStartGate(tables: MapStore, options: StartGateOptions)
 
 /** The operator may have mistyped the id. */
 function correctionOf(saved: SavedState | undefined, platform: string): string {
-  const own = saved?.table?.history?.id;
+  const own = saved?.map?.history?.id;
   const instead = own
     ? `, or \`ringcache recover --cluster ${own} --platform ${platform}\` for this folder's cluster`
     : "";
@@ -89,7 +89,7 @@ function shellWord(text: string): string {
 function refusalOf(reason: Conflict, { config, coordination, saved }: StartGateOptions): RingcacheError {
   const { location, name } = coordination;
   const storeFlag = name === "NATS" ? `--nats ${location}` : `--coordination ${shellWord(location)}`;
-  const command = `ringcache recover --cluster ${saved?.table?.history?.id} --platform ${config.platform} ${storeFlag}`;
+  const command = `ringcache recover --cluster ${saved?.map?.history?.id} --platform ${config.platform} ${storeFlag}`;
   const recover =
     coordination.isTemporary === true
       ? "restart the process and start the nodes that have data first, together"

@@ -3,12 +3,12 @@ import { messageOf } from "../base/errors.ts";
 import type { LogEvent, LogLevel, logEvents } from "./log-events.ts";
 
 type Events = typeof logEvents;
-type Table<E extends LogEvent> = Events[E]["fields"];
+type PartitionMap<E extends LogEvent> = Events[E]["fields"];
 
 /** The object logged for one event: its name, and the fields that the catalog lists for it. */
 type FieldsOf<E extends LogEvent> = { readonly event: E } & {
-  readonly [F in keyof Table<E> as F extends `${string}?` ? never : F]: unknown;
-} & { readonly [F in keyof Table<E> as F extends `${infer Name}?` ? Name : never]?: unknown };
+  readonly [F in keyof PartitionMap<E> as F extends `${string}?` ? never : F]: unknown;
+} & { readonly [F in keyof PartitionMap<E> as F extends `${infer Name}?` ? Name : never]?: unknown };
 
 /** The events that may be logged at a level. */
 export type LogFields<L extends LogLevel> = {

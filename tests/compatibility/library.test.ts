@@ -99,6 +99,6 @@ test("joinRing accepts the options of 0.1.0", async () => {
     ...{ onown: 1 },
   });
   onTestFinished(() => ring.close());
-  expect([ring.isLeased, ring.table.members[0]!.redis]).toEqual([true, "127.0.0.1:1"]);
+  expect([ring.isLeased, ring.map.members[0]!.redis]).toEqual([true, "127.0.0.1:1"]);
   expect(warnings()).toEqual(once(/did you mean "onOwn"/));
 });

@@ -178,7 +178,7 @@ test("a client doesn't create a cluster: it waits for the first member and adopt
   await cluster.start("first", { args: ["--platform", "lonely", "--partitions", "16"] });
   const cache = await waiting;
   await cache.set("k", 1);
-  expect(cache.node.ring.table.rows.length).toBe(16);
+  expect(cache.node.ring.map.assignments.length).toBe(16);
 });
 
 test("a node with --role client serves HTTP and Redis as a sidecar", async () => {

@@ -163,10 +163,10 @@ describe("an embedded cluster", () => {
     let epoch = a.table.epoch;
     a.on("joined", (member) => seen.push(`joined ${member.id}`));
     a.on("left", (member) => seen.push(`left ${member.id}`));
-    a.on("table", (table, previous) => {
+    a.on("table", (map, previous) => {
       expect(previous.epoch).toBe(epoch);
-      expect(table.epoch).toBeGreaterThan(epoch);
-      epoch = table.epoch;
+      expect(map.epoch).toBeGreaterThan(epoch);
+      epoch = map.epoch;
     });
     const owned: number[] = [];
     a.on("owned", () => owned.push(a.ownedPartitions().length));
@@ -181,9 +181,9 @@ describe("an embedded cluster", () => {
       expect(a.nodeFor(key)).toBe(a.nodeForPartition(a.partitionFor(key)));
       expect(b.nodeFor(key)).toBe(a.nodeFor(key));
     }
-    const table = a.table.epoch;
+    const map = a.table.epoch;
     await b.rebalance();
-    expect(a.table.epoch).toBe(table);
+    expect(a.table.epoch).toBe(map);
     await expect(a.waitForNodes(3, 50)).rejects.toMatchObject({ code: "DEADLINE_EXCEEDED" });
     await b.close();
     await eventually(

@@ -4,7 +4,8 @@ import { connect } from "@nats-io/transport-node";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { systemRuntime } from "../../src/base/runtime.ts";
 import { connectNats } from "../../src/coordination/nats/nats.ts";
-import { joinRing, type Ring, type Table } from "../../src/ring/index.ts";
+import { joinRing, type Ring } from "../../src/ring/index.ts";
+import type { PartitionMap } from "../../src/ring/partition-map/partition-map.ts";
 import { type Log, silentLog } from "../../src/telemetry/log.ts";
 import { type NatsServer, startNatsServer } from "../support/nats-server.ts";
 import { until } from "../support/recorder.ts";
@@ -41,36 +42,36 @@ afterEach(async () => {
   await server.stop();
 });
 
-const owners = (table: Table): string[] => table.rows.map((row) => row.owner);
-const sinces = (table: Table): number[] => table.rows.map((row) => row.since);
-const incarnations = (table: Table): string[] => table.members.map((member) => member.incarnation);
+const owners = (map: PartitionMap): string[] => map.assignments.map((assignment) => assignment.owner);
+const sinces = (map: PartitionMap): number[] => map.assignments.map((assignment) => assignment.since);
+const incarnations = (map: PartitionMap): string[] => map.members.map((member) => member.incarnation);
 const owned = (): number => rings.reduce((sum, ring) => sum + ring.ownedPartitions().length, 0);
 
-async function cluster(): Promise<Table> {
+async function cluster(): Promise<PartitionMap> {
   for (const node of ["node-1", "node-2", "node-3"]) await start(node);
   await until(
-    () => rings.every((ring) => ring.table.epoch === rings[0]!.table.epoch) && isWhole(rings[0]!.table),
+    () => rings.every((ring) => ring.map.epoch === rings[0]!.map.epoch) && isWhole(rings[0]!.map),
     "the cluster has settled",
   );
   await until(() => owned() === partitions, "everything is served");
-  return rings[0]!.table;
+  return rings[0]!.map;
 }
 
-function isWhole({ rows, members }: Table): boolean {
-  return rows.every(
-    (row) =>
-      row.incoming === "" &&
-      members.some(({ id }) => id === row.owner) &&
-      row.backups.length === row.wanted.length,
+function isWhole({ assignments, members }: PartitionMap): boolean {
+  return assignments.every(
+    (assignment) =>
+      assignment.incoming === "" &&
+      members.some(({ id }) => id === assignment.owner) &&
+      assignment.backups.length === assignment.wanted.length,
   );
 }
 
-async function isRestored(before: Table): Promise<void> {
-  await until(() => rings.every((ring) => ring.table.epoch > before.epoch), "the table is back", 30_000);
-  for (const { table } of rings) {
-    expect(incarnations(table)).toEqual(incarnations(before));
-    expect(owners(table)).toEqual(owners(before));
-    expect(sinces(table)).toEqual(sinces(before));
+async function isRestored(before: PartitionMap): Promise<void> {
+  await until(() => rings.every((ring) => ring.map.epoch > before.epoch), "the table is back", 30_000);
+  for (const { map } of rings) {
+    expect(incarnations(map)).toEqual(incarnations(before));
+    expect(owners(map)).toEqual(owners(before));
+    expect(sinces(map)).toEqual(sinces(before));
   }
   await until(() => rings.every((ring) => ring.isMember), "everyone has its lease");
   expect(owned()).toBe(partitions);
@@ -84,7 +85,7 @@ async function stillWorks(): Promise<void> {
   await fourth.waitForPartitions();
   await until(() => fourth.ownedPartitions().length > 0, "the new node serves");
   await rings.shift()!.close();
-  await until(() => rings.every((ring) => isWhole(ring.table) && ring.table.members.length === 3), "moved");
+  await until(() => rings.every((ring) => isWhole(ring.map) && ring.map.members.length === 3), "moved");
   await until(() => owned() === partitions, "everything is served again");
 }
 
@@ -128,7 +129,7 @@ test("a node that starts on the emptied store before the map is restored abandon
   const stranger = start("node-9");
   await stranger;
   await until(
-    () => rings.length === 4 && rings.every((ring) => ring.table.members.length === 4 && isWhole(ring.table)),
+    () => rings.length === 4 && rings.every((ring) => ring.map.members.length === 4 && isWhole(ring.map)),
     "all four are members of one ring",
     30_000,
   );
@@ -141,7 +142,7 @@ test("a node that starts on the emptied store before the map is restored abandon
     for (const answer of await ring.broadcast("nothing"))
       expect(answer).toMatchObject({ ok: false, error: { code: "METHOD_UNKNOWN" } });
   }
-  expect(incarnations(rings[0]!.table).slice(0, 3)).toEqual(incarnations(before));
+  expect(incarnations(rings[0]!.map).slice(0, 3)).toEqual(incarnations(before));
 });
 
 test("the cluster restores all its keys in NATS after they are overwritten with garbage", async () => {

@@ -4,9 +4,9 @@
  * tests the cluster itself under much harsher faults.
  */
 
-import { incompletePartitions, type Table } from "../../src/ring/partition-map/partition-map.ts";
+import { incompletePartitions, type PartitionMap } from "../../src/ring/partition-map/partition-map.ts";
 import { partitionOf, slotOf } from "../../src/ring/partition-map/slots.ts";
-import { publishedTable } from "../support/published-table.ts";
+import { publishedMap } from "../support/published-map.ts";
 import { Judge, Row } from "./app-judge.ts";
 import { Application, namespace } from "./application.ts";
 import { Cluster, type ClusterNode } from "./cluster.ts";
@@ -55,7 +55,7 @@ export class AppWorld {
   readonly #hasMirrors: boolean;
   readonly #mirrors: Mirror[] = [];
   #nodes = 0;
-  #lastTable: { readonly bytes: Uint8Array; readonly table: Table } | undefined;
+  #lastMap: { readonly bytes: Uint8Array; readonly map: PartitionMap } | undefined;
   #isOver = false;
 
   constructor(seed: number) {
@@ -64,11 +64,11 @@ export class AppWorld {
     this.sim = sim;
     this.#random = random;
     this.#isCareful = random.chance(0.5);
-    const rows = Array.from({ length: random.integer(2, rowsMax) }, (_, i) => {
+    const assignments = Array.from({ length: random.integer(2, rowsMax) }, (_, i) => {
       return new Row(`row-${i}`, `tag-${i % tagsMax}`);
     });
     const nowMs = (): number => sim.nowMs;
-    this.judge = new Judge(rows, nowMs, (row) => this.#reignOf(row));
+    this.judge = new Judge(assignments, nowMs, (assignment) => this.#reignOf(assignment));
     this.#cluster = new Cluster(sim, {
       partitions: random.integer(1, 4),
       backups: random.pick([1, 2]),
@@ -83,7 +83,7 @@ export class AppWorld {
     this.#guests = new Guests({
       cluster: this.#cluster,
       random: new Random(seed + guestsSalt),
-      published: () => this.#table,
+      published: () => this.#map,
       violation: (kind, what) => this.judge.violation(kind, what),
     });
   }
@@ -172,7 +172,7 @@ export class AppWorld {
    * Kills the row's owner when an invalidation has reached only one of its two replicas, then kills the
    * successor soon after it takes over.
    */
-  async #killOwners(row: Row): Promise<void> {
+  async #killOwners(assignment: Row): Promise<void> {
     const { sim } = this;
     const cluster = this.#cluster;
     const isReady = (): boolean =>
@@ -181,39 +181,39 @@ export class AppWorld {
     for (let missing = 3 - cluster.nodes.length; missing > 0; missing--) this.#start();
     if (!(await sim.runUntil(isReady, readyMsMax))) return;
     const { up } = cluster;
-    const reign = this.#reignOf(row);
+    const reign = this.#reignOf(assignment);
     const others = up.filter(({ id }) => id !== ownerIn(reign));
-    void this.#applicationOf(this.#random.pick(others)).endTagged(row);
-    const partition = this.#partitionOf(row);
+    void this.#applicationOf(this.#random.pick(others)).endTagged(assignment);
+    const partition = this.#partitionOf(assignment);
     const lastWrites = (): Set<number | undefined> =>
       new Set(others.map(({ cache }) => cache!.copy(partition)?.lsn));
     if (!(await sim.runUntil(() => lastWrites().size > 1, toldMsMax))) return;
-    this.#killOwner(row);
-    if (!(await sim.runUntil(() => this.#reignOf(row) !== reign, takeOverMsMax))) return;
+    this.#killOwner(assignment);
+    if (!(await sim.runUntil(() => this.#reignOf(assignment) !== reign, takeOverMsMax))) return;
     await sim.run(sim.nowMs + this.#random.between(...servesMs));
-    this.#killOwner(row);
+    this.#killOwner(assignment);
   }
 
-  #killOwner(row: Row): void {
-    const owner = ownerIn(this.#reignOf(row));
+  #killOwner(assignment: Row): void {
+    const owner = ownerIn(this.#reignOf(assignment));
     const node = this.#cluster.up.find(({ id }) => id === owner);
-    this.sim.trace("fault", `kill ${owner}, the owner of ${row.name}`);
+    this.sim.trace("fault", `kill ${owner}, the owner of ${assignment.name}`);
     if (node !== undefined) this.#cluster.kill(node);
   }
 
   /** The latest published partition map. */
-  get #table(): Table | undefined {
+  get #map(): PartitionMap | undefined {
     const bucket = `${this.#cluster.platform}-ring`;
     const get = (key: string): Uint8Array | undefined => this.#cluster.store.peek(bucket, key);
     const bytes = get("table");
     if (bytes === undefined) return undefined;
-    if (bytes !== this.#lastTable?.bytes) this.#lastTable = { bytes, table: publishedTable(bytes, get) };
-    return this.#lastTable.table;
+    if (bytes !== this.#lastMap?.bytes) this.#lastMap = { bytes, map: publishedMap(bytes, get) };
+    return this.#lastMap.map;
   }
 
   #isWhole(): boolean {
-    const table = this.#table;
-    return table !== undefined && table.rows.length > 0 && incompletePartitions(table).length === 0;
+    const map = this.#map;
+    return map !== undefined && map.assignments.length > 0 && incompletePartitions(map).length === 0;
   }
 
   #partitionOf({ name }: Row): number {
@@ -221,8 +221,8 @@ export class AppWorld {
   }
 
   #reignOf(of: Row): string {
-    const row = this.#table?.rows[this.#partitionOf(of)];
-    return `${row?.owner} ${row?.since}`;
+    const assignment = this.#map?.assignments[this.#partitionOf(of)];
+    return `${assignment?.owner} ${assignment?.since}`;
   }
 }
 

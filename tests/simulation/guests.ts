@@ -1,5 +1,5 @@
 /** Client nodes that constantly join and leave the cluster. This must never move a partition. */
-import type { Table } from "../../src/ring/partition-map/partition-map.ts";
+import type { PartitionMap } from "../../src/ring/partition-map/partition-map.ts";
 import type { Cluster, ClusterNode } from "./cluster.ts";
 import type { Random } from "./random.ts";
 
@@ -13,7 +13,7 @@ const disturbances = ["none", "none", "pause", "reset", "cut from the store"] as
 export interface GuestsOptions {
   readonly cluster: Cluster;
   readonly random: Random;
-  readonly published: () => Table | undefined;
+  readonly published: () => PartitionMap | undefined;
   violation(kind: string, what: string): void;
 }
 

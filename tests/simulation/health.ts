@@ -3,11 +3,11 @@
  * within what the cluster guarantees to survive, and decides which failed operations are excused.
  */
 import {
+  type Assignment,
   isAtRest,
   livingMembers,
   memberOf,
-  type Row,
-  type Table,
+  type PartitionMap,
 } from "../../src/ring/partition-map/partition-map.ts";
 import { type Cluster, type ClusterNode, leaseMs } from "./cluster.ts";
 
@@ -51,7 +51,7 @@ export class Health {
    */
   overstepped = false;
   readonly #cluster: Cluster;
-  readonly #published: () => Table | undefined;
+  readonly #published: () => PartitionMap | undefined;
   readonly #failures = new Set<Failure>();
   /** When each failure and each outage of the store began. */
   readonly #begins: number[] = [];
@@ -64,7 +64,7 @@ export class Health {
   #wipe: Failure | undefined;
   #answeredSinceWipeMs = 0;
 
-  constructor(cluster: Cluster, published: () => Table | undefined) {
+  constructor(cluster: Cluster, published: () => PartitionMap | undefined) {
     this.#cluster = cluster;
     this.#published = published;
     this.#troubledAtMs = new Float64Array(cluster.partitions).fill(Number.NEGATIVE_INFINITY);
@@ -120,8 +120,8 @@ export class Health {
       const failed = failures.reduce((sum, failure) => sum + failure.weight, weight);
       if (failed > this.#cluster.backups) return false;
     }
-    const table = this.#published();
-    return table === undefined || table.rows.every((row) => this.#survives(row, ids));
+    const map = this.#published();
+    return map === undefined || map.assignments.every((assignment) => this.#survives(assignment, ids));
   }
 
   /** Whether a node may have failed and replication may not be fully restored. */
@@ -201,7 +201,7 @@ export class Health {
    * empty string.
    */
   misplaced(a: string, b: string): string {
-    const table = this.#published();
+    const map = this.#published();
     const { backups, hasZones } = this.#cluster;
     const [failure] = this.#failures;
     const isThis = failure?.isBridged === true && [a, b].every((id) => failure.ids.includes(id));
@@ -209,15 +209,14 @@ export class Health {
     const since = this.#cluster.up.filter(({ id }) => id === a || id === b).map(({ upSinceMs }) => upSinceMs);
     const fromMs = Math.max(failure?.fromMs ?? 0, ...since);
     const isLong = isThis && failure.endedAtMs > this.#nowMs && this.#nowMs - fromMs >= placedWithinMs;
-    if (table === undefined || hasZones || this.#storeIsAway || this.#failures.size !== 1 || !isLong)
-      return "";
-    const others = livingMembers(table).filter(({ id, leaving }) => !leaving && id !== a && id !== b);
+    if (map === undefined || hasZones || this.#storeIsAway || this.#failures.size !== 1 || !isLong) return "";
+    const others = livingMembers(map).filter(({ id, leaving }) => !leaving && id !== a && id !== b);
     if (others.length < backups) return "";
-    const isAtBoth = ({ owner, incoming, wanted }: Row): boolean => {
+    const isAtBoth = ({ owner, incoming, wanted }: Assignment): boolean => {
       const next = incoming === "" ? owner : incoming;
       return (next === a && wanted.includes(b)) || (next === b && wanted.includes(a));
     };
-    const partition = table.rows.findIndex(isAtBoth);
+    const partition = map.assignments.findIndex(isAtBoth);
     return partition < 0
       ? ""
       : `partition ${partition} is to lie at ${a} and ${b}, which can't reach each other`;
@@ -279,16 +278,16 @@ export class Health {
       if (this.mayBeGivenUp(node.id) || !this.#isMember(node)) this.#impairedAtMs.set(node.id, this.#nowMs);
     }
     if (!this.#storeIsAway) return;
-    this.#published()?.rows.forEach((row, partition) => {
+    this.#published()?.assignments.forEach((assignment, partition) => {
       const steady =
         backups > 0 &&
-        row.backups.length > 0 &&
-        row.incoming === "" &&
-        row.backups.length === row.wanted.length &&
-        row.wanted.every((id) => row.backups.includes(id)) &&
-        [row.owner, ...row.backups].every((id) => this.#holds(id)) &&
+        assignment.backups.length > 0 &&
+        assignment.incoming === "" &&
+        assignment.backups.length === assignment.wanted.length &&
+        assignment.wanted.every((id) => assignment.backups.includes(id)) &&
+        [assignment.owner, ...assignment.backups].every((id) => this.#holds(id)) &&
         // The store may have failed right after accepting the map, before any node saw it.
-        nodes.some(({ cache }) => (cache?.ring.table.rows[partition]?.term ?? 0) >= row.term);
+        nodes.some(({ cache }) => (cache?.ring.map.assignments[partition]?.term ?? 0) >= assignment.term);
       if (!steady) this.#troubledAtMs[partition] = this.#nowMs;
     });
   }
@@ -296,8 +295,8 @@ export class Health {
   /** Clears ended failures once the cluster is fully replicated and its membership is current. */
   #settle(): void {
     if (this.#failures.size === 0 && this.#wipe === undefined) return;
-    const table = this.#published();
-    if (table === undefined || !isAtRest(table)) return;
+    const map = this.#published();
+    if (map === undefined || !isAtRest(map)) return;
     const steadySinceMs = this.#nowMs - settleMs;
     if (this.#wipe !== undefined) {
       if (this.#answeredSinceWipeMs > leaseMs + settleMs) this.#wipe = undefined;
@@ -312,8 +311,8 @@ export class Health {
   }
 
   #isMember({ id, cache }: ClusterNode): boolean {
-    const table = this.#published();
-    const member = table === undefined ? undefined : memberOf(table, id);
+    const map = this.#published();
+    const member = map === undefined ? undefined : memberOf(map, id);
     return member?.dead === "" && member.incarnation === cache?.ring.incarnation;
   }
 
@@ -332,13 +331,13 @@ export class Health {
     return node !== undefined && this.#isMember(node) && this.isSound(id);
   }
 
-  #survives(row: Row, ids: readonly string[]): boolean {
-    if (row.owner === "") return true;
-    const named = [row.owner, ...row.backups];
+  #survives(assignment: Assignment, ids: readonly string[]): boolean {
+    if (assignment.owner === "") return true;
+    const named = [assignment.owner, ...assignment.backups];
     if (!named.some((id) => ids.includes(id) && this.#mayRun(id))) return true;
     // A failing owner may have dropped a surplus replica with a map update that is still in flight.
-    const ownerStays = this.#holds(row.owner) && !ids.includes(row.owner);
-    const certain = ownerStays ? named : row.backups.filter((id) => row.wanted.includes(id));
+    const ownerStays = this.#holds(assignment.owner) && !ids.includes(assignment.owner);
+    const certain = ownerStays ? named : assignment.backups.filter((id) => assignment.wanted.includes(id));
     return certain.some((id) => !ids.includes(id) && this.#holds(id) && !this.#mayBeDropped(id));
   }
 

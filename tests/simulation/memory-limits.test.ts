@@ -25,9 +25,7 @@ function world(options: Partial<ClusterOptions> = {}) {
   const isSettled = (): boolean =>
     cluster.nodes.every(
       ({ cache }) =>
-        cache &&
-        isAtRest(cache.ring.table) &&
-        livingMembers(cache.ring.table).length === cluster.nodes.length,
+        cache && isAtRest(cache.ring.map) && livingMembers(cache.ring.map).length === cluster.nodes.length,
     );
   const settled = async (): Promise<void> => {
     expect(await sim.runUntil(isSettled, 30_000), "all partitions are replicated").toBe(true);
@@ -154,8 +152,8 @@ describe("with --eviction none", () => {
     cluster.memoryBytes = limitBytes / 2;
     await start("n3");
     expect(node("n3").cache!.ring.ownedPartitions().length).toBeGreaterThan(0);
-    expect(holds(ring.table.rows[31]!, "n3")).toBe(false);
-    expect(ring.table.members.at(-1)!.about!.refused).toEqual([31]);
+    expect(holds(ring.map.assignments[31]!, "n3")).toBe(false);
+    expect(ring.map.members.at(-1)!.about!.refused).toEqual([31]);
     expect(warnings()).toEqual([]);
     expect(await lostKeys()).toEqual([]);
   });
@@ -269,8 +267,8 @@ describe("with unequal limits", () => {
     await fill(240);
     cluster.memoryBytes = Math.round(0.16 * limitBytes);
     await start("n4");
-    const { rows } = node("n4").cache!.ring.table;
-    expect(rows.filter((row) => holds(row, "n4"))).toHaveLength(6);
+    const { assignments } = node("n4").cache!.ring.map;
+    expect(assignments.filter((assignment) => holds(assignment, "n4"))).toHaveLength(6);
     expect(await lostKeys()).toEqual([]);
     expect(warnings()).toEqual([]);
   });

@@ -58,7 +58,7 @@ const bugs: Record<Bug, Found> = {
   timeoutIsFailure: { profile: "everything", seeds: 20, first: 9 },
   baseIsThere: { profile: "everything", seeds: 40, first: 29 },
   anyBase: { profile: "everything", seeds: 10 },
-  gatherForAnyTable: { profile: "crowds", seeds: 100, first: 4 },
+  gatherForAnyMap: { profile: "crowds", seeds: 100, first: 4 },
   resumeWithoutLease: { profile: "outcasts", seeds: 10, first: 4 },
   serveStaleCopy: { profile: "blackouts", seeds: 10, first: 4 },
   batchWithoutLease: { profile: "outcasts", seeds: 40, first: 7 },

@@ -299,8 +299,8 @@ export class OperatorWorld {
     const { nodes } = this.#cluster;
     return nodes.every(({ cache }) => {
       if (cache?.ring.isMember !== true) return false;
-      const { table } = cache.ring;
-      return livingMembers(table).length === nodes.length && isAtRest(table);
+      const { map } = cache.ring;
+      return livingMembers(map).length === nodes.length && isAtRest(map);
     });
   }
 
@@ -310,7 +310,7 @@ export class OperatorWorld {
     const refusal = this.#refusals[0]?.message;
     if (ring !== undefined && refusal === undefined) {
       this.sim.trace("operator", "recover --accept-loss");
-      const dead = ring.table.members.filter((member) => member.dead !== "");
+      const dead = ring.map.members.filter((member) => member.dead !== "");
       for (const member of dead)
         await this.sim.settle(ring.call(ring.coordinator, forgetMethod, member), settleMsMax);
       return;

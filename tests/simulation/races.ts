@@ -30,7 +30,7 @@ class Race {
     const isSettled = (): boolean =>
       this.cluster.nodes.every(
         ({ cache }) =>
-          cache && isAtRest(cache.ring.table) && livingMembers(cache.ring.table).length === ids.length,
+          cache && isAtRest(cache.ring.map) && livingMembers(cache.ring.map).length === ids.length,
       );
     await this.sim.runUntil(isSettled, 30_000);
   }

@@ -22,9 +22,7 @@ function world(fsync?: "everysec", refusals?: string[]) {
   const isSettled = () =>
     cluster.nodes.every(
       ({ cache }) =>
-        cache &&
-        isAtRest(cache.ring.table) &&
-        livingMembers(cache.ring.table).length === cluster.nodes.length,
+        cache && isAtRest(cache.ring.map) && livingMembers(cache.ring.map).length === cluster.nodes.length,
     );
   return {
     ...{ cluster, violations, wait },

@@ -6,7 +6,7 @@
 import type { EvictionPolicy } from "../../src/config/config.ts";
 import type { NearConsistency } from "../../src/config/release.ts";
 import { type Fsync, fsyncPolicies } from "../../src/disk/journal-sync.ts";
-import type { Table } from "../../src/ring/partition-map/partition-map.ts";
+import type { PartitionMap } from "../../src/ring/partition-map/partition-map.ts";
 import { Clients, type Failure } from "./clients.ts";
 import { Cluster, requestDeadlineMs } from "./cluster.ts";
 import { Faults } from "./faults.ts";
@@ -269,7 +269,7 @@ class Scenario {
     const random = new Random(this.#sim.seed + guestsSalt);
     if (!random.chance(this.#profile.guests)) return undefined;
     const violation = (kind: string, what: string): void => this.#violation(kind, what);
-    const published = (): Table | undefined => this.#watchdog.published;
+    const published = (): PartitionMap | undefined => this.#watchdog.published;
     const guests = new Guests({ cluster: this.#cluster, random, published, violation });
     guests.begin();
     return guests;

@@ -163,14 +163,14 @@ export class TransactionWorld {
     const { nodes } = this.#cluster;
     return nodes.every(({ state, cache }) => {
       if (state !== "up") return false;
-      const { table, mayServe } = cache!.ring;
+      const { map, mayServe } = cache!.ring;
       if (
         !mayServe ||
-        table.members.filter(({ dead }) => dead === "").length !== nodes.length ||
-        table.rows.length === 0
+        map.members.filter(({ dead }) => dead === "").length !== nodes.length ||
+        map.assignments.length === 0
       )
         return false;
-      return !needsReplicas || incompletePartitions(table).length === 0;
+      return !needsReplicas || incompletePartitions(map).length === 0;
     });
   }
 

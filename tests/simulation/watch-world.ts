@@ -7,7 +7,7 @@
 import { sleep } from "../../src/base/runtime.ts";
 import type { Cache } from "../../src/library/cache.ts";
 import { incompletePartitions } from "../../src/ring/partition-map/partition-map.ts";
-import { publishedTable } from "../support/published-table.ts";
+import { publishedMap } from "../support/published-map.ts";
 import { Cluster, type ClusterNode } from "./cluster.ts";
 import type { Random } from "./random.ts";
 import { Simulation } from "./sim-runtime.ts";
@@ -71,8 +71,8 @@ export class WatchWorld {
     const get = (key: string): Uint8Array | undefined => this.#cluster.store.peek(bucket, key);
     const bytes = get("table");
     if (bytes === undefined) return false;
-    const table = publishedTable(bytes, get);
-    return table.rows.length > 0 && incompletePartitions(table).length === 0;
+    const map = publishedMap(bytes, get);
+    return map.assignments.length > 0 && incompletePartitions(map).length === 0;
   }
 
   #post(name: string): void {

@@ -5,21 +5,21 @@
 import type { CopyState } from "../../src/cache/host/cache-host.ts";
 import { hasDisk } from "../../src/ring/partition-map/disks.ts";
 import {
+  type Assignment,
   aboutOf,
   isAtRest,
   lostPartitions,
   type Member,
   memberOf,
   namedIn,
-  type Row,
-  type Table,
+  type PartitionMap,
 } from "../../src/ring/partition-map/partition-map.ts";
-import { BaseMissing, publishedTable } from "../support/published-table.ts";
+import { BaseMissing, publishedMap } from "../support/published-map.ts";
 import type { Cluster, ClusterNode } from "./cluster.ts";
 import type { Health } from "./health.ts";
 import type { Hooks } from "./hooks.ts";
+import { describeMap } from "./map-text.ts";
 import type { Rollback } from "./rollbacks.ts";
-import { describeTable } from "./table-text.ts";
 
 /** Not every change of who serves emits an event, so all nodes are also checked periodically. */
 const lookEveryEvents = 64;
@@ -51,8 +51,8 @@ export class Watchdog {
   readonly #options: WatchdogOptions;
   /** The incarnation that served each ownership epoch, keyed by partition and starting epoch. */
   readonly #reigns = new Map<string, string>();
-  readonly #tables = new Map<string, Table>();
-  #published: Table | undefined;
+  readonly #maps = new Map<string, PartitionMap>();
+  #published: PartitionMap | undefined;
   #wiped = false;
   #everWiped = false;
   #dirty = true;
@@ -61,7 +61,7 @@ export class Watchdog {
     const { cluster } = options;
     this.#cluster = cluster;
     this.#options = options;
-    this.#watchTable(cluster);
+    this.#watchMap(cluster);
     cluster.onUp = (node) => this.#watchNode(node);
     cluster.sim.onEvent = (events) => {
       if (this.#dirty || events % lookEveryEvents === 0) this.#look();
@@ -72,29 +72,31 @@ export class Watchdog {
   }
 
   /** The latest map in the store, even if no node has seen it yet. */
-  get published(): Table | undefined {
+  get published(): PartitionMap | undefined {
     return this.#published;
   }
 
   /** Why the cluster isn't stable yet, or undefined if it is. */
   restless(): string | undefined {
     const { nodes, up } = this.#cluster;
-    const table = this.#published;
-    if (table === undefined || this.#wiped) return "no table";
+    const map = this.#published;
+    if (map === undefined || this.#wiped) return "no table";
     if (up.length !== nodes.length) {
       return `not up: ${nodes.filter((node) => node.state !== "up").map((node) => `${node.id} ${node.state}`)}`;
     }
-    const members = table.members.map((member) => member.id).sort();
+    const members = map.members.map((member) => member.id).sort();
     const expected = up.map((node) => node.id).sort();
     if (members.join() !== expected.join()) return `members ${members}, not ${expected}`;
-    if (!isAtRest(table)) return "partitions move, or lack owners or backups";
-    return this.#unbalanced(table, expected) ?? this.#wrongAbout(table);
+    if (!isAtRest(map)) return "partitions move, or lack owners or backups";
+    return this.#unbalanced(map, expected) ?? this.#wrongAbout(map);
   }
 
   /** Describes a replica that is kept although the map doesn't list it, if there is one. */
   needlessCopy(): string | undefined {
-    for (const [partition, row] of (this.#published?.rows ?? []).entries()) {
-      const kept = this.#cluster.up.find(({ id, cache }) => !namedIn(row, id) && cache!.copy(partition));
+    for (const [partition, assignment] of (this.#published?.assignments ?? []).entries()) {
+      const kept = this.#cluster.up.find(
+        ({ id, cache }) => !namedIn(assignment, id) && cache!.copy(partition),
+      );
       if (kept !== undefined)
         return `${kept.id} keeps a copy of partition ${partition} that it isn't to have`;
     }
@@ -114,23 +116,23 @@ export class Watchdog {
     return found;
   }
 
-  #watchTable(cluster: Cluster): void {
+  #watchMap(cluster: Cluster): void {
     cluster.store.open(`${cluster.platform}-ring`, {}).listeners.add({
       push: ({ key, value }) => {
         if (key !== "table" || value === undefined) return;
-        const table = this.#read(value);
-        if (table === undefined) this.#lost();
-        else this.#tablePublished(table);
+        const map = this.#read(value);
+        if (map === undefined) this.#lost();
+        else this.#mapPublished(map);
       },
       wiped: () => this.#lost(),
     });
   }
 
   /** Returns undefined if the stored map is corrupt. */
-  #read(value: Uint8Array): Table | undefined {
+  #read(value: Uint8Array): PartitionMap | undefined {
     const { platform, store } = this.#cluster;
     try {
-      return publishedTable(value, (key) => store.peek(`${platform}-ring`, key));
+      return publishedMap(value, (key) => store.peek(`${platform}-ring`, key));
     } catch (error) {
       if (error instanceof BaseMissing)
         this.#violation("base", `a table builds on one that is gone: ${error.message}`);
@@ -151,9 +153,9 @@ export class Watchdog {
     };
     ring.on("owned", mark);
     ring.on("lease", mark);
-    ring.on("table", (table, before) => {
+    ring.on("map", (map, before) => {
       mark();
-      this.#neverBack(before, table, `at ${node.id}`);
+      this.#neverBack(before, map, `at ${node.id}`);
     });
     mark();
   }
@@ -174,7 +176,7 @@ export class Watchdog {
         }
         if (owner !== "") this.#violation("owners", `${owner} and ${id} both serve partition ${partition}`);
         owner = id;
-        const reign = `${partition}/${ring.table.rows[partition]!.since}`;
+        const reign = `${partition}/${ring.map.assignments[partition]!.since}`;
         const other = this.#reigns.get(reign) ?? ring.incarnation;
         if (other !== ring.incarnation)
           this.#violation("owners", `two nodes serve in reign ${reign}, ${id} too`);
@@ -219,7 +221,7 @@ export class Watchdog {
     look: (partition: number, owner: CopyState, id: string, copy: CopyState | undefined) => void,
   ): void {
     const nodes = new Map(this.#cluster.up.map(({ id, cache }) => [id, cache!]));
-    for (const [partition, { owner, backups }] of (this.#published?.rows ?? []).entries()) {
+    for (const [partition, { owner, backups }] of (this.#published?.assignments ?? []).entries()) {
       const node = nodes.get(owner);
       const state = node?.ring.serves(partition) === true ? node.copy(partition) : undefined;
       if (state === undefined) continue;
@@ -227,101 +229,109 @@ export class Watchdog {
     }
   }
 
-  #tablePublished(table: Table): void {
+  #mapPublished(map: PartitionMap): void {
     const latest = this.#published;
-    this.#published = table;
-    this.#tables.set(nameOf(table), table);
-    this.#cluster.sim.trace("table", describeTable(table, latest));
+    this.#published = map;
+    this.#maps.set(nameOf(map), map);
+    this.#cluster.sim.trace("table", describeMap(map, latest));
     const rebuilt = this.#wiped;
     this.#wiped = false;
     if (latest === undefined) return;
-    const before = rebuilt ? (this.#unseen(table) ?? latest) : latest;
+    const before = rebuilt ? (this.#unseen(map) ?? latest) : latest;
     if (rebuilt && !this.#survived(before)) {
-      for (let partition = 0; partition < table.rows.length; partition++) this.lost.add(partition);
+      for (let partition = 0; partition < map.assignments.length; partition++) this.lost.add(partition);
       this.#reigns.clear();
       return;
     }
     // After a wipe, epochs may skip: a member may restore a map that another member has already restored.
-    if (table.epoch !== before.epoch + 1 && !(this.#everWiped && table.epoch > before.epoch)) {
-      this.#violation("epoch", `epoch ${before.epoch} was followed by ${table.epoch}`);
+    if (map.epoch !== before.epoch + 1 && !(this.#everWiped && map.epoch > before.epoch)) {
+      this.#violation("epoch", `epoch ${before.epoch} was followed by ${map.epoch}`);
     }
-    this.#neverBack(before, table, "as published");
-    const lost = lostPartitions(table, before);
+    this.#neverBack(before, map, "as published");
+    const lost = lostPartitions(map, before);
     if (this.#cluster.disks !== undefined) {
       // Either none of their data was on a disk yet, or the history check will detect the loss.
       for (const partition of lost) this.#lostWithDisks(partition, before);
     } else for (const partition of lost) this.lost.add(partition);
     if (lost.length > 0 && this.#options.careful && this.#cluster.disks === undefined) {
-      this.#violation("lost", `table ${table.epoch} gives up partitions ${lost}`);
+      this.#violation("lost", `table ${map.epoch} gives up partitions ${lost}`);
     }
-    table.rows.forEach((row, partition) => {
-      this.#rowChanged(before.rows[partition]!, row, partition, before, table);
+    map.assignments.forEach((assignment, partition) => {
+      this.#assignmentChanged(before.assignments[partition]!, assignment, partition, before, map);
     });
-    if (this.#options.careful) for (const member of before.members) this.#death(member, table);
+    if (this.#options.careful) for (const member of before.members) this.#death(member, map);
   }
 
   /**
    * If no running node saw the last maps before the wipe, returns the earlier map from which this one was
    * restored.
    */
-  #unseen({ history }: Table): Table | undefined {
+  #unseen({ history }: PartitionMap): PartitionMap | undefined {
     if (history === undefined) return undefined;
     const { id, restoredFrom } = history;
     const isSeen = this.#cluster.nodes.some(({ cache }) => {
-      const known = cache?.ring.table;
+      const known = cache?.ring.map;
       return known?.history?.id === id && known.epoch > restoredFrom;
     });
-    return isSeen ? undefined : this.#tables.get(nameOf({ epoch: restoredFrom, history }));
+    return isSeen ? undefined : this.#maps.get(nameOf({ epoch: restoredFrom, history }));
   }
 
   /** Whether any member from before the wipe is still running, and so can know the earlier maps. */
-  #survived({ members }: Table): boolean {
+  #survived({ members }: PartitionMap): boolean {
     return this.#cluster.nodes.some(({ cache }) =>
       members.some(({ incarnation }) => incarnation === cache?.ring.incarnation),
     );
   }
 
-  #rowChanged(was: Row, row: Row, partition: number, before: Table, table: Table): void {
-    const what = `partition ${partition} in table ${table.epoch}`;
+  #assignmentChanged(
+    was: Assignment,
+    assignment: Assignment,
+    partition: number,
+    before: PartitionMap,
+    map: PartitionMap,
+  ): void {
+    const what = `partition ${partition} in table ${map.epoch}`;
     // No ownership epoch begins for a dead owner whose disk is being waited for.
-    const isAwaited = memberOf(table, row.owner)?.dead !== "";
-    const reign = (row.owner !== was.owner && !isAwaited) || row.since !== was.since;
-    if (row.owner !== was.owner || reign || row.backups.join() !== was.backups.join()) {
-      if (row.term !== table.epoch) this.#violation("term", `${what}: changed, but not its term`);
+    const isAwaited = memberOf(map, assignment.owner)?.dead !== "";
+    const reign = (assignment.owner !== was.owner && !isAwaited) || assignment.since !== was.since;
+    if (assignment.owner !== was.owner || reign || assignment.backups.join() !== was.backups.join()) {
+      if (assignment.term !== map.epoch) this.#violation("term", `${what}: changed, but not its term`);
     }
-    if (reign && row.since !== table.epoch) this.#violation("term", `${what}: a reign began, but not now`);
-    if (reign && row.came !== "empty") {
-      if (row.came === "handover") {
+    if (reign && assignment.since !== map.epoch)
+      this.#violation("term", `${what}: a reign began, but not now`);
+    if (reign && assignment.came !== "empty") {
+      if (assignment.came === "handover") {
         this.handoffs++;
         this.#handedOver(was, partition, before);
       } else this.promotions++;
       // A restarted holder resumes the partition, or a node that joins at the same time with even newer data.
       const joins = (id: string): boolean =>
-        memberOf(table, id)?.dead === "" &&
-        memberOf(table, id)!.incarnation !== memberOf(before, id)?.incarnation;
+        memberOf(map, id)?.dead === "" &&
+        memberOf(map, id)!.incarnation !== memberOf(before, id)?.incarnation;
       const holders = holdersOf(was);
-      const resumed = holders.includes(row.owner)
-        ? [row.owner]
-        : holders.filter((id) => joins(id) && joins(row.owner));
+      const resumed = holders.includes(assignment.owner)
+        ? [assignment.owner]
+        : holders.filter((id) => joins(id) && joins(assignment.owner));
       const isBack = this.#cluster.disks !== undefined && resumed.length > 0;
       if (isBack) this.#rolledBack(partition, resumed);
       const hasWoken =
-        was.owner === row.owner && this.#cluster.fenced.has(memberOf(before, row.owner)!.incarnation);
-      if (!isBack && !hasWoken && !was.backups.includes(row.owner))
-        this.#violation("copies", `${what}: ${row.owner} had no copy`);
+        was.owner === assignment.owner &&
+        this.#cluster.fenced.has(memberOf(before, assignment.owner)!.incarnation);
+      if (!isBack && !hasWoken && !was.backups.includes(assignment.owner))
+        this.#violation("copies", `${what}: ${assignment.owner} had no copy`);
     }
-    const gone = lostCopies(was, row, before, table);
+    const gone = lostCopies(was, assignment, before, map);
     if (gone.length === 0) return;
     // A node that may be cut off from some peers is allowed to continue with the rest.
     const excused = (id: string): boolean => this.health?.isSound(id) === false || !this.#runs(id);
-    const complete = was.wanted.every((id) => [row.owner, ...row.backups].includes(id));
+    const complete = was.wanted.every((id) => [assignment.owner, ...assignment.backups].includes(id));
     if (!complete && !excused(was.owner) && !gone.every(excused)) {
       this.#violation("copies", `${what}: the copies of ${gone} went without others in their place`);
     }
   }
 
-  #lostWithDisks(partition: number, { members, rows }: Table): void {
-    const holders = holdersOf(rows[partition]!);
+  #lostWithDisks(partition: number, { members, assignments }: PartitionMap): void {
+    const holders = holdersOf(assignments[partition]!);
     this.#rolledBack(partition, holders);
     // If all holders' disks have failed, the data was only in memory and may be lost.
     const isLost = holders.every((id) => this.#cluster.disks!.hasFailed(id));
@@ -339,7 +349,7 @@ export class Watchdog {
   }
 
   /** Checks that `onRelease` has finished, because the next owner may now run `onOwn`. */
-  #handedOver({ owner }: Row, partition: number, before: Table): void {
+  #handedOver({ owner }: Assignment, partition: number, before: PartitionMap): void {
     const node = this.#cluster.nodes.find(({ id }) => id === owner);
     // If the node was declared dead, its `onRelease` runs later.
     const isSame = memberOf(before, owner)?.incarnation === node?.cache?.ring.incarnation;
@@ -349,14 +359,14 @@ export class Watchdog {
   }
 
   /** Checks that a node that was merely slow isn't declared dead. */
-  #death(member: Member, table: Table): void {
-    const now = memberOf(table, member.id);
+  #death(member: Member, map: PartitionMap): void {
+    const now = memberOf(map, member.id);
     if (member.dead !== "" || member.leaving) return;
     if (now?.incarnation === member.incarnation && now.dead === "") return;
     const node = this.#cluster.nodes.find(({ id }) => id === member.id);
     const lives = node?.state === "up" && node.cache!.ring.incarnation === member.incarnation;
     if (lives && this.health?.mayBeGivenUp(member.id) !== true) {
-      this.#violation("death", `table ${table.epoch} takes ${member.id} for dead by mistake`);
+      this.#violation("death", `table ${map.epoch} takes ${member.id} for dead by mistake`);
     }
   }
 
@@ -364,50 +374,59 @@ export class Watchdog {
     return this.#cluster.nodes.some((node) => node.id === id && node.cache !== undefined);
   }
 
-  #neverBack(before: Table, after: Table, where: string): void {
+  #neverBack(before: PartitionMap, after: PartitionMap, where: string): void {
     if (after.epoch <= before.epoch)
       this.#violation("epoch", `epoch ${before.epoch} to ${after.epoch} ${where}`);
-    after.rows.forEach((row, partition) => {
-      const was = before.rows[partition]!;
-      if (row.term < was.term || row.since < was.since || row.term > after.epoch || row.since > row.term) {
-        const change = `term ${was.term} to ${row.term}, since ${was.since} to ${row.since}`;
+    after.assignments.forEach((assignment, partition) => {
+      const was = before.assignments[partition]!;
+      if (
+        assignment.term < was.term ||
+        assignment.since < was.since ||
+        assignment.term > after.epoch ||
+        assignment.since > assignment.term
+      ) {
+        const change = `term ${was.term} to ${assignment.term}, since ${was.since} to ${assignment.since}`;
         this.#violation("term", `partition ${partition}: ${change} in table ${after.epoch} ${where}`);
       }
     });
   }
 
-  #unbalanced(table: Table, ids: readonly string[]): string | undefined {
-    const owned = ids.map((id) => table.rows.filter((row) => row.owner === id).length);
-    const limits = ids.map((id) => aboutOf(memberOf(table, id)!).memory!);
+  #unbalanced(map: PartitionMap, ids: readonly string[]): string | undefined {
+    const owned = ids.map((id) => map.assignments.filter((assignment) => assignment.owner === id).length);
+    const limits = ids.map((id) => aboutOf(memberOf(map, id)!).memory!);
     const areEqual = new Set(limits).size === 1;
     // Members that have refused partitions get fewer than their shares.
-    const haveRoom = table.members.every((member) => aboutOf(member).refused === undefined);
-    const domains = new Set(table.members.map(({ id, zone }) => zone || id)).size;
+    const haveRoom = map.members.every((member) => aboutOf(member).refused === undefined);
+    const domains = new Set(map.members.map(({ id, zone }) => zone || id)).size;
     // With fewer failure domains than copies, the domains own equal parts whatever their memory.
     const isProportional = haveRoom && (areEqual || domains > this.#cluster.backups);
     if (isProportional && !isInProportion(owned, limits)) return `unbalanced owners: ${owned} for ${limits}`;
-    const zones = table.members.some((member) => member.zone !== "");
-    for (const [partition, { owner, backups }] of table.rows.entries()) {
-      const { zone } = memberOf(table, owner)!;
-      const others = table.members.filter((member) => member.id !== owner && !sameZone(member.zone, zone));
+    const zones = map.members.some((member) => member.zone !== "");
+    for (const [partition, { owner, backups }] of map.assignments.entries()) {
+      const { zone } = memberOf(map, owner)!;
+      const others = map.members.filter((member) => member.id !== owner && !sameZone(member.zone, zone));
       const expected = Math.min(this.#cluster.backups, others.length);
-      if (backups.length !== expected || backups.some((id) => sameZone(memberOf(table, id)!.zone, zone))) {
+      if (backups.length !== expected || backups.some((id) => sameZone(memberOf(map, id)!.zone, zone))) {
         return `partition ${partition} of ${owner} has the backups ${backups}, ${expected} expected`;
       }
     }
-    const copies = ids.map((id) => table.rows.filter((row) => row.backups.includes(id)).length);
+    const copies = ids.map(
+      (id) => map.assignments.filter((assignment) => assignment.backups.includes(id)).length,
+    );
     if (zones || !haveRoom) return undefined;
     const all = copies.map((count, i) => count + owned[i]!);
     const isBalanced = areEqual
       ? isInProportion(copies, limits)
-      : isInProportion(all, limits, table.rows.length);
+      : isInProportion(all, limits, map.assignments.length);
     return isBalanced ? undefined : `unbalanced copies: ${copies} beside ${owned} for ${limits}`;
   }
 
-  #wrongAbout(table: Table): string | undefined {
+  #wrongAbout(map: PartitionMap): string | undefined {
     for (const { id, cache } of this.#cluster.up) {
-      if (cache!.ring.table.epoch !== table.epoch) return `${id} is behind`;
-      const wrong = table.rows.findIndex((row, p) => cache!.ring.serves(p) !== (row.owner === id));
+      if (cache!.ring.map.epoch !== map.epoch) return `${id} is behind`;
+      const wrong = map.assignments.findIndex(
+        (assignment, p) => cache!.ring.serves(p) !== (assignment.owner === id),
+      );
       if (wrong >= 0) return `${id} is wrong about partition ${wrong}`;
     }
     return undefined;
@@ -418,11 +437,11 @@ export class Watchdog {
   }
 }
 
-function nameOf({ epoch, history }: Pick<Table, "epoch" | "history">): string {
+function nameOf({ epoch, history }: Pick<PartitionMap, "epoch" | "history">): string {
   return `${history?.id}/${epoch}`;
 }
 
-function holdersOf({ owner, backups }: Row): string[] {
+function holdersOf({ owner, backups }: Assignment): string[] {
   return [owner, ...backups];
 }
 
@@ -431,12 +450,17 @@ function sameZone(a: string, b: string): boolean {
 }
 
 /** The live members that held the partition before this change and no longer do. */
-function lostCopies(was: Row, row: Row, before: Table, table: Table): string[] {
+function lostCopies(
+  was: Assignment,
+  assignment: Assignment,
+  before: PartitionMap,
+  map: PartitionMap,
+): string[] {
   if (was.owner === "") return [];
   return [was.owner, ...was.backups].filter((id) => {
-    const [then, now] = [memberOf(before, id), memberOf(table, id)];
+    const [then, now] = [memberOf(before, id), memberOf(map, id)];
     const lives = then?.dead === "" && now?.dead === "" && then.incarnation === now.incarnation;
-    return lives && row.owner !== id && !row.backups.includes(id);
+    return lives && assignment.owner !== id && !assignment.backups.includes(id);
   });
 }
 

@@ -48,7 +48,7 @@ async function openRing() {
   ring = await joinRing({ ...options, ...hooks });
   ring.on("joined", (member) => events.push(["joined", member.id]));
   ring.on("left", (member) => events.push(["left", member.id]));
-  ring.on("table", (table, previous) => events.push(["table", table.epoch, previous.epoch]));
+  ring.on("table", (map, previous) => events.push(["table", map.epoch, previous.epoch]));
   ring.handle("echo", (payload, { from }) => ({ node: ring.nodeId, from, payload }));
   ring.handle("fail", () => {
     throw new Error("no luck today");

@@ -9,7 +9,7 @@ import type { PartitionsHook } from "../../src/ring/ownership/hooks.ts";
 import { Ownership } from "../../src/ring/ownership/ownership.ts";
 import type { PartitionHost, Release } from "../../src/ring/ownership/partition-host.ts";
 import { MapStore } from "../../src/ring/partition-map/map-store.ts";
-import type { Member, Row } from "../../src/ring/partition-map/partition-map.ts";
+import type { Assignment, Member } from "../../src/ring/partition-map/partition-map.ts";
 import { silentLog } from "../../src/telemetry/log.ts";
 import { FaultyBucket } from "./faulty-bucket.ts";
 import { ManualRuntime } from "./manual-runtime.ts";
@@ -45,8 +45,8 @@ export class FakeKeeper implements PartitionHost {
     this.#events = events;
   }
 
-  own(partition: number, row: Row): void {
-    this.#events.push(`keep ${partition} ${row.came}`);
+  own(partition: number, assignment: Assignment): void {
+    this.#events.push(`keep ${partition} ${assignment.came}`);
   }
 
   setBackups(partition: number, _term: number, backups: readonly Member[]): void {
@@ -133,7 +133,7 @@ export class Owner {
   /** Sends an owner's changes to the coordinator, as in a large cluster. */
   gather: (asked: OwnersChanges) => Promise<void> = () => Promise.reject(new Error("nobody coordinates"));
   readonly bucket: FaultyBucket;
-  readonly tables: MapStore;
+  readonly mapStore: MapStore;
   readonly planner: MapStore;
   readonly ownership: Ownership;
 
@@ -143,7 +143,7 @@ export class Owner {
     const store = new MemoryStore(runtime);
     const open = async () => new FaultyBucket(await new MemoryCoordination(store).openBucket("ring"));
     const owner = new Owner(runtime, await open(), await open(), keeps, partitions);
-    await Promise.all([owner.tables.start(), owner.planner.start()]);
+    await Promise.all([owner.mapStore.start(), owner.planner.start()]);
     return owner;
   }
 
@@ -157,13 +157,13 @@ export class Owner {
     this.runtime = runtime;
     this.bucket = bucket;
     const options = { partitions, runtime, log: silentLog };
-    this.tables = new MapStore({ ...options, bucket, writer: "a" });
+    this.mapStore = new MapStore({ ...options, bucket, writer: "a" });
     this.planner = new MapStore({ ...options, bucket: planners, writer: "planner" });
     this.ownership = new Ownership(
       {
         runtime,
         log: silentLog,
-        tables: this.tables,
+        mapStore: this.mapStore,
         keeper: keeps ? this.keeper : undefined,
         onOwn: () => this.own,
         onRelease: () => this.release,
@@ -179,16 +179,16 @@ export class Owner {
       a,
       partitions,
     );
-    this.tables.subscribe((table) => this.ownership.reconcile(table));
+    this.mapStore.subscribe((map) => this.ownership.reconcile(map));
   }
 
   stop(): void {
-    this.tables.close();
+    this.mapStore.close();
     this.planner.close();
   }
 
-  row(partition: number): Row {
-    return this.tables.table.rows[partition]!;
+  assignment(partition: number): Assignment {
+    return this.mapStore.map.assignments[partition]!;
   }
 
   /** Returns and clears the recorded events. */
@@ -201,25 +201,26 @@ export class Owner {
    * specified, `since` advances when the owner changes, and `term` when the owner or replicas change.
    */
   async publish(
-    rows: Record<number, Partial<Row>>,
+    assignments: Record<number, Partial<Assignment>>,
     members: readonly Member[] = [a, b, c, d],
   ): Promise<void> {
-    await this.planner.publish((table) => {
-      const epoch = table.epoch + 1;
+    await this.planner.publish((map) => {
+      const epoch = map.epoch + 1;
       return {
-        ...table,
+        ...map,
         epoch,
         members,
-        rows: table.rows.map((row, partition): Row => {
-          const change = rows[partition];
-          if (change === undefined) return row;
-          const owned = change.owner !== undefined && change.owner !== row.owner ? { since: epoch } : {};
+        assignments: map.assignments.map((assignment, partition): Assignment => {
+          const change = assignments[partition];
+          if (change === undefined) return assignment;
+          const owned =
+            change.owner !== undefined && change.owner !== assignment.owner ? { since: epoch } : {};
           const copies = change.owner !== undefined || change.backups !== undefined ? { term: epoch } : {};
-          return { ...row, ...owned, ...copies, ...change };
+          return { ...assignment, ...owned, ...copies, ...change };
         }),
       };
     });
-    await until(() => this.tables.table.epoch >= this.planner.table.epoch, "the table is known");
+    await until(() => this.mapStore.map.epoch >= this.planner.map.epoch, "the table is known");
     await this.runtime.settle();
   }
 

@@ -1,6 +1,6 @@
 /** Runs the planner against owners that carry out its plans at once. */
 import { thisRelease } from "../../src/config/release.ts";
-import { holds, type Member, type Table } from "../../src/ring/partition-map/partition-map.ts";
+import { holds, type Member, type PartitionMap } from "../../src/ring/partition-map/partition-map.ts";
 import { plan } from "../../src/ring/placement/plan.ts";
 
 const plansMax = 20;
@@ -23,23 +23,25 @@ export function memberWith(id: string, megabytes: number | undefined, more: Part
 }
 
 /** The map once the planner has nothing left to change. Throws if it never gets there. */
-export function settle(from: Table, members: readonly Member[], backups: number): Table {
-  let table = from;
+export function settle(from: PartitionMap, members: readonly Member[], backups: number): PartitionMap {
+  let map = from;
   for (let plans = 0; plans < plansMax; plans++) {
-    const next = plan(table, members, { backups });
-    if (next === undefined) return table;
-    const rows = next.rows.map((row) => ({
-      ...row,
-      owner: row.incoming || row.owner,
+    const next = plan(map, members, { backups });
+    if (next === undefined) return map;
+    const assignments = next.assignments.map((assignment) => ({
+      ...assignment,
+      owner: assignment.incoming || assignment.owner,
       incoming: "",
-      backups: row.wanted,
+      backups: assignment.wanted,
     }));
-    table = { ...next, rows };
+    map = { ...next, assignments };
   }
   throw new Error("the planner does not settle");
 }
 
 /** Owned partitions and replicas together. */
-export function copiesByMember({ members, rows }: Table): Record<string, number> {
-  return Object.fromEntries(members.map(({ id }) => [id, rows.filter((row) => holds(row, id)).length]));
+export function copiesByMember({ members, assignments }: PartitionMap): Record<string, number> {
+  return Object.fromEntries(
+    members.map(({ id }) => [id, assignments.filter((assignment) => holds(assignment, id)).length]),
+  );
 }

@@ -59,9 +59,9 @@ export class Exports {
       return failed(`its owner is already running ${exportsMax} exports`);
     const begun = this.#runtime.randomBytes(idBytes).toString("hex");
     this.#underWay.set(begun, { read: new PartitionExport(owned), timer: this.#endLater(begun) });
-    const { config, featureLevel, table } = this.#ring;
+    const { config, featureLevel, map } = this.#ring;
     const nowMs = this.#runtime.wallMs() + owned.data.clockOffsetMs;
-    const begin = { platform: config.platform, partitions: table.rows.length, nowMs, featureLevel };
+    const begin = { platform: config.platform, partitions: map.assignments.length, nowMs, featureLevel };
     return { ...(await this.#goOn(begun)), begin };
   }
 

@@ -3,7 +3,7 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { member } from "../../../tests/support/owner.ts";
 import { testStores } from "../../../tests/support/stores.ts";
-import { emptyTable, type Row, type Table } from "../../ring/partition-map/partition-map.ts";
+import { type Assignment, emptyMap, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { setOf } from "../keyspace/operation.ts";
@@ -22,14 +22,14 @@ let keeper: CacheHost;
 let options: CacheHostOptions;
 /** The owner's reply when asked whether it still needs a replica. */
 let needed = yes;
-let table: Table;
+let map: PartitionMap;
 
 /** Changes the map's only assignment. */
-function becomes(change: Partial<Row>): Row {
-  const epoch = table.epoch + 1;
-  const row: Row = { ...table.rows[0]!, term: epoch, since: epoch, ...change };
-  table = { ...table, epoch, rows: [row] };
-  return row;
+function becomes(change: Partial<Assignment>): Assignment {
+  const epoch = map.epoch + 1;
+  const assignment: Assignment = { ...map.assignments[0]!, term: epoch, since: epoch, ...change };
+  map = { ...map, epoch, assignments: [assignment] };
+  return assignment;
 }
 
 function entries(): number | undefined {
@@ -38,14 +38,14 @@ function entries(): number | undefined {
 
 beforeEach(() => {
   runtime = new ManualRuntime();
-  table = emptyTable(1);
+  map = emptyMap(1);
   partitions = new Partitions(runtime, 1);
   const ring = {
     nodeId: "a",
     incarnation: "a1",
     state: "open",
-    get table() {
-      return table;
+    get map() {
+      return map;
     },
     peers: { handle: () => {}, requestPromise: async () => needed },
     relay: { handle: () => {} },
@@ -86,9 +86,9 @@ describe("a partition that was handed over", () => {
   });
 
   test("keeps its data if it returns by a promotion before this node sees the intermediate map", () => {
-    const row = becomes({ owner: "a", backups: [], came: "promotion" });
+    const assignment = becomes({ owner: "a", backups: [], came: "promotion" });
     keeper.release(0, "handed");
-    keeper.own(0, row);
+    keeper.own(0, assignment);
     expect(entries()).toBe(1);
   });
 
@@ -100,21 +100,21 @@ describe("a partition that was handed over", () => {
 });
 
 test.each([
-  ["its owner drops", (row: Row) => ({ backups: ["c"], since: row.since })],
+  ["its owner drops", (assignment: Assignment) => ({ backups: ["c"], since: assignment.since })],
   ["another owner doesn't count in", () => ({ owner: "c", backups: ["b"] })],
 ])("a replica that %s is deleted and its memory is freed", (_, change) => {
-  table = { ...table, members: [member("a")] };
-  const row = becomes({ owner: "b", backups: ["a", "c"], came: "handover" });
+  map = { ...map, members: [member("a")] };
+  const assignment = becomes({ owner: "b", backups: ["a", "c"], came: "handover" });
   keeper.release(0, "handed");
-  keeper.tableChanged();
+  keeper.mapChanged();
   expect(keeper.backups().entries).toBe(1);
-  becomes(change(row));
-  keeper.tableChanged();
+  becomes(change(assignment));
+  keeper.mapChanged();
   expect(keeper.backups()).toEqual({ complete: 0, filling: 0, entries: 0, sizeBytes: 0 });
 });
 
 test("a replica removed from the map is kept until its owner confirms, because the map may predate the sync", async () => {
-  table = { ...table, members: [member("a"), member("b")] };
+  map = { ...map, members: [member("a"), member("b")] };
   const { since } = becomes({ owner: "b", backups: ["a"], came: "handover" });
   const data = { store: testStores().create(), receipts: new DedupRecords() };
   const copy = Object.assign(
@@ -128,9 +128,9 @@ test("a replica removed from the map is kept until its owner confirms, because t
     partitions: new Partitions(runtime, 1),
     saved: new Map([[0, copy]]),
   });
-  other.tableChanged();
+  other.mapChanged();
   becomes({ backups: [], since });
-  other.tableChanged();
+  other.mapChanged();
   await runtime.advance(5_000);
   expect(other.backups().complete).toBe(1);
   needed = no;
@@ -140,8 +140,8 @@ test("a replica removed from the map is kept until its owner confirms, because t
 });
 
 test("a partition that was taken over loses its local data, whatever the map says", () => {
-  const row = becomes({ owner: "a", backups: [], came: "promotion" });
+  const assignment = becomes({ owner: "a", backups: [], came: "promotion" });
   keeper.release(0, "taken");
-  keeper.own(0, row);
+  keeper.own(0, assignment);
   expect(entries()).toBe(0);
 });

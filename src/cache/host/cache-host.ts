@@ -8,7 +8,7 @@ import { mutants } from "../../base/mutants.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { PartitionHost, Release } from "../../ring/ownership/partition-host.ts";
-import { type Member, memberOf, type Row } from "../../ring/partition-map/partition-map.ts";
+import { type Assignment, type Member, memberOf } from "../../ring/partition-map/partition-map.ts";
 import type { Position } from "../../ring/partition-map/position.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
@@ -100,7 +100,7 @@ export class CacheHost implements PartitionHost {
     const isLeaving = ({ leaving, dead }: Member): boolean => leaving && dead === "";
     this.#pace = new Pace(
       runtime,
-      () => ring.table.members.some(isLeaving),
+      () => ring.map.members.some(isLeaving),
       () => partitions.activity,
     );
     const storeOf = (partition: number): PartitionStore | undefined => this.#copies.get(partition)?.store;
@@ -111,7 +111,7 @@ export class CacheHost implements PartitionHost {
       stores,
       saver,
       refuses: (partition) => ring.state === "left" || ring.holds(partition),
-      since: (partition) => ring.table.rows[partition]?.since ?? 0,
+      since: (partition) => ring.map.assignments[partition]?.since ?? 0,
       self: () => ring.incarnation,
       wallMs: () => runtime.wallMs(),
       aheadMs: (incarnation) => ring.aheadMs(incarnation),
@@ -144,7 +144,7 @@ export class CacheHost implements PartitionHost {
       isDiskFull: () => saver?.isFull === true,
       featureLevel: () => ring.featureLevel,
       copies: () => this.#copiesByOwner(),
-      member: (incarnation) => ring.table.members.find((member) => member.incarnation === incarnation),
+      member: (incarnation) => ring.map.members.find((member) => member.incarnation === incarnation),
     });
     this.#host = {
       nodeId: ring.nodeId,
@@ -179,7 +179,7 @@ export class CacheHost implements PartitionHost {
 
   get warnings(): string[] {
     const { ring, stores } = this.#options;
-    return memoryWarnings(ring.nodeId, ring.table, stores.memory, this.#room);
+    return memoryWarnings(ring.nodeId, ring.map, stores.memory, this.#room);
   }
 
   serveScripts(runner: ScriptRunner): void {
@@ -226,38 +226,38 @@ export class CacheHost implements PartitionHost {
   }
 
   /** Applies a new partition map, and drops the replicas and links that it makes unnecessary. */
-  tableChanged(): void {
+  mapChanged(): void {
     const { partitions, ring } = this.#options;
-    const { table, featureLevel } = ring;
+    const { map, featureLevel } = ring;
     for (const owned of partitions.all()) owned.mayPatch = featureLevel >= patchLevel;
     partitions.reviewFlights(ring.departed());
-    this.#retention.tableChanged();
+    this.#retention.mapChanged();
     for (const [incarnation, link] of this.#links) {
-      if (table.members.some((member) => member.incarnation === incarnation)) continue;
+      if (map.members.some((member) => member.incarnation === incarnation)) continue;
       link.close();
       this.#links.delete(incarnation);
     }
   }
 
-  own(partition: number, row: Row): void {
+  own(partition: number, assignment: Assignment): void {
     const { log, partitions, readers, saver, ring, stores } = this.#options;
-    const wanted = row.came !== "empty";
+    const wanted = assignment.came !== "empty";
     const archived = wanted ? saver?.archiving(partition) : this.#copies.preserve(partition);
     const copy = this.#copies.take(partition);
     if (wanted && copy === undefined) {
       log.error(
-        { event: "copy-missing", partition, came: row.came },
-        `partition ${partition} was assigned by ${row.came}, but has no local replica: it starts empty`,
+        { event: "copy-missing", partition, came: assignment.came },
+        `partition ${partition} was assigned by ${assignment.came}, but has no local replica: it starts empty`,
       );
       partitions.lost([partition]);
     }
     if (!wanted) discard(copy);
-    const data = dataToOwn(wanted ? copy : undefined, row.since, stores, saver !== undefined);
+    const data = dataToOwn(wanted ? copy : undefined, assignment.since, stores, saver !== undefined);
     const tail = wanted ? (copy?.tail ?? []) : [];
     const owned = new OwnedPartition(
       this.#host,
       partition,
-      row.since,
+      assignment.since,
       data,
       tail,
       readers.of(partition, data.store),
@@ -299,7 +299,7 @@ export class CacheHost implements PartitionHost {
     const { partitions, readers, ring, saver } = this.#options;
     const owned = partitions.present(partition);
     // In a handover, the previous owner has already invalidated the near caches.
-    const isHandedOver = ring.table.rows[partition]!.came === "handover";
+    const isHandedOver = ring.map.assignments[partition]!.came === "handover";
     const read = isHandedOver ? undefined : readers.begin(partition);
     if (!(await owned.until(() => owned.isSettled))) throw callOff(partition);
     await Promise.all([read, saver?.archiving(partition)]);
@@ -378,9 +378,9 @@ export class CacheHost implements PartitionHost {
       { outcome: "unknown" },
     );
     const owned = partitions.remove(partition, error);
-    const row = ring.table.rows[partition]!;
+    const assignment = ring.map.assignments[partition]!;
     // The partition may already have returned to this node, through maps that this node skipped.
-    const named = row.owner === ring.nodeId || row.backups.includes(ring.nodeId);
+    const named = assignment.owner === ring.nodeId || assignment.backups.includes(ring.nodeId);
     if (owned !== undefined && how !== "handed" && !mutants.serveStaleCopy) {
       this.#copies.keep(partition, copyOfBefore(owned.data, owned.settled));
       if (how === "taken" && this.#copies.preserve(partition) === undefined) this.#copies.delete(partition);
@@ -396,7 +396,7 @@ export class CacheHost implements PartitionHost {
   mayDrop(partition: number, backup: PeerIdentity): boolean {
     const { partitions, ring, runtime } = this.#options;
     const stream = partitions.find(partition)?.streams.find((one) => one.leadsTo(backup));
-    const leftMs = stream?.readGrant.revoke(runtime.monotonicMs(), ring.table.epoch) ?? 0;
+    const leftMs = stream?.readGrant.revoke(runtime.monotonicMs(), ring.map.epoch) ?? 0;
     if (leftMs === 0 || mutants.dropWhileLeased) return true;
     this.#dropReview ??= runtime.after(Math.min(leftMs + 1, dropReviewMs), () => {
       this.#dropReview = undefined;
@@ -413,7 +413,7 @@ export class CacheHost implements PartitionHost {
   /** Drops the deduplication records of routers that left long ago, in both owned partitions and replicas. */
   reviewReceipts(): void {
     const { partitions, ring, runtime } = this.#options;
-    const members = new Set([...ring.table.members, ...ring.clients].map(({ incarnation }) => incarnation));
+    const members = new Set([...ring.map.members, ...ring.clients].map(({ incarnation }) => incarnation));
     const isMember = (origin: string): boolean => members.has(origin);
     const nowMs = runtime.monotonicMs();
     partitions.reviewReceipts(isMember, nowMs);
@@ -444,9 +444,9 @@ export class CacheHost implements PartitionHost {
   }
 
   *#copiesByOwner(): Generator<{ store: PartitionStore; owner: Member | undefined }> {
-    const { table } = this.#options.ring;
+    const { map } = this.#options.ring;
     for (const [partition, { store }] of this.#copies.entries()) {
-      yield { store, owner: memberOf(table, table.rows[partition]!.owner) };
+      yield { store, owner: memberOf(map, map.assignments[partition]!.owner) };
     }
   }
 

@@ -1,5 +1,5 @@
 /** What `status` says when a node's memory limit keeps the cluster from holding or replicating its entries. */
-import { aboutOf, holds, livingMembers, type Table } from "../../ring/partition-map/partition-map.ts";
+import { aboutOf, holds, livingMembers, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import type { StoreMemory } from "../../storage/memory.ts";
 import type { ReplicaRoom } from "./replica-room.ts";
 
@@ -12,7 +12,12 @@ const oversharedFrom = 1.1;
 /** Rounding to whole partitions may add one that is owned and one replica. */
 const roundingPartitions = 2;
 
-export function memoryWarnings(node: string, table: Table, memory: StoreMemory, room: ReplicaRoom): string[] {
+export function memoryWarnings(
+  node: string,
+  map: PartitionMap,
+  memory: StoreMemory,
+  room: ReplicaRoom,
+): string[] {
   const limit = `--max-memory (${megabytes(memory.limitBytes)})`;
   const warnings: string[] = [];
   const { partitions, sizeBytes } = room.missing;
@@ -27,7 +32,7 @@ export function memoryWarnings(node: string, table: Table, memory: StoreMemory, 
       `${node} exceeds ${limit} with ${megabytes(room.usedBytes)} that cannot be evicted: add a node or memory, or delete entries`,
     );
   }
-  if (memory.costBytes > fullFrom * memory.limitBytes && isOvershared(node, table)) {
+  if (memory.costBytes > fullFrom * memory.limitBytes && isOvershared(node, map)) {
     warnings.push(
       `${node} limits the size of the cache: it fills first, because the replica count, zones or machines force it to hold more partitions than suits its ${limit}`,
     );
@@ -36,15 +41,18 @@ export function memoryWarnings(node: string, table: Table, memory: StoreMemory, 
 }
 
 /** Whether the node is smaller than others, and holds clearly more partitions than its part of the cluster's memory. */
-function isOvershared(node: string, table: Table): boolean {
-  const members = livingMembers(table);
+function isOvershared(node: string, map: PartitionMap): boolean {
+  const members = livingMembers(map);
   const limits = members.map((member) => aboutOf(member).memory ?? 0);
   const limitBytes = limits[members.findIndex(({ id }) => id === node)] ?? Number.POSITIVE_INFINITY;
-  const isMoving = table.rows.some(({ incoming }) => incoming !== "");
+  const isMoving = map.assignments.some(({ incoming }) => incoming !== "");
   if (isMoving || limits.includes(0) || limits.every((bytes) => bytes <= limitBytes)) return false;
-  const copies = table.rows.reduce((sum, { backups }) => sum + 1 + backups.length, 0);
+  const copies = map.assignments.reduce((sum, { backups }) => sum + 1 + backups.length, 0);
   const share = (copies * limitBytes) / limits.reduce((sum, bytes) => sum + bytes);
-  return table.rows.filter((row) => holds(row, node)).length > oversharedFrom * share + roundingPartitions;
+  return (
+    map.assignments.filter((assignment) => holds(assignment, node)).length >
+    oversharedFrom * share + roundingPartitions
+  );
 }
 
 function megabytes(bytes: number): string {

@@ -49,21 +49,21 @@ export class ReplicaRetention {
     }
   }
 
-  tableChanged(): void {
+  mapChanged(): void {
     const { copies, ring } = this.#options;
-    const self = memberOf(ring.table, ring.nodeId);
+    const self = memberOf(ring.map, ring.nodeId);
     if (self?.incarnation !== ring.incarnation || self.dead !== "") return;
     for (const [partition, copy] of copies.entries()) this.#review(partition, copy);
   }
 
   #review(partition: number, copy: Replica): void {
     const { copies, hasDisk, ring } = this.#options;
-    const row = ring.table.rows[partition]!;
-    if (row.owner === ring.nodeId || row.since < copy.since) return;
-    if (row.backups.includes(ring.nodeId) || mutants.keepDroppedCopy) return;
+    const assignment = ring.map.assignments[partition]!;
+    if (assignment.owner === ring.nodeId || assignment.since < copy.since) return;
+    if (assignment.backups.includes(ring.nodeId) || mutants.keepDroppedCopy) return;
     // The owner may have dropped this replica, or synced it after this map was published: maps can arrive
     // late.
-    if (row.since === copy.since) void this.#askOwner(partition, copy);
+    if (assignment.since === copy.since) void this.#askOwner(partition, copy);
     else if (!hasDisk || !copy.whole) copies.delete(partition);
     else {
       const retained = copy.isOfBefore ? copy : copyOfBefore(copy, copy.settled);
@@ -81,9 +81,9 @@ export class ReplicaRetention {
     if (this.#asking.has(copy)) return;
     this.#asking.add(copy);
     while (copies.get(partition) === copy) {
-      const row = ring.table.rows[partition]!;
-      const owner = memberOf(ring.table, row.owner);
-      if (owner?.dead !== "" || namedIn(row, ring.nodeId)) break;
+      const assignment = ring.map.assignments[partition]!;
+      const owner = memberOf(ring.map, assignment.owner);
+      if (owner?.dead !== "" || namedIn(assignment, ring.nodeId)) break;
       if (copy.isOfBefore) await this.#removeByAncestry(partition, copy, owner);
       else await this.#removeIfUnneeded(partition, copy, owner);
       if (copies.get(partition) === copy) await sleep(runtime, askEveryMs);

@@ -5,7 +5,13 @@
  * That only has to fit in the process's container: a node that is killed for its memory loses its own partitions too.
  */
 import type { Runtime, Timer } from "../../base/runtime.ts";
-import { holdersOf, holds, memberOf, namedIn, type Table } from "../../ring/partition-map/partition-map.ts";
+import {
+  holdersOf,
+  holds,
+  memberOf,
+  namedIn,
+  type PartitionMap,
+} from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import type { PartitionStore } from "../../storage/partition-store.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -39,7 +45,7 @@ const reviewEveryMs = 100;
 const announcedMax = 64;
 
 export interface ReplicaRoomOptions {
-  readonly ring: Pick<Ring, "table" | "nodeId" | "announceRefused">;
+  readonly ring: Pick<Ring, "map" | "nodeId" | "announceRefused">;
   readonly runtime: Runtime;
   readonly log: Log;
   readonly stores: Stores;
@@ -184,19 +190,19 @@ export class ReplicaRoom implements SyncAdmission {
   }
 
   #lacksCopies(partition: number): boolean {
-    const { table } = this.#options.ring;
-    return stayingCopies(table, partition) <= (table.rows[partition]?.wanted.length ?? 0);
+    const { map } = this.#options.ring;
+    return stayingCopies(map, partition) <= (map.assignments[partition]?.wanted.length ?? 0);
   }
 
   #isLastCopy(partition: number): boolean {
-    const { table, nodeId } = this.#options.ring;
-    return table.rows[partition]?.incoming === nodeId && stayingCopies(table, partition) === 0;
+    const { map, nodeId } = this.#options.ring;
+    return map.assignments[partition]?.incoming === nodeId && stayingCopies(map, partition) === 0;
   }
 
   #isAwaited(partition: number): boolean {
-    const { table, nodeId } = this.#options.ring;
-    const row = table.rows[partition];
-    return row !== undefined && namedIn(row, nodeId) && !holds(row, nodeId);
+    const { map, nodeId } = this.#options.ring;
+    const assignment = map.assignments[partition];
+    return assignment !== undefined && namedIn(assignment, nodeId) && !holds(assignment, nodeId);
   }
 
   #refuse(partition: number, sizeBytes: number, aborted: Refusal["aborted"]): void {
@@ -241,8 +247,8 @@ export class ReplicaRoom implements SyncAdmission {
   }
 }
 
-function stayingCopies(table: Table, partition: number): number {
-  const row = table.rows[partition];
-  const holders = row === undefined ? [] : holdersOf(row).map((id) => memberOf(table, id));
+function stayingCopies(map: PartitionMap, partition: number): number {
+  const assignment = map.assignments[partition];
+  const holders = assignment === undefined ? [] : holdersOf(assignment).map((id) => memberOf(map, id));
   return holders.filter((member) => member?.dead === "" && !member.leaving).length;
 }

@@ -7,7 +7,12 @@
 import { mutants } from "../../base/mutants.ts";
 import type { PeerAddress } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
-import { aboutOf, livingMembers, type Member, type Table } from "../../ring/partition-map/partition-map.ts";
+import {
+  aboutOf,
+  livingMembers,
+  type Member,
+  type PartitionMap,
+} from "../../ring/partition-map/partition-map.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import { readLeaseMs } from "../protocol/leases.ts";
 import { encodeIntroduction } from "./near-wire.ts";
@@ -27,7 +32,7 @@ interface Introduced {
 export interface IntroductionsOptions {
   readonly peers: Peers;
   readonly incarnation: string;
-  readonly table: Table;
+  readonly map: PartitionMap;
   readonly clients: readonly Member[];
   /** The incarnations that are certain to have ended. */
   departed(): ReadonlySet<string>;
@@ -55,7 +60,7 @@ export class Introductions {
    * Whether all members know of the client. If not, this starts introducing it, and the client must retry.
    */
   isKnown(client: PeerAddress): boolean {
-    const { incarnation, table } = this.#ring;
+    const { incarnation, map } = this.#ring;
     let introduced = this.#own.get(client.incarnation);
     if (introduced === undefined) {
       this.#prune();
@@ -63,9 +68,9 @@ export class Introductions {
       introduced = { client, to: new Set([incarnation]), epoch: -1, isUnderWay: false };
       this.#own.set(client.incarnation, introduced);
     }
-    if (introduced.epoch === table.epoch) return true;
-    const missing = livingMembers(table).filter((member) => !introduced.to.has(member.incarnation));
-    if (missing.length === 0) introduced.epoch = table.epoch;
+    if (introduced.epoch === map.epoch) return true;
+    const missing = livingMembers(map).filter((member) => !introduced.to.has(member.incarnation));
+    if (missing.length === 0) introduced.epoch = map.epoch;
     else if (!introduced.isUnderWay) {
       introduced.isUnderWay = true;
       const told = Promise.allSettled(missing.map((member) => this.#introduce([introduced], member)));

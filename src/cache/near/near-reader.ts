@@ -10,7 +10,7 @@ import { mutants } from "../../base/mutants.ts";
 import { microtask, type Runtime, type Timer } from "../../base/runtime.ts";
 import type { PeerAddress } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
-import { memberOf, type Table } from "../../ring/partition-map/partition-map.ts";
+import { memberOf, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import type { NamespaceCounts, Namespaces } from "../../telemetry/metrics/namespaces.ts";
@@ -70,7 +70,7 @@ export interface NearReaderOptions {
   readonly ring: {
     readonly peers: Peers;
     readonly nodeId: string;
-    readonly table: Table;
+    readonly map: PartitionMap;
     readonly leaseLeftMs: number;
     readonly featureLevel: number;
     readonly config: { readonly partitions: number };
@@ -156,7 +156,7 @@ export class NearReader implements LocalReader {
   sourceOf(partition: number): Source | undefined {
     if (this.#isClosed || !this.isOn) return undefined;
     const { ring, runtime } = this.#options;
-    const owner = ring.table.rows[partition]?.owner ?? "";
+    const owner = ring.map.assignments[partition]?.owner ?? "";
     const nowMs = runtime.monotonicMs();
     this.#timer ??= this.#schedule();
     if (owner === ring.nodeId) {
@@ -164,7 +164,7 @@ export class NearReader implements LocalReader {
       this.#own.usedAtMs = nowMs;
       return this.#own;
     }
-    const member = memberOf(ring.table, owner);
+    const member = memberOf(ring.map, owner);
     if (member === undefined) return undefined;
     let source = this.#sources.get(member.incarnation);
     if (source === undefined) {
@@ -244,7 +244,7 @@ export class NearReader implements LocalReader {
       this.#timer = undefined;
       const { ring, runtime } = this.#options;
       const nowMs = runtime.monotonicMs();
-      const members = new Set(ring.table.members.map(({ incarnation }) => incarnation));
+      const members = new Set(ring.map.members.map(({ incarnation }) => incarnation));
       for (const [incarnation, source] of [...this.#sources]) {
         if (!members.has(incarnation) || nowMs - source.usedAtMs > idleMs) {
           source.end();

@@ -124,10 +124,10 @@ export class Readers {
 
   async #dropEverywhere(partitions: readonly number[]): Promise<void> {
     const { ring, runtime } = this.#options;
-    const { peers, nodeId, table } = ring;
+    const { peers, nodeId, map } = ring;
     this.local?.dropPartitions(partitions);
     const payload = encodeDrops(NearMessage.reign, partitions);
-    const members = livingMembers(table).filter(({ id }) => id !== nodeId);
+    const members = livingMembers(map).filter(({ id }) => id !== nodeId);
     const readers = members.filter((member) => aboutOf(member).near === "linearizable");
     const ask = (reader: PeerAddress): Promise<unknown> =>
       peers.requestPromise(reader, PeerKind.near, payload, readLeaseMs * driftFactor);
@@ -165,7 +165,7 @@ export class Readers {
     const { ring, used } = this.#options;
     if (!this.#sessions.has(asked.session)) {
       if (!asked.isNew) return Renewal.unknown;
-      const member = memberOf(ring.table, from.id);
+      const member = memberOf(ring.map, from.id);
       const isMember = member?.incarnation === from.incarnation && aboutOf(member).near !== undefined;
       const reader = isMember ? member : this.introductions.find(from.incarnation);
       if (reader === undefined || !this.#isKnown(reader) || this.#sessions.size >= sessionsMax) {

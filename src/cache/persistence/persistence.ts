@@ -15,8 +15,8 @@ import { FrameKind } from "../../disk/frames.ts";
 import type { JournalWaiter } from "../../disk/journal.ts";
 import type { Fsync } from "../../disk/journal-sync.ts";
 import type { RingDisk } from "../../ring/partition-map/disks.ts";
-import { encodeTable } from "../../ring/partition-map/map-wire.ts";
-import { featureLevelOf, type Table } from "../../ring/partition-map/partition-map.ts";
+import { encodeMap } from "../../ring/partition-map/map-wire.ts";
+import { featureLevelOf, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import { recoveryLevel } from "../../ring/partition-map/position.ts";
 import { cursorEnd } from "../../storage/key-index.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -111,7 +111,7 @@ export class Persistence implements Saver {
   #isClosed = false;
   #saving: Promise<void> | undefined;
   #renewing: Promise<string | undefined> | undefined;
-  #unsaved: Table | undefined;
+  #unsaved: PartitionMap | undefined;
 
   private constructor(
     options: PersistenceOptions,
@@ -213,7 +213,7 @@ export class Persistence implements Saver {
   /** The disk's state that the ring needs at startup. */
   async found(): Promise<RingDisk> {
     const saved = await readSavedState(this.#options.disk, this.#options);
-    if (saved.table !== undefined) this.#savedLevel = featureLevelOf(saved.table);
+    if (saved.map !== undefined) this.#savedLevel = featureLevelOf(saved.map);
     return {
       ...saved,
       boot: this.#folder.identity.boot,
@@ -237,8 +237,8 @@ export class Persistence implements Saver {
    * Saves the map in the background, but not before {@link commit}. If several arrive in quick succession,
    * only the last is saved.
    */
-  saveTable(table: Table): void {
-    this.#unsaved = table;
+  saveMap(map: PartitionMap): void {
+    this.#unsaved = map;
     if (!this.#isCommitted) return;
     this.#saving ??= this.#save().finally(() => {
       this.#saving = undefined;
@@ -249,12 +249,12 @@ export class Persistence implements Saver {
    * Records that this process has joined the cluster with this map. Old boot IDs may be dropped only once a
    * saved map names the new one.
    */
-  async commit(table: Table): Promise<void> {
+  async commit(map: PartitionMap): Promise<void> {
     this.#unsaved = undefined;
-    await this.#writeTable(table);
-    await this.#folder.identity.joined(table.history?.id ?? "");
+    await this.#writeMap(map);
+    await this.#folder.identity.joined(map.history?.id ?? "");
     this.#isCommitted = true;
-    if (this.#unsaved !== undefined) this.saveTable(this.#unsaved);
+    if (this.#unsaved !== undefined) this.saveMap(this.#unsaved);
   }
 
   serve(find: (partition: number) => Found | undefined): void {
@@ -417,8 +417,8 @@ export class Persistence implements Saver {
     return this.#options.featureLevel?.() ?? this.#savedLevel;
   }
 
-  #writeTable(table: Table): Promise<void> {
-    return this.#folder.saveTable(JSON.parse(Buffer.from(encodeTable(table)).toString("utf8")));
+  #writeMap(map: PartitionMap): Promise<void> {
+    return this.#folder.saveMap(JSON.parse(Buffer.from(encodeMap(map)).toString("utf8")));
   }
 
   #fail(): void {
@@ -439,10 +439,10 @@ export class Persistence implements Saver {
 
   async #save(): Promise<void> {
     while (this.#unsaved !== undefined && this.isOn) {
-      const table = this.#unsaved;
+      const map = this.#unsaved;
       this.#unsaved = undefined;
       try {
-        await this.#writeTable(table);
+        await this.#writeMap(map);
       } catch (error) {
         if (!isFullError(error)) {
           this.#folder.journal.fail(error);
@@ -450,7 +450,7 @@ export class Persistence implements Saver {
         }
         // Not fatal: the saved map is needed only if all others are lost, and then an older one is better
         // than none.
-        this.#unsaved ??= table;
+        this.#unsaved ??= map;
         await sleep(this.#options.runtime, saveAgainMs);
       }
     }

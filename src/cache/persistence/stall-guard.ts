@@ -70,7 +70,7 @@ export class StallGuard {
    */
   async #othersCanTakeOver(): Promise<boolean> {
     const { ring } = this.#options;
-    const members = livingMembers(ring.table);
+    const members = livingMembers(ring.map);
     const others = members.filter(({ id, leaving }) => id !== ring.nodeId && !leaving);
     const answers = await Promise.all(
       others.map(({ id }) =>

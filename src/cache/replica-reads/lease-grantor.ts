@@ -43,7 +43,7 @@ export class LeaseGrantor {
     const use = (partition: number, hash: number): void =>
       partitions.find(partition)?.data.store.access.useHash(hash);
     ring.peers.handleNotices(PeerKind.readHints, (_from, hints) => readHints(hints, use));
-    ring.on("table", ({ members }) => {
+    ring.on("map", ({ members }) => {
       for (const incarnation of this.#dirty.keys()) {
         if (!members.some((member) => member.incarnation === incarnation)) this.#dirty.delete(incarnation);
       }
@@ -59,7 +59,7 @@ export class LeaseGrantor {
       const stream = owned?.streams.find((one) => one.session === session && one.leadsTo(request.from));
       // The next owner knows only the replicas that the map lists.
       const isListed = stream?.named === true && stream.required && stream.live && !stream.broken;
-      if (!isListed || !stream.readGrant.grant(leaseMs, this.#runtime.monotonicMs(), ring.table.epoch))
+      if (!isListed || !stream.readGrant.grant(leaseMs, this.#runtime.monotonicMs(), ring.map.epoch))
         continue;
       const { data, visible } = owned!;
       if (stream.readGrant.onDirty === undefined) this.#track(owned!, stream);

@@ -4,7 +4,7 @@ import { MemoryCluster } from "../../../tests/support/memory-cluster.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { thisRelease } from "../../config/release.ts";
 import type { Cache } from "../../library/cache.ts";
-import type { Row } from "../../ring/partition-map/partition-map.ts";
+import type { Assignment } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 
@@ -15,10 +15,10 @@ let keys = 0;
 /** Resolves when no replica is left to add or drop. */
 async function start(...args: Parameters<typeof MemoryCluster.start>): Promise<MemoryCluster> {
   const started = await MemoryCluster.start(...args);
-  const isPlaced = ({ incoming, backups, wanted }: Row) =>
+  const isPlaced = ({ incoming, backups, wanted }: Assignment) =>
     incoming === "" && String(backups.toSorted()) === String(wanted.toSorted());
   const { nodes } = started;
-  const isSettled = ({ table }: Ring) => table.members.length === nodes.length && table.rows.every(isPlaced);
+  const isSettled = ({ map }: Ring) => map.members.length === nodes.length && map.assignments.every(isPlaced);
   await vi.waitUntil(() => nodes.every(({ ring }) => isSettled(ring)), 60_000);
   return started;
 }
@@ -32,7 +32,7 @@ afterAll(() => cluster.close());
 function replicatedKey({ node: { ring } }: Cache = cache): string {
   for (;;) {
     const key = `key:${keys++}`;
-    if (ring.table.rows[ring.partitionFor(key)]!.backups.includes(ring.nodeId)) return key;
+    if (ring.map.assignments[ring.partitionFor(key)]!.backups.includes(ring.nodeId)) return key;
   }
 }
 

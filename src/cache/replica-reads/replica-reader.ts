@@ -132,7 +132,7 @@ export class ReplicaReader {
   async #renew(lessor: Lessor): Promise<void> {
     const { replicas, ring, runtime } = this.#options;
     lessor.isUsed = false;
-    const owner = ring.table.members.find(
+    const owner = ring.map.members.find(
       ({ incarnation, dead }) => incarnation === lessor.incarnation && dead === "",
     );
     if (owner === undefined) return;

@@ -4,13 +4,15 @@
  */
 import { RingcacheError } from "../../base/errors.ts";
 import type { Runtime, Timer } from "../../base/runtime.ts";
-import { livingMembers, type Table } from "../../ring/partition-map/partition-map.ts";
+import { livingMembers, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { collectWarnings, type Standing, type StandingAnswer } from "./cluster-warnings.ts";
 import { logHappenings } from "./event-lines.ts";
 import { EventLog } from "./event-log.ts";
 import { LocalEvents } from "./local-events.ts";
+import { countFew, type Happening, mapEvents, strengthEvents } from "./map-events.ts";
+import { clientReport, mapChange, mapReport } from "./map-report.ts";
 import { type NamespaceReport, namespaceReport, type UsageAnswer } from "./namespace-report.ts";
 import { nodesOf, poll } from "./poll.ts";
 import type {
@@ -22,8 +24,6 @@ import type {
   Samples,
 } from "./report.ts";
 import { type Measures, Sampler, sampleEveryMs } from "./sampler.ts";
-import { countFew, type Happening, strengthEvents, tableEvents } from "./table-events.ts";
-import { clientReport, tableChange, tableReport } from "./table-report.ts";
 
 const sampleMethod = "cache.sample";
 const eventsMethod = "cache.events";
@@ -34,7 +34,7 @@ export const watchersMax = 256;
 /** The limit on remembered HTTP addresses of current and former members. */
 const addressesMax = 1_024;
 /** The limit on maps buffered while a node joins. */
-const tablesMax = 256;
+const mapsMax = 256;
 /** Collecting warnings also asks the clients, of which there may be many. */
 const warningsEverySamples = 2;
 /** The maximum difference between two nodes' timestamps for the same event. */
@@ -50,7 +50,7 @@ export interface ClusterViewOptions {
   standing(): Standing;
   readonly sampleEveryMs: number | undefined;
   /** The maps that arrived before this view was created. */
-  readonly tables: TablesSeen;
+  readonly maps: RecentMaps;
 }
 
 /** Requests a node's latest sample, its local events after ID `since`, and optionally its sample history. */
@@ -82,23 +82,23 @@ interface Other {
  * Buffers the maps that arrive while a node joins, because the view that derives events from them is created
  * only afterwards.
  */
-export class TablesSeen {
+export class RecentMaps {
   readonly #ring: Ring;
-  readonly #tables: [Table, Table][] = [];
-  readonly #see = (table: Table, previous: Table): void => {
-    this.#tables.push([table, previous]);
-    if (this.#tables.length > tablesMax) this.#tables.shift();
+  readonly #maps: [PartitionMap, PartitionMap][] = [];
+  readonly #see = (map: PartitionMap, previous: PartitionMap): void => {
+    this.#maps.push([map, previous]);
+    if (this.#maps.length > mapsMax) this.#maps.shift();
   };
 
   constructor(ring: Ring) {
     this.#ring = ring;
-    ring.on("table", this.#see);
+    ring.on("map", this.#see);
   }
 
   /** Returns each map with its predecessor, oldest first, and stops buffering. */
-  take(): [Table, Table][] {
-    this.#ring.off("table", this.#see);
-    return this.#tables.splice(0);
+  take(): [PartitionMap, PartitionMap][] {
+    this.#ring.off("map", this.#see);
+    return this.#maps.splice(0);
   }
 }
 
@@ -131,9 +131,9 @@ export class ClusterView {
     this.#options = options;
     const { ring, runtime, measure, sampleEveryMs: everyMs } = options;
     this.#local = new LocalEvents(ring.nodeId);
-    for (const [table, previous] of options.tables.take()) this.#tableChanged(table, previous);
+    for (const [map, previous] of options.maps.take()) this.#mapChanged(map, previous);
     this.#sampler = new Sampler({ runtime, everyMs, measure, sampled: (sample) => this.#sampled(sample) });
-    ring.on("table", (table, previous) => this.#tableChanged(table, previous));
+    ring.on("map", (map, previous) => this.#mapChanged(map, previous));
     ring.on("clients", () => {
       this.#areClientsNew = true;
     });
@@ -212,7 +212,7 @@ export class ClusterView {
       platform,
       now_ms: Math.round(runtime.wallMs()),
       backup_count: backups,
-      table: tableReport(ring.table, ring.coordinator, ring.inside().about),
+      table: mapReport(ring.map, ring.coordinator, ring.inside().about),
       clients: ring.clients.map(clientReport),
       samples: this.#samples(),
       events: this.#log.events,
@@ -222,36 +222,37 @@ export class ClusterView {
   #samples(): Samples {
     const { ring } = this.#options;
     const samples = new Map<string, NodeSample>();
-    for (const { id, incarnation } of livingMembers(ring.table)) {
+    for (const { id, incarnation } of livingMembers(ring.map)) {
       const sample = id === ring.nodeId ? this.#sampler.latest() : this.#others.get(incarnation)?.sample;
       if (sample !== undefined) samples.set(id, sample);
     }
     return Object.fromEntries(samples);
   }
 
-  #tableChanged(table: Table, previous: Table): void {
+  #mapChanged(map: PartitionMap, previous: PartitionMap): void {
     const { ring, backups } = this.#options;
-    this.#noteAddresses(table);
-    const few = countFew(table, previous, this.#few);
+    this.#noteAddresses(map);
+    const few = countFew(map, previous, this.#few);
     // The first map that a node sees of an existing cluster is not a change, so it produces no events.
-    const isFirst = previous.epoch === 0 && table.epoch > 1;
+    const isFirst = previous.epoch === 0 && map.epoch > 1;
     // With too few nodes or zones no replica counts as missing, but nothing has been restored either.
     const strength = strengthEvents(few, this.#few).filter(
-      ({ kind }) => kind !== "restored" || table.rows.every((row) => row.backups.length >= backups),
+      ({ kind }) =>
+        kind !== "restored" || map.assignments.every((assignment) => assignment.backups.length >= backups),
     );
-    const events = isFirst ? [] : [...tableEvents(table, previous), ...strength];
+    const events = isFirst ? [] : [...mapEvents(map, previous), ...strength];
     this.#few = few;
-    const known = new Set(table.members.map(({ incarnation }) => incarnation));
+    const known = new Set(map.members.map(({ incarnation }) => incarnation));
     for (const incarnation of this.#others.keys())
       if (!known.has(incarnation)) this.#others.delete(incarnation);
     if (this.#watchers.size > 0) {
-      const change = tableChange(table, previous, ring.coordinator, ring.inside().about);
+      const change = mapChange(map, previous, ring.coordinator, ring.inside().about);
       for (const watcher of this.#watchers) watcher.changed(change);
     }
     this.#happened(events, false);
   }
 
-  #noteAddresses({ members }: Table): void {
+  #noteAddresses({ members }: PartitionMap): void {
     for (const { http } of members) {
       if (http === "") continue;
       this.httpAddresses.delete(http);
@@ -306,7 +307,7 @@ export class ClusterView {
    */
   async #askAll(history: boolean): Promise<Record<string, SampleHistory>> {
     const { ring } = this.#options;
-    const others = livingMembers(ring.table).filter(({ id }) => id !== ring.nodeId);
+    const others = livingMembers(ring.map).filter(({ id }) => id !== ring.nodeId);
     const histories = new Map<string, SampleHistory>();
     if (history) histories.set(ring.nodeId, this.#sampler.history());
     await Promise.all(
@@ -368,7 +369,7 @@ export class ClusterView {
 
   async #askForPast(): Promise<void> {
     const { ring } = this.#options;
-    const oldest = livingMembers(ring.table)[0];
+    const oldest = livingMembers(ring.map)[0];
     if (oldest === undefined || oldest.id === ring.nodeId) return;
     const firstMs = this.#log.events[0]?.at_ms ?? this.#options.runtime.wallMs();
     try {

@@ -21,14 +21,14 @@ const namesMax = 5;
 export async function collectWarnings(ring: Ring, question: Question): Promise<string[]> {
   const first = await poll<StandingAnswer>(ring, question, nodesOf(ring));
   // Ask late members again, so that a single garbage collection pause doesn't cause a warning.
-  const late = livingMembers(ring.table).filter(({ id }) => first.missing.includes(id));
+  const late = livingMembers(ring.map).filter(({ id }) => first.missing.includes(id));
   const { answers: lateAnswers, missing } = await poll<StandingAnswer>(
     ring,
     question,
     late.map(({ id }) => id),
   );
   const answers = [...first.answers, ...lateAnswers];
-  const silent = ring.table.members.filter(({ id, dead }) => dead !== "" || missing.includes(id));
+  const silent = ring.map.members.filter(({ id, dead }) => dead !== "" || missing.includes(id));
   const standings = answers.map(([node, { standing, sample }]) => [node, standing ?? sample] as const);
   return [
     ...silent.map(({ id, dead }) => (dead === "" ? `${id} doesn't answer ${ring.nodeId}` : `${id} is down`)),

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import type { Log } from "../../telemetry/log.ts";
 import { logHappenings } from "./event-lines.ts";
-import type { Happening } from "./table-events.ts";
+import type { Happening } from "./map-events.ts";
 
 function logged(self: string, coordinates: boolean, happenings: readonly Happening[]): string[] {
   const lines: string[] = [];

@@ -1,6 +1,6 @@
 /** Logs the cluster events that concern this node and are not logged elsewhere. */
 import type { Log } from "../../telemetry/log.ts";
-import type { Happening } from "./table-events.ts";
+import type { Happening } from "./map-events.ts";
 
 /** `coordinates` is true on the coordinator, which also logs the cluster-wide events. */
 export function logHappenings(

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { EventLog } from "./event-log.ts";
-import type { Happening } from "./table-events.ts";
+import type { Happening } from "./map-events.ts";
 
 test("consecutive moves merge into one event with the same ID, but a much later move is a new event", () => {
   const log = new EventLog();

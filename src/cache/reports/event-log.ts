@@ -2,8 +2,9 @@
  * A bounded log of recent cluster events. Consecutive moves are merged into one event, whether a node hands
  * its partitions to several nodes or receives them from several.
  */
+
+import type { Happening } from "./map-events.ts";
 import type { ClusterEvent } from "./report.ts";
-import type { Happening } from "./table-events.ts";
 
 /** Older events are dropped. */
 const eventsMax = 200;

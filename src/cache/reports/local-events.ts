@@ -1,7 +1,7 @@
 /** Events that only this node can observe. Other nodes get them by polling. */
 import { EventLog } from "./event-log.ts";
+import type { Happening } from "./map-events.ts";
 import type { ClusterEvent, NodeSample } from "./report.ts";
-import type { Happening } from "./table-events.ts";
 
 /** Eviction counts as ended after this many seconds without one. */
 const calmSeconds = 10;

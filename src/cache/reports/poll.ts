@@ -33,7 +33,7 @@ export function servePolls(ring: Ring): void {
 
 /** This node first, then the living members and the clients. */
 export function nodesOf(ring: Ring): string[] {
-  return [...new Set([ring.nodeId, ...[...livingMembers(ring.table), ...ring.clients].map(({ id }) => id)])];
+  return [...new Set([ring.nodeId, ...[...livingMembers(ring.map), ...ring.clients].map(({ id }) => id)])];
 }
 
 /** Never rejects. The question must be safe to ask twice. */
@@ -68,7 +68,7 @@ async function askThroughMembers<T>(
   nodes: readonly string[],
   question: Question,
 ): Promise<Answers<T>> {
-  const relays = livingMembers(ring.table).filter((member) => aboutOf(member).level >= relayLevel);
+  const relays = livingMembers(ring.map).filter((member) => aboutOf(member).level >= relayLevel);
   const answers = new Map<string, T>();
   for (const { id } of relays.slice(0, relaysMax)) {
     const clients = nodes.filter((node) => !answers.has(node));

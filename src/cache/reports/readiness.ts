@@ -12,7 +12,7 @@ import {
   incompletePartitions,
   livingMembers,
   memberOf,
-  type Table,
+  type PartitionMap,
 } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import type { Log } from "../../telemetry/log.ts";
@@ -46,7 +46,7 @@ export class Readiness {
       this.#resolveFirst = resolve;
     });
     if (options.ring.isClient) this.#resolveFirst();
-    options.ring.on("table", () => this.#look());
+    options.ring.on("map", () => this.#look());
     this.#look();
   }
 
@@ -58,10 +58,10 @@ export class Readiness {
   /** Why this node isn't ready, or undefined if it is. */
   get obstacle(): string | undefined {
     if (this.isComplete) return undefined;
-    const { table } = this.#options.ring;
+    const { map } = this.#options.ring;
     if (this.#hasTimedOut)
-      return `This node is serving, but ${singleCopies(table)} partitions have a single copy: stopping another node could lose them.`;
-    return `This node is serving, but ${incompletePartitions(table).length} partitions are still moving or under-replicated.`;
+      return `This node is serving, but ${singleCopies(map)} partitions have a single copy: stopping another node could lose them.`;
+    return `This node is serving, but ${incompletePartitions(map).length} partitions are still moving or under-replicated.`;
   }
 
   close(): void {
@@ -70,8 +70,8 @@ export class Readiness {
 
   #look(): void {
     const { ring, runtime, timeoutMs, log } = this.#options;
-    const { incarnation, table } = ring;
-    if (this.isComplete || memberOf(table, ring.nodeId)?.incarnation !== incarnation) return;
+    const { incarnation, map } = ring;
+    if (this.isComplete || memberOf(map, ring.nodeId)?.incarnation !== incarnation) return;
     if (this.#waitingAs !== incarnation) {
       this.#waitingAs = incarnation;
       this.#hasTimedOut = false;
@@ -79,8 +79,8 @@ export class Readiness {
       this.#timer?.cancel();
       this.#timer = runtime.after(timeoutMs, () => this.#timedOut(incarnation));
     }
-    if (incompletePartitions(table).length > 0) {
-      if (this.#hasTimedOut && singleCopies(table) === 0) this.#complete();
+    if (incompletePartitions(map).length > 0) {
+      if (this.#hasTimedOut && singleCopies(map) === 0) this.#complete();
       return;
     }
     const tookMs = Math.round(runtime.monotonicMs() - this.#sinceMs);
@@ -92,8 +92,8 @@ export class Readiness {
     const { ring, timeoutMs, log } = this.#options;
     if (this.isComplete || ring.incarnation !== incarnation) return;
     this.#hasTimedOut = true;
-    const partitions = incompletePartitions(ring.table).length;
-    const single = singleCopies(ring.table);
+    const partitions = incompletePartitions(ring.map).length;
+    const single = singleCopies(ring.map);
     const outcome =
       single === 0
         ? "ready anyway, because stopping one node would lose nothing"
@@ -113,9 +113,9 @@ export class Readiness {
 }
 
 /** The number of partitions that should have a replica, but are on only one living member. */
-function singleCopies(table: Table): number {
-  const living = new Set(livingMembers(table).map(({ id }) => id));
-  return table.rows.filter(
+function singleCopies(map: PartitionMap): number {
+  const living = new Set(livingMembers(map).map(({ id }) => id));
+  return map.assignments.filter(
     ({ owner, backups, wanted }) =>
       wanted.length > 0 && [owner, ...backups].filter((id) => living.has(id)).length === 1,
   ).length;

@@ -135,11 +135,11 @@ export interface ClusterEvent {
   readonly reason?: string;
 }
 
-/** One element of {@link TableReport.members}. */
+/** One element of {@link MapReport.members}. */
 export type MemberReport = Omit<StatusReport["members"][number], "partitions" | "backups">;
 
 /** The partition map as columns. Members are referenced by their index in `members`, and -1 means none. */
-export interface TableReport {
+export interface MapReport {
   readonly epoch: number;
   readonly coordinator: string;
   /** Absent from reports of the first releases. */
@@ -155,7 +155,7 @@ export interface TableReport {
 }
 
 /** The difference between two partition maps. Member indexes refer to the newer map. */
-export interface TableChange {
+export interface MapChange {
   readonly epoch: number;
   /** The epoch of the map that this change applies to. It is invalid for any other. */
   readonly previous: number;
@@ -163,10 +163,10 @@ export interface TableChange {
   readonly feature_level?: number;
   readonly members: readonly MemberReport[];
   /** The changed assignments. */
-  readonly rows: readonly RowReport[];
+  readonly rows: readonly AssignmentReport[];
 }
 
-export type RowReport = readonly [
+export type AssignmentReport = readonly [
   partition: number,
   owner: number,
   backups: readonly number[],
@@ -187,7 +187,7 @@ export interface ClusterReport {
   readonly now_ms: number;
   /** The number of replicas per partition that this node is configured with. */
   readonly backup_count: number;
-  readonly table: TableReport;
+  readonly table: MapReport;
   /** See {@link StatusReport.clients}. */
   readonly clients?: readonly ClientReport[];
   readonly samples: Samples;
@@ -205,7 +205,7 @@ export interface ClusterState extends ClusterReport {
 export interface ClusterWatcher {
   /** Called once, before any other method. */
   began(state: ClusterState): void;
-  changed(change: TableChange): void;
+  changed(change: MapChange): void;
   /** At most once a second. */
   clientsChanged(clients: readonly ClientReport[]): void;
   warningsChanged?(warnings: readonly string[]): void;

@@ -41,7 +41,7 @@ function run(node: CacheNode, code: Code, key: string, via: Via = Via.library): 
 async function atRest(...members: CacheNode[]): Promise<void> {
   await until(
     () =>
-      members.every(({ ring }) => ring.table.members.length === members.length) &&
+      members.every(({ ring }) => ring.map.members.length === members.length) &&
       members.every((node) => {
         const { cluster, ownedStates, copyStates } = node.snapshot();
         const isStill = cluster.moving === 0 && cluster.underReplicated === 0 && cluster.unowned === 0;

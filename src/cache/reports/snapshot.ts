@@ -48,7 +48,7 @@ export function snapshotOf(node: Node, parts: CountedParts, runtime: Runtime): N
   const { ring, nodeId, ready } = node;
   const { partitions, keeper, router, stores, counters, namespaces, budget, persistence, readers, near } =
     parts;
-  const { table } = ring;
+  const { map } = ring;
   const {
     leaseAgeMs,
     owned: ownedStates,
@@ -77,7 +77,7 @@ export function snapshotOf(node: Node, parts: CountedParts, runtime: Runtime): N
     certificatesRemainingMs: parts.certificates.remainingMs(),
     featureLevels: { known: thisRelease.level, used: ring.featureLevel },
     release: thisRelease.release,
-    epoch: table.epoch,
+    epoch: map.epoch,
     leaseAgeMs: Number.isFinite(leaseAgeMs) ? leaseAgeMs : null,
     leaseMs: ring.config.leaseMs,
     operations: (counters ?? new OperationCounters(runtime)).read(),
@@ -112,7 +112,7 @@ export function snapshotOf(node: Node, parts: CountedParts, runtime: Runtime): N
     disk: persistence?.read() ?? null,
     rejoins: keeper.traffic.rejoins,
     cluster: {
-      members: livingMembers(table).length,
+      members: livingMembers(map).length,
       clients: ring.clients.length,
       underReplicated: status.under_replicated_partitions,
       unowned: status.unowned_partitions,

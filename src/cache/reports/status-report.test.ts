@@ -1,5 +1,10 @@
 import { expect, test } from "vitest";
-import { emptyTable, type Member, type Row, type Table } from "../../ring/partition-map/partition-map.ts";
+import {
+  type Assignment,
+  emptyMap,
+  type Member,
+  type PartitionMap,
+} from "../../ring/partition-map/partition-map.ts";
 import type { RingStats } from "../../ring/ring-options.ts";
 import { statsReport, statusReport } from "./status-report.ts";
 
@@ -8,8 +13,8 @@ function member(id: string, extra: Partial<Member> = {}): Member {
   return { ...address, zone: "", leaving: false, dead: "", ...extra };
 }
 
-const blank = emptyTable(1).rows[0]!;
-const row = (owner: string, backups: string[], extra: Partial<Row> = {}): Row => ({
+const blank = emptyMap(1).assignments[0]!;
+const assignment = (owner: string, backups: string[], extra: Partial<Assignment> = {}): Assignment => ({
   ...blank,
   ...{ owner, backups, wanted: backups, term: 1, since: 1 },
   ...extra,
@@ -17,7 +22,7 @@ const row = (owner: string, backups: string[], extra: Partial<Row> = {}): Row =>
 
 const about = { release: "9.1.0", protocols: [2, 3], level: 7 } as const;
 /** One assignment of every kind. */
-const table: Table = {
+const map: PartitionMap = {
   epoch: 9,
   writer: "",
   members: [
@@ -25,15 +30,15 @@ const table: Table = {
     member("b", { leaving: true }),
     member("c", { dead: "silent" }),
   ],
-  rows: [
-    row("a", ["b"]), // 0: healthy
-    row("a", ["c"], { wanted: ["b"] }), // 1: its replica is dead, and another must be synced
-    row("b", ["a"], { incoming: "a", wanted: ["b"] }), // 2: about to be handed to its replica
-    row("c", ["c2"], { wanted: [] }), // 3: no live holder
-    row("a", [], { wanted: [] }), // 4: no node is available for a replica
-    row("b", ["a"], { wanted: ["d"] }), // 5: enough replicas, but one will move
+  assignments: [
+    assignment("a", ["b"]), // 0: healthy
+    assignment("a", ["c"], { wanted: ["b"] }), // 1: its replica is dead, and another must be synced
+    assignment("b", ["a"], { incoming: "a", wanted: ["b"] }), // 2: about to be handed to its replica
+    assignment("c", ["c2"], { wanted: [] }), // 3: no live holder
+    assignment("a", [], { wanted: [] }), // 4: no node is available for a replica
+    assignment("b", ["a"], { wanted: ["d"] }), // 5: enough replicas, but one will move
     blank, // 6: never owned
-    row("b", [], { incoming: "a", wanted: [] }), // 7: its next owner is being synced
+    assignment("b", [], { incoming: "a", wanted: [] }), // 7: its next owner is being synced
   ],
 };
 const ring: RingStats = {
@@ -48,7 +53,7 @@ const ring: RingStats = {
 test("status counts copies, and under-replicated, syncing, moving and unowned partitions", () => {
   const config = { platform: "p", backups: 1 };
   const first = { release: "0.1.0", feature_level: 1 };
-  expect(statusReport({ config, table, coordinator: "a", coordination: "connected", warnings: [] })).toEqual({
+  expect(statusReport({ config, map, coordinator: "a", coordination: "connected", warnings: [] })).toEqual({
     platform: "p",
     epoch: 9,
     coordinator: "a",
@@ -100,19 +105,26 @@ test("status counts copies, and under-replicated, syncing, moving and unowned pa
 
 test("status counts the disks per partition, and the partitions that could be on more disks", () => {
   const withDisk = (id: string): Member => member(id, { about: { ...about, disk: "boot" } });
-  const reported = (members: Member[], rows: Row[]) => {
+  const reported = (members: Member[], assignments: Assignment[]) => {
     const config = { platform: "p", backups: 1 };
-    const known = { ...table, members, rows };
-    return statusReport({ config, table: known, coordinator: "a", coordination: "connected", warnings: [] });
+    const known = { ...map, members, assignments };
+    return statusReport({ config, map: known, coordinator: "a", coordination: "connected", warnings: [] });
   };
-  const rows = [row("a", ["b"]), row("a", ["c"]), row("c", []), row("b", [], { wanted: [] })];
-  const report = reported([withDisk("a"), withDisk("b"), member("c")], rows);
+  const assignments = [
+    assignment("a", ["b"]),
+    assignment("a", ["c"]),
+    assignment("c", []),
+    assignment("b", [], { wanted: [] }),
+  ];
+  const report = reported([withDisk("a"), withDisk("b"), member("c")], assignments);
   expect(report.on_disks).toEqual({ 0: 1, 1: 2, 2: 1 });
   expect(report.on_one_disk_partitions).toBe(1);
   expect(report.members.map(({ disk }) => disk)).toEqual([true, true, undefined]);
   // With one disk no partition can be on two.
-  expect(reported([withDisk("a"), member("b"), member("c")], rows).on_one_disk_partitions).toBe(0);
-  expect(Object.keys(reported([member("a"), member("b"), member("c")], rows))).not.toContain("on_disks");
+  expect(reported([withDisk("a"), member("b"), member("c")], assignments).on_one_disk_partitions).toBe(0);
+  expect(Object.keys(reported([member("a"), member("b"), member("c")], assignments))).not.toContain(
+    "on_disks",
+  );
 });
 
 test("stats lists the node's owned partitions with their copy counts, and its replicas", () => {
@@ -129,7 +141,7 @@ test("stats lists the node's owned partitions with their copy counts, and its re
     cleaned: 3,
     lost: 4,
   };
-  expect(statsReport({ node: "a", table, owned: [0, 1, 4], totals, ring })).toEqual({
+  expect(statsReport({ node: "a", map, owned: [0, 1, 4], totals, ring })).toEqual({
     node_id: "a",
     entries: 5,
     entries_with_ttl: 2,
@@ -154,11 +166,13 @@ test("stats lists the node's owned partitions with their copy counts, and its re
 
 test("status handles a cluster of the maximum size", () => {
   const ids = Array.from({ length: 50 }, (_, i) => `n${i}`);
-  const rows = Array.from({ length: 16_384 }, (_, i) => row(ids[i % 50]!, [ids[(i + 1) % 50]!]));
-  const large = { ...table, members: ids.map((id) => member(id)), rows };
+  const assignments = Array.from({ length: 16_384 }, (_, i) =>
+    assignment(ids[i % 50]!, [ids[(i + 1) % 50]!]),
+  );
+  const large = { ...map, members: ids.map((id) => member(id)), assignments };
   const report = statusReport({
     config: { platform: "p", backups: 1 },
-    table: large,
+    map: large,
     coordinator: "",
     coordination: "",
     warnings: [],

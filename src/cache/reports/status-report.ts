@@ -2,15 +2,15 @@
 import type { NodeConfig } from "../../config/config.ts";
 import { hasDisk } from "../../ring/partition-map/disks.ts";
 import {
+  type Assignment,
   aboutOf,
   featureLevelOf,
   type Member,
-  type Row,
-  type Table,
+  type PartitionMap,
 } from "../../ring/partition-map/partition-map.ts";
 import type { RingStats } from "../../ring/ring-options.ts";
+import { clientReport, memberReport, type Telling } from "./map-report.ts";
 import type { StatsReport, StatusReport } from "./report.ts";
-import { clientReport, memberReport, type Telling } from "./table-report.ts";
 
 /** This node's current data size, and its counters since startup. */
 export interface Totals {
@@ -32,16 +32,18 @@ export interface Totals {
 
 export interface StatsSources {
   readonly node: string;
-  readonly table: Table;
+  readonly map: PartitionMap;
   /** The partitions that the node serves, in order. */
   readonly owned: readonly number[];
   readonly totals: Totals;
   readonly ring: RingStats;
 }
 
-export function statsReport({ node, table, owned, totals, ring }: StatsSources): StatsReport {
-  const copies = copiesOfAll(table);
-  const backups = table.rows.flatMap((row, partition) => (row.backups.includes(node) ? [partition] : []));
+export function statsReport({ node, map, owned, totals, ring }: StatsSources): StatsReport {
+  const copies = copiesOfAll(map);
+  const backups = map.assignments.flatMap((assignment, partition) =>
+    assignment.backups.includes(node) ? [partition] : [],
+  );
   return {
     node_id: node,
     entries: totals.entries,
@@ -52,7 +54,7 @@ export function statsReport({ node, table, owned, totals, ring }: StatsSources):
     backup_partitions: backups,
     backup_partition_count: backups.length,
     backup_entries: totals.backupEntries,
-    under_replicated: underReplicated(table, copies),
+    under_replicated: underReplicated(map, copies),
     memory_bytes: totals.memoryBytes,
     memory_max_bytes: totals.memoryMaxBytes,
     total_hits: totals.hits,
@@ -67,7 +69,7 @@ export function statsReport({ node, table, owned, totals, ring }: StatsSources):
 
 export interface StatusSources {
   readonly config: Pick<NodeConfig, "platform" | "backups"> & Partial<Pick<NodeConfig, "eviction">>;
-  readonly table: Table;
+  readonly map: PartitionMap;
   /** Empty if none is known. */
   readonly coordinator: string;
   /** The state of the connection to the coordination store. */
@@ -79,51 +81,54 @@ export interface StatusSources {
 
 export function statusReport({
   config,
-  table,
+  map,
   coordinator,
   coordination,
   warnings,
   clients = [],
   about = aboutOf,
 }: StatusSources): StatusReport {
-  const copies = copiesOfAll(table);
-  const owned = count(table.rows.map((row) => row.owner));
-  const held = count(table.rows.flatMap((row) => row.backups));
-  const living = livingIds(table);
-  const lacking = new Set(underReplicated(table, copies));
-  const isUnowned = (row: Row): boolean => !living.has(row.owner);
-  const isUnsettled = (row: Row, partition: number): boolean =>
-    lacking.has(partition) || isCopying(row, living) || row.incoming !== "" || isUnowned(row);
+  const copies = copiesOfAll(map);
+  const owned = count(map.assignments.map((assignment) => assignment.owner));
+  const held = count(map.assignments.flatMap((assignment) => assignment.backups));
+  const living = livingIds(map);
+  const lacking = new Set(underReplicated(map, copies));
+  const isUnowned = (assignment: Assignment): boolean => !living.has(assignment.owner);
+  const isUnsettled = (assignment: Assignment, partition: number): boolean =>
+    lacking.has(partition) ||
+    isCopying(assignment, living) ||
+    assignment.incoming !== "" ||
+    isUnowned(assignment);
   return {
     platform: config.platform,
-    epoch: table.epoch,
+    epoch: map.epoch,
     coordinator,
     coordination,
     warnings,
-    feature_level: featureLevelOf(table),
+    feature_level: featureLevelOf(map),
     ...(config.eviction !== undefined && { eviction: config.eviction }),
     backups: config.backups,
-    members: table.members.map((member) => ({
+    members: map.members.map((member) => ({
       ...memberReport(member, about),
       partitions: owned.get(member.id) ?? 0,
       backups: held.get(member.id) ?? 0,
     })),
     clients: clients.map(clientReport),
     copies: Object.fromEntries(count(copies)),
-    ...diskCounts(table),
-    ...awaitedDisks(table, copies),
+    ...diskCounts(map),
+    ...awaitedDisks(map, copies),
     under_replicated_partitions: lacking.size,
-    copying_partitions: table.rows.filter((row) => isCopying(row, living)).length,
-    moving_partitions: table.rows.filter((row) => row.incoming !== "").length,
-    unowned_partitions: table.rows.filter(isUnowned).length,
-    unsettled_partitions: table.rows.filter(isUnsettled).length,
+    copying_partitions: map.assignments.filter((assignment) => isCopying(assignment, living)).length,
+    moving_partitions: map.assignments.filter((assignment) => assignment.incoming !== "").length,
+    unowned_partitions: map.assignments.filter(isUnowned).length,
+    unsettled_partitions: map.assignments.filter(isUnsettled).length,
   };
 }
 
 /** Per partition, how many copies living members hold, the owner's included. */
-function copiesOfAll(table: Table): number[] {
-  const living = livingIds(table);
-  return table.rows.map(
+function copiesOfAll(map: PartitionMap): number[] {
+  const living = livingIds(map);
+  return map.assignments.map(
     ({ owner, backups }) => (living.has(owner) ? 1 : 0) + backups.filter((id) => living.has(id)).length,
   );
 }
@@ -132,42 +137,49 @@ function copiesOfAll(table: Table): number[] {
  * Partitions with fewer replicas than planned. This excludes partitions that have enough replicas on other
  * nodes than planned, as after a join, because their data is not at risk.
  */
-function underReplicated(table: Table, copies: readonly number[]): number[] {
-  return table.rows.flatMap(({ wanted }, partition) =>
+function underReplicated(map: PartitionMap, copies: readonly number[]): number[] {
+  return map.assignments.flatMap(({ wanted }, partition) =>
     copies[partition]! < 1 + wanted.length ? [partition] : [],
   );
 }
 
 /** Whether a live owner still has to sync a planned replica or owner. */
-function isCopying({ owner, backups, wanted, incoming }: Row, living: ReadonlySet<string>): boolean {
+function isCopying({ owner, backups, wanted, incoming }: Assignment, living: ReadonlySet<string>): boolean {
   const lacks = (id: string): boolean => id !== owner && !backups.includes(id);
   return living.has(owner) && (wanted.some(lacks) || (incoming !== "" && lacks(incoming)));
 }
 
 /** Empty if no node has a disk. */
-function diskCounts({ members, rows }: Table): Pick<StatusReport, "on_disks" | "on_one_disk_partitions"> {
+function diskCounts({
+  members,
+  assignments,
+}: PartitionMap): Pick<StatusReport, "on_disks" | "on_one_disk_partitions"> {
   const withDisk = new Set(members.filter(hasDisk).map(({ id }) => id));
   if (withDisk.size === 0) return {};
-  const disks = rows.map(({ owner, backups }) => [owner, ...backups].filter((id) => withDisk.has(id)).length);
-  const couldBeTwo = ({ wanted }: Row): boolean => withDisk.size > 1 && wanted.length > 0;
+  const disks = assignments.map(
+    ({ owner, backups }) => [owner, ...backups].filter((id) => withDisk.has(id)).length,
+  );
+  const couldBeTwo = ({ wanted }: Assignment): boolean => withDisk.size > 1 && wanted.length > 0;
   return {
     on_disks: Object.fromEntries(count(disks)),
-    on_one_disk_partitions: rows.filter((row, partition) => disks[partition]! < 2 && couldBeTwo(row)).length,
+    on_one_disk_partitions: assignments.filter(
+      (assignment, partition) => disks[partition]! < 2 && couldBeTwo(assignment),
+    ).length,
   };
 }
 
 function awaitedDisks(
-  { members, rows }: Table,
+  { members, assignments }: PartitionMap,
   copies: readonly number[],
 ): Pick<StatusReport, "awaited_disks"> {
-  const unavailable = rows.filter((_, partition) => copies[partition] === 0);
+  const unavailable = assignments.filter((_, partition) => copies[partition] === 0);
   const holders = new Set(unavailable.flatMap(({ owner, backups }) => [owner, ...backups]));
   const awaited = members.filter((member) => holders.has(member.id) && hasDisk(member));
   return awaited.length === 0 ? {} : { awaited_disks: awaited.map(({ id }) => id).sort() };
 }
 
-function livingIds(table: Table): ReadonlySet<string> {
-  return new Set(table.members.filter(({ dead }) => dead === "").map(({ id }) => id));
+function livingIds(map: PartitionMap): ReadonlySet<string> {
+  return new Set(map.members.filter(({ dead }) => dead === "").map(({ id }) => id));
 }
 
 function count<T>(items: readonly T[]): Map<T, number> {

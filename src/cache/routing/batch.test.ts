@@ -3,7 +3,7 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { plain } from "../../../tests/support/ask.ts";
 import { a, b } from "../../../tests/support/owner.ts";
 import { ServedPartition } from "../../../tests/support/served-partition.ts";
-import { emptyTable } from "../../ring/partition-map/partition-map.ts";
+import { emptyMap } from "../../ring/partition-map/partition-map.ts";
 import { Via } from "../../telemetry/metrics/operations.ts";
 import { Code, ofKey } from "../keyspace/operation.ts";
 import { Batch } from "./batch.ts";
@@ -28,7 +28,7 @@ beforeEach(() => {
   const ring = {
     nodeId: a.id,
     config: { partitions: 1, requestDeadlineMs: 5_000 },
-    table: { ...emptyTable(1), members: [a, b] },
+    map: { ...emptyMap(1), members: [a, b] },
     get leaseLeftMs() {
       return isLeased ? 1 : 0;
     },

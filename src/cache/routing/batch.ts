@@ -56,7 +56,7 @@ class Current implements Operation {
 
 const noValues: readonly Span[] = [];
 const noNumbers: readonly number[] = [];
-const takesNumber = table.map((row) => /[ni]/.test(row?.form ?? ""));
+const takesNumber = table.map((assignment) => /[ni]/.test(assignment?.form ?? ""));
 
 export class Batch {
   /** The number of operations added. */

@@ -162,7 +162,7 @@ export class Lane {
       at = putRecord(scratch, at, record);
       timeoutMs = Math.max(timeoutMs, record.leftMs + callGraceMs);
     }
-    putFrameHeader(scratch, ring.table.epoch, unanswered.oldest);
+    putFrameHeader(scratch, ring.map.epoch, unanswered.oldest);
     // A lone write is a sign of light load, and its answer takes two round trips.
     this.#isBusy = records.length > 1 || !records[0]!.isWrite;
     ring.peers.call(
@@ -186,7 +186,7 @@ export class Lane {
     const oldest = sequence === 0 ? 0 : unanswered.oldest;
     const message = encodeRequest(request, {
       partition,
-      epoch: ring.table.epoch,
+      epoch: ring.map.epoch,
       leftMs,
       sequence,
       oldest,

@@ -150,7 +150,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
     // An older owner would look for the deduplication record under the new incarnation, and execute the write twice.
     const mayDuplicate = this.#earlierOrigin !== undefined && ring.featureLevel < originLevel;
     if (!joinsChain && !this.isIndependent) this.fallBehind();
-    else if (ring.table.epoch < this.#epoch || mayDuplicate) this.#wait();
+    else if (ring.map.epoch < this.#epoch || mayDuplicate) this.#wait();
     else if (lane === undefined) this.#submit();
     else if (this.#client.deadlineMs <= 0) this.expire();
     else if (this.isWrite && this.sequence === 0 && unanswered.isFull) this.#wait(retryMs);
@@ -258,7 +258,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
       case AnswerCode.notOwner:
         this.#epoch = Math.max(this.#epoch, epoch);
         // Wait for the newer map. If this node already has that epoch, retry shortly instead.
-        this.#wait(epoch > this.#router.ring.table.epoch ? undefined : retryMs);
+        this.#wait(epoch > this.#router.ring.map.epoch ? undefined : retryMs);
         break;
       case AnswerCode.behind:
         this.retry();

@@ -5,7 +5,7 @@ import { a, b } from "../../../tests/support/owner.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { unknownRequest } from "../../peers/frames.ts";
 import type { CallHandler } from "../../peers/messages.ts";
-import { emptyTable, type Table } from "../../ring/partition-map/partition-map.ts";
+import { emptyMap, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { countOf, sumOf } from "../../telemetry/metrics/histogram.ts";
 import { Kind, OperationCounters, Path, Via } from "../../telemetry/metrics/operations.ts";
@@ -33,11 +33,11 @@ class FakeRing {
   featureLevel = 3;
   readonly nodeId = a.id;
   readonly config = { partitions: 1, requestDeadlineMs: deadlineMs };
-  readonly table: Table = {
-    ...emptyTable(1),
+  readonly map: PartitionMap = {
+    ...emptyMap(1),
     epoch: 1,
     members: [a, b],
-    rows: [{ ...emptyTable(1).rows[0]!, owner: b.id }],
+    assignments: [{ ...emptyMap(1).assignments[0]!, owner: b.id }],
   };
   readonly peers = { atTurnEnd: (_to: unknown, flush: () => void): void => flush() };
   readonly calls: CallHandler[] = [];

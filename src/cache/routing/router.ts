@@ -8,7 +8,7 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { mutants } from "../../base/mutants.ts";
 import type { Runtime } from "../../base/runtime.ts";
-import { memberOf, type Table } from "../../ring/partition-map/partition-map.ts";
+import { memberOf, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import type { Ring } from "../../ring/ring.ts";
 import type { Key } from "../../storage/span.ts";
@@ -51,10 +51,10 @@ export class Router implements RoutingContext {
   replicas: ReplicaReader | undefined;
   /** By partition, once it has had an ordered operation routed. */
   readonly #orders: (PartitionOrder | undefined)[] = [];
-  /** By the owner's incarnation, and by partition as of {@link #table}. */
+  /** By the owner's incarnation, and by partition as of {@link #map}. */
   #lanes = new Map<string, Lane>();
   #lanesByPartition: (Lane | undefined)[] = [];
-  #table: Table | undefined;
+  #map: PartitionMap | undefined;
   /** Members may be of an older release, which doesn't know all operations. */
   #isBehind = false;
 
@@ -78,7 +78,7 @@ export class Router implements RoutingContext {
     this.room = new WaitingRoom(runtime, waitingBytesMax);
     this.deadlines = new Deadlines(runtime);
     this.extension = new DeadlineExtension(runtime, ring.config.requestDeadlineMs);
-    ring.on("table", () => {
+    ring.on("map", () => {
       this.#isBehind = ring.featureLevel < operationsLevelMax;
       this.room.wakeAll();
     });
@@ -148,7 +148,7 @@ export class Router implements RoutingContext {
   }
 
   laneFor(partition: number): Lane | undefined {
-    if (this.ring.table !== this.#table) this.#findLanes(this.ring.table);
+    if (this.ring.map !== this.#map) this.#findLanes(this.ring.map);
     return this.#lanesByPartition[partition];
   }
 
@@ -164,15 +164,15 @@ export class Router implements RoutingContext {
     return this.#orders[partition];
   }
 
-  #findLanes(table: Table): void {
+  #findLanes(map: PartitionMap): void {
     const before = this.#lanes;
-    const others = table.members.filter(({ id }) => id !== this.nodeId);
-    this.#table = table;
+    const others = map.members.filter(({ id }) => id !== this.nodeId);
+    this.#map = map;
     this.#lanes = new Map(
       others.map((member) => [member.incarnation, before.get(member.incarnation) ?? new Lane(this, member)]),
     );
-    this.#lanesByPartition = table.rows.map(({ owner }) =>
-      this.#lanes.get(memberOf(table, owner)?.incarnation ?? ""),
+    this.#lanesByPartition = map.assignments.map(({ owner }) =>
+      this.#lanes.get(memberOf(map, owner)?.incarnation ?? ""),
     );
   }
 }

@@ -116,7 +116,7 @@ class ServedRequest implements Waiter, Answer {
       if (this.#hasRoom(wallMs)) this.#submit(wallMs);
       else if (!room.enter(this, roomMs)) this.#refuse(AnswerCode.overloaded);
     } else if (
-      ring.table.epoch >= epoch &&
+      ring.map.epoch >= epoch &&
       !ring.holds(partition) &&
       ring.nodeForPartition(partition) !== ring.nodeId
     ) {
@@ -177,7 +177,7 @@ class ServedRequest implements Waiter, Answer {
 
   #refuse(code: number): void {
     this.#span?.refused(code);
-    this.#responder.refused(this.#index, code, this.#router.ring.table.epoch);
+    this.#responder.refused(this.#index, code, this.#router.ring.map.epoch);
   }
 }
 

@@ -5,7 +5,12 @@
  */
 import { RingcacheError } from "../../base/errors.ts";
 import { type Runtime, sleep, type Timer } from "../../base/runtime.ts";
-import { isAnother, livingMembers, type Member, type Table } from "../../ring/partition-map/partition-map.ts";
+import {
+  isAnother,
+  livingMembers,
+  type Member,
+  type PartitionMap,
+} from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import {
@@ -68,9 +73,9 @@ export class Watcher {
   }
 
   /** Must be called with every new partition map. */
-  tableChanged(table: Table, previous: Table): void {
+  mapChanged(map: PartitionMap, previous: PartitionMap): void {
     // A different cluster has replaced the previous one, so epochs start over.
-    if (isAnother(table.history, previous.history)) this.#reigns.clear();
+    if (isAnother(map.history, previous.history)) this.#reigns.clear();
     this.#findSources();
   }
 
@@ -115,10 +120,10 @@ export class Watcher {
 
   #findSources(): void {
     const { filter, ring } = this.#options;
-    const { rows } = ring.table;
-    const own = filter.key && rows[ring.partitionFor(Buffer.from(filter.key, "latin1"))];
-    const owners = new Set((own ? [own] : rows).flatMap(({ owner, incoming }) => [owner, incoming]));
-    const members = livingMembers(ring.table).filter(({ id }) => owners.has(id));
+    const { assignments } = ring.map;
+    const own = filter.key && assignments[ring.partitionFor(Buffer.from(filter.key, "latin1"))];
+    const owners = new Set((own ? [own] : assignments).flatMap(({ owner, incoming }) => [owner, incoming]));
+    const members = livingMembers(ring.map).filter(({ id }) => owners.has(id));
     const wanted = new Set(members.map(({ incarnation }) => incarnation));
     for (const incarnation of this.#sources.keys()) {
       if (!wanted.has(incarnation)) this.#sources.delete(incarnation);

@@ -20,8 +20,8 @@ export class Watches {
     this.#ring = ring;
     this.#runtime = runtime;
     this.feeds = new Feeds({ ring, runtime, partitions });
-    ring.on("table", (table, previous) => {
-      for (const watcher of this.#watchers) watcher.tableChanged(table, previous);
+    ring.on("map", (map, previous) => {
+      for (const watcher of this.#watchers) watcher.mapChanged(map, previous);
     });
   }
 

@@ -42,7 +42,7 @@ export function nodeControl(
     },
     plan: () => askCoordinator(planMethod),
     async forget(id) {
-      const member = memberOf(joined().ring.table, id);
+      const member = memberOf(joined().ring.map, id);
       if (member === undefined) throw new RingcacheError("NODE_UNKNOWN", `No member has the id "${id}".`);
       if (member.dead === "") {
         throw new RingcacheError(
@@ -55,7 +55,7 @@ export function nodeControl(
     },
     async finishUpgrade() {
       const { ring } = joined();
-      requireUpgraded([...ring.table.members, ...ring.clients], ring.inside().about);
+      requireUpgraded([...ring.map.members, ...ring.clients], ring.inside().about);
       return await askCoordinator<number>(finishUpgradeMethod);
     },
   };

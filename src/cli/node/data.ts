@@ -4,7 +4,7 @@ import { messageOf } from "../../base/errors.ts";
 import type { DataOptions } from "../../cache/persistence/persistence.ts";
 import { readSavedState } from "../../cache/persistence/saved-state.ts";
 import { NodeDisk } from "../../disk/node-disk.ts";
-import { isHeldBy, livingMembers, type Table } from "../../ring/partition-map/partition-map.ts";
+import { isHeldBy, livingMembers, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { CommandError } from "../args/command-error.ts";
 import type { Values } from "../args/options.ts";
@@ -49,12 +49,12 @@ function diskOf(values: Values, subfolder: string): NodeDisk {
 export async function returningNodes(values: Values, nodes: readonly string[]): Promise<Set<string>> {
   const returning = new Set<string>();
   if (values.data === "") return returning;
-  let newest: Table | undefined;
+  let newest: PartitionMap | undefined;
   for (const node of nodes) {
-    const { table } = await readSavedState(diskOf(values, node), { ...values, node });
-    if (table === undefined) continue;
+    const { map } = await readSavedState(diskOf(values, node), { ...values, node });
+    if (map === undefined) continue;
     returning.add(node);
-    if (table.epoch > (newest?.epoch ?? 0)) newest = table;
+    if (map.epoch > (newest?.epoch ?? 0)) newest = map;
   }
   if (newest === undefined) return returning;
   const started = new Set(nodes);
@@ -63,7 +63,10 @@ export async function returningNodes(values: Values, nodes: readonly string[]): 
   // Restoring the map takes a majority of its members, or exactly half including the oldest.
   const surplus = members.length - 2 * missing.length;
   const hasQuorum = surplus > 0 || (surplus === 0 && started.has(members[0]?.id ?? ""));
-  if (missing.length === 0 || (hasQuorum && newest.rows.every((row) => isHeldBy(row, started))))
+  if (
+    missing.length === 0 ||
+    (hasQuorum && newest.assignments.every((assignment) => isHeldBy(assignment, started)))
+  )
     return returning;
   throw new CommandError(
     `The cluster in ${values.data} also needs ${missing.join(", ")}. Raise --nodes; to shrink the cluster, run \`ringcache drain\` on those nodes first.`,

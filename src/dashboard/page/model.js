@@ -5,7 +5,7 @@ import { introduce } from "./identity.js";
 
 /**
  * @typedef {import("../../cache/reports/report.ts").ClusterState} ClusterState
- * @typedef {import("../../cache/reports/report.ts").TableChange} TableChange
+ * @typedef {import("../../cache/reports/report.ts").MapChange} MapChange
  * @typedef {import("../../cache/reports/report.ts").Samples} Samples
  * @typedef {import("../../cache/reports/report.ts").NodeSample} NodeSample
  * @typedef {import("../../cache/reports/report.ts").ClusterEvent} ClusterEvent
@@ -14,7 +14,7 @@ import { introduce } from "./identity.js";
 
 /**
  * A partition's assignment. Nodes are referenced by ID, because their indexes change with the membership.
- * @typedef {{ owner: string, backups: string[], term: number, incoming: string, wanted: string[] }} Row
+ * @typedef {{ owner: string, backups: string[], term: number, incoming: string, wanted: string[] }} Assignment
  */
 
 /**
@@ -54,8 +54,8 @@ export class Model {
    * @type {readonly import("../../cache/reports/report.ts").ClientReport[]}
    */
   clients = [];
-  /** @type {Row[]} */
-  rows = [];
+  /** @type {Assignment[]} */
+  assignments = [];
   /** @type {Samples} */
   samples = {};
   /** Undefined if the node is older than 0.4.0. @type {readonly string[] | undefined} */
@@ -74,7 +74,7 @@ export class Model {
   /** The Unix time, in seconds, of the newest value in the history. */
   second = Math.floor(Date.now() / 1000);
   /** Change counters, which views compare to decide whether to redraw. */
-  version = { table: 0, samples: 0, events: 0 };
+  version = { map: 0, samples: 0, events: 0 };
   /** @type {Map<string, { owned: number, copies: number }>} */
   #counts = new Map();
   /** The number of partitions, by how many disks they are stored on. @type {Map<number, number>} */
@@ -96,31 +96,31 @@ export class Model {
     this.node = state.node;
     this.platform = state.platform;
     this.backupCount = state.backup_count;
-    const { table } = state;
-    const id = namesOf(table.members);
-    const before = isSame ? this.rows : [];
-    const rows = table.owners.map((owner, p) => {
-      const backups = (table.backups[p] ?? []).map(id);
-      const wanted = table.wanted[p]?.map(id) ?? backups;
+    const { table: map } = state;
+    const id = namesOf(map.members);
+    const before = isSame ? this.assignments : [];
+    const assignments = map.owners.map((owner, p) => {
+      const backups = (map.backups[p] ?? []).map(id);
+      const wanted = map.wanted[p]?.map(id) ?? backups;
       return {
         owner: id(owner),
         backups,
-        term: table.terms[p] ?? 0,
-        incoming: id(table.incoming[p] ?? -1),
+        term: map.terms[p] ?? 0,
+        incoming: id(map.incoming[p] ?? -1),
         wanted,
       };
     });
     // Owner changes that happened while disconnected are shown like any others.
-    if (before.length === rows.length)
-      for (const [p, row] of rows.entries()) this.#noteOwner(p, before[p], row);
-    this.rows = rows;
-    this.epoch = table.epoch;
-    this.coordinator = table.coordinator;
-    this.featureLevel = table.feature_level ?? 1;
-    this.members = table.members;
+    if (before.length === assignments.length)
+      for (const [p, assignment] of assignments.entries()) this.#noteOwner(p, before[p], assignment);
+    this.assignments = assignments;
+    this.epoch = map.epoch;
+    this.coordinator = map.coordinator;
+    this.featureLevel = map.feature_level ?? 1;
+    this.members = map.members;
     this.clients = state.clients ?? [];
     this.clusterWarnings = state.warnings;
-    introduce(table.members.map(({ id: name }) => name));
+    introduce(map.members.map(({ id: name }) => name));
     this.#advance();
     for (const [node, columns] of Object.entries(state.histories)) {
       const memoryMax = state.samples[node]?.memory_max_bytes ?? 0;
@@ -143,7 +143,7 @@ export class Model {
     this.samples = byNode(state.samples);
     this.events = [...state.events].reverse().slice(0, eventsMax);
     this.version = {
-      table: this.version.table + 1,
+      map: this.version.map + 1,
       samples: this.version.samples + 1,
       events: this.version.events + 1,
     };
@@ -152,27 +152,27 @@ export class Model {
   /**
    * Applies a change of the partition map. Returns false if an earlier one was missed, so that the full state
    * is needed.
-   * @param {TableChange} change
+   * @param {MapChange} change
    */
   change(change) {
     if (change.previous !== this.epoch) return false;
     const id = namesOf(change.members);
     for (const [p, owner, backups, term, incoming, wanted] of change.rows) {
-      const row = {
+      const assignment = {
         owner: id(owner),
         backups: backups.map(id),
         term,
         incoming: id(incoming),
         wanted: wanted.map(id),
       };
-      this.#noteOwner(p, this.rows[p], row);
-      this.rows[p] = row;
+      this.#noteOwner(p, this.assignments[p], assignment);
+      this.assignments[p] = assignment;
     }
     this.epoch = change.epoch;
     this.coordinator = change.coordinator;
     this.featureLevel = change.feature_level ?? 1;
     this.members = change.members;
-    this.version.table++;
+    this.version.map++;
     return true;
   }
 
@@ -231,14 +231,14 @@ export class Model {
     return [...this.#onDisks].sort(([a], [b]) => a - b);
   }
 
-  /** The nodes that store the partition on disk. @param {Row} row */
+  /** The nodes that store the partition on disk. @param {Assignment} assignment */
   disksOf({ owner, backups }) {
     return [owner, ...backups].filter((id) => this.member(id)?.disk);
   }
 
   #count() {
-    if (this.#countedFor === this.version.table) return;
-    this.#countedFor = this.version.table;
+    if (this.#countedFor === this.version.map) return;
+    this.#countedFor = this.version.map;
     this.#counts.clear();
     this.#onDisks.clear();
     const countsOf = (/** @type {string} */ node) => {
@@ -248,7 +248,7 @@ export class Model {
       return counts;
     };
     const withDisk = new Set(this.members.filter(({ disk }) => disk).map(({ id }) => id));
-    for (const { owner, backups } of this.rows) {
+    for (const { owner, backups } of this.assignments) {
       countsOf(owner).owned++;
       let disks = withDisk.has(owner) ? 1 : 0;
       for (const backup of backups) {
@@ -280,7 +280,7 @@ export class Model {
         move.isOver &&= isOver;
       }
     };
-    for (const { owner, incoming } of this.rows)
+    for (const { owner, incoming } of this.assignments)
       if (incoming !== "" && owner !== "") add(owner, incoming, 1, false);
     const nowMs = performance.now();
     this.pastMoves = this.pastMoves.filter(({ atMs }) => nowMs - atMs < afterglowMs);
@@ -288,13 +288,13 @@ export class Model {
     return [...moves.values()].sort((a, b) => b.count - a.count);
   }
 
-  /** @param {number} p @param {Row | undefined} was @param {Row} row */
-  #noteOwner(p, was, row) {
-    if (was === undefined || was.owner === row.owner || was.owner === "") return;
+  /** @param {number} p @param {Assignment | undefined} was @param {Assignment} assignment */
+  #noteOwner(p, was, assignment) {
+    if (was === undefined || was.owner === assignment.owner || was.owner === "") return;
     const atMs = performance.now();
     this.changedAtMs.set(p, atMs);
-    const move = this.pastMoves.find(({ from, to }) => from === was.owner && to === row.owner);
-    if (move === undefined) this.pastMoves.push({ from: was.owner, to: row.owner, count: 1, atMs });
+    const move = this.pastMoves.find(({ from, to }) => from === was.owner && to === assignment.owner);
+    if (move === undefined) this.pastMoves.push({ from: was.owner, to: assignment.owner, count: 1, atMs });
     else {
       move.count++;
       move.atMs = atMs;
@@ -363,12 +363,12 @@ function namesOf(members) {
 
 /**
  * Whether a partition has no live owner, has too few replicas, or is healthy.
- * @param {Row} row @param {ReadonlySet<string>} living @returns {"unowned" | "few" | "whole"}
+ * @param {Assignment} assignment @param {ReadonlySet<string>} living @returns {"unowned" | "few" | "whole"}
  */
-export function stateOfRow(row, living) {
-  if (!living.has(row.owner)) return "unowned";
-  const copies = row.backups.filter((id) => living.has(id)).length;
-  return copies < row.wanted.length ? "few" : "whole";
+export function stateOfAssignment(assignment, living) {
+  if (!living.has(assignment.owner)) return "unowned";
+  const copies = assignment.backups.filter((id) => living.has(id)).length;
+  return copies < assignment.wanted.length ? "few" : "whole";
 }
 
 /** @param {readonly Member[]} members @returns {Set<string>} */

@@ -4,7 +4,7 @@ import * as format from "./format.js";
 import { html } from "./html.js";
 import { identityOf, patternFill } from "./identity.js";
 import { signOut } from "./login.js";
-import { livingIds, loadOf, stateOfRow } from "./model.js";
+import { livingIds, loadOf, stateOfAssignment } from "./model.js";
 
 /** @typedef {import("./model.js").Model} Model */
 /** @typedef {import("./model.js").ClusterEvent} ClusterEvent */
@@ -69,13 +69,13 @@ function nameOf(model, origin) {
 export function healthOf(model) {
   const living = livingIds(model.members);
   let [unowned, few, moving] = [0, 0, 0];
-  for (const row of model.rows) {
-    const state = stateOfRow(row, living);
+  for (const assignment of model.assignments) {
+    const state = stateOfAssignment(assignment, living);
     if (state === "unowned") unowned++;
     else if (state === "few") few++;
-    if (row.incoming !== "") moving++;
+    if (assignment.incoming !== "") moving++;
   }
-  if (model.rows.length === 0) return { level: "warn", text: "No data yet" };
+  if (model.assignments.length === 0) return { level: "warn", text: "No data yet" };
   const moves = moving > 0 ? `, ${moving.toLocaleString("en")} moving` : "";
   if (unowned > 0) return { level: "bad", text: `${format.plural(unowned, "partition")} without an owner` };
   if (few > 0)
@@ -83,7 +83,7 @@ export function healthOf(model) {
   const { length } = model.warnings;
   if (length > 0) return { level: "warn", text: `${format.plural(length, "warning")}${moves}` };
   if (moving > 0) return { level: "warn", text: `${format.plural(moving, "partition")} moving` };
-  const copies = model.rows.reduce((fewest, { backups }) => Math.min(fewest, backups.length), 99) + 1;
+  const copies = model.assignments.reduce((fewest, { backups }) => Math.min(fewest, backups.length), 99) + 1;
   return {
     level: "good",
     text:

@@ -8,23 +8,23 @@ import { livingIds, loadOf } from "./model.js";
 
 /** @param {Model} model @param {number} p */
 export function describePartition(model, p) {
-  const row = model.rows[p];
-  if (row === undefined) return "none";
-  const [first, last] = slotsOf(p, model.rows.length);
+  const assignment = model.assignments[p];
+  if (assignment === undefined) return "none";
+  const [first, last] = slotsOf(p, model.assignments.length);
   const parts = [
     `partition ${p}`,
     `slots ${first} to ${last}`,
-    row.owner === "" ? "no owner" : `owner ${row.owner}`,
+    assignment.owner === "" ? "no owner" : `owner ${assignment.owner}`,
   ];
-  if (row.backups.length > 0) parts.push(`replicas on ${row.backups.join(", ")}`);
-  if (row.incoming !== "") parts.push(`moving to ${row.incoming}`);
-  if (model.onDisks().length > 0) parts.push(disksOf(model, row));
+  if (assignment.backups.length > 0) parts.push(`replicas on ${assignment.backups.join(", ")}`);
+  if (assignment.incoming !== "") parts.push(`moving to ${assignment.incoming}`);
+  if (model.onDisks().length > 0) parts.push(disksOf(model, assignment));
   return parts.join(", ");
 }
 
-/** @param {Model} model @param {import("./model.js").Row} row */
-function disksOf(model, row) {
-  const nodes = model.disksOf(row);
+/** @param {Model} model @param {import("./model.js").Assignment} assignment */
+function disksOf(model, assignment) {
+  const nodes = model.disksOf(assignment);
   return nodes.length === 0
     ? "not on disk"
     : `on the disk${nodes.length === 1 ? "" : "s"} of ${nodes.join(", ")}`;
@@ -40,16 +40,19 @@ function slotsOf(p, total) {
  * @param {Model} model @param {Selection} selection
  */
 export function middleOf(model, { node, partition }) {
-  const row = model.rows[partition];
-  if (partition >= 0 && row !== undefined) {
-    const [first, last] = slotsOf(partition, model.rows.length);
+  const assignment = model.assignments[partition];
+  if (partition >= 0 && assignment !== undefined) {
+    const [first, last] = slotsOf(partition, model.assignments.length);
     const lines = [
       line("small", `slots ${first} – ${last}`),
-      line("small", row.owner === "" ? "no owner" : `owner ${row.owner}`),
-      line("small", row.backups.length === 0 ? "no replica" : `replica ${row.backups.join(", ")}`),
+      line("small", assignment.owner === "" ? "no owner" : `owner ${assignment.owner}`),
+      line(
+        "small",
+        assignment.backups.length === 0 ? "no replica" : `replica ${assignment.backups.join(", ")}`,
+      ),
     ];
-    if (row.incoming !== "") lines.push(line("small", `moving to ${row.incoming}`));
-    if (model.onDisks().length > 0) lines.push(line("small", disksOf(model, row)));
+    if (assignment.incoming !== "") lines.push(line("small", `moving to ${assignment.incoming}`));
+    if (model.onDisks().length > 0) lines.push(line("small", disksOf(model, assignment)));
     return [line("large", `partition ${partition}`), ...lines];
   }
   if (node !== "") {
@@ -72,7 +75,10 @@ export function middleOf(model, { node, partition }) {
   return [
     line("large", format.count(operations)),
     line("small", "operations/s"),
-    line("small", `${format.plural(living.size, "node")}, ${format.plural(model.rows.length, "partition")}`),
+    line(
+      "small",
+      `${format.plural(living.size, "node")}, ${format.plural(model.assignments.length, "partition")}`,
+    ),
     line("small", `epoch ${model.epoch}`),
   ];
 }

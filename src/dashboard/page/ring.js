@@ -17,7 +17,7 @@ import {
   size,
 } from "./geometry.js";
 import { identityOf, patternCount, patternFill } from "./identity.js";
-import { livingIds, stateOfRow } from "./model.js";
+import { livingIds, stateOfAssignment } from "./model.js";
 import { NodeBadges } from "./ring-nodes.js";
 import { describePartition, middleOf } from "./ring-text.js";
 
@@ -85,46 +85,48 @@ export class RingPicture {
 
   /** Redraws the parts that have changed since the last call. */
   draw() {
-    const { rows, version } = this.#model;
-    if (this.#drawn !== version.table) {
-      this.#drawn = version.table;
+    const { assignments, version } = this.#model;
+    if (this.#drawn !== version.map) {
+      this.#drawn = version.map;
       this.#drawBands();
       this.#drawMarks();
     }
     this.#drawFlash();
     this.#nodes.draw();
     this.#drawSelection();
-    this.#root.classList.toggle("empty", rows.length === 0);
+    this.#root.classList.toggle("empty", assignments.length === 0);
   }
 
   #drawBands() {
-    const { rows, backupCount } = this.#model;
+    const { assignments, backupCount } = this.#model;
     /** @type {Map<string, number[]>} */
     const owned = new Map();
     /** @type {Map<string, number[]>[]} */
     const held = [];
-    rows.forEach((row, p) => {
-      push(owned, row.owner, p);
-      row.backups.forEach((id, copy) => {
+    assignments.forEach((assignment, p) => {
+      push(owned, assignment.owner, p);
+      assignment.backups.forEach((id, copy) => {
         held[copy] ??= new Map();
         push(held[copy], id, p);
       });
     });
-    drawNodes(this.#owners, owned, rows.length, band.inner, band.outer);
+    drawNodes(this.#owners, owned, assignments.length, band.inner, band.outer);
     const parts = held.flatMap((byNode, copy) => {
       const outer = backupBand.outer - copy * (backupBand.height + backupBand.gap);
       return [...byNode].map(([id, partitions]) =>
-        nodePath(id, partitions, rows.length, outer - backupBand.height, outer),
+        nodePath(id, partitions, assignments.length, outer - backupBand.height, outer),
       );
     });
     const depth = Math.max(held.length, backupCount);
     const floor = backupFloor(depth);
     this.#backups.replaceChildren(...parts);
-    if (this.#separatedFor !== rows.length) {
-      this.#separatedFor = rows.length;
+    if (this.#separatedFor !== assignments.length) {
+      this.#separatedFor = assignments.length;
       this.#lines.setAttribute(
         "d",
-        rows.length <= separatedMax && rows.length > 1 ? separators(rows.length, floor, band.outer) : "",
+        assignments.length <= separatedMax && assignments.length > 1
+          ? separators(assignments.length, floor, band.outer)
+          : "",
       );
     }
     this.#drawNumbers();
@@ -132,17 +134,17 @@ export class RingPicture {
 
   /** Labels each partition with its owner's number, so that the diagram doesn't rely on colour alone. */
   #drawNumbers() {
-    const { rows } = this.#model;
-    if (rows.length > numberedMax) {
+    const { assignments } = this.#model;
+    if (assignments.length > numberedMax) {
       this.#numbers.replaceChildren();
       return;
     }
-    while (this.#numbers.childElementCount > rows.length) this.#numbers.lastElementChild?.remove();
-    while (this.#numbers.childElementCount < rows.length) this.#numbers.append(svg("text"));
-    const scale = Math.min(16, 1_100 / rows.length);
-    rows.forEach(({ owner }, p) => {
+    while (this.#numbers.childElementCount > assignments.length) this.#numbers.lastElementChild?.remove();
+    while (this.#numbers.childElementCount < assignments.length) this.#numbers.append(svg("text"));
+    const scale = Math.min(16, 1_100 / assignments.length);
+    assignments.forEach(({ owner }, p) => {
       const text = /** @type {Element} */ (this.#numbers.children[p]);
-      const [x, y] = point((p + 0.5) / rows.length, (band.inner + band.outer) / 2);
+      const [x, y] = point((p + 0.5) / assignments.length, (band.inner + band.outer) / 2);
       text.setAttribute("x", x.toFixed(1));
       text.setAttribute("y", y.toFixed(1));
       text.setAttribute("font-size", scale.toFixed(1));
@@ -156,18 +158,18 @@ export class RingPicture {
    * next owner's colour for a pending move.
    */
   #drawMarks() {
-    const { rows, members } = this.#model;
+    const { assignments, members } = this.#model;
     const living = livingIds(members);
     /** @type {number[]} */ const unowned = [];
     /** @type {number[]} */ const few = [];
     /** @type {Map<string, number[]>} */ const coming = new Map();
-    rows.forEach((row, p) => {
-      const state = stateOfRow(row, living);
+    assignments.forEach((assignment, p) => {
+      const state = stateOfAssignment(assignment, living);
       if (state === "unowned") unowned.push(p);
       else if (state === "few") few.push(p);
-      if (row.incoming !== "") push(coming, row.incoming, p);
+      if (assignment.incoming !== "") push(coming, assignment.incoming, p);
     });
-    const total = rows.length;
+    const total = assignments.length;
     const wedges = [...coming].map(([id, partitions]) => {
       const path = svg("path", {
         d: sectors(partitions, total, marks.inner + 3, marks.outer + 5),
@@ -185,7 +187,7 @@ export class RingPicture {
 
   /** Partitions light up for a moment when their owner has changed. */
   #drawFlash() {
-    const { changedAtMs, rows } = this.#model;
+    const { changedAtMs, assignments } = this.#model;
     const nowMs = performance.now();
     const fresh = [];
     for (const [p, atMs] of changedAtMs) {
@@ -193,24 +195,26 @@ export class RingPicture {
       else fresh.push(p);
     }
     fresh.sort((a, b) => a - b);
-    this.#flash.setAttribute("d", sectors(fresh, rows.length, band.inner - 3, band.outer + 3));
+    this.#flash.setAttribute("d", sectors(fresh, assignments.length, band.inner - 3, band.outer + 3));
   }
 
   #drawSelection() {
-    const { rows } = this.#model;
+    const { assignments } = this.#model;
     const { node, partition } = this.#selection;
     for (const element of this.#root.querySelectorAll("[data-node]")) {
       element.classList.toggle("faded", node !== "" && element.getAttribute("data-node") !== node);
     }
-    const isShown = partition >= 0 && partition < rows.length;
+    const isShown = partition >= 0 && partition < assignments.length;
     const floor = backupFloor(Math.max(this.#model.backupCount, 1));
     this.#cursor.setAttribute(
       "d",
-      isShown ? sector(partition / rows.length, (partition + 1) / rows.length, floor, marks.outer) : "",
+      isShown
+        ? sector(partition / assignments.length, (partition + 1) / assignments.length, floor, marks.outer)
+        : "",
     );
     const now = Math.max(partition, 0);
     this.#slider.setAttribute("aria-valuemin", "0");
-    this.#slider.setAttribute("aria-valuemax", String(Math.max(rows.length - 1, 0)));
+    this.#slider.setAttribute("aria-valuemax", String(Math.max(assignments.length - 1, 0)));
     this.#slider.setAttribute("aria-valuenow", String(now));
     this.#slider.setAttribute("aria-valuetext", describePartition(this.#model, now));
     this.#middle.replaceChildren(...middleOf(this.#model, this.#selection));
@@ -224,7 +228,7 @@ export class RingPicture {
       return partitionAt(
         (event.clientX - box.left) * scale,
         (event.clientY - box.top) * scale,
-        this.#model.rows.length,
+        this.#model.assignments.length,
       );
     };
     this.#slider.addEventListener("pointermove", (event) =>
@@ -241,7 +245,7 @@ export class RingPicture {
     this.#slider.addEventListener("blur", () => selection.lookAway());
     this.#slider.addEventListener("keydown", (event) => {
       const { key } = /** @type {KeyboardEvent} */ (event);
-      const last = this.#model.rows.length - 1;
+      const last = this.#model.assignments.length - 1;
       const now = Math.max(selection.partition, 0);
       const far = Math.max(Math.round(last / 16), 1);
       const next = {

@@ -12,8 +12,8 @@ import type {
   ClusterEvent,
   ClusterState,
   ClusterWatcher,
+  MapChange,
   Samples,
-  TableChange,
 } from "../../cache/reports/report.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { Caller } from "../connection/caller.ts";
@@ -146,7 +146,7 @@ class EventStream implements ClusterWatcher {
     this.#write("state", state);
   }
 
-  changed(change: TableChange): void {
+  changed(change: MapChange): void {
     this.#tell("change", change);
   }
 

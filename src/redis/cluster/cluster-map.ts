@@ -3,7 +3,7 @@
  * because every node holds both owned partitions and replicas.
  */
 import { createHash } from "node:crypto";
-import type { Member, Table } from "../../ring/partition-map/partition-map.ts";
+import type { Member, PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import { slotRange } from "../../ring/partition-map/slots.ts";
 
 /** Redis names its nodes by 40 hexadecimal digits. */
@@ -20,18 +20,16 @@ export interface Master extends Member {
  * The masters announced to clients, in partition map order. A leaving member is omitted as soon as it has no
  * slots, because its server is about to close.
  */
-export function announcedMasters(table: Table): Master[] {
-  const withSlots = new Set(mastersOf(table));
-  return mastersIn(table).filter((member) => !member.leaving || withSlots.has(member));
+export function announcedMasters(map: PartitionMap): Master[] {
+  const withSlots = new Set(mastersOf(map));
+  return mastersIn(map).filter((member) => !member.leaving || withSlots.has(member));
 }
 
-function mastersIn(table: Table): Master[] {
-  return table.members.filter(
-    (member): member is Master => member.dead === "" && Boolean(member.redisCluster),
-  );
+function mastersIn(map: PartitionMap): Master[] {
+  return map.members.filter((member): member is Master => member.dead === "" && Boolean(member.redisCluster));
 }
 
-const known = new WeakMap<Table, readonly (Master | undefined)[]>();
+const known = new WeakMap<PartitionMap, readonly (Master | undefined)[]>();
 
 /**
  * For each partition, the node that Redis Cluster clients see as its master; undefined if no member has a
@@ -42,18 +40,18 @@ const known = new WeakMap<Table, readonly (Master | undefined)[]>();
  * The master forwards requests until the partition has moved. If the owner has no cluster port, another
  * member acts as the master and forwards them.
  */
-export function mastersOf(table: Table): readonly (Master | undefined)[] {
-  let masters = known.get(table);
+export function mastersOf(map: PartitionMap): readonly (Master | undefined)[] {
+  let masters = known.get(map);
   if (masters === undefined) {
-    const all = mastersIn(table);
+    const all = mastersIn(map);
     const byId = new Map(all.map((member) => [member.id, member]));
     const staying = all.filter((member) => !member.leaving);
     const others = staying.length > 0 ? staying : all;
-    masters = table.rows.map(
+    masters = map.assignments.map(
       ({ owner, incoming }, partition) =>
         byId.get(incoming) ?? byId.get(owner) ?? others[partition % others.length],
     );
-    known.set(table, masters);
+    known.set(map, masters);
   }
   return masters;
 }
@@ -68,11 +66,11 @@ export interface ServedRange extends SlotRange {
   readonly master: Master;
 }
 
-export function servedRanges(table: Table): ServedRange[] {
+export function servedRanges(map: PartitionMap): ServedRange[] {
   const ranges: ServedRange[] = [];
-  mastersOf(table).forEach((master, partition) => {
+  mastersOf(map).forEach((master, partition) => {
     if (master === undefined) return;
-    const [first, last] = slotRange(partition, table.rows.length);
+    const [first, last] = slotRange(partition, map.assignments.length);
     const before = ranges.at(-1);
     if (before?.master === master && before.last + 1 === first) {
       ranges[ranges.length - 1] = { ...before, last };

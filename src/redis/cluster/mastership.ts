@@ -5,7 +5,7 @@
  */
 
 import type { Runtime } from "../../base/runtime.ts";
-import type { Table } from "../../ring/partition-map/partition-map.ts";
+import type { PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import { mastersOf } from "./cluster-map.ts";
 import type { RingView } from "./ring-view.ts";
 
@@ -31,9 +31,9 @@ export class Mastership {
   constructor(ring: RingView, runtime: Runtime) {
     this.#ring = ring;
     this.#runtime = runtime;
-    this.#own = this.#ownIn(ring.table);
+    this.#own = this.#ownIn(ring.map);
     this.#served = this.#own;
-    ring.on("table", (table) => this.#changed(table));
+    ring.on("map", (map) => this.#changed(map));
   }
 
   /** The partitions of which this node is the master. */
@@ -69,8 +69,8 @@ export class Mastership {
     return this.#scans[number] ?? this.served;
   }
 
-  #changed(table: Table): void {
-    const own = this.#ownIn(table);
+  #changed(map: PartitionMap): void {
+    const own = this.#ownIn(map);
     if (isSame(own, this.#own)) return;
     const before = this.served;
     this.#served = own.map((isOwn, partition) => isOwn | before[partition]!);
@@ -78,9 +78,9 @@ export class Mastership {
     this.#own = own;
   }
 
-  #ownIn(table: Table): PartitionSet {
+  #ownIn(map: PartitionMap): PartitionSet {
     const { nodeId } = this.#ring;
-    return Uint8Array.from(mastersOf(table), (master) => (master?.id === nodeId ? 1 : 0));
+    return Uint8Array.from(mastersOf(map), (master) => (master?.id === nodeId ? 1 : 0));
   }
 }
 

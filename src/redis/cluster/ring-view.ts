@@ -2,7 +2,7 @@
 import type { NodeConfig } from "../../config/config.ts";
 import type { Coordination } from "../../coordination/coordination.ts";
 import type { Mesh } from "../../ring/mesh/mesh.ts";
-import type { Table } from "../../ring/partition-map/partition-map.ts";
+import type { PartitionMap } from "../../ring/partition-map/partition-map.ts";
 
 /** Implemented by `Ring`. */
 export interface RingView {
@@ -10,16 +10,16 @@ export interface RingView {
   readonly config: Pick<NodeConfig, "platform">;
   readonly coordination: Pick<Coordination, "openChannel">;
   readonly mesh: Mesh;
-  readonly table: Table;
+  readonly map: PartitionMap;
   /** Nodes without partitions. */
-  readonly clients?: Table["members"];
+  readonly clients?: PartitionMap["members"];
   /** The feature level that all members support: see `config/release.ts`. */
   readonly featureLevel: number;
   partitionFor(key: Buffer): number;
   nodeForPartition(partition: number): string;
   /** Whether this node may execute the partition's operations in the current tick. */
   serves(partition: number): boolean;
-  on(name: "table", listener: (table: Table) => void): unknown;
+  on(name: "map", listener: (map: PartitionMap) => void): unknown;
   handle<P, R>(method: string, handler: (payload: P) => R | Promise<R>): void;
   call<R>(node: string, method: string, payload: unknown, timeoutMs: number): Promise<R>;
 }

@@ -24,7 +24,7 @@ export function clusterRefusal(
   if (ring === undefined || mastership === undefined) return "CLUSTERDOWN The cluster is down";
   const partition = ring.partitionFor(first);
   if (mastership.serves(partition)) return undefined;
-  const master = mastersOf(ring.table)[partition];
+  const master = mastersOf(ring.map)[partition];
   if (master === undefined) return "CLUSTERDOWN Hash slot not served";
   if (master.id === ring.nodeId) return undefined;
   return `MOVED ${slot} ${unbracketed(master.redisCluster)}`;

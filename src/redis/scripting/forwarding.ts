@@ -25,7 +25,7 @@ export function forwardingTarget(call: Call, { keys, args }: Evaluation): string
   if (ring === undefined || ring.featureLevel < forwardingLevel) return undefined;
   if ([...keys, ...args].reduce((sum, { length }) => sum + 4 + length, 0) > forwardedBytesMax)
     return undefined;
-  const owner = memberOf(ring.table, ring.nodeForPartition(ring.partitionFor(keys[0]!)));
+  const owner = memberOf(ring.map, ring.nodeForPartition(ring.partitionFor(keys[0]!)));
   return owner?.dead === "" && owner.id !== ring.nodeId ? owner.id : undefined;
 }
 

@@ -1,6 +1,6 @@
 /** A Redis server's scripts: its cache, and the places where they run. See `docs/internals/scripts.md`. */
 import { keptAlive, sleep } from "../../base/runtime.ts";
-import type { Table } from "../../ring/partition-map/partition-map.ts";
+import type { PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import type { Call } from "../execution/call.ts";
 import type { CommandDefinitions } from "../execution/command-definition.ts";
 import type { RedisContext } from "../execution/context.ts";
@@ -44,7 +44,7 @@ export class Scripting {
   readonly #environment: Environment;
   readonly #engine = new Engine({ module: luaModule });
   readonly #threads: ThreadPool;
-  #table: Table | undefined;
+  #map: PartitionMap | undefined;
   #runsEverywhere = false;
   /** Scripts of other nodes' clients that are running here. */
   #forwarded = 0;
@@ -64,10 +64,10 @@ export class Scripting {
   }
 
   /** Whether every member has a Redis server, and so can run scripts on its partitions. */
-  runsEverywhere(table: Table): boolean {
-    if (table !== this.#table)
-      this.#runsEverywhere = table.members.every(({ redisCluster }) => redisCluster !== undefined);
-    this.#table = table;
+  runsEverywhere(map: PartitionMap): boolean {
+    if (map !== this.#map)
+      this.#runsEverywhere = map.members.every(({ redisCluster }) => redisCluster !== undefined);
+    this.#map = map;
     return this.#runsEverywhere;
   }
 
@@ -141,7 +141,7 @@ export class Scripting {
 
   async #callOthers(method: string, payload: string | null): Promise<void> {
     const ring = this.#environment.context.ring!;
-    const others = [...ring.table.members, ...(ring.clients ?? [])].filter(({ id }) => id !== ring.nodeId);
+    const others = [...ring.map.members, ...(ring.clients ?? [])].filter(({ id }) => id !== ring.nodeId);
     await Promise.allSettled(others.map(({ id }) => ring.call(id, method, payload, broadcastTimeoutMs)));
   }
 

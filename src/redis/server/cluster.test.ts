@@ -2,7 +2,12 @@ import { connect, type Socket } from "node:net";
 import { afterEach, describe, expect, test } from "vitest";
 import { StoreDoor } from "../../../tests/support/store-door.ts";
 import { systemRuntime } from "../../base/runtime.ts";
-import { emptyTable, type Member, type Row, type Table } from "../../ring/partition-map/partition-map.ts";
+import {
+  type Assignment,
+  emptyMap,
+  type Member,
+  type PartitionMap,
+} from "../../ring/partition-map/partition-map.ts";
 import { partitionOf, slotOf } from "../../ring/partition-map/slots.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { nodeIdOf, servedRanges } from "../cluster/cluster-map.ts";
@@ -19,15 +24,17 @@ function member(id: string, redisCluster: string, dead: Member["dead"] = ""): Me
 }
 
 /** A partition map with these owners, in partition order. */
-function tableOf(owners: readonly string[], members: readonly Member[]): Table {
-  const empty = emptyTable(owners.length);
-  const rows = owners.map((owner, i): Row => ({ ...empty.rows[i]!, owner, term: 1, since: 1 }));
-  return { ...empty, epoch: 7, members, rows };
+function mapOf(owners: readonly string[], members: readonly Member[]): PartitionMap {
+  const empty = emptyMap(owners.length);
+  const assignments = owners.map(
+    (owner, i): Assignment => ({ ...empty.assignments[i]!, owner, term: 1, since: 1 }),
+  );
+  return { ...empty, epoch: 7, members, assignments };
 }
 
 const here = member("a", "10.0.0.1:6379");
 const there = member("b", "[fd00::1]:6380");
-const settled = tableOf(["a", "b", "a", "a"], [here, there]);
+const settled = mapOf(["a", "b", "a", "a"], [here, there]);
 
 /** This node, `a`, owns the first key, and `b` owns the second. */
 const mine = keyOf(0);
@@ -41,7 +48,7 @@ function keyOf(partition: number, but = ""): string {
 }
 
 interface Asked {
-  readonly table?: Table;
+  readonly map?: PartitionMap;
   /** Connect to the plain port instead of the cluster port. */
   readonly plain?: boolean;
   /** Start the server without a cluster port. */
@@ -58,14 +65,14 @@ afterEach(async () => {
 /** Sends the lines on one connection, and returns everything received until it closes. */
 async function ask(
   lines: readonly string[],
-  { table = settled, plain = false, alone = false }: Asked = {},
+  { map = settled, plain = false, alone = false }: Asked = {},
 ): Promise<string> {
   const partitionFor = (key: Buffer): number => partitionOf(slotOf(key), partitions);
   const ring = {
     nodeId: "a",
-    table,
+    map,
     partitionFor,
-    serves: (partition: number) => table.rows[partition]!.owner === "a",
+    serves: (partition: number) => map.assignments[partition]!.owner === "a",
     on: () => undefined,
   };
   const door = await startRedis({
@@ -141,25 +148,25 @@ describe("the cluster port", () => {
   });
 
   test("treats the incoming owner as the master as soon as a move is planned", async () => {
-    const towards = (incoming: string): Table => ({
+    const towards = (incoming: string): PartitionMap => ({
       ...settled,
-      rows: settled.rows.map((row) => ({ ...row, incoming })),
+      assignments: settled.assignments.map((assignment) => ({ ...assignment, incoming })),
     });
-    expect(await ask([`GET ${mine}`], { table: towards("b") })).toMatch(/^-MOVED \d+ fd00::1:6380\r\n$/);
-    expect(await ask([`GET ${theirs}`], { table: towards("a") })).toBe("$-1\r\n");
+    expect(await ask([`GET ${mine}`], { map: towards("b") })).toMatch(/^-MOVED \d+ fd00::1:6380\r\n$/);
+    expect(await ask([`GET ${theirs}`], { map: towards("a") })).toBe("$-1\r\n");
   });
 
   test("makes another member the master if the owner has no cluster port, is dead or is not assigned yet", async () => {
     for (const owner of [member("b", ""), member("b", "10.0.0.2:1", "gone"), undefined]) {
-      const table = tableOf(["a", owner?.id ?? "", "a", "a"], owner === undefined ? [here] : [here, owner]);
-      expect(await ask([`GET ${theirs}`], { table })).toBe("$-1\r\n");
-      expect(servedRanges(table)).toEqual([{ first: 0, last: 16_383, master: here }]);
+      const map = mapOf(["a", owner?.id ?? "", "a", "a"], owner === undefined ? [here] : [here, owner]);
+      expect(await ask([`GET ${theirs}`], { map })).toBe("$-1\r\n");
+      expect(servedRanges(map)).toEqual([{ first: 0, last: 16_383, master: here }]);
     }
   });
 
   test("replies with CLUSTERDOWN for a slot without a master", async () => {
-    const table = tableOf(["c", "c", "c", "c"], [member("c", "")]);
-    expect(await ask([`GET ${theirs}`], { table })).toBe("-CLUSTERDOWN Hash slot not served\r\n");
+    const map = mapOf(["c", "c", "c", "c"], [member("c", "")]);
+    expect(await ask([`GET ${theirs}`], { map })).toBe("-CLUSTERDOWN Hash slot not served\r\n");
   });
 });
 
@@ -187,20 +194,20 @@ describe("the cluster topology", () => {
     expect(shards).toContain(`${bulk("slots")}*4\r\n:0\r\n:4095\r\n:8192\r\n:16383\r\n${bulk("nodes")}`);
     expect(shards).toContain(`${bulk("slots")}*2\r\n:4096\r\n:8191\r\n${bulk("nodes")}`);
     expect(await ask(["CLUSTER INFO"])).toContain("cluster_state:ok\r\ncluster_slots_assigned:16384\r\n");
-    const table = tableOf(["", "", "", ""], []);
-    expect(await ask(["CLUSTER INFO"], { table })).toContain(
+    const map = mapOf(["", "", "", ""], []);
+    expect(await ask(["CLUSTER INFO"], { map })).toContain(
       "cluster_state:fail\r\ncluster_slots_assigned:0\r\n",
     );
   });
 
   test("omits a leaving node as soon as its slots are reassigned", async () => {
     const leaving = { ...there, leaving: true };
-    const row = settled.rows[1]!;
+    const assignment = settled.assignments[1]!;
     const before = { ...settled, members: [here, leaving] };
-    const planned = { ...before, rows: settled.rows.with(1, { ...row, incoming: "a" }) };
+    const planned = { ...before, assignments: settled.assignments.with(1, { ...assignment, incoming: "a" }) };
     for (const line of ["CLUSTER SLOTS", "CLUSTER SHARDS", "CLUSTER NODES"]) {
-      expect(await ask([line], { table: before })).toContain(b);
-      expect(await ask([line], { table: planned })).not.toContain(b);
+      expect(await ask([line], { map: before })).toContain(b);
+      expect(await ask([line], { map: planned })).not.toContain(b);
     }
   });
 
@@ -211,8 +218,8 @@ describe("the cluster topology", () => {
   });
 
   test("covers every slot once, whatever the number of partitions", () => {
-    const table = tableOf(["a", "b", "a", "c", "a"], [here, there, member("c", "10.0.0.3:1", "silent")]);
-    const covered = servedRanges(table).flatMap(({ first, last }) => [first, last]);
+    const map = mapOf(["a", "b", "a", "c", "a"], [here, there, member("c", "10.0.0.3:1", "silent")]);
+    const covered = servedRanges(map).flatMap(({ first, last }) => [first, last]);
     expect(covered).toEqual([0, 3276, 3277, 6553, 6554, 9830, 9831, 13107, 13108, 16383]);
   });
 

@@ -284,7 +284,7 @@ class ServerContext implements RedisContext {
   #commonRequests(): RequestBatch | undefined {
     const batch = this.#common === undefined ? this.door.batch() : undefined;
     if (batch !== undefined)
-      this.#common = new RequestBatch(batch, this.ring!.table.rows.length, this.counts);
+      this.#common = new RequestBatch(batch, this.ring!.map.assignments.length, this.counts);
     return this.#common;
   }
 

@@ -4,7 +4,7 @@ import { systemRuntime } from "../../base/runtime.ts";
 import { MemoryTransport } from "../../peers/memory-transport.ts";
 import { Peers } from "../../peers/peers.ts";
 import { silentLog } from "../../telemetry/log.ts";
-import { emptyTable, type Member, type Table } from "../partition-map/partition-map.ts";
+import { emptyMap, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
 import { Admission } from "./admission.ts";
 
 /** A node with peer links over a shared in-memory network. */
@@ -32,9 +32,9 @@ class Node {
 
   /** Returns the ids that this node admits, in map order. */
   admits(members: Node[], newcomers: Node[]): string[] {
-    const table: Table = { ...emptyTable(1), members: members.map(({ member }) => member) };
+    const map: PartitionMap = { ...emptyMap(1), members: members.map(({ member }) => member) };
     const all = [...members, ...newcomers].map(({ member }) => member);
-    return this.admission.admit(all, table).map(({ id }) => id);
+    return this.admission.admit(all, map).map(({ id }) => id);
   }
 
   async changed(): Promise<void> {

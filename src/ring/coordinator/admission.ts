@@ -13,7 +13,7 @@ import type { Peers } from "../../peers/peers.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { Refusal } from "../membership/member-record.ts";
 import { kindMisfitOf } from "../membership/node-kind.ts";
-import { type Member, memberOf, type Table } from "../partition-map/partition-map.ts";
+import { type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
 import { linkMisfitOf, misfitOf } from "../partition-map/upgrade.ts";
 import { PeerKind } from "../rpc/calls.ts";
 
@@ -74,9 +74,8 @@ export class Admission {
    * Returns `expected` without the newcomers that haven't passed the admission check yet, and starts their
    * checks.
    */
-  admit(expected: readonly Member[], table: Table): Member[] {
-    const isKnown = ({ id, incarnation }: Member): boolean =>
-      memberOf(table, id)?.incarnation === incarnation;
+  admit(expected: readonly Member[], map: PartitionMap): Member[] {
+    const isKnown = ({ id, incarnation }: Member): boolean => memberOf(map, id)?.incarnation === incarnation;
     const newcomers = new Set(expected.filter((member) => member.dead === "" && !isKnown(member)));
     const members = expected.filter((member) => member.dead === "" && !newcomers.has(member));
     const incarnations = new Set([...newcomers].map(({ incarnation }) => incarnation));
@@ -88,7 +87,7 @@ export class Admission {
       this.#isAdmitted(
         newcomer,
         members,
-        misfitOf(table, newcomer) || linkMisfitOf(table, newcomer) || kindMisfitOf(present, newcomer),
+        misfitOf(map, newcomer) || linkMisfitOf(map, newcomer) || kindMisfitOf(present, newcomer),
       );
     return expected.filter((member) => !newcomers.has(member) || isAdmitted(member));
   }

@@ -17,7 +17,7 @@ const partitions = 6;
 interface Node {
   readonly membership: Membership;
   readonly coordinator: Coordinator;
-  readonly tables: MapStore;
+  readonly mapStore: MapStore;
   readonly members: FaultyBucket;
   readonly ring: FaultyBucket;
 }
@@ -42,10 +42,10 @@ afterEach(() => {
   for (const node of nodes.splice(0)) kill(node);
 });
 
-function kill({ membership, coordinator, tables }: Node): void {
+function kill({ membership, coordinator, mapStore }: Node): void {
   membership.stop();
   coordinator.stop();
-  tables.close();
+  mapStore.close();
 }
 
 async function join(id: string, incarnation = `${id}1`): Promise<Node> {
@@ -54,7 +54,7 @@ async function join(id: string, incarnation = `${id}1`): Promise<Node> {
   const common = { runtime, log: silentLog, leaseMs };
   const state = { leaving: false, dead: "" } as const;
   const self: Member = { id, incarnation, host: "h", port: 1, http: "", zone: "", ...state, about };
-  const tables = new MapStore({ bucket: ring, partitions, runtime, log: silentLog, writer: incarnation });
+  const mapStore = new MapStore({ bucket: ring, partitions, runtime, log: silentLog, writer: incarnation });
   const membership: Membership = new Membership({
     ...common,
     bucket: members,
@@ -65,18 +65,18 @@ async function join(id: string, incarnation = `${id}1`): Promise<Node> {
     changed: () => coordinator.membersChanged(),
     leaseRegained: () => {},
     fenced: () => {},
-    lastTable: () =>
-      tables.table.epoch === 0 ? undefined : { generation: tables.generation, epoch: tables.table.epoch },
+    lastMap: () =>
+      mapStore.map.epoch === 0 ? undefined : { generation: mapStore.generation, epoch: mapStore.map.epoch },
     beat: () => coordinator.tick(),
   });
   const coordinator = new Coordinator({
     platform: "p",
-    ...{ ...common, bucket: ring, backups, recoveryWaitMs: 60_000, membership, tables },
+    ...{ ...common, bucket: ring, backups, recoveryWaitMs: 60_000, membership, mapStore },
     admission: { admit: (expected) => expected.filter((one) => !outside.has(one.incarnation)) },
   });
-  const node = { membership, coordinator, tables, members, ring };
+  const node = { membership, coordinator, mapStore, members, ring };
   nodes.push(node);
-  await tables.start();
+  await mapStore.start();
   await membership.start();
   await coordinator.start();
   return node;
@@ -91,13 +91,13 @@ async function joinAgain(id: string, incarnation: string): Promise<Node> {
 
 /** Acts for the owners: adds their wanted replicas to the map, as if they had been synced. */
 async function replicate(node: Node): Promise<void> {
-  for (const owner of node.tables.table.members) {
-    await node.tables.publish((table) =>
+  for (const owner of node.mapStore.map.members) {
+    await node.mapStore.publish((map) =>
       reconfigure(
-        table,
+        map,
         owner,
-        table.rows.flatMap(({ since, wanted }, partition) =>
-          wanted.map((id) => ({ partition, since, kind: "add" as const, member: memberOf(table, id)! })),
+        map.assignments.flatMap(({ since, wanted }, partition) =>
+          wanted.map((id) => ({ partition, since, kind: "add" as const, member: memberOf(map, id)! })),
         ),
       ),
     );
@@ -117,7 +117,7 @@ async function ringOf(...ids: string[]): Promise<Node[]> {
   return joined;
 }
 
-const ids = (node: Node): string[] => node.tables.table.members.map((member) => member.id);
+const ids = (node: Node): string[] => node.mapStore.map.members.map((member) => member.id);
 
 function cutOff(node: Node, off = true): void {
   node.members.cutOff = off;
@@ -127,8 +127,10 @@ function cutOff(node: Node, off = true): void {
 test("the first node becomes coordinator, admits itself and owns all partitions", async () => {
   const [a] = await ringOf("a");
   expect(a!.coordinator.holder).toBe("a");
-  expect(a!.tables.table.rows.map((row) => row.owner)).toEqual(new Array(partitions).fill("a"));
-  expect(a!.tables.table.epoch).toBe(1);
+  expect(a!.mapStore.map.assignments.map((assignment) => assignment.owner)).toEqual(
+    new Array(partitions).fill("a"),
+  );
+  expect(a!.mapStore.map.epoch).toBe(1);
 });
 
 test.each(["process", "lease"])(
@@ -142,7 +144,7 @@ test.each(["process", "lease"])(
     await runtime.advance(proof === "process" ? heartbeatMs : 3 * leaseMs);
     expect(b.coordinator.isCoordinator).toBe(true);
     await runtime.advance(heartbeatMs);
-    expect(b.tables.table.members.filter(({ dead }) => dead === "").map(({ id }) => id)).toEqual(["b"]);
+    expect(b.mapStore.map.members.filter(({ dead }) => dead === "").map(({ id }) => id)).toEqual(["b"]);
   },
 );
 
@@ -150,7 +152,7 @@ test("of nodes that join together, the first is admitted immediately and the res
   const [a] = await ringOf("a");
   const toBeatMs = heartbeatMs - a!.membership.leaseAgeMs;
   await runtime.advance(toBeatMs - 20);
-  const before = a!.tables.table.epoch;
+  const before = a!.mapStore.map.epoch;
   await join("b");
   await runtime.advance(10);
   expect(ids(a!)).toEqual(["a", "b"]);
@@ -158,7 +160,7 @@ test("of nodes that join together, the first is admitted immediately and the res
   await Promise.all([join("c"), join("d")]);
   await runtime.advance(500);
   expect(ids(a!)).toEqual(["a", "b", "c", "d"]);
-  expect(a!.tables.table.epoch).toBe(before + 2);
+  expect(a!.mapStore.map.epoch).toBe(before + 2);
 });
 
 test("a node creates no new map in a wiped store while a live member knows the old one", async () => {
@@ -196,8 +198,10 @@ test.each([
     await runtime.advance(2 * leaseMs);
     expect([b!, c!].filter((node) => node.coordinator.isCoordinator)).toHaveLength(1);
     expect(ids(b!)).toEqual(["b", "c"]);
-    expect(b!.tables.table.rows.every((row) => row.owner !== "a" && row.owner !== "")).toBe(true);
-    expect(c!.tables.table).toEqual(b!.tables.table);
+    expect(
+      b!.mapStore.map.assignments.every((assignment) => assignment.owner !== "a" && assignment.owner !== ""),
+    ).toBe(true);
+    expect(c!.mapStore.map).toEqual(b!.mapStore.map);
   },
 );
 
@@ -208,7 +212,9 @@ test("a coordinator whose crash is proven is replaced and marked dead immediatel
   await runtime.advance(150);
   expect(b!.coordinator.isCoordinator).toBe(true);
   expect(ids(b!)).toEqual(["b"]);
-  expect(b!.tables.table.rows.map((row) => row.owner)).toEqual(new Array(partitions).fill("b"));
+  expect(b!.mapStore.map.assignments.map((assignment) => assignment.owner)).toEqual(
+    new Array(partitions).fill("b"),
+  );
 });
 
 test("a crash proof doesn't affect a later incarnation with the same id", async () => {
@@ -242,12 +248,12 @@ test("a coordinator cut off from the store steps down in time, and marks no memb
   expect(a!.coordinator.isCoordinator).toBe(false);
   for (const node of [b!, c!]) cutOff(node);
   await runtime.advance(10 * leaseMs);
-  const before = a!.tables.table;
+  const before = a!.mapStore.map;
   cutOff(a!, false);
   await runtime.advance(1.5 * heartbeatMs);
   for (const node of [b!, c!]) cutOff(node, false);
   await runtime.advance(3 * leaseMs);
-  expect(a!.tables.table.members).toEqual(before.members);
+  expect(a!.mapStore.map.members).toEqual(before.members);
   expect(nodes.filter((node) => node.coordinator.isCoordinator)).toHaveLength(1);
 });
 
@@ -259,7 +265,9 @@ test("a member that left is removed from the map, and its partitions are reassig
   kill(b!);
   await runtime.advance(500);
   expect(ids(a!)).toEqual(["a"]);
-  expect(a!.tables.table.rows.every((row) => row.owner === "a" && row.incoming === "")).toBe(true);
+  expect(
+    a!.mapStore.map.assignments.every((assignment) => assignment.owner === "a" && assignment.incoming === ""),
+  ).toBe(true);
 });
 
 test.each(["died", "left"])(
@@ -281,10 +289,10 @@ test.each(["died", "left"])(
     await c!.coordinator.resign();
     await runtime.advance(2 * heartbeatMs);
     expect(a!.coordinator.isCoordinator).toBe(true);
-    expect(a!.tables.table.members.find(({ id }) => id === "b")?.incarnation).toBe("b2");
+    expect(a!.mapStore.map.members.find(({ id }) => id === "b")?.incarnation).toBe("b2");
     a!.members.deaf = false;
     await runtime.advance(3 * leaseMs);
-    expect(a!.tables.table.members.find(({ id }) => id === "b")?.incarnation).toBe("b2");
+    expect(a!.mapStore.map.members.find(({ id }) => id === "b")?.incarnation).toBe("b2");
     expect(back.membership.leaseHolds).toBe(true);
   },
 );
@@ -307,18 +315,19 @@ test("a node that isn't admitted doesn't become coordinator while any member is 
 
 test("a stable ring publishes no new map", async () => {
   const [a] = await ringOf("a", "b");
-  const { epoch } = a!.tables.table;
+  const { epoch } = a!.mapStore.map;
   a!.coordinator.planNow();
   await runtime.advance(5 * leaseMs);
-  expect(a!.tables.table.epoch).toBe(epoch);
+  expect(a!.mapStore.map.epoch).toBe(epoch);
 });
 
 describe("with replicas", () => {
   const dead = (node: Node) =>
-    node.tables.table.members.flatMap((member) =>
+    node.mapStore.map.members.flatMap((member) =>
       member.dead === "" ? [] : [`${member.id} ${member.dead}`],
     );
-  const rowsOf = (node: Node, owner: string) => node.tables.table.rows.filter((row) => row.owner === owner);
+  const assignmentsOf = (node: Node, owner: string) =>
+    node.mapStore.map.assignments.filter((assignment) => assignment.owner === owner);
 
   beforeEach(() => {
     backups = 1;
@@ -326,13 +335,19 @@ describe("with replicas", () => {
 
   async function replicated(...ids: string[]): Promise<Node[]> {
     const joined = await ringOf(...ids);
-    await joined[0]!.tables.publish((table) => {
-      const rows = table.rows.map((row, i) => ({ ...row, owner: ids[i % ids.length]!, incoming: "" }));
-      return { ...table, epoch: table.epoch + 1, rows };
+    await joined[0]!.mapStore.publish((map) => {
+      const assignments = map.assignments.map((assignment, i) => ({
+        ...assignment,
+        owner: ids[i % ids.length]!,
+        incoming: "",
+      }));
+      return { ...map, epoch: map.epoch + 1, assignments };
     });
     await runtime.advance(500);
     await replicate(joined[0]!);
-    expect(joined[0]!.tables.table.rows.every((row) => row.backups.length === 1)).toBe(true);
+    expect(joined[0]!.mapStore.map.assignments.every((assignment) => assignment.backups.length === 1)).toBe(
+      true,
+    );
     return joined;
   }
 
@@ -340,12 +355,12 @@ describe("with replicas", () => {
     const [a, b] = await replicated("a", "b", "c");
     await join("d");
     kill(b!);
-    const from = a!.tables.table.epoch;
+    const from = a!.mapStore.map.epoch;
     a!.coordinator.processIsDead({ id: "b", incarnation: "b1" });
     await runtime.advance(1);
-    expect(rowsOf(a!, "b")).toEqual([]);
-    const promoted = a!.tables.table.rows.filter((row) => row.since > from);
-    expect(promoted.map((row) => [row.came, row.wait])).toEqual([
+    expect(assignmentsOf(a!, "b")).toEqual([]);
+    const promoted = a!.mapStore.map.assignments.filter((assignment) => assignment.since > from);
+    expect(promoted.map((assignment) => [assignment.came, assignment.wait])).toEqual([
       ["promotion", false],
       ["promotion", false],
     ]);
@@ -359,22 +374,25 @@ describe("with replicas", () => {
     a!.members.faults.push("conflict", "conflict");
     a!.coordinator.processIsDead({ id: "b", incarnation: "b1" });
     await runtime.advance(10);
-    expect(rowsOf(a!, "b")).toHaveLength(2);
+    expect(assignmentsOf(a!, "b")).toHaveLength(2);
     await runtime.advance(40);
-    expect(rowsOf(a!, "b")).toEqual([]);
+    expect(assignmentsOf(a!, "b")).toEqual([]);
   });
 
   test("a silent owner's successor must wait, and a later crash proof is published", async () => {
     const [a, b] = await replicated("a", "b", "c");
-    const backupOfA = a!.tables.table.rows.some((row) => row.owner !== "b" && row.backups.includes("b"));
+    const backupOfA = a!.mapStore.map.assignments.some(
+      (assignment) => assignment.owner !== "b" && assignment.backups.includes("b"),
+    );
     expect(backupOfA).toBe(true);
     kill(b!);
     await runtime.advance(2 * leaseMs);
     expect(dead(a!)).toEqual(["b silent"]);
-    expect(a!.tables.table.rows.filter((row) => row.came === "promotion").map((row) => row.wait)).toEqual([
-      true,
-      true,
-    ]);
+    expect(
+      a!.mapStore.map.assignments
+        .filter((assignment) => assignment.came === "promotion")
+        .map((assignment) => assignment.wait),
+    ).toEqual([true, true]);
     a!.coordinator.processIsDead({ id: "b", incarnation: "b1" });
     await runtime.advance(1);
     expect(dead(a!)).toEqual(["b gone"]);
@@ -393,18 +411,22 @@ describe("with replicas", () => {
 
   test("partitions whose holders are all silent wait until one of them is proven dead", async () => {
     const [a, b, c] = await replicated("a", "b", "c");
-    await a!.tables.publish((table) => {
+    await a!.mapStore.publish((map) => {
       const shared = { owner: "b", backups: ["c"], wanted: ["c"], incoming: "" };
-      return { ...table, epoch: table.epoch + 1, rows: table.rows.map((row) => ({ ...row, ...shared })) };
+      return {
+        ...map,
+        epoch: map.epoch + 1,
+        assignments: map.assignments.map((assignment) => ({ ...assignment, ...shared })),
+      };
     });
     for (const node of [b!, c!]) kill(node);
     await runtime.advance(10 * leaseMs);
     expect(dead(a!)).toEqual(["b silent", "c silent"]);
-    expect(rowsOf(a!, "b")).toHaveLength(partitions);
+    expect(assignmentsOf(a!, "b")).toHaveLength(partitions);
     // A restart under the same id proves that the previous incarnation has ended.
     await join("c", "c2");
     await runtime.advance(500);
-    expect(a!.tables.table.rows.map((row) => [row.came, row.wait])).toEqual(
+    expect(a!.mapStore.map.assignments.map((assignment) => [assignment.came, assignment.wait])).toEqual(
       new Array(partitions).fill(["empty", true]),
     );
     expect(ids(a!)).toEqual(["a", "c"]);
@@ -415,13 +437,16 @@ describe("with replicas", () => {
     kill(b!);
     a!.coordinator.processIsDead({ id: "b", incarnation: "b1" });
     await joinAgain("b", "b2");
-    const { table } = a!.tables;
-    expect(memberOf(table, "b")?.incarnation).toBe("b2");
-    expect(table.rows.some((row) => row.backups.includes("b") || row.owner === "b")).toBe(false);
-    expect(table.rows.filter((row) => row.came === "promotion").map((row) => row.wait)).toEqual([
-      false,
-      false,
-    ]);
+    const { map } = a!.mapStore;
+    expect(memberOf(map, "b")?.incarnation).toBe("b2");
+    expect(
+      map.assignments.some((assignment) => assignment.backups.includes("b") || assignment.owner === "b"),
+    ).toBe(false);
+    expect(
+      map.assignments
+        .filter((assignment) => assignment.came === "promotion")
+        .map((assignment) => assignment.wait),
+    ).toEqual([false, false]);
   });
 
   test("a member can rejoin even if the coordinator never saw its previous incarnation's record", async () => {
@@ -440,7 +465,7 @@ describe("with replicas", () => {
     for (const node of nodes) node.ring.cutOff = node !== late;
     await runtime.advance(9 * leaseMs);
     expect(late.coordinator.isCoordinator).toBe(true);
-    expect(memberOf(late.tables.table, "b")?.incarnation).toBe("b2");
+    expect(memberOf(late.mapStore.map, "b")?.incarnation).toBe("b2");
   });
 
   test("a member that removed its record is gone, and is replaced immediately", async () => {
@@ -451,7 +476,7 @@ describe("with replicas", () => {
     kill(b!);
     await runtime.advance(1);
     expect(dead(a!)).toEqual(["b gone"]);
-    expect(rowsOf(a!, "b")).toEqual([]);
+    expect(assignmentsOf(a!, "b")).toEqual([]);
   });
 
   test("a stale record doesn't revive a member that is dead in the map", async () => {

@@ -15,14 +15,14 @@ import type { Membership } from "../membership/membership.ts";
 import { GatheredChanges } from "../ownership/gathered-changes.ts";
 import { hasDisk, withoutDisk } from "../partition-map/disks.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
-import { type Member, memberOf, type Table } from "../partition-map/partition-map.ts";
+import { type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
 import { Upgrade } from "../partition-map/upgrade.ts";
 import { plan } from "../placement/plan.ts";
 import type { Admission } from "./admission.ts";
 import { GracePeriods, type GracePeriodsOptions } from "./grace-periods.ts";
 import { LeaderElection } from "./leader-election.ts";
 import { forgetLeavers } from "./leavers.ts";
-import { logTable } from "./map-log.ts";
+import { logMap } from "./map-log.ts";
 import { RestartGrace } from "./restart-grace.ts";
 import { Roster } from "./roster.ts";
 
@@ -45,7 +45,7 @@ export interface CoordinatorOptions extends Pick<GracePeriodsOptions, "mayBePaus
   /** Restart grace period: how long a stopped node with a disk isn't replaced. */
   readonly recoveryWaitMs: number;
   readonly membership: Membership;
-  readonly tables: MapStore;
+  readonly mapStore: MapStore;
   /** A client never coordinates. */
   readonly role?: Role;
   /** Reports the outcome of each claim of the coordinator key: an error, or none if the store answered. */
@@ -104,9 +104,9 @@ export class Coordinator {
   }
 
   async start(): Promise<void> {
-    this.#options.tables.subscribe((table, previous) => {
+    this.#options.mapStore.subscribe((map, previous) => {
       this.#dirty = true;
-      this.#roster.tableChanged(table, previous);
+      this.#roster.mapChanged(map, previous);
       if (this.isCoordinator) this.#schedulePlan(planEveryMs);
     });
     await this.#election.look();
@@ -151,10 +151,10 @@ export class Coordinator {
       this.tick();
       return;
     }
-    const { membership, tables } = this.#options;
+    const { membership, mapStore } = this.#options;
     // Start the newcomers' admission checks while the plan is delayed.
-    if (!this.#isTableLost()) this.#expected(tables.table);
-    const someoneDied = tables.table.members.some(
+    if (!this.#isMapLost()) this.#expected(mapStore.map);
+    const someoneDied = mapStore.map.members.some(
       (member) => member.dead === "" && membership.isGone(member),
     );
     const waitMs = this.#plannedAtMs + planEveryMs - this.#options.runtime.monotonicMs();
@@ -184,15 +184,15 @@ export class Coordinator {
    * replanning if another member is the coordinator.
    */
   async forget({ incarnation }: PeerIdentity): Promise<void> {
-    const { tables } = this.#options;
+    const { mapStore } = this.#options;
     const isMeant = (member: Member): boolean => member.incarnation === incarnation && member.dead !== "";
-    const member = tables.table.members.find(isMeant);
+    const member = mapStore.map.members.find(isMeant);
     if (member === undefined) return;
     this.#roster.prove(member);
-    await tables.publish((table) => {
-      if (!table.members.some((each) => isMeant(each) && hasDisk(each))) return undefined;
-      const members = table.members.map((each) => (isMeant(each) ? withoutDisk(each) : each));
-      return { ...table, epoch: table.epoch + 1, members };
+    await mapStore.publish((map) => {
+      if (!map.members.some((each) => isMeant(each) && hasDisk(each))) return undefined;
+      const members = map.members.map((each) => (isMeant(each) ? withoutDisk(each) : each));
+      return { ...map, epoch: map.epoch + 1, members };
     });
     await this.replan();
   }
@@ -215,10 +215,10 @@ export class Coordinator {
    * member can. Members that are dead but not yet marked so don't count.
    */
   #isLeftToOthers(): boolean {
-    const { membership, tables } = this.#options;
+    const { membership, mapStore } = this.#options;
     const { incarnation, leaving } = membership.self;
     const isMember = (member: PeerIdentity): boolean => {
-      const known = memberOf(tables.table, member.id);
+      const known = memberOf(mapStore.map, member.id);
       return known?.incarnation === member.incarnation && known.dead === "";
     };
     const isNew = !isMember(membership.self);
@@ -229,8 +229,8 @@ export class Coordinator {
     });
   }
 
-  #expected(table: Table): Member[] {
-    return this.#options.admission.admit(this.#roster.expected(table), table);
+  #expected(map: PartitionMap): Member[] {
+    return this.#options.admission.admit(this.#roster.expected(map), map);
   }
 
   /**
@@ -257,14 +257,14 @@ export class Coordinator {
         this.#planAgain = false;
         await this.#buryTheDead();
         if (!this.isCoordinator) return;
-        if (!this.#dirty || this.#isTableLost()) continue;
+        if (!this.#dirty || this.#isMapLost()) continue;
         this.#dirty = false;
-        const { tables } = this.#options;
-        const wasTable = tables.table;
-        await tables.publish((table) => this.#next(table));
-        if (tables.table === wasTable) continue;
+        const { mapStore } = this.#options;
+        const wasMap = mapStore.map;
+        await mapStore.publish((map) => this.#next(map));
+        if (mapStore.map === wasMap) continue;
         this.#plannedAtMs = this.#options.runtime.monotonicMs();
-        logTable(this.#options.log, tables.table, wasTable);
+        logMap(this.#options.log, mapStore.map, wasMap);
       } while (this.#planAgain && !this.#stopped);
     } catch (error) {
       this.#dirty = true;
@@ -275,26 +275,26 @@ export class Coordinator {
     }
   }
 
-  #next(table: Table): Table | undefined {
+  #next(map: PartitionMap): PartitionMap | undefined {
     const { backups, membership } = this.#options;
     const reports = membership.reports();
     const disks = new Map(reports.flatMap(({ incarnation, disk }) => (disk ? [[incarnation, disk]] : [])));
     // A holder that is about to be declared dead must not be promoted: the assignment would drop the disks
     // that have returned.
-    if (disks.size > 0 && table.members.some((member) => this.#awaitsBurial(member))) {
+    if (disks.size > 0 && map.members.some((member) => this.#awaitsBurial(member))) {
       this.#dirty = true;
       this.#schedulePlan(buryAgainMs);
       return undefined;
     }
-    const expected = this.#expected(table);
-    if (this.#grace.awaitsNewerMap(table, expected, disks, this.#options.tables.newerMap)) return undefined;
-    const members = this.#grace.admissible(table, expected, disks);
-    return plan(table, members, {
+    const expected = this.#expected(map);
+    if (this.#grace.awaitsNewerMap(map, expected, disks, this.#options.mapStore.newerMap)) return undefined;
+    const members = this.#grace.admissible(map, expected, disks);
+    return plan(map, members, {
       backups,
       disks,
       separated: separations(reports),
-      awaited: this.#restartGrace.expected(table),
-      paused: this.#grace.paused(table, members, disks),
+      awaited: this.#restartGrace.expected(map),
+      paused: this.#grace.paused(map, members, disks),
     });
   }
 
@@ -309,16 +309,16 @@ export class Coordinator {
    * The store has no map, but a live member knows one. The lost map must be restored, not replaced with a new
    * one.
    */
-  #isTableLost(): boolean {
-    const { membership, tables } = this.#options;
-    return tables.table.epoch === 0 && membership.reports().some(({ lastTable }) => lastTable !== undefined);
+  #isMapLost(): boolean {
+    const { membership, mapStore } = this.#options;
+    return mapStore.map.epoch === 0 && membership.reports().some(({ lastMap }) => lastMap !== undefined);
   }
 
   async #buryTheDead(): Promise<void> {
-    const { membership, tables } = this.#options;
+    const { membership, mapStore } = this.#options;
     const living = membership.living();
     const candidates = new Map<string, Member>();
-    for (const member of [...tables.table.members, ...living, ...membership.clients()]) {
+    for (const member of [...mapStore.map.members, ...living, ...membership.clients()]) {
       // A dead member is checked again only when another incarnation seems to have taken its id.
       const isTaken = living.some(
         ({ id, incarnation }) => id === member.id && incarnation !== member.incarnation,

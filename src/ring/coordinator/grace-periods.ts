@@ -7,7 +7,7 @@ import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { DiskReport } from "../partition-map/disks.ts";
 import { describeNewerMap, type NewerMap } from "../partition-map/newer-map.ts";
-import { featureLevelOf, holdersOf, type Member, type Table } from "../partition-map/partition-map.ts";
+import { featureLevelOf, holdersOf, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
 import { recoveryLevel } from "../partition-map/position.ts";
 import { memberStatesOf } from "../placement/member-states.ts";
 import { lacksReports } from "../placement/resumption.ts";
@@ -44,13 +44,13 @@ export class GracePeriods {
 
   /** A cluster that is down doesn't restart from a map that is known to be rolled back. A running one is never held up. */
   awaitsNewerMap(
-    table: Table,
+    map: PartitionMap,
     members: readonly Member[],
     reports: Reports,
     newer: NewerMap | undefined,
   ): boolean {
     if (newer === undefined) return false;
-    const { returned, survivors } = memberStatesOf(table, members, reports);
+    const { returned, survivors } = memberStatesOf(map, members, reports);
     if (survivors.size > 0 || [...returned.values()].some((node) => node.with === "memory")) return false;
     if (this.#logged !== newer) {
       this.#options.log.error(
@@ -67,10 +67,10 @@ export class GracePeriods {
    * `members` without the restarted nodes that must wait for other disks. The plan that admits a node also resumes its
    * partitions, so all of them wait together.
    */
-  admissible(table: Table, members: readonly Member[], reports: Reports): readonly Member[] {
+  admissible(map: PartitionMap, members: readonly Member[], reports: Reports): readonly Member[] {
     const { leaseMs, runtime } = this.#options;
-    const cast = memberStatesOf(table, members, reports);
-    if (featureLevelOf(table) < recoveryLevel || !lacksReports(table, cast)) {
+    const cast = memberStatesOf(map, members, reports);
+    if (featureLevelOf(map) < recoveryLevel || !lacksReports(map, cast)) {
       this.#collectingSinceMs = undefined;
       return members;
     }
@@ -83,13 +83,15 @@ export class GracePeriods {
   }
 
   /** The incarnations of dead members that were the last to hold a partition and may come back with it. */
-  paused(table: Table, members: readonly Member[], reports: Reports): Set<string> {
+  paused(map: PartitionMap, members: readonly Member[], reports: Reports): Set<string> {
     const { backups, mayBePaused, recoveryWaitMs, runtime } = this.#options;
     const paused = new Set<string>();
-    if (backups === 0 || featureLevelOf(table) < recoveryLevel) return paused;
-    const { dead, survivors } = memberStatesOf(table, members, reports);
-    const rows = table.rows.filter((row) => !holdersOf(row).some((id) => survivors.has(id)));
-    const lastHolders = new Set(rows.flatMap(holdersOf));
+    if (backups === 0 || featureLevelOf(map) < recoveryLevel) return paused;
+    const { dead, survivors } = memberStatesOf(map, members, reports);
+    const assignments = map.assignments.filter(
+      (assignment) => !holdersOf(assignment).some((id) => survivors.has(id)),
+    );
+    const lastHolders = new Set(assignments.flatMap(holdersOf));
     const rejoining = new Set([...reports.values()].flatMap(({ incarnations = [] }) => incarnations));
     const known = this.#pausedSinceMs;
     this.#pausedSinceMs = new Map();

@@ -8,7 +8,7 @@ import { memberOf } from "../partition-map/partition-map.ts";
 export interface JoinRefusalsOptions {
   readonly log: Log;
   readonly membership: Membership;
-  readonly tables: MapStore;
+  readonly mapStore: MapStore;
 }
 
 export class JoinRefusals {
@@ -28,7 +28,7 @@ export class JoinRefusals {
   /** To be called when member records have changed. */
   review(): void {
     const { id, incarnation } = this.#options.membership.self;
-    const isMember = memberOf(this.#options.tables.table, id)?.incarnation === incarnation;
+    const isMember = memberOf(this.#options.mapStore.map, id)?.incarnation === incarnation;
     const refusal = this.all().find((each) => each.incarnation === incarnation);
     // A former coordinator's record may still contain an outdated refusal.
     const why = isMember ? "" : (refusal?.why ?? "");

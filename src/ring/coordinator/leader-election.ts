@@ -25,7 +25,7 @@ export interface LeaderElectionOptions {
   readonly log: Log;
   readonly leaseMs: number;
   readonly membership: Membership;
-  readonly tables: Pick<MapStore, "table">;
+  readonly mapStore: Pick<MapStore, "map">;
   /** Reports the outcome of each claim: an error, or none if the store answered. */
   stored?(error?: unknown): void;
   /** The process is known to be dead. */
@@ -72,8 +72,8 @@ export class LeaderElection {
    * whether it is alive, but the first releases don't check that record.
    */
   get #termMs(): number {
-    const { leaseMs, tables } = this.#options;
-    return featureLevelOf(tables.table) < longTermLevel ? leaseMs : longTermLeases * leaseMs;
+    const { leaseMs, mapStore } = this.#options;
+    return featureLevelOf(mapStore.map) < longTermLevel ? leaseMs : longTermLeases * leaseMs;
   }
 
   /** Starts watching the key, and resolves once its current value is known. */

@@ -5,7 +5,7 @@ import { silentLog } from "../../telemetry/log.ts";
 import { bury } from "../membership/mark-dead.ts";
 import { encodeRecord } from "../membership/member-record.ts";
 import { MembershipView } from "../membership/membership-view.ts";
-import { emptyTable, type Member } from "../partition-map/partition-map.ts";
+import { emptyMap, type Member } from "../partition-map/partition-map.ts";
 import { forgetLeavers } from "./leavers.ts";
 
 const hourMs = 3_600_000;
@@ -29,8 +29,8 @@ test("departed clients are purged from memory and from the store after an hour",
   }
   for (const id of ["gone", "named"]) await bucket.remove(id, revisions.get(id)!);
   await runtime.advance(0);
-  const tables = { table: { ...emptyTable(1), members: [clientOf("named")] } };
-  const options = { log: silentLog, membership: { bucket, sightings }, tables };
+  const mapStore = { map: { ...emptyMap(1), members: [clientOf("named")] } };
+  const options = { log: silentLog, membership: { bucket, sightings }, mapStore };
   const seenAnew = async (): Promise<string[]> => {
     const seen: string[] = [];
     const watch = bucket.watch({ change: ({ key }) => void seen.push(key), lost: () => {} });

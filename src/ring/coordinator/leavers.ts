@@ -17,7 +17,7 @@ const keptMs = 3_600_000;
 export interface LeaversOptions {
   readonly log: Log;
   readonly membership: Pick<Membership, "bucket" | "sightings">;
-  readonly tables: Pick<MapStore, "table">;
+  readonly mapStore: Pick<MapStore, "map">;
 }
 
 /**
@@ -25,10 +25,10 @@ export interface LeaversOptions {
  * also purges them from the store.
  */
 export async function forgetLeavers(
-  { log, membership, tables }: LeaversOptions,
+  { log, membership, mapStore }: LeaversOptions,
   tidies: boolean,
 ): Promise<void> {
-  const isNamed = (id: string): boolean => memberOf(tables.table, id) !== undefined;
+  const isNamed = (id: string): boolean => memberOf(mapStore.map, id) !== undefined;
   const leavers = membership.sightings.forget(keptMs, isNamed);
   if (!tidies) return;
   try {

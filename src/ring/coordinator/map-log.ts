@@ -1,10 +1,10 @@
 /** The coordinator's log lines for a map that it has published. */
 import type { Log } from "../../telemetry/log.ts";
 import { hasDisk } from "../partition-map/disks.ts";
-import type { Table } from "../partition-map/partition-map.ts";
+import type { PartitionMap } from "../partition-map/partition-map.ts";
 
-export function logTable(log: Log, after: Table, before: Table): void {
-  const moves = after.rows.filter((row) => row.incoming !== "").length;
+export function logMap(log: Log, after: PartitionMap, before: PartitionMap): void {
+  const moves = after.assignments.filter((assignment) => assignment.incoming !== "").length;
   const members = after.members.filter((member) => member.dead === "").length;
   log.info(
     {
@@ -34,12 +34,12 @@ export function logTable(log: Log, after: Table, before: Table): void {
  * Counts the partitions whose dead owner has no successor yet, because a disk may have their data (`disks`)
  * or the owner may still be serving (`silent`).
  */
-function waitingOf({ members, rows }: Table): { disks: number; silent: number } {
+function waitingOf({ members, assignments }: PartitionMap): { disks: number; silent: number } {
   const waiting = { disks: 0, silent: 0 };
   const dead = new Map(
     members.flatMap((member) => (member.dead === "" ? [] : [[member.id, hasDisk(member)]])),
   );
-  for (const { owner, backups } of rows) {
+  for (const { owner, backups } of assignments) {
     if (!dead.has(owner)) continue;
     if ([owner, ...backups].some((id) => dead.get(id) === true)) waiting.disks++;
     else waiting.silent++;

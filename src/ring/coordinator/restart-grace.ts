@@ -4,7 +4,7 @@
  */
 import type { Runtime } from "../../base/runtime.ts";
 import type { Membership } from "../membership/membership.ts";
-import { aboutOf, type Table } from "../partition-map/partition-map.ts";
+import { aboutOf, type PartitionMap } from "../partition-map/partition-map.ts";
 
 export interface RestartGraceOptions {
   readonly runtime: Runtime;
@@ -25,7 +25,7 @@ export class RestartGrace {
   }
 
   /** The incarnations in the map that are still within their grace period. */
-  expected({ members }: Table): Set<string> {
+  expected({ members }: PartitionMap): Set<string> {
     const { membership, over, recoveryWaitMs, runtime } = this.#options;
     const nowMs = runtime.monotonicMs();
     const expected = new Set<string>();

@@ -2,7 +2,7 @@
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Membership } from "../membership/membership.ts";
 import { hasDisk, withoutDisk } from "../partition-map/disks.ts";
-import type { Member, Table } from "../partition-map/partition-map.ts";
+import type { Member, PartitionMap } from "../partition-map/partition-map.ts";
 
 const proofsMax = 1024;
 const departedMax = 1024;
@@ -33,12 +33,12 @@ export class Roster {
   }
 
   /** Must be called with every new map. */
-  tableChanged(table: Table, previous: Table): void {
+  mapChanged(map: PartitionMap, previous: PartitionMap): void {
     const isLiving = ({ dead }: Member): boolean => dead === "";
-    const living = new Set(table.members.filter(isLiving).map((member) => member.incarnation));
+    const living = new Set(map.members.filter(isLiving).map((member) => member.incarnation));
     // A member that is missing from a restored map may have joined after that map and still be alive.
-    const isSequel = restoredFrom(table) === restoredFrom(previous);
-    for (const { incarnation } of [...(isSequel ? previous.members : []), ...table.members]) {
+    const isSequel = restoredFrom(map) === restoredFrom(previous);
+    for (const { incarnation } of [...(isSequel ? previous.members : []), ...map.members]) {
       if (!living.has(incarnation)) addBounded(this.#departed, incarnation, departedMax);
     }
   }
@@ -47,13 +47,13 @@ export class Roster {
    * Returns the map's members, live or dead, followed by the new ones. A node that has rejoined holds none of
    * its former partitions, so it counts as new.
    */
-  expected(table: Table): Member[] {
+  expected(map: PartitionMap): Member[] {
     const membership = this.#membership;
     const isNew = (member: Member): boolean => !this.#departed.has(member.incarnation);
     const living = new Map(membership.living().map((member) => [member.id, member]));
     const expected: Member[] = [];
     const back: Member[] = [];
-    for (const member of table.members) {
+    for (const member of map.members) {
       const current = living.get(member.id);
       living.delete(member.id);
       const isGone = membership.isGone(member);
@@ -84,8 +84,8 @@ export class Roster {
   }
 }
 
-function restoredFrom(table: Table): number {
-  return table.history?.restoredFrom ?? 0;
+function restoredFrom(map: PartitionMap): number {
+  return map.history?.restoredFrom ?? 0;
 }
 
 /** Evicts the oldest value if the set is full. */

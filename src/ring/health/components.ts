@@ -25,7 +25,7 @@ export interface Reachability {
  */
 export function mainComponent(
   members: readonly Reachability[],
-  rows: readonly Holders[] = [],
+  assignments: readonly Holders[] = [],
 ): ReadonlySet<string> {
   const components = connected(members);
   if (components.length <= 1) return components[0] ?? new Set();
@@ -35,7 +35,7 @@ export function mainComponent(
     const holders = new Set(all.filter(({ isNewcomer }) => isNewcomer !== true).map(({ id }) => id));
     return {
       component,
-      copies: rows.filter((row) => isHeldBy(row, holders)).length,
+      copies: assignments.filter((assignment) => isHeldBy(assignment, holders)).length,
       staying: all.filter(({ leaving }) => leaving !== true).length,
     };
   });

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import type { MemberReport } from "../membership/membership-view.ts";
-import { emptyTable, type Member, type Row, type Table } from "../partition-map/partition-map.ts";
+import { type Assignment, emptyMap, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
 import { Isolation } from "./isolation.ts";
 import { pingIntervalMs } from "./peer-heartbeats.ts";
 
@@ -22,7 +22,7 @@ let runtime: ManualRuntime;
 class Cluster {
   readonly nodes = new Map<string, Node>();
   members: Member[];
-  rows: Row[] = [];
+  assignments: Assignment[] = [];
   /** Ids of members that don't renew their records. */
   readonly silent = new Set<string>();
   readonly #reports = new Map<string, MemberReport>();
@@ -35,8 +35,8 @@ class Cluster {
     this.#look();
   }
 
-  get table(): Table {
-    return { ...emptyTable(1), epoch: 1, members: this.members, rows: this.rows };
+  get map(): PartitionMap {
+    return { ...emptyMap(1), epoch: 1, members: this.members, assignments: this.assignments };
   }
 
   node(id: string): Node {
@@ -61,7 +61,7 @@ class Cluster {
       unknown,
       refusals: [],
       seenAtMs: runtime.nowMs,
-      lastTable: undefined,
+      lastMap: undefined,
       settings: undefined,
       disk: undefined,
     });
@@ -113,7 +113,7 @@ class Node {
       log: silentLog,
       heartbeatMs,
       leaseMs,
-      tables: cluster,
+      maps: cluster,
       membership: {
         get self() {
           return node.self;
@@ -202,7 +202,7 @@ describe("a node fences itself", () => {
 
   test("if it holds no data and the other side does, even if its own side is larger", async () => {
     const abc = await cluster("a", "b", "c");
-    abc.rows = [{ ...emptyTable(1).rows[0]!, owner: "c" }];
+    abc.assignments = [{ ...emptyMap(1).assignments[0]!, owner: "c" }];
     abc.cut(["a", "b"], ["c"]);
     await runtime.advance(heartbeatMs + goneMs);
     expect(isolated(abc)).toEqual(["a", "b"]);
@@ -212,16 +212,16 @@ describe("a node fences itself", () => {
 
   test("only once the main component holds all of its partitions", async () => {
     const abc = await cluster("a", "b", "c");
-    const row = emptyTable(1).rows[0]!;
-    abc.rows = [
-      { ...row, owner: "c", backups: ["a"] },
-      { ...row, owner: "b" },
-      { ...row, owner: "c" },
+    const assignment = emptyMap(1).assignments[0]!;
+    abc.assignments = [
+      { ...assignment, owner: "c", backups: ["a"] },
+      { ...assignment, owner: "b" },
+      { ...assignment, owner: "c" },
     ];
     abc.cut(["a", "b"], ["c"]);
     await runtime.advance(10 * leaseMs);
     expect(isolated(abc)).toEqual([]);
-    abc.rows = abc.rows.slice(0, 2);
+    abc.assignments = abc.assignments.slice(0, 2);
     await runtime.advance(heartbeatMs);
     expect(isolated(abc)).toEqual(["c"]);
   });

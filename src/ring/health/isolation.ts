@@ -11,7 +11,7 @@ import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { Reach } from "../membership/member-record.ts";
 import type { Membership } from "../membership/membership.ts";
-import { holds, isHeldBy, memberOf, type Table } from "../partition-map/partition-map.ts";
+import { holds, isHeldBy, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
 import { mainComponent, type Reachability, separations } from "./components.ts";
 import { type PeerHeartbeats, pingIntervalMs } from "./peer-heartbeats.ts";
 
@@ -34,7 +34,7 @@ export interface IsolationOptions {
   readonly log: Log;
   readonly heartbeatMs: number;
   readonly leaseMs: number;
-  readonly tables: { readonly table: Table };
+  readonly maps: { readonly map: PartitionMap };
   readonly membership: Pick<Membership, "self" | "leaseHolds" | "reports">;
   readonly contacts: Pick<PeerHeartbeats, "unreachable" | "unknown" | "isUnreachableFor">;
   /** This node is cut off from the main component and must fence itself. Called once per incarnation. */
@@ -117,14 +117,14 @@ export class Isolation {
   }
 
   #evaluate(): void {
-    const { heartbeatMs, membership, tables } = this.#options;
+    const { heartbeatMs, membership, maps } = this.#options;
     const { id, incarnation } = membership.self;
     if (incarnation !== this.#incarnation) {
       this.#incarnation = incarnation;
       this.#sinceTick = this.#tick;
       this.#isolated = false;
     }
-    const own = memberOf(tables.table, id);
+    const own = memberOf(maps.map, id);
     // Without a lease, the other members' reports may be outdated.
     if (!membership.leaseHolds || own?.incarnation !== incarnation || own.dead !== "") {
       this.#outsideSinceTick = Number.POSITIVE_INFINITY;
@@ -148,7 +148,8 @@ export class Isolation {
     const outsideMs = this.#sinceMs(this.#outsideSinceTick);
     if (this.#isolated || evaluations < evaluationsMin || outsideMs < outsideHeartbeats * heartbeatMs) return;
     // Stay if this node holds a partition that the main component lacks.
-    if (tables.table.rows.some((row) => holds(row, id) && !isHeldBy(row, main))) return;
+    if (maps.map.assignments.some((assignment) => holds(assignment, id) && !isHeldBy(assignment, main)))
+      return;
     this.#isolate(main);
   }
 
@@ -174,7 +175,7 @@ export class Isolation {
   }
 
   #component(sure: "outside" | "inside", isNewcomer = false): ReadonlySet<string> {
-    return mainComponent(this.#graph(sure, isNewcomer), this.#options.tables.table.rows);
+    return mainComponent(this.#graph(sure, isNewcomer), this.#options.maps.map.assignments);
   }
 
   /**
@@ -186,14 +187,14 @@ export class Isolation {
     const onlyFresh = sure === "outside";
     const cut = ({ unreachable, unknown }: Reach): readonly string[] =>
       sure === "outside" ? unreachable : [...unreachable, ...unknown];
-    const { contacts, heartbeatMs, membership, runtime, tables } = this.#options;
+    const { contacts, heartbeatMs, membership, runtime, maps } = this.#options;
     const { id } = membership.self;
     const freshSinceMs = runtime.monotonicMs() - freshHeartbeats * heartbeatMs;
     const reports = new Map(membership.reports().map((report) => [report.incarnation, report]));
     const graph: Reachability[] = [];
     const own = { unreachable: contacts.unreachable(), unknown: contacts.unknown() };
     const self: Reachability = { id, unreachable: cut(own), leaving: membership.self.leaving, isNewcomer };
-    for (const member of tables.table.members) {
+    for (const member of maps.map.members) {
       const report = reports.get(member.incarnation);
       if (member.id === id) {
         if (!isNewcomer) graph.push(self);

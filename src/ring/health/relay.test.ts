@@ -4,7 +4,7 @@ import { systemRuntime } from "../../base/runtime.ts";
 import { MemoryTransport } from "../../peers/memory-transport.ts";
 import { Peers } from "../../peers/peers.ts";
 import { silentLog } from "../../telemetry/log.ts";
-import type { Member, Table } from "../partition-map/partition-map.ts";
+import type { Member, PartitionMap } from "../partition-map/partition-map.ts";
 import { PeerKind } from "../rpc/calls.ts";
 import { Relay } from "./relay.ts";
 
@@ -34,7 +34,7 @@ class Node {
     this.relay = new Relay({
       peers: this.peers,
       self: () => self,
-      table: () => ({ featureLevel: 2, members: open.map(({ member }) => member) }) as unknown as Table,
+      map: () => ({ featureLevel: 2, members: open.map(({ member }) => member) }) as unknown as PartitionMap,
       client: () => undefined,
       contacts: { unreachable: () => this.unreachable, unknown: () => [] },
       reports: () => open.map(({ member, reported }) => ({ ...member, unreachable: reported, unknown: [] })),

@@ -8,14 +8,14 @@ import { unknownRequest } from "../../peers/frames.ts";
 import type { CallHandler, IncomingRequest, PeerIdentity, RequestHandler } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Reach } from "../membership/member-record.ts";
-import { featureLevelOf, type Member, memberOf, type Table } from "../partition-map/partition-map.ts";
+import { featureLevelOf, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
 import { PeerKind } from "../rpc/calls.ts";
 import type { PeerHeartbeats } from "./peer-heartbeats.ts";
 
 export interface RelayOptions {
   readonly peers: Pick<Peers, "call" | "handle">;
   readonly self: () => PeerIdentity;
-  readonly table: () => Table;
+  readonly map: () => PartitionMap;
   /** The living client with that ID, if any. */
   readonly client: (id: string) => Member | undefined;
   readonly contacts: Pick<PeerHeartbeats, "unreachable" | "unknown">;
@@ -102,12 +102,12 @@ export class Relay {
    * Picks, round-robin, a member that is connected to both this node and `to`; undefined if there is none.
    */
   #between(to: Member): Member | undefined {
-    const { contacts, reports, self, table } = this.#options;
-    if (featureLevelOf(table()) < relayLevel) return undefined;
+    const { contacts, reports, self, map } = this.#options;
+    if (featureLevelOf(map()) < relayLevel) return undefined;
     const known = new Map(reports().map((report) => [report.incarnation, report]));
     const cutFromTo = known.get(to.incarnation)?.unreachable ?? [];
     const cut = new Set([self().id, to.id, ...contacts.unreachable(), ...contacts.unknown(), ...cutFromTo]);
-    const members = table().members.filter(({ id, incarnation, dead }) => {
+    const members = map().members.filter(({ id, incarnation, dead }) => {
       const report = known.get(incarnation);
       const reachesIt = report !== undefined && !report.unreachable.includes(to.id);
       return dead === "" && !cut.has(id) && reachesIt && !report.unreachable.includes(self().id);
@@ -118,8 +118,8 @@ export class Relay {
   /** Runs on the relay: forwards a request over a direct link, never through another relay. */
   #pass(request: IncomingRequest): void {
     const { heading, payload } = decode(request.payload);
-    const { client, peers, table } = this.#options;
-    const to = client(heading.peer.id) ?? memberOf(table(), heading.peer.id);
+    const { client, peers, map } = this.#options;
+    const to = client(heading.peer.id) ?? memberOf(map(), heading.peer.id);
     // The caller may not know yet that the target is dead. Nothing would cancel a call made now, so it would
     // hang until its deadline.
     const lives = to?.incarnation === heading.peer.incarnation && to.dead === "";

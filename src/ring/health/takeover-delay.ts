@@ -3,7 +3,7 @@ import type { Runtime } from "../../base/runtime.ts";
 import { clockDriftMax } from "../membership/clocks.ts";
 import type { Membership } from "../membership/membership.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
-import type { Row } from "../partition-map/partition-map.ts";
+import type { Assignment } from "../partition-map/partition-map.ts";
 import type { PeerHeartbeats } from "./peer-heartbeats.ts";
 
 /** The maximum number of remembered maps. Few maps require a wait. */
@@ -11,7 +11,7 @@ const rememberedMax = 64;
 
 export interface TakeoverDelayOptions {
   readonly runtime: Runtime;
-  readonly tables: MapStore;
+  readonly mapStore: MapStore;
   readonly contacts: PeerHeartbeats;
   readonly membership: Membership;
   /**
@@ -35,17 +35,17 @@ export class TakeoverDelay {
   }
 
   /** The remaining wait for the assignment's owner, or 0. Call it again after that time. */
-  leftMs(row: Row): number {
-    if (!row.wait) return 0;
-    const { contacts, isDead, mayHaveGranted, runtime, tables } = this.#options;
+  leftMs(assignment: Assignment): number {
+    if (!assignment.wait) return 0;
+    const { contacts, isDead, mayHaveGranted, runtime, mapStore } = this.#options;
     const nowMs = runtime.monotonicMs();
-    if (row.came !== "promotion") {
-      const sinceMs = this.#sinceMs.get(row.since) ?? nowMs;
+    if (assignment.came !== "promotion") {
+      const sinceMs = this.#sinceMs.get(assignment.since) ?? nowMs;
       if (this.#sinceMs.size > rememberedMax) this.#sinceMs.clear();
-      this.#sinceMs.set(row.since, sinceMs);
+      this.#sinceMs.set(assignment.since, sinceMs);
       return Math.max(0, sinceMs + this.#silenceMs - nowMs);
     }
-    const living = new Set(tables.table.members.filter(({ dead }) => dead === "").map((m) => m.incarnation));
+    const living = new Set(mapStore.map.members.filter(({ dead }) => dead === "").map((m) => m.incarnation));
     const grantedMs = contacts.latestGrantMs((incarnation) => living.has(incarnation) || isDead(incarnation));
     const grantedBeforeMs = mayHaveGranted ? this.#startedAtMs + this.#silenceMs : 0;
     return Math.max(0, Math.max(grantedMs, grantedBeforeMs) - nowMs);

@@ -41,7 +41,7 @@ export interface MemberRecord extends Omit<Member, "dead">, Partial<Reach> {
    * The epoch of the last map that this member knows, and the store generation that it knows of; absent if
    * none.
    */
-  readonly lastTable?: LastTable;
+  readonly lastTable?: LastMap;
   /**
    * The member's lease duration. Other nodes wait at least this long before declaring it dead, even if their
    * own lease is shorter.
@@ -57,7 +57,7 @@ export interface MemberRecord extends Omit<Member, "dead">, Partial<Reach> {
   readonly beat: number;
 }
 
-export interface LastTable {
+export interface LastMap {
   readonly generation: string;
   readonly epoch: number;
   /** The map's {@link History.id}, if it has one. */

@@ -11,7 +11,7 @@ import {
   decodeRecord,
   isClient,
   isRenewalOf,
-  type LastTable,
+  type LastMap,
   type MemberRecord,
   memberOfRecord,
   type Reach,
@@ -45,7 +45,7 @@ export interface SeenRecord {
 export interface MemberReport extends PeerIdentity, Reach {
   readonly refusals: readonly Refusal[];
   /** The last map that the member knows, if the store has lost it. */
-  readonly lastTable: LastTable | undefined;
+  readonly lastMap: LastMap | undefined;
   readonly settings: SharedSettings | undefined;
   /** The partition data that the member offers from before a restart or a pause. */
   readonly disk: DiskReport | undefined;
@@ -105,9 +105,9 @@ export class MembershipView {
   /** The reports of the {@link living} members. */
   reports(): MemberReport[] {
     return this.#livingRecords().map(({ record, seenAtMs }) => {
-      const { id, incarnation, refusals = [], lastTable, settings, disk } = record;
+      const { id, incarnation, refusals = [], lastTable: lastMap, settings, disk } = record;
       const reach = this.reach.read(record);
-      return { id, incarnation, ...reach, refusals, lastTable, settings, disk, seenAtMs };
+      return { id, incarnation, ...reach, refusals, lastMap, settings, disk, seenAtMs };
     });
   }
 

@@ -49,7 +49,7 @@ async function started(self: Member): Promise<Node> {
     self,
     ...{ peers: { call() {}, handle() {} }, tellers: () => [] },
     isAlive: async () => false,
-    lastTable: () => ({ generation: "g", epoch: 7 }),
+    lastMap: () => ({ generation: "g", epoch: 7 }),
     isStillMember: async () => {
       events.push("asked");
       while (made.isMember === undefined) await new Promise((resolve) => setImmediate(resolve));
@@ -82,7 +82,7 @@ test("after a store wipe, members rewrite their records immediately, keep their 
   for (const each of [a, b]) {
     expect(each.membership.leaseAgeMs).toBe(0);
     expect(living(each)).toEqual(["a1", "b1"]);
-    expect(each.membership.reports().map(({ lastTable }) => lastTable)).toEqual([
+    expect(each.membership.reports().map(({ lastMap }) => lastMap)).toEqual([
       { generation: "g", epoch: 7 },
       { generation: "g", epoch: 7 },
     ]);

@@ -18,7 +18,7 @@ import type { DiskReport } from "../partition-map/disks.ts";
 import type { Member } from "../partition-map/partition-map.ts";
 import { clockDriftMax } from "./clocks.ts";
 import { bury } from "./mark-dead.ts";
-import type { LastTable } from "./member-record.ts";
+import type { LastMap } from "./member-record.ts";
 import { encodeRecord, type MemberRecord } from "./member-record.ts";
 import type { MembershipViewOptions } from "./membership-view.ts";
 import { type MemberReport, MembershipView } from "./membership-view.ts";
@@ -48,7 +48,7 @@ export interface MembershipOptions extends MembershipViewOptions, SharingOptions
   /** The data on this node's disk, which is published until the node is admitted. */
   disk?(): DiskReport | undefined;
   /** The last map that this node knows, while the store has lost it. */
-  lastTable?(): LastTable | undefined;
+  lastMap?(): LastMap | undefined;
   /**
    * Whether the map lists this incarnation as alive. Called if the store lost the records and this node's
    * lease has lapsed, because its record then can't show whether it was declared dead. Rejects if the ring is
@@ -329,7 +329,7 @@ export class Membership {
     const { bucket, runtime, leaseMs } = this.#options;
     const sentAtMs = runtime.monotonicMs();
     const self = this.#self;
-    const lastTable = this.#options.lastTable?.();
+    const lastMap = this.#options.lastMap?.();
     const disk = this.#options.disk?.();
     const value = encodeRecord({
       ...self,
@@ -338,7 +338,7 @@ export class Membership {
       leaseMs,
       ...(this.#options.settings !== undefined && { settings: this.#options.settings }),
       ...this.#options.reach?.(),
-      ...(lastTable !== undefined && { lastTable }),
+      ...(lastMap !== undefined && { lastTable: lastMap }),
       ...(disk !== undefined && { disk }),
       beat: ++this.#beats,
     });

@@ -7,7 +7,7 @@ import { RingcacheError } from "../../base/errors.ts";
 import type { NodeConfig } from "../../config/config.ts";
 import type { NodeKind } from "../../config/release.ts";
 import type { Peers } from "../../peers/peers.ts";
-import { livingMembers, type Member, type Table } from "../partition-map/partition-map.ts";
+import { livingMembers, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
 
 const askTimeoutMs = 1_000;
 /** Caches of 0.1.0 and 0.2.0 announce no kind, but serve this read-only call. */
@@ -15,7 +15,7 @@ const releasedCacheMethod = "cache.events";
 
 interface JoiningRing {
   readonly config: NodeConfig;
-  readonly table: Table;
+  readonly map: PartitionMap;
   readonly peers: Pick<Peers, "probe">;
   call(node: string, method: string, payload: unknown, timeoutMs: number): Promise<unknown>;
 }
@@ -36,7 +36,7 @@ export async function requireSameKind(ring: JoiningRing, self: Member): Promise<
   const kind = self.about?.kind;
   // A ring's client owns nothing, and only makes calls.
   if (kind === undefined || (kind === "ring" && ring.config.role === "client")) return;
-  const members = livingMembers(ring.table);
+  const members = livingMembers(ring.map);
   // A link under an id that is taken could displace its holder's.
   const mayCall = members.every(({ id }) => id !== self.id);
   const isOtherKind = async (member: Member): Promise<boolean> => {

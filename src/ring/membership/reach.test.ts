@@ -1,18 +1,18 @@
 import { expect, test } from "vitest";
 import { member } from "../../../tests/support/owner.ts";
-import { emptyTable, type Table } from "../partition-map/partition-map.ts";
+import { emptyMap, type PartitionMap } from "../partition-map/partition-map.ts";
 import type { MemberRecord, Reach } from "./member-record.ts";
 import { ReachLists } from "./reach.ts";
 
 const ids = Array.from({ length: 1_000 }, (_, i) => `node-${i}`);
 
-function tableOf(members: readonly string[], featureLevel = 2): Table {
-  return { ...emptyTable(1), epoch: 1, featureLevel, members: members.map((id) => member(id)) };
+function mapOf(members: readonly string[], featureLevel = 2): PartitionMap {
+  return { ...emptyMap(1), epoch: 1, featureLevel, members: members.map((id) => member(id)) };
 }
 
-function listsOf(...tables: Table[]): ReachLists {
+function listsOf(...maps: PartitionMap[]): ReachLists {
   const lists = new ReachLists();
-  for (const table of tables) lists.follow(table);
+  for (const map of maps) lists.follow(map);
   return lists;
 }
 
@@ -20,7 +20,7 @@ const recordOf = (told: object): MemberRecord => ({ ...member("node-1"), ...told
 const most: Reach = { unreachable: ids.filter((_, i) => i % 3 !== 0), unknown: ids.slice(0, 9) };
 
 test("a record lists a few unreachable members by id, and many as a bitmap", () => {
-  const lists = listsOf(tableOf(ids));
+  const lists = listsOf(mapOf(ids));
   const few = { unreachable: ["node-7", "node-8"], unknown: ["node-9"] };
   expect(lists.tell(few)).toEqual(few);
   const told = lists.tell(most);
@@ -29,13 +29,13 @@ test("a record lists a few unreachable members by id, and many as a bitmap", () 
 });
 
 test("ids are listed while the feature level doesn't allow bitmaps", () => {
-  expect(listsOf(tableOf(ids, 1)).tell(most)).toEqual(most);
+  expect(listsOf(mapOf(ids, 1)).tell(most)).toEqual(most);
   expect(new ReachLists().tell(most)).toEqual(most);
 });
 
 test("a bitmap is decoded with the member list that it was encoded with", () => {
-  const told = recordOf(listsOf(tableOf(ids)).tell(most));
-  expect(listsOf(tableOf(ids), tableOf(ids.slice(5))).read(told)).toEqual(most);
+  const told = recordOf(listsOf(mapOf(ids)).tell(most));
+  expect(listsOf(mapOf(ids), mapOf(ids.slice(5))).read(told)).toEqual(most);
   // Without that member list, no member counts as either unreachable or reached.
-  expect(listsOf(tableOf(["a", "b"])).read(told)).toEqual({ unreachable: [], unknown: ["a", "b"] });
+  expect(listsOf(mapOf(["a", "b"])).read(told)).toEqual({ unreachable: [], unknown: ["a", "b"] });
 });

@@ -4,7 +4,7 @@
  * members, which keeps the record small.
  */
 import { crc32 } from "node:zlib";
-import { featureLevelOf, type Table } from "../partition-map/partition-map.ts";
+import { featureLevelOf, type PartitionMap } from "../partition-map/partition-map.ts";
 import type { MemberRecord, Reach, ReachBits } from "./member-record.ts";
 
 /** The feature level from which every member understands bitmaps. Below it, all ids are listed. */
@@ -21,9 +21,9 @@ export class ReachLists {
   #hasBits = false;
 
   /** Must be called with every new map, before encoding or decoding. */
-  follow(table: Table): void {
-    this.#hasBits = featureLevelOf(table) >= bitsLevel;
-    const ids = table.members.map(({ id }) => id);
+  follow(map: PartitionMap): void {
+    this.#hasBits = featureLevelOf(map) >= bitsLevel;
+    const ids = map.members.map(({ id }) => id);
     this.#name = crc32(JSON.stringify(ids)).toString(36);
     this.#rolls.delete(this.#name);
     this.#rolls.set(this.#name, ids);

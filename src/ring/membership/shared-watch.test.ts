@@ -5,7 +5,7 @@ import { RingcacheError } from "../../base/errors.ts";
 import type { Change, Watch, WatchHandlers } from "../../coordination/coordination.ts";
 import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
 import type { CallHandler, PeerAddress, RequestHandler } from "../../peers/messages.ts";
-import type { Table } from "../partition-map/partition-map.ts";
+import type { PartitionMap } from "../partition-map/partition-map.ts";
 import { SharedWatch, tellersOf } from "./shared-watch.ts";
 
 const heartbeatMs = 1_000;
@@ -197,8 +197,8 @@ test("the coordinator is the preferred source, and a small cluster has none", ()
     dead: "",
   });
   const members = [member("a", true), member("b"), member("c"), member("d")];
-  const table = { epoch: 1, members, rows: [], writer: "" } as Table;
-  const ids = (coordinator: string, max: number) => tellersOf(table, coordinator, max).map(({ id }) => id);
+  const map = { epoch: 1, members, assignments: [], writer: "" } as PartitionMap;
+  const ids = (coordinator: string, max: number) => tellersOf(map, coordinator, max).map(({ id }) => id);
   expect(ids("c", 3)).toEqual(["c", "b"]);
   expect(ids("a", 3)).toEqual(["b"]);
   expect(ids("c", 4)).toEqual([]);

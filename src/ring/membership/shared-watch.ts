@@ -13,7 +13,7 @@ import type { Runtime, Timer } from "../../base/runtime.ts";
 import type { Bucket, Change, Watch, WatchHandlers } from "../../coordination/coordination.ts";
 import type { IncomingRequest, PeerAddress, PeerIdentity } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
-import { livingMembers, type Member, type Table } from "../partition-map/partition-map.ts";
+import { livingMembers, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
 import { PeerKind } from "../rpc/calls.ts";
 import { type Known, type News, RecordLog } from "./record-log.ts";
 
@@ -49,11 +49,11 @@ export interface SharedWatchOptions extends SharingOptions, WatchHandlers {
 
 /** The members to poll: the coordinator, and one fallback. */
 export function tellersOf(
-  table: Table,
+  map: PartitionMap,
   coordinator: string,
   selfWatchingMax = selfWatchingMaxUsual,
 ): readonly Member[] {
-  const living = livingMembers(table);
+  const living = livingMembers(map);
   if (living.length <= selfWatchingMax) return [];
   const staying = living.filter(({ leaving }) => !leaving);
   const others = staying.filter(({ id }) => id !== coordinator);

@@ -10,7 +10,7 @@ import type { Runtime } from "../../base/runtime.ts";
 import type { IncomingRequest, PeerIdentity } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import type { Relay } from "../health/relay.ts";
-import { livingMembers, type Member, type Table } from "../partition-map/partition-map.ts";
+import { livingMembers, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
 import { PeerKind } from "../rpc/calls.ts";
 import { Routes } from "./routes.ts";
 
@@ -36,7 +36,7 @@ export interface MeshListener {
 export interface MeshRing {
   readonly peers: Pick<Peers, "call" | "self">;
   readonly relay: Pick<Relay, "callThrough" | "handle" | "reaches">;
-  readonly table: Table;
+  readonly map: PartitionMap;
   readonly clients: readonly Member[];
   readonly isClient: boolean;
   departed(): ReadonlySet<string>;
@@ -72,7 +72,7 @@ export class Mesh {
       peers,
       relay,
       isClient,
-      table: () => ring.table,
+      map: () => ring.map,
       find: (incarnation) => this.#listed.get(incarnation),
       roundFailed: () => this.#refresh(),
     });
@@ -148,11 +148,11 @@ export class Mesh {
 
   /** Follows the membership: drops the nodes that are gone, and greets new members. */
   #refresh(): void {
-    const { table, clients } = this.#ring;
+    const { map, clients } = this.#ring;
     this.#departed = this.#ring.departed();
     const isOther = ({ id, incarnation }: Member): boolean =>
       id !== this.self.id && !this.#departed.has(incarnation);
-    const members = livingMembers(table).filter(isOther);
+    const members = livingMembers(map).filter(isOther);
     this.#listed = new Map([...members, ...clients.filter(isOther)].map((node) => [node.incarnation, node]));
     this.#dropGone();
     if (!this.isStarted) return;

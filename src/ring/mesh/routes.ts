@@ -7,7 +7,7 @@ import type { CallHandler, PeerIdentity } from "../../peers/messages.ts";
 import type { Peers } from "../../peers/peers.ts";
 import { hasNoAddress } from "../../peers/return-calls.ts";
 import type { Relay } from "../health/relay.ts";
-import { livingMembers, type Member, type Table } from "../partition-map/partition-map.ts";
+import { livingMembers, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
 
 /** Short, because a cut link may stay silent. It doubles with each round over the routes. */
 const firstTimeoutMs = 400;
@@ -30,7 +30,7 @@ export interface RoutesOptions {
   readonly peers: Pick<Peers, "call" | "self">;
   readonly relay: Pick<Relay, "callThrough" | "reaches">;
   readonly isClient: boolean;
-  table(): Table;
+  map(): PartitionMap;
   /** Undefined if this node has not seen that member or client yet. */
   find(incarnation: string): Member | undefined;
   /** Every route of one round has failed. */
@@ -115,9 +115,9 @@ export class Routes {
 
   /** A random choice, which spreads the load and eventually finds any member that reaches the node. */
   #relaysTo(peer: PeerIdentity, tried: Member | undefined): Member[] {
-    const { peers, relay, runtime, table } = this.#options;
+    const { peers, relay, runtime, map } = this.#options;
     const excluded = [peer.id, peers.self.id, tried?.id];
-    const members = livingMembers(table()).filter((one) => !excluded.includes(one.id) && relay.reaches(one));
+    const members = livingMembers(map()).filter((one) => !excluded.includes(one.id) && relay.reaches(one));
     const first = Math.floor(runtime.random() * members.length);
     return [...members.slice(first), ...members.slice(0, first)].slice(0, relaysPerRound);
   }

@@ -2,7 +2,7 @@
 import { messageOf } from "../../base/errors.ts";
 import { type Runtime, sleep, type Timer } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
-import type { Row } from "../partition-map/partition-map.ts";
+import type { Assignment } from "../partition-map/partition-map.ts";
 import type { Hooks, PartitionsHook } from "./hooks.ts";
 import type { OwnershipEpoch, View } from "./ownership-epoch.ts";
 import type { PartitionHost } from "./partition-host.ts";
@@ -17,7 +17,7 @@ export interface ActivationsOptions {
   readonly keeper: PartitionHost | undefined;
   readonly hooks: Hooks;
   onOwn(): readonly PartitionsHook[];
-  waitMs(row: Row): number;
+  waitMs(assignment: Assignment): number;
   view(): View;
   /** The partition must be served from this tick on. */
   opened(reign: OwnershipEpoch): void;
@@ -54,9 +54,9 @@ export class Activations {
     const arrived: OwnershipEpoch[] = [];
     let nextMs = Number.POSITIVE_INFINITY;
     for (const reign of this.#waiting) {
-      const row = view().rowOf(reign);
-      if (row === undefined) continue;
-      const leftMs = row.wait ? waitMs(row) : 0;
+      const assignment = view().assignmentOf(reign);
+      if (assignment === undefined) continue;
+      const leftMs = assignment.wait ? waitMs(assignment) : 0;
       if (leftMs > 0) nextMs = Math.min(nextMs, leftMs);
       else arrived.push(reign);
     }

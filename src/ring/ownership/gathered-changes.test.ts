@@ -14,14 +14,14 @@ let gathered: GatheredChanges;
 
 beforeEach(async () => {
   node = await Owner.start();
-  gathered = new GatheredChanges({ runtime: node.runtime, log: silentLog, tables: node.planner });
+  gathered = new GatheredChanges({ runtime: node.runtime, log: silentLog, mapStore: node.planner });
 });
 
 afterEach(() => node.stop());
 
 /** A change request from b, the owner of partition 1. */
 function askedByB(epoch: number, writer: string): OwnersChanges {
-  const { since } = node.planner.table.rows[1]!;
+  const { since } = node.planner.map.assignments[1]!;
   return { base: { epoch, writer }, owner: b, changes: [{ partition: 1, since, kind: "add", member: c }] };
 }
 
@@ -31,11 +31,11 @@ describe("in a large cluster", () => {
   test("concurrent changes from several owners are published as one map", async () => {
     node.gather = async (asked) => gathered.add(asked);
     await node.publish(moving, all);
-    const { epoch, writer } = node.planner.table;
+    const { epoch, writer } = node.planner.map;
     gathered.add(askedByB(epoch, writer));
     await node.runtime.advance(gatherMs);
-    expect(node.tables.table.epoch).toBe(epoch + 1);
-    expect([0, 1].map((partition) => node.row(partition))).toMatchObject([
+    expect(node.mapStore.map.epoch).toBe(epoch + 1);
+    expect([0, 1].map((partition) => node.assignment(partition))).toMatchObject([
       { backups: ["d"], term: epoch + 1 },
       { backups: ["c"], term: epoch + 1 },
     ]);
@@ -43,40 +43,40 @@ describe("in a large cluster", () => {
 
   test("a change based on an earlier map isn't applied to a later one", async () => {
     await node.publish({ 1: { owner: "b", wanted: ["c"] } }, all);
-    const { epoch, writer } = node.planner.table;
+    const { epoch, writer } = node.planner.map;
     const asked = askedByB(epoch, writer);
     gathered.add(asked);
     await node.publish({ 2: { owner: "b" } }, all);
     await node.runtime.advance(gatherMs);
-    expect(node.planner.table.epoch).toBe(epoch + 1);
+    expect(node.planner.map.epoch).toBe(epoch + 1);
     // Nor to a different map with the same epoch.
     gathered.add({ ...asked, base: { epoch: epoch + 1, writer } });
     await node.runtime.advance(gatherMs);
-    expect(node.planner.table.epoch).toBe(epoch + 1);
+    expect(node.planner.map.epoch).toBe(epoch + 1);
   });
 
   test("an owner publishes its changes itself if the coordinator is unreachable", async () => {
     await node.publish(moving, all);
-    expect(node.row(0).backups).toEqual(["d"]);
+    expect(node.assignment(0).backups).toEqual(["d"]);
   });
 
   test("an owner publishes its changes itself if the coordinator doesn't", async () => {
     node.gather = () => Promise.resolve();
     await node.publish(moving, all);
-    expect(node.row(0).backups).toEqual([]);
+    expect(node.assignment(0).backups).toEqual([]);
     await node.runtime.advance(200);
-    expect(node.row(0).backups).toEqual(["d"]);
+    expect(node.assignment(0).backups).toEqual(["d"]);
   });
 
   test("an owner whose changes always come too late publishes them itself in the end", async () => {
     let asked = 0;
     node.gather = async () => {
       asked++;
-      await node.planner.publish((table) => ({ ...table, epoch: table.epoch + 1 }));
+      await node.planner.publish((map) => ({ ...map, epoch: map.epoch + 1 }));
     };
     await node.publish(moving, all);
     await node.runtime.advance(1_000);
-    expect(node.row(0).backups).toEqual(["d"]);
+    expect(node.assignment(0).backups).toEqual(["d"]);
     expect(asked).toBeGreaterThan(1);
   });
 });

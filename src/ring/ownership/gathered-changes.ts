@@ -12,8 +12,8 @@ import type { Runtime } from "../../base/runtime.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
-import { sameName, type TableName } from "../partition-map/map-wire.ts";
-import type { Table } from "../partition-map/partition-map.ts";
+import { type MapName, sameName } from "../partition-map/map-wire.ts";
+import type { PartitionMap } from "../partition-map/partition-map.ts";
 import { type Change, reconfigure } from "./reconfigure.ts";
 
 /**
@@ -24,7 +24,7 @@ const gatherMs = 10;
 
 /** An owner's changes to its partitions, based on the map `base`. */
 export interface OwnersChanges {
-  readonly base: TableName;
+  readonly base: MapName;
   readonly owner: PeerIdentity;
   readonly changes: readonly Change[];
 }
@@ -32,7 +32,7 @@ export interface OwnersChanges {
 export interface GatheredChangesOptions {
   readonly runtime: Runtime;
   readonly log: Log;
-  readonly tables: MapStore;
+  readonly mapStore: MapStore;
 }
 
 export class GatheredChanges {
@@ -50,11 +50,11 @@ export class GatheredChanges {
   }
 
   async #publish(): Promise<void> {
-    const { log, tables } = this.#options;
+    const { log, mapStore } = this.#options;
     const all = [...this.#asked.values()];
     this.#asked = new Map();
     try {
-      await tables.publish((base) => together(base, all));
+      await mapStore.publish((base) => together(base, all));
     } catch (error) {
       // No retry is needed: the owners fall back to publishing their changes themselves.
       if (error instanceof RingcacheError && error.code === "CLOSED") return;
@@ -64,10 +64,10 @@ export class GatheredChanges {
 }
 
 /** Applies all requests that are based on `base`. Returns undefined if nothing changes. */
-function together(base: Table, all: readonly OwnersChanges[]): Table | undefined {
-  let next: Table | undefined;
+function together(base: PartitionMap, all: readonly OwnersChanges[]): PartitionMap | undefined {
+  let next: PartitionMap | undefined;
   for (const asked of all) {
-    if (!sameName(asked.base, base) && !mutants.gatherForAnyTable) continue;
+    if (!sameName(asked.base, base) && !mutants.gatherForAnyMap) continue;
     next = reconfigure(next ?? base, asked.owner, asked.changes, base.epoch + 1) ?? next;
   }
   return next;

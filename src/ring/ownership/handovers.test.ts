@@ -34,32 +34,32 @@ describe("a partition that is handed over", () => {
     expect(node.ownership.movesUnderWay).toBe(1);
     await node.keeper.end("fill 0 b");
     await sealed();
-    expect(node.row(0)).toMatchObject({ owner: "a", backups: ["b"], incoming: "b" });
+    expect(node.assignment(0)).toMatchObject({ owner: "a", backups: ["b"], incoming: "b" });
     expect(node.taken()).toEqual(["backups 0 b1", "seal 0"]);
     expect(node.ownership.isActive(0)).toBe(false);
     expect(node.ownership.holds(0)).toBe(true);
     await node.keeper.end("seal 0");
     await node.runtime.settle();
     expect(node.taken()).toEqual(["release 0"]);
-    expect(node.row(0).owner).toBe("a");
+    expect(node.assignment(0).owner).toBe("a");
     finish();
-    await until(() => node.row(0).owner === "b", "handed over");
-    const { epoch } = node.tables.table;
-    expect(node.row(0)).toMatchObject({ backups: ["a"], came: "handover", since: epoch, term: epoch });
-    expect(node.row(0)).toMatchObject({ incoming: "", wait: false });
+    await until(() => node.assignment(0).owner === "b", "handed over");
+    const { epoch } = node.mapStore.map;
+    expect(node.assignment(0)).toMatchObject({ backups: ["a"], came: "handover", since: epoch, term: epoch });
+    expect(node.assignment(0)).toMatchObject({ incoming: "", wait: false });
     expect(node.taken()).toEqual(["release 0 done", "hand 0"]);
     expect(node.ownership.holds(0)).toBe(false);
     expect(node.ownership.movesUnderWay).toBe(0);
     // The partition is handed back, and the surplus replica is then dropped.
     await node.publish({ 0: { owner: "a", backups: ["b"], came: "handover" } });
-    await until(() => node.row(0).backups.length === 0, "b is dropped");
+    await until(() => node.assignment(0).backups.length === 0, "b is dropped");
     expect(node.taken()).toEqual(["keep 0 handover", "backups 0 b1", "ready 0", "activate 0", "backups 0 -"]);
   });
 
   test("is batched into one map with up to seven others, one target node at a time", async () => {
     node.keeper.manual.add("seal");
-    const rows = Array.from({ length: 10 }, () => goes);
-    await node.publish({ ...rows, 10: { owner: "a", backups: ["c"], incoming: "c" } });
+    const assignments = Array.from({ length: 10 }, () => goes);
+    await node.publish({ ...assignments, 10: { owner: "a", backups: ["c"], incoming: "c" } });
     await sealed(7);
     await node.runtime.settle();
     expect(node.ownership.active()).toEqual([8, 9, 10]);
@@ -69,7 +69,7 @@ describe("a partition that is handed over", () => {
     expect(node.ownership.active()).toEqual([10]);
     await Promise.all([node.keeper.end("seal 8"), node.keeper.end("seal 9")]);
     await node.keeper.end("seal 10");
-    await until(() => node.row(10).owner === "c", "handed over");
+    await until(() => node.assignment(10).owner === "c", "handed over");
     expect(node.bucket.writes).toBe(3);
   });
 
@@ -77,20 +77,20 @@ describe("a partition that is handed over", () => {
     node.stop();
     node = await Owner.start({ keeps: false });
     await node.publish({ 0: { owner: "a", incoming: "b" } });
-    await until(() => node.row(0).owner === "b", "handed over");
-    expect(node.row(0).backups).toEqual(["a"]);
+    await until(() => node.assignment(0).owner === "b", "handed over");
+    expect(node.assignment(0).backups).toEqual(["a"]);
   });
 
   test("moves even if a hook throws", async () => {
     node.release.push(() => Promise.reject(new Error("a hook's own trouble")));
     await node.publish({ 0: goes });
-    await until(() => node.row(0).owner === "b", "handed over");
+    await until(() => node.assignment(0).owner === "b", "handed over");
   });
 
   test("isn't sealed until its dead replicas have been dropped", async () => {
     node.dead.add("c1");
     await node.publish({ 0: { ...goes, backups: ["b", "c"] } });
-    await until(() => node.row(0).owner === "b", "handed over");
+    await until(() => node.assignment(0).owner === "b", "handed over");
     expect(node.taken().slice(-4)).toEqual(["activate 0", "backups 0 b1", "seal 0", "hand 0"]);
   });
 
@@ -102,9 +102,9 @@ describe("a partition that is handed over", () => {
     node.keeper.manual.add("fill");
     change();
     await node.publish({ 0: { ...goes, wanted: ["b"] } });
-    await until(() => node.row(0).backups.length === 0, "b is dropped");
+    await until(() => node.assignment(0).backups.length === 0, "b is dropped");
     await node.runtime.advance(1_000);
-    expect(node.row(0).owner).toBe("a");
+    expect(node.assignment(0).owner).toBe("a");
     expect(node.ownership.isActive(0)).toBe(true);
     expect(node.taken()).not.toContain("seal 0");
   });
@@ -123,7 +123,7 @@ describe("a move that is cancelled", () => {
     await node.keeper.end("seal 0");
     await node.runtime.advance(2_000);
     expect(node.taken()).toEqual([]);
-    expect(node.row(0).owner).toBe("a");
+    expect(node.assignment(0).owner).toBe("a");
   });
 
   test("in favour of another node hands the partition to that node", async () => {
@@ -134,7 +134,7 @@ describe("a move that is cancelled", () => {
     await node.publish({ 0: { incoming: "c" } });
     await until(() => node.events.filter((event) => event === "seal 0").length === 1, "sealed again");
     await node.keeper.end("seal 0");
-    await until(() => node.row(0).owner === "c", "handed over");
+    await until(() => node.assignment(0).owner === "c", "handed over");
     expect(node.taken()).toEqual(["unseal 0", "seal 0", "hand 0"]);
   });
 
@@ -147,7 +147,7 @@ describe("a move that is cancelled", () => {
     node.taken();
     await node.publish({ 0: { incoming: "" } });
     await node.keeper.end("seal 1");
-    await until(() => node.row(1).owner === "b", "the other is handed over");
+    await until(() => node.assignment(1).owner === "b", "the other is handed over");
     expect(node.taken()).toEqual(["unseal 0", "release 1", "hand 1"]);
     expect(node.ownership.isActive(0)).toBe(true);
   });
@@ -172,7 +172,7 @@ describe("a move that is cancelled", () => {
       await node.runtime.advance(1_000);
       expect(node.taken().slice(-2)).toEqual(["own 0", "unseal 0"]);
       expect(node.ownership.isActive(0)).toBe(true);
-      expect(node.row(0).owner).toBe("a");
+      expect(node.assignment(0).owner).toBe("a");
       // `onRelease` runs again when the partition finally moves.
       await node.publish({ 0: { owner: "c" } });
       await node.runtime.settle();
@@ -188,7 +188,7 @@ describe("a move that is cancelled", () => {
     node.dead.add("b1");
     node.ownership.check();
     expect(node.taken()).toEqual(["unseal 0", "fill 0 c"]);
-    await until(() => node.row(0).backups.join() === "c", "b is dropped, c is added");
+    await until(() => node.assignment(0).backups.join() === "c", "b is dropped, c is added");
     expect(node.ownership.isActive(0)).toBe(true);
   });
 });
@@ -217,7 +217,7 @@ describe("a partition that can't be sealed", () => {
     await node.runtime.advance(200);
     await sealed();
     await node.keeper.end("seal 0");
-    await until(() => node.row(0).owner === "b", "handed over");
+    await until(() => node.assignment(0).owner === "b", "handed over");
     expect(node.taken()).toEqual(["seal 0", "hand 0"]);
   });
 });
@@ -235,14 +235,14 @@ describe("a handover whose map write is unanswered", () => {
     expect(node.ownership.isActive(0)).toBe(false);
     expect(node.taken()).toEqual([]);
     await node.bucket.deliverLate();
-    await until(() => node.row(0).owner === "b", "it is known");
+    await until(() => node.assignment(0).owner === "b", "it is known");
     expect(node.taken()).toEqual(["hand 0"]);
   });
 
   test("completes without a second write if the first was stored", async () => {
     node.bucket.faults.push("stored-unanswered");
     await node.publish({ 0: goes });
-    await until(() => node.row(0).owner === "b", "handed over");
+    await until(() => node.assignment(0).owner === "b", "handed over");
     await node.runtime.advance(1_000);
     expect(node.bucket.writes).toBe(1);
     expect(node.taken().at(-1)).toBe("hand 0");
@@ -255,7 +255,7 @@ describe("a handover whose map write is unanswered", () => {
     node.taken();
     await node.publish({ 1: { owner: "c" } });
     await node.runtime.advance(1_000);
-    expect(node.row(0).owner).toBe("b");
+    expect(node.assignment(0).owner).toBe("b");
     expect(node.taken()).toEqual(["hand 0"]);
   });
 
@@ -265,7 +265,7 @@ describe("a handover whose map write is unanswered", () => {
     await sealed(1);
     node.bucket.cutOff = true;
     // A publication by this node that is unrelated to ownership.
-    const other = node.tables.publish((table) => ({ ...table, epoch: table.epoch + 1 }));
+    const other = node.mapStore.publish((map) => ({ ...map, epoch: map.epoch + 1 }));
     await until(() => node.bucket.writes === 1, "it hangs");
     await Promise.all([node.keeper.end("seal 0"), node.keeper.end("seal 1")]);
     await node.runtime.settle();
@@ -279,7 +279,7 @@ describe("a handover whose map write is unanswered", () => {
     node.keeper.manual.clear();
     await node.runtime.advance(2_000);
     await other;
-    await until(() => node.row(0).owner === "b", "handed over");
+    await until(() => node.assignment(0).owner === "b", "handed over");
   });
 
   test("unseals after a timeout with the unsealByTimer mutant", async () => {
@@ -296,17 +296,17 @@ describe("a handover whose map write is unanswered", () => {
 
 describe("after a handover whose map this node never saw", () => {
   /** The change is stored, but this node sees only the map after it. */
-  async function unseen(row: Parameters<Owner["publish"]>[0][0]): Promise<string[]> {
+  async function unseen(assignment: Parameters<Owner["publish"]>[0][0]): Promise<string[]> {
     node.noteHooks();
     node.bucket.faults.push("late", ...new Array<"lost">(20).fill("lost"));
     await node.publish({ 0: { ...goes, backups: ["b", "c"] } });
     await until(() => node.bucket.writes === 1, "it was sent");
     node.bucket.deaf = true;
     await node.bucket.deliverLate();
-    await until(() => node.planner.table.rows[0]!.owner === "b", "the others know");
+    await until(() => node.planner.map.assignments[0]!.owner === "b", "the others know");
     node.taken();
     node.bucket.deaf = false;
-    await node.publish({ 0: row! }, [a, { ...b, dead: "gone" }, c, d]);
+    await node.publish({ 0: assignment! }, [a, { ...b, dead: "gone" }, c, d]);
     return node.taken();
   }
 
@@ -334,7 +334,7 @@ describe("a handover during which this node", () => {
     await node.runtime.advance(5_000);
     expect(node.taken()).toEqual(["drop 0", "drop 1", "release 1"]);
     expect(node.bucket.writes).toBe(1);
-    expect(node.row(0).owner).toBe("a");
+    expect(node.assignment(0).owner).toBe("a");
   });
 
   test("is marked dead in the map drops the partition", async () => {

@@ -15,7 +15,7 @@ import { mutants } from "../../base/mutants.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { MoveCounters } from "../../telemetry/metrics/moves.ts";
-import type { Member, Row } from "../partition-map/partition-map.ts";
+import type { Assignment, Member } from "../partition-map/partition-map.ts";
 import { backOffMs } from "./back-off.ts";
 import type { Hooks, PartitionsHook } from "./hooks.ts";
 import type { Handover, OwnershipEpoch, View } from "./ownership-epoch.ts";
@@ -67,16 +67,16 @@ export class Handovers {
    * Cancels a handover that the latest map no longer calls for, or queues one that can begin. {@link start}
    * runs the queue.
    */
-  review(reign: OwnershipEpoch, row: Row, view: View): void {
-    const to = view.successorOf(row);
+  review(reign: OwnershipEpoch, assignment: Assignment, view: View): void {
+    const to = view.successorOf(assignment);
     const { handover } = reign;
-    if (row.incoming === "") {
+    if (assignment.incoming === "") {
       reign.failures = 0;
       reign.movesSinceMs = undefined;
     } else reign.movesSinceMs ??= this.#options.runtime.monotonicMs();
     if (handover !== undefined) {
       // This node is still the owner in a newer map, so the change that it sent wasn't applied.
-      if (handover.sentOn !== undefined && view.table.epoch > handover.sentOn) handover.sentOn = undefined;
+      if (handover.sentOn !== undefined && view.map.epoch > handover.sentOn) handover.sentOn = undefined;
       if (handover.sentOn !== undefined || handover.to.incarnation === to?.incarnation) return;
       this.#callOff(reign);
     }
@@ -85,7 +85,7 @@ export class Handovers {
       reign.pause === undefined &&
       to !== undefined &&
       // The partition would stay sealed until the replicas to be dropped have left the assignment.
-      view.dropsOf(reign, row).length === 0;
+      view.dropsOf(reign, assignment).length === 0;
     if (begins) this.#ready.add(reign);
     else this.#ready.delete(reign);
   }

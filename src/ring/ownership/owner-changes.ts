@@ -7,7 +7,7 @@ import { type Runtime, sleep } from "../../base/runtime.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
-import { isLarge, type Table } from "../partition-map/partition-map.ts";
+import { isLarge, type PartitionMap } from "../partition-map/partition-map.ts";
 import { waitUntil } from "../partition-map/wait.ts";
 import type { OwnersChanges } from "./gathered-changes.ts";
 import { type Change, reconfigure } from "./reconfigure.ts";
@@ -26,17 +26,17 @@ const gatheringsMax = 3;
 export interface OwnerChangesOptions {
   readonly runtime: Runtime;
   readonly log: Log;
-  readonly tables: MapStore;
+  readonly mapStore: MapStore;
   self(): PeerIdentity;
   /**
    * All pending changes to `base`. A change that was `sent`, and so may have been stored, must stay included
    * while `base` is the latest map, or its outcome would never be determined.
    */
-  changesOf(base: Table): readonly Change[];
+  changesOf(base: PartitionMap): readonly Change[];
   /** Asks the coordinator to publish these changes together with other owners'. Rejects if the call fails. */
   gather(asked: OwnersChanges): Promise<void>;
-  /** From this tick on, `table` may become the successor of `base`. */
-  sent(table: Table, base: Table): void;
+  /** From this tick on, `map` may become the successor of `base`. */
+  sent(map: PartitionMap, base: PartitionMap): void;
   /** Called after each publication attempt. */
   decided(): void;
 }
@@ -68,14 +68,14 @@ export class OwnerChanges {
   }
 
   async #run(): Promise<void> {
-    const { decided, log, runtime, tables } = this.#options;
-    for (let gatherings = 0; !this.#stopped && this.#next(tables.table) !== undefined; ) {
+    const { decided, log, runtime, mapStore } = this.#options;
+    for (let gatherings = 0; !this.#stopped && this.#next(mapStore.map) !== undefined; ) {
       this.#sinceMs = runtime.monotonicMs();
       try {
         if (gatherings < gatheringsMax && (await this.#gather())) gatherings++;
         else {
           gatherings = 0;
-          await tables.publish((base) => this.#change(base));
+          await mapStore.publish((base) => this.#change(base));
         }
       } catch (error) {
         if (this.#stopped || (error instanceof RingcacheError && error.code === "CLOSED")) break;
@@ -94,17 +94,17 @@ export class OwnerChanges {
    * itself.
    */
   async #gather(): Promise<boolean> {
-    const { changesOf, gather, runtime, self, tables } = this.#options;
-    const base = tables.table;
-    if (!isLarge(base) || tables.isRestoring || this.#change(base) === undefined) return false;
+    const { changesOf, gather, runtime, self, mapStore } = this.#options;
+    const base = mapStore.map;
+    if (!isLarge(base) || mapStore.isRestoring || this.#change(base) === undefined) return false;
     const { epoch, writer } = base;
     const { id, incarnation } = self();
     const changes = changesOf(base).map((change) => {
       const { id, incarnation } = change.member;
       return { ...change, member: { id, incarnation } };
     });
-    const isOver = (): boolean => tables.table !== base;
-    const over = waitUntil(isOver, "a newer partition map", gatheredMsMax, runtime, tables);
+    const isOver = (): boolean => mapStore.map !== base;
+    const over = waitUntil(isOver, "a newer partition map", gatheredMsMax, runtime, mapStore);
     const asked = gather({ base: { epoch, writer }, owner: { id, incarnation }, changes });
     return Promise.race([over, asked.then(() => over)]).then(
       () => true,
@@ -112,16 +112,16 @@ export class OwnerChanges {
     );
   }
 
-  #next(base: Table): Table | undefined {
+  #next(base: PartitionMap): PartitionMap | undefined {
     const { changesOf, self } = this.#options;
     const changes = changesOf(base);
     return changes.length === 0 ? undefined : reconfigure(base, self(), changes);
   }
 
   /** Builds the next map and marks its changes as sent. */
-  #change(base: Table): Table | undefined {
-    const table = this.#stopped ? undefined : this.#next(base);
-    if (table !== undefined) this.#options.sent(table, base);
-    return table;
+  #change(base: PartitionMap): PartitionMap | undefined {
+    const map = this.#stopped ? undefined : this.#next(base);
+    if (map !== undefined) this.#options.sent(map, base);
+    return map;
   }
 }

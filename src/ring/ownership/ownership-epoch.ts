@@ -7,7 +7,7 @@
 import type { Timer } from "../../base/runtime.ts";
 import type { PeerIdentity } from "../../peers/messages.ts";
 import { isStopping } from "../partition-map/disks.ts";
-import { type Member, memberOf, type Row, type Table } from "../partition-map/partition-map.ts";
+import { type Assignment, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
 
 /**
  * The priority of a replica sync, lowest first.
@@ -113,49 +113,51 @@ export interface Health {
 
 /** A partition map from the perspective of the member `self`. */
 export class View {
-  readonly table: Table;
+  readonly map: PartitionMap;
   readonly #self: PeerIdentity;
   readonly #health: Health;
   readonly #members: Map<string, Member>;
 
-  constructor(table: Table, self: PeerIdentity, health: Health) {
-    this.table = table;
+  constructor(map: PartitionMap, self: PeerIdentity, health: Health) {
+    this.map = map;
     this.#self = self;
     this.#health = health;
-    this.#members = new Map(table.members.map((member) => [member.id, member]));
+    this.#members = new Map(map.members.map((member) => [member.id, member]));
   }
 
   /** Whether the map lists this incarnation as alive. */
   get isMember(): boolean {
-    const member = memberOf(this.table, this.#self.id);
+    const member = memberOf(this.map, this.#self.id);
     return member?.incarnation === this.#self.incarnation && member.dead === "";
   }
 
   /** The partition's assignment, or undefined if it belongs to a different ownership epoch. */
-  rowOf(reign: OwnershipEpoch): Row | undefined {
-    const row = this.table.rows[reign.partition];
-    return row !== undefined && row.owner === this.#self.id && row.since === reign.since ? row : undefined;
+  assignmentOf(reign: OwnershipEpoch): Assignment | undefined {
+    const assignment = this.map.assignments[reign.partition];
+    return assignment !== undefined && assignment.owner === this.#self.id && assignment.since === reign.since
+      ? assignment
+      : undefined;
   }
 
   /**
    * The assignment's replicas. If a new incarnation has taken a replica's id, the old incarnation is
    * returned, because the new one was never synced.
    */
-  backupsOf(reign: OwnershipEpoch, row: Row): Member[] {
-    return row.backups.flatMap((id) => {
+  backupsOf(reign: OwnershipEpoch, assignment: Assignment): Member[] {
+    return assignment.backups.flatMap((id) => {
       const known = reign.backups.find((member) => member.id === id) ?? reign.fills.get(id)?.to;
       return known ?? this.#members.get(id) ?? [];
     });
   }
 
   /** The replicas to drop from the assignment now, as the map lists them. */
-  dropsOf(reign: OwnershipEpoch, row: Row): Member[] {
-    const named = row.backups.flatMap((id) => this.#members.get(id) ?? []);
+  dropsOf(reign: OwnershipEpoch, assignment: Assignment): Member[] {
+    const named = assignment.backups.flatMap((id) => this.#members.get(id) ?? []);
     // Holders that are stopped together all stay in the assignment; see `areAllStopping` in
     // `ring/placement/plan.ts`.
     const self = this.#members.get(this.#self.id);
     if (self !== undefined && isStopping(self) && named.every(isStopping)) return [];
-    const backups = this.backupsOf(reign, row);
+    const backups = this.backupsOf(reign, assignment);
     const gone = named.filter(
       (member) =>
         !this.#isUsable(member) ||
@@ -163,47 +165,47 @@ export class View {
         !backups.some(({ incarnation }) => incarnation === member.incarnation),
     );
     if (gone.length > 0) return gone;
-    if (reign.state !== "active" || row.incoming !== "") return [];
+    if (reign.state !== "active" || assignment.incoming !== "") return [];
     // Drop a surplus replica only once all wanted replicas are in place.
-    if (!row.wanted.every((id) => row.backups.includes(id))) return [];
+    if (!assignment.wanted.every((id) => assignment.backups.includes(id))) return [];
     // And only while this node has its lease: if no replicas are wanted, the previous owner is the only other
     // holder.
     if (!this.#health.isLeased()) return [];
-    return named.filter(({ id }) => !row.wanted.includes(id));
+    return named.filter(({ id }) => !assignment.wanted.includes(id));
   }
 
   /** Whether the member should become or remain a replica of the assignment. */
-  isWanted(row: Row, member: Member): boolean {
-    if (row.incoming !== member.id && !row.wanted.includes(member.id)) return false;
+  isWanted(assignment: Assignment, member: Member): boolean {
+    if (assignment.incoming !== member.id && !assignment.wanted.includes(member.id)) return false;
     const current = this.#members.get(member.id);
     return current?.incarnation === member.incarnation && this.#isUsable(current);
   }
 
   /** The members that need a replica sync, the incoming owner first. */
-  missingOf(reign: OwnershipEpoch, row: Row): Member[] {
+  missingOf(reign: OwnershipEpoch, assignment: Assignment): Member[] {
     if (reign.state !== "active") return [];
     // Leave the remaining syncs to the next owner, unless the handover is failing.
-    if (this.successorOf(row) !== undefined && reign.failures === 0) return [];
-    return [...new Set([row.incoming, ...row.wanted])].flatMap((id) => {
-      if (id === this.#self.id || row.backups.includes(id)) return [];
+    if (this.successorOf(assignment) !== undefined && reign.failures === 0) return [];
+    return [...new Set([assignment.incoming, ...assignment.wanted])].flatMap((id) => {
+      if (id === this.#self.id || assignment.backups.includes(id)) return [];
       const member = this.#members.get(id);
       return member !== undefined && this.#isUsable(member) ? member : [];
     });
   }
 
   /** How many usable nodes that aren't leaving hold the complete partition, its owner included. */
-  stayingCopies(row: Row): number {
+  stayingCopies(assignment: Assignment): number {
     const stays = (id: string): boolean => {
       const member = this.#members.get(id);
       return member !== undefined && !member.leaving && this.#isUsable(member);
     };
-    return [row.owner, ...row.backups].filter(stays).length;
+    return [assignment.owner, ...assignment.backups].filter(stays).length;
   }
 
   /** The incoming owner, if it is a usable replica. */
-  successorOf(row: Row): Member | undefined {
-    if (row.incoming === "" || !row.backups.includes(row.incoming)) return undefined;
-    const member = this.#members.get(row.incoming);
+  successorOf(assignment: Assignment): Member | undefined {
+    if (assignment.incoming === "" || !assignment.backups.includes(assignment.incoming)) return undefined;
+    const member = this.#members.get(assignment.incoming);
     return member !== undefined && this.#isUsable(member) ? member : undefined;
   }
 

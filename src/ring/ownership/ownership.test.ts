@@ -26,7 +26,7 @@ describe("a newly assigned partition", () => {
     node.stop();
     node = await Owner.start({ keeps: false });
     let served: boolean | undefined;
-    node.tables.subscribe(() => {
+    node.mapStore.subscribe(() => {
       served = node.ownership.isActive(0);
     });
     await node.publish({ 0: { owner: "a" } });
@@ -185,8 +185,8 @@ describe("a partition that is taken away", () => {
 
   test("cancels its replica syncs, unless the map lists their target", async () => {
     node.keeper.manual.add("fill");
-    const row = { owner: "a", wanted: ["b", "c"] };
-    await node.publish({ 0: row, 1: row, 2: row });
+    const assignment = { owner: "a", wanted: ["b", "c"] };
+    await node.publish({ 0: assignment, 1: assignment, 2: assignment });
     node.taken();
     // Both additions to partition 1 are still unanswered when it is taken away.
     node.bucket.faults.push("late");
@@ -213,7 +213,7 @@ describe("a partition that is taken away", () => {
     await node.runtime.advance(5_000);
     expect(node.bucket.writes).toBe(1);
     await node.bucket.deliverLate();
-    await until(() => node.row(0).backups.join() === "c,b", "the addition is known");
+    await until(() => node.assignment(0).backups.join() === "c,b", "the addition is known");
     expect(node.taken()).toEqual([]);
   });
 });

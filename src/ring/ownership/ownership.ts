@@ -18,7 +18,7 @@ import type { Log } from "../../telemetry/log.ts";
 import { MoveCounters } from "../../telemetry/metrics/moves.ts";
 import type { OwnedStates } from "../../telemetry/metrics/snapshot.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
-import type { Member, Row, Table } from "../partition-map/partition-map.ts";
+import type { Assignment, Member, PartitionMap } from "../partition-map/partition-map.ts";
 import { Activations } from "./activations.ts";
 import type { OwnersChanges } from "./gathered-changes.ts";
 import { Handovers } from "./handovers.ts";
@@ -34,7 +34,7 @@ export type { PartitionsHook } from "./hooks.ts";
 export interface OwnershipOptions {
   readonly runtime: Runtime;
   readonly log: Log;
-  readonly tables: MapStore;
+  readonly mapStore: MapStore;
   /** Undefined: there is no data, and every step succeeds at once. */
   readonly keeper: PartitionHost | undefined;
   onOwn(): readonly PartitionsHook[];
@@ -60,7 +60,7 @@ export interface OwnershipOptions {
   /** Asks the coordinator to publish these changes together with other owners'. Rejects if the call fails. */
   gather(asked: OwnersChanges): Promise<void>;
   /** The remaining takeover delay for an assignment with `wait`, or 0. Called again after that time. */
-  waitMs(row: Row): number;
+  waitMs(assignment: Assignment): number;
 }
 
 export class Ownership {
@@ -78,21 +78,21 @@ export class Ownership {
   #stopped = false;
 
   constructor(options: OwnershipOptions, self: Member, partitions: number) {
-    const { keeper, log, runtime, tables } = options;
+    const { keeper, log, runtime, mapStore } = options;
     const { counters } = this;
     this.#options = options;
     this.#self = self;
     this.#reigns = new Array<OwnershipEpoch | undefined>(partitions).fill(undefined);
-    this.#view = new View(tables.table, self, options);
+    this.#view = new View(mapStore.map, self, options);
     this.#hooks = new Hooks(runtime, log);
     this.#changes = new OwnerChanges({
       runtime,
       log,
-      tables,
+      mapStore,
       self: () => this.#self,
       changesOf: (base) => this.#changesOf(base),
       gather: (asked) => options.gather(asked),
-      sent: (table, base) => this.#noteSent(table, base),
+      sent: (map, base) => this.#noteSent(map, base),
       decided: () => {
         if (mutants.timeoutIsFailure)
           for (const { reign } of this.#current()) this.#handovers.unanswered(reign);
@@ -105,7 +105,7 @@ export class Ownership {
       keeper,
       hooks: this.#hooks,
       onOwn: () => options.onOwn(),
-      waitMs: (row) => options.waitMs(row),
+      waitMs: (assignment) => options.waitMs(assignment),
       view: () => this.#view,
       opened: (reign) => this.#opened(reign),
     });
@@ -119,8 +119,8 @@ export class Ownership {
       onRelease: () => options.onRelease(),
       isStuck: () => this.#changes.isStuck,
       successorOf: (reign) => {
-        const row = this.#view.rowOf(reign);
-        return row === undefined ? undefined : this.#view.successorOf(row);
+        const assignment = this.#view.assignmentOf(reign);
+        return assignment === undefined ? undefined : this.#view.successorOf(assignment);
       },
       publish: () => this.#changes.wake(),
       serveOn: (reign) => this.#serveOn(reign),
@@ -159,7 +159,7 @@ export class Ownership {
   }
 
   get movesUnderWay(): number {
-    return this.#current().filter(({ row }) => row.incoming !== "").length;
+    return this.#current().filter(({ assignment }) => assignment.incoming !== "").length;
   }
 
   /**
@@ -179,19 +179,19 @@ export class Ownership {
    * Reconciles this node's partitions with the map. Must be called with every newer map, in the tick in which
    * it arrives.
    */
-  reconcile(table: Table): void {
+  reconcile(map: PartitionMap): void {
     if (this.#stopped) return;
-    this.#view = new View(table, this.#self, this.#options);
+    this.#view = new View(map, this.#self, this.#options);
     const { isMember } = this.#view;
     const begun: OwnershipEpoch[] = [];
-    table.rows.forEach((row, partition) => {
-      const isOwner = isMember && row.owner === this.#self.id;
+    map.assignments.forEach((assignment, partition) => {
+      const isOwner = isMember && assignment.owner === this.#self.id;
       const reign = this.#reigns[partition];
       // A different `since` means that the partition left and came back in maps that this node didn't see.
-      const goesOn = isOwner && reign?.since === row.since;
-      if (reign !== undefined && !goesOn) this.#lose(reign, isMember, table);
+      const goesOn = isOwner && reign?.since === assignment.since;
+      if (reign !== undefined && !goesOn) this.#lose(reign, isMember, map);
       if (goesOn) this.#review(reign!);
-      else if (isOwner && !this.#options.hasLeft()) begun.push(this.#begin(partition, row));
+      else if (isOwner && !this.#options.hasLeft()) begun.push(this.#begin(partition, assignment));
     });
     for (const reign of begun) this.#activations.add(reign);
     this.#activations.review();
@@ -210,7 +210,7 @@ export class Ownership {
   loseAll(self: Member): void {
     this.#self = self;
     for (const reign of this.#reigns) if (reign !== undefined) this.#lose(reign, false, undefined);
-    this.#view = new View(this.#options.tables.table, self, this.#options);
+    this.#view = new View(this.#options.mapStore.map, self, this.#options);
     this.#tellChanged();
   }
 
@@ -235,35 +235,35 @@ export class Ownership {
     await this.#hooks.idle;
   }
 
-  #current(): { reign: OwnershipEpoch; row: Row }[] {
+  #current(): { reign: OwnershipEpoch; assignment: Assignment }[] {
     return this.#reigns.flatMap((reign) => {
-      const row = reign === undefined ? undefined : this.#view.rowOf(reign);
-      return reign === undefined || row === undefined ? [] : [{ reign, row }];
+      const assignment = reign === undefined ? undefined : this.#view.assignmentOf(reign);
+      return reign === undefined || assignment === undefined ? [] : [{ reign, assignment }];
     });
   }
 
-  #begin(partition: number, row: Row): OwnershipEpoch {
-    const reign = newOwnershipEpoch(partition, row.since);
-    if (row.came === "promotion") this.counters.failovers++;
+  #begin(partition: number, assignment: Assignment): OwnershipEpoch {
+    const reign = newOwnershipEpoch(partition, assignment.since);
+    if (assignment.came === "promotion") this.counters.failovers++;
     this.#reigns[partition] = reign;
-    this.#options.keeper?.own(partition, row);
+    this.#options.keeper?.own(partition, assignment);
     this.#review(reign);
     return reign;
   }
 
   /** Reconciles the partition's replicas, syncs and handover with its latest assignment. */
   #review(reign: OwnershipEpoch): void {
-    const row = this.#view.rowOf(reign);
-    if (row === undefined) return;
-    if (reign.dropsSentOn < this.#view.table.epoch) reign.dropsSent.clear();
-    if (row.term !== reign.term) {
-      reign.backups = this.#view.backupsOf(reign, row);
-      reign.term = row.term;
+    const assignment = this.#view.assignmentOf(reign);
+    if (assignment === undefined) return;
+    if (reign.dropsSentOn < this.#view.map.epoch) reign.dropsSent.clear();
+    if (assignment.term !== reign.term) {
+      reign.backups = this.#view.backupsOf(reign, assignment);
+      reign.term = assignment.term;
       reign.timesTold++;
-      this.#options.keeper?.setBackups(reign.partition, row.term, reign.backups);
+      this.#options.keeper?.setBackups(reign.partition, assignment.term, reign.backups);
     }
-    this.#handovers.review(reign, row, this.#view);
-    this.#fills.review(reign, row, this.#view);
+    this.#handovers.review(reign, assignment, this.#view);
+    this.#fills.review(reign, assignment, this.#view);
   }
 
   /** Starts the work that the reviews have queued. */
@@ -297,14 +297,14 @@ export class Ownership {
    * even if the partition has moved on since, and the map may rely on this node as a replica. Otherwise the
    * local data is invalid.
    */
-  #lose(reign: OwnershipEpoch, isMember: boolean, table: Table | undefined): void {
+  #lose(reign: OwnershipEpoch, isMember: boolean, map: PartitionMap | undefined): void {
     const { partition, state } = reign;
     const handed = isMember && reign.handover?.sentOn !== undefined;
     reign.state = "over";
     this.#reigns[partition] = undefined;
     this.#activations.endReign(reign);
     this.#handovers.endReign(reign, handed);
-    this.#fills.endReign(reign, table);
+    this.#fills.endReign(reign, map);
     this.#options.keeper?.release(partition, handed ? "handed" : isMember ? "taken" : "fenced");
     this.#tellChanged();
     if (!handed) {
@@ -326,13 +326,13 @@ export class Ownership {
     });
   }
 
-  #changesOf(table: Table): Change[] {
+  #changesOf(map: PartitionMap): Change[] {
     // Never change a map that hasn't been reconciled yet, because it may have ended an ownership epoch.
-    if (table !== this.#view.table || !this.#view.isMember) return [];
-    return this.#current().flatMap(({ reign, row }) => {
+    if (map !== this.#view.map || !this.#view.isMember) return [];
+    return this.#current().flatMap(({ reign, assignment }) => {
       const { partition, since, handover } = reign;
       const changes: Change[] = [];
-      for (const member of this.#view.dropsOf(reign, row)) {
+      for (const member of this.#view.dropsOf(reign, assignment)) {
         // Waiting for a process that has ended would only delay the failover.
         const hasEnded = member.dead === "gone" || this.#options.isDead(member);
         if (hasEnded || this.#options.keeper?.mayDrop?.(partition, member) !== false)
@@ -348,15 +348,15 @@ export class Ownership {
     });
   }
 
-  #noteSent(table: Table, base: Table): void {
-    for (const { reign, row: was } of this.#current()) {
-      const row = table.rows[reign.partition]!;
-      if (row === was) continue;
-      for (const id of was.backups) if (!namesCopy(row, id)) reign.dropsSent.add(id);
+  #noteSent(map: PartitionMap, base: PartitionMap): void {
+    for (const { reign, assignment: was } of this.#current()) {
+      const assignment = map.assignments[reign.partition]!;
+      if (assignment === was) continue;
+      for (const id of was.backups) if (!namesCopy(assignment, id)) reign.dropsSent.add(id);
       reign.dropsSentOn = base.epoch;
       for (const fill of reign.fills.values())
-        if (fill.state === "filled" && row.backups.includes(fill.to.id)) fill.sentOn = base.epoch;
-      if (row.owner !== was.owner && reign.handover !== undefined) {
+        if (fill.state === "filled" && assignment.backups.includes(fill.to.id)) fill.sentOn = base.epoch;
+      if (assignment.owner !== was.owner && reign.handover !== undefined) {
         reign.handover.sentOn = base.epoch;
         this.#handovers.sent(reign);
       }
@@ -364,6 +364,6 @@ export class Ownership {
   }
 }
 
-function namesCopy(row: Row, id: string): boolean {
-  return row.owner === id || row.backups.includes(id);
+function namesCopy(assignment: Assignment, id: string): boolean {
+  return assignment.owner === id || assignment.backups.includes(id);
 }

@@ -3,7 +3,7 @@
  * one.
  */
 import type { PeerIdentity } from "../../peers/messages.ts";
-import type { Member, Row } from "../partition-map/partition-map.ts";
+import type { Assignment, Member } from "../partition-map/partition-map.ts";
 import type { Position } from "../partition-map/position.ts";
 
 /**
@@ -21,7 +21,7 @@ export interface PartitionHost {
    * This node owns the partition from the assignment's `since` on, but doesn't serve it yet, so operations
    * wait. The host starts from its replica (`promotion`, `handover`) or from nothing (`empty`).
    */
-  own(partition: number, row: Row): void;
+  own(partition: number, assignment: Assignment): void;
   /**
    * Sets an owned partition's replicas, dead or alive, as the map lists them. Called with every new term.
    * From this tick on, a write is neither acknowledged nor readable until all of them have it, so a dead

@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { decodeTable, encodeTable } from "../partition-map/map-wire.ts";
-import { emptyTable, type Member, type Row, type Table } from "../partition-map/partition-map.ts";
+import { decodeMap, encodeMap } from "../partition-map/map-wire.ts";
+import { type Assignment, emptyMap, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
 import { type Change, reconfigure } from "./reconfigure.ts";
 
 function member(id: string, dead: Member["dead"] = ""): Member {
@@ -11,7 +11,7 @@ function member(id: string, dead: Member["dead"] = ""): Member {
 const [a, b, c, d] = ["a", "b", "c", "d"].map((id) => member(id)) as [Member, Member, Member, Member];
 const another = { id: "b", incarnation: "b2" };
 
-const row: Row = {
+const assignment: Assignment = {
   owner: "a",
   backups: ["b", "c"],
   term: 4,
@@ -22,9 +22,15 @@ const row: Row = {
   wanted: ["b", "d"],
 };
 
-function tableOf(changes: Partial<Row> = {}, members: readonly Member[] = [a, b, c, d]): Table {
-  const base = emptyTable(2);
-  return { ...base, epoch: 7, members, rows: [{ ...row, ...changes }, { ...row }], writer: "someone" };
+function mapOf(changes: Partial<Assignment> = {}, members: readonly Member[] = [a, b, c, d]): PartitionMap {
+  const base = emptyMap(2);
+  return {
+    ...base,
+    epoch: 7,
+    members,
+    assignments: [{ ...assignment, ...changes }, { ...assignment }],
+    writer: "someone",
+  };
 }
 
 const change = (kind: Change["kind"], of: Change["member"], since = 3): Change => ({
@@ -36,17 +42,17 @@ const change = (kind: Change["kind"], of: Change["member"], since = 3): Change =
 
 describe("an owner", () => {
   test("adds a wanted member or the incoming owner as a replica", () => {
-    const added = reconfigure(tableOf(), a, [change("add", d)]);
+    const added = reconfigure(mapOf(), a, [change("add", d)]);
     expect(added).toEqual({
       epoch: 8,
       members: [a, b, c, d],
       // An owner that adds a replica is serving, so `wait` is cleared.
-      rows: [{ ...row, backups: ["b", "c", "d"], term: 8, wait: false }, row],
+      assignments: [{ ...assignment, backups: ["b", "c", "d"], term: 8, wait: false }, assignment],
       writer: "",
     });
     const incoming = { backups: [], wanted: [] };
-    expect(reconfigure(tableOf(incoming), a, [change("add", b)])?.rows[0]).toEqual({
-      ...row,
+    expect(reconfigure(mapOf(incoming), a, [change("add", b)])?.assignments[0]).toEqual({
+      ...assignment,
       ...incoming,
       backups: ["b"],
       term: 8,
@@ -55,10 +61,10 @@ describe("an owner", () => {
   });
 
   test("drops any replica, dead or alive", () => {
-    const dead = tableOf({}, [a, { ...b, dead: "silent" }, c, d]);
-    for (const table of [dead, tableOf()]) {
-      expect(reconfigure(table, a, [change("drop", b)])?.rows[0]).toEqual({
-        ...row,
+    const dead = mapOf({}, [a, { ...b, dead: "silent" }, c, d]);
+    for (const map of [dead, mapOf()]) {
+      expect(reconfigure(map, a, [change("drop", b)])?.assignments[0]).toEqual({
+        ...assignment,
         backups: ["c"],
         term: 8,
       });
@@ -66,8 +72,8 @@ describe("an owner", () => {
   });
 
   test("hands over to the incoming replica, and becomes a replica itself", () => {
-    expect(reconfigure(tableOf(), a, [change("hand", b)])?.rows[0]).toEqual({
-      ...row,
+    expect(reconfigure(mapOf(), a, [change("hand", b)])?.assignments[0]).toEqual({
+      ...assignment,
       owner: "b",
       backups: ["a", "c"],
       term: 8,
@@ -80,54 +86,57 @@ describe("an owner", () => {
 
   test("applies several changes to one assignment in order", () => {
     const changes = [change("drop", c), change("add", d), change("hand", b)];
-    expect(reconfigure(tableOf(), a, changes)?.rows[0]).toMatchObject({ owner: "b", backups: ["a", "d"] });
+    expect(reconfigure(mapOf(), a, changes)?.assignments[0]).toMatchObject({
+      owner: "b",
+      backups: ["a", "d"],
+    });
     // A dropped replica can't become the owner, and a former owner can't change anything.
-    expect(reconfigure(tableOf(), a, [change("drop", b), change("hand", b)])?.rows[0]).toMatchObject({
+    expect(reconfigure(mapOf(), a, [change("drop", b), change("hand", b)])?.assignments[0]).toMatchObject({
       owner: "a",
       backups: ["c"],
     });
-    expect(reconfigure(tableOf(), a, [change("hand", b), change("drop", c)])?.rows[0]).toMatchObject({
+    expect(reconfigure(mapOf(), a, [change("hand", b), change("drop", c)])?.assignments[0]).toMatchObject({
       backups: ["a", "c"],
     });
   });
 });
 
 describe("a change is ignored", () => {
-  const cases: [string, Table, Member | typeof another, Change][] = [
-    ["by who isn't a member", tableOf(), { id: "x", incarnation: "x1" } as Member, change("drop", b)],
-    ["by an earlier incarnation", tableOf(), { ...a, incarnation: "a0" }, change("drop", b)],
-    ["by the dead", tableOf({}, [{ ...a, dead: "silent" }, b, c, d]), a, change("drop", b)],
-    ["by another than the owner", tableOf(), c, change("drop", b)],
-    ["of another reign", tableOf(), a, change("drop", b, 2)],
-    ["of a partition that isn't there", tableOf(), a, { ...change("drop", b), partition: 2 }],
-    ["add: it is a backup", tableOf(), a, change("add", b)],
-    ["add: it is the owner", tableOf({ wanted: ["a"] }), a, change("add", a)],
-    ["add: it isn't wanted", tableOf({ backups: [], wanted: ["b"] }), a, change("add", d)],
-    ["add: it isn't a member", tableOf({ wanted: ["d"] }, [a, b, c]), a, change("add", d)],
-    ["add: it is dead", tableOf({}, [a, b, c, { ...d, dead: "gone" }]), a, change("add", d)],
-    ["add: another incarnation has its id", tableOf({ backups: [] }), a, change("add", another)],
-    ["drop: it is no backup", tableOf(), a, change("drop", d)],
-    ["drop: another incarnation has its id", tableOf(), a, change("drop", another)],
-    ["hand: it has no copy", tableOf({ backups: ["c"] }), a, change("hand", b)],
-    ["hand: it isn't to be the owner", tableOf({ incoming: "c" }), a, change("hand", b)],
-    ["hand: nobody is to be the owner", tableOf({ incoming: "" }), a, change("hand", b)],
-    ["hand: it is dead", tableOf({}, [a, { ...b, dead: "silent" }, c, d]), a, change("hand", b)],
-    ["hand: another incarnation has its id", tableOf(), a, change("hand", another)],
+  const cases: [string, PartitionMap, Member | typeof another, Change][] = [
+    ["by who isn't a member", mapOf(), { id: "x", incarnation: "x1" } as Member, change("drop", b)],
+    ["by an earlier incarnation", mapOf(), { ...a, incarnation: "a0" }, change("drop", b)],
+    ["by the dead", mapOf({}, [{ ...a, dead: "silent" }, b, c, d]), a, change("drop", b)],
+    ["by another than the owner", mapOf(), c, change("drop", b)],
+    ["of another reign", mapOf(), a, change("drop", b, 2)],
+    ["of a partition that isn't there", mapOf(), a, { ...change("drop", b), partition: 2 }],
+    ["add: it is a backup", mapOf(), a, change("add", b)],
+    ["add: it is the owner", mapOf({ wanted: ["a"] }), a, change("add", a)],
+    ["add: it isn't wanted", mapOf({ backups: [], wanted: ["b"] }), a, change("add", d)],
+    ["add: it isn't a member", mapOf({ wanted: ["d"] }, [a, b, c]), a, change("add", d)],
+    ["add: it is dead", mapOf({}, [a, b, c, { ...d, dead: "gone" }]), a, change("add", d)],
+    ["add: another incarnation has its id", mapOf({ backups: [] }), a, change("add", another)],
+    ["drop: it is no backup", mapOf(), a, change("drop", d)],
+    ["drop: another incarnation has its id", mapOf(), a, change("drop", another)],
+    ["hand: it has no copy", mapOf({ backups: ["c"] }), a, change("hand", b)],
+    ["hand: it isn't to be the owner", mapOf({ incoming: "c" }), a, change("hand", b)],
+    ["hand: nobody is to be the owner", mapOf({ incoming: "" }), a, change("hand", b)],
+    ["hand: it is dead", mapOf({}, [a, { ...b, dead: "silent" }, c, d]), a, change("hand", b)],
+    ["hand: another incarnation has its id", mapOf(), a, change("hand", another)],
   ];
 
-  test.each(cases)("%s", (_why, table, owner, of) => {
-    expect(reconfigure(table, owner, [of])).toBeUndefined();
+  test.each(cases)("%s", (_why, map, owner, of) => {
+    expect(reconfigure(map, owner, [of])).toBeUndefined();
   });
 
   test("without affecting the same owner's valid changes", () => {
-    const table = reconfigure(tableOf(), a, [change("add", c), { ...change("drop", c), partition: 1 }]);
-    expect(table?.rows).toEqual([row, { ...row, backups: ["b"], term: 8 }]);
+    const map = reconfigure(mapOf(), a, [change("add", c), { ...change("drop", c), partition: 1 }]);
+    expect(map?.assignments).toEqual([assignment, { ...assignment, backups: ["b"], term: 8 }]);
   });
 });
 
 test("any changes keep assignments well-formed, keep the old owner as a replica, and can't repeat a handover", () => {
   const ids = ["a", "b", "c", "d"];
-  const rowOf = fc.record({
+  const assignmentOf = fc.record({
     owner: fc.constantFrom(...ids),
     others: fc.subarray(ids),
     wanted: fc.subarray(ids),
@@ -147,13 +156,13 @@ test("any changes keep assignments well-formed, keep the old owner as a replica,
   );
   fc.assert(
     fc.property(
-      fc.tuple(rowOf, rowOf),
+      fc.tuple(assignmentOf, assignmentOf),
       fc.array(changeOf, { maxLength: 8 }),
       membersOf,
       (drawn, changes, members) => {
-        const rows = drawn.map(
-          ({ owner, others, wanted, incoming, since }): Row => ({
-            ...row,
+        const assignments = drawn.map(
+          ({ owner, others, wanted, incoming, since }): Assignment => ({
+            ...assignment,
             owner,
             backups: others.filter((id) => id !== owner),
             wanted,
@@ -162,14 +171,14 @@ test("any changes keep assignments well-formed, keep the old owner as a replica,
             term: 3,
           }),
         );
-        const table: Table = { ...emptyTable(2), epoch: 5, members, rows };
-        const next = reconfigure(table, a, changes);
+        const map: PartitionMap = { ...emptyMap(2), epoch: 5, members, assignments };
+        const next = reconfigure(map, a, changes);
         if (next === undefined) return;
         expect(next.epoch).toBe(6);
         expect(next.members).toBe(members);
-        expect(decodeTable(encodeTable(next)).rows).toEqual(next.rows);
-        next.rows.forEach((after, partition) => {
-          const before = rows[partition]!;
+        expect(decodeMap(encodeMap(next)).assignments).toEqual(next.assignments);
+        next.assignments.forEach((after, partition) => {
+          const before = assignments[partition]!;
           if (after === before) return;
           // Only the live owner's assignments change, and only in permitted ways.
           expect([before.owner, members[0]!.dead]).toEqual(["a", ""]);

@@ -5,7 +5,7 @@
  * Systems", 2008.)
  */
 import type { PeerIdentity } from "../../peers/messages.ts";
-import { type Member, memberOf, type Row, type Table } from "../partition-map/partition-map.ts";
+import { type Assignment, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
 
 /** `since` identifies the ownership epoch in which the change was requested. It is ignored in a later one. */
 export interface Change {
@@ -25,44 +25,50 @@ export interface Change {
  * undefined if none is. Pass the same `epoch` when merging several owners' changes into one map.
  */
 export function reconfigure(
-  table: Table,
+  map: PartitionMap,
   owner: PeerIdentity,
   changes: readonly Change[],
-  epoch = table.epoch + 1,
-): Table | undefined {
-  if (living(table, owner) === undefined) return undefined;
-  const rows = table.rows.slice();
+  epoch = map.epoch + 1,
+): PartitionMap | undefined {
+  if (living(map, owner) === undefined) return undefined;
+  const assignments = map.assignments.slice();
   let changed = false;
   for (const change of changes) {
-    const row = rows[change.partition];
-    if (row === undefined || row.owner !== owner.id || row.since !== change.since) continue;
-    const next = changeRow(row, change, table, epoch);
+    const assignment = assignments[change.partition];
+    if (assignment === undefined || assignment.owner !== owner.id || assignment.since !== change.since)
+      continue;
+    const next = changeAssignment(assignment, change, map, epoch);
     if (next === undefined) continue;
-    rows[change.partition] = next;
+    assignments[change.partition] = next;
     changed = true;
   }
-  return changed ? { ...table, epoch, rows, writer: "" } : undefined;
+  return changed ? { ...map, epoch, assignments, writer: "" } : undefined;
 }
 
-function changeRow(row: Row, { kind, member }: Change, table: Table, epoch: number): Row | undefined {
+function changeAssignment(
+  assignment: Assignment,
+  { kind, member }: Change,
+  map: PartitionMap,
+  epoch: number,
+): Assignment | undefined {
   const { id } = member;
-  const isBackup = row.backups.includes(id);
+  const isBackup = assignment.backups.includes(id);
   switch (kind) {
     case "add":
       // `wanted` lists the next owner's replicas, so it may include the current owner.
-      if (isBackup || id === row.owner || living(table, member) === undefined) return undefined;
-      if (row.incoming !== id && !row.wanted.includes(id)) return undefined;
+      if (isBackup || id === assignment.owner || living(map, member) === undefined) return undefined;
+      if (assignment.incoming !== id && !assignment.wanted.includes(id)) return undefined;
       // An owner that adds a replica is already serving, so its takeover delay is over.
-      return { ...row, backups: [...row.backups, id], term: epoch, wait: false };
+      return { ...assignment, backups: [...assignment.backups, id], term: epoch, wait: false };
     case "drop":
-      if (!isBackup || memberOf(table, id)?.incarnation !== member.incarnation) return undefined;
-      return { ...row, backups: row.backups.filter((other) => other !== id), term: epoch };
+      if (!isBackup || memberOf(map, id)?.incarnation !== member.incarnation) return undefined;
+      return { ...assignment, backups: assignment.backups.filter((other) => other !== id), term: epoch };
     case "hand":
-      if (!isBackup || row.incoming !== id || living(table, member) === undefined) return undefined;
+      if (!isBackup || assignment.incoming !== id || living(map, member) === undefined) return undefined;
       return {
-        ...row,
+        ...assignment,
         owner: id,
-        backups: [row.owner, ...row.backups.filter((other) => other !== id)],
+        backups: [assignment.owner, ...assignment.backups.filter((other) => other !== id)],
         term: epoch,
         since: epoch,
         came: "handover",
@@ -72,7 +78,7 @@ function changeRow(row: Row, { kind, member }: Change, table: Table, epoch: numb
   }
 }
 
-function living(table: Table, { id, incarnation }: PeerIdentity): Member | undefined {
-  const member = memberOf(table, id);
+function living(map: PartitionMap, { id, incarnation }: PeerIdentity): Member | undefined {
+  const member = memberOf(map, id);
   return member?.incarnation === incarnation && member.dead === "" ? member : undefined;
 }

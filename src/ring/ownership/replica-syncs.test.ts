@@ -19,15 +19,15 @@ describe("a missing replica", () => {
     await node.publish({ 0: { owner: "a", backups: ["d"], wanted: ["b", "c"] } });
     expect(node.taken().slice(-3)).toEqual(["activate 0", "fill 0 b", "fill 0 c"]);
     await node.keeper.end("fill 0 b");
-    await until(() => node.row(0).backups.join() === "d,b", "b is added");
+    await until(() => node.assignment(0).backups.join() === "d,b", "b is added");
     expect(node.taken()).toEqual(["backups 0 d1,b1"]);
     await node.keeper.end("fill 0 c");
-    await until(() => node.row(0).backups.join() === "b,c", "c is added, d is dropped");
+    await until(() => node.assignment(0).backups.join() === "b,c", "c is added, d is dropped");
     await node.runtime.settle();
     expect(node.taken()).toEqual(["backups 0 d1,b1,c1", "backups 0 b1,c1"]);
-    const { term } = node.row(0);
-    expect(term).toBe(node.tables.table.epoch);
-    expect(node.row(0).since).toBe(1);
+    const { term } = node.assignment(0);
+    expect(term).toBe(node.mapStore.map.epoch);
+    expect(node.assignment(0).since).toBe(1);
   });
 
   test("is retried after a failed sync for as long as it is wanted", async () => {
@@ -41,7 +41,7 @@ describe("a missing replica", () => {
     await node.runtime.advance(1_000);
     expect(fills()).toEqual(["fill 0 c"]);
     await node.keeper.end("fill 0 c");
-    await until(() => node.row(0).backups.join() === "c", "c is added");
+    await until(() => node.assignment(0).backups.join() === "c", "c is added");
   });
 
   test("is retried with exponential back-off, capped at 10 s", async () => {
@@ -72,7 +72,7 @@ describe("a missing replica", () => {
     await node.runtime.settle();
     expect(node.taken().slice(0, 1)).toEqual(["forget 0 b"]);
     await node.runtime.advance(1_000);
-    expect(node.row(0).backups).toEqual([]);
+    expect(node.assignment(0).backups).toEqual([]);
     expect(node.ownership.isActive(0)).toBe(true);
   });
 
@@ -82,7 +82,7 @@ describe("a missing replica", () => {
     expect(fills()).toEqual([]);
     node.unreachable.clear();
     node.ownership.check();
-    await until(() => node.row(0).backups.join() === "b", "b is added");
+    await until(() => node.assignment(0).backups.join() === "b", "b is added");
   });
 
   test("isn't cancelled while its addition to the map is undecided, even if it is no longer wanted", async () => {
@@ -100,7 +100,7 @@ describe("a missing replica", () => {
     await node.bucket.deliverLate();
     await until(() => node.taken().includes("backups 0 b1"), "the addition is known");
     await node.runtime.advance(1_000);
-    await until(() => node.row(0).backups.length === 0, "it is dropped");
+    await until(() => node.assignment(0).backups.length === 0, "it is dropped");
     expect(node.taken().filter((event) => event.startsWith("forget"))).toEqual([]);
   });
 
@@ -114,7 +114,7 @@ describe("a missing replica", () => {
     await node.publish({ 0: { wanted: ["c"] } });
     expect(node.taken()).toEqual(["forget 0 b", "fill 0 c"]);
     await node.runtime.advance(1_000);
-    expect(node.row(0).backups).toEqual([]);
+    expect(node.assignment(0).backups).toEqual([]);
   });
 
   test("isn't added if a cancelled sync completes anyway", async () => {
@@ -126,9 +126,9 @@ describe("a missing replica", () => {
     expect(node.taken().slice(-3)).toEqual(["fill 0 b", "forget 0 b", "fill 0 b"]);
     await node.keeper.endFirst("fill 0 b");
     await node.runtime.advance(1_000);
-    expect(node.row(0).backups).toEqual([]);
+    expect(node.assignment(0).backups).toEqual([]);
     await node.keeper.end("fill 0 b");
-    await until(() => node.row(0).backups.join() === "b", "b is added");
+    await until(() => node.assignment(0).backups.join() === "b", "b is added");
   });
 
   test("isn't synced while the partition is sealed", async () => {
@@ -145,9 +145,13 @@ describe("a missing replica", () => {
 
   test("is queued behind eight running syncs, with moves and unreplicated partitions first", async () => {
     node.keeper.manual.add("fill");
-    const rows = Array.from({ length: 12 }, () => ({ owner: "a", backups: ["b"], wanted: ["b", "c"] }));
+    const assignments = Array.from({ length: 12 }, () => ({
+      owner: "a",
+      backups: ["b"],
+      wanted: ["b", "c"],
+    }));
     await node.publish({
-      ...rows,
+      ...assignments,
       10: { owner: "a", wanted: ["d"] },
       11: { owner: "a", backups: ["b"], wanted: ["b"], incoming: "d" },
     });
@@ -161,11 +165,15 @@ describe("a missing replica", () => {
   test("is synced first if only leaving nodes hold the partition", async () => {
     node.keeper.manual.add("fill").add("seal");
     const owned = { owner: "a", backups: ["b"], wanted: ["b"] };
-    const rows = Array.from({ length: 8 }, () => owned);
-    await node.publish({ ...rows, 8: { owner: "a", backups: ["c"], wanted: ["c"] }, 9: { owner: "a" } });
+    const assignments = Array.from({ length: 8 }, () => owned);
+    await node.publish({
+      ...assignments,
+      8: { owner: "a", backups: ["c"], wanted: ["c"] },
+      9: { owner: "a" },
+    });
     const moves = { incoming: "d", wanted: ["b"] };
     const leaving = [{ ...a, leaving: true }, b, { ...c, leaving: true }, d];
-    await node.publish({ ...rows.map(() => moves), 8: moves, 9: moves }, leaving);
+    await node.publish({ ...assignments.map(() => moves), 8: moves, 9: moves }, leaving);
     expect(fills().slice(0, 2)).toEqual(["fill 8 d", "fill 9 d"]);
   });
 
@@ -184,7 +192,7 @@ describe("a dead replica", () => {
     node.keeper.manual.add("ready");
     node.dead.add("b1");
     await node.publish({ 0: { owner: "a", backups: ["b", "c"], wanted: ["b", "c"] } });
-    await until(() => node.row(0).backups.join() === "c", "b is dropped");
+    await until(() => node.assignment(0).backups.join() === "c", "b is dropped");
     await node.runtime.settle();
     expect(node.taken()).toEqual(["keep 0 empty", "backups 0 b1,c1", "ready 0", "backups 0 c1"]);
     await node.keeper.end("ready 0");
@@ -200,16 +208,16 @@ describe("a dead replica", () => {
     ["is out of reach", () => node.unreachable.add("b1")],
     ["has no copy", () => node.keeper.broken.add("b")],
   ])("is dropped while the partition is served (%s)", async (_how, change) => {
-    const row = { owner: "a", backups: ["b"], wanted: ["b"] };
-    await node.publish({ 0: row, 1: row, 2: { owner: "c", backups: ["b"] } });
+    const assignment = { owner: "a", backups: ["b"], wanted: ["b"] };
+    await node.publish({ 0: assignment, 1: assignment, 2: { owner: "c", backups: ["b"] } });
     const writes = node.bucket.writes;
     node.taken();
     node.keeper.manual.add("fill");
     await change();
     node.ownership.check();
-    await until(() => node.row(0).backups.length === 0, "b is dropped");
+    await until(() => node.assignment(0).backups.length === 0, "b is dropped");
     await node.runtime.settle();
-    expect(node.row(2).backups).toEqual(["b"]);
+    expect(node.assignment(2).backups).toEqual(["b"]);
     expect(node.bucket.writes).toBe(writes + 1);
     expect(node.taken().slice(0, 2)).toEqual(["backups 0 -", "backups 1 -"]);
     expect(node.ownership.isActive(0)).toBe(true);
@@ -222,10 +230,10 @@ describe("a dead replica", () => {
     node.taken();
     node.dead.add("b1");
     node.ownership.check();
-    await until(() => node.row(0).backups.join() === "c", "b is dropped");
+    await until(() => node.assignment(0).backups.join() === "c", "b is dropped");
     expect(node.ownership.isActive(0)).toBe(false);
     await node.keeper.end("seal 0");
-    await until(() => node.row(0).owner === "c", "handed over");
+    await until(() => node.assignment(0).owner === "c", "handed over");
     expect(node.taken()).toEqual(["backups 0 c1", "hand 0"]);
   });
 
@@ -247,7 +255,7 @@ describe("a dead replica", () => {
     await until(() => node.bucket.writes === 1, "the addition was sent");
     node.bucket.deaf = true;
     await node.bucket.deliverLate();
-    await until(() => node.planner.table.rows[0]!.backups.length === 1, "the others know");
+    await until(() => node.planner.map.assignments[0]!.backups.length === 1, "the others know");
     node.bucket.deaf = false;
     node.taken();
     await node.publish({}, [a, member("b", "b2"), c, d]);
@@ -257,8 +265,8 @@ describe("a dead replica", () => {
   });
 
   test("is dropped once, and drops that arise during a publication are batched into the next", async () => {
-    const row = { owner: "a", backups: ["b", "c"], wanted: ["b", "c"] };
-    await node.publish({ 0: row, 1: row, 2: row });
+    const assignment = { owner: "a", backups: ["b", "c"], wanted: ["b", "c"] };
+    await node.publish({ 0: assignment, 1: assignment, 2: assignment });
     node.bucket.faults.push("held");
     node.dead.add("b1");
     node.ownership.check();
@@ -267,7 +275,7 @@ describe("a dead replica", () => {
     node.ownership.check();
     await node.runtime.settle();
     node.bucket.release();
-    await until(() => [0, 1, 2].every((i) => node.row(i).backups.length === 0), "both are dropped");
+    await until(() => [0, 1, 2].every((i) => node.assignment(i).backups.length === 0), "both are dropped");
     expect(node.bucket.writes).toBe(2);
   });
 });
@@ -281,19 +289,19 @@ describe("a surplus replica", () => {
       1: { owner: "a", backups: ["b", "d"], wanted: ["b"], incoming: "d" },
       2: { owner: "a", backups: ["b", "d"], wanted: ["b"] },
     });
-    await until(() => node.row(2).backups.join() === "b", "d is dropped");
+    await until(() => node.assignment(2).backups.join() === "b", "d is dropped");
     await node.runtime.advance(500);
-    expect([0, 1].map((i) => node.row(i).backups.join())).toEqual(["b", "b,d"]);
+    expect([0, 1].map((i) => node.assignment(i).backups.join())).toEqual(["b", "b,d"]);
   });
 
   test("is kept while the owner has no lease and could be declared dead", async () => {
     node.isLeased = false;
     await node.publish({ 0: { owner: "a", backups: ["b"], wanted: [] } });
     await node.runtime.advance(500);
-    expect(node.row(0).backups).toEqual(["b"]);
+    expect(node.assignment(0).backups).toEqual(["b"]);
     node.isLeased = true;
     node.ownership.check();
-    await until(() => node.row(0).backups.length === 0, "b is dropped");
+    await until(() => node.assignment(0).backups.length === 0, "b is dropped");
   });
 });
 

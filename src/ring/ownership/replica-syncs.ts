@@ -7,7 +7,7 @@ import { messageOf, RingcacheError } from "../../base/errors.ts";
 import type { Runtime } from "../../base/runtime.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { MoveCounters } from "../../telemetry/metrics/moves.ts";
-import { type Member, memberOf, type Row, type Table } from "../partition-map/partition-map.ts";
+import { type Assignment, type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
 import { backOffMs } from "./back-off.ts";
 import type { OwnershipEpoch, ReplicaSync, SyncRank, View } from "./ownership-epoch.ts";
 import type { PartitionHost } from "./partition-host.ts";
@@ -40,29 +40,29 @@ export class ReplicaSyncs {
    * Reconciles the partition's syncs with its assignment. {@link start} then runs as many as the concurrency
    * limit allows.
    */
-  review(reign: OwnershipEpoch, row: Row, view: View): void {
+  review(reign: OwnershipEpoch, assignment: Assignment, view: View): void {
     for (const fill of [...reign.fills.values()]) {
       // A newer map shows whether the addition was applied.
-      if (fill.sentOn !== undefined && view.table.epoch > fill.sentOn) fill.sentOn = undefined;
-      if (row.backups.includes(fill.to.id)) this.#end(fill);
-      else if (fill.sentOn === undefined && !view.isWanted(row, fill.to)) this.#callOff(fill);
+      if (fill.sentOn !== undefined && view.map.epoch > fill.sentOn) fill.sentOn = undefined;
+      if (assignment.backups.includes(fill.to.id)) this.#end(fill);
+      else if (fill.sentOn === undefined && !view.isWanted(assignment, fill.to)) this.#callOff(fill);
     }
-    let copies = view.stayingCopies(row);
-    for (const to of view.missingOf(reign, row)) {
+    let copies = view.stayingCopies(assignment);
+    for (const to of view.missingOf(reign, assignment)) {
       const fill = reign.fills.get(to.id) ?? this.#add(reign, to);
-      fill.rank = Math.min(copies++, row.incoming === to.id ? 1 : 2) as SyncRank;
+      fill.rank = Math.min(copies++, assignment.incoming === to.id ? 1 : 2) as SyncRank;
       if (fill.state === "waiting") this.#enqueue(fill);
     }
   }
 
   /**
-   * Ends the partition's syncs along with its ownership epoch. `table` is the map that ended it, if any. A
+   * Ends the partition's syncs along with its ownership epoch. `map` is the map that ended it, if any. A
    * target that may have become a replica keeps its data.
    */
-  endReign(reign: OwnershipEpoch, table: Table | undefined): void {
+  endReign(reign: OwnershipEpoch, map: PartitionMap | undefined): void {
     for (const fill of [...reign.fills.values()]) {
       if (fill.sentOn === undefined) this.#callOff(fill);
-      else if (table !== undefined && !holdsCopy(table, reign.partition, fill.to)) this.#callOff(fill);
+      else if (map !== undefined && !holdsCopy(map, reign.partition, fill.to)) this.#callOff(fill);
       else this.#end(fill);
     }
   }
@@ -174,8 +174,8 @@ function isNoRoom(error: unknown): boolean {
   return error instanceof RingcacheError && error.code === "MEMORY_FULL";
 }
 
-function holdsCopy(table: Table, partition: number, { id, incarnation }: Member): boolean {
-  const row = table.rows[partition]!;
-  if (row.owner !== id && !row.backups.includes(id)) return false;
-  return memberOf(table, id)?.incarnation === incarnation;
+function holdsCopy(map: PartitionMap, partition: number, { id, incarnation }: Member): boolean {
+  const assignment = map.assignments[partition]!;
+  if (assignment.owner !== id && !assignment.backups.includes(id)) return false;
+  return memberOf(map, id)?.incarnation === incarnation;
 }

@@ -5,7 +5,7 @@
  * backup can be detected.
  */
 
-import { aboutOf, type Member, type Table } from "./partition-map.ts";
+import { aboutOf, type Member, type PartitionMap } from "./partition-map.ts";
 import { decodePositions, type Position, unknownPosition } from "./position.ts";
 
 /** The partition data that a node offers in its member record; see `recovery/copy-offer.ts`. */
@@ -33,7 +33,7 @@ export interface FolderReport {
 export interface SavedState {
   readonly boots: readonly string[];
   /** The last map that this node knew as a member. It is used if the store has lost the map. */
-  readonly table: Table | undefined;
+  readonly map: PartitionMap | undefined;
 }
 
 /** The ring's view of this node's disk. */

@@ -12,10 +12,10 @@ import { messageOf } from "../../base/errors.ts";
 import { mutants } from "../../base/mutants.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
 import { type Bucket, quietPrefix } from "../../coordination/coordination.ts";
-import { decodeTable, encodeTable, parseTable, sameName, type TableName } from "./map-wire.ts";
-import { featureLevelOf, type Table } from "./partition-map.ts";
+import { decodeMap, encodeMap, type MapName, parseMap, sameName } from "./map-wire.ts";
+import { featureLevelOf, type PartitionMap } from "./partition-map.ts";
 
-export const tableKey = "table";
+export const mapKey = "table";
 /** The feature level from which every member understands deltas. Below it, each map is written in full. */
 const changesLevel = 2;
 const keysMax = 16;
@@ -42,8 +42,8 @@ export class MapBases {
   readonly #partitions: number;
   readonly #runtime: Runtime;
   /** The most recent maps that this node has used. */
-  readonly #recent: Table[] = [];
-  readonly #baseOf = new WeakMap<Table, Table>();
+  readonly #recent: PartitionMap[] = [];
+  readonly #baseOf = new WeakMap<PartitionMap, PartitionMap>();
   /** The last known revision of each base key. */
   readonly #revisions = new Map<string, number>();
   #closed = false;
@@ -55,8 +55,8 @@ export class MapBases {
   }
 
   /** Must be called when this node adopts a published map. */
-  follow(table: Table): void {
-    this.#recent.push(table);
+  follow(map: PartitionMap): void {
+    this.#recent.push(map);
     // Otherwise each map would retain its base, and that base its own, indefinitely.
     if (this.#recent.length > recentMax) this.#baseOf.delete(this.#recent.shift()!);
   }
@@ -71,8 +71,8 @@ export class MapBases {
   }
 
   /** Encodes `next`, the successor of the published map `present`, storing a new base first if necessary. */
-  async encode(next: Table, present: Table): Promise<Uint8Array> {
-    if (featureLevelOf(next) < changesLevel || !this.#recent.includes(present)) return encodeTable(next);
+  async encode(next: PartitionMap, present: PartitionMap): Promise<Uint8Array> {
+    if (featureLevelOf(next) < changesLevel || !this.#recent.includes(present)) return encodeMap(next);
     // A map that adds members gets a fresh base, so that newcomers are sure to find it.
     const isSame = next.members.length <= present.members.length;
     const base = this.#baseOf.get(present);
@@ -81,17 +81,17 @@ export class MapBases {
     const isShort = value !== undefined && value.length <= changeBytes;
     if (value !== undefined && (isShort || this.#runtime.random() > rebaseChance)) return value;
     if (await this.#keep(present, mayStay)) return this.#change(next, present);
-    return value ?? encodeTable(next);
+    return value ?? encodeMap(next);
   }
 
-  #change(next: Table, base: Table): Uint8Array {
-    return encodeTable(next, base, this.#revisions.get(keyFor(base)));
+  #change(next: PartitionMap, base: PartitionMap): Uint8Array {
+    return encodeMap(next, base, this.#revisions.get(keyFor(base)));
   }
 
   /** Decodes a full map, or returns the reason why it is invalid. */
-  decode(value: Uint8Array): Table | string {
+  decode(value: Uint8Array): PartitionMap | string {
     try {
-      return this.#check(decodeTable(value));
+      return this.#check(decodeMap(value));
     } catch (error) {
       return messageOf(error);
     }
@@ -102,28 +102,31 @@ export class MapBases {
    * invalid. Unchanged assignments and members are the same objects as in the current map. Resolves with
    * undefined if a newer map replaced it before it could be read.
    */
-  read(value: Uint8Array, revision: number): Table | string | Promise<Table | string | undefined> {
+  read(
+    value: Uint8Array,
+    revision: number,
+  ): PartitionMap | string | Promise<PartitionMap | string | undefined> {
     try {
       const found = this.#read(value, revision);
       if (!(found instanceof Promise)) return this.#check(found);
-      return found.then((table) => table && this.#check(table)).catch(messageOf);
+      return found.then((map) => map && this.#check(map)).catch(messageOf);
     } catch (error) {
       return messageOf(error);
     }
   }
 
-  #check(table: Table): Table | string {
-    const { length } = table.rows;
-    return length === this.#partitions ? table : `it has ${length} partitions`;
+  #check(map: PartitionMap): PartitionMap | string {
+    const { length } = map.assignments;
+    return length === this.#partitions ? map : `it has ${length} partitions`;
   }
 
-  #read(value: Uint8Array, revision: number): Table | Promise<Table | undefined> {
-    const { base: name, read } = parseTable(value);
+  #read(value: Uint8Array, revision: number): PartitionMap | Promise<PartitionMap | undefined> {
+    const { base: name, read } = parseMap(value);
     const known = this.#recent.at(-1);
-    const complete = (base?: Table): Table => {
-      const table = read(base, known);
-      if (base !== undefined) this.#baseOf.set(table, base);
-      return table;
+    const complete = (base?: PartitionMap): PartitionMap => {
+      const map = read(base, known);
+      if (base !== undefined) this.#baseOf.set(map, base);
+      return map;
     };
     if (name === undefined) return complete();
     if (name.revision !== undefined) this.#revisions.set(keyFor(name), name.revision);
@@ -132,20 +135,20 @@ export class MapBases {
     return this.#fetch(name, revision).then((found) => found && complete(found));
   }
 
-  #find(name: TableName): Table | undefined {
+  #find(name: MapName): PartitionMap | undefined {
     const last = this.#recent.at(-1);
     const base = last && this.#baseOf.get(last);
-    return [base, ...this.#recent].find((table) => table !== undefined && sameName(table, name));
+    return [base, ...this.#recent].find((map) => map !== undefined && sameName(map, name));
   }
 
-  async #fetch(name: TableName, revision: number): Promise<Table | undefined> {
+  async #fetch(name: MapName, revision: number): Promise<PartitionMap | undefined> {
     let delayMs = fetchDelayMs;
     for (let fetches = 0; fetches < fetchesMax && !this.#closed; ) {
       try {
         const entry = await this.#bucket.get(keyFor(name));
-        const table = entry && tableOf(entry.value);
-        if (table !== undefined && sameName(table, name)) return table;
-        const latest = await this.#bucket.get(tableKey);
+        const map = entry && mapOf(entry.value);
+        if (map !== undefined && sameName(map, name)) return map;
+        const latest = await this.#bucket.get(mapKey);
         if (latest !== undefined && latest.revision > revision) return undefined;
         fetches++;
       } catch {
@@ -162,9 +165,9 @@ export class MapBases {
    * is still usable. A conflict then ends the attempt without a read, since the other writer may well have
    * stored the same base.
    */
-  async #keep(table: Table, canWait: boolean): Promise<boolean> {
-    const key = keyFor(table);
-    const value = encodeTable(table);
+  async #keep(map: PartitionMap, canWait: boolean): Promise<boolean> {
+    const key = keyFor(map);
+    const value = encodeMap(map);
     try {
       for (let attempts = 0; attempts < keepsMax; attempts++) {
         const known = this.#revisions.get(key) ?? 0;
@@ -175,9 +178,9 @@ export class MapBases {
         if (canWait) return false;
         const entry = await this.#bucket.get(key);
         this.#revisions.set(key, entry?.revision ?? 0);
-        const there = entry && tableOf(entry.value);
-        if (there !== undefined && sameName(there, table)) return true;
-        if (there !== undefined && there.epoch >= table.epoch) return false;
+        const there = entry && mapOf(entry.value);
+        if (there !== undefined && sameName(there, map)) return true;
+        if (there !== undefined && there.epoch >= map.epoch) return false;
       }
       return false;
     } catch {
@@ -187,13 +190,13 @@ export class MapBases {
 }
 
 /** The key under which the map is stored as a base. */
-export function keyFor({ epoch }: TableName): string {
+export function keyFor({ epoch }: MapName): string {
   return `${quietPrefix}table-${epoch % keysMax}`;
 }
 
-function tableOf(value: Uint8Array): Table | undefined {
+function mapOf(value: Uint8Array): PartitionMap | undefined {
   try {
-    return decodeTable(value);
+    return decodeMap(value);
   } catch {
     return undefined;
   }

@@ -6,11 +6,11 @@ import { bytes } from "../../../tests/support/recorder.ts";
 import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { MapStore } from "./map-store.ts";
-import { encodeTable } from "./map-wire.ts";
-import type { Table } from "./partition-map.ts";
+import { encodeMap } from "./map-wire.ts";
+import type { PartitionMap } from "./partition-map.ts";
 
 interface Node {
-  readonly tables: MapStore;
+  readonly mapStore: MapStore;
   readonly bucket: FaultyBucket;
   /** The notifications received, in order. */
   readonly told: string[];
@@ -26,39 +26,39 @@ beforeEach(() => {
 });
 
 afterEach(() => {
-  for (const tables of made.splice(0)) tables.close();
+  for (const mapStore of made.splice(0)) mapStore.close();
 });
 
 /** `before` is the map on the node's disk. If it is given, the store's first answer omits the map. */
-async function node(writer: string, history = "ours", before?: Table): Promise<Node> {
+async function node(writer: string, history = "ours", before?: PartitionMap): Promise<Node> {
   const bucket = new FaultyBucket(await new MemoryCoordination(store).openBucket("ring"));
   bucket.deaf = before !== undefined;
-  const tables = new MapStore({ bucket, partitions: 2, runtime, log: silentLog, writer, history });
-  made.push(tables);
+  const mapStore = new MapStore({ bucket, partitions: 2, runtime, log: silentLog, writer, history });
+  made.push(mapStore);
   const told: string[] = [];
-  tables.onLoss({ lost: () => void told.push("lost"), undone: () => void told.push("undone") });
-  tables.subscribe((table) => void told.push(String(table.epoch)));
-  await tables.start();
-  if (before !== undefined) tables.recall(before);
-  return { tables, bucket, told };
+  mapStore.onLoss({ lost: () => void told.push("lost"), undone: () => void told.push("undone") });
+  mapStore.subscribe((map) => void told.push(String(map.epoch)));
+  await mapStore.start();
+  if (before !== undefined) mapStore.recall(before);
+  return { mapStore, bucket, told };
 }
 
 /** A change that increments the assignments' term, which thus counts the applied changes. */
-function bump(): (table: Table) => Table | undefined {
+function bump(): (map: PartitionMap) => PartitionMap | undefined {
   let wanted = 0;
-  return (table) => {
-    const term = table.rows[0]!.term;
+  return (map) => {
+    const term = map.assignments[0]!.term;
     if (wanted === 0) wanted = term + 1;
     if (term >= wanted) return undefined;
-    const rows = table.rows.map((row) => ({ ...row, term: wanted }));
-    return { ...table, epoch: table.epoch + 1, rows };
+    const assignments = map.assignments.map((assignment) => ({ ...assignment, term: wanted }));
+    return { ...map, epoch: map.epoch + 1, assignments };
   };
 }
 
-const term = ({ tables }: Node): number => tables.table.rows[0]!.term;
+const term = ({ mapStore }: Node): number => mapStore.map.assignments[0]!.term;
 
-async function publish({ tables }: Node, times = 1): Promise<void> {
-  for (let i = 0; i < times; i++) await tables.publish(bump());
+async function publish({ mapStore }: Node, times = 1): Promise<void> {
+  for (let i = 0; i < times; i++) await mapStore.publish(bump());
   await runtime.settle();
 }
 
@@ -72,22 +72,22 @@ test("a lost map stays in force, and publications wait until it is restored", as
   const b = await node("b");
   await publish(a, 3);
   await wipe();
-  expect([a, b].map(({ tables }) => [tables.isRestoring, tables.table.epoch])).toEqual([
+  expect([a, b].map(({ mapStore }) => [mapStore.isRestoring, mapStore.map.epoch])).toEqual([
     [true, 3],
     [true, 3],
   ]);
-  const published = a.tables.publish(bump());
+  const published = a.mapStore.publish(bump());
   await runtime.advance(10_000);
   expect(await a.bucket.get("table")).toBeUndefined();
 
-  await b.tables.writeBack();
+  await b.mapStore.writeBack();
   await runtime.advance(1_000);
   await published;
   await runtime.settle();
   for (const each of [a, b]) {
     expect(term(each)).toBe(4);
-    expect(each.tables.table).toMatchObject({ epoch: 1_004, history: { id: "ours", restoredFrom: 3 } });
-    expect(each.tables.isRestoring).toBe(false);
+    expect(each.mapStore.map).toMatchObject({ epoch: 1_004, history: { id: "ours", restoredFrom: 3 } });
+    expect(each.mapStore.isRestoring).toBe(false);
     expect(each.told.slice(-4)).toEqual(["3", "lost", "1003", "1004"]);
   }
 });
@@ -100,11 +100,11 @@ test("concurrent nodes restore a lost map exactly once per loss, and assignments
     [1_002, 2_002],
   ] as const) {
     await wipe();
-    await Promise.all(nodes.map(({ tables }) => tables.writeBack()));
+    await Promise.all(nodes.map(({ mapStore }) => mapStore.writeBack()));
     await runtime.settle();
-    for (const { tables } of nodes) {
-      expect(tables.table).toMatchObject({ epoch, history: { restoredFrom: from } });
-      expect(tables.table.writer).toBe(nodes[0]!.tables.table.writer);
+    for (const { mapStore } of nodes) {
+      expect(mapStore.map).toMatchObject({ epoch, history: { restoredFrom: from } });
+      expect(mapStore.map.writer).toBe(nodes[0]!.mapStore.map.writer);
     }
     expect(nodes.map(term)).toEqual([2, 2, 2]);
   }
@@ -118,10 +118,10 @@ test.each(["lost", "stored-unanswered", "conflict"] as const)(
     await publish(a, 2);
     await wipe();
     a.bucket.faults.push(fault);
-    await a.tables.writeBack();
-    if (a.tables.isRestoring) await a.tables.writeBack();
+    await a.mapStore.writeBack();
+    if (a.mapStore.isRestoring) await a.mapStore.writeBack();
     await runtime.settle();
-    expect(a.tables.table.epoch).toBe(1_002);
+    expect(a.mapStore.map.epoch).toBe(1_002);
     await publish(a);
     expect(term(a)).toBe(3);
   },
@@ -132,19 +132,19 @@ test("a write in flight from before the loss has no effect after it, even if the
   const b = await node("b");
   await publish(a);
   a.bucket.faults.push("held");
-  const held = a.tables.publish(bump());
+  const held = a.mapStore.publish(bump());
   await runtime.settle();
   await wipe();
-  await b.tables.writeBack();
+  await b.mapStore.writeBack();
   await runtime.settle();
-  expect(a.tables.table.epoch).toBe(1_001);
+  expect(a.mapStore.map.epoch).toBe(1_001);
   a.bucket.release();
   await runtime.advance(1_000);
   await held;
   await runtime.settle();
   // The change was applied once, to the restored map.
   expect([term(a), term(b)]).toEqual([2, 2]);
-  expect(b.tables.table.epoch).toBe(1_002);
+  expect(b.mapStore.map.epoch).toBe(1_002);
 });
 
 test("a node that knew a later map than the restored one is notified of the rollback first, and adopts it", async () => {
@@ -157,7 +157,7 @@ test("a node that knew a later map than the restored one is notified of the roll
   store.wipe();
   b.bucket.deaf = false;
   await runtime.settle();
-  await b.tables.writeBack();
+  await b.mapStore.writeBack();
   await runtime.settle();
   expect([term(a), term(b)]).toEqual([2, 2]);
   expect(a.told.slice(-3)).toEqual(["lost", "undone", "1002"]);
@@ -172,26 +172,26 @@ test("during a restoration, a peer's newer map is adopted, but an invalid, old o
   await publish(a, 2);
   b.bucket.deaf = true;
   await publish(a, 1);
-  const known = encodeTable(a.tables.table);
-  b.tables.learn(known); // Ignored, because the store hasn't lost the map.
-  expect(b.tables.table.epoch).toBe(2);
+  const known = encodeMap(a.mapStore.map);
+  b.mapStore.learn(known); // Ignored, because the store hasn't lost the map.
+  expect(b.mapStore.map.epoch).toBe(2);
   store.wipe();
   b.bucket.deaf = false;
   await runtime.settle();
   for (const wrong of [
     bytes("nonsense"),
-    encodeTable({ ...a.tables.table, history: { id: "theirs", restoredFrom: 0 } }),
-    encodeTable({ ...a.tables.table, epoch: 2 }),
-    encodeTable({ ...a.tables.table, rows: [] }),
+    encodeMap({ ...a.mapStore.map, history: { id: "theirs", restoredFrom: 0 } }),
+    encodeMap({ ...a.mapStore.map, epoch: 2 }),
+    encodeMap({ ...a.mapStore.map, assignments: [] }),
   ]) {
-    b.tables.learn(wrong);
-    expect(b.tables.table.epoch).toBe(2);
+    b.mapStore.learn(wrong);
+    expect(b.mapStore.map.epoch).toBe(2);
   }
-  b.tables.learn(known);
-  expect(b.tables.table.epoch).toBe(3);
-  await b.tables.writeBack();
+  b.mapStore.learn(known);
+  expect(b.mapStore.map.epoch).toBe(3);
+  await b.mapStore.writeBack();
   await runtime.settle();
-  expect(a.tables.table).toMatchObject({ epoch: 1_003, history: { restoredFrom: 3 } });
+  expect(a.mapStore.map).toMatchObject({ epoch: 1_003, history: { restoredFrom: 3 } });
   expect(a.told).not.toContain("undone");
 });
 
@@ -200,24 +200,24 @@ test.each([
   ["of its own platform, with more tables than this one had", "theirs", 5],
   ["with this platform's settings", "ours", 1],
   ["with this platform's settings, and more tables than this one had", "ours", 5],
-])("a node that started on the empty store adopts the restored map (%s)", async (_, history, tables) => {
+])("a node that started on the empty store adopts the restored map (%s)", async (_, history, maps) => {
   const a = await node("a");
   await publish(a, 3);
   a.bucket.deaf = true;
   store.wipe();
   const stranger = await node("s", history);
-  await publish(stranger, tables);
-  expect(stranger.tables.table.epoch).toBe(tables);
+  await publish(stranger, maps);
+  expect(stranger.mapStore.map.epoch).toBe(maps);
   a.bucket.deaf = false;
   await runtime.settle();
   await publish(stranger); // a must treat this map as the intruder's too.
-  expect(a.tables.table.epoch).toBe(3);
-  expect(a.tables.isRestoring).toBe(true);
-  await a.tables.writeBack();
+  expect(a.mapStore.map.epoch).toBe(3);
+  expect(a.mapStore.isRestoring).toBe(true);
+  await a.mapStore.writeBack();
   await runtime.settle();
-  const epoch = Math.max(3, tables + 1) + 1_000;
+  const epoch = Math.max(3, maps + 1) + 1_000;
   for (const each of [a, stranger]) {
-    expect(each.tables.table).toMatchObject({ epoch, history: { id: "ours", restoredFrom: 3 } });
+    expect(each.mapStore.map).toMatchObject({ epoch, history: { id: "ours", restoredFrom: 3 } });
   }
   expect(a.told).not.toContain("undone");
   await publish(stranger);
@@ -233,8 +233,8 @@ test("a restoration overwrites an unreadable value", async () => {
   await (await new MemoryCoordination(store).openBucket("ring")).create("table", bytes("nonsense"));
   a.bucket.deaf = false;
   await runtime.settle();
-  while (a.tables.isRestoring) await a.tables.writeBack();
-  expect(a.tables.table.epoch).toBe(1_002);
+  while (a.mapStore.isRestoring) await a.mapStore.writeBack();
+  expect(a.mapStore.map.epoch).toBe(1_002);
   await publish(a);
   expect(term(a)).toBe(3);
 });
@@ -242,10 +242,10 @@ test("a restoration overwrites an unreadable value", async () => {
 test("a node that has seen no map has none to restore", async () => {
   const a = await node("a");
   await wipe();
-  expect(a.tables.isRestoring).toBe(false);
+  expect(a.mapStore.isRestoring).toBe(false);
   expect(a.told).toEqual([]);
   await publish(a);
-  expect(a.tables.table.epoch).toBe(1);
+  expect(a.mapStore.map.epoch).toBe(1);
 });
 
 test("confirm yields a map that was the latest after the call", async () => {
@@ -255,31 +255,31 @@ test("confirm yields a map that was the latest after the call", async () => {
   a.bucket.deaf = true;
   await publish(b, 1);
   expect(term(a)).toBe(2);
-  const confirmed = a.tables.confirm();
+  const confirmed = a.mapStore.confirm();
   await runtime.advance(1_000);
   await confirmed;
   expect(term(a)).toBe(3);
 
   a.bucket.deaf = false;
   await wipe();
-  const again = a.tables.confirm();
+  const again = a.mapStore.confirm();
   await runtime.advance(1_000);
-  await b.tables.writeBack();
+  await b.mapStore.writeBack();
   await runtime.advance(1_000);
   await again;
-  expect(a.tables.table.epoch).toBe(b.tables.table.epoch);
-  expect(a.tables.table.epoch).toBe(1_004);
+  expect(a.mapStore.map.epoch).toBe(b.mapStore.map.epoch);
+  expect(a.mapStore.map.epoch).toBe(1_004);
 });
 
 test("a map store that is closed during a restoration publishes nothing", async () => {
   const a = await node("a");
   await publish(a);
   await wipe();
-  const refused = expect(a.tables.publish(bump())).rejects.toMatchObject({ code: "CLOSED" });
+  const refused = expect(a.mapStore.publish(bump())).rejects.toMatchObject({ code: "CLOSED" });
   await runtime.settle();
-  a.tables.close();
+  a.mapStore.close();
   await refused;
-  await a.tables.writeBack();
+  await a.mapStore.writeBack();
   expect(await a.bucket.get("table")).toBeUndefined();
 });
 
@@ -288,14 +288,14 @@ test.each([0, 2])(
   async (later) => {
     const a = await node("a");
     await publish(a, 3);
-    const before = a.tables.table;
+    const before = a.mapStore.map;
     await publish(a, later);
     const back = await node("b", "b's own", before);
-    expect(back.tables.isRestoring).toBe(true);
-    await back.tables.look();
-    await back.tables.writeBack();
-    expect(back.tables.isRestoring).toBe(false);
-    for (const { tables } of [a, back]) expect(tables.table.epoch).toBe(3 + later);
+    expect(back.mapStore.isRestoring).toBe(true);
+    await back.mapStore.look();
+    await back.mapStore.writeBack();
+    expect(back.mapStore.isRestoring).toBe(false);
+    for (const { mapStore } of [a, back]) expect(mapStore.map.epoch).toBe(3 + later);
     expect(back.told).not.toContain("undone");
   },
 );

@@ -15,10 +15,10 @@ import { sleep } from "../../base/runtime.ts";
 import type { Bucket, Watch } from "../../coordination/coordination.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { addClaim } from "./claim.ts";
-import { MapBases, tableKey } from "./map-bases.ts";
-import { encodeTable } from "./map-wire.ts";
+import { MapBases, mapKey } from "./map-bases.ts";
+import { encodeMap } from "./map-wire.ts";
 import { announceNewerMap, decodeNewerMap, isAheadOf, type NewerMap, newerMapKey } from "./newer-map.ts";
-import { emptyTable, follows, isAnother, type Table, undoes, withHistory } from "./partition-map.ts";
+import { emptyMap, follows, isAnother, type PartitionMap, undoes, withHistory } from "./partition-map.ts";
 import { decodeRecoveryRequest, type RecoveryRequest, recoveryKey } from "./recovery-request.ts";
 
 /** Delay between retries while the store doesn't answer or returns stale reads. */
@@ -56,9 +56,9 @@ export class MapStore {
   #newerMap: NewerMap | undefined;
   readonly #options: MapStoreOptions;
   readonly #bases: MapBases;
-  readonly #listeners = new Set<(table: Table, previous: Table) => void>();
+  readonly #listeners = new Set<(map: PartitionMap, previous: PartitionMap) => void>();
   #lossListener: LossListener | undefined;
-  #table: Table;
+  #map: PartitionMap;
   #revision = 0;
   /** Incremented whenever the store loses its data, which invalidates earlier revisions. */
   #life = 0;
@@ -85,11 +85,11 @@ export class MapStore {
   constructor(options: MapStoreOptions) {
     this.#options = options;
     this.#bases = new MapBases(options);
-    this.#table = emptyTable(options.partitions);
+    this.#map = emptyMap(options.partitions);
   }
 
-  get table(): Table {
-    return this.#table;
+  get map(): PartitionMap {
+    return this.#map;
   }
 
   get isClosed(): boolean {
@@ -114,7 +114,7 @@ export class MapStore {
   }
 
   /** The listener is called in the tick in which this node learns of a newer map. */
-  subscribe(listener: (table: Table, previous: Table) => void): () => void {
+  subscribe(listener: (map: PartitionMap, previous: PartitionMap) => void): () => void {
     this.#listeners.add(listener);
     return () => this.#listeners.delete(listener);
   }
@@ -129,7 +129,7 @@ export class MapStore {
     return new Promise((resolve, reject) => {
       this.#watch = this.#options.bucket.watch({
         change: (change) => {
-          if (change.key === tableKey) this.#adopt(change.value, change.revision);
+          if (change.key === mapKey) this.#adopt(change.value, change.revision);
           else if (change.key === recoveryKey) this.recoveryRequest = decodeRecoveryRequest(change.value);
           else if (change.key === newerMapKey) this.#newerMap = decodeNewerMap(change.value);
         },
@@ -147,7 +147,7 @@ export class MapStore {
   }
 
   /** Adopts the map from this node's disk because the store has none, and starts restoring it. */
-  recall(saved: Table): void {
+  recall(saved: PartitionMap): void {
     this.#isRecalled = true;
     this.#replace(saved);
     this.#beginRestoration(undefined);
@@ -163,16 +163,16 @@ export class MapStore {
     return this.#isRecalled && this.recoveryRequest !== undefined;
   }
 
-  /** Defined while some node's data folder is known to be ahead of {@link table}. */
+  /** Defined while some node's data folder is known to be ahead of {@link map}. */
   get newerMap(): NewerMap | undefined {
-    return isAheadOf(this.#newerMap, this.#table) ? this.#newerMap : undefined;
+    return isAheadOf(this.#newerMap, this.#map) ? this.#newerMap : undefined;
   }
 
   /**
    * Records in the store that the node's data folder has a newer map. Never rejects; repeat it for as long as
    * that is true.
    */
-  async announce(node: string, saved: Table): Promise<void> {
+  async announce(node: string, saved: PartitionMap): Promise<void> {
     if (this.newerMap === undefined)
       await announceNewerMap(this.#options.bucket, node, saved).catch(() => undefined);
   }
@@ -198,11 +198,11 @@ export class MapStore {
 
   /**
    * Publishes the result of `change` on the current map, unless it is undefined. When this resolves, the
-   * outcome is decided and visible in {@link table}. After a conflict or a lost reply, `change` runs again on
+   * outcome is decided and visible in {@link map}. After a conflict or a lost reply, `change` runs again on
    * the newer map, so it must be pure and return undefined once its change is present. Waits while the map is
    * being restored. Rejects with CLOSED.
    */
-  publish(change: (table: Table) => Table | undefined): Promise<void> {
+  publish(change: (map: PartitionMap) => PartitionMap | undefined): Promise<void> {
     const run = this.#queue.then(() => this.#publish(change));
     this.#queue = run.catch(() => undefined);
     return run;
@@ -213,8 +213,8 @@ export class MapStore {
    */
   confirm(): Promise<void> {
     const restorations = this.#restorations;
-    return this.publish((table) =>
-      this.#restorations > restorations ? undefined : { ...table, epoch: table.epoch + 1 },
+    return this.publish((map) =>
+      this.#restorations > restorations ? undefined : { ...map, epoch: map.epoch + 1 },
     );
   }
 
@@ -232,21 +232,19 @@ export class MapStore {
     if (!this.isRestoring || this.#closed) return;
     const { bucket, history, log } = this.#options;
     const { revision, epoch } = this.#intruder;
-    const table = {
-      ...this.#table,
-      epoch: Math.max(this.#table.epoch, epoch, this.recoveryRequest?.epoch ?? 0) + restoredEpochStep,
+    const map = {
+      ...this.#map,
+      epoch: Math.max(this.#map.epoch, epoch, this.recoveryRequest?.epoch ?? 0) + restoredEpochStep,
       writer: this.#nextWriter(),
-      ...withHistory({ id: this.#table.history?.id ?? history, restoredFrom: this.#table.epoch }),
+      ...withHistory({ id: this.#map.history?.id ?? history, restoredFrom: this.#map.epoch }),
     };
-    const value = encodeTable(table);
+    const value = encodeMap(map);
     try {
       const result =
-        revision === 0
-          ? await bucket.create(tableKey, value)
-          : await bucket.update(tableKey, value, revision);
+        revision === 0 ? await bucket.create(mapKey, value) : await bucket.update(mapKey, value, revision);
       if (result.written) {
-        const message = `restored partition map ${this.#table.epoch} to the coordination store as ${table.epoch}`;
-        log.warn({ event: "table-restored", epoch: table.epoch }, message);
+        const message = `restored partition map ${this.#map.epoch} to the coordination store as ${map.epoch}`;
+        log.warn({ event: "table-restored", epoch: map.epoch }, message);
         this.#adopt(value, result.revision);
       }
     } catch (error) {
@@ -263,21 +261,21 @@ export class MapStore {
    * store has none.
    */
   async giveWay(): Promise<boolean> {
-    const entry = await this.#options.bucket.get(tableKey);
-    const table = entry && (await this.#bases.read(entry.value, entry.revision));
-    if (entry === undefined || table === undefined || typeof table === "string" || !this.isRestoring)
+    const entry = await this.#options.bucket.get(mapKey);
+    const map = entry && (await this.#bases.read(entry.value, entry.revision));
+    if (entry === undefined || map === undefined || typeof map === "string" || !this.isRestoring)
       return false;
     this.#endRestoration();
     this.#revision = entry.revision;
-    this.#replace(table);
+    this.#replace(map);
     return true;
   }
 
   /** During a restoration, adopts a newer map that another node saw before the store lost it. */
   learn(value: Uint8Array): void {
-    const table = this.#bases.decode(value);
-    if (typeof table === "string" || !this.isRestoring || !follows(table, this.#table)) return;
-    this.#replace(table);
+    const map = this.#bases.decode(value);
+    if (typeof map === "string" || !this.isRestoring || !follows(map, this.#map)) return;
+    this.#replace(map);
   }
 
   /**
@@ -287,8 +285,8 @@ export class MapStore {
   published(epoch: number): { value: Uint8Array; revision: number; generation: string } | undefined {
     const { generation } = this;
     if (this.isRestoring || this.#revision === 0 || generation === "") return undefined;
-    if (this.#table.epoch <= epoch) return undefined;
-    return { value: encodeTable(this.#table), revision: this.#revision, generation };
+    if (this.#map.epoch <= epoch) return undefined;
+    return { value: encodeMap(this.#map), revision: this.#revision, generation };
   }
 
   /**
@@ -296,36 +294,36 @@ export class MapStore {
    * Returns true if it was newer.
    */
   overhear(value: Uint8Array, revision: number): boolean {
-    const { epoch } = this.#table;
+    const { epoch } = this.#map;
     if (!this.isRestoring && epoch > 0) this.#adopt(value, revision);
-    return this.#table.epoch > epoch;
+    return this.#map.epoch > epoch;
   }
 
-  async #publish(change: (table: Table) => Table | undefined): Promise<void> {
+  async #publish(change: (map: PartitionMap) => PartitionMap | undefined): Promise<void> {
     let delayMs = retryDelayMs;
     for (;;) {
       while (this.#restoration !== undefined && !this.#closed) await this.#restoration.ended;
       if (this.#closed) throw new RingcacheError("CLOSED", "the ring was closed");
       const base = this.#revision;
       const life = this.#life;
-      const next = change(this.#table);
+      const next = change(this.#map);
       if (next === undefined) return;
-      const history = this.#table.epoch > 0 ? this.#table.history : undefined;
+      const history = this.#map.epoch > 0 ? this.#map.history : undefined;
       const { id = this.#options.history, restoredFrom = 0 } = history ?? {};
-      const table = { ...next, writer: this.#nextWriter(), ...withHistory({ id, restoredFrom }) };
-      const value = await this.#bases.encode(table, this.#table);
+      const map = { ...next, writer: this.#nextWriter(), ...withHistory({ id, restoredFrom }) };
+      const value = await this.#bases.encode(map, this.#map);
       // The store may have lost its data meanwhile, in which case the same revision number means something
       // else.
       if (life !== this.#life || base !== this.#revision || this.isRestoring) continue;
       try {
         const result =
           base === 0
-            ? await this.#options.bucket.create(tableKey, value)
-            : await this.#options.bucket.update(tableKey, value, base);
+            ? await this.#options.bucket.create(mapKey, value)
+            : await this.#options.bucket.update(mapKey, value, base);
         this.#options.stored?.();
         if (result.written) {
           // The map may have been lost or overwritten before the reply arrived.
-          if (this.isRestoring) this.learn(encodeTable(table));
+          if (this.isRestoring) this.learn(encodeMap(map));
           else this.#adopt(value, result.revision);
           return;
         }
@@ -352,7 +350,7 @@ export class MapStore {
   async #catchUp(base: number): Promise<boolean> {
     if (this.#revision > base) return true;
     try {
-      const entry = await this.#options.bucket.get(tableKey);
+      const entry = await this.#options.bucket.get(mapKey);
       if (entry !== undefined) this.#adopt(entry.value, entry.revision);
       await this.#reading;
     } catch (error) {
@@ -373,7 +371,7 @@ export class MapStore {
     this.#intruder = { revision: 0, epoch: 0 };
     this.#spoiltAt = 0;
     // A node that has seen no map has nothing to restore.
-    if (this.#closed || this.#table.epoch === 0) return;
+    if (this.#closed || this.#map.epoch === 0) return;
     this.#beginRestoration("the coordination store has lost its data");
   }
 
@@ -382,7 +380,7 @@ export class MapStore {
    * externally, for example by hand.
    */
   #spoilt(why: string, revision: number, epoch: number): void {
-    if (this.#table.epoch === 0) {
+    if (this.#map.epoch === 0) {
       // A node that knows the map will restore it. If there is none, the first map overwrites this revision.
       this.#revision = revision;
       if (this.recoveryRequest !== undefined) return;
@@ -425,10 +423,10 @@ export class MapStore {
     else this.#take(found, revision);
   }
 
-  async #takeLater(found: Promise<Table | string | undefined>, revision: number): Promise<void> {
+  async #takeLater(found: Promise<PartitionMap | string | undefined>, revision: number): Promise<void> {
     const life = this.#life;
-    const [table] = await Promise.all([found, this.#reading]);
-    if (table !== undefined && life === this.#life && this.#isNew(revision)) this.#take(table, revision);
+    const [map] = await Promise.all([found, this.#reading]);
+    if (map !== undefined && life === this.#life && this.#isNew(revision)) this.#take(map, revision);
   }
 
   #isNew(revision: number): boolean {
@@ -436,53 +434,53 @@ export class MapStore {
   }
 
   /** `found` is the map at that revision, or the reason why there is none. */
-  #take(found: Table | string, revision: number): void {
-    const isTable = typeof found !== "string";
-    const epoch = isTable ? found.epoch : 0;
-    const known = this.#table;
-    const isBack = isTable && this.#restoration !== undefined && this.#isBack(found);
+  #take(found: PartitionMap | string, revision: number): void {
+    const isMap = typeof found !== "string";
+    const epoch = isMap ? found.epoch : 0;
+    const known = this.#map;
+    const isBack = isMap && this.#restoration !== undefined && this.#isBack(found);
     if (this.#restoration !== undefined && !isBack) {
       // All nodes must agree on the revision in `generation`, and some may have seen only this one.
       if (this.#spoiltAt > 0) this.#spoilt("it was overwritten again", revision, epoch);
       else this.#intruder = { revision, epoch };
       return;
     }
-    if (!isTable || (epoch <= known.epoch && !isBack)) {
+    if (!isMap || (epoch <= known.epoch && !isBack)) {
       const refused = { event: "table-refused", epoch, known: known.epoch, revision } as const;
-      if (isTable) this.#options.log.error(refused, "rejected an outdated partition map");
-      this.#spoilt(isTable ? `it holds partition map ${epoch}` : found, revision, epoch);
+      if (isMap) this.#options.log.error(refused, "rejected an outdated partition map");
+      this.#spoilt(isMap ? `it holds partition map ${epoch}` : found, revision, epoch);
       return;
     }
-    const table = found;
+    const map = found;
     if (this.#restoration !== undefined) this.#endRestoration();
-    if (isAnother(table.history, known.history)) {
+    if (isAnother(map.history, known.history)) {
       this.#options.log.error(
-        { event: "platform-replaced", epoch: table.epoch },
+        { event: "platform-replaced", epoch: map.epoch },
         "this node started while the coordination store was empty: joining the restored cluster",
       );
     }
     this.#revision = revision;
-    this.#replace(table);
+    this.#replace(map);
   }
 
-  #replace(table: Table): void {
-    const previous = this.#table;
-    this.#table = table;
-    this.#bases.follow(table);
+  #replace(map: PartitionMap): void {
+    const previous = this.#map;
+    this.#map = map;
+    this.#bases.follow(map);
     // Report a rollback before any listener acts on the map.
-    if (undoes(table, previous)) this.#lossListener?.undone();
-    for (const listener of [...this.#listeners]) listener(table, previous);
+    if (undoes(map, previous)) this.#lossListener?.undone();
+    for (const listener of [...this.#listeners]) listener(map, previous);
   }
 
   /**
    * Whether this map ends the restoration: it was restored by a node that knew the lost history, or was never
    * lost.
    */
-  #isBack(table: Table): boolean {
-    const { epoch, history } = this.#table;
-    const later = (table.history?.restoredFrom ?? 0) - (history?.restoredFrom ?? 0);
-    if (later === 0) return this.#isRecalled && table.epoch >= epoch && !isAnother(table.history, history);
-    return later > 0 && follows(table, this.#table);
+  #isBack(map: PartitionMap): boolean {
+    const { epoch, history } = this.#map;
+    const later = (map.history?.restoredFrom ?? 0) - (history?.restoredFrom ?? 0);
+    if (later === 0) return this.#isRecalled && map.epoch >= epoch && !isAnother(map.history, history);
+    return later > 0 && follows(map, this.#map);
   }
 
   #nextWriter(): string {

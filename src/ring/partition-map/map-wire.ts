@@ -6,12 +6,12 @@
  * hundred bytes, regardless of cluster size. Any map can be the base, because the delta doesn't depend on the
  * maps in between.
  */
-import { type Member, namedIn, type Row, redisAddressOf, type Table } from "./partition-map.ts";
+import { type Assignment, type Member, namedIn, type PartitionMap, redisAddressOf } from "./partition-map.ts";
 
 const comings = ["empty", "handover", "promotion"] as const;
 const deaths: readonly unknown[] = ["", "gone", "silent"] satisfies Member["dead"][];
 
-type WireRow = [
+type WireAssignment = [
   owner: number,
   backups: number[],
   term: number,
@@ -22,52 +22,53 @@ type WireRow = [
   wanted: number[],
   ...later: unknown[],
 ];
-const wireRowLength = 8;
+const wireAssignmentLength = 8;
 
 /** Identifies a published map. No two have the same `writer`. */
-export type TableName = Pick<Table, "epoch" | "writer">;
+export type MapName = Pick<PartitionMap, "epoch" | "writer">;
 
-export function sameName(a: TableName, b: TableName): boolean {
+export function sameName(a: MapName, b: MapName): boolean {
   return a.epoch === b.epoch && a.writer === b.writer;
 }
 
-interface WireTable extends Omit<Table, "rows" | "members" | "later"> {
+interface WireMap extends Omit<PartitionMap, "assignments" | "members" | "later"> {
   /** In a delta, `[from, count]` stands for a range of the base's members. */
   readonly members: readonly (Member | readonly [from: number, count: number])[];
   /** A delta has only the changed assignments, each prefixed with its partition number. */
-  readonly rows: readonly (WireRow | readonly [partition: number, ...WireRow])[];
+  readonly rows: readonly (WireAssignment | readonly [partition: number, ...WireAssignment])[];
   /** Absent in a full map. */
   readonly base?: BaseName;
 }
 
 /** `revision` is the base's revision in the store, if the writer knew it. */
-export interface BaseName extends TableName {
+export interface BaseName extends MapName {
   readonly revision?: number;
 }
 
-export function encodeTable(table: Table, base?: Table, baseRevision?: number): Uint8Array {
-  const { later, members, rows, ...known } = table;
+export function encodeMap(map: PartitionMap, base?: PartitionMap, baseRevision?: number): Uint8Array {
+  const { later, members, assignments, ...known } = map;
   const indexes = new Map(members.map(({ id }, index) => [id, index]));
   const at = (id: string): number => indexes.get(id) ?? -1;
-  const wireRow = (row: Row): WireRow => [
-    at(row.owner),
-    row.backups.map(at),
-    row.term,
-    row.since,
-    comings.indexOf(row.came),
-    row.wait ? 1 : 0,
-    at(row.incoming),
-    row.wanted.map(at),
-    ...(row.later ?? []),
+  const wireAssignment = (assignment: Assignment): WireAssignment => [
+    at(assignment.owner),
+    assignment.backups.map(at),
+    assignment.term,
+    assignment.since,
+    comings.indexOf(assignment.came),
+    assignment.wait ? 1 : 0,
+    at(assignment.incoming),
+    assignment.wanted.map(at),
+    ...(assignment.later ?? []),
   ];
   if (base === undefined) {
-    const wire: WireTable = { ...known, members, rows: rows.map(wireRow) };
+    const wire: WireMap = { ...known, members, rows: assignments.map(wireAssignment) };
     return Buffer.from(JSON.stringify({ ...later, ...wire }));
   }
   const gone = base.members.filter(({ id }) => !indexes.has(id));
-  const differs = (row: Row, partition: number): boolean =>
-    !sameRow(row, base.rows[partition]!) || gone.some(({ id }) => namedIn(row, id));
-  const wire: WireTable = {
+  const differs = (assignment: Assignment, partition: number): boolean =>
+    !sameAssignment(assignment, base.assignments[partition]!) ||
+    gone.some(({ id }) => namedIn(assignment, id));
+  const wire: WireMap = {
     ...known,
     base: {
       epoch: base.epoch,
@@ -75,14 +76,14 @@ export function encodeTable(table: Table, base?: Table, baseRevision?: number): 
       ...(baseRevision !== undefined && { revision: baseRevision }),
     },
     members: runsOf(members, base.members),
-    rows: rows.flatMap((row, partition) =>
-      differs(row, partition) ? [[partition, ...wireRow(row)] as const] : [],
+    rows: assignments.flatMap((assignment, partition) =>
+      differs(assignment, partition) ? [[partition, ...wireAssignment(assignment)] as const] : [],
     ),
   };
   return Buffer.from(JSON.stringify({ ...later, ...wire }));
 }
 
-function runsOf(members: readonly Member[], base: readonly Member[]): WireTable["members"] {
+function runsOf(members: readonly Member[], base: readonly Member[]): WireMap["members"] {
   const runs: (Member | [from: number, count: number])[] = [];
   const places = new Map(base.map(({ incarnation }, index) => [incarnation, index]));
   for (const member of members) {
@@ -108,9 +109,9 @@ export function isPeerLike(value: unknown): value is Omit<Member, "dead"> {
   );
 }
 
-/** Throws unless the bytes are a full map, as {@link encodeTable} writes it. */
-export function decodeTable(bytes: Uint8Array): Table {
-  const { base, read } = parseTable(bytes);
+/** Throws unless the bytes are a full map, as {@link encodeMap} writes it. */
+export function decodeMap(bytes: Uint8Array): PartitionMap {
+  const { base, read } = parseMap(bytes);
   if (base !== undefined) throw new Error("it is an incomplete partition map");
   return read();
 }
@@ -120,19 +121,23 @@ export function decodeTable(bytes: Uint8Array): Table {
  * It reuses the unchanged assignments and members of `known`, so that changes can be found by identity
  * comparison. Both steps throw if the bytes are invalid.
  */
-export function parseTable(bytes: Uint8Array): {
+export function parseMap(bytes: Uint8Array): {
   readonly base: BaseName | undefined;
-  readonly read: (base?: Table, known?: Table) => Table;
+  readonly read: (base?: PartitionMap, known?: PartitionMap) => PartitionMap;
 } {
-  const wire = JSON.parse(Buffer.from(bytes).toString("utf8")) as WireTable;
+  const wire = JSON.parse(Buffer.from(bytes).toString("utf8")) as WireMap;
   const { base } = wire;
   if (!Number.isSafeInteger(wire.epoch) || !Array.isArray(wire.members) || !Array.isArray(wire.rows)) {
     throw new Error("it isn't a partition map");
   }
-  return { base, read: (found, known) => tableFrom(wire, found, known) };
+  return { base, read: (found, known) => mapFrom(wire, found, known) };
 }
 
-function tableFrom(wire: WireTable, found: Table | undefined, known: Table | undefined): Table {
+function mapFrom(
+  wire: WireMap,
+  found: PartitionMap | undefined,
+  known: PartitionMap | undefined,
+): PartitionMap {
   const {
     epoch,
     writer,
@@ -153,18 +158,18 @@ function tableFrom(wire: WireTable, found: Table | undefined, known: Table | und
     return [was !== undefined && sameMember(member, was) ? was : member];
   });
   const id = (index: number): string => (index < 0 ? "" : members[index]!.id);
-  const rows = base === undefined ? [] : found!.rows.slice();
+  const assignments = base === undefined ? [] : found!.assignments.slice();
   for (const one of listed) {
-    const partition = base === undefined ? rows.length : (one[0] as number);
-    const row = rowFrom((base === undefined ? one : one.slice(1)) as WireRow, id);
-    const was = known?.rows[partition];
-    rows[partition] = was !== undefined && sameRow(row, was) ? was : row;
+    const partition = base === undefined ? assignments.length : (one[0] as number);
+    const assignment = assignmentFrom((base === undefined ? one : one.slice(1)) as WireAssignment, id);
+    const was = known?.assignments[partition];
+    assignments[partition] = was !== undefined && sameAssignment(assignment, was) ? was : assignment;
   }
   return {
     epoch,
     writer,
     members,
-    rows,
+    assignments,
     ...(history !== undefined && { history }),
     ...(featureLevel !== undefined && { featureLevel }),
     ...(overrides !== undefined && { overrides }),
@@ -172,8 +177,8 @@ function tableFrom(wire: WireTable, found: Table | undefined, known: Table | und
   };
 }
 
-function rowFrom(wireRow: WireRow, id: (index: number) => string): Row {
-  const [owner, backups, term, since, came, wait, incoming, wanted] = wireRow;
+function assignmentFrom(wireAssignment: WireAssignment, id: (index: number) => string): Assignment {
+  const [owner, backups, term, since, came, wait, incoming, wanted] = wireAssignment;
   const coming = comings[came];
   if (coming === undefined || !Number.isSafeInteger(term) || !Number.isSafeInteger(since)) {
     throw new Error("it has an invalid assignment");
@@ -187,7 +192,9 @@ function rowFrom(wireRow: WireRow, id: (index: number) => string): Row {
     wait: wait === 1,
     incoming: id(incoming),
     wanted: wanted.map(id),
-    ...(wireRow.length > wireRowLength && { later: wireRow.slice(wireRowLength) }),
+    ...(wireAssignment.length > wireAssignmentLength && {
+      later: wireAssignment.slice(wireAssignmentLength),
+    }),
   };
 }
 
@@ -195,7 +202,7 @@ function sameMember(a: Member, b: Member): boolean {
   return a === b || JSON.stringify(a) === JSON.stringify(b);
 }
 
-function sameRow(a: Row, b: Row): boolean {
+function sameAssignment(a: Assignment, b: Assignment): boolean {
   return (
     a === b ||
     (a.owner === b.owner &&

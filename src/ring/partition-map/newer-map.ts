@@ -3,7 +3,7 @@
  * that had stopped earlier would agree with the old map and serve their stale disks.
  */
 import type { Bucket } from "../../coordination/coordination.ts";
-import { featureLevelOf, type Table } from "./partition-map.ts";
+import { featureLevelOf, type PartitionMap } from "./partition-map.ts";
 import { recoveryLevel } from "./position.ts";
 
 export const newerMapKey = "newer-map";
@@ -14,8 +14,8 @@ export interface NewerMap {
   readonly epoch: number;
 }
 
-export function isAheadOf(newer: NewerMap | undefined, table: Table): newer is NewerMap {
-  return newer !== undefined && newer.cluster === table.history?.id && newer.epoch > table.epoch;
+export function isAheadOf(newer: NewerMap | undefined, map: PartitionMap): newer is NewerMap {
+  return newer !== undefined && newer.cluster === map.history?.id && newer.epoch > map.epoch;
 }
 
 export function describeNewerMap({ node, cluster }: NewerMap, platform: string): string {
@@ -24,7 +24,7 @@ export function describeNewerMap({ node, cluster }: NewerMap, platform: string):
 }
 
 /** One attempt, which may lose to another node's. Rejects with the errors of the store. */
-export async function announceNewerMap(bucket: Bucket, node: string, saved: Table): Promise<void> {
+export async function announceNewerMap(bucket: Bucket, node: string, saved: PartitionMap): Promise<void> {
   if (featureLevelOf(saved) < recoveryLevel) return;
   const value = Buffer.from(JSON.stringify({ node, cluster: saved.history?.id, epoch: saved.epoch }));
   const before = await bucket.get(newerMapKey);

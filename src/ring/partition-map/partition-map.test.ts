@@ -2,17 +2,17 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { reconfigure } from "../ownership/reconfigure.ts";
 import { plan } from "../placement/plan.ts";
-import { decodeTable, encodeTable, parseTable } from "./map-wire.ts";
+import { decodeMap, encodeMap, parseMap } from "./map-wire.ts";
 import {
+  type Assignment,
   copiesOf,
   isAtRest,
   isDrained,
   isSettled,
   lostPartitions,
   type Member,
+  type PartitionMap,
   partners,
-  type Row,
-  type Table,
   underReplicated,
 } from "./partition-map.ts";
 
@@ -27,12 +27,12 @@ const member = fc.record({
   dead: fc.constantFrom("" as const, "gone" as const, "silent" as const),
 });
 
-const table: fc.Arbitrary<Table> = fc
+const map: fc.Arbitrary<PartitionMap> = fc
   .uniqueArray(member, { selector: (m: Member) => m.id, maxLength: 5 })
   .chain((members) => {
     const ids = members.map((m) => m.id);
     const number = fc.nat(2 ** 40);
-    const row = fc.record({
+    const assignment = fc.record({
       owner: fc.constantFrom("", ...ids),
       backups: fc.subarray(ids),
       term: number,
@@ -45,32 +45,34 @@ const table: fc.Arbitrary<Table> = fc
     return fc.record({
       epoch: number,
       members: fc.constant(members),
-      rows: fc.array(row, { maxLength: 20 }),
+      assignments: fc.array(assignment, { maxLength: 20 }),
       writer: fc.string(),
     });
   });
 
 test("a map survives encoding and decoding unchanged", () => {
   fc.assert(
-    fc.property(table, (written) => {
-      expect(decodeTable(encodeTable(written))).toEqual(written);
+    fc.property(map, (written) => {
+      expect(decodeMap(encodeMap(written))).toEqual(written);
     }),
   );
 });
 
 test("a delta from any base decodes to the same map as the full encoding", () => {
-  const pair = fc.tuple(table, table, fc.infiniteStream(fc.boolean()));
+  const pair = fc.tuple(map, map, fc.infiniteStream(fc.boolean()));
   fc.assert(
     fc.property(pair, ([base, other, chances]) => {
       const isKept = (): boolean => chances.next().value;
       const members = [...base.members, ...other.members].filter(
         ({ id }, index, all) => isKept() && all.findLastIndex((one) => one.id === id) === index,
       );
-      const rows = base.rows.map((row, partition) => (isKept() ? row : (other.rows[partition] ?? row)));
-      const next: Table = { ...other, members, rows };
-      const whole = decodeTable(encodeTable(next));
-      expect(parseTable(encodeTable(next, base)).read(base, other)).toEqual(whole);
-      expect(parseTable(encodeTable(next)).read(undefined, base)).toEqual(whole);
+      const assignments = base.assignments.map((assignment, partition) =>
+        isKept() ? assignment : (other.assignments[partition] ?? assignment),
+      );
+      const next: PartitionMap = { ...other, members, assignments };
+      const whole = decodeMap(encodeMap(next));
+      expect(parseMap(encodeMap(next, base)).read(base, other)).toEqual(whole);
+      expect(parseMap(encodeMap(next)).read(undefined, base)).toEqual(whole);
     }),
     { numRuns: 500 },
   );
@@ -91,11 +93,11 @@ test("fields added by a later release survive changes by owners and the planner"
     ...{ epoch: 3, writer: "w", featureLevel: 2, members, disks: ["d1"] },
     rows: [[0, [], 1, 1, 0, 0, -1, [1], "kept", 5]],
   };
-  const read = decodeTable(Buffer.from(JSON.stringify(wire)));
+  const read = decodeMap(Buffer.from(JSON.stringify(wire)));
   const [a, b] = read.members as [Member, Member];
   const added = reconfigure(read, a, [{ partition: 0, since: 1, kind: "add", member: b }])!;
   const planned = plan(added, [a, { ...b, leaving: true }], { backups: 0 })!;
-  const written = JSON.parse(Buffer.from(encodeTable(planned)).toString());
+  const written = JSON.parse(Buffer.from(encodeMap(planned)).toString());
   expect(written).toEqual({
     ...{ ...wire, epoch: 5, writer: "" },
     members: [members[0], { ...members[1], leaving: true }],
@@ -105,7 +107,7 @@ test("fields added by a later release survive changes by owners and the planner"
 
 test("decoding an invalid map throws", () => {
   for (const text of ["", "null", "{}", '{"epoch":1}', '{"epoch":"1","members":[],"rows":[]}'])
-    expect(() => decodeTable(Buffer.from(text)), text).toThrow();
+    expect(() => decodeMap(Buffer.from(text)), text).toThrow();
 });
 
 describe("queries on a map", () => {
@@ -115,7 +117,7 @@ describe("queries on a map", () => {
       return { id, incarnation: "1", host: "h", port: 1, http: "", zone: "", leaving: false, dead };
     });
   const members = of("a", "b", "c", "dead");
-  const base: Row = {
+  const base: Assignment = {
     owner: "a",
     backups: [],
     term: 1,
@@ -125,11 +127,16 @@ describe("queries on a map", () => {
     incoming: "",
     wanted: [],
   };
-  const tableOf = (...rows: Partial<Row>[]): Table => {
-    return { epoch: 1, members, rows: rows.map((row) => ({ ...base, ...row })), writer: "" };
+  const mapOf = (...assignments: Partial<Assignment>[]): PartitionMap => {
+    return {
+      epoch: 1,
+      members,
+      assignments: assignments.map((assignment) => ({ ...base, ...assignment })),
+      writer: "",
+    };
   };
 
-  test.each<[Partial<Row>, { copies: number; settled: boolean; under: boolean; atRest: boolean }]>([
+  test.each<[Partial<Assignment>, { copies: number; settled: boolean; under: boolean; atRest: boolean }]>([
     [{}, { copies: 1, settled: true, under: false, atRest: true }],
     [
       { backups: ["b"], wanted: ["b"] },
@@ -156,34 +163,37 @@ describe("queries on a map", () => {
       { copies: 1, settled: false, under: true, atRest: false },
     ],
     [{ owner: "" }, { copies: 0, settled: false, under: true, atRest: false }],
-  ])("holder count, stability and replication status of %o", (row, { copies, settled, under, atRest }) => {
-    const it = tableOf(row);
-    expect(copiesOf(it, 0)).toBe(copies);
-    expect(isSettled(it)).toBe(settled);
-    expect(underReplicated(it)).toEqual(under ? [0] : []);
-    expect(isAtRest(it)).toBe(atRest);
-  });
+  ])(
+    "holder count, stability and replication status of %o",
+    (assignment, { copies, settled, under, atRest }) => {
+      const it = mapOf(assignment);
+      expect(copiesOf(it, 0)).toBe(copies);
+      expect(isSettled(it)).toBe(settled);
+      expect(underReplicated(it)).toEqual(under ? [0] : []);
+      expect(isAtRest(it)).toBe(atRest);
+    },
+  );
 
   test("a member is drained if it is marked as leaving and no assignment names it", () => {
-    const leaving = { ...tableOf({}), members: members.map((m) => ({ ...m, leaving: m.id === "b" })) };
+    const leaving = { ...mapOf({}), members: members.map((m) => ({ ...m, leaving: m.id === "b" })) };
     const b = members[1]!;
     expect(isDrained(leaving, b)).toBe(true);
-    expect(isDrained(tableOf({}), b)).toBe(false);
+    expect(isDrained(mapOf({}), b)).toBe(false);
     expect(isDrained(leaving, { ...b, incarnation: "2" })).toBe(false);
     for (const part of [{ owner: "b" }, { backups: ["b"] }, { incoming: "b" }, { wanted: ["b"] }]) {
-      expect(isDrained({ ...leaving, rows: [{ ...base, ...part }] }, b)).toBe(false);
+      expect(isDrained({ ...leaving, assignments: [{ ...base, ...part }] }, b)).toBe(false);
     }
   });
 
   test("partners are the members named in the same assignments", () => {
-    const table = tableOf({ backups: ["b"], wanted: ["c"] }, { owner: "b", incoming: "a" }, { owner: "d" });
-    for (const id of ["b", "c"]) expect(partners(table, "a")).toContain(id);
-    expect(partners(table, "a")).not.toContain("d");
+    const map = mapOf({ backups: ["b"], wanted: ["c"] }, { owner: "b", incoming: "a" }, { owner: "d" });
+    for (const id of ["b", "c"]) expect(partners(map, "a")).toContain(id);
+    expect(partners(map, "a")).not.toContain("d");
   });
 
   test("a partition is lost if it had an owner and restarted without data", () => {
-    const before = tableOf({}, {}, {}, { owner: "" }, {});
-    const after = tableOf(
+    const before = mapOf({}, {}, {}, { owner: "" }, {});
+    const after = mapOf(
       { owner: "b", since: 2 },
       { owner: "b", since: 2, came: "promotion" },
       { owner: "b", since: 2, came: "handover" },

@@ -28,7 +28,7 @@ export interface Member extends PeerAddress {
   readonly about?: About;
 }
 
-export interface Row {
+export interface Assignment {
   /** The id of the member that serves the partition; empty before the first assignment. */
   readonly owner: string;
   /**
@@ -56,7 +56,7 @@ export interface Row {
   readonly later?: readonly unknown[];
 }
 
-export interface Table {
+export interface PartitionMap {
   /**
    * Increases by one with every published map, and by more when a lost map is restored. 0 until the first is
    * published.
@@ -64,7 +64,7 @@ export interface Table {
   readonly epoch: number;
   /** In the order in which they joined. Ids are unique. */
   readonly members: readonly Member[];
-  readonly rows: readonly Row[];
+  readonly assignments: readonly Assignment[];
   /**
    * The publisher and its attempt number, which distinguish a node's own unacknowledged write from another
    * node's.
@@ -109,20 +109,20 @@ export function isAnother(a: History | undefined, b: History | undefined): boole
 }
 
 /** Whether the map is later than `known` in the same history. */
-export function follows(table: Table, known: Table): boolean {
-  return table.epoch > known.epoch && !isAnother(table.history, known.history);
+export function follows(map: PartitionMap, known: PartitionMap): boolean {
+  return map.epoch > known.epoch && !isAnother(map.history, known.history);
 }
 
 /**
  * Whether the map rolls back `known`: it belongs to another cluster, or was restored from an earlier epoch.
  */
-export function undoes(table: Table, known: Table): boolean {
-  const from = table.history?.restoredFrom ?? 0;
+export function undoes(map: PartitionMap, known: PartitionMap): boolean {
+  const from = map.history?.restoredFrom ?? 0;
   const isRestored = from !== (known.history?.restoredFrom ?? 0);
-  return isAnother(table.history, known.history) || (isRestored && known.epoch > from);
+  return isAnother(map.history, known.history) || (isRestored && known.epoch > from);
 }
 
-const emptyRow: Row = {
+const emptyAssignment: Assignment = {
   owner: "",
   backups: [],
   term: 0,
@@ -133,12 +133,17 @@ const emptyRow: Row = {
   wanted: [],
 };
 
-export function emptyTable(partitions: number): Table {
-  return { epoch: 0, members: [], rows: new Array<Row>(partitions).fill(emptyRow), writer: "" };
+export function emptyMap(partitions: number): PartitionMap {
+  return {
+    epoch: 0,
+    members: [],
+    assignments: new Array<Assignment>(partitions).fill(emptyAssignment),
+    writer: "",
+  };
 }
 
 /** Every member supports this level, and nodes that don't can't join. */
-export function featureLevelOf({ featureLevel }: Table): number {
+export function featureLevelOf({ featureLevel }: PartitionMap): number {
   return featureLevel ?? firstReleases.level;
 }
 
@@ -158,52 +163,60 @@ export function redisAddressOf(member: RedisAddress): RedisAddress {
 
 type RedisAddress = Pick<Member, "redis" | "redisCluster">;
 
-export function memberOf(table: Table, id: string): Member | undefined {
-  return table.members.find((member) => member.id === id);
+export function memberOf(map: PartitionMap, id: string): Member | undefined {
+  return map.members.find((member) => member.id === id);
 }
 
 /** Whether the member is a current or planned owner or replica in the assignment. */
-export function namedIn(row: Row, id: string): boolean {
-  return row.owner === id || row.incoming === id || row.backups.includes(id) || row.wanted.includes(id);
+export function namedIn(assignment: Assignment, id: string): boolean {
+  return (
+    assignment.owner === id ||
+    assignment.incoming === id ||
+    assignment.backups.includes(id) ||
+    assignment.wanted.includes(id)
+  );
 }
 
 /** With more members, owners publishing their changes separately would produce too many maps. */
 const smallMembersMax = 8;
 
-export function isLarge({ members }: Table): boolean {
+export function isLarge({ members }: PartitionMap): boolean {
   return members.length > smallMembersMax;
 }
 
 /**
  * The ids of all current and planned holders of the partitions that this member holds or is planned to hold.
  */
-export function partners({ rows }: Table, id: string): Set<string> {
+export function partners({ assignments }: PartitionMap, id: string): Set<string> {
   const found = new Set<string>();
-  for (const row of rows) {
-    if (!namedIn(row, id)) continue;
-    for (const other of [row.owner, row.incoming, ...row.backups, ...row.wanted]) found.add(other);
+  for (const assignment of assignments) {
+    if (!namedIn(assignment, id)) continue;
+    for (const other of [assignment.owner, assignment.incoming, ...assignment.backups, ...assignment.wanted])
+      found.add(other);
   }
   return found;
 }
 
 /** Every partition has a living owner and none is on the move. */
-export function isSettled(table: Table): boolean {
-  const living = livingIds(table);
-  return table.rows.every((row) => living.has(row.owner) && row.incoming === "");
+export function isSettled(map: PartitionMap): boolean {
+  const living = livingIds(map);
+  return map.assignments.every((assignment) => living.has(assignment.owner) && assignment.incoming === "");
 }
 
 /** How many copies of the partition, the owner's included, live members hold. */
-export function copiesOf(table: Table, partition: number): number {
-  const { owner, backups } = table.rows[partition]!;
-  const living = livingIds(table);
+export function copiesOf(map: PartitionMap, partition: number): number {
+  const { owner, backups } = map.assignments[partition]!;
+  const living = livingIds(map);
   return [owner, ...backups].filter((id) => living.has(id)).length;
 }
 
 /** The partitions that lack a live owner or one of their wanted replicas. */
-export function underReplicated(table: Table): number[] {
-  const living = livingIds(table);
-  return table.rows.flatMap((row, partition) => {
-    const full = living.has(row.owner) && row.wanted.every((id) => holds(row, id) && living.has(id));
+export function underReplicated(map: PartitionMap): number[] {
+  const living = livingIds(map);
+  return map.assignments.flatMap((assignment, partition) => {
+    const full =
+      living.has(assignment.owner) &&
+      assignment.wanted.every((id) => holds(assignment, id) && living.has(id));
     return full ? [] : [partition];
   });
 }
@@ -211,24 +224,24 @@ export function underReplicated(table: Table): number[] {
 /**
  * The partitions that are moving or under-replicated. While there are any, one more failure may lose entries.
  */
-export function incompletePartitions(table: Table): number[] {
-  const lacking = new Set(underReplicated(table));
-  return table.rows.flatMap((row, partition) =>
-    row.incoming !== "" || lacking.has(partition) ? [partition] : [],
+export function incompletePartitions(map: PartitionMap): number[] {
+  const lacking = new Set(underReplicated(map));
+  return map.assignments.flatMap((assignment, partition) =>
+    assignment.incoming !== "" || lacking.has(partition) ? [partition] : [],
   );
 }
 
 /** Whether the map is stable and every partition has exactly its wanted replicas. */
-export function isAtRest(table: Table): boolean {
+export function isAtRest(map: PartitionMap): boolean {
   return (
-    isSettled(table) &&
-    underReplicated(table).length === 0 &&
-    table.rows.every((row) => row.backups.length === row.wanted.length)
+    isSettled(map) &&
+    underReplicated(map).length === 0 &&
+    map.assignments.every((assignment) => assignment.backups.length === assignment.wanted.length)
   );
 }
 
 /** The members that hold a complete partition. */
-export type Holders = Pick<Row, "owner" | "backups">;
+export type Holders = Pick<Assignment, "owner" | "backups">;
 
 export function holdersOf({ owner, backups }: Holders): string[] {
   return [owner, ...backups];
@@ -243,36 +256,36 @@ export function isHeldBy({ owner, backups }: Holders, ids: ReadonlySet<string>):
   return ids.has(owner) || backups.some((id) => ids.has(id));
 }
 
-export function livingMembers(table: Table): Member[] {
-  return table.members.filter((member) => member.dead === "");
+export function livingMembers(map: PartitionMap): Member[] {
+  return map.members.filter((member) => member.dead === "");
 }
 
-function livingIds(table: Table): Set<string> {
-  return new Set(livingMembers(table).map((member) => member.id));
+function livingIds(map: PartitionMap): Set<string> {
+  return new Set(livingMembers(map).map((member) => member.id));
 }
 
 /**
  * Whether the map marks the member as leaving and assigns it nothing. The mark ensures that no later map
  * assigns it anything; without it, a stale map could make the member look drained.
  */
-export function isDrained(table: Table, { id, incarnation }: PeerIdentity): boolean {
-  const member = memberOf(table, id);
+export function isDrained(map: PartitionMap, { id, incarnation }: PeerIdentity): boolean {
+  const member = memberOf(map, id);
   if (member?.incarnation !== incarnation || !member.leaving) return false;
-  return !table.rows.some((row) => namedIn(row, id));
+  return !map.assignments.some((assignment) => namedIn(assignment, id));
 }
 
 /** How many partitions each member serves, those that serve none included. */
-export function partitionsByOwner(table: Table): Record<string, number> {
+export function partitionsByOwner(map: PartitionMap): Record<string, number> {
   // Not an object: an id may be `__proto__`.
-  const counts = new Map(table.members.map((member) => [member.id, 0]));
-  for (const { owner } of table.rows) if (owner !== "") counts.set(owner, (counts.get(owner) ?? 0) + 1);
+  const counts = new Map(map.members.map((member) => [member.id, 0]));
+  for (const { owner } of map.assignments) if (owner !== "") counts.set(owner, (counts.get(owner) ?? 0) + 1);
   return Object.fromEntries(counts);
 }
 
 /**
  * Whether the member list or any member's details may have changed since `previous`. Compares by identity.
  */
-export function membersDiffer({ members }: Table, previous: Table): boolean {
+export function membersDiffer({ members }: PartitionMap, previous: PartitionMap): boolean {
   return (
     members.length !== previous.members.length ||
     members.some((one, index) => one !== previous.members[index])
@@ -280,34 +293,37 @@ export function membersDiffer({ members }: Table, previous: Table): boolean {
 }
 
 /** The members that joined and left. A new incarnation of an id appears in both lists. */
-export function memberChanges(table: Table, previous: Table): { joined: Member[]; left: Member[] } {
-  if (!membersDiffer(table, previous)) return { joined: [], left: [] };
+export function memberChanges(
+  map: PartitionMap,
+  previous: PartitionMap,
+): { joined: Member[]; left: Member[] } {
+  if (!membersDiffer(map, previous)) return { joined: [], left: [] };
   const before = new Map(previous.members.map((member) => [member.incarnation, member]));
-  const joined = table.members.filter((member) => !before.delete(member.incarnation));
+  const joined = map.members.filter((member) => !before.delete(member.incarnation));
   return { joined, left: [...before.values()] };
 }
 
 /** The members that are dead in this map but were alive in `previous`. */
-export function newlyDead(table: Table, previous: Table): Member[] {
-  if (!membersDiffer(table, previous)) return [];
+export function newlyDead(map: PartitionMap, previous: PartitionMap): Member[] {
+  if (!membersDiffer(map, previous)) return [];
   const living = new Set(livingMembers(previous).map(({ incarnation }) => incarnation));
-  return table.members.filter(({ dead, incarnation }) => dead !== "" && living.has(incarnation));
+  return map.members.filter(({ dead, incarnation }) => dead !== "" && living.has(incarnation));
 }
 
 /**
  * The partitions whose assignments may have changed since `previous`. Exact for consecutively published maps.
  */
-export function changedPartitions(table: Table, previous: Table): number[] {
+export function changedPartitions(map: PartitionMap, previous: PartitionMap): number[] {
   const changed: number[] = [];
-  for (let partition = 0; partition < table.rows.length; partition++)
-    if (table.rows[partition] !== previous.rows[partition]) changed.push(partition);
+  for (let partition = 0; partition < map.assignments.length; partition++)
+    if (map.assignments[partition] !== previous.assignments[partition]) changed.push(partition);
   return changed;
 }
 
 /** The partitions that had an owner in `previous` and have since restarted without data. */
-export function lostPartitions(table: Table, previous: Table): number[] {
-  return changedPartitions(table, previous).filter((partition) => {
-    const [row, was] = [table.rows[partition]!, previous.rows[partition]!];
-    return was.owner !== "" && row.since !== was.since && row.came === "empty";
+export function lostPartitions(map: PartitionMap, previous: PartitionMap): number[] {
+  return changedPartitions(map, previous).filter((partition) => {
+    const [assignment, was] = [map.assignments[partition]!, previous.assignments[partition]!];
+    return was.owner !== "" && assignment.since !== was.since && assignment.came === "empty";
   });
 }

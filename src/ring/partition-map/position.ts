@@ -11,7 +11,7 @@ export const recoveryLevel = 3;
 
 export interface Position {
   /**
-   * The latest ownership epoch (`Row.since`) whose owner this replica has matched. 0: unknown, stored below
+   * The latest ownership epoch (`Assignment.since`) whose owner this replica has matched. 0: unknown, stored below
    * level 3.
    */
   readonly epoch: number;

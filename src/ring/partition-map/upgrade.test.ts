@@ -4,7 +4,7 @@ import type { About } from "../../config/release.ts";
 import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { MapStore } from "./map-store.ts";
-import { emptyTable, featureLevelOf, type Member, type Table } from "./partition-map.ts";
+import { emptyMap, featureLevelOf, type Member, type PartitionMap } from "./partition-map.ts";
 import { misfitOf, requireFit, Upgrade } from "./upgrade.ts";
 
 const minuteMs = 60_000;
@@ -17,7 +17,7 @@ function member(id: string, about?: About, extra: Partial<Member> = {}): Member 
 }
 
 let runtime: ManualRuntime;
-let tables: MapStore;
+let mapStore: MapStore;
 let upgrade: Upgrade;
 let coordinates: boolean;
 let clients: readonly Member[];
@@ -27,27 +27,27 @@ beforeEach(async () => {
   coordinates = true;
   clients = [];
   const bucket = await new MemoryCoordination(new MemoryStore(runtime)).openBucket("ring");
-  tables = new MapStore({ bucket, partitions: 1, runtime, log: silentLog, writer: "w" });
+  mapStore = new MapStore({ bucket, partitions: 1, runtime, log: silentLog, writer: "w" });
   upgrade = new Upgrade({
     runtime,
     log: silentLog,
-    tables,
+    mapStore,
     clients: () => clients,
     coordinates: () => coordinates,
   });
-  await tables.start();
+  await mapStore.start();
 });
 
 afterEach(() => {
   upgrade.stop();
-  tables.close();
+  mapStore.close();
 });
 
 async function publish(members: readonly Member[], featureLevel = 3): Promise<void> {
-  await tables.publish((table) => ({ ...table, epoch: table.epoch + 1, featureLevel, members }));
+  await mapStore.publish((map) => ({ ...map, epoch: map.epoch + 1, featureLevel, members }));
 }
 
-const level = (): number => featureLevelOf(tables.table);
+const level = (): number => featureLevelOf(mapStore.map);
 
 test("the feature level rises automatically once all members have supported a higher one for an hour", async () => {
   await publish([member("a", after), member("b", after)]);
@@ -103,26 +103,26 @@ test("a client of an older release holds the feature level back", async () => {
 });
 
 test("a client is refused while an older member could mistake it for a member", () => {
-  const table = { ...emptyTable(1), members: [member("a", after)], featureLevel: 1 };
-  expect(() => requireFit(table, member("job", after), "client")).toThrow(/an older release/);
-  expect(() => requireFit(table, member("b", after), "member")).not.toThrow();
-  expect(() => requireFit({ ...table, featureLevel: 2 }, member("job", after), "client")).not.toThrow();
+  const map = { ...emptyMap(1), members: [member("a", after)], featureLevel: 1 };
+  expect(() => requireFit(map, member("job", after), "client")).toThrow(/an older release/);
+  expect(() => requireFit(map, member("b", after), "member")).not.toThrow();
+  expect(() => requireFit({ ...map, featureLevel: 2 }, member("job", after), "client")).not.toThrow();
 });
 
 test("a node is incompatible if it lacks the cluster's feature level or shares no protocol with a member", () => {
-  const table = (members: Member[], featureLevel: number): Table => {
-    return { ...emptyTable(1), members, featureLevel };
+  const map = (members: Member[], featureLevel: number): PartitionMap => {
+    return { ...emptyMap(1), members, featureLevel };
   };
-  expect(misfitOf(table([member("a", before)], 3), member("b", after))).toBe("");
-  expect(misfitOf(table([member("a", after)], 3), member("b", before))).toBe("");
-  expect(misfitOf(table([member("a", after)], 4), member("b", before))).toBe(
+  expect(misfitOf(map([member("a", before)], 3), member("b", after))).toBe("");
+  expect(misfitOf(map([member("a", after)], 3), member("b", before))).toBe("");
+  expect(misfitOf(map([member("a", after)], 4), member("b", before))).toBe(
     "it runs ringcache 1.0.0, but the cluster requires ringcache 1.1.0 " +
       "(feature level 4, 1.0.0 supports 3): start that release",
   );
-  expect(misfitOf(table([member("a"), member("c", before)], 1), member("b", after))).toBe(
+  expect(misfitOf(map([member("a"), member("c", before)], 1), member("b", after))).toBe(
     "it runs ringcache 1.1.0, which has no protocol in common with ringcache 0.1.0 of a: " +
       "upgrade through an intermediate release",
   );
   // A dead member's protocols don't matter.
-  expect(misfitOf(table([member("a", undefined, { dead: "silent" })], 1), member("b", after))).toBe("");
+  expect(misfitOf(map([member("a", undefined, { dead: "silent" })], 1), member("b", after))).toBe("");
 });

@@ -10,7 +10,7 @@ import type { Role } from "../../config/config.ts";
 import type { About } from "../../config/release.ts";
 import type { Log } from "../../telemetry/log.ts";
 import type { MapStore } from "./map-store.ts";
-import { aboutOf, featureLevelOf, livingMembers, type Member, type Table } from "./partition-map.ts";
+import { aboutOf, featureLevelOf, livingMembers, type Member, type PartitionMap } from "./partition-map.ts";
 
 /** The feature level from which members support client nodes. */
 const clientsLevel = 2;
@@ -24,31 +24,31 @@ export function commonLevel(members: readonly Member[]): number {
 }
 
 /** Sets a new cluster's feature level to the highest that its first members support. */
-export function begun(table: Table): Table {
-  return { ...table, featureLevel: commonLevel(table.members) };
+export function begun(map: PartitionMap): PartitionMap {
+  return { ...map, featureLevel: commonLevel(map.members) };
 }
 
 /**
  * The next map, at the highest level that all members and clients support; undefined if it is already there.
  */
-function raised(table: Table, clients: readonly Member[]): Table | undefined {
-  const featureLevel = commonLevel([...table.members, ...clients]);
-  const rises = table.members.length > 0 && featureLevel > featureLevelOf(table);
-  return rises ? { ...table, epoch: table.epoch + 1, featureLevel } : undefined;
+function raised(map: PartitionMap, clients: readonly Member[]): PartitionMap | undefined {
+  const featureLevel = commonLevel([...map.members, ...clients]);
+  const rises = map.members.length > 0 && featureLevel > featureLevelOf(map);
+  return rises ? { ...map, epoch: map.epoch + 1, featureLevel } : undefined;
 }
 
 /**
  * Why the node's release is incompatible with the cluster, as a sentence without a final period; empty if it
  * is compatible.
  */
-export function misfitOf(table: Table, node: Member): string {
+export function misfitOf(map: PartitionMap, node: Member): string {
   const about = aboutOf(node);
-  const level = featureLevelOf(table);
+  const level = featureLevelOf(map);
   const names = (members: readonly Member[]): string =>
     [...new Set(members.map((member) => aboutOf(member).release))].sort().join(" and ");
   const runs = `it runs ringcache ${about.release}`;
   if (about.level < level) {
-    const users = table.members.filter((member) => aboutOf(member).level >= level);
+    const users = map.members.filter((member) => aboutOf(member).level >= level);
     const release = users.length === 0 ? "a later release" : `ringcache ${names(users)}`;
     return (
       `${runs}, but the cluster requires ${release} ` +
@@ -56,7 +56,7 @@ export function misfitOf(table: Table, node: Member): string {
     );
   }
   const [lowest, highest] = about.protocols;
-  const strangers = livingMembers(table).filter((member) => {
+  const strangers = livingMembers(map).filter((member) => {
     const { protocols } = aboutOf(member);
     return member.id !== node.id && (protocols[0] > highest || protocols[1] < lowest);
   });
@@ -68,28 +68,28 @@ export function misfitOf(table: Table, node: Member): string {
 }
 
 /** Whether there are other live members and all of them use certificates for their links. */
-export function isCertified(table: Table, id: string): boolean {
-  const others = livingMembers(table).filter((member) => member.id !== id);
+export function isCertified(map: PartitionMap, id: string): boolean {
+  const others = livingMembers(map).filter((member) => member.id !== id);
   return others.length > 0 && others.every((member) => aboutOf(member).links === "certificate");
 }
 
 /** Why the member's link protection is too weak for the cluster; empty if it isn't. */
-export function linkMisfitOf(table: Table, member: Member): string {
-  const isWeaker = aboutOf(member).links !== "certificate" && isCertified(table, member.id);
+export function linkMisfitOf(map: PartitionMap, member: Member): string {
+  const isWeaker = aboutOf(member).links !== "certificate" && isCertified(map, member.id);
   return isWeaker
     ? "all members use certificates for the links between them. Start it with --peer-tls certificate"
     : "";
 }
 
 /** Throws RELEASE_REFUSED; for a client also UPGRADE_INCOMPLETE. */
-export function requireFit(table: Table, self: Member, role: Role): void {
-  const misfit = misfitOf(table, self);
+export function requireFit(map: PartitionMap, self: Member, role: Role): void {
+  const misfit = misfitOf(map, self);
   if (misfit !== "")
     throw new RingcacheError("RELEASE_REFUSED", `${self.id} can't join the cluster: ${misfit}.`);
-  const linkMisfit = linkMisfitOf(table, self);
+  const linkMisfit = linkMisfitOf(map, self);
   if (linkMisfit !== "")
     throw new RingcacheError("JOIN_REFUSED", `${self.id} can't join the cluster: ${linkMisfit}.`);
-  if (role === "member" || featureLevelOf(table) >= clientsLevel) return;
+  if (role === "member" || featureLevelOf(map) >= clientsLevel) return;
   throw new RingcacheError(
     "UPGRADE_INCOMPLETE",
     `${self.id} can't join as a client: the cluster may have nodes of an older release, which would treat it as a member. See \`ringcache upgrade\`.`,
@@ -114,7 +114,7 @@ export function requireUpgraded(members: readonly Member[], about: (member: Memb
 export interface UpgradeOptions {
   readonly runtime: Runtime;
   readonly log: Log;
-  readonly tables: MapStore;
+  readonly mapStore: MapStore;
   coordinates(): boolean;
   /** The live clients, which must also support the level because members send them messages. */
   clients(): readonly Member[];
@@ -128,7 +128,7 @@ export class Upgrade {
 
   constructor(options: UpgradeOptions) {
     this.#options = options;
-    options.tables.subscribe(() => this.look());
+    options.mapStore.subscribe(() => this.look());
   }
 
   stop(): void {
@@ -138,10 +138,10 @@ export class Upgrade {
 
   /** Raises the level as far as all members allow, and resolves with what it is then. */
   async finish(): Promise<number> {
-    const { clients, log, tables } = this.#options;
-    const before = featureLevelOf(tables.table);
-    await tables.publish((table) => raised(table, clients()));
-    const level = featureLevelOf(tables.table);
+    const { clients, log, mapStore } = this.#options;
+    const before = featureLevelOf(mapStore.map);
+    await mapStore.publish((map) => raised(map, clients()));
+    const level = featureLevelOf(mapStore.map);
     if (level > before) {
       log.info(
         { event: "feature-level", level, before },
@@ -153,8 +153,8 @@ export class Upgrade {
 
   /** To be called whenever the clients have changed. */
   look(): void {
-    const { clients, tables } = this.#options;
-    const level = raised(tables.table, clients())?.featureLevel ?? 0;
+    const { clients, mapStore } = this.#options;
+    const level = raised(mapStore.map, clients())?.featureLevel ?? 0;
     if (level === this.#level) return;
     this.stop();
     this.#level = level;

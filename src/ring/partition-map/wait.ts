@@ -14,7 +14,7 @@ export function waitUntil(
   what: string,
   timeoutMs: number,
   runtime: Runtime,
-  tables: MapStore,
+  mapStore: MapStore,
 ): Promise<void> {
   if (holds()) return Promise.resolve();
   return new Promise((resolve, reject) => {
@@ -31,11 +31,11 @@ export function waitUntil(
     const poll = (): void => {
       timers.set("poll", runtime.after(pollMs, poll));
       check();
-      if (!tables.isClosed) return;
+      if (!mapStore.isClosed) return;
       end();
       reject(new RingcacheError("CLOSED", "the ring was closed"));
     };
-    const unsubscribe = tables.subscribe(check);
+    const unsubscribe = mapStore.subscribe(check);
     timers.set("poll", runtime.after(pollMs, poll));
     timers.set(
       "timeout",

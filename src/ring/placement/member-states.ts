@@ -6,7 +6,7 @@ import {
   type Return,
   returnOf,
 } from "../partition-map/disks.ts";
-import type { Member, Table } from "../partition-map/partition-map.ts";
+import type { Member, PartitionMap } from "../partition-map/partition-map.ts";
 import type { Position } from "../partition-map/position.ts";
 
 /** The partition data that a newcomer offers. */
@@ -38,11 +38,11 @@ export interface MemberStates {
 
 /** `disks`: by incarnation. */
 export function memberStatesOf(
-  table: Table,
+  map: PartitionMap,
   members: readonly Member[],
   disks: ReadonlyMap<string, DiskReport> | undefined,
 ): MemberStates {
-  const known = new Map(table.members.map((member) => [member.id, member]));
+  const known = new Map(map.members.map((member) => [member.id, member]));
   const living: Member[] = [];
   const survivors = new Map<string, number>();
   const dead = new Map<string, Member>();
@@ -73,7 +73,7 @@ export function memberStatesOf(
     } else if (buried?.incarnation === member.incarnation) all.push(buried);
   }
   for (const id of taken) dead.delete(id);
-  for (const member of table.members) {
+  for (const member of map.members) {
     if (taken.has(member.id) || dead.has(member.id)) continue;
     const gone: Member = { ...member, dead: "gone" };
     dead.set(member.id, gone);

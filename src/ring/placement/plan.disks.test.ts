@@ -2,7 +2,7 @@
 import { describe, expect, test } from "vitest";
 import { thisRelease } from "../../config/release.ts";
 import { type DiskReport, diskReport, withoutDisk } from "../partition-map/disks.ts";
-import type { Member, Row, Table } from "../partition-map/partition-map.ts";
+import type { Assignment, Member, PartitionMap } from "../partition-map/partition-map.ts";
 import { plan } from "./plan.ts";
 
 const partitions = 6;
@@ -41,29 +41,38 @@ function reports(
   );
 }
 
-function row(owner: string, ...backups: string[]): Row {
+function assignment(owner: string, ...backups: string[]): Assignment {
   return { owner, backups, term: 1, since: 1, came: "empty", wait: false, incoming: "", wanted: backups };
 }
 
 const [a, b, c] = [started("a", 1), started("b", 1), started("c", 1)];
-const rows = [row("a", "b"), row("a", "c"), row("b", "a"), row("b", "c"), row("c", "a"), row("c", "b")];
-const table: Table = { epoch: 5, members: [a, b, c], rows, writer: "w", featureLevel: 2 };
+const assignments = [
+  assignment("a", "b"),
+  assignment("a", "c"),
+  assignment("b", "a"),
+  assignment("b", "c"),
+  assignment("c", "a"),
+  assignment("c", "b"),
+];
+const map: PartitionMap = { epoch: 5, members: [a, b, c], assignments, writer: "w", featureLevel: 2 };
 const dead = (...members: Member[]): Member[] => members.map((member) => ({ ...member, dead: "gone" }));
-const owners = ({ rows }: Table): string => rows.map(({ owner }) => owner).join("");
+const owners = ({ assignments }: PartitionMap): string => assignments.map(({ owner }) => owner).join("");
 const backups = { backups: 1 };
 
 describe("when all nodes have died", () => {
   test("a partition waits for the disk of any of its holders, and resumes from it", () => {
     const a2 = started("a", 2);
-    const next = plan(table, [...dead(b, c), a2], { ...backups, disks: reports(["a", [1, 2], all]) })!;
-    expect(next.rows.map(({ owner, came }) => (came === "promotion" ? owner : "-")).join("")).toBe("aaa-a-");
+    const next = plan(map, [...dead(b, c), a2], { ...backups, disks: reports(["a", [1, 2], all]) })!;
+    expect(next.assignments.map(({ owner, came }) => (came === "promotion" ? owner : "-")).join("")).toBe(
+      "aaa-a-",
+    );
     // The other disks may no longer be used, because this owner has accepted writes since.
-    expect(next.rows[0]).toMatchObject({ owner: "a", backups: [], since: 6 });
-    expect(next.rows[3]).toMatchObject({ owner: "b", backups: ["c"], since: 1 });
+    expect(next.assignments[0]).toMatchObject({ owner: "a", backups: [], since: 6 });
+    expect(next.assignments[3]).toMatchObject({ owner: "b", backups: ["c"], since: 1 });
     const b2 = started("b", 2);
     const after = plan(next, [a2, ...dead(c), b2], { ...backups, disks: reports(["b", [1, 2], all]) })!;
-    expect(after.rows.every(({ came }) => came === "promotion")).toBe(true);
-    expect([after.rows[3]!.owner, after.rows[5]!.owner]).toEqual(["b", "b"]);
+    expect(after.assignments.every(({ came }) => came === "promotion")).toBe(true);
+    expect([after.assignments[3]!.owner, after.assignments[5]!.owner]).toEqual(["b", "b"]);
   });
 
   test("a partition doesn't resume from an older disk image, a different disk, or a disk that lacks it", () => {
@@ -74,60 +83,66 @@ describe("when all nodes have died", () => {
       reports(["a", [1, 2], []]),
       new Map(),
     ]) {
-      const next = plan(table, [...dead(b, c), a2], { ...backups, disks: found as Map<string, DiskReport> })!;
+      const next = plan(map, [...dead(b, c), a2], { ...backups, disks: found as Map<string, DiskReport> })!;
       // The partitions that b or c hold keep waiting for them.
       expect(owners(next)).toBe("bcbbcc");
-      expect(next.rows.every(({ came }) => came === "empty")).toBe(true);
-      expect(next.rows[0]).toMatchObject({ owner: "b", backups: [], since: 1 });
+      expect(next.assignments.every(({ came }) => came === "empty")).toBe(true);
+      expect(next.assignments[0]).toMatchObject({ owner: "b", backups: [], since: 1 });
     }
   });
 
   test("partitions that exist only on forgotten disks restart empty", () => {
     const a2 = started("a", 2);
     const lost = dead(b, c).map(withoutDisk);
-    const next = plan({ ...table, members: [a, ...lost] }, [...lost, a2], {
+    const next = plan({ ...map, members: [a, ...lost] }, [...lost, a2], {
       ...backups,
       disks: reports(["a", [1, 2], all]),
     })!;
     expect(owners(next)).toBe("aaaaaa");
-    expect([...next.rows.entries()].flatMap(([i, { came }]) => (came === "empty" ? [i] : []))).toEqual([
-      3, 5,
-    ]);
+    expect([...next.assignments.entries()].flatMap(([i, { came }]) => (came === "empty" ? [i] : []))).toEqual(
+      [3, 5],
+    );
   });
 });
 
 describe("during a stopped node's restart grace period", () => {
   const away = started("a", 1, { about: { ...a.about!, returns: true }, dead: "gone" });
-  const stopped: Table = { ...table, members: [away, b, c] };
+  const stopped: PartitionMap = { ...map, members: [away, b, c] };
   const awaited = new Set([away.incarnation]);
 
   test("its replicas take over, and it isn't replaced", () => {
     const next = plan(stopped, [away, b, c], { ...backups, awaited })!;
     expect(owners(next)).toBe("bcbbcc");
-    expect(next.rows.map(({ incoming }) => incoming).join("")).toBe("");
-    expect(next.rows.map(({ wanted }) => wanted.join("")).join("")).toBe("aaacab");
+    expect(next.assignments.map(({ incoming }) => incoming).join("")).toBe("");
+    expect(next.assignments.map(({ wanted }) => wanted.join("")).join("")).toBe("aaacab");
     expect(next.members.map(({ id }) => id)).toEqual(["a", "b", "c"]);
     // The owners drop it; then there is nothing to plan.
-    const dropped = next.rows.map((one) => ({ ...one, backups: one.backups.filter((id) => id !== "a") }));
-    expect(plan({ ...next, rows: dropped }, [away, b, c], { ...backups, awaited })).toBeUndefined();
+    const dropped = next.assignments.map((one) => ({
+      ...one,
+      backups: one.backups.filter((id) => id !== "a"),
+    }));
+    expect(plan({ ...next, assignments: dropped }, [away, b, c], { ...backups, awaited })).toBeUndefined();
   });
 
   test("it gets its partitions back if it returns, and is replaced once the period ends", () => {
     const next = plan(stopped, [away, b, c], { ...backups, awaited })!;
     const rested = {
       ...next,
-      rows: next.rows.map((one) => ({ ...one, backups: one.backups.filter((id) => id !== "a") })),
+      assignments: next.assignments.map((one) => ({
+        ...one,
+        backups: one.backups.filter((id) => id !== "a"),
+      })),
     };
     const back = plan(rested, [b, c, started("a", 2)], {
       ...backups,
       disks: reports(["a", [1, 2], [0, 1, 2, 4]]),
     })!;
-    const given = back.rows.flatMap(({ incoming, wanted }, i) =>
+    const given = back.assignments.flatMap(({ incoming, wanted }, i) =>
       incoming === "a" || wanted.includes("a") ? [i] : [],
     );
     expect([0, 1, 2, 4].filter((i) => given.includes(i)).length).toBeGreaterThanOrEqual(3);
     const late = plan(rested, [away, b, c], backups)!;
-    expect(late.rows.every(({ wanted }) => !wanted.includes("a") && wanted.length === 1)).toBe(true);
+    expect(late.assignments.every(({ wanted }) => !wanted.includes("a") && wanted.length === 1)).toBe(true);
     expect(late.members.map(({ id }) => id)).toEqual(["b", "c"]);
   });
 });

@@ -3,12 +3,12 @@ import { describe, expect, test } from "vitest";
 import { sameContent } from "../../../tests/support/partition-maps.ts";
 import { type Change, reconfigure } from "../ownership/reconfigure.ts";
 import {
-  emptyTable,
+  type Assignment,
+  emptyMap,
   isAtRest,
   type Member,
   memberOf,
-  type Row,
-  type Table,
+  type PartitionMap,
 } from "../partition-map/partition-map.ts";
 import { plan } from "./plan.ts";
 
@@ -16,7 +16,8 @@ function member(id: string, zone = ""): Member {
   return { id, incarnation: "1", host: "h", port: 1, http: "", zone, leaving: false, dead: "" };
 }
 
-const finalOwner = (row: Row): string => (row.incoming === "" ? row.owner : row.incoming);
+const finalOwner = (assignment: Assignment): string =>
+  assignment.incoming === "" ? assignment.owner : assignment.incoming;
 
 /** One cluster event. `picks` chooses the affected members or partitions. */
 type Happening =
@@ -42,7 +43,7 @@ const history = fc.array(fc.record({ what: happening, isPlanned: fc.integer({ mi
 });
 
 interface World {
-  table: Table;
+  map: PartitionMap;
   /** The living and the dead, in the order in which they joined. */
   members: Member[];
   born: number;
@@ -52,33 +53,36 @@ interface World {
 const at = <T>(from: readonly T[], pick: number): T | undefined => from[pick % Math.max(from.length, 1)];
 
 /** The changes that the partition's owner could pass to `reconfigure` next. */
-function possible(table: Table, partition: number): Change[] {
-  const row = table.rows[partition]!;
-  const lives = (id: string): boolean => memberOf(table, id)?.dead === "";
-  if (!lives(row.owner)) return [];
+function possible(map: PartitionMap, partition: number): Change[] {
+  const assignment = map.assignments[partition]!;
+  const lives = (id: string): boolean => memberOf(map, id)?.dead === "";
+  if (!lives(assignment.owner)) return [];
   const change = (kind: Change["kind"], id: string): Change => {
-    return { partition, since: row.since, kind, member: memberOf(table, id)! };
+    return { partition, since: assignment.since, kind, member: memberOf(map, id)! };
   };
   const changes: Change[] = [];
-  const lacking = [...new Set([row.incoming, ...row.wanted])].filter((id) => id !== "" && !holds(row, id));
+  const lacking = [...new Set([assignment.incoming, ...assignment.wanted])].filter(
+    (id) => id !== "" && !holds(assignment, id),
+  );
   for (const id of lacking) changes.push(change("add", id));
-  const isFull = row.incoming === "" && lacking.length === 0;
-  for (const id of row.backups) {
-    if (!lives(id) || (isFull && !row.wanted.includes(id))) changes.push(change("drop", id));
+  const isFull = assignment.incoming === "" && lacking.length === 0;
+  for (const id of assignment.backups) {
+    if (!lives(id) || (isFull && !assignment.wanted.includes(id))) changes.push(change("drop", id));
   }
-  if (row.backups.includes(row.incoming)) changes.push(change("hand", row.incoming));
+  if (assignment.backups.includes(assignment.incoming)) changes.push(change("hand", assignment.incoming));
   return changes;
 }
 
-const holds = (row: Row, id: string): boolean => row.owner === id || row.backups.includes(id);
+const holds = (assignment: Assignment, id: string): boolean =>
+  assignment.owner === id || assignment.backups.includes(id);
 
-function ownersAct(table: Table, chosen: readonly number[]): Table {
-  let now = table;
+function ownersAct(map: PartitionMap, chosen: readonly number[]): PartitionMap {
+  let now = map;
   for (const pick of chosen) {
-    const partition = pick % now.rows.length;
+    const partition = pick % now.assignments.length;
     const change = at(possible(now, partition), pick >> 8);
     if (change === undefined) continue;
-    const next = reconfigure(now, memberOf(now, now.rows[partition]!.owner)!, [change]);
+    const next = reconfigure(now, memberOf(now, now.assignments[partition]!.owner)!, [change]);
     expect(next).toBeDefined();
     now = next!;
   }
@@ -95,7 +99,7 @@ function happen(world: World, what: Happening): void {
     return;
   }
   if (what.kind === "ownersAct") {
-    world.table = ownersAct(world.table, what.picks);
+    world.map = ownersAct(world.map, what.picks);
     return;
   }
   for (const pick of what.picks) {
@@ -141,10 +145,10 @@ function fewestChanges(valid: readonly (string | undefined)[], staying: readonly
 class View {
   readonly staying: readonly Member[];
   readonly living: readonly Member[];
-  readonly #before: Table;
+  readonly #before: PartitionMap;
   readonly #of: readonly Member[];
 
-  constructor(before: Table, of: readonly Member[]) {
+  constructor(before: PartitionMap, of: readonly Member[]) {
     this.#before = before;
     this.#of = of;
     this.living = of.filter((m) => m.dead === "");
@@ -177,44 +181,51 @@ class View {
 type Fate = "stays" | "promoted" | "empty" | "orphan" | "nothing";
 
 /** Checks the assignment's owner and replicas, which normally only the owner changes. */
-function checkOwner(old: Row, row: Row, view: View, epoch: number): Fate {
+function checkOwner(old: Assignment, assignment: Assignment, view: View, epoch: number): Fate {
   const began = { term: epoch, since: epoch };
   if (view.lives(old.owner)) {
     const backups = old.backups.filter((id) => !view.isTaken(id));
     const term = backups.length < old.backups.length ? epoch : old.term;
     const wait = old.wait || (term === epoch && backups.length === 0);
-    expect(row).toEqual({ ...old, backups, term, wait, incoming: row.incoming, wanted: row.wanted });
+    expect(assignment).toEqual({
+      ...old,
+      backups,
+      term,
+      wait,
+      incoming: assignment.incoming,
+      wanted: assignment.wanted,
+    });
     return "stays";
   }
   const heirs = old.backups.filter((id) => view.lives(id));
   const ownerIsSilent = old.owner !== "" && view.state(old.owner) === "silent";
   if (old.owner !== "" && heirs.length > 0) {
     const wait = old.wait || ownerIsSilent;
-    const backups = heirs.filter((id) => id !== row.owner);
-    expect(row).toMatchObject({ ...began, came: "promotion", wait, backups });
-    expect(heirs).toContain(row.owner);
-    if (heirs.some((id) => view.stays(id))) expect(view.stays(row.owner)).toBe(true);
-    if (heirs.includes(old.incoming) && view.stays(old.incoming)) expect(row.owner).toBe(old.incoming);
+    const backups = heirs.filter((id) => id !== assignment.owner);
+    expect(assignment).toMatchObject({ ...began, came: "promotion", wait, backups });
+    expect(heirs).toContain(assignment.owner);
+    if (heirs.some((id) => view.stays(id))) expect(view.stays(assignment.owner)).toBe(true);
+    if (heirs.includes(old.incoming) && view.stays(old.incoming)) expect(assignment.owner).toBe(old.incoming);
     return "promoted";
   }
   const areSilent = old.backups.length > 0 && old.backups.every((id) => view.state(id) === "silent");
   if (ownerIsSilent && areSilent) {
-    expect(row).toEqual({ ...old, incoming: "", wanted: [] });
+    expect(assignment).toEqual({ ...old, incoming: "", wanted: [] });
     return "orphan";
   }
   if (view.staying.length === 0 && old.owner === "") {
-    expect(row).toEqual({ ...old, incoming: "", wanted: [] });
+    expect(assignment).toEqual({ ...old, incoming: "", wanted: [] });
     return "nothing";
   }
   const wait = old.wait || (ownerIsSilent && old.backups.length > 0);
-  expect(row).toMatchObject({ ...began, came: "empty", wait, backups: [], incoming: "" });
-  if (view.staying.length === 0) expect(row.owner).toBe("");
-  else expect(view.staying.some((m) => m.id === row.owner)).toBe(true);
+  expect(assignment).toMatchObject({ ...began, came: "empty", wait, backups: [], incoming: "" });
+  if (view.staying.length === 0) expect(assignment.owner).toBe("");
+  else expect(view.staying.some((m) => m.id === assignment.owner)).toBe(true);
   return view.staying.length === 0 ? "nothing" : "empty";
 }
 
-function checkMembers(after: Table, view: View, of: readonly Member[]): void {
-  const named = new Set(after.rows.flatMap((row) => [row.owner, ...row.backups]));
+function checkMembers(after: PartitionMap, view: View, of: readonly Member[]): void {
+  const named = new Set(after.assignments.flatMap((assignment) => [assignment.owner, ...assignment.backups]));
   named.delete("");
   expect(after.members.filter((m) => m.dead === "")).toEqual(view.living);
   for (const id of named) expect(memberOf(after, id), id).toBeDefined();
@@ -230,33 +241,34 @@ function checkMembers(after: Table, view: View, of: readonly Member[]): void {
   expect(order).toEqual([...order].sort((a, b) => a - b));
 }
 
-function checkBalance(table: Table, view: View, rows: readonly Row[]): void {
+function checkBalance(map: PartitionMap, view: View, assignments: readonly Assignment[]): void {
   if (view.staying.length === 0) return;
   const counts = new Map(view.staying.map((m) => [m.id, 0]));
-  for (const row of rows) counts.set(finalOwner(row), counts.get(finalOwner(row))! + 1);
+  for (const assignment of assignments)
+    counts.set(finalOwner(assignment), counts.get(finalOwner(assignment))! + 1);
   const loads = [...counts.values()];
-  expect(Math.max(...loads) - Math.min(...loads), `epoch ${table.epoch}`).toBeLessThanOrEqual(1);
+  expect(Math.max(...loads) - Math.min(...loads), `epoch ${map.epoch}`).toBeLessThanOrEqual(1);
 }
 
 const zonesOf = (of: readonly Member[]): number => new Set(of.map((m) => m.zone || `${m.id}'s own`)).size;
 
-function checkWanted(rows: readonly Row[], view: View, backups: number): void {
+function checkWanted(assignments: readonly Assignment[], view: View, backups: number): void {
   const load = new Map(view.staying.map((m) => [m.id, 0]));
-  for (const row of rows) for (const id of row.wanted) load.set(id, load.get(id)! + 1);
+  for (const assignment of assignments) for (const id of assignment.wanted) load.set(id, load.get(id)! + 1);
   const byId = new Map(view.staying.map((m) => [m.id, m]));
   const eligibleFor = (owner: string): Member[] => {
     const { zone } = byId.get(owner)!;
     return view.staying.filter((m) => m.id !== owner && (zone === "" || m.zone !== zone));
   };
-  for (const row of rows) {
-    const owner = finalOwner(row);
+  for (const assignment of assignments) {
+    const owner = finalOwner(assignment);
     if (!byId.has(owner)) {
-      expect(row.wanted).toEqual([]);
+      expect(assignment.wanted).toEqual([]);
       continue;
     }
     const eligible = eligibleFor(owner);
     const size = Math.min(backups, eligible.length);
-    const wanted = row.wanted.map((id) => byId.get(id)!);
+    const wanted = assignment.wanted.map((id) => byId.get(id)!);
     expect(new Set(wanted).size).toBe(size);
     expect(wanted.every((m) => eligible.includes(m))).toBe(true);
     const spread = Math.min(size, zonesOf(eligible));
@@ -275,7 +287,7 @@ function checkWanted(rows: readonly Row[], view: View, backups: number): void {
   }
 }
 
-function checkStep(before: Table, of: readonly Member[], backups: number): Table {
+function checkStep(before: PartitionMap, of: readonly Member[], backups: number): PartitionMap {
   const after = plan(before, of, { backups });
   expect(plan(before, of, { backups })).toEqual(after);
   if (after === undefined) return before;
@@ -286,25 +298,25 @@ function checkStep(before: Table, of: readonly Member[], backups: number): Table
   const view = new View(before, of);
   checkMembers(after, view, of);
   const valid: (string | undefined)[] = [];
-  const counted: Row[] = [];
+  const counted: Assignment[] = [];
   let changes = 0;
-  after.rows.forEach((row, i) => {
-    const old = before.rows[i]!;
-    const fate = checkOwner(old, row, view, after.epoch);
-    expect(row.incoming === "" || view.staying.some((m) => m.id === row.incoming)).toBe(true);
-    expect(row.incoming).not.toBe(row.owner === "" ? "-" : row.owner);
+  after.assignments.forEach((assignment, i) => {
+    const old = before.assignments[i]!;
+    const fate = checkOwner(old, assignment, view, after.epoch);
+    expect(assignment.incoming === "" || view.staying.some((m) => m.id === assignment.incoming)).toBe(true);
+    expect(assignment.incoming).not.toBe(assignment.owner === "" ? "-" : assignment.owner);
     if (fate === "nothing" || fate === "orphan") return;
-    counted.push(row);
-    const served = fate === "empty" ? "" : row.owner;
+    counted.push(assignment);
+    const served = fate === "empty" ? "" : assignment.owner;
     const goesOn = fate === "stays" && view.stays(old.incoming);
     const target = goesOn ? old.incoming : view.stays(served) ? served : undefined;
     valid.push(target);
-    if (finalOwner(row) !== target && view.staying.length > 0) changes++;
+    if (finalOwner(assignment) !== target && view.staying.length > 0) changes++;
   });
   const ids = view.staying.map((m) => m.id);
   expect(changes).toBe(fewestChanges(valid, ids));
   checkBalance(after, view, counted);
-  checkWanted(after.rows, view, backups);
+  checkWanted(after.assignments, view, backups);
   return after;
 }
 
@@ -316,15 +328,17 @@ describe("over any history", () => {
         fc.integer({ min: 0, max: 3 }),
         history,
         (partitions, backups, steps) => {
-          const world: World = { table: emptyTable(partitions), members: [], born: 0, zones };
+          const world: World = { map: emptyMap(partitions), members: [], born: 0, zones };
           for (const { what, isPlanned } of steps) {
-            const { table: old } = world;
+            const { map: old } = world;
             happen(world, what);
             if (isPlanned === 0) continue;
-            world.table = checkStep(world.table, world.members.slice(), backups);
-            world.table.rows.forEach((row, i) => {
-              expect(row.term >= old.rows[i]!.term && row.since >= old.rows[i]!.since).toBe(true);
-              expect(row.since <= row.term && row.term <= world.table.epoch).toBe(true);
+            world.map = checkStep(world.map, world.members.slice(), backups);
+            world.map.assignments.forEach((assignment, i) => {
+              expect(
+                assignment.term >= old.assignments[i]!.term && assignment.since >= old.assignments[i]!.since,
+              ).toBe(true);
+              expect(assignment.since <= assignment.term && assignment.term <= world.map.epoch).toBe(true);
             });
           }
           converge(world, backups);
@@ -337,24 +351,28 @@ describe("over any history", () => {
   /** Once every death is proven and the owners have applied all planned changes, nothing is left to do. */
   function converge(world: World, backups: number): void {
     const of = world.members.map((m): Member => (m.dead === "silent" ? { ...m, dead: "gone" } : m));
-    world.table = checkStep(world.table, of, backups);
+    world.map = checkStep(world.map, of, backups);
     if (!of.some((m) => m.dead === "" && !m.leaving)) return;
-    let { table } = world;
+    let { map } = world;
     for (let round = 0; round < 20; round++) {
-      const before = table;
-      for (const [partition] of table.rows.entries()) table = ownersAct(table, [partition]);
-      const planned = plan(table, of, { backups });
+      const before = map;
+      for (const [partition] of map.assignments.entries()) map = ownersAct(map, [partition]);
+      const planned = plan(map, of, { backups });
       if (planned !== undefined) {
         // The owners' changes need no new targets, only the removal of dead members that no assignment names.
-        expect(planned.rows).toEqual(table.rows);
-        table = planned;
+        expect(planned.assignments).toEqual(map.assignments);
+        map = planned;
       }
-      if (table === before) break;
+      if (map === before) break;
     }
-    expect(isAtRest(table)).toBe(true);
+    expect(isAtRest(map)).toBe(true);
     const leaving = new Set(of.filter((m) => m.leaving && m.dead === "").map((m) => m.id));
-    expect(table.rows.some((row) => [row.owner, ...row.backups].some((id) => leaving.has(id)))).toBe(false);
-    expect(table.members.every((m) => m.dead === "")).toBe(true);
+    expect(
+      map.assignments.some((assignment) =>
+        [assignment.owner, ...assignment.backups].some((id) => leaving.has(id)),
+      ),
+    ).toBe(false);
+    expect(map.members.every((m) => m.dead === "")).toBe(true);
   }
 
   test("a single join or leave in a stable ring moves only that member's share", () => {
@@ -364,15 +382,16 @@ describe("over any history", () => {
         fc.integer({ min: 1, max: 19 }),
         fc.nat(),
         (partitions, n, who) => {
-          const moves = (table: Table): number => table.rows.filter((row) => row.incoming !== "").length;
+          const moves = (map: PartitionMap): number =>
+            map.assignments.filter((assignment) => assignment.incoming !== "").length;
           const of = Array.from({ length: n }, (_, i) => member(`n${i}`));
-          const before = plan(emptyTable(partitions), of, { backups: 1 })!;
+          const before = plan(emptyMap(partitions), of, { backups: 1 })!;
           const joined = plan(before, [...of, member("new")], { backups: 1 })!;
           expect(moves(joined)).toBe(Math.floor(partitions / (n + 1)));
           if (n === 1) return;
           const leaver = who % n;
           const left = of.map((m, i) => (i === leaver ? { ...m, leaving: true } : m));
-          const owned = before.rows.filter((row) => row.owner === `n${leaver}`).length;
+          const owned = before.assignments.filter((assignment) => assignment.owner === `n${leaver}`).length;
           expect(moves(plan(before, left, { backups: 1 })!)).toBe(owned);
         },
       ),
@@ -388,14 +407,16 @@ describe("over any history", () => {
         fc.nat(),
         (partitions, n, backups, who) => {
           const of = Array.from({ length: n }, (_, i) => member(`n${i}`));
-          const placed = plan(emptyTable(partitions), of, { backups })!;
-          const rows = placed.rows.map((row): Row => ({ ...row, backups: row.wanted }));
-          const before: Table = { ...placed, rows };
+          const placed = plan(emptyMap(partitions), of, { backups })!;
+          const assignments = placed.assignments.map(
+            (assignment): Assignment => ({ ...assignment, backups: assignment.wanted }),
+          );
+          const before: PartitionMap = { ...placed, assignments };
           /** The number of replica syncs that the map requires. */
-          const fills = (table: Table): number =>
-            table.rows.reduce((sum, row) => {
-              const aims = new Set([row.incoming, ...row.wanted].filter((id) => id !== ""));
-              return sum + [...aims].filter((id) => !holds(row, id)).length;
+          const fills = (map: PartitionMap): number =>
+            map.assignments.reduce((sum, assignment) => {
+              const aims = new Set([assignment.incoming, ...assignment.wanted].filter((id) => id !== ""));
+              return sum + [...aims].filter((id) => !holds(assignment, id)).length;
             }, 0);
           // The new member's share as owner and replica, and as many again to replace replicas that become
           // owners.
@@ -405,7 +426,7 @@ describe("over any history", () => {
             2 * share + 2,
           );
           const dead = who % n;
-          const lost = before.rows.filter((row) => holds(row, `n${dead}`)).length;
+          const lost = before.assignments.filter((assignment) => holds(assignment, `n${dead}`)).length;
           const survivors = of.filter((_, i) => i !== dead);
           expect(fills(plan(before, survivors, { backups })!)).toBeLessThanOrEqual(2 * lost + n);
         },

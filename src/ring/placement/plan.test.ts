@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { emptyTable, type Member, type Row, type Table } from "../partition-map/partition-map.ts";
+import { type Assignment, emptyMap, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
 import { plan } from "./plan.ts";
 
 const noBackups = { backups: 0 };
@@ -12,7 +12,7 @@ function members(...ids: string[]): Member[] {
   return ids.map((id) => member(id));
 }
 
-function row(owner: string, extra: Partial<Row> = {}): Row {
+function assignment(owner: string, extra: Partial<Assignment> = {}): Assignment {
   return {
     owner,
     backups: [],
@@ -26,42 +26,42 @@ function row(owner: string, extra: Partial<Row> = {}): Row {
   };
 }
 
-/** The fields of an assignment whose owner changed in the map after {@link tableOf}. */
+/** The fields of an assignment whose owner changed in the map after {@link mapOf}. */
 const begun = { term: 6, since: 6 };
 
 /** A map at epoch 5 with these assignments. */
-function tableOf(of: readonly Member[], rows: readonly Row[]): Table {
-  return { epoch: 5, members: of, rows, writer: "w" };
+function mapOf(of: readonly Member[], assignments: readonly Assignment[]): PartitionMap {
+  return { epoch: 5, members: of, assignments, writer: "w" };
 }
 
-function targets(table: Table): Map<string, number> {
+function targets(map: PartitionMap): Map<string, number> {
   const counts = new Map<string, number>();
-  for (const { owner, incoming } of table.rows) {
+  for (const { owner, incoming } of map.assignments) {
     const id = incoming === "" ? owner : incoming;
     counts.set(id, (counts.get(id) ?? 0) + 1);
   }
   return counts;
 }
 
-const moves = (table: Table): number => table.rows.filter((r) => r.incoming !== "").length;
+const moves = (map: PartitionMap): number => map.assignments.filter((r) => r.incoming !== "").length;
 
-function settled(of: readonly Member[], partitions: number): Table {
-  return plan(emptyTable(partitions), of, noBackups) ?? emptyTable(partitions);
+function settled(of: readonly Member[], partitions: number): PartitionMap {
+  return plan(emptyMap(partitions), of, noBackups) ?? emptyMap(partitions);
 }
 
 describe("owners", () => {
   test("the first members become owners of all partitions directly", () => {
-    const table = settled(members("a", "b", "c"), 7);
-    expect(table.epoch).toBe(1);
-    expect(table.writer).toBe("");
-    for (const r of table.rows) expect(r).toEqual(row(r.owner));
-    expect([...targets(table).values()].sort()).toEqual([2, 2, 3]);
+    const map = settled(members("a", "b", "c"), 7);
+    expect(map.epoch).toBe(1);
+    expect(map.writer).toBe("");
+    for (const r of map.assignments) expect(r).toEqual(assignment(r.owner));
+    expect([...targets(map).values()].sort()).toEqual([2, 2, 3]);
   });
 
   test("without a staying member, no partition gets an owner", () => {
-    expect(plan(emptyTable(4), [], noBackups)).toBeUndefined();
-    expect(plan(emptyTable(4), [member("a", { leaving: true })], noBackups)?.rows).toEqual(
-      emptyTable(4).rows,
+    expect(plan(emptyMap(4), [], noBackups)).toBeUndefined();
+    expect(plan(emptyMap(4), [member("a", { leaving: true })], noBackups)?.assignments).toEqual(
+      emptyMap(4).assignments,
     );
   });
 
@@ -69,9 +69,9 @@ describe("owners", () => {
     const before = settled(members("a", "b"), 64);
     const after = plan(before, members("a", "b", "c"), noBackups)!;
     expect(moves(after)).toBe(21);
-    after.rows.forEach((r, i) => {
+    after.assignments.forEach((r, i) => {
       expect(["", "c"]).toContain(r.incoming);
-      expect(r).toEqual({ ...before.rows[i], incoming: r.incoming });
+      expect(r).toEqual({ ...before.assignments[i], incoming: r.incoming });
     });
   });
 
@@ -79,63 +79,90 @@ describe("owners", () => {
     const before = settled(members("a", "b", "c"), 9);
     const after = plan(before, [member("a"), member("b", { leaving: true }), member("c")], noBackups)!;
     expect(moves(after)).toBe(3);
-    expect(after.rows.filter((r) => r.owner === "b" && r.incoming !== "")).toHaveLength(3);
+    expect(after.assignments.filter((r) => r.owner === "b" && r.incoming !== "")).toHaveLength(3);
   });
 
   test("when everyone leaves, all keep what they own", () => {
     const before = settled(members("a", "b"), 5);
     const of = members("a", "b").map((m) => ({ ...m, leaving: true }));
-    expect(plan(before, of, noBackups)!.rows).toEqual(before.rows);
+    expect(plan(before, of, noBackups)!.assignments).toEqual(before.assignments);
   });
 
   test("a move to a dead, replaced or leaving member is cancelled", () => {
-    const before = tableOf(members("a", "b"), [row("a"), row("a", { incoming: "b" })]);
-    const takenBack = [row("a"), row("a")];
-    expect(plan(before, members("a"), noBackups)!.rows).toEqual(takenBack);
+    const before = mapOf(members("a", "b"), [assignment("a"), assignment("a", { incoming: "b" })]);
+    const takenBack = [assignment("a"), assignment("a")];
+    expect(plan(before, members("a"), noBackups)!.assignments).toEqual(takenBack);
     const silent = [member("a"), member("b", { dead: "silent" })];
-    expect(plan(before, silent, noBackups)!.rows).toEqual(takenBack);
+    expect(plan(before, silent, noBackups)!.assignments).toEqual(takenBack);
     const leaving = [member("a"), member("b", { leaving: true })];
-    expect(plan(before, leaving, noBackups)!.rows).toEqual(takenBack);
+    expect(plan(before, leaving, noBackups)!.assignments).toEqual(takenBack);
   });
 
   test("a move in progress continues", () => {
     const of = members("a", "b");
-    const before = tableOf(of, [row("a"), row("a", { incoming: "b" }), row("a"), row("a")]);
+    const before = mapOf(of, [
+      assignment("a"),
+      assignment("a", { incoming: "b" }),
+      assignment("a"),
+      assignment("a"),
+    ]);
     const after = plan(before, of, noBackups)!;
-    expect(after.rows[1]).toEqual(before.rows[1]);
+    expect(after.assignments[1]).toEqual(before.assignments[1]);
     expect(moves(after)).toBe(2);
   });
 
   test("a member with a surplus gives up pending moves first, preferably to their current owner", () => {
     const of = members("a", "b", "c", "d");
-    const moving = [row("a", { incoming: "b" }), row("c", { incoming: "b" }), row("c"), row("d")];
-    expect(plan(tableOf(of, moving), of, noBackups)!.rows).toEqual([row("a"), ...moving.slice(1)]);
-    const atRest = [row("b"), row("c", { incoming: "b" }), row("c"), row("d")];
-    expect(plan(tableOf(of, atRest), of, noBackups)!.rows.map((r) => r.incoming)).toEqual(["", "a", "", ""]);
+    const moving = [
+      assignment("a", { incoming: "b" }),
+      assignment("c", { incoming: "b" }),
+      assignment("c"),
+      assignment("d"),
+    ];
+    expect(plan(mapOf(of, moving), of, noBackups)!.assignments).toEqual([
+      assignment("a"),
+      ...moving.slice(1),
+    ]);
+    const atRest = [assignment("b"), assignment("c", { incoming: "b" }), assignment("c"), assignment("d")];
+    expect(plan(mapOf(of, atRest), of, noBackups)!.assignments.map((r) => r.incoming)).toEqual([
+      "",
+      "a",
+      "",
+      "",
+    ]);
   });
 
   test("among equivalent moves, those that need no transfer are chosen", () => {
     const of = members("a", "b", "c");
-    const rows = ["c", "b", "b", "b", "b"].map((id) => row("a", { backups: [id], wanted: [id] }));
-    const toC = plan(tableOf(of, [...rows, row("b", { backups: ["c"] })]), of, { backups: 1 })!;
-    expect(toC.rows[0]!.incoming).toBe("c");
-    const leaving = [member("a", { leaving: true }), member("b"), member("c")];
-    const given = tableOf(
-      leaving,
-      ["c", "c", "b", "b"].map((id) => row("a", { backups: [id] })),
+    const assignments = ["c", "b", "b", "b", "b"].map((id) =>
+      assignment("a", { backups: [id], wanted: [id] }),
     );
-    expect(plan(given, leaving, { backups: 1 })!.rows.map((r) => r.incoming)).toEqual(["c", "c", "b", "b"]);
+    const toC = plan(mapOf(of, [...assignments, assignment("b", { backups: ["c"] })]), of, { backups: 1 })!;
+    expect(toC.assignments[0]!.incoming).toBe("c");
+    const leaving = [member("a", { leaving: true }), member("b"), member("c")];
+    const given = mapOf(
+      leaving,
+      ["c", "c", "b", "b"].map((id) => assignment("a", { backups: [id] })),
+    );
+    expect(plan(given, leaving, { backups: 1 })!.assignments.map((r) => r.incoming)).toEqual([
+      "c",
+      "c",
+      "b",
+      "b",
+    ]);
   });
 
   test("an incoming owner that already owns the partition is cleared", () => {
     const of = members("a");
-    expect(plan(tableOf(of, [row("a", { incoming: "a" })]), of, noBackups)!.rows).toEqual([row("a")]);
+    expect(plan(mapOf(of, [assignment("a", { incoming: "a" })]), of, noBackups)!.assignments).toEqual([
+      assignment("a"),
+    ]);
   });
 
   test("a changed address is published without changing any assignment", () => {
     const before = settled(members("a", "b"), 4);
     const after = plan(before, [member("a"), member("b", { http: "h:8080" })], noBackups)!;
-    expect(after.rows).toEqual(before.rows);
+    expect(after.assignments).toEqual(before.assignments);
     expect(after.members[1]!.http).toBe("h:8080");
   });
 });
@@ -147,8 +174,8 @@ describe("a dead owner", () => {
   test("without replicas is replaced immediately, and its partitions restart empty", () => {
     const before = settled(members("a", "b", "c"), 9);
     const after = plan(before, [member("a"), member("b", { dead: "gone" }), member("c")], noBackups)!;
-    after.rows.forEach((r, i) => {
-      const old = before.rows[i]!;
+    after.assignments.forEach((r, i) => {
+      const old = before.assignments[i]!;
       expect(r).toEqual(old.owner === "b" ? { ...old, owner: r.owner, term: 2, since: 2 } : old);
     });
     expect(after.members).toEqual(members("a", "c"));
@@ -156,84 +183,90 @@ describe("a dead owner", () => {
   });
 
   test("is replaced by a replica that isn't leaving, and the other replicas are kept", () => {
-    const before = tableOf(members("a", "b", "c", "d"), [
-      row("a", { backups: ["b", "c"], wanted: ["b", "c"] }),
+    const before = mapOf(members("a", "b", "c", "d"), [
+      assignment("a", { backups: ["b", "c"], wanted: ["b", "c"] }),
     ]);
     const of = [goneA, member("b", { leaving: true }), member("c"), member("d")];
-    expect(plan(before, of, { backups: 1 })!.rows).toEqual([
-      row("c", { ...begun, came: "promotion", backups: ["b"], wanted: ["d"] }),
+    expect(plan(before, of, { backups: 1 })!.assignments).toEqual([
+      assignment("c", { ...begun, came: "promotion", backups: ["b"], wanted: ["d"] }),
     ]);
   });
 
   test("is replaced by the replica that was already the incoming owner", () => {
-    const before = tableOf(members("a", "b", "c"), [row("a", { backups: ["b", "c"], incoming: "c" })]);
+    const before = mapOf(members("a", "b", "c"), [assignment("a", { backups: ["b", "c"], incoming: "c" })]);
     const after = plan(before, [goneA, member("b"), member("c")], { backups: 1 })!;
-    expect(after.rows).toEqual([row("c", { ...begun, came: "promotion", backups: ["b"], wanted: ["b"] })]);
+    expect(after.assignments).toEqual([
+      assignment("c", { ...begun, came: "promotion", backups: ["b"], wanted: ["b"] }),
+    ]);
   });
 
   test("is replaced by a leaving replica if there is no other, which then hands over", () => {
-    const before = tableOf(members("a", "b", "c"), [row("a", { backups: ["b"] })]);
+    const before = mapOf(members("a", "b", "c"), [assignment("a", { backups: ["b"] })]);
     const after = plan(before, [goneA, member("b", { leaving: true }), member("c")], { backups: 1 })!;
-    expect(after.rows).toEqual([row("b", { ...begun, came: "promotion", incoming: "c" })]);
+    expect(after.assignments).toEqual([assignment("b", { ...begun, came: "promotion", incoming: "c" })]);
   });
 
   test("has its partitions spread evenly over its replicas", () => {
-    const rows = Array.from({ length: 6 }, () => row("a", { backups: ["b", "c", "d"] }));
-    const after = plan(tableOf(members("a", "b", "c", "d"), rows), members("b", "c", "d"), { backups: 2 })!;
+    const assignments = Array.from({ length: 6 }, () => assignment("a", { backups: ["b", "c", "d"] }));
+    const after = plan(mapOf(members("a", "b", "c", "d"), assignments), members("b", "c", "d"), {
+      backups: 2,
+    })!;
     expect([...targets(after).values()]).toEqual([2, 2, 2]);
     expect(moves(after)).toBe(0);
   });
 
   test("that is only silent makes its successor wait, and stays in the map only while an assignment names it", () => {
-    const before = tableOf(members("a", "b", "c"), [
-      row("a", { backups: ["b"], wanted: ["b"] }),
-      row("c", { backups: ["a"], wanted: ["a"] }),
+    const before = mapOf(members("a", "b", "c"), [
+      assignment("a", { backups: ["b"], wanted: ["b"] }),
+      assignment("c", { backups: ["a"], wanted: ["a"] }),
     ]);
     const after = plan(before, [silentA, member("b"), member("c")], { backups: 1 })!;
     expect(after.members).toEqual([silentA, member("b"), member("c")]);
-    expect(after.rows).toEqual([
-      row("b", { ...begun, came: "promotion", wait: true, wanted: ["c"] }),
-      row("c", { backups: ["a"], wanted: ["b"] }),
+    expect(after.assignments).toEqual([
+      assignment("b", { ...begun, came: "promotion", wait: true, wanted: ["c"] }),
+      assignment("c", { backups: ["a"], wanted: ["b"] }),
     ]);
-    const without = tableOf(members("a", "b", "c"), [before.rows[0]!]);
+    const without = mapOf(members("a", "b", "c"), [before.assignments[0]!]);
     expect(plan(without, [silentA, member("b"), member("c")], { backups: 1 })!.members).toEqual(
       members("b", "c"),
     );
   });
 
   test("whose successor dies during the takeover delay makes the next owner wait too", () => {
-    const promoted = row("a", { came: "promotion", wait: true, backups: ["b"], term: 4, since: 4 });
+    const promoted = assignment("a", { came: "promotion", wait: true, backups: ["b"], term: 4, since: 4 });
     const of = [goneA, member("b")];
-    const after = plan(tableOf(members("a", "b"), [promoted, { ...promoted, backups: [] }]), of, noBackups)!;
-    expect(after.rows).toEqual([
-      row("b", { ...begun, came: "promotion", wait: true }),
-      row("b", { ...begun, wait: true }),
+    const after = plan(mapOf(members("a", "b"), [promoted, { ...promoted, backups: [] }]), of, noBackups)!;
+    expect(after.assignments).toEqual([
+      assignment("b", { ...begun, came: "promotion", wait: true }),
+      assignment("b", { ...begun, wait: true }),
     ]);
   });
 
   test("that is silent and has no replicas needs no takeover delay", () => {
-    const before = tableOf(members("a", "b"), [row("a", { term: 4, since: 3 })]);
-    expect(plan(before, [silentA, member("b")], { backups: 1 })!.rows).toEqual([row("b", begun)]);
+    const before = mapOf(members("a", "b"), [assignment("a", { term: 4, since: 3 })]);
+    expect(plan(before, [silentA, member("b")], { backups: 1 })!.assignments).toEqual([
+      assignment("b", begun),
+    ]);
   });
 
   test("that is silent along with all its replicas isn't replaced, because it may still be serving", () => {
     const of = members("a", "b", "c", "d");
-    const before = tableOf(of, [row("a", { backups: ["b", "c"], wanted: ["b", "c"] }), row("d")]);
+    const before = mapOf(of, [assignment("a", { backups: ["b", "c"], wanted: ["b", "c"] }), assignment("d")]);
     const silent = [silentA, member("b", { dead: "silent" }), member("c", { dead: "silent" }), member("d")];
     const after = plan(before, silent, { backups: 2 })!;
-    expect(after.rows).toEqual([row("a", { backups: ["b", "c"] }), row("d")]);
+    expect(after.assignments).toEqual([assignment("a", { backups: ["b", "c"] }), assignment("d")]);
     expect(after.members).toEqual(silent);
     expect(plan(after, silent, { backups: 2 })).toBeUndefined();
 
     const proven = silent.map((m) => (m.id === "c" ? { ...m, dead: "gone" as const } : m));
-    const emptied = row("d", { term: 7, since: 7, wait: true });
-    expect(plan(after, proven, { backups: 2 })!.rows).toEqual([emptied, row("d")]);
+    const emptied = assignment("d", { term: 7, since: 7, wait: true });
+    expect(plan(after, proven, { backups: 2 })!.assignments).toEqual([emptied, assignment("d")]);
     const ownerProven = silent.map((m) => (m.id === "a" ? { ...m, dead: "gone" as const } : m));
-    expect(plan(after, ownerProven, { backups: 2 })!.rows[0]).toEqual({ ...emptied, wait: false });
+    expect(plan(after, ownerProven, { backups: 2 })!.assignments[0]).toEqual({ ...emptied, wait: false });
   });
 
   test("never changes back to alive, nor from gone to silent", () => {
-    const before = tableOf([member("a", { dead: "gone" }), member("b")], [row("b", { backups: ["a"] })]);
+    const before = mapOf([member("a", { dead: "gone" }), member("b")], [assignment("b", { backups: ["a"] })]);
     for (const dead of ["", "silent"] as const) {
       const after = plan(before, [member("a", { dead }), member("b")], { backups: 1 });
       expect(after).toBeUndefined();
@@ -242,17 +275,20 @@ describe("a dead owner", () => {
 
   test("that was the last member leaves its partitions unowned, at a new term", () => {
     const after = plan(settled(members("a"), 2), [], noBackups)!;
-    expect(after.rows).toEqual([row("", { term: 2, since: 2 }), row("", { term: 2, since: 2 })]);
+    expect(after.assignments).toEqual([
+      assignment("", { term: 2, since: 2 }),
+      assignment("", { term: 2, since: 2 }),
+    ]);
     expect(after.members).toEqual([]);
     expect(plan(after, [], noBackups)).toBeUndefined();
   });
 });
 
 describe("a new incarnation", () => {
-  const before = tableOf(members("a", "b", "c"), [
-    row("b", { backups: ["c"], wanted: ["c"] }),
-    row("c", { backups: ["b"], wanted: ["b"] }),
-    row("a", { backups: ["b"], wanted: ["b"], incoming: "b" }),
+  const before = mapOf(members("a", "b", "c"), [
+    assignment("b", { backups: ["c"], wanted: ["c"] }),
+    assignment("c", { backups: ["b"], wanted: ["b"] }),
+    assignment("a", { backups: ["b"], wanted: ["b"], incoming: "b" }),
   ]);
   const b2 = member("b", { incarnation: "2" });
 
@@ -263,7 +299,9 @@ describe("a new incarnation", () => {
     const after = plan(before, of, { backups: 1 })!;
     expect(after.members).toEqual([member("a"), member("c"), b2]);
     // The id now refers to the new incarnation, so no assignment may list it as a replica.
-    expect(after.rows.map(({ owner, backups, term, since }) => ({ owner, backups, term, since }))).toEqual([
+    expect(
+      after.assignments.map(({ owner, backups, term, since }) => ({ owner, backups, term, since })),
+    ).toEqual([
       { owner: "c", backups: [], term: 6, since: 6 },
       { owner: "c", backups: [], term: 6, since: 1 },
       { owner: "a", backups: [], term: 6, since: 1 },
@@ -273,11 +311,11 @@ describe("a new incarnation", () => {
 
   test("of the last replica makes the owner's successor wait, since the owner may rely on the old peer lease", () => {
     const after = plan(before, [member("a"), member("c"), b2], { backups: 1 })!;
-    expect(after.rows.map((r) => r.wait)).toEqual([false, true, true]);
+    expect(after.assignments.map((r) => r.wait)).toEqual([false, true, true]);
     const silentC = plan(after, [member("a"), member("c", { dead: "silent" }), b2], { backups: 1 })!;
-    expect(silentC.rows[1]).toMatchObject({ came: "empty", since: 7, wait: true });
-    const more = tableOf(members("a", "b", "c"), [row("a", { backups: ["b", "c"] })]);
-    expect(plan(more, [member("a"), member("c"), b2], { backups: 1 })!.rows[0]).toMatchObject({
+    expect(silentC.assignments[1]).toMatchObject({ came: "empty", since: 7, wait: true });
+    const more = mapOf(members("a", "b", "c"), [assignment("a", { backups: ["b", "c"] })]);
+    expect(plan(more, [member("a"), member("c"), b2], { backups: 1 })!.assignments[0]).toMatchObject({
       backups: ["c"],
       term: 6,
       wait: false,
@@ -286,9 +324,9 @@ describe("a new incarnation", () => {
 });
 
 describe("replica placement", () => {
-  function copies(table: Table): number[] {
-    const counts = new Map(table.members.map((m) => [m.id, 0]));
-    for (const r of table.rows) for (const id of r.wanted) counts.set(id, counts.get(id)! + 1);
+  function copies(map: PartitionMap): number[] {
+    const counts = new Map(map.members.map((m) => [m.id, 0]));
+    for (const r of map.assignments) for (const id of r.wanted) counts.set(id, counts.get(id)! + 1);
     return [...counts.values()];
   }
 
@@ -300,25 +338,25 @@ describe("replica placement", () => {
       [4, 2, 2],
     ] as const) {
       const of = Array.from({ length: n }, (_, i) => member(`n${i}`));
-      const table = plan(emptyTable(12), of, { backups })!;
-      for (const r of table.rows) {
+      const map = plan(emptyMap(12), of, { backups })!;
+      for (const r of map.assignments) {
         expect(new Set([...r.wanted, r.owner]).size).toBe(wanted + 1);
         expect(r.backups).toEqual([]);
       }
-      expect(Math.max(...copies(table)) - Math.min(...copies(table))).toBeLessThanOrEqual(1);
+      expect(Math.max(...copies(map)) - Math.min(...copies(map))).toBeLessThanOrEqual(1);
     }
   });
 
   test("avoids the owner's zone, and uses different zones if there are enough", () => {
     const of = ["x", "x", "y", "y", "z", "z"].map((zone, i) => member(`n${i}`, { zone }));
     const zone = new Map(of.map((m) => [m.id, m.zone]));
-    const table = plan(emptyTable(60), of, { backups: 2 })!;
-    for (const r of table.rows) {
+    const map = plan(emptyMap(60), of, { backups: 2 })!;
+    for (const r of map.assignments) {
       expect(new Set([r.owner, ...r.wanted].map((id) => zone.get(id))).size).toBe(3);
     }
-    expect(copies(table)).toEqual([20, 20, 20, 20, 20, 20]);
-    const three = plan(emptyTable(60), of, { backups: 3 })!;
-    for (const r of three.rows) {
+    expect(copies(map)).toEqual([20, 20, 20, 20, 20, 20]);
+    const three = plan(emptyMap(60), of, { backups: 3 })!;
+    for (const r of three.assignments) {
       expect(r.wanted.every((id) => zone.get(id) !== zone.get(r.owner))).toBe(true);
       expect(new Set(r.wanted).size).toBe(3);
       expect(new Set(r.wanted.map((id) => zone.get(id))).size).toBe(2);
@@ -329,64 +367,70 @@ describe("replica placement", () => {
     const zones = ["x", "y", "y", "z"];
     const of = zones.map((zone, i) => member(`n${i}`, { zone }));
     const pair = { backups: ["n1", "n2"], wanted: ["n1", "n2"] };
-    const before = tableOf(members("n0", "n1", "n2", "n3"), [row("n0", pair)]);
-    const [only] = plan(before, of, { backups: 2 })!.rows;
-    expect(only).toEqual(row("n0", { backups: ["n1", "n2"], wanted: ["n1", "n3"] }));
+    const before = mapOf(members("n0", "n1", "n2", "n3"), [assignment("n0", pair)]);
+    const [only] = plan(before, of, { backups: 2 })!.assignments;
+    expect(only).toEqual(assignment("n0", { backups: ["n1", "n2"], wanted: ["n1", "n3"] }));
   });
 
   test("plans no replicas if all members are in one zone", () => {
     const of = members("a", "b").map((m) => ({ ...m, zone: "x" }));
-    expect(plan(emptyTable(2), of, { backups: 1 })!.rows.map((r) => r.wanted)).toEqual([[], []]);
+    expect(plan(emptyMap(2), of, { backups: 1 })!.assignments.map((r) => r.wanted)).toEqual([[], []]);
   });
 
   test("is as even as zones of different sizes allow", () => {
     const of = ["x", "x", "x", "y", "y"].map((zone, i) => member(`n${i}`, { zone }));
     // Each member owns 12 partitions. Those owned in x need replicas in y, and vice versa.
-    expect(copies(plan(emptyTable(60), of, { backups: 1 })!)).toEqual([8, 8, 8, 18, 18]);
+    expect(copies(plan(emptyMap(60), of, { backups: 1 })!)).toEqual([8, 8, 8, 18, 18]);
   });
 
   test("replaces a dead replica in the plan, but leaves dropping it to the owner", () => {
-    const before = tableOf(members("a", "b", "c"), [row("a", { backups: ["b"], wanted: ["b"] })]);
+    const before = mapOf(members("a", "b", "c"), [assignment("a", { backups: ["b"], wanted: ["b"] })]);
     const after = plan(before, [member("a"), member("b", { dead: "gone" }), member("c")], { backups: 1 })!;
-    expect(after.rows).toEqual([row("a", { backups: ["b"], wanted: ["c"] })]);
+    expect(after.assignments).toEqual([assignment("a", { backups: ["b"], wanted: ["c"] })]);
     expect(after.members.map((m) => m.dead)).toEqual(["", "gone", ""]);
   });
 
   test("removes a dead member from the map once no assignment names it", () => {
     const of = [member("a"), member("b", { dead: "silent" }), member("c")];
-    const before = tableOf(of, [row("a", { wanted: ["c"] })]);
+    const before = mapOf(of, [assignment("a", { wanted: ["c"] })]);
     expect(plan(before, of, { backups: 1 })!.members).toEqual(members("a", "c"));
   });
 
   test("plans no replicas on a leaving member", () => {
     const of = members("a", "b", "c");
-    const before = tableOf(of, [row("a", { backups: ["b"], wanted: ["b"] }), row("c", { wanted: ["a"] })]);
+    const before = mapOf(of, [
+      assignment("a", { backups: ["b"], wanted: ["b"] }),
+      assignment("c", { wanted: ["a"] }),
+    ]);
     const after = plan(before, [member("a"), member("b", { leaving: true }), member("c")], { backups: 1 })!;
-    expect(after.rows.map((r) => r.wanted)).toEqual([["c"], ["a"]]);
-    expect(after.rows.map((r) => r.backups)).toEqual([["b"], []]);
+    expect(after.assignments.map((r) => r.wanted)).toEqual([["c"], ["a"]]);
+    expect(after.assignments.map((r) => r.backups)).toEqual([["b"], []]);
   });
 
   test("prefers members with the data: a replica, then the owner of a moving partition", () => {
     const of = members("a", "b", "c", "d");
-    const kept = tableOf(of, [row("a", { backups: ["d"] })]);
-    expect(plan(kept, of, { backups: 1 })!.rows[0]!.wanted).toEqual(["d"]);
-    const moving = tableOf(of, [row("d", { incoming: "a" }), row("d")]);
-    expect(plan(moving, of, { backups: 1 })!.rows[0]!.wanted).toEqual(["d"]);
+    const kept = mapOf(of, [assignment("a", { backups: ["d"] })]);
+    expect(plan(kept, of, { backups: 1 })!.assignments[0]!.wanted).toEqual(["d"]);
+    const moving = mapOf(of, [assignment("d", { incoming: "a" }), assignment("d")]);
+    expect(plan(moving, of, { backups: 1 })!.assignments[0]!.wanted).toEqual(["d"]);
   });
 
   test("keeps a valid plan, whichever replicas exist so far", () => {
     const of = members("a", "b", "c");
-    const before = plan(emptyTable(9), of, { backups: 1 })!;
-    const third = (r: Row): string => of.find((m) => m.id !== r.owner && !r.wanted.includes(m.id))!.id;
-    const rows = before.rows.map((r, i) => ({ ...r, backups: i % 2 === 0 ? r.wanted : [third(r)] }));
-    expect(plan({ ...before, rows }, of, { backups: 1 })).toBeUndefined();
+    const before = plan(emptyMap(9), of, { backups: 1 })!;
+    const third = (r: Assignment): string => of.find((m) => m.id !== r.owner && !r.wanted.includes(m.id))!.id;
+    const assignments = before.assignments.map((r, i) => ({
+      ...r,
+      backups: i % 2 === 0 ? r.wanted : [third(r)],
+    }));
+    expect(plan({ ...before, assignments }, of, { backups: 1 })).toBeUndefined();
   });
 
   test("drops the surplus from the plan when the replica count is lowered", () => {
     const of = members("a", "b", "c");
-    const before = tableOf(of, [row("a", { backups: ["b", "c"], wanted: ["b", "c"] })]);
-    expect(plan(before, of, { backups: 1 })!.rows[0]!.wanted).toEqual(["b"]);
-    expect(plan(before, of, noBackups)!.rows[0]!.wanted).toEqual([]);
+    const before = mapOf(of, [assignment("a", { backups: ["b", "c"], wanted: ["b", "c"] })]);
+    expect(plan(before, of, { backups: 1 })!.assignments[0]!.wanted).toEqual(["b"]);
+    expect(plan(before, of, noBackups)!.assignments[0]!.wanted).toEqual([]);
   });
 });
 
@@ -397,16 +441,16 @@ test.each([
 ])("16,384 partitions and 50 members are planned quickly: %s", (_, zoneOf) => {
   const of = Array.from({ length: 50 }, (_, i) => member(`n${i}`, { zone: zoneOf(i) }));
   const tookMs: number[] = [];
-  const timed = (table: Table, members: readonly Member[]): Table => {
+  const timed = (map: PartitionMap, members: readonly Member[]): PartitionMap => {
     // Measure CPU time, so that other load on the machine doesn't count.
     const from = process.cpuUsage();
-    const planned = plan(table, members, { backups: 2 })!;
+    const planned = plan(map, members, { backups: 2 })!;
     const { user, system } = process.cpuUsage(from);
     tookMs.push((user + system) / 1000);
     return planned;
   };
-  const placed = timed(emptyTable(16_384), of);
-  const before = { ...placed, rows: placed.rows.map((r) => ({ ...r, backups: r.wanted })) };
+  const placed = timed(emptyMap(16_384), of);
+  const before = { ...placed, assignments: placed.assignments.map((r) => ({ ...r, backups: r.wanted })) };
   const after = timed(before, [...of.slice(1), member("x", { zone: "z1" }), member("y", { zone: "x" })]);
   expect(moves(after)).toBeGreaterThan(0);
   timed(after, [...of.slice(2), member("x", { zone: "z1" })]);
@@ -419,7 +463,7 @@ describe("two members that can't reach each other, but reach the others,", () =>
     ["a", new Set(["b"])],
     ["b", new Set(["a"])],
   ]);
-  const isAtBoth = ({ owner, wanted }: Row): boolean => {
+  const isAtBoth = ({ owner, wanted }: Assignment): boolean => {
     return ["a", "b"].includes(owner) && wanted.some((id) => ["a", "b"].includes(id));
   };
 
@@ -428,28 +472,28 @@ describe("two members that can't reach each other, but reach the others,", () =>
     [2, ["a", "b", "c", "d"]],
   ])("aren't each other's replicas if there are enough others: %i replicas among %s", (backups, ids) => {
     const of = members(...ids);
-    const whole = plan(emptyTable(24), of, { backups })!;
-    expect(whole.rows.some(isAtBoth)).toBe(true);
+    const whole = plan(emptyMap(24), of, { backups })!;
+    expect(whole.assignments.some(isAtBoth)).toBe(true);
     const cut = plan(whole, of, { backups, separated })!;
-    expect(cut.rows.filter(isAtBoth)).toEqual([]);
-    expect(cut.rows.every(({ wanted }) => wanted.length === backups)).toBe(true);
-    expect(cut.rows.map(({ owner, incoming }) => [owner, incoming])).toEqual(
-      whole.rows.map(({ owner }) => [owner, ""]),
+    expect(cut.assignments.filter(isAtBoth)).toEqual([]);
+    expect(cut.assignments.every(({ wanted }) => wanted.length === backups)).toBe(true);
+    expect(cut.assignments.map(({ owner, incoming }) => [owner, incoming])).toEqual(
+      whole.assignments.map(({ owner }) => [owner, ""]),
     );
     expect(plan(cut, of, { backups, separated })).toBeUndefined();
     // As even as before once they reach each other.
     const healed = plan(cut, of, { backups }) ?? cut;
-    const copies = ids.map((id) => healed.rows.filter(({ wanted }) => wanted.includes(id)).length);
+    const copies = ids.map((id) => healed.assignments.filter(({ wanted }) => wanted.includes(id)).length);
     expect(Math.max(...copies) - Math.min(...copies)).toBeLessThanOrEqual(1);
   });
 
   test("are each other's replicas if there are too few others, but reachable members come first", () => {
     const of = members("a", "b", "c");
-    const { rows } = plan(emptyTable(6), of, { backups: 2, separated })!;
-    for (const { wanted } of rows) expect(wanted).toHaveLength(2);
+    const { assignments } = plan(emptyMap(6), of, { backups: 2, separated })!;
+    for (const { wanted } of assignments) expect(wanted).toHaveLength(2);
     const four = members("a", "b", "c", "d");
     const alone = new Map([...separated, ["a", new Set(["b", "c"])], ["c", new Set(["a"])]]);
-    for (const { owner, wanted } of plan(emptyTable(24), four, { backups: 2, separated: alone })!.rows) {
+    for (const { owner, wanted } of plan(emptyMap(24), four, { backups: 2, separated: alone })!.assignments) {
       if (owner === "a") expect(wanted).toContain("d");
     }
   });

@@ -8,7 +8,12 @@
  */
 
 import { type DiskReport, hasDisk, isStopping } from "../partition-map/disks.ts";
-import { holdersOf, type Member, type Row, type Table } from "../partition-map/partition-map.ts";
+import {
+  type Assignment,
+  holdersOf,
+  type Member,
+  type PartitionMap,
+} from "../partition-map/partition-map.ts";
 import { begun } from "../partition-map/upgrade.ts";
 import { balance, nobody, type Seats } from "./balance.ts";
 import { type MemberStates, memberStatesOf } from "./member-states.ts";
@@ -58,12 +63,18 @@ type Fate = "stays" | "promoted" | "restored" | "empty" | "orphan" | "awaited";
  * the final owner of fewer partitions that have a live or promoted owner. See `placement.ts` for replicas,
  * and `room.ts` for the exception of members without room.
  */
-export function plan(table: Table, members: readonly Member[], options: PlanOptions): Table | undefined {
-  const epoch = table.epoch + 1;
-  const cast = memberStatesOf(table, members, options.disks);
-  const fates = table.rows.map((row, partition) => fateOf(row, partition, cast, options.paused));
-  const seats = seat(table, cast, fates);
-  promote(table, fates, seats, cast);
+export function plan(
+  map: PartitionMap,
+  members: readonly Member[],
+  options: PlanOptions,
+): PartitionMap | undefined {
+  const epoch = map.epoch + 1;
+  const cast = memberStatesOf(map, members, options.disks);
+  const fates = map.assignments.map((assignment, partition) =>
+    fateOf(assignment, partition, cast, options.paused),
+  );
+  const seats = seat(map, cast, fates);
+  promote(map, fates, seats, cast);
   // During a restart grace period nothing is rebalanced and the absent node isn't replaced, unless some
   // partition has to move.
   const away = [...cast.dead.values()].filter(
@@ -77,8 +88,8 @@ export function plan(table: Table, members: readonly Member[], options: PlanOpti
   const unbalanced = seats.target.slice();
   if (!rests) balance(seats, options.backups);
   if (room !== undefined) redirectOwners(seats, unbalanced, room);
-  const wantedBefore = table.rows.map((row, partition) =>
-    wantedOf(row, seats.target[partition]!, places, cast, options.backups),
+  const wantedBefore = map.assignments.map((assignment, partition) =>
+    wantedOf(assignment, seats.target[partition]!, places, cast, options.backups),
   );
   const idOf = (i: number): string => (i === nobody ? "" : places[i]!.id);
   const { separated } = options;
@@ -94,35 +105,42 @@ export function plan(table: Table, members: readonly Member[], options: PlanOpti
 
   const named = new Set<string>();
   let changed = false;
-  const rows = table.rows.map((row, partition) => {
+  const assignments = map.assignments.map((assignment, partition) => {
     const target = idOf(seats.target[partition]!);
-    const owned = ownedRow(row, fates[partition]!, partition, seats, cast, epoch);
+    const owned = ownedAssignment(assignment, fates[partition]!, partition, seats, cast, epoch);
     const isSame = !rests && wanted[partition] === wantedBefore[partition];
-    const next = aimedRow(owned, target, isSame ? row.wanted : wanted[partition]!.map(idOf));
-    if (next !== row) changed = true;
+    const next = aimedAssignment(owned, target, isSame ? assignment.wanted : wanted[partition]!.map(idOf));
+    if (next !== assignment) changed = true;
     named.add(next.owner);
     for (const id of next.backups) named.add(id);
     if (rests) for (const id of next.wanted) named.add(id);
     return next;
   });
   const present = cast.all.filter((member) => member.dead === "" || named.has(member.id));
-  if (!changed && sameMembers(table.members, present)) return undefined;
-  const next: Table = { ...table, epoch, members: present, rows, writer: "" };
-  return table.epoch === 0 ? begun(next) : next;
+  if (!changed && sameMembers(map.members, present)) return undefined;
+  const next: PartitionMap = { ...map, epoch, members: present, assignments, writer: "" };
+  return map.epoch === 0 ? begun(next) : next;
 }
 
-function fateOf(row: Row, partition: number, cast: MemberStates, paused: PlanOptions["paused"]): Fate {
+function fateOf(
+  assignment: Assignment,
+  partition: number,
+  cast: MemberStates,
+  paused: PlanOptions["paused"],
+): Fate {
   const { survivors, dead } = cast;
-  if (survivors.has(row.owner)) return "stays";
-  if (row.owner === "") return "empty";
-  if (row.backups.some((id) => survivors.has(id))) return areAllStopping(row, cast) ? "orphan" : "promoted";
-  if (resumersOf(row, partition, cast).length > 0) return "restored";
-  const holders = holdersOf(row).flatMap((id) => dead.get(id) ?? []);
+  if (survivors.has(assignment.owner)) return "stays";
+  if (assignment.owner === "") return "empty";
+  if (assignment.backups.some((id) => survivors.has(id)))
+    return areAllStopping(assignment, cast) ? "orphan" : "promoted";
+  if (resumersOf(assignment, partition, cast).length > 0) return "restored";
+  const holders = holdersOf(assignment).flatMap((id) => dead.get(id) ?? []);
   if (holders.some(hasDisk)) return "awaited";
   // A silent owner may still be alive and serving under its replicas' peer leases, as long as they are all
   // alive too. Only the proven death of one of them rules that out.
   const isSilent = (id: string): boolean => dead.get(id)?.dead === "silent";
-  if (isSilent(row.owner) && row.backups.length > 0 && row.backups.every(isSilent)) return "orphan";
+  if (isSilent(assignment.owner) && assignment.backups.length > 0 && assignment.backups.every(isSilent))
+    return "orphan";
   return holders.some(({ incarnation }) => paused?.has(incarnation)) ? "awaited" : "empty";
 }
 
@@ -130,8 +148,8 @@ function fateOf(row: Row, partition: number, cast: MemberStates, paused: PlanOpt
  * Holders that are stopped together all stay in the assignment, so that the partition can resume from any of
  * their disks.
  */
-function areAllStopping(row: Row, { dead, living, survivors }: MemberStates): boolean {
-  return holdersOf(row).every((id) => {
+function areAllStopping(assignment: Assignment, { dead, living, survivors }: MemberStates): boolean {
+  return holdersOf(assignment).every((id) => {
     const member = dead.get(id) ?? living[survivors.get(id) ?? nobody];
     return member !== undefined && isStopping(member);
   });
@@ -142,7 +160,7 @@ function areAllStopping(row: Row, { dead, living, survivors }: MemberStates): bo
  * that is expected back keeps its partitions.
  */
 function wantedOf(
-  row: Row,
+  assignment: Assignment,
   target: number,
   places: readonly Member[],
   cast: MemberStates,
@@ -155,10 +173,10 @@ function wantedOf(
       ? (cast.survivors.get(id) ?? cast.returned.get(id)?.index ?? nobody)
       : cast.living.length + i;
   };
-  const wanted = row.wanted.map(placeOf);
+  const wanted = assignment.wanted.map(placeOf);
   if (away.length === 0) return wanted;
   const stay = wanted.filter((i) => i !== nobody && i !== target);
-  const more = holdersOf(row)
+  const more = holdersOf(assignment)
     .map(placeOf)
     .filter((i) => i >= cast.living.length && !stay.includes(i));
   const next = [...stay, ...more].slice(0, backups);
@@ -169,22 +187,22 @@ function wantedOf(
  * Builds the planner's initial state: each partition's current owner and replicas, and the targets that are
  * still valid.
  */
-function seat(table: Table, cast: MemberStates, fates: readonly Fate[]): Seats {
+function seat(map: PartitionMap, cast: MemberStates, fates: readonly Fate[]): Seats {
   const { living, survivors } = cast;
-  const size = table.rows.length;
+  const size = map.assignments.length;
   const owner = new Int32Array(size).fill(nobody);
   const target = new Int32Array(size).fill(nobody);
   const stays = (i: number): boolean => i !== nobody && !living[i]!.leaving;
-  const backups = table.rows.map((row, partition) => {
+  const backups = map.assignments.map((assignment, partition) => {
     if (fates[partition] === "stays") {
-      const present = survivors.get(row.owner)!;
-      const incoming = survivors.get(row.incoming) ?? nobody;
+      const present = survivors.get(assignment.owner)!;
+      const incoming = survivors.get(assignment.incoming) ?? nobody;
       owner[partition] = present;
       target[partition] = stays(incoming) ? incoming : stays(present) ? present : nobody;
     }
     const fate = fates[partition];
-    if (fate === "restored") return resumersOf(row, partition, cast);
-    const copies = indexesOf(row.backups, cast);
+    if (fate === "restored") return resumersOf(assignment, partition, cast);
+    const copies = indexesOf(assignment.backups, cast);
     if (fate === "promoted") return copies;
     // A node that has returned with its disk needs only a delta.
     const back = [...cast.returned.values()].filter(
@@ -200,7 +218,7 @@ function seat(table: Table, cast: MemberStates, fates: readonly Fate[]): Seats {
  * Replaces each dead owner with a member that has all its data: the incoming owner if it is a replica,
  * otherwise the least loaded one, preferring members that aren't leaving.
  */
-function promote(table: Table, fates: readonly Fate[], seats: Seats, { survivors }: MemberStates): void {
+function promote(map: PartitionMap, fates: readonly Fate[], seats: Seats, { survivors }: MemberStates): void {
   const { members, owner, target, backups } = seats;
   const load = new Int32Array(members.length);
   for (const i of target) if (i !== nobody) load[i]!++;
@@ -209,7 +227,7 @@ function promote(table: Table, fates: readonly Fate[], seats: Seats, { survivors
   fates.forEach((fate, partition) => {
     if (fate !== "promoted" && fate !== "restored") return;
     const copies = backups[partition]!;
-    const incoming = survivors.get(table.rows[partition]!.incoming);
+    const incoming = survivors.get(map.assignments[partition]!.incoming);
     const staying = copies.filter((i) => !members[i]!.leaving);
     const among = staying.length > 0 ? staying : copies;
     const least = among.reduce((best, i) => (nextRatio(i) < nextRatio(best) ? i : best));
@@ -231,35 +249,35 @@ function indexesOf(ids: readonly string[], { survivors }: MemberStates): number[
  * Gives the assignment a live owner if possible. Returns the same object if its owner and replicas don't
  * change.
  */
-function ownedRow(
-  row: Row,
+function ownedAssignment(
+  assignment: Assignment,
   fate: Fate,
   partition: number,
   seats: Seats,
   cast: MemberStates,
   epoch: number,
-): Row {
+): Assignment {
   const { living, survivors, dead } = cast;
   const idOf = (i: number): string => (i === nobody ? "" : living[i]!.id);
-  const ownerIsSilent = dead.get(row.owner)?.dead === "silent";
+  const ownerIsSilent = dead.get(assignment.owner)?.dead === "silent";
   switch (fate) {
     case "orphan":
-      return row;
+      return assignment;
     case "awaited": {
       // Drop the holders whose id was taken by a node that came without this partition.
-      const [first, ...others] = holdersOf(row).filter((id) => dead.has(id));
-      const isSame = first === row.owner && others.length === row.backups.length;
-      return isSame ? row : { ...row, owner: first!, backups: others, term: epoch, wait: true };
+      const [first, ...others] = holdersOf(assignment).filter((id) => dead.has(id));
+      const isSame = first === assignment.owner && others.length === assignment.backups.length;
+      return isSame ? assignment : { ...assignment, owner: first!, backups: others, term: epoch, wait: true };
     }
     case "stays": {
       // The owner drops dead replicas itself. But an id that a new incarnation has taken must go now, because
       // that node has no data.
       const isStill = (id: string): boolean => survivors.has(id) || dead.has(id);
-      if (row.backups.every(isStill)) return row;
-      const backups = row.backups.filter(isStill);
+      if (assignment.backups.every(isStill)) return assignment;
+      const backups = assignment.backups.filter(isStill);
       // The owner didn't make this change, and may still rely on its last replica's peer lease. Its successor
       // must therefore wait.
-      return { ...row, backups, term: epoch, wait: row.wait || backups.length === 0 };
+      return { ...assignment, backups, term: epoch, wait: assignment.wait || backups.length === 0 };
     }
     case "promoted":
     case "restored": {
@@ -267,27 +285,28 @@ function ownedRow(
       const backups = seats.backups[partition]!.map(idOf);
       // If the dead owner's own takeover delay wasn't over, its predecessor may still be serving too.
       const isUncertain = (id: string): boolean => dead.get(id)?.dead === "silent";
-      const wait = row.wait || (fate === "restored" ? holdersOf(row).some(isUncertain) : ownerIsSilent);
-      return { ...row, owner, backups, term: epoch, since: epoch, came: "promotion", wait };
+      const wait =
+        assignment.wait || (fate === "restored" ? holdersOf(assignment).some(isUncertain) : ownerIsSilent);
+      return { ...assignment, owner, backups, term: epoch, since: epoch, came: "promotion", wait };
     }
     case "empty": {
       const owner = idOf(seats.target[partition]!);
-      if (owner === row.owner && row.owner === "") return row;
+      if (owner === assignment.owner && assignment.owner === "") return assignment;
       // A silent owner with replicas may still be serving under peer leases. One without can't be, since it
       // dropped them itself.
-      const wait = row.wait || (ownerIsSilent && row.backups.length > 0);
-      return { ...row, owner, backups: [], term: epoch, since: epoch, came: "empty", wait };
+      const wait = assignment.wait || (ownerIsSilent && assignment.backups.length > 0);
+      return { ...assignment, owner, backups: [], term: epoch, since: epoch, came: "empty", wait };
     }
   }
 }
 
 /** Sets the assignment's `incoming` and `wanted`. Returns the same object if they don't change. */
-function aimedRow(row: Row, target: string, wanted: readonly string[]): Row {
-  const incoming = target === row.owner ? "" : target;
+function aimedAssignment(assignment: Assignment, target: string, wanted: readonly string[]): Assignment {
+  const incoming = target === assignment.owner ? "" : target;
   const isSame =
-    wanted === row.wanted ||
-    (wanted.length === row.wanted.length && wanted.every((id, i) => id === row.wanted[i]));
-  return isSame && incoming === row.incoming ? row : { ...row, incoming, wanted };
+    wanted === assignment.wanted ||
+    (wanted.length === assignment.wanted.length && wanted.every((id, i) => id === assignment.wanted[i]));
+  return isSame && incoming === assignment.incoming ? assignment : { ...assignment, incoming, wanted };
 }
 
 function sameMembers(a: readonly Member[], b: readonly Member[]): boolean {

@@ -1,7 +1,7 @@
 /** Chooses the replica from which a partition resumes when none of its holders is a live member. Pure. */
 import { mutants } from "../../base/mutants.ts";
 import { hasDisk } from "../partition-map/disks.ts";
-import { holdersOf, holds, type Row, type Table } from "../partition-map/partition-map.ts";
+import { type Assignment, holdersOf, holds, type PartitionMap } from "../partition-map/partition-map.ts";
 import { comparePositions, type Position } from "../partition-map/position.ts";
 import type { MemberStates, Offer } from "./member-states.ts";
 
@@ -11,76 +11,83 @@ interface Candidate {
 }
 
 /** The joining nodes with the newest data, as indexes in {@link MemberStates.living}. */
-export function resumersOf(row: Row, partition: number, cast: MemberStates): number[] {
-  const named = namedCopies(row, partition, cast);
+export function resumersOf(assignment: Assignment, partition: number, cast: MemberStates): number[] {
+  const named = namedCopies(assignment, partition, cast);
   const others = copiesIn(cast.folders.values(), partition);
   if (mutants.ignorePositions) return named.map(({ node }) => node.index);
   if (mutants.promoteStaleDisk && named.length === 0) return others.map(({ node }) => node.index);
-  return newest([...named, ...others.filter(competes(row, named, cast))]).map(({ node }) => node.index);
+  return newest([...named, ...others.filter(competes(assignment, named, cast))]).map(
+    ({ node }) => node.index,
+  );
 }
 
 /** Whether some partition would resume, or restart empty, while a disk that may be newer hasn't reported. */
-export function lacksReports(table: Table, cast: MemberStates): boolean {
+export function lacksReports(map: PartitionMap, cast: MemberStates): boolean {
   if (cast.returned.size === 0 && cast.folders.size === 0) return false;
-  return table.rows.some((row, partition) => {
-    if (holdersOf(row).some((id) => cast.survivors.has(id)) || hasOnlyPaused(row, cast)) return false;
-    const [best] = newest(namedCopies(row, partition, cast));
-    if (awaitsDisk(row, cast))
+  return map.assignments.some((assignment, partition) => {
+    if (holdersOf(assignment).some((id) => cast.survivors.has(id)) || hasOnlyPaused(assignment, cast))
+      return false;
+    const [best] = newest(namedCopies(assignment, partition, cast));
+    if (awaitsDisk(assignment, cast))
       return best !== undefined || copiesIn(cast.folders.values(), partition).length > 0;
-    if (best !== undefined) return predates(best.position, row);
-    return isRecovered(row, cast);
+    if (best !== undefined) return predates(best.position, assignment);
+    return isRecovered(assignment, cast);
   });
 }
 
 /**
  * The data offered by the assignment's own holders, from the disks or processes by which the map knows them.
  */
-function namedCopies(row: Row, partition: number, { returned }: MemberStates): Candidate[] {
-  const holders = [...returned].filter(([id]) => holds(row, id)).map(([, node]) => node);
-  return copiesIn(holders, partition).filter(({ position }) => !isObsolete(position, row));
+function namedCopies(assignment: Assignment, partition: number, { returned }: MemberStates): Candidate[] {
+  const holders = [...returned].filter(([id]) => holds(assignment, id)).map(([, node]) => node);
+  return copiesIn(holders, partition).filter(({ position }) => !isObsolete(position, assignment));
 }
 
 /**
  * Data from any other node may lack acknowledged writes, so it never stands in for a missing holder unless
  * the operator says so. It does beat a holder's data that is even older, which must have been rolled back.
  */
-function competes(row: Row, named: Candidate[], cast: MemberStates): (other: Candidate) => boolean {
+function competes(
+  assignment: Assignment,
+  named: Candidate[],
+  cast: MemberStates,
+): (other: Candidate) => boolean {
   const [best] = newest(named);
-  const isComparable = ({ epoch }: Position): boolean => epoch !== 0 && epoch <= row.since;
-  if (hasOnlyPaused(row, cast)) return () => false;
+  const isComparable = ({ epoch }: Position): boolean => epoch !== 0 && epoch <= assignment.since;
+  if (hasOnlyPaused(assignment, cast)) return () => false;
   if (best !== undefined) {
     return ({ position }) =>
       [position, best.position].every(isComparable) && comparePositions(position, best.position) > 0;
   }
-  return () => isRecovered(row, cast) && !awaitsDisk(row, cast);
+  return () => isRecovered(assignment, cast) && !awaitsDisk(assignment, cast);
 }
 
 /** A holder that only paused has every acknowledged write. */
-function hasOnlyPaused(row: Row, { returned }: MemberStates): boolean {
-  return holdersOf(row).some((id) => returned.get(id)?.with === "memory");
+function hasOnlyPaused(assignment: Assignment, { returned }: MemberStates): boolean {
+  return holdersOf(assignment).some((id) => returned.get(id)?.with === "memory");
 }
 
-function awaitsDisk(row: Row, { dead }: MemberStates): boolean {
-  return holdersOf(row).some((id) => dead.has(id) && hasDisk(dead.get(id)!));
+function awaitsDisk(assignment: Assignment, { dead }: MemberStates): boolean {
+  return holdersOf(assignment).some((id) => dead.has(id) && hasDisk(dead.get(id)!));
 }
 
 /** The operator has told a holder to continue from a folder other than the one that the map names. */
-function isRecovered(row: Row, { folders, returned }: MemberStates): boolean {
-  return holdersOf(row).some(
-    (id) => !returned.has(id) && row.since <= (folders.get(id)?.recoveredEpoch ?? 0),
+function isRecovered(assignment: Assignment, { folders, returned }: MemberStates): boolean {
+  return holdersOf(assignment).some(
+    (id) => !returned.has(id) && assignment.since <= (folders.get(id)?.recoveredEpoch ?? 0),
   );
 }
 
-function predates({ epoch }: Position, row: Row): boolean {
-  return epoch !== 0 && epoch < row.since;
+function predates({ epoch }: Position, assignment: Assignment): boolean {
+  return epoch !== 0 && epoch < assignment.since;
 }
 
 /**
  * Whether the partition has restarted empty since this position. Such data is never used, because deleted
  * keys must not come back.
  */
-function isObsolete(position: Position, row: Row): boolean {
-  return row.came === "empty" && predates(position, row);
+function isObsolete(position: Position, assignment: Assignment): boolean {
+  return assignment.came === "empty" && predates(position, assignment);
 }
 
 function copiesIn(nodes: Iterable<Offer>, partition: number): Candidate[] {

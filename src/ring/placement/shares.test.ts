@@ -1,22 +1,19 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { copiesByMember, memberWith, settle } from "../../../tests/support/planned-maps.ts";
-import { emptyTable, type Member, type Table } from "../partition-map/partition-map.ts";
+import { emptyMap, type Member, type PartitionMap } from "../partition-map/partition-map.ts";
 import { plan } from "./plan.ts";
 
 /** In MB: what the cluster holds when its first member is full. */
-function capacityOf(table: Table): number {
-  const copies = copiesByMember(table);
-  const perPartition = table.members.map(({ id, about }) => about!.memory! / 2 ** 20 / copies[id]!);
-  return table.rows.length * Math.min(...perPartition);
+function capacityOf(map: PartitionMap): number {
+  const copies = copiesByMember(map);
+  const perPartition = map.members.map(({ id, about }) => about!.memory! / 2 ** 20 / copies[id]!);
+  return map.assignments.length * Math.min(...perPartition);
 }
 
 /** The members join one by one. */
-function grown(members: readonly Member[], partitions: number, backups: number): Table {
-  return members.reduce(
-    (table, _, i) => settle(table, members.slice(0, i + 1), backups),
-    emptyTable(partitions),
-  );
+function grown(members: readonly Member[], partitions: number, backups: number): PartitionMap {
+  return members.reduce((map, _, i) => settle(map, members.slice(0, i + 1), backups), emptyMap(partitions));
 }
 
 const limit = fc.oneof(fc.constantFrom(16, 100, 1_024), fc.integer({ min: 4, max: 400 }));
@@ -25,12 +22,12 @@ test("a 16 MB member that joins three of 100 MB gets a share in proportion, and 
   const large = ["a", "b", "c"].map((id) => memberWith(id, 100));
   const before = grown(large, 64, 1);
   const after = settle(before, [...large, memberWith("d", 16)], 1);
-  expect(after.rows.filter(({ owner }) => owner === "d")).toHaveLength(3);
+  expect(after.assignments.filter(({ owner }) => owner === "d")).toHaveLength(3);
   expect(Object.values(copiesByMember(after)).sort((a, b) => a - b)).toEqual([6, 40, 41, 41]);
-  const moved = after.rows.filter(({ owner }, i) => owner !== before.rows[i]!.owner);
+  const moved = after.assignments.filter(({ owner }, i) => owner !== before.assignments[i]!.owner);
   expect(moved.map(({ owner }) => owner)).toEqual(["d", "d", "d"]);
-  const receivers = after.rows.flatMap(({ owner, backups }, i) => {
-    const was = before.rows[i]!;
+  const receivers = after.assignments.flatMap(({ owner, backups }, i) => {
+    const was = before.assignments[i]!;
     return [owner, ...backups].filter((id) => id !== was.owner && !was.backups.includes(id));
   });
   expect(receivers).toEqual(Array(6).fill("d"));
@@ -62,18 +59,18 @@ test.each([
         memberWith(`n${i}`, mb, { [kind]: `d${domain}` });
       // Enough for every replica, so that a new member adds no redundancy.
       const members = founders.slice(0, domains * (backups + 1)).map((mb, i) => at(i, mb, i % domains));
-      let table = settle(emptyTable(64), members, backups);
+      let map = settle(emptyMap(64), members, backups);
       for (const [mb, domain] of joiners) {
         members.push(at(members.length, mb, domain));
         fc.pre(new Set(members.map(({ about }) => about!.memory)).size > 1);
-        const next = settle(table, members, backups);
-        expect(capacityOf(next)).toBeGreaterThanOrEqual(capacityOf(table));
-        for (const { owner, backups: replicas } of next.rows) {
+        const next = settle(map, members, backups);
+        expect(capacityOf(next)).toBeGreaterThanOrEqual(capacityOf(map));
+        for (const { owner, backups: replicas } of next.assignments) {
           const holders = members.filter(({ id }) => id === owner || replicas.includes(id));
           expect(holders).toHaveLength(backups + 1);
           expect(new Set(holders.map((member) => member[kind])).size).toBe(Math.min(backups + 1, domains));
         }
-        table = next;
+        map = next;
       }
     },
   );
@@ -85,13 +82,13 @@ test("equal limits, or a member that announces none, give the placement of a rin
     fc.integer({ min: 0, max: 2 }),
     fc.array(fc.tuple(limit, fc.constantFrom("", "x", "y")), { minLength: 1, maxLength: 7 }),
     (backups, drawn) => {
-      const rowsWith = (limitOf: (mb: number, i: number) => number | undefined) => {
+      const assignmentsWith = (limitOf: (mb: number, i: number) => number | undefined) => {
         const members = drawn.map(([mb, zone], i) => memberWith(`n${i}`, limitOf(mb, i), { zone }));
-        return grown(members, 32, backups).rows;
+        return grown(members, 32, backups).assignments;
       };
-      const plain = rowsWith(() => undefined);
-      expect(rowsWith(() => 100)).toEqual(plain);
-      expect(rowsWith((mb, i) => (i === 0 ? undefined : mb))).toEqual(plain);
+      const plain = assignmentsWith(() => undefined);
+      expect(assignmentsWith(() => 100)).toEqual(plain);
+      expect(assignmentsWith((mb, i) => (i === 0 ? undefined : mb))).toEqual(plain);
     },
   );
   fc.assert(property, { numRuns: 40 });

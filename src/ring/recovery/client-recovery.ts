@@ -21,7 +21,7 @@ export interface ClientRecoveryOptions {
   readonly runtime: Runtime;
   readonly log: Log;
   readonly peers: Pick<Peers, "setSecret">;
-  readonly tables: MapStore;
+  readonly mapStore: MapStore;
   readonly contacts: Pick<PeerHeartbeats, "unreachable">;
 }
 
@@ -33,8 +33,8 @@ export class ClientRecovery {
 
   constructor(options: ClientRecoveryOptions) {
     this.#options = options;
-    const { bucket, log, peers, settings, tables } = options;
-    tables.onLoss({ lost: () => void this.#wait(), undone() {} });
+    const { bucket, log, peers, settings, mapStore } = options;
+    mapStore.onLoss({ lost: () => void this.#wait(), undone() {} });
     const watch = followSettings(bucket, settings, log, {
       changed: ({ secret }) => peers.setSecret(secret),
       spoilt() {},
@@ -43,7 +43,7 @@ export class ClientRecovery {
   }
 
   /** A client reports no map, because a restoration must not depend on clients. */
-  lastTable(): undefined {
+  lastMap(): undefined {
     return undefined;
   }
 
@@ -55,32 +55,32 @@ export class ClientRecovery {
   async #wait(): Promise<void> {
     if (this.#isWaiting) return;
     this.#isWaiting = true;
-    const { log, runtime, tables } = this.#options;
-    const { epoch } = tables.table;
+    const { log, runtime, mapStore } = this.#options;
+    const { epoch } = mapStore.map;
     log.warn(
       { event: "table-awaited", epoch },
       `the coordination store has lost partition map ${epoch}: waiting for the members to restore it`,
     );
-    while (tables.isRestoring && !this.#stopped) {
+    while (mapStore.isRestoring && !this.#stopped) {
       await sleep(runtime, lookEveryMs);
-      if (tables.isRestoring && !this.#stopped && this.#isLeftAlone()) await this.#followOthers();
+      if (mapStore.isRestoring && !this.#stopped && this.#isLeftAlone()) await this.#followOthers();
     }
     this.#isWaiting = false;
   }
 
   #isLeftAlone(): boolean {
-    const { contacts, tables } = this.#options;
+    const { contacts, mapStore } = this.#options;
     const unreachable = new Set(contacts.unreachable());
-    return livingMembers(tables.table).every(({ id }) => unreachable.has(id));
+    return livingMembers(mapStore.map).every(({ id }) => unreachable.has(id));
   }
 
   async #followOthers(): Promise<void> {
-    const { bucket, log, peers, settings, tables } = this.#options;
+    const { bucket, log, peers, settings, mapStore } = this.#options;
     try {
       const found = await readSettings(bucket, bucket.name, settings.partitions);
-      if (found === undefined || !(await tables.giveWay())) return;
+      if (found === undefined || !(await mapStore.giveWay())) return;
       peers.setSecret(found.secret);
-      const { epoch } = tables.table;
+      const { epoch } = mapStore.map;
       const message = `no member of the previous cluster remains: using partition map ${epoch} of the new cluster`;
       log.warn({ event: "cluster-replaced", epoch }, message);
     } catch (error) {

@@ -3,7 +3,7 @@
  * restart or fencing.
  */
 import { type DiskReport, diskReport, type RingDisk } from "../partition-map/disks.ts";
-import { featureLevelOf, isAnother, type Table } from "../partition-map/partition-map.ts";
+import { featureLevelOf, isAnother, type PartitionMap } from "../partition-map/partition-map.ts";
 import { encodePositions, type Position, recoveryLevel } from "../partition-map/position.ts";
 import type { RecoveryRequest } from "../partition-map/recovery-request.ts";
 
@@ -25,21 +25,21 @@ export class CopyOffer {
   }
 
   /** Undefined: there is nothing to offer. */
-  report(table: Table, request: RecoveryRequest | undefined): DiskReport | undefined {
+  report(map: PartitionMap, request: RecoveryRequest | undefined): DiskReport | undefined {
     const copies = this.#retained() ?? new Map<number, Position>();
-    const hasPositions = featureLevelOf(table) >= recoveryLevel && copies.size > 0;
+    const hasPositions = featureLevelOf(map) >= recoveryLevel && copies.size > 0;
     if (!hasPositions && this.#disk === undefined) return undefined;
     return {
-      ...diskReport(this.#disk?.boots ?? [], copies.keys(), table.rows.length),
+      ...diskReport(this.#disk?.boots ?? [], copies.keys(), map.assignments.length),
       ...(hasPositions && { positions: encodePositions(copies), incarnations: this.#incarnations }),
-      ...this.#folder(table, request),
+      ...this.#folder(map, request),
     };
   }
 
-  #folder(table: Table, request: RecoveryRequest | undefined): Pick<DiskReport, "folder"> {
-    const saved = this.#disk?.table;
-    if (saved === undefined || isAnother(saved.history, table.history)) return {};
-    if (featureLevelOf(table) < recoveryLevel || this.#incarnations.length > 0) return {};
+  #folder(map: PartitionMap, request: RecoveryRequest | undefined): Pick<DiskReport, "folder"> {
+    const saved = this.#disk?.map;
+    if (saved === undefined || isAnother(saved.history, map.history)) return {};
+    if (featureLevelOf(map) < recoveryLevel || this.#incarnations.length > 0) return {};
     const isRecovered = request !== undefined && request.replaces === request.cluster;
     return { folder: { recoveredEpoch: isRecovered ? request.epoch : 0 } };
   }

@@ -7,13 +7,13 @@ import { MemoryCoordination, MemoryStore } from "../../coordination/memory.ts";
 import type { CallHandler, PeerAddress, RequestHandler } from "../../peers/messages.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { MapStore } from "../partition-map/map-store.ts";
-import { emptyTable, type Member } from "../partition-map/partition-map.ts";
+import { emptyMap, type Member } from "../partition-map/partition-map.ts";
 import { MapExchange } from "./map-exchange.ts";
 
 const intervalMs = 100;
 
 interface Node {
-  readonly tables: MapStore;
+  readonly mapStore: MapStore;
   readonly bucket: FaultyBucket;
   readonly exchange: MapExchange;
   isCutOff: boolean;
@@ -43,13 +43,13 @@ beforeEach(() => {
 });
 
 afterEach(() => {
-  for (const { tables } of nodes.splice(0)) tables.close();
+  for (const { mapStore } of nodes.splice(0)) mapStore.close();
   handlers.clear();
 });
 
 async function node(id: string): Promise<Node> {
   const bucket = new FaultyBucket(await new MemoryCoordination(store).openBucket("ring"));
-  const tables = new MapStore({ bucket, partitions: 2, runtime, log: silentLog, writer: id });
+  const mapStore = new MapStore({ bucket, partitions: 2, runtime, log: silentLog, writer: id });
   const peers = {
     handle: (_kind: number, handler: RequestHandler) => void handlers.set(id, handler),
     call: (to: PeerAddress, _kind: number, payload: Uint8Array, _ms: number, end: CallHandler) => {
@@ -67,26 +67,26 @@ async function node(id: string): Promise<Node> {
       });
     },
   };
-  const made: Partial<Node> & { isCutOff: boolean } = { tables, bucket, isCutOff: false };
+  const made: Partial<Node> & { isCutOff: boolean } = { mapStore, bucket, isCutOff: false };
   const exchange = new MapExchange({
     log: silentLog,
     peers,
-    tables,
+    mapStore,
     selfId: id,
     intervalMs,
     isCutOff: () => made.isCutOff,
   });
   const whole = Object.assign(made, { exchange }) as Node;
   nodes.push(whole);
-  await tables.start();
+  await mapStore.start();
   return whole;
 }
 
 /** Publishes the next map, with the members a and b. */
-async function publish({ tables }: Node): Promise<void> {
-  const epoch = tables.table.epoch + 1;
-  await tables.publish((table) =>
-    table.epoch >= epoch ? undefined : { ...emptyTable(2), epoch, members: [member("a"), member("b")] },
+async function publish({ mapStore }: Node): Promise<void> {
+  const epoch = mapStore.map.epoch + 1;
+  await mapStore.publish((map) =>
+    map.epoch >= epoch ? undefined : { ...emptyMap(2), epoch, members: [member("a"), member("b")] },
   );
   await runtime.settle();
 }
@@ -99,29 +99,29 @@ async function interval(): Promise<void> {
 async function pair(): Promise<[Node, Node]> {
   const [a, b] = [await node("a"), await node("b")];
   await publish(a);
-  expect(b.tables.table.epoch).toBe(1);
+  expect(b.mapStore.map.epoch).toBe(1);
   // What is published from here on doesn't come to b.
   b.bucket.deaf = true;
   await publish(a);
-  expect(b.tables.table.epoch).toBe(1);
+  expect(b.mapStore.map.epoch).toBe(1);
   return [a, b];
 }
 
 test("a node that can't reach the store gets a newer map from a peer, and can later publish on top of it", async () => {
   const [a, b] = await pair();
   const epochs: number[] = [];
-  b.tables.subscribe(({ epoch }) => void epochs.push(epoch));
+  b.mapStore.subscribe(({ epoch }) => void epochs.push(epoch));
   await interval();
-  expect(b.tables.table.epoch).toBe(1);
+  expect(b.mapStore.map.epoch).toBe(1);
   b.isCutOff = true;
   await interval();
-  expect(b.tables.table.epoch).toBe(2);
+  expect(b.mapStore.map.epoch).toBe(2);
   await interval();
   expect(epochs).toEqual([2]);
   b.bucket.deaf = false;
   b.isCutOff = false;
   await publish(b);
-  expect([a.tables.table.epoch, b.tables.table.epoch]).toEqual([3, 3]);
+  expect([a.mapStore.map.epoch, b.mapStore.map.epoch]).toEqual([3, 3]);
 });
 
 test("peers are polled only while the store is unreachable, with one request in flight each", async () => {
@@ -148,13 +148,13 @@ test("a map from another store generation isn't exchanged", async () => {
   const [a, b] = await pair();
   store.wipe();
   await runtime.settle();
-  await a.tables.writeBack();
+  await a.mapStore.writeBack();
   await runtime.settle();
-  expect(a.tables.isRestoring).toBe(false);
+  expect(a.mapStore.isRestoring).toBe(false);
   b.isCutOff = true;
   await interval();
   expect(asked).toEqual(["b a"]);
-  expect(b.tables.table.epoch).toBe(1);
+  expect(b.mapStore.map.epoch).toBe(1);
 });
 
 test("a malformed request gets an empty reply", async () => {

@@ -20,7 +20,7 @@ const nothing = Buffer.alloc(0);
 export interface MapExchangeOptions {
   readonly log: Log;
   readonly peers: Pick<Peers, "call" | "handle">;
-  readonly tables: MapStore;
+  readonly mapStore: MapStore;
   readonly selfId: string;
   /** The polling interval. */
   readonly intervalMs: number;
@@ -35,7 +35,7 @@ export class MapExchange {
 
   constructor(options: MapExchangeOptions) {
     this.#options = options;
-    options.peers.handle(PeerKind.newerTable, (request) => request.reply(this.#answer(request)));
+    options.peers.handle(PeerKind.newerMap, (request) => request.reply(this.#answer(request)));
   }
 
   /** To be called every `intervalMs`. */
@@ -44,9 +44,9 @@ export class MapExchange {
   }
 
   #ask(): void {
-    const { intervalMs, log, peers, selfId, tables } = this.#options;
-    const { epoch, members } = tables.table;
-    const generation = tables.generation;
+    const { intervalMs, log, peers, selfId, mapStore } = this.#options;
+    const { epoch, members } = mapStore.map;
+    const generation = mapStore.generation;
     const question = Buffer.alloc(epochBytes + Buffer.byteLength(generation));
     question.writeUIntBE(epoch, 0, epochBytes);
     question.write(generation, epochBytes);
@@ -54,14 +54,14 @@ export class MapExchange {
       const { id, incarnation, dead } = member;
       if (id === selfId || dead !== "" || this.#asked.has(incarnation)) continue;
       this.#asked.add(incarnation);
-      peers.call(member, PeerKind.newerTable, question, 2 * intervalMs, {
+      peers.call(member, PeerKind.newerMap, question, 2 * intervalMs, {
         reply: (answer) => {
           this.#asked.delete(incarnation);
-          if (answer.length <= revisionBytes || tables.generation !== generation) return;
+          if (answer.length <= revisionBytes || mapStore.generation !== generation) return;
           const revision = answer.readUIntBE(0, revisionBytes);
-          if (!tables.overhear(answer.subarray(revisionBytes), revision)) return;
-          const message = `received partition map ${tables.table.epoch} from ${id} while the coordination store is unreachable`;
-          log.info({ event: "table-overheard", epoch: tables.table.epoch, from: id }, message);
+          if (!mapStore.overhear(answer.subarray(revisionBytes), revision)) return;
+          const message = `received partition map ${mapStore.map.epoch} from ${id} while the coordination store is unreachable`;
+          log.info({ event: "table-overheard", epoch: mapStore.map.epoch, from: id }, message);
         },
         failed: () => this.#asked.delete(incarnation),
       });
@@ -70,7 +70,7 @@ export class MapExchange {
 
   #answer({ payload }: IncomingRequest): Buffer {
     if (payload.length < epochBytes) return nothing;
-    const known = this.#options.tables.published(payload.readUIntBE(0, epochBytes));
+    const known = this.#options.mapStore.published(payload.readUIntBE(0, epochBytes));
     if (known === undefined || payload.toString("utf8", epochBytes) !== known.generation) return nothing;
     const revision = Buffer.alloc(revisionBytes);
     revision.writeUIntBE(known.revision, 0, revisionBytes);

@@ -12,8 +12,8 @@ import { MemoryTransport } from "../../peers/memory-transport.ts";
 import type { ByteStream, Listener, StreamHandlers, Transport } from "../../peers/transport.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { Membership } from "../membership/membership.ts";
-import { encodeTable } from "../partition-map/map-wire.ts";
-import type { Table } from "../partition-map/partition-map.ts";
+import { encodeMap } from "../partition-map/map-wire.ts";
+import type { PartitionMap } from "../partition-map/partition-map.ts";
 import { Ring } from "../ring.ts";
 
 const { leaseMs } = defaultNodeConfig;
@@ -127,8 +127,8 @@ class Node {
     });
   }
 
-  get table(): Table {
-    return this.ring.table;
+  get map(): PartitionMap {
+    return this.ring.map;
   }
 
   /** Blocks both the store's watch updates and its replies. */
@@ -177,7 +177,7 @@ async function threeNodes(): Promise<[Node, Node, Node]> {
 function isSettled(...some: Node[]): boolean {
   const owned = some.flatMap(({ ring }) => ring.ownedPartitions()).sort((x, y) => x - y);
   return (
-    some.every(({ table }) => table.epoch === some[0]!.table.epoch && table.members.length === some.length) &&
+    some.every(({ map }) => map.epoch === some[0]!.map.epoch && map.members.length === some.length) &&
     owned.join() === Array.from({ length: partitions }, (_, i) => i).join()
   );
 }
@@ -192,8 +192,9 @@ async function until(condition: () => boolean, timeoutMs: number, what: string):
   return runtime.nowMs - sinceMs;
 }
 
-const isBack = (node: Node): boolean => node.table.history!.restoredFrom > 0;
-const owners = (table: Table): string => table.rows.map((row) => `${row.owner}@${row.since}`).join(" ");
+const isBack = (node: Node): boolean => node.map.history!.restoredFrom > 0;
+const owners = (map: PartitionMap): string =>
+  map.assignments.map((assignment) => `${assignment.owner}@${assignment.since}`).join(" ");
 const has = (node: Node, event: string): boolean => node.events.includes(event);
 
 /** Publishes a map in which every assignment has a new term, as a planner would. Only `by` receives it. */
@@ -201,24 +202,29 @@ async function publishUnheard(by: Node, ...others: Node[]): Promise<void> {
   for (const node of others) node.deaf = true;
   const bucket = by.coordination.buckets.find(({ name }) => name.endsWith("-ring"))!;
   const entry = (await bucket.get("table"))!;
-  const { table } = by;
-  const epoch = table.epoch + 1;
-  const rows = table.rows.map((row) => ({ ...row, owner: by.id, term: epoch, since: epoch }));
-  await bucket.update("table", encodeTable({ ...table, epoch, rows }), entry.revision);
-  await until(() => by.table.epoch === epoch, 1_000, "it is known to one");
-  for (const node of others) expect(node.table.epoch).toBe(epoch - 1);
+  const { map } = by;
+  const epoch = map.epoch + 1;
+  const assignments = map.assignments.map((assignment) => ({
+    ...assignment,
+    owner: by.id,
+    term: epoch,
+    since: epoch,
+  }));
+  await bucket.update("table", encodeMap({ ...map, epoch, assignments }), entry.revision);
+  await until(() => by.map.epoch === epoch, 1_000, "it is known to one");
+  for (const node of others) expect(node.map.epoch).toBe(epoch - 1);
 }
 
 test("if all members notice a store wipe, the map is restored immediately, with no moves and no downtime", async () => {
   const three = await threeNodes();
-  const before = three[0].table;
+  const before = three[0].map;
   store.wipe();
   const tookMs = await until(() => three.every(isBack), leaseMs, "the table is back");
   expect(tookMs).toBeLessThan(leaseMs / 4);
-  for (const { table, events } of three) {
-    expect(table.history?.restoredFrom).toBe(before.epoch);
-    expect(owners(table)).toBe(owners(before));
-    expect(table.members).toEqual(before.members);
+  for (const { map, events } of three) {
+    expect(map.history?.restoredFrom).toBe(before.epoch);
+    expect(owners(map)).toBe(owners(before));
+    expect(map.members).toEqual(before.members);
     expect(events.filter((event) => event !== "table-lost" && event !== "table-restored")).toEqual([]);
   }
   expect(isSettled(...three)).toBe(true);
@@ -272,7 +278,7 @@ test.each(["alone", "that nobody reaches directly", "that is cut off from the st
   async (how) => {
     const [a, b, c] = await threeNodes();
     await publishUnheard(a, b, c);
-    const { epoch } = a.table;
+    const { epoch } = a.map;
     if (how.includes("nobody")) a.cable.cut = true;
     if (how.includes("store")) a.storeCut = true;
     store.wipe();
@@ -281,8 +287,8 @@ test.each(["alone", "that nobody reaches directly", "that is cut off from the st
     a.cable.cut = false;
     a.storeCut = false;
     await until(() => isBack(a), leaseMs / 2, "it is back there");
-    for (const { table, events } of [a, b, c]) {
-      expect(table.history?.restoredFrom).toBe(epoch);
+    for (const { map, events } of [a, b, c]) {
+      expect(map.history?.restoredFrom).toBe(epoch);
       expect(events).not.toContain("table-undone");
       expect(events).not.toContain("fenced");
     }
@@ -293,15 +299,15 @@ test("the newer map of a member unknown to the others is found through its recor
   const [a, b, c] = await threeNodes();
   for (const node of [b, c]) node.deaf = true;
   const d = await start("d");
-  expect(b.table.members.map(({ id }) => id)).not.toContain("d");
+  expect(b.map.members.map(({ id }) => id)).not.toContain("d");
   await a.ring.stop(); // The only other member that knew of d.
   nodes.splice(nodes.indexOf(a), 1);
-  const { epoch } = d.table;
-  expect(epoch).toBeGreaterThan(b.table.epoch);
+  const { epoch } = d.map;
+  expect(epoch).toBeGreaterThan(b.map.epoch);
   store.wipe();
   for (const node of [b, c]) node.deaf = false;
   await until(() => [b, c, d].every(isBack), 2 * leaseMs, "the table is back");
-  for (const { table } of [b, c, d]) expect(table.history?.restoredFrom).toBeGreaterThanOrEqual(epoch);
+  for (const { map } of [b, c, d]) expect(map.history?.restoredFrom).toBeGreaterThanOrEqual(epoch);
   expect(d.events).not.toContain("table-undone");
 });
 
@@ -315,9 +321,9 @@ test("an unreachable member whose newer map was rolled back fences itself and re
   for (const node of [b, c]) node.deaf = false;
   const tookMs = await until(() => isBack(b) && isBack(c), 2 * leaseMs, "the table is back");
   expect(tookMs).toBeGreaterThanOrEqual(leaseMs);
-  expect(b.table.history?.restoredFrom).toBe(a.table.epoch - 1);
+  expect(b.map.history?.restoredFrom).toBe(a.map.epoch - 1);
   // By then it serves nothing, because its store lease and peer leases have expired.
-  expect(a.table.rows.some((_, partition) => a.ring.serves(partition))).toBe(false);
+  expect(a.map.assignments.some((_, partition) => a.ring.serves(partition))).toBe(false);
   a.storeCut = false;
   await until(() => a.ring.incarnation !== incarnation, 2_000, "it gives itself up");
   expect(a.events).toContain("table-undone");
@@ -376,7 +382,7 @@ test("a node declared dead before a store wipe doesn't resume serving its old pa
 
 test("a node that starts on the empty store founds its own cluster, and joins the original once that is restored", async () => {
   const [a, b, c] = await threeNodes();
-  const before = a.table;
+  const before = a.map;
   for (const node of [a, b, c]) node.storeCut = true;
   store.wipe();
   const stranger = await start("s");
@@ -384,12 +390,12 @@ test("a node that starts on the empty store founds its own cluster, and joins th
   for (const node of [a, b, c]) node.storeCut = false;
   await until(() => [a, b, c, stranger].every(isBack), leaseMs, "the table is back");
   // It may have got its share by now.
-  const isIts = stranger.table.rows.map(({ owner }) => owner === "s");
-  const others = (table: Table): string[] =>
-    owners(table)
+  const isIts = stranger.map.assignments.map(({ owner }) => owner === "s");
+  const others = (map: PartitionMap): string[] =>
+    owners(map)
       .split(" ")
       .filter((_, partition) => !isIts[partition]);
-  expect(others(stranger.table)).toEqual(others(before));
+  expect(others(stranger.map)).toEqual(others(before));
   expect(stranger.events).toEqual(expect.arrayContaining(["secret-replaced", "platform-replaced"]));
   expect([a, b, c].flatMap(({ events }) => events)).toContain("settings-overwritten");
   await until(() => isSettled(a, b, c, stranger), 10_000, "it is one of them");
@@ -402,16 +408,16 @@ test("a node that starts on the empty store founds its own cluster, and joins th
 
 test("a cluster founded on the empty store doesn't block the restoration, even with a higher epoch", async () => {
   const [a, b] = [await start("a"), await start("b")];
-  const before = a.table;
+  const before = a.map;
   for (const node of [a, b]) node.storeCut = true;
   b.cable.cut = true;
   store.wipe();
   const strangers = [await start("s"), await start("t"), await start("u")];
   await until(() => isSettled(...strangers), 5_000, "they serve everything");
-  expect(strangers[0]!.table.epoch).toBeGreaterThan(before.epoch);
+  expect(strangers[0]!.map.epoch).toBeGreaterThan(before.epoch);
   a.storeCut = false;
   await until(() => [a, ...strangers].every(isBack), 2 * leaseMs, "the table is back");
-  expect(a.table.history?.id).toBe(before.history?.id);
+  expect(a.map.history?.id).toBe(before.history?.id);
   b.cable.cut = false;
   b.storeCut = false;
   await until(() => isSettled(a, b, ...strangers), 20_000, "they are all of one cluster");
@@ -420,7 +426,7 @@ test("a cluster founded on the empty store doesn't block the restoration, even w
 test("a cluster founded with the restored settings is still a different one, and is replaced when the map is restored", async () => {
   const [a, b] = [await start("a"), await start("b")];
   await until(() => isSettled(a, b), 5_000, "the ring is settled");
-  const before = a.table;
+  const before = a.map;
   a.storeCut = true;
   a.cable.cut = true;
   store.wipe();
@@ -432,7 +438,7 @@ test("a cluster founded with the restored settings is still a different one, and
   // Until its lease expires, b's record shows that a map existed.
   const strangers = [await start("s", 2 * leaseMs), await start("t"), await start("u")];
   await until(() => isSettled(...strangers), 5_000, "they serve everything");
-  expect(strangers[0]!.table.epoch).toBeGreaterThan(before.epoch);
+  expect(strangers[0]!.map.epoch).toBeGreaterThan(before.epoch);
   expect(strangers.flatMap(({ events }) => events)).not.toContain("secret-replaced");
   const incarnations = strangers.map(({ ring }) => ring.incarnation);
   for (const node of [a, b]) {
@@ -440,7 +446,7 @@ test("a cluster founded with the restored settings is still a different one, and
     node.storeCut = false;
   }
   await until(() => [a, b, ...strangers].every(isBack), 3 * leaseMs, "the table is back");
-  expect(a.table.history?.id).toBe(before.history?.id);
+  expect(a.map.history?.id).toBe(before.history?.id);
   await until(() => isSettled(a, b, ...strangers), 20_000, "they are all of one cluster");
   // The interim cluster's state ends with its members' incarnations.
   for (const [i, { events, ring }] of strangers.entries()) {
@@ -451,7 +457,7 @@ test("a cluster founded with the restored settings is still a different one, and
 
 test("the map survives a second wipe during the restoration, and a third after it", async () => {
   const three = await threeNodes();
-  const before = owners(three[0].table);
+  const before = owners(three[0].map);
   three[2].deaf = true;
   store.wipe();
   await runtime.advance(leaseMs / 2);
@@ -459,11 +465,11 @@ test("the map survives a second wipe during the restoration, and a third after i
   await runtime.advance(100);
   three[2].deaf = false;
   await until(() => three.every(isBack), 2 * leaseMs, "the table is back");
-  const { epoch } = three[0].table;
+  const { epoch } = three[0].map;
   store.wipe();
-  await until(() => three.every(({ table }) => table.epoch > epoch), leaseMs, "the table is back again");
-  for (const { table, events } of three) {
-    expect(owners(table)).toBe(before);
+  await until(() => three.every(({ map }) => map.epoch > epoch), leaseMs, "the table is back again");
+  for (const { map, events } of three) {
+    expect(owners(map)).toBe(before);
     expect(events).not.toContain("fenced");
   }
 });
@@ -487,18 +493,18 @@ test.each([
   ["is another application's JSON", () => "{}"],
   ["names a member that isn't there", () => '{"epoch":99,"members":[],"rows":[[0,[],1,1,0,0,-1,[]]]}'],
   ["is removed", () => undefined],
-  ["is an older one", (table: Table) => encodeTable({ ...table, epoch: 1 })],
+  ["is an older one", (map: PartitionMap) => encodeMap({ ...map, epoch: 1 })],
   [
     "is of another cluster",
-    (table: Table) => encodeTable({ ...table, epoch: 99, rows: table.rows.slice(1) }),
+    (map: PartitionMap) => encodeMap({ ...map, epoch: 99, assignments: map.assignments.slice(1) }),
   ],
 ])("if the stored map %s, the last valid one is restored immediately", async (how, spoilt) => {
   const three = await threeNodes();
-  const before = three[0].table;
+  const before = three[0].map;
   await spoil("ring", "table", spoilt(before));
   const tookMs = await until(() => three.every(isBack), leaseMs, "the table is back");
   expect(tookMs).toBeLessThan(leaseMs / 4);
-  for (const { table } of three) expect(owners(table)).toBe(owners(before));
+  for (const { map } of three) expect(owners(map)).toBe(owners(before));
   const refused = how === "is an older one" ? three.map(() => "table-refused") : [];
   expect(allEvents()).toEqual(["table-lost", "table-lost", "table-lost", ...refused, "table-restored"]);
   await start("d");
@@ -507,25 +513,25 @@ test.each([
 
 test("a map that is corrupted repeatedly is eventually restored", async () => {
   const three = await threeNodes();
-  const before = three[0].table;
+  const before = three[0].map;
   three[1].deaf = true;
   await spoil("ring", "table", "once");
   await spoil("ring", "table", "twice");
   three[1].deaf = false;
   await until(() => three.every(isBack), 2 * leaseMs, "the table is back");
   await spoil("ring", "table", "thrice");
-  await until(() => three.every(({ table }) => table.epoch > 2_000), leaseMs, "the table is back again");
-  for (const { table } of three) expect(owners(table)).toBe(owners(before));
+  await until(() => three.every(({ map }) => map.epoch > 2_000), leaseMs, "the table is back again");
+  for (const { map } of three) expect(owners(map)).toBe(owners(before));
 });
 
 test("a corrupted map is restored even if only one member had seen it", async () => {
   const [a, b, c] = await threeNodes();
   await publishUnheard(c, a, b);
-  const latest = c.table;
+  const latest = c.map;
   await spoil("ring", "table", "colour=red");
   for (const node of [a, b]) node.deaf = false;
   await until(() => [a, b, c].every(isBack), 2 * leaseMs, "the table is back");
-  for (const { table } of [a, b, c]) expect(table.history?.restoredFrom).toBe(latest.epoch);
+  for (const { map } of [a, b, c]) expect(map.history?.restoredFrom).toBe(latest.epoch);
   expect(allEvents()).not.toContain("table-undone");
 });
 

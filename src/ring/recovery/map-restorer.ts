@@ -17,11 +17,11 @@ import type { IncomingRequest, PeerAddress, PeerIdentity } from "../../peers/mes
 import type { Peers } from "../../peers/peers.ts";
 import type { Log } from "../../telemetry/log.ts";
 import { clockDriftMax } from "../membership/clocks.ts";
-import type { LastTable } from "../membership/member-record.ts";
+import type { LastMap } from "../membership/member-record.ts";
 import type { Membership } from "../membership/membership.ts";
 import { hasDisk, returnOf } from "../partition-map/disks.ts";
 import type { MapStore } from "../partition-map/map-store.ts";
-import { encodeTable } from "../partition-map/map-wire.ts";
+import { encodeMap } from "../partition-map/map-wire.ts";
 import type { Member } from "../partition-map/partition-map.ts";
 import { followSettings, restoreSettings, type Settings } from "../partition-map/settings.ts";
 import { PeerKind } from "../rpc/calls.ts";
@@ -41,7 +41,7 @@ export interface MapRestorerOptions {
   readonly platform: string;
   readonly leaseMs: number;
   readonly peers: Pick<Peers, "handle" | "identify" | "requestPromise" | "setSecret">;
-  readonly tables: MapStore;
+  readonly mapStore: MapStore;
   readonly membership: Pick<
     Membership,
     "self" | "leaseHolds" | "reports" | "sightings" | "isGone" | "renew" | "isolate"
@@ -81,9 +81,9 @@ export class MapRestorer {
       ...options,
       holdsLease: ({ incarnation }) => this.#leased.has(incarnation),
     });
-    const { bucket, log, peers, settings, tables, membership } = options;
-    peers.handle(PeerKind.lastTable, (request) => this.#answer(request));
-    tables.onLoss({
+    const { bucket, log, peers, settings, mapStore, membership } = options;
+    peers.handle(PeerKind.lastMap, (request) => this.#answer(request));
+    mapStore.onLoss({
       lost: (why) => this.#begin(why),
       undone: () => {
         const message = "the restored partition map conflicts with this node's state: rejoining";
@@ -111,31 +111,31 @@ export class MapRestorer {
 
   /** What the restoration is waiting for, and what an operator can do; empty if nothing. */
   get waitsFor(): string {
-    return this.#options.tables.isRestoring ? this.#waitsFor : "";
+    return this.#options.mapStore.isRestoring ? this.#waitsFor : "";
   }
 
   /**
    * The map's epoch for this node's record. It is always published, so that a node starting on an empty store
    * knows that a map existed.
    */
-  lastTable(): LastTable | undefined {
-    const { generation, table } = this.#options.tables;
-    const { epoch, history } = table;
+  lastMap(): LastMap | undefined {
+    const { generation, map } = this.#options.mapStore;
+    const { epoch, history } = map;
     return epoch > 0
       ? { generation, epoch, ...(history !== undefined && { history: history.id }) }
       : undefined;
   }
 
   #begin(why: string | undefined): void {
-    const { log, membership, runtime, tables } = this.#options;
+    const { log, membership, runtime, mapStore } = this.#options;
     this.#wasCurrent = membership.leaseHolds && (this.#wasCurrent || !this.#running);
-    this.#generation = tables.generation;
+    this.#generation = mapStore.generation;
     this.#sinceMs = runtime.monotonicMs();
     this.#heard.clear();
     this.#leased.clear();
     this.#strays.reset();
     this.#waitsFor = "";
-    const { epoch } = tables.table;
+    const { epoch } = mapStore.map;
     if (why !== undefined)
       log.error({ event: "table-lost", epoch }, `${why}; continuing with partition map ${epoch}`);
     else
@@ -153,15 +153,15 @@ export class MapRestorer {
   }
 
   async #run(): Promise<void> {
-    const { bucket, log, runtime, tables } = this.#options;
-    while (tables.isRestoring && !this.#stopped) {
-      await tables.look();
-      if (!tables.isRestoring) return;
+    const { bucket, log, runtime, mapStore } = this.#options;
+    while (mapStore.isRestoring && !this.#stopped) {
+      await mapStore.look();
+      if (!mapStore.isRestoring) return;
       const isReady = await restoreSettings(bucket, this.#settings, log);
       await this.#askOthers();
       void this.#strays.look(this.#missing());
-      if (isReady && this.#mayWriteBack()) await tables.writeBack();
-      if (tables.isRestoring) await sleep(runtime, retryMs * (1 + runtime.random()));
+      if (isReady && this.#mayWriteBack()) await mapStore.writeBack();
+      if (mapStore.isRestoring) await sleep(runtime, retryMs * (1 + runtime.random()));
     }
   }
 
@@ -174,8 +174,8 @@ export class MapRestorer {
 
   /** The other members that are alive in the known map. */
   #others(): Member[] {
-    const { membership, tables } = this.#options;
-    return tables.table.members.filter(({ id, dead }) => dead === "" && id !== membership.self.id);
+    const { membership, mapStore } = this.#options;
+    return mapStore.map.members.filter(({ id, dead }) => dead === "" && id !== membership.self.id);
   }
 
   #missing(): Member[] {
@@ -185,8 +185,8 @@ export class MapRestorer {
   async #askOthers(): Promise<void> {
     const { membership } = this.#options;
     const generation = this.#generation;
-    for (const { incarnation, lastTable } of membership.reports())
-      if (lastTable?.generation === generation && this.#isOldNews(lastTable)) this.#heard.add(incarnation);
+    for (const { incarnation, lastMap } of membership.reports())
+      if (lastMap?.generation === generation && this.#isOldNews(lastMap)) this.#heard.add(incarnation);
     for (const member of this.#others()) if (this.#isBack(member)) this.#heard.add(member.incarnation);
     const asked = this.#missing();
     const answers = await Promise.all(
@@ -201,41 +201,41 @@ export class MapRestorer {
    * all processes have ended, and their disks are awaited instead.
    */
   #knowsNothing(member: Member): boolean {
-    const { isDead, membership, tables } = this.#options;
-    if ((tables.isRecoveryRequested && hasDisk(member)) || this.#strays.includes(member)) return false;
+    const { isDead, membership, mapStore } = this.#options;
+    if ((mapStore.isRecoveryRequested && hasDisk(member)) || this.#strays.includes(member)) return false;
     return isDead(member) || membership.isGone(member);
   }
 
   /** Whether the member has rejoined with its data, and reports no newer map. */
   #isBack(member: Member): boolean {
-    return this.#options.membership.reports().some(({ id, disk, lastTable }) => {
-      const isOldNews = lastTable?.generation === this.#generation && this.#isOldNews(lastTable);
+    return this.#options.membership.reports().some(({ id, disk, lastMap }) => {
+      const isOldNews = lastMap?.generation === this.#generation && this.#isOldNews(lastMap);
       return id === member.id && isOldNews && returnOf(member, disk) !== undefined;
     });
   }
 
-  #isOldNews({ epoch }: LastTable): boolean {
-    return epoch <= this.#options.tables.table.epoch;
+  #isOldNews({ epoch }: LastMap): boolean {
+    return epoch <= this.#options.mapStore.map.epoch;
   }
 
-  #isForeign({ history }: LastTable): boolean {
-    const own = this.#options.tables.table.history?.id;
+  #isForeign({ history }: LastMap): boolean {
+    const own = this.#options.mapStore.map.history?.id;
     return own !== undefined && history !== undefined && own !== history;
   }
 
   /** Returns true if the member can never know a newer map from before the loss than this node now does. */
   async #ask(member: PeerAddress): Promise<boolean> {
-    const { leaseMs, peers, tables } = this.#options;
-    const question: LastTable = { generation: this.#generation, epoch: tables.table.epoch };
+    const { leaseMs, peers, mapStore } = this.#options;
+    const question: LastMap = { generation: this.#generation, epoch: mapStore.map.epoch };
     const frame = Buffer.from(JSON.stringify(question));
     try {
       const timeoutMs = Math.min(leaseMs / 4, askTimeoutMsMax);
-      const answer = await peers.requestPromise(member, PeerKind.lastTable, frame, timeoutMs);
+      const answer = await peers.requestPromise(member, PeerKind.lastMap, frame, timeoutMs);
       if (answer.length === 0 || question.generation !== this.#generation) return false;
-      if (answer[0] === TableAnswer.unknown && answer[1] === 1) this.#leased.add(member.incarnation);
+      if (answer[0] === MapAnswer.unknown && answer[1] === 1) this.#leased.add(member.incarnation);
       else this.#leased.delete(member.incarnation);
-      if (answer[0] === TableAnswer.newer) tables.learn(answer.subarray(1));
-      return answer[0] === TableAnswer.newer || answer[0] === TableAnswer.notNewer;
+      if (answer[0] === MapAnswer.newer) mapStore.learn(answer.subarray(1));
+      return answer[0] === MapAnswer.newer || answer[0] === MapAnswer.notNewer;
     } catch {
       // Being unreachable proves nothing. Deaths are detected elsewhere.
       return false;
@@ -243,25 +243,25 @@ export class MapRestorer {
   }
 
   #answer(request: IncomingRequest): void {
-    const { isCutOff, membership, tables } = this.#options;
-    const { generation, epoch } = JSON.parse(request.payload.toString("utf8")) as LastTable;
+    const { isCutOff, membership, mapStore } = this.#options;
+    const { generation, epoch } = JSON.parse(request.payload.toString("utf8")) as LastMap;
     // A disconnected node's answer is final too: it receives no maps, and discards late deliveries from the
     // old store.
-    const isFinal = (tables.isRestoring && tables.generation === generation) || isCutOff();
-    if (!isFinal) request.reply(Buffer.of(TableAnswer.unknown, Number(membership.leaseHolds)));
-    else if (tables.table.epoch <= epoch) request.reply(Buffer.of(TableAnswer.notNewer));
-    else request.reply(Buffer.concat([Buffer.of(TableAnswer.newer), encodeTable(tables.table)]));
+    const isFinal = (mapStore.isRestoring && mapStore.generation === generation) || isCutOff();
+    if (!isFinal) request.reply(Buffer.of(MapAnswer.unknown, Number(membership.leaseHolds)));
+    else if (mapStore.map.epoch <= epoch) request.reply(Buffer.of(MapAnswer.notNewer));
+    else request.reply(Buffer.concat([Buffer.of(MapAnswer.newer), encodeMap(mapStore.map)]));
   }
 
   #mayWriteBack(): boolean {
-    const { leaseMs, membership, runtime, tables } = this.#options;
+    const { leaseMs, membership, runtime, mapStore } = this.#options;
     const nowMs = runtime.monotonicMs();
     const waitMs = leaseMs * (1 + clockDriftMax);
     // Leave the restoration to a live member with a newer map. The epochs of nodes that founded their own
     // cluster aren't comparable.
-    const ahead = membership.reports().find(({ lastTable, seenAtMs }) => {
-      const isOfNow = lastTable?.generation === this.#generation && nowMs - seenAtMs < waitMs;
-      return isOfNow && !this.#isForeign(lastTable) && lastTable.epoch > tables.table.epoch;
+    const ahead = membership.reports().find(({ lastMap, seenAtMs }) => {
+      const isOfNow = lastMap?.generation === this.#generation && nowMs - seenAtMs < waitMs;
+      return isOfNow && !this.#isForeign(lastMap) && lastMap.epoch > mapStore.map.epoch;
     });
     if (ahead !== undefined) {
       if (nowMs - this.#sinceMs >= waitMs)
@@ -277,8 +277,8 @@ export class MapRestorer {
       return false;
     }
     if (this.#wasCurrent || this.#isMainPart(this.#others().length + 1, missing)) return true;
-    if (tables.isRecoveryRequested && nowMs - this.#sinceMs >= requestedWaitLeases * leaseMs) return true;
-    const remedy = tables.isRecoveryRequested ? "" : `. Start those nodes. ${this.#lastResort}`;
+    if (mapStore.isRecoveryRequested && nowMs - this.#sinceMs >= requestedWaitLeases * leaseMs) return true;
+    const remedy = mapStore.isRecoveryRequested ? "" : `. Start those nodes. ${this.#lastResort}`;
     this.#complain(
       missing,
       `most members are unresponsive, and ${namesOf(missing)} may have a newer one${remedy}`,
@@ -293,7 +293,7 @@ export class MapRestorer {
   #isMainPart(members: number, missing: readonly Member[]): boolean {
     const present = members - missing.length;
     if (present !== missing.length) return present > missing.length;
-    const oldest = this.#options.tables.table.members.find(({ dead }) => dead === "");
+    const oldest = this.#options.mapStore.map.members.find(({ dead }) => dead === "");
     return !missing.some(({ id }) => id === oldest?.id);
   }
 
@@ -306,8 +306,8 @@ export class MapRestorer {
   }
 
   get #lastResort(): string {
-    const { platform, tables } = this.#options;
-    const command = `ringcache recover --cluster ${tables.table.history?.id} --platform ${platform}`;
+    const { platform, mapStore } = this.#options;
+    const command = `ringcache recover --cluster ${mapStore.map.history?.id} --platform ${platform}`;
     return `If they are lost, stop all nodes, run \`${command}\` with the store's address, and start them again`;
   }
 
@@ -327,4 +327,4 @@ function namesOf(members: readonly Member[]): string {
 }
 
 /** From 0.4.0, `unknown` is followed by 1 if the member holds its lease. Older releases read only the first byte. */
-const TableAnswer = { unknown: 0, notNewer: 1, newer: 2 } as const;
+const MapAnswer = { unknown: 0, notNewer: 1, newer: 2 } as const;

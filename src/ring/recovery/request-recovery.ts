@@ -14,9 +14,9 @@ import { nameInStore } from "../health/crash-detector.ts";
 import { clockDriftMax } from "../membership/clocks.ts";
 import { decodeRecord, isClient, type MemberRecord } from "../membership/member-record.ts";
 import { readClaim } from "../partition-map/claim.ts";
-import { tableKey } from "../partition-map/map-bases.ts";
+import { mapKey } from "../partition-map/map-bases.ts";
 import { newerMapKey } from "../partition-map/newer-map.ts";
-import type { Table } from "../partition-map/partition-map.ts";
+import type { PartitionMap } from "../partition-map/partition-map.ts";
 import {
   decodeRecoveryRequest,
   encodeRecoveryRequest,
@@ -41,7 +41,7 @@ export async function requireKnownCluster(
   cluster: string,
 ): Promise<void> {
   const ring = await coordination.openBucket(`${platform}-ring`);
-  if (storedMapIn(await ring.get(tableKey))?.history?.id === cluster) return;
+  if (storedMapIn(await ring.get(mapKey))?.history?.id === cluster) return;
   const request = decodeRecoveryRequest((await ring.get(recoveryKey))?.value);
   if (request?.cluster === cluster || request?.replaces === cluster) return;
   if ((await readClaim(ring, cluster)) !== undefined) return;
@@ -64,14 +64,14 @@ export async function requestRecovery(
   const ring = await coordination.openBucket(`${platform}-ring`);
   const members = await coordination.openBucket(`${platform}-members`);
   const records = await requireStopped(coordination, platform, members, runtime);
-  const [map, before] = [await ring.get(tableKey), await ring.get(recoveryKey)];
-  const table = storedMapIn(map);
+  const [map, before] = [await ring.get(mapKey), await ring.get(recoveryKey)];
+  const partitionMap = storedMapIn(map);
   const earlier = decodeRecoveryRequest(before?.value);
   const isPending = map === undefined || isSame(map, await ring.get(removedMapKey));
   const request = encodeRecoveryRequest({
     cluster,
-    replaces: table?.history?.id ?? earlier?.replaces ?? "",
-    epoch: Math.max(table?.epoch ?? 0, earlier?.epoch ?? 0),
+    replaces: partitionMap?.history?.id ?? earlier?.replaces ?? "",
+    epoch: Math.max(partitionMap?.epoch ?? 0, earlier?.epoch ?? 0),
     previous: isPending ? earlier?.previous : earlier && { ...earlier, previous: undefined },
   });
   if (map !== undefined) await put(ring, removedMapKey, map.value, await ring.get(removedMapKey));
@@ -80,7 +80,7 @@ export async function requestRecovery(
   const newer = await ring.get(newerMapKey);
   if (newer !== undefined) requireWritten(await ring.remove(newerMapKey, newer.revision));
   // Last: a node that found neither a map nor the request would found a new cluster.
-  if (map !== undefined) requireWritten(await ring.remove(tableKey, map.revision));
+  if (map !== undefined) requireWritten(await ring.remove(mapKey, map.revision));
 }
 
 /**
@@ -95,12 +95,12 @@ export async function cancelRecovery(
 ): Promise<string | undefined> {
   const ring = await coordination.openBucket(`${platform}-ring`);
   const stored = await ring.get(recoveryKey);
-  const [map, removed] = [await ring.get(tableKey), await ring.get(removedMapKey)];
+  const [map, removed] = [await ring.get(mapKey), await ring.get(removedMapKey)];
   const request = decodeRecoveryRequest(stored?.value);
   if (request === undefined || (map !== undefined && !isSame(map, removed))) return undefined;
   await requireStopped(coordination, platform, await coordination.openBucket(`${platform}-members`), runtime);
   // Restore the map first: a node that found neither a map nor the request would found a new cluster.
-  if (map === undefined && removed !== undefined) requireWritten(await ring.create(tableKey, removed.value));
+  if (map === undefined && removed !== undefined) requireWritten(await ring.create(mapKey, removed.value));
   if (request.previous === undefined) requireWritten(await ring.remove(recoveryKey, stored!.revision));
   else await put(ring, recoveryKey, encodeRecoveryRequest(request.previous), stored);
   if (removed !== undefined) requireWritten(await ring.remove(removedMapKey, removed.revision));
@@ -134,8 +134,8 @@ async function requireStopped(
 }
 
 /** A map that is stored as a delta has its epoch and history too. */
-function storedMapIn(entry: Entry | undefined): Partial<Table> | undefined {
-  return parsed<Partial<Table>>(entry, (value) => JSON.parse(Buffer.from(value).toString("utf8")));
+function storedMapIn(entry: Entry | undefined): Partial<PartitionMap> | undefined {
+  return parsed<Partial<PartitionMap>>(entry, (value) => JSON.parse(Buffer.from(value).toString("utf8")));
 }
 
 function isSame(entry: Entry, other: Entry | undefined): boolean {

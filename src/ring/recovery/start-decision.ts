@@ -1,6 +1,13 @@
 /** Whether a node may join, given what its data folder and the coordination store say. Pure; `docs/recovery.md` lists the cases. */
 import type { SavedState } from "../partition-map/disks.ts";
-import { aboutOf, holds, isAnother, memberOf, type Row, type Table } from "../partition-map/partition-map.ts";
+import {
+  type Assignment,
+  aboutOf,
+  holds,
+  isAnother,
+  memberOf,
+  type PartitionMap,
+} from "../partition-map/partition-map.ts";
 import type { RecoveryRequest } from "../partition-map/recovery-request.ts";
 
 export interface StartFacts {
@@ -8,7 +15,7 @@ export interface StartFacts {
   /** Undefined: the node has no data folder. */
   readonly saved: SavedState | undefined;
   /** The partition map in the coordination store, if there is one. */
-  readonly table: Table | undefined;
+  readonly map: PartitionMap | undefined;
   readonly request: RecoveryRequest | undefined;
   /** The node has waited long enough for a conflict to resolve itself. */
   readonly hasWaited: boolean;
@@ -22,28 +29,29 @@ export type StartDecision =
   | { readonly action: "wait"; readonly reason: Conflict | "recovery-pending" }
   | { readonly action: "refuse"; readonly reason: Conflict };
 
-export function decideStart({ node, saved, table, request, hasWaited }: StartFacts): StartDecision {
-  const own = saved?.table;
-  if (table === undefined) {
+export function decideStart({ node, saved, map, request, hasWaited }: StartFacts): StartDecision {
+  const own = saved?.map;
+  if (map === undefined) {
     if (request !== undefined && request.cluster !== own?.history?.id)
       return { action: "wait", reason: "recovery-pending" };
     return { action: own === undefined ? "join" : "restore" };
   }
   if (saved === undefined || own === undefined) return { action: "join" };
-  if (isAnother(table.history, own.history)) {
+  if (isAnother(map.history, own.history)) {
     return request?.replaces === own.history?.id
       ? { action: "join" }
       : { action: "refuse", reason: "other-cluster" };
   }
   const action = hasWaited ? "refuse" : "wait";
   // A replica of the store may only be lagging.
-  if (table.epoch < own.epoch) return { action, reason: "nats-older" };
-  const member = memberOf(table, node);
+  if (map.epoch < own.epoch) return { action, reason: "nats-older" };
+  const member = memberOf(map, node);
   const boot = member && aboutOf(member).disk;
   const isOlder = boot !== undefined && !saved.boots.includes(boot);
   // Joining would tell the cluster that the newer disk is gone. That is harmless once other nodes have taken
   // over, or an operator's recovery has given that disk up.
-  const dependsOnIt = (row: Row): boolean => holds(row, node) && row.since > (request?.epoch ?? 0);
-  if (isOlder && table.rows.some(dependsOnIt)) return { action, reason: "folder-older" };
+  const dependsOnIt = (assignment: Assignment): boolean =>
+    holds(assignment, node) && assignment.since > (request?.epoch ?? 0);
+  if (isOlder && map.assignments.some(dependsOnIt)) return { action, reason: "folder-older" };
   return { action: "join" };
 }

@@ -18,7 +18,7 @@ export interface StrayMembersOptions {
   readonly runtime: Runtime;
   readonly leaseMs: number;
   readonly peers: Pick<Peers, "identify">;
-  readonly tables: MapStore;
+  readonly mapStore: MapStore;
   readonly membership: Pick<Membership, "sightings">;
   /** Whether the member held its lease according to its last answer. */
   holdsLease(member: Member): boolean;
@@ -55,7 +55,7 @@ export class StrayMembers {
    * gives that disk up.
    */
   includes(member: Member): boolean {
-    const isAwaited = this.#awaited.has(member.id) && !this.#options.tables.isRecoveryRequested;
+    const isAwaited = this.#awaited.has(member.id) && !this.#options.mapStore.isRecoveryRequested;
     return isAwaited || this.isAnswering(member);
   }
 
@@ -72,22 +72,22 @@ export class StrayMembers {
   }
 
   async #probe(missing: readonly Member[], nowMs: number): Promise<void> {
-    const { leaseMs, tables } = this.#options;
+    const { leaseMs, mapStore } = this.#options;
     const answers = await Promise.all(missing.map((member) => this.#answers(member)));
     const answering = missing.filter((_, i) => answers[i]);
     this.#answeringSinceMs = new Map(
       answering.map(({ id }) => [id, this.#answeringSinceMs.get(id) ?? nowMs]),
     );
     // A running cluster's members need a moment to notice that their store was emptied.
-    const graceMs = tables.isRecalled ? 0 : leaseMs;
+    const graceMs = mapStore.isRecalled ? 0 : leaseMs;
     for (const member of answering)
       if (hasDisk(member) && nowMs - this.#answeringSinceMs.get(member.id)! > graceMs)
         this.#awaited.add(member.id);
   }
 
   async #shareAwaited(): Promise<void> {
-    const { bucket, tables } = this.#options;
-    const cluster = tables.table.history?.id;
+    const { bucket, mapStore } = this.#options;
+    const cluster = mapStore.map.history?.id;
     try {
       if (cluster !== undefined)
         for (const id of (await addClaim(bucket, cluster, this.#awaited)).awaited) this.#awaited.add(id);
@@ -98,7 +98,7 @@ export class StrayMembers {
   }
 
   async #answers(member: Member): Promise<boolean> {
-    const { holdsLease, leaseMs, membership, peers, tables } = this.#options;
+    const { holdsLease, leaseMs, membership, peers, mapStore } = this.#options;
     const found = await peers.identify(member, leaseMs / looksPerLease);
     const isHere = ({ id, host, port }: Member): boolean =>
       id === member.id || (host === member.host && port === member.port);
@@ -106,10 +106,10 @@ export class StrayMembers {
     const { sightings } = membership;
     if (sightings.living().some((one) => isHere(one) && sightings.get(one.id)!.revision > 0)) return false;
     // A member that has merely failed to notice the loss can't renew its lease.
-    if (found === "alive") return tables.isRecalled || holdsLease(member);
+    if (found === "alive") return mapStore.isRecalled || holdsLease(member);
     // The process may be a proxy, or a node that waits for this recovery.
-    if (tables.isRecoveryRequested) return false;
+    if (mapStore.isRecoveryRequested) return false;
     // A node that starts on an empty store makes a new secret.
-    return found === "replaced" || (found === "rejected" && tables.isRecalled);
+    return found === "replaced" || (found === "rejected" && mapStore.isRecalled);
   }
 }

@@ -2,7 +2,7 @@
 import { RingcacheError } from "../../base/errors.ts";
 import { type Runtime, sleep } from "../../base/runtime.ts";
 import type { Peers } from "../../peers/peers.ts";
-import { type Member, memberOf, type Table } from "../partition-map/partition-map.ts";
+import { type Member, memberOf, type PartitionMap } from "../partition-map/partition-map.ts";
 import { decodeAnswer, encodeCall, type Handler, Handlers } from "./rpc.ts";
 
 /** The kinds of peer requests; each belongs to one layer. */
@@ -12,9 +12,9 @@ export const PeerKind = {
   handoff: 3,
   grant: 4,
   replica: 5,
-  lastTable: 6,
+  lastMap: 6,
   pressure: 7,
-  newerTable: 8,
+  newerMap: 8,
   /** Sent only by releases before 0.4.0, as is `writes`. */
   reads: 9,
   presence: 10,
@@ -52,7 +52,7 @@ export type BroadcastResult =
 export interface CallRing {
   readonly nodeId: string;
   readonly peers: Peers;
-  readonly table: Table;
+  readonly map: PartitionMap;
   readonly clients: readonly Member[];
   nodeForPartition(partition: number): string;
   serves(partition: number): boolean;
@@ -76,9 +76,9 @@ export class Calls {
   }
 
   async call(node: string, method: string, payload: unknown, timeoutMs: number): Promise<unknown> {
-    const { clients, nodeId, peers, table } = this.#ring;
+    const { clients, nodeId, peers, map } = this.#ring;
     if (node === nodeId) return this.#handlers.run(method, payload, node, node);
-    const member = memberOf(table, node) ?? clients.find(({ id }) => id === node);
+    const member = memberOf(map, node) ?? clients.find(({ id }) => id === node);
     if (member === undefined) {
       throw new RingcacheError("NODE_UNKNOWN", `there is no member "${node}" in the ring`);
     }
@@ -101,7 +101,7 @@ export class Calls {
   }
 
   async broadcast(method: string, payload: unknown, timeoutMs: number): Promise<BroadcastResult[]> {
-    const nodes = this.#ring.table.members.map((member) => member.id);
+    const nodes = this.#ring.map.members.map((member) => member.id);
     const calls = nodes.map((node) => this.call(node, method, payload, timeoutMs));
     const settled = await Promise.allSettled(calls);
     return settled.map((result, i) =>
@@ -119,8 +119,8 @@ export class Calls {
     frame: Buffer,
     timeoutMs: number,
   ): Promise<{ notOwner: boolean; payload: unknown } | undefined> {
-    const { nodeId, peers, table } = this.#ring;
-    const owner = memberOf(table, this.#ring.nodeForPartition(partition));
+    const { nodeId, peers, map } = this.#ring;
+    const owner = memberOf(map, this.#ring.nodeForPartition(partition));
     if (owner === undefined) return undefined;
     if (owner.id === nodeId) {
       if (!this.#ring.serves(partition)) return undefined;

@@ -62,12 +62,12 @@ const accepted = ofClusterClient((call) => call.ok());
 
 /** On the cluster port, a node reports only its own keys. */
 function isElsewhere({ session, context: { ring, mastership } }: Call, slot: number): boolean {
-  return session.atClusterDoor && !mastership!.serves(partitionOf(slot, ring!.table.rows.length));
+  return session.atClusterDoor && !mastership!.serves(partitionOf(slot, ring!.map.assignments.length));
 }
 
 function slots(call: Call, ring: RingView): void {
   const { out } = call;
-  const ranges = servedRanges(ring.table);
+  const ranges = servedRanges(ring.map);
   out.array(ranges.length);
   for (const { first, last, master } of ranges) {
     const { host, port } = splitAddress(master.redisCluster);
@@ -90,7 +90,7 @@ function noElements(call: Call): void {
 
 function replicas(call: Call, ring: RingView): void {
   const id = call.args[2]!.toString("latin1");
-  if (announcedMasters(ring.table).some((member) => nodeIdOf(member.id) === id)) noElements(call);
+  if (announcedMasters(ring.map).some((member) => nodeIdOf(member.id) === id)) noElements(call);
   else {
     call.out.errorLatin1(`ERR Unknown node ${id}`);
     call.end();
@@ -99,8 +99,8 @@ function replicas(call: Call, ring: RingView): void {
 
 function shards(call: Call, ring: RingView): void {
   const { out } = call;
-  const ranges = servedRanges(ring.table);
-  const members = announcedMasters(ring.table);
+  const ranges = servedRanges(ring.map);
+  const members = announcedMasters(ring.map);
   out.array(members.length);
   for (const member of members) {
     const owned = rangesOf(ranges, member);
@@ -133,14 +133,14 @@ function shards(call: Call, ring: RingView): void {
 }
 
 function nodes(call: Call, ring: RingView): void {
-  const ranges = servedRanges(ring.table);
+  const ranges = servedRanges(ring.map);
   const line = (member: Master): string => {
     const { host, port } = splitAddress(member.redisCluster);
     const flags = member.id === ring.nodeId ? "myself,master" : "master";
     const owned = rangesOf(ranges, member).map(({ first, last }) =>
       first === last ? first : `${first}-${last}`,
     );
-    const { epoch } = ring.table;
+    const { epoch } = ring.map;
     const fields = [
       nodeIdOf(member.id),
       `${host}:${port}@${port + busPortOffset}`,
@@ -153,14 +153,14 @@ function nodes(call: Call, ring: RingView): void {
     ];
     return `${[...fields, ...owned].join(" ")}\n`;
   };
-  call.out.verbatim(announcedMasters(ring.table).map(line).join(""));
+  call.out.verbatim(announcedMasters(ring.map).map(line).join(""));
   call.end();
 }
 
-function unownedSlots(table: RingView["table"]): number {
-  const living = new Set(livingMembers(table).map(({ id }) => id));
-  return table.rows.reduce((sum, { owner }, partition) => {
-    const [first, last] = slotRange(partition, table.rows.length);
+function unownedSlots(map: RingView["map"]): number {
+  const living = new Set(livingMembers(map).map(({ id }) => id));
+  return map.assignments.reduce((sum, { owner }, partition) => {
+    const [first, last] = slotRange(partition, map.assignments.length);
     return living.has(owner) ? sum : sum + last - first + 1;
   }, 0);
 }
@@ -170,21 +170,21 @@ function unownedSlots(table: RingView["table"]): number {
  * omitted for plain clients, because RedisInsight would switch to cluster mode. An error instead would fail
  * the ready check of ioredis.
  */
-function info(call: Call, { table }: RingView): void {
+function info(call: Call, { map }: RingView): void {
   const isClusterClient = call.isClusterAware || call.session.hasSentClusterCommand;
-  const ranges = servedRanges(table);
+  const ranges = servedRanges(map);
   const assigned = ranges.reduce((sum, { first, last }) => sum + last - first + 1, 0);
-  const failed = Math.min(unownedSlots(table), assigned);
+  const failed = Math.min(unownedSlots(map), assigned);
   const fields = {
     ...(assigned < slotCount ? { cluster_state: "fail" } : isClusterClient && { cluster_state: "ok" }),
     cluster_slots_assigned: assigned,
     cluster_slots_ok: assigned - failed,
     cluster_slots_pfail: 0,
     cluster_slots_fail: failed,
-    cluster_known_nodes: announcedMasters(table).length,
+    cluster_known_nodes: announcedMasters(map).length,
     cluster_size: new Set(ranges.map(({ master }) => master)).size,
-    cluster_current_epoch: table.epoch,
-    cluster_my_epoch: table.epoch,
+    cluster_current_epoch: map.epoch,
+    cluster_my_epoch: map.epoch,
   };
   call.out.verbatim(
     Object.entries(fields)

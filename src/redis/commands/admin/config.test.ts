@@ -114,7 +114,7 @@ test("maxmemory applies to one node, which evicts down to it and announces it", 
   expect(await get(other, "maxmemory")).toBe(String(64 * mib));
   await vi.waitFor(() => {
     expect(cluster.nodes[0]!.stats().memory_bytes).toBeLessThan(8 * mib);
-    expect(aboutOf(cluster.nodes[1]!.ring.table.members[0]!).memory).toBe(8 * mib);
+    expect(aboutOf(cluster.nodes[1]!.ring.map.members[0]!).memory).toBe(8 * mib);
   }, patience);
 });
 

@@ -12,7 +12,7 @@ import { infoText } from "./info.ts";
  * owner.
  */
 function backupsOf({ ring }: RedisContext): number {
-  const counts = ring?.table.rows.map((row) => row.backups.length) ?? [];
+  const counts = ring?.map.assignments.map((assignment) => assignment.backups.length) ?? [];
   return counts.length === 0 ? 0 : counts.reduce((least, count) => Math.min(least, count));
 }
 

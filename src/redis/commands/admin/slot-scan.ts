@@ -37,7 +37,7 @@ export function keysInSlot(
     done(new RingcacheError("NOT_READY", "the node has not joined"), nothing);
     return;
   }
-  const partition = partitionOf(slot, ring.table.rows.length);
+  const partition = partitionOf(slot, ring.map.assignments.length);
   const keys: Buffer[] = [];
   let count = 0;
   const page = (cursor: number): void => {

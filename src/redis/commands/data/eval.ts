@@ -148,7 +148,7 @@ function ownerPlan(session: Session, evaluation: Evaluation): Plan | undefined {
   const isShort =
     evaluation.script.isShort &&
     evaluation.args.every(({ length }) => length <= shortArgumentBytesMax) &&
-    scriptingOf(context)!.runsEverywhere(context.ring!.table);
+    scriptingOf(context)!.runsEverywhere(context.ring!.map);
   const plan = {
     operations: [scriptOperation(evaluation, protocol, isShort ? "batch" : "alone")],
     reply: writeOwnerReply,

@@ -101,7 +101,7 @@ function ownPartitionsOf(call: Call): number[] {
 }
 
 function partitionCount({ context }: Call): number {
-  return context.ring?.table.rows.length ?? 1;
+  return context.ring?.map.assignments.length ?? 1;
 }
 
 /**

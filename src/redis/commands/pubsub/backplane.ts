@@ -76,7 +76,7 @@ export class Backplane {
       if (this.#channel === undefined || ring.featureLevel >= meshLevel) ring.mesh.start();
     };
     startIfAllowed();
-    if (!ring.mesh.isStarted) ring.on("table", startIfAllowed);
+    if (!ring.mesh.isStarted) ring.on("map", startIfAllowed);
   }
 
   /** The store's channel, as long as messages are published on it. */

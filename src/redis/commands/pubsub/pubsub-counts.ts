@@ -62,7 +62,7 @@ async function otherNodes(context: RedisContext): Promise<AskNode[]> {
   await new Promise<void>((resolve) => backplane.whenConnected(resolve));
   if (backplane.channel === undefined)
     return backplane.peers.map((peer) => (question) => backplane.ask(peer, question));
-  const members = ring.table.members.filter(({ id }) => id !== ring.nodeId);
+  const members = ring.map.members.filter(({ id }) => id !== ring.nodeId);
   // A member also fails to answer if it has never had a subscriber.
   return members.map(
     ({ id }) =>

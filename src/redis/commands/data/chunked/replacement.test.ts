@@ -74,7 +74,7 @@ function pauseBefore(node: CacheNode, code: Code): Promise<() => void> {
 async function expectNoLeftovers(client: Redis, nodes: readonly CacheNode[], keys: string[]): Promise<void> {
   await client.del(keys);
   const digests = (): number[] =>
-    nodes.flatMap((node) => node.ring.table.rows.flatMap((_, i) => node.copy(i)?.digest() ?? []));
+    nodes.flatMap((node) => node.ring.map.assignments.flatMap((_, i) => node.copy(i)?.digest() ?? []));
   await vi.waitFor(() => expect(new Set(digests())).toEqual(new Set([0])), patience);
 }
 
@@ -178,7 +178,7 @@ test("the new value survives a handover that begins in the middle, and its repli
   const resume = await paused;
   const left = owner.leave();
   await vi.waitFor(
-    () => expect(first.ring.table.rows.some((row) => row.incoming !== "")).toBe(true),
+    () => expect(first.ring.map.assignments.some((row) => row.incoming !== "")).toBe(true),
     patience,
   );
   resume();

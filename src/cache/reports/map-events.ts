@@ -1,37 +1,39 @@
 /** Pure functions that derive events for operators from the difference between two partition maps. */
 import {
+  type Assignment,
   changedPartitions,
   type Member,
   membersDiffer,
-  type Row,
-  type Table,
+  type PartitionMap,
 } from "../../ring/partition-map/partition-map.ts";
 import type { ClusterEvent } from "./report.ts";
 
 /** An event before it is numbered. */
 export type Happening = Omit<ClusterEvent, "id" | "at_ms">;
 
-export function tableEvents(table: Table, previous: Table): Happening[] {
-  return [...memberEvents(table, previous), ...partitionEvents(table, previous)];
+export function mapEvents(map: PartitionMap, previous: PartitionMap): Happening[] {
+  return [...memberEvents(map, previous), ...partitionEvents(map, previous)];
 }
 
 /**
  * Counts the under-replicated partitions. `before` is the count for the map `previous`. Every node calls this
  * for every map, so it examines only the changed partitions when possible.
  */
-export function countFew(table: Table, previous: Table, before: number): number {
+export function countFew(map: PartitionMap, previous: PartitionMap, before: number): number {
   const living = new Set<string>();
-  for (const { id, dead } of table.members) if (dead === "") living.add(id);
-  const isFew = ({ owner, backups, wanted }: Row): boolean => {
+  for (const { id, dead } of map.members) if (dead === "") living.add(id);
+  const isFew = ({ owner, backups, wanted }: Assignment): boolean => {
     let copies = living.has(owner) ? 1 : 0;
     for (const id of backups) if (living.has(id)) copies++;
     return copies < 1 + wanted.length;
   };
-  const count = (rows: readonly Row[]): number => rows.reduce((few, row) => few + (isFew(row) ? 1 : 0), 0);
-  if (membersDiffer(table, previous)) return count(table.rows);
-  const changed = changedPartitions(table, previous);
-  const rowsIn = ({ rows }: Table): Row[] => changed.map((partition) => rows[partition]!);
-  return before + count(rowsIn(table)) - count(rowsIn(previous));
+  const count = (assignments: readonly Assignment[]): number =>
+    assignments.reduce((few, assignment) => few + (isFew(assignment) ? 1 : 0), 0);
+  if (membersDiffer(map, previous)) return count(map.assignments);
+  const changed = changedPartitions(map, previous);
+  const assignmentsIn = ({ assignments }: PartitionMap): Assignment[] =>
+    changed.map((partition) => assignments[partition]!);
+  return before + count(assignmentsIn(map)) - count(assignmentsIn(previous));
 }
 
 /**
@@ -43,12 +45,12 @@ export function strengthEvents(few: number, fewBefore: number): Happening[] {
   return few === 0 && fewBefore > 0 ? [{ kind: "restored", node: "" }] : [];
 }
 
-function memberEvents(table: Table, previous: Table): Happening[] {
-  if (!membersDiffer(table, previous)) return [];
+function memberEvents(map: PartitionMap, previous: PartitionMap): Happening[] {
+  if (!membersDiffer(map, previous)) return [];
   const before = new Map(previous.members.map((member) => [member.incarnation, member]));
-  const now = new Set(table.members.map(({ incarnation }) => incarnation));
+  const now = new Set(map.members.map(({ incarnation }) => incarnation));
   const events = previous.members.flatMap((was) => (now.has(was.incarnation) ? [] : departure(was)));
-  for (const member of table.members) {
+  for (const member of map.members) {
     const was = before.get(member.incarnation);
     if (was === undefined) events.push({ kind: "joined", node: member.id });
     else if (member.leaving && !was.leaving) events.push({ kind: "leaving", node: member.id });
@@ -64,29 +66,34 @@ function departure({ id, dead, leaving }: Member): Happening[] {
   return [leaving ? { kind: "left", node: id } : { kind: "died", node: id, reason: "gone" }];
 }
 
-function partitionEvents(table: Table, previous: Table): Happening[] {
+function partitionEvents(map: PartitionMap, previous: PartitionMap): Happening[] {
   const moves = new Map<string, Happening & { partitions: number }>();
   const before = new Map(previous.members.map(({ id, incarnation }) => [id, incarnation]));
   // A member that is new in the map can have a partition's data only from its disk.
   const newcomers = new Set(
-    table.members.flatMap(({ id, incarnation }) => (before.get(id) === incarnation ? [] : id)),
+    map.members.flatMap(({ id, incarnation }) => (before.get(id) === incarnation ? [] : id)),
   );
-  for (const partition of changedPartitions(table, previous)) {
-    const row = table.rows[partition]!;
-    const was = previous.rows[partition];
-    if (was === undefined || row.since === was.since || row.owner === "") continue;
+  for (const partition of changedPartitions(map, previous)) {
+    const assignment = map.assignments[partition]!;
+    const was = previous.assignments[partition];
+    if (was === undefined || assignment.since === was.since || assignment.owner === "") continue;
     // An empty start is a loss only if there was an earlier owner, since the first owner also starts empty.
-    const isRecovered = row.came === "promotion" && newcomers.has(row.owner);
+    const isRecovered = assignment.came === "promotion" && newcomers.has(assignment.owner);
     const kind = isRecovered
       ? "recovered"
-      : row.came === "empty" && was.owner !== ""
+      : assignment.came === "empty" && was.owner !== ""
         ? "lost"
-        : kinds[row.came];
-    const key = `${kind} ${was.owner} ${row.owner}`;
+        : kinds[assignment.came];
+    const key = `${kind} ${was.owner} ${assignment.owner}`;
     const move = moves.get(key);
     if (move !== undefined) move.partitions++;
     else
-      moves.set(key, { kind, node: row.owner, partitions: 1, ...(was.owner !== "" && { from: was.owner }) });
+      moves.set(key, {
+        kind,
+        node: assignment.owner,
+        partitions: 1,
+        ...(was.owner !== "" && { from: was.owner }),
+      });
   }
   return [...moves.values()];
 }

@@ -1,0 +1,40 @@
+/**
+ * The partition map as `ringcache/ring` exposes it, under its released names. This is the only place that translates
+ * them. Results are cached, so an unchanged map or assignment stays the same object for the application too.
+ */
+import type { Assignment, PartitionMap } from "./partition-map.ts";
+
+/** A partition's assignment. */
+export interface Row extends Omit<Assignment, "backups"> {
+  /** IDs of the members that hold a replica. */
+  readonly backups: readonly string[];
+}
+
+/** The partition map. */
+export interface Table extends Omit<PartitionMap, "assignments"> {
+  /** The assignments, indexed by partition. */
+  readonly rows: readonly Row[];
+}
+
+const maps = new WeakMap<PartitionMap, Table>();
+const releasedAssignments = new WeakMap<Assignment, Row>();
+
+export function releasedMapOf(map: PartitionMap): Table {
+  let released = maps.get(map);
+  if (released === undefined) {
+    const { assignments, ...rest } = map;
+    released = { ...rest, rows: assignments.map(releasedAssignmentOf) };
+    maps.set(map, released);
+  }
+  return released;
+}
+
+function releasedAssignmentOf(assignment: Assignment): Row {
+  let released = releasedAssignments.get(assignment);
+  if (released === undefined) {
+    const { backups, ...rest } = assignment;
+    released = { ...rest, backups };
+    releasedAssignments.set(assignment, released);
+  }
+  return released;
+}

@@ -1,0 +1,24 @@
+/** Formats partition maps for the trace. */
+import type { Assignment, PartitionMap } from "../../src/ring/partition-map/partition-map.ts";
+
+/** Lists the members and the assignments that changed. */
+export function describeMap(
+  { epoch, members, assignments }: PartitionMap,
+  before: PartitionMap | undefined,
+): string {
+  const states = members.map(
+    ({ id, dead, leaving }) => `${id}${leaving ? " leaving" : ""}${dead && ` ${dead}`}`,
+  );
+  const changed = assignments.flatMap((assignment, partition) => {
+    const text = describeAssignment(assignment);
+    return before !== undefined && text === describeAssignment(before.assignments[partition]!)
+      ? []
+      : [`${partition}: ${text}`];
+  });
+  return [`${epoch} of ${states.join(", ")}`, ...changed].join("; ");
+}
+
+function describeAssignment({ owner, backups, incoming, wanted, came, since, wait }: Assignment): string {
+  const to = incoming === "" ? "" : ` to ${incoming}`;
+  return `${owner || "-"}+${backups}${to} wants ${wanted} (${came} ${since}${wait ? ", waits" : ""})`;
+}
