@@ -17,13 +17,13 @@ const member = (i) => ({
   ...{ id: `node-${i}`, incarnation: `incarnation-${i}`, host: "10.0.0.1", port: 7000 + i },
   ...{ http: `10.0.0.1:${8000 + i}`, zone: "", leaving: false, dead: "" },
 });
-const options = { backups: 1 };
+const options = { replicaCount: 1 };
 
 /** The map as it will be once all planned moves and replica syncs have finished. */
 function settled(map) {
   const assignments = map.assignments.map((assignment) => ({
     ...assignment,
-    ...{ owner: assignment.incoming || assignment.owner, incoming: "", backups: assignment.wanted },
+    ...{ owner: assignment.incoming || assignment.owner, incoming: "", replicas: assignment.wanted },
   }));
   return { ...map, epoch: map.epoch + 1, assignments };
 }

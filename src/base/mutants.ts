@@ -9,7 +9,7 @@ export const mutants = {
    */
   unsealByTimer: false,
   /** A write is acknowledged before the replicas have it. */
-  ackBeforeBackups: false,
+  ackBeforeReplicas: false,
   /** A replica accepts writes from an owner of an earlier term. */
   acceptOlderTerm: false,
   /**

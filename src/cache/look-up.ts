@@ -26,7 +26,7 @@ export function lookUp({ ring, execute }: LookUpOptions, key: Buffer, done: Look
       slot: slotOf(key),
       partition,
       owner: assignment?.owner ?? "",
-      backups: assignment?.backups ?? [],
+      backups: assignment?.replicas ?? [],
       incoming: assignment?.incoming ?? "",
       found: sizes !== null,
       ttl_seconds: expiry > 0 ? expiry / 1000 : null,

@@ -228,7 +228,7 @@ export class CacheNode implements CacheService {
       owned: this.ring.ownedPartitions(),
       totals: {
         ...partitions.totals(),
-        backupEntries: keeper.backups().entries,
+        replicaEntries: keeper.replicaStats().entries,
         memoryBytes: stores.memory.usedBytes,
         memoryMaxBytes: stores.memory.limitBytes,
       },

@@ -31,7 +31,7 @@ export interface NodeConfig {
    */
   readonly advertiseRedisCluster: string;
   /**
-   * Synchronous replicas per partition, not counting the owner: 0 to {@link backupsMax}, limited by the
+   * Synchronous replicas per partition, not counting the owner: 0 to {@link replicasMax}, limited by the
    * available nodes. The coordinator's value wins.
    */
   readonly backups: number;
@@ -109,7 +109,7 @@ export const noEvictPatternBytesMax = 128;
 export const maxMemoryBytesMin = 4 * 1024 * 1024;
 
 /** With more replicas, a map of 16,384 partitions would exceed the default NATS message limit of 1 MiB. */
-export const backupsMax = 3;
+export const replicasMax = 3;
 
 /** As long as a DNS name, so that the name of any Kubernetes node fits. */
 export const machinePattern: RegExp = /^[A-Za-z0-9_.-]{0,253}$/;

@@ -12,7 +12,7 @@ import { OperationCounters } from "../telemetry/metrics/operations.ts";
 import { defaultHttpLimits } from "./connection/limits.ts";
 
 const measures: Measures = {
-  ...{ entries: 0, backupEntries: 0, memoryBytes: 0, memoryMaxBytes: 0, evicted: 0, executed: 0 },
+  ...{ entries: 0, replicaEntries: 0, memoryBytes: 0, memoryMaxBytes: 0, evicted: 0, executed: 0 },
   ...{ incarnation: "a", atMs: 0, hits: 0, misses: 0, coordination: "connected", warnings: [] },
   operations: new OperationCounters(new ManualRuntime()).read(),
   namespaces: [{ ...new NamespaceCounts("users"), hits: 1 }],

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { backupsMax, type NodeConfig } from "../config/config.ts";
+import { type NodeConfig, replicasMax } from "../config/config.ts";
 import { openMembership } from "./join.ts";
 import { Embedded } from "./member-options.ts";
 
@@ -7,26 +7,28 @@ const open = (given: Partial<NodeConfig>): ReturnType<typeof openMembership> =>
   openMembership({ nats: new Embedded(), ...given });
 
 test.each<[Partial<NodeConfig>, string]>([
-  [{ backups: -1 }, `backups must be a whole number from 0 to ${backupsMax}, not -1`],
+  [{ backups: -1 }, `backups must be a whole number from 0 to ${replicasMax}, not -1`],
   [
-    { backups: backupsMax + 1 },
-    `backups must be a whole number from 0 to ${backupsMax}, not ${backupsMax + 1}`,
+    { backups: replicasMax + 1 },
+    `backups must be a whole number from 0 to ${replicasMax}, not ${replicasMax + 1}`,
   ],
-  [{ backups: 0.5 }, `backups must be a whole number from 0 to ${backupsMax}, not 0.5`],
+  [{ backups: 0.5 }, `backups must be a whole number from 0 to ${replicasMax}, not 0.5`],
   [{ zone: "a b" }, 'zone must be empty, or 1 to 64 letters, digits, "-", "_" or ".", not "a b"'],
   [{ zone: "z".repeat(65) }, expect.stringMatching(/^zone must be/)],
 ])("the options %j are rejected with a one-sentence message", async (given, message) => {
   await expect(open(given)).rejects.toMatchObject({ code: "OPTION_INVALID", message });
 });
 
-test.each<Partial<NodeConfig>>([{ backups: 0 }, { backups: backupsMax }, { zone: "" }, { zone: "eu-1.a_b" }])(
-  "the options %j are accepted",
-  async (given) => {
-    const membership = await open(given);
-    expect(membership.config).toMatchObject(given);
-    await membership.release();
-  },
-);
+test.each<Partial<NodeConfig>>([
+  { backups: 0 },
+  { backups: replicasMax },
+  { zone: "" },
+  { zone: "eu-1.a_b" },
+])("the options %j are accepted", async (given) => {
+  const membership = await open(given);
+  expect(membership.config).toMatchObject(given);
+  await membership.release();
+});
 
 test("a node defaults to one replica and no zone", async () => {
   const membership = await open({});

@@ -4,11 +4,11 @@ import { brand } from "../base/brand.ts";
 import { RingcacheError } from "../base/errors.ts";
 import { systemRuntime } from "../base/runtime.ts";
 import {
-  backupsMax,
   defaultNodeConfig,
   evictionPolicies,
   machinePattern,
   type NodeConfig,
+  replicasMax,
   roles,
 } from "../config/config.ts";
 import {
@@ -290,7 +290,7 @@ function checkConfig(config: NodeConfig): void {
     );
   }
   bounded("partitions", 1, 16_384);
-  bounded("backups", 0, backupsMax);
+  bounded("backups", 0, replicasMax);
   if (!evictionPolicies.includes(config.eviction)) {
     throw new RingcacheError(
       "OPTION_INVALID",

@@ -62,7 +62,7 @@ function isWhole({ assignments, members }: PartitionMap): boolean {
     (assignment) =>
       assignment.incoming === "" &&
       members.some(({ id }) => id === assignment.owner) &&
-      assignment.backups.length === assignment.wanted.length,
+      assignment.replicas.length === assignment.wanted.length,
   );
 }
 

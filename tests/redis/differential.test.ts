@@ -21,11 +21,11 @@ import {
 const runs = (usual: number): number => Number(process.env.REDIS_RUNS || usual);
 
 // Without replicas, many commands take a shorter code path.
-describe.each([0, 1])("%i replicas", (backups) => {
+describe.each([0, 1])("%i replicas", (replicaCount) => {
   let redis: RedisServer;
   let subject: RedisSubject;
   beforeAll(async () => {
-    const args = ["--backups", String(backups)];
+    const args = ["--backups", String(replicaCount)];
     [redis, subject] = await Promise.all([startRedisServer(), startRedisSubject(args)]);
   });
   afterAll(async () => {
@@ -48,7 +48,7 @@ describe.each([0, 1])("%i replicas", (backups) => {
     needsPrograms(context, "valkey-server");
     const valkey = await startRedisServer(false, [], "valkey-server");
     onTestFinished(valkey.stop);
-    const sides = { expected: valkey.port, actual: subject.ports[backups]! };
+    const sides = { expected: valkey.port, actual: subject.ports[replicaCount]! };
     await fc.assert(
       fc.asyncProperty(fieldsOfOne, (steps) => play(steps, sides, 3, "whole")),
       { numRuns: runs(40) },

@@ -9,12 +9,12 @@ function shown(reply: unknown): unknown {
   return Buffer.isBuffer(reply) ? `${reply.length} bytes, CRC ${crc32(reply)}` : reply;
 }
 
-describe.each([0, 1])("%i replicas", (backups) => {
+describe.each([0, 1])("%i replicas", (replicaCount) => {
   let subject: RedisNodes;
   const clients: Redis[] = [];
 
   beforeAll(async () => {
-    subject = await startRedisNodes(["--backups", String(backups)]);
+    subject = await startRedisNodes(["--backups", String(replicaCount)]);
     for (const port of subject.ports) clients.push(new Redis(port));
   });
   afterAll(async () => {

@@ -177,7 +177,7 @@ export class AppWorld {
     const cluster = this.#cluster;
     const isReady = (): boolean =>
       cluster.up.length > 2 && cluster.nodes.length === cluster.up.length && this.#isWhole();
-    if (cluster.backups < 2) return;
+    if (cluster.replicaCount < 2) return;
     for (let missing = 3 - cluster.nodes.length; missing > 0; missing--) this.#start();
     if (!(await sim.runUntil(isReady, readyMsMax))) return;
     const { up } = cluster;

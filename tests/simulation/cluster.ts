@@ -144,7 +144,7 @@ export class Cluster {
   /** The hosts' disks, or undefined without persistence. */
   readonly disks: Disks | undefined;
   readonly partitions: number;
-  readonly backups: number;
+  readonly replicaCount: number;
   readonly platform = "sim";
   /** These two apply to the nodes that start from now on. */
   memoryBytes: number;
@@ -166,7 +166,7 @@ export class Cluster {
     const { fsync, violation } = options;
     this.disks = fsync && new Disks(sim, fsync, violation);
     this.partitions = options.partitions;
-    this.backups = options.backups;
+    this.replicaCount = options.backups;
     this.memoryBytes = options.memoryBytes;
     this.#options = options;
   }
@@ -310,7 +310,7 @@ export class Cluster {
       node: id,
       role,
       zone,
-      backups: this.backups,
+      backups: this.replicaCount,
       maxMemoryBytes: this.memoryBytes * (memoryFactors[Number(id.slice(1)) % memoryFactors.length] ?? 1),
       eviction: this.#options.eviction,
       drainTimeoutMs,

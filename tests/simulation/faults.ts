@@ -109,7 +109,7 @@ export class Faults {
       case "pause":
         return this.#one(fault, true, (node) => this.#pause(node));
       case "cut-store":
-        if (isBare && this.#cluster.backups === 0 && forMs > harmlessMsMax) {
+        if (isBare && this.#cluster.replicaCount === 0 && forMs > harmlessMsMax) {
           return "what it is given before anyone notices would be lost";
         }
         return this.#one(fault, false, (node) => this.#cluster.cutFromStore(node.id));

@@ -111,14 +111,14 @@ export class Health {
 
   /**
    * Whether every partition keeps a copy if `ids` fail now, in addition to the current failures. Unreachable
-   * nodes decide among themselves which side continues, so at most `backups` of them may fail at once.
+   * nodes decide among themselves which side continues, so at most `replicaCount` of them may fail at once.
    */
   mayFail(ids: readonly string[], { silent, weight }: { silent: boolean; weight: number }): boolean {
     if (this.#wipe !== undefined || !this.remains(ids)) return false;
     const failures = [...this.#failures];
     if (silent || failures.some((failure) => failure.silent)) {
       const failed = failures.reduce((sum, failure) => sum + failure.weight, weight);
-      if (failed > this.#cluster.backups) return false;
+      if (failed > this.#cluster.replicaCount) return false;
     }
     const map = this.#published();
     return map === undefined || map.assignments.every((assignment) => this.#survives(assignment, ids));
@@ -202,7 +202,7 @@ export class Health {
    */
   misplaced(a: string, b: string): string {
     const map = this.#published();
-    const { backups, hasZones } = this.#cluster;
+    const { replicaCount, hasZones } = this.#cluster;
     const [failure] = this.#failures;
     const isThis = failure?.isBridged === true && [a, b].every((id) => failure.ids.includes(id));
     // A node that started during the cut needs its own time to detect it.
@@ -211,7 +211,7 @@ export class Health {
     const isLong = isThis && failure.endedAtMs > this.#nowMs && this.#nowMs - fromMs >= placedWithinMs;
     if (map === undefined || hasZones || this.#storeIsAway || this.#failures.size !== 1 || !isLong) return "";
     const others = livingMembers(map).filter(({ id, leaving }) => !leaving && id !== a && id !== b);
-    if (others.length < backups) return "";
+    if (others.length < replicaCount) return "";
     const isAtBoth = ({ owner, incoming, wanted }: Assignment): boolean => {
       const next = incoming === "" ? owner : incoming;
       return (next === a && wanted.includes(b)) || (next === b && wanted.includes(a));
@@ -271,7 +271,7 @@ export class Health {
   }
 
   #sample(): void {
-    const { store, nodes, backups } = this.#cluster;
+    const { store, nodes, replicaCount } = this.#cluster;
     for (const { isTotal } of this.#failures) if (isTotal) this.#totalAtMs = this.#nowMs;
     if (!store.answers || this.#wipe !== undefined) this.#storeAwayAtMs = this.#nowMs;
     for (const node of nodes) {
@@ -280,12 +280,12 @@ export class Health {
     if (!this.#storeIsAway) return;
     this.#published()?.assignments.forEach((assignment, partition) => {
       const steady =
-        backups > 0 &&
-        assignment.backups.length > 0 &&
+        replicaCount > 0 &&
+        assignment.replicas.length > 0 &&
         assignment.incoming === "" &&
-        assignment.backups.length === assignment.wanted.length &&
-        assignment.wanted.every((id) => assignment.backups.includes(id)) &&
-        [assignment.owner, ...assignment.backups].every((id) => this.#holds(id)) &&
+        assignment.replicas.length === assignment.wanted.length &&
+        assignment.wanted.every((id) => assignment.replicas.includes(id)) &&
+        [assignment.owner, ...assignment.replicas].every((id) => this.#holds(id)) &&
         // The store may have failed right after accepting the map, before any node saw it.
         nodes.some(({ cache }) => (cache?.ring.map.assignments[partition]?.term ?? 0) >= assignment.term);
       if (!steady) this.#troubledAtMs[partition] = this.#nowMs;
@@ -333,11 +333,11 @@ export class Health {
 
   #survives(assignment: Assignment, ids: readonly string[]): boolean {
     if (assignment.owner === "") return true;
-    const named = [assignment.owner, ...assignment.backups];
+    const named = [assignment.owner, ...assignment.replicas];
     if (!named.some((id) => ids.includes(id) && this.#mayRun(id))) return true;
     // A failing owner may have dropped a surplus replica with a map update that is still in flight.
     const ownerStays = this.#holds(assignment.owner) && !ids.includes(assignment.owner);
-    const certain = ownerStays ? named : assignment.backups.filter((id) => assignment.wanted.includes(id));
+    const certain = ownerStays ? named : assignment.replicas.filter((id) => assignment.wanted.includes(id));
     return certain.some((id) => !ids.includes(id) && this.#holds(id) && !this.#mayBeDropped(id));
   }
 

@@ -18,7 +18,7 @@ export function describeMap(
   return [`${epoch} of ${states.join(", ")}`, ...changed].join("; ");
 }
 
-function describeAssignment({ owner, backups, incoming, wanted, came, since, wait }: Assignment): string {
+function describeAssignment({ owner, replicas, incoming, wanted, came, since, wait }: Assignment): string {
   const to = incoming === "" ? "" : ` to ${incoming}`;
-  return `${owner || "-"}+${backups}${to} wants ${wanted} (${came} ${since}${wait ? ", waits" : ""})`;
+  return `${owner || "-"}+${replicas}${to} wants ${wanted} (${came} ${since}${wait ? ", waits" : ""})`;
 }

@@ -282,12 +282,16 @@ describe("with unequal limits", () => {
   });
 
   test.each([
-    { backups: 1, shares: [1, 0.7] },
-    { backups: 2, shares: [1, 1, 0.4] },
+    { replicaCount: 1, shares: [1, 0.7] },
+    { replicaCount: 2, shares: [1, 1, 0.4] },
   ])(
     "a node that is only somewhat smaller also warns that it limits the cache: $shares",
-    async ({ backups, shares }) => {
-      const { cluster, start, fill, warnings } = world({ eviction: "s3-fifo", backups, partitions: 64 });
+    async ({ replicaCount, shares }) => {
+      const { cluster, start, fill, warnings } = world({
+        eviction: "s3-fifo",
+        backups: replicaCount,
+        partitions: 64,
+      });
       for (const [i, share] of shares.entries()) {
         cluster.memoryBytes = Math.round(share * limitBytes);
         await start(`n${i + 1}`);

@@ -47,7 +47,7 @@ interface Found {
 
 const bugs: Record<Bug, Found> = {
   unsealByTimer: { profile: "handovers", seeds: 60, first: 2 },
-  ackBeforeBackups: { profile: "failovers", seeds: 20, first: 2 },
+  ackBeforeReplicas: { profile: "failovers", seeds: 20, first: 2 },
   acceptOlderTerm: { profile: "blackouts", seeds: 60, first: 14 },
   leaseFromAnswer: { profile: "blackouts", seeds: 100, first: 22 },
   deleteBeforeActive: { profile: "handovers", seeds: 10 },

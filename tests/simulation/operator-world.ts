@@ -179,7 +179,7 @@ export class OperatorWorld {
   };
 
   get #isReplicated(): boolean {
-    return this.#cluster.backups > 0 && this.#ids.length > 1;
+    return this.#cluster.replicaCount > 0 && this.#ids.length > 1;
   }
 
   #addHost(): string {

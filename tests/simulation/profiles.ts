@@ -6,7 +6,7 @@ import { calmStore, hostileStore, type StoreFaults } from "./sim-store.ts";
 
 export interface RunProfile extends Profile {
   /** Replica counts. Each run picks one. */
-  readonly backups: readonly number[];
+  readonly replicas: readonly number[];
   /** The probability that more nodes may fail at once than the replicas can cover. */
   readonly reckless: number;
   /** The probability that nodes are in zones. */
@@ -104,7 +104,7 @@ export const everything: RunProfile = {
   outageTenMinutes: 0.000_5,
   wipe: 0.04,
   spoil: 0.04,
-  backups: [0, 1, 1, 1, 2],
+  replicas: [0, 1, 1, 1, 2],
   reckless: 0.12,
   tight: 0.1,
   unequalMemory: 0.25,
@@ -147,7 +147,7 @@ const brief: RunProfile = {
   ...nothingElse,
   weights: { join: 10, leave: 8, kill: 3, restart: 3 },
   everyMs: [200, 1_000],
-  backups: [1, 2],
+  replicas: [1, 2],
   shortLives: 0.8,
   clients: 12,
   thinkMs: [20, 80],
@@ -161,7 +161,7 @@ const handovers: RunProfile = {
   faultsMs: [8_000, 14_000],
   everyMs: [200, 1_000],
   long: 0,
-  backups: [1],
+  replicas: [1],
   thinkMs: [20, 60],
   store: { ...hostileStore, delayMs: [0.1, 60], lostAnswer: 0.4, watchLagMsMax: 800 },
 };
@@ -174,7 +174,7 @@ const blackouts: RunProfile = {
   everyMs: [500, 1_500],
   long: 1,
   longMs: [6_000, 10_000],
-  backups: [1],
+  replicas: [1],
   nodesMore: 1,
   delayMs: [100],
 };
@@ -201,7 +201,7 @@ const failovers: RunProfile = {
   everyMs: [200, 600],
   burst: 0.5,
   long: 0.1,
-  backups: [1, 2],
+  replicas: [1, 2],
   clients: 16,
   thinkMs: [20, 80],
 };
@@ -257,7 +257,7 @@ const replicaReads: RunProfile = {
 const unevenReplicas: RunProfile = {
   ...replicaReads,
   weights: { "slow-link": 8, "break-link": 4, "cut-one-way": 4, kill: 1 },
-  backups: [2],
+  replicas: [2],
   nodesMore: 2,
   invalidations: 0.02,
   delayMs: [20],
@@ -318,7 +318,7 @@ const comebacks: RunProfile = {
   burst: 0.4,
   long: 0.3,
   longMs: [4_500, 7_000],
-  backups: [2],
+  replicas: [2],
   nodesMore: 2,
   clients: 16,
   thinkMs: [20, 80],
@@ -337,7 +337,7 @@ const hangs: RunProfile = {
   burst: 0,
   long: 1,
   longMs: [22_000, 26_000],
-  backups: [1, 2],
+  replicas: [1, 2],
   clients: 12,
   thinkMs: [20, 200],
   store: calmStore,
@@ -358,7 +358,7 @@ const pairs: RunProfile = {
   burst: 0,
   long: 1,
   longMs: [8_000, 14_000],
-  backups: [1, 2],
+  replicas: [1, 2],
   nodesMore: 2,
 };
 
@@ -366,7 +366,7 @@ const pairs: RunProfile = {
 const wipes: RunProfile = { ...everything, wipe: 1, spoil: 0.3 };
 const spoils: RunProfile = { ...everything, wipe: 0, spoil: 1 };
 const recklessness: RunProfile = { ...everything, reckless: 1 };
-const inZones: RunProfile = { ...everything, backups: [1, 1, 2], reckless: 0, zones: 1 };
+const inZones: RunProfile = { ...everything, replicas: [1, 1, 2], reckless: 0, zones: 1 };
 
 /** Processes end and machines lose power, one or all of them, and are back with their disks. */
 const disks: RunProfile = {
@@ -392,7 +392,7 @@ const disks: RunProfile = {
     "store-gap": 1,
   },
   wipe: 0.1,
-  backups: [0, 1, 1, 2],
+  replicas: [0, 1, 1, 2],
   disks: 1,
 };
 
@@ -404,7 +404,7 @@ const failingDisks: RunProfile = {
   faultsMs: [6_000, 12_000],
   everyMs: [400, 1_500],
   burst: 0.6,
-  backups: [1],
+  replicas: [1],
   clients: 12,
   thinkMs: [10, 40],
   hashes: false,
@@ -415,7 +415,7 @@ const lateWatches: RunProfile = {
   ...everything,
   ...nothingElse,
   weights: { join: 4, "break-link": 2 },
-  backups: [1],
+  replicas: [1],
   nodesMore: 2,
   store: { ...hostileStore, watchLagMsMax: 9_000 },
 };
@@ -425,7 +425,7 @@ const large: RunProfile = {
   ...everything,
   ...nothingElse,
   nodes: [20, 60],
-  backups: [1, 2],
+  replicas: [1, 2],
   faultsMs: [4_000, 8_000],
   everyMs: [400, 1_500],
   clients: 4,

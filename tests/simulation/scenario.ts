@@ -121,7 +121,7 @@ export interface Settings {
 }
 
 function drawSettings(random: Random, profile: RunProfile): Settings {
-  const backups = random.pick(profile.backups);
+  const backups = random.pick(profile.replicas);
   const few = (): number => random.integer(1, 2) + random.integer(profile.nodesMore ?? 0, backups + 1);
   return {
     backups,

@@ -221,11 +221,11 @@ export class Watchdog {
     look: (partition: number, owner: CopyState, id: string, copy: CopyState | undefined) => void,
   ): void {
     const nodes = new Map(this.#cluster.up.map(({ id, cache }) => [id, cache!]));
-    for (const [partition, { owner, backups }] of (this.#published?.assignments ?? []).entries()) {
+    for (const [partition, { owner, replicas }] of (this.#published?.assignments ?? []).entries()) {
       const node = nodes.get(owner);
       const state = node?.ring.serves(partition) === true ? node.copy(partition) : undefined;
       if (state === undefined) continue;
-      for (const id of backups) look(partition, state, id, nodes.get(id)?.copy(partition));
+      for (const id of replicas) look(partition, state, id, nodes.get(id)?.copy(partition));
     }
   }
 
@@ -294,7 +294,7 @@ export class Watchdog {
     // No ownership epoch begins for a dead owner whose disk is being waited for.
     const isAwaited = memberOf(map, assignment.owner)?.dead !== "";
     const reign = (assignment.owner !== was.owner && !isAwaited) || assignment.since !== was.since;
-    if (assignment.owner !== was.owner || reign || assignment.backups.join() !== was.backups.join()) {
+    if (assignment.owner !== was.owner || reign || assignment.replicas.join() !== was.replicas.join()) {
       if (assignment.term !== map.epoch) this.#violation("term", `${what}: changed, but not its term`);
     }
     if (reign && assignment.since !== map.epoch)
@@ -317,14 +317,14 @@ export class Watchdog {
       const hasWoken =
         was.owner === assignment.owner &&
         this.#cluster.fenced.has(memberOf(before, assignment.owner)!.incarnation);
-      if (!isBack && !hasWoken && !was.backups.includes(assignment.owner))
+      if (!isBack && !hasWoken && !was.replicas.includes(assignment.owner))
         this.#violation("copies", `${what}: ${assignment.owner} had no copy`);
     }
     const gone = lostCopies(was, assignment, before, map);
     if (gone.length === 0) return;
     // A node that may be cut off from some peers is allowed to continue with the rest.
     const excused = (id: string): boolean => this.health?.isSound(id) === false || !this.#runs(id);
-    const complete = was.wanted.every((id) => [assignment.owner, ...assignment.backups].includes(id));
+    const complete = was.wanted.every((id) => [assignment.owner, ...assignment.replicas].includes(id));
     if (!complete && !excused(was.owner) && !gone.every(excused)) {
       this.#violation("copies", `${what}: the copies of ${gone} went without others in their place`);
     }
@@ -399,19 +399,19 @@ export class Watchdog {
     const haveRoom = map.members.every((member) => aboutOf(member).refused === undefined);
     const domains = new Set(map.members.map(({ id, zone }) => zone || id)).size;
     // With fewer failure domains than copies, the domains own equal parts whatever their memory.
-    const isProportional = haveRoom && (areEqual || domains > this.#cluster.backups);
+    const isProportional = haveRoom && (areEqual || domains > this.#cluster.replicaCount);
     if (isProportional && !isInProportion(owned, limits)) return `unbalanced owners: ${owned} for ${limits}`;
     const zones = map.members.some((member) => member.zone !== "");
-    for (const [partition, { owner, backups }] of map.assignments.entries()) {
+    for (const [partition, { owner, replicas }] of map.assignments.entries()) {
       const { zone } = memberOf(map, owner)!;
       const others = map.members.filter((member) => member.id !== owner && !sameZone(member.zone, zone));
-      const expected = Math.min(this.#cluster.backups, others.length);
-      if (backups.length !== expected || backups.some((id) => sameZone(memberOf(map, id)!.zone, zone))) {
-        return `partition ${partition} of ${owner} has the backups ${backups}, ${expected} expected`;
+      const expected = Math.min(this.#cluster.replicaCount, others.length);
+      if (replicas.length !== expected || replicas.some((id) => sameZone(memberOf(map, id)!.zone, zone))) {
+        return `partition ${partition} of ${owner} has the backups ${replicas}, ${expected} expected`;
       }
     }
     const copies = ids.map(
-      (id) => map.assignments.filter((assignment) => assignment.backups.includes(id)).length,
+      (id) => map.assignments.filter((assignment) => assignment.replicas.includes(id)).length,
     );
     if (zones || !haveRoom) return undefined;
     const all = copies.map((count, i) => count + owned[i]!);
@@ -441,8 +441,8 @@ function nameOf({ epoch, history }: Pick<PartitionMap, "epoch" | "history">): st
   return `${history?.id}/${epoch}`;
 }
 
-function holdersOf({ owner, backups }: Assignment): string[] {
-  return [owner, ...backups];
+function holdersOf({ owner, replicas }: Assignment): string[] {
+  return [owner, ...replicas];
 }
 
 function sameZone(a: string, b: string): boolean {
@@ -457,10 +457,10 @@ function lostCopies(
   map: PartitionMap,
 ): string[] {
   if (was.owner === "") return [];
-  return [was.owner, ...was.backups].filter((id) => {
+  return [was.owner, ...was.replicas].filter((id) => {
     const [then, now] = [memberOf(before, id), memberOf(map, id)];
     const lives = then?.dead === "" && now?.dead === "" && then.incarnation === now.incarnation;
-    return lives && assignment.owner !== id && !assignment.backups.includes(id);
+    return lives && assignment.owner !== id && !assignment.replicas.includes(id);
   });
 }
 

@@ -49,8 +49,8 @@ export class FakeKeeper implements PartitionHost {
     this.#events.push(`keep ${partition} ${assignment.came}`);
   }
 
-  setBackups(partition: number, _term: number, backups: readonly Member[]): void {
-    this.#events.push(`backups ${partition} ${backups.map(({ incarnation }) => incarnation).join() || "-"}`);
+  setReplicas(partition: number, _term: number, replicas: readonly Member[]): void {
+    this.#events.push(`backups ${partition} ${replicas.map(({ incarnation }) => incarnation).join() || "-"}`);
   }
 
   ready(partition: number): Promise<void> {
@@ -170,7 +170,7 @@ export class Owner {
         changed: () => {},
         isDead: ({ incarnation }: PeerIdentity) => this.dead.has(incarnation),
         isUnreachable: ({ incarnation }: PeerIdentity) => this.unreachable.has(incarnation),
-        isBroken: (partition, backup) => this.keeper.isBroken(partition, backup),
+        isBroken: (partition, replica) => this.keeper.isBroken(partition, replica),
         hasLeft: () => this.hasLeft,
         isLeased: () => this.isLeased,
         gather: (asked) => this.gather(asked),
@@ -215,7 +215,7 @@ export class Owner {
           if (change === undefined) return assignment;
           const owned =
             change.owner !== undefined && change.owner !== assignment.owner ? { since: epoch } : {};
-          const copies = change.owner !== undefined || change.backups !== undefined ? { term: epoch } : {};
+          const copies = change.owner !== undefined || change.replicas !== undefined ? { term: epoch } : {};
           return { ...assignment, ...owned, ...copies, ...change };
         }),
       };

@@ -38,7 +38,7 @@ function amidOthers({ buffer }: Span): Span {
 /** An owner's store, and a replica's store that receives the effects of each atomic batch. */
 export class PartitionPair {
   readonly owner = testStores().create({ low: 1, high: 2 });
-  readonly backup = testStores().create({ low: 3, high: 4 });
+  readonly replica = testStores().create({ low: 3, high: 4 });
   readonly #space = new Keyspace(this.owner);
   nowMs = 1_000;
   /** Whether the replica supports patch effects. */
@@ -57,13 +57,13 @@ export class PartitionPair {
     );
     const { answer, effects } = decodeEffects(encodeEffects(encodedResult(results), space.effects));
     expect(effects).toHaveLength(space.changes);
-    const copy = { store: this.backup } as Partition;
+    const copy = { store: this.replica } as Partition;
     for (const effect of effects) expect(isApplicable(copy, effect, true)).toBe(true);
     applyEffects(copy, effects, this.#lsn);
-    expect(this.backup.digest()).toBe(this.owner.digest());
+    expect(this.replica.digest()).toBe(this.owner.digest());
     // Apply the effects again, as on a syncing replica whose snapshot already includes them.
     applyEffects(copy, effects, this.#lsn);
-    expect(this.backup.digest()).toBe(this.owner.digest());
+    expect(this.replica.digest()).toBe(this.owner.digest());
     this.effectBytes = effects.reduce((sum, { value }) => sum + value.length, 0);
     return plain(decodeResult(answer)) as Plain[];
   }

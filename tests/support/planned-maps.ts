@@ -23,16 +23,16 @@ export function memberWith(id: string, megabytes: number | undefined, more: Part
 }
 
 /** The map once the planner has nothing left to change. Throws if it never gets there. */
-export function settle(from: PartitionMap, members: readonly Member[], backups: number): PartitionMap {
+export function settle(from: PartitionMap, members: readonly Member[], replicaCount: number): PartitionMap {
   let map = from;
   for (let plans = 0; plans < plansMax; plans++) {
-    const next = plan(map, members, { backups });
+    const next = plan(map, members, { replicaCount });
     if (next === undefined) return map;
     const assignments = next.assignments.map((assignment) => ({
       ...assignment,
       owner: assignment.incoming || assignment.owner,
       incoming: "",
-      backups: assignment.wanted,
+      replicas: assignment.wanted,
     }));
     map = { ...next, assignments };
   }

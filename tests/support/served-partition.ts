@@ -28,7 +28,7 @@ export class ServedPartition {
   }
 
   /** Adds a replica whose confirmations the test controls. */
-  addBackup(): ReplicaStream {
+  addReplica(): ReplicaStream {
     const link = { unconfirmedBytes: 0, add: () => {} } as unknown as ReplicaLink;
     const stream = new ReplicaStream(this.owned, 1, b, link);
     stream.required = true;

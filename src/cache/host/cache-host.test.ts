@@ -78,44 +78,44 @@ afterEach(() => {
 
 describe("a partition that was handed over", () => {
   test("stays as a replica while the map lists it, and is served again after a promotion", () => {
-    becomes({ owner: "b", backups: ["a"], came: "handover" });
+    becomes({ owner: "b", replicas: ["a"], came: "handover" });
     keeper.release(0, "handed");
-    expect([entries(), keeper.backups().entries]).toEqual([undefined, 1]);
-    keeper.own(0, becomes({ owner: "a", backups: [], came: "promotion" }));
+    expect([entries(), keeper.replicaStats().entries]).toEqual([undefined, 1]);
+    keeper.own(0, becomes({ owner: "a", replicas: [], came: "promotion" }));
     expect(entries()).toBe(1);
   });
 
   test("keeps its data if it returns by a promotion before this node sees the intermediate map", () => {
-    const assignment = becomes({ owner: "a", backups: [], came: "promotion" });
+    const assignment = becomes({ owner: "a", replicas: [], came: "promotion" });
     keeper.release(0, "handed");
     keeper.own(0, assignment);
     expect(entries()).toBe(1);
   });
 
   test("is deleted if the map doesn't list this node as a replica", () => {
-    becomes({ owner: "b", backups: ["c"], came: "handover" });
+    becomes({ owner: "b", replicas: ["c"], came: "handover" });
     keeper.release(0, "handed");
-    expect(keeper.backups()).toEqual({ complete: 0, filling: 0, entries: 0, sizeBytes: 0 });
+    expect(keeper.replicaStats()).toEqual({ complete: 0, filling: 0, entries: 0, sizeBytes: 0 });
   });
 });
 
 test.each([
-  ["its owner drops", (assignment: Assignment) => ({ backups: ["c"], since: assignment.since })],
-  ["another owner doesn't count in", () => ({ owner: "c", backups: ["b"] })],
+  ["its owner drops", (assignment: Assignment) => ({ replicas: ["c"], since: assignment.since })],
+  ["another owner doesn't count in", () => ({ owner: "c", replicas: ["b"] })],
 ])("a replica that %s is deleted and its memory is freed", (_, change) => {
   map = { ...map, members: [member("a")] };
-  const assignment = becomes({ owner: "b", backups: ["a", "c"], came: "handover" });
+  const assignment = becomes({ owner: "b", replicas: ["a", "c"], came: "handover" });
   keeper.release(0, "handed");
   keeper.mapChanged();
-  expect(keeper.backups().entries).toBe(1);
+  expect(keeper.replicaStats().entries).toBe(1);
   becomes(change(assignment));
   keeper.mapChanged();
-  expect(keeper.backups()).toEqual({ complete: 0, filling: 0, entries: 0, sizeBytes: 0 });
+  expect(keeper.replicaStats()).toEqual({ complete: 0, filling: 0, entries: 0, sizeBytes: 0 });
 });
 
 test("a replica removed from the map is kept until its owner confirms, because the map may predate the sync", async () => {
   map = { ...map, members: [member("a"), member("b")] };
-  const { since } = becomes({ owner: "b", backups: ["a"], came: "handover" });
+  const { since } = becomes({ owner: "b", replicas: ["a"], came: "handover" });
   const data = { store: testStores().create(), receipts: new DedupRecords() };
   const copy = Object.assign(
     new Replica({ ...data, history: undefined }, since, member("b").incarnation, 1),
@@ -129,18 +129,18 @@ test("a replica removed from the map is kept until its owner confirms, because t
     saved: new Map([[0, copy]]),
   });
   other.mapChanged();
-  becomes({ backups: [], since });
+  becomes({ replicas: [], since });
   other.mapChanged();
   await runtime.advance(5_000);
-  expect(other.backups().complete).toBe(1);
+  expect(other.replicaStats().complete).toBe(1);
   needed = no;
   await runtime.advance(5_000);
-  expect(other.backups().complete).toBe(0);
+  expect(other.replicaStats().complete).toBe(0);
   other.close();
 });
 
 test("a partition that was taken over loses its local data, whatever the map says", () => {
-  const assignment = becomes({ owner: "a", backups: [], came: "promotion" });
+  const assignment = becomes({ owner: "a", replicas: [], came: "promotion" });
   keeper.release(0, "taken");
   keeper.own(0, assignment);
   expect(entries()).toBe(0);

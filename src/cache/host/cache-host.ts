@@ -190,7 +190,7 @@ export class CacheHost implements PartitionHost {
    * Counts this node's replicas: complete ones, which could be promoted, and those still syncing. `entries`
    * covers only complete replicas, while `sizeBytes` covers all.
    */
-  backups(): { complete: number; filling: number; entries: number; sizeBytes: number } {
+  replicaStats(): { complete: number; filling: number; entries: number; sizeBytes: number } {
     const held = { complete: 0, filling: 0, entries: 0, sizeBytes: 0 };
     for (const [, { whole, store }] of this.#copies.entries()) {
       held.sizeBytes += store.allocatedBytes;
@@ -273,15 +273,15 @@ export class CacheHost implements PartitionHost {
     else void archived.then(follow);
   }
 
-  setBackups(partition: number, term: number, backups: readonly Member[]): void {
+  setReplicas(partition: number, term: number, replicas: readonly Member[]): void {
     const { partitions, ring, runtime } = this.#options;
     const owned = partitions.find(partition);
     if (owned === undefined) return;
     owned.term = term;
     for (const stream of owned.streams) {
-      if (stream.named && !backups.some((member) => stream.leadsTo(member))) owned.unfollow(stream);
+      if (stream.named && !replicas.some((member) => stream.leadsTo(member))) owned.unfollow(stream);
     }
-    for (const member of backups) {
+    for (const member of replicas) {
       let stream = owned.streams.find((one) => one.leadsTo(member));
       if (stream === undefined) {
         stream = this.#stream(owned, member);
@@ -380,7 +380,7 @@ export class CacheHost implements PartitionHost {
     const owned = partitions.remove(partition, error);
     const assignment = ring.map.assignments[partition]!;
     // The partition may already have returned to this node, through maps that this node skipped.
-    const named = assignment.owner === ring.nodeId || assignment.backups.includes(ring.nodeId);
+    const named = assignment.owner === ring.nodeId || assignment.replicas.includes(ring.nodeId);
     if (owned !== undefined && how !== "handed" && !mutants.serveStaleCopy) {
       this.#copies.keep(partition, copyOfBefore(owned.data, owned.settled));
       if (how === "taken" && this.#copies.preserve(partition) === undefined) this.#copies.delete(partition);
@@ -393,9 +393,9 @@ export class CacheHost implements PartitionHost {
     this.#options.wake(partition);
   }
 
-  mayDrop(partition: number, backup: PeerIdentity): boolean {
+  mayDrop(partition: number, replica: PeerIdentity): boolean {
     const { partitions, ring, runtime } = this.#options;
-    const stream = partitions.find(partition)?.streams.find((one) => one.leadsTo(backup));
+    const stream = partitions.find(partition)?.streams.find((one) => one.leadsTo(replica));
     const leftMs = stream?.readGrant.revoke(runtime.monotonicMs(), ring.map.epoch) ?? 0;
     if (leftMs === 0 || mutants.dropWhileLeased) return true;
     this.#dropReview ??= runtime.after(Math.min(leftMs + 1, dropReviewMs), () => {
@@ -406,8 +406,10 @@ export class CacheHost implements PartitionHost {
   }
 
   /** Whether that replica has reported that it lacks the partition's data. */
-  isBroken(partition: number, backup: PeerIdentity): boolean {
-    return this.#options.partitions.find(partition)?.broken.some((stream) => stream.leadsTo(backup)) === true;
+  isBroken(partition: number, replica: PeerIdentity): boolean {
+    return (
+      this.#options.partitions.find(partition)?.broken.some((stream) => stream.leadsTo(replica)) === true
+    );
   }
 
   /** Drops the deduplication records of routers that left long ago, in both owned partitions and replicas. */

@@ -47,7 +47,7 @@ function isOvershared(node: string, map: PartitionMap): boolean {
   const limitBytes = limits[members.findIndex(({ id }) => id === node)] ?? Number.POSITIVE_INFINITY;
   const isMoving = map.assignments.some(({ incoming }) => incoming !== "");
   if (isMoving || limits.includes(0) || limits.every((bytes) => bytes <= limitBytes)) return false;
-  const copies = map.assignments.reduce((sum, { backups }) => sum + 1 + backups.length, 0);
+  const copies = map.assignments.reduce((sum, { replicas }) => sum + 1 + replicas.length, 0);
   const share = (copies * limitBytes) / limits.reduce((sum, bytes) => sum + bytes);
   return (
     map.assignments.filter((assignment) => holds(assignment, node)).length >

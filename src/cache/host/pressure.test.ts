@@ -101,7 +101,7 @@ class Node {
   }
 
   /** Creates a partition that this node owns and serves, with a replica on each given node. */
-  own(partition: number, ...backups: readonly Node[]): OwnedPartition {
+  own(partition: number, ...replicas: readonly Node[]): OwnedPartition {
     const store = this.stores.create();
     const host = testHost(this.member.id, {
       written: (sizeBytes) => this.pressure.written(sizeBytes),
@@ -114,12 +114,12 @@ class Node {
       lsn: 0,
       clockOffsetMs: 0,
     });
-    for (const backup of backups) {
-      const link = this.#network.link(this, backup);
-      const copy = backup.stores.create(store.seed);
+    for (const replica of replicas) {
+      const link = this.#network.link(this, replica);
+      const copy = replica.stores.create(store.seed);
       link.copies.set(partition, copy);
-      backup.copies.push({ store: copy, owner: this.member });
-      const stream = new ReplicaStream(owned, partition + 1, backup.member, link as unknown as ReplicaLink);
+      replica.copies.push({ store: copy, owner: this.member });
+      const stream = new ReplicaStream(owned, partition + 1, replica.member, link as unknown as ReplicaLink);
       stream.required = true;
       stream.startAt(0);
       owned.follow(stream);

@@ -60,7 +60,7 @@ export class ReplicaRetention {
     const { copies, hasDisk, ring } = this.#options;
     const assignment = ring.map.assignments[partition]!;
     if (assignment.owner === ring.nodeId || assignment.since < copy.since) return;
-    if (assignment.backups.includes(ring.nodeId) || mutants.keepDroppedCopy) return;
+    if (assignment.replicas.includes(ring.nodeId) || mutants.keepDroppedCopy) return;
     // The owner may have dropped this replica, or synced it after this map was published: maps can arrive
     // late.
     if (assignment.since === copy.since) void this.#askOwner(partition, copy);

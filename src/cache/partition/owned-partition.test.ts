@@ -6,7 +6,7 @@ import { setOf } from "../keyspace/operation.ts";
 test("closing a partition doesn't commit writes that its replica has not confirmed", () => {
   const served = new ServedPartition({ config: {}, on() {}, relay: { handle() {} } });
   const { owned } = served;
-  const replica = served.addBackup();
+  const replica = served.addReplica();
   const answer = { waits: () => Number.POSITIVE_INFINITY, done() {}, failed() {} };
   for (const key of ["a", "b"]) owned.submit(setOf(Buffer.from(key), Buffer.from("x"), 0), answer, 0);
   replica.confirmed(1);

@@ -369,7 +369,7 @@ export class OwnedPartition implements StreamOwner {
     const { used, landed } = space;
     const isAnswered = commitsLater
       ? answerNow(answer, result)
-      : this.#answer(answer, result, waits && !(hasChanged && mutants.ackBeforeBackups), request);
+      : this.#answer(answer, result, waits && !(hasChanged && mutants.ackBeforeReplicas), request);
     // Evict only after replying: eviction moves entries, and the result may point into one.
     if (addedBytes > 0) this.#host.written(addedBytes);
     if (used.length > 0 && !this.#closed) this.#prolong(used, nowMs);

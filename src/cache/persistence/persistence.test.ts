@@ -87,8 +87,8 @@ class Machine {
         found.at(-1)![1].push(...contentsOf(store));
       },
     });
-    const backup = this.disk.content("attic/damaged.bak");
-    await reader.read({ read: async (into, from) => backup.copy(into, 0, from) });
+    const replica = this.disk.content("attic/damaged.bak");
+    await reader.read({ read: async (into, from) => replica.copy(into, 0, from) });
     return found;
   }
 

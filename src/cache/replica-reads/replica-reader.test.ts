@@ -15,8 +15,8 @@ let keys = 0;
 /** Resolves when no replica is left to add or drop. */
 async function start(...args: Parameters<typeof MemoryCluster.start>): Promise<MemoryCluster> {
   const started = await MemoryCluster.start(...args);
-  const isPlaced = ({ incoming, backups, wanted }: Assignment) =>
-    incoming === "" && String(backups.toSorted()) === String(wanted.toSorted());
+  const isPlaced = ({ incoming, replicas, wanted }: Assignment) =>
+    incoming === "" && String(replicas.toSorted()) === String(wanted.toSorted());
   const { nodes } = started;
   const isSettled = ({ map }: Ring) => map.members.length === nodes.length && map.assignments.every(isPlaced);
   await vi.waitUntil(() => nodes.every(({ ring }) => isSettled(ring)), 60_000);
@@ -32,7 +32,7 @@ afterAll(() => cluster.close());
 function replicatedKey({ node: { ring } }: Cache = cache): string {
   for (;;) {
     const key = `key:${keys++}`;
-    if (ring.map.assignments[ring.partitionFor(key)]!.backups.includes(ring.nodeId)) return key;
+    if (ring.map.assignments[ring.partitionFor(key)]!.replicas.includes(ring.nodeId)) return key;
   }
 }
 

@@ -238,7 +238,7 @@ export class ClusterView {
     // With too few nodes or zones no replica counts as missing, but nothing has been restored either.
     const strength = strengthEvents(few, this.#few).filter(
       ({ kind }) =>
-        kind !== "restored" || map.assignments.every((assignment) => assignment.backups.length >= backups),
+        kind !== "restored" || map.assignments.every((assignment) => assignment.replicas.length >= backups),
     );
     const events = isFirst ? [] : [...mapEvents(map, previous), ...strength];
     this.#few = few;

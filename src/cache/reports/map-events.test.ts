@@ -17,11 +17,11 @@ const member = (id: string, more: Partial<Member> = {}): Member => ({
 
 const assignment = (
   owner: string,
-  backups: string[],
+  replicas: string[],
   since: number,
   more: Partial<Assignment> = {},
 ): Assignment => ({
-  ...{ owner, backups, since, term: since, came: "handover", wait: false, incoming: "", wanted: backups },
+  ...{ owner, replicas, since, term: since, came: "handover", wait: false, incoming: "", wanted: replicas },
   ...more,
 });
 
@@ -33,7 +33,7 @@ test("the incremental count of under-replicated partitions equals a full recount
   const ids = ["a", "b", "c"];
   const someAssignment = fc
     .tuple(fc.constantFrom(...ids), fc.subarray(ids), fc.subarray(ids))
-    .map(([owner, backups, wanted]) => assignment(owner, backups, 1, { wanted }));
+    .map(([owner, replicas, wanted]) => assignment(owner, replicas, 1, { wanted }));
   const change = fc.record({
     assignments: fc.dictionary(fc.constantFrom("0", "1", "2", "3"), someAssignment),
     dead: fc.option(fc.subarray(ids)),
@@ -155,7 +155,7 @@ function named(report: MapReport, from?: MapReport, change?: ReturnType<typeof m
     (start.wanted[p] ?? start.backups[p]!).map(before),
   ]);
   const now = idIn(change?.members ?? []);
-  for (const [p, owner, backups, term, incoming, wanted] of change?.rows ?? [])
-    assignments[p] = [now(owner), backups.map(now), term, now(incoming), wanted.map(now)];
+  for (const [p, owner, replicas, term, incoming, wanted] of change?.rows ?? [])
+    assignments[p] = [now(owner), replicas.map(now), term, now(incoming), wanted.map(now)];
   return assignments;
 }

@@ -22,9 +22,9 @@ export function mapEvents(map: PartitionMap, previous: PartitionMap): Happening[
 export function countFew(map: PartitionMap, previous: PartitionMap, before: number): number {
   const living = new Set<string>();
   for (const { id, dead } of map.members) if (dead === "") living.add(id);
-  const isFew = ({ owner, backups, wanted }: Assignment): boolean => {
+  const isFew = ({ owner, replicas, wanted }: Assignment): boolean => {
     let copies = living.has(owner) ? 1 : 0;
-    for (const id of backups) if (living.has(id)) copies++;
+    for (const id of replicas) if (living.has(id)) copies++;
     return copies < 1 + wanted.length;
   };
   const count = (assignments: readonly Assignment[]): number =>

@@ -23,7 +23,7 @@ export function mapReport(map: PartitionMap, coordinator: string, about: Telling
   const wanted: Record<string, number[]> = {};
   map.assignments.forEach((assignment, partition) => {
     if (assignment.incoming !== "") incoming[partition] = at(assignment.incoming);
-    if (!sameIds(assignment.wanted, assignment.backups)) wanted[partition] = assignment.wanted.map(at);
+    if (!sameIds(assignment.wanted, assignment.replicas)) wanted[partition] = assignment.wanted.map(at);
   });
   return {
     epoch: map.epoch,
@@ -31,7 +31,7 @@ export function mapReport(map: PartitionMap, coordinator: string, about: Telling
     feature_level: featureLevelOf(map),
     members: map.members.map((member) => memberReport(member, about)),
     owners: map.assignments.map((assignment) => at(assignment.owner)),
-    backups: map.assignments.map((assignment) => assignment.backups.map(at)),
+    backups: map.assignments.map((assignment) => assignment.replicas.map(at)),
     terms: map.assignments.map((assignment) => assignment.term),
     incoming,
     wanted,
@@ -56,7 +56,7 @@ export function mapChange(
     assignments.push([
       partition,
       at(assignment.owner),
-      assignment.backups.map(at),
+      assignment.replicas.map(at),
       assignment.term,
       at(assignment.incoming),
       assignment.wanted.map(at),
@@ -91,7 +91,7 @@ function sameAssignment(assignment: Assignment, was: Assignment | undefined): bo
     assignment.owner === was.owner &&
     assignment.term === was.term &&
     assignment.incoming === was.incoming &&
-    sameIds(assignment.backups, was.backups) &&
+    sameIds(assignment.replicas, was.replicas) &&
     sameIds(assignment.wanted, was.wanted)
   );
 }

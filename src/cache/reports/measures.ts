@@ -28,7 +28,7 @@ export function measuresOf(ring: Ring, parts: CountedParts, runtime: Runtime): M
     namespaces: namespaces.read(),
     hotKeys: partitions.hotKeys.read(runtime.monotonicMs()),
     ...(ring.featureLevel >= executedLevel && { executed: partitions.hotKeys.operations }),
-    backupEntries: keeper.backups().entries,
+    replicaEntries: keeper.replicaStats().entries,
     memoryBytes: stores.memory.usedBytes,
     memoryMaxBytes: stores.memory.limitBytes,
     disk: persistence?.read(),

@@ -116,7 +116,7 @@ export class Readiness {
 function singleCopies(map: PartitionMap): number {
   const living = new Set(livingMembers(map).map(({ id }) => id));
   return map.assignments.filter(
-    ({ owner, backups, wanted }) =>
-      wanted.length > 0 && [owner, ...backups].filter((id) => living.has(id)).length === 1,
+    ({ owner, replicas, wanted }) =>
+      wanted.length > 0 && [owner, ...replicas].filter((id) => living.has(id)).length === 1,
   ).length;
 }

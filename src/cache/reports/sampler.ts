@@ -26,7 +26,7 @@ export interface Measures extends Counted {
   /** Operations executed as the owner. Absent below feature level 3, where samples keep their older form. */
   readonly executed?: number;
   readonly entries: number;
-  readonly backupEntries: number;
+  readonly replicaEntries: number;
   readonly memoryBytes: number;
   readonly memoryMaxBytes: number;
   readonly evicted: number;
@@ -125,7 +125,7 @@ export class Sampler {
       memory_bytes: now.memoryBytes,
       memory_max_bytes: now.memoryMaxBytes,
       entries: now.entries,
-      backup_entries: now.backupEntries,
+      backup_entries: now.replicaEntries,
       evicted_per_second: Math.round((now.evicted - this.#before.evicted) / spanSeconds),
       rss_bytes: residentBytes(),
       uptime_seconds: Math.round((nowMs - this.#startedAtMs) / 1000),

@@ -59,7 +59,7 @@ export function snapshotOf(node: Node, parts: CountedParts, runtime: Runtime): N
     suspectedAddresses,
   } = ring.inside();
   const totals = partitions.totals();
-  const { complete, filling, entries, sizeBytes } = keeper.backups();
+  const { complete, filling, entries, sizeBytes } = keeper.replicaStats();
   const status = node.status();
   return {
     node: nodeId,

@@ -14,9 +14,9 @@ function member(id: string, extra: Partial<Member> = {}): Member {
 }
 
 const blank = emptyMap(1).assignments[0]!;
-const assignment = (owner: string, backups: string[], extra: Partial<Assignment> = {}): Assignment => ({
+const assignment = (owner: string, replicas: string[], extra: Partial<Assignment> = {}): Assignment => ({
   ...blank,
-  ...{ owner, backups, wanted: backups, term: 1, since: 1 },
+  ...{ owner, replicas, wanted: replicas, term: 1, since: 1 },
   ...extra,
 });
 
@@ -136,7 +136,7 @@ test("stats lists the node's owned partitions with their copy counts, and its re
     hits: 10,
     misses: 11,
     evicted: 6,
-    backupEntries: 7,
+    replicaEntries: 7,
     expired: 1,
     cleaned: 3,
     lost: 4,

@@ -18,7 +18,7 @@ export interface Totals {
   readonly entries: number;
   readonly entriesWithTtl: number;
   /** Entries in replicas. */
-  readonly backupEntries: number;
+  readonly replicaEntries: number;
   /** The memory used by entries, including replicas. */
   readonly memoryBytes: number;
   readonly memoryMaxBytes: number;
@@ -41,8 +41,8 @@ export interface StatsSources {
 
 export function statsReport({ node, map, owned, totals, ring }: StatsSources): StatsReport {
   const copies = copiesOfAll(map);
-  const backups = map.assignments.flatMap((assignment, partition) =>
-    assignment.backups.includes(node) ? [partition] : [],
+  const replicas = map.assignments.flatMap((assignment, partition) =>
+    assignment.replicas.includes(node) ? [partition] : [],
   );
   return {
     node_id: node,
@@ -51,9 +51,9 @@ export function statsReport({ node, map, owned, totals, ring }: StatsSources): S
     partitions: owned,
     partition_count: owned.length,
     partition_copies: owned.map((partition) => copies[partition] ?? 0),
-    backup_partitions: backups,
-    backup_partition_count: backups.length,
-    backup_entries: totals.backupEntries,
+    backup_partitions: replicas,
+    backup_partition_count: replicas.length,
+    backup_entries: totals.replicaEntries,
     under_replicated: underReplicated(map, copies),
     memory_bytes: totals.memoryBytes,
     memory_max_bytes: totals.memoryMaxBytes,
@@ -90,7 +90,7 @@ export function statusReport({
 }: StatusSources): StatusReport {
   const copies = copiesOfAll(map);
   const owned = count(map.assignments.map((assignment) => assignment.owner));
-  const held = count(map.assignments.flatMap((assignment) => assignment.backups));
+  const held = count(map.assignments.flatMap((assignment) => assignment.replicas));
   const living = livingIds(map);
   const lacking = new Set(underReplicated(map, copies));
   const isUnowned = (assignment: Assignment): boolean => !living.has(assignment.owner);
@@ -129,7 +129,7 @@ export function statusReport({
 function copiesOfAll(map: PartitionMap): number[] {
   const living = livingIds(map);
   return map.assignments.map(
-    ({ owner, backups }) => (living.has(owner) ? 1 : 0) + backups.filter((id) => living.has(id)).length,
+    ({ owner, replicas }) => (living.has(owner) ? 1 : 0) + replicas.filter((id) => living.has(id)).length,
   );
 }
 
@@ -144,8 +144,8 @@ function underReplicated(map: PartitionMap, copies: readonly number[]): number[]
 }
 
 /** Whether a live owner still has to sync a planned replica or owner. */
-function isCopying({ owner, backups, wanted, incoming }: Assignment, living: ReadonlySet<string>): boolean {
-  const lacks = (id: string): boolean => id !== owner && !backups.includes(id);
+function isCopying({ owner, replicas, wanted, incoming }: Assignment, living: ReadonlySet<string>): boolean {
+  const lacks = (id: string): boolean => id !== owner && !replicas.includes(id);
   return living.has(owner) && (wanted.some(lacks) || (incoming !== "" && lacks(incoming)));
 }
 
@@ -157,7 +157,7 @@ function diskCounts({
   const withDisk = new Set(members.filter(hasDisk).map(({ id }) => id));
   if (withDisk.size === 0) return {};
   const disks = assignments.map(
-    ({ owner, backups }) => [owner, ...backups].filter((id) => withDisk.has(id)).length,
+    ({ owner, replicas }) => [owner, ...replicas].filter((id) => withDisk.has(id)).length,
   );
   const couldBeTwo = ({ wanted }: Assignment): boolean => withDisk.size > 1 && wanted.length > 0;
   return {
@@ -173,7 +173,7 @@ function awaitedDisks(
   copies: readonly number[],
 ): Pick<StatusReport, "awaited_disks"> {
   const unavailable = assignments.filter((_, partition) => copies[partition] === 0);
-  const holders = new Set(unavailable.flatMap(({ owner, backups }) => [owner, ...backups]));
+  const holders = new Set(unavailable.flatMap(({ owner, replicas }) => [owner, ...replicas]));
   const awaited = members.filter((member) => holders.has(member.id) && hasDisk(member));
   return awaited.length === 0 ? {} : { awaited_disks: awaited.map(({ id }) => id).sort() };
 }

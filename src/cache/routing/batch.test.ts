@@ -49,7 +49,7 @@ function set(): void {
 }
 
 test("a batched write, and a read of its key, are answered only once the replica has the write", () => {
-  const backup = partition.addBackup();
+  const replica = partition.addReplica();
   set();
   batch.add(Code.get, key, 0, key.length);
   batch.add(Code.get, value, 0, value.length);
@@ -58,7 +58,7 @@ test("a batched write, and a read of its key, are answered only once the replica
   expect([batch.mayRead(1), batch.mayRead(2)]).toEqual([false, true]);
   expect(batch.end()).toBe(true);
   expect(told).toEqual([[2, null]]);
-  backup.confirmed(1);
+  replica.confirmed(1);
   expect(told.slice(1)).toEqual([
     [0, "OK"],
     [1, "v"],
@@ -75,17 +75,17 @@ test("keys of one slot aren't written one by one if a replica could be promoted 
     return found;
   };
   expect(mayWriteEach()).toEqual([true, true, true]);
-  partition.addBackup();
+  partition.addReplica();
   expect(mayWriteEach()).toEqual([true, false, true]);
 });
 
 test("a pending answer can be redirected to another listener", () => {
-  const backup = partition.addBackup();
+  const replica = partition.addReplica();
   set();
   batch.prepare();
   batch.submit(0, listener, 0)!.redirect(listener, 7);
   batch.end();
-  backup.confirmed(1);
+  replica.confirmed(1);
   expect(told).toEqual([[7, "OK"]]);
 });
 

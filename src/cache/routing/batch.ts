@@ -232,8 +232,8 @@ export class Batch {
    * replicas, because a promoted replica could have only some of the writes.
    */
   mayWriteEach(first: number, end: number): boolean {
-    const hasBackups = (this.#owned[first]?.streams.length ?? 0) > 0;
-    return end - first === 1 || !hasBackups || !this.isOneSlot(first, end);
+    const hasReplicas = (this.#owned[first]?.streams.length ?? 0) > 0;
+    return end - first === 1 || !hasReplicas || !this.isOneSlot(first, end);
   }
 
   /** The size of the key's value, or 0 if the key is missing or not served here. */

@@ -253,8 +253,8 @@ test("when the reply is lost, each request is retried, executed once, and has it
 test("a read that is retried alone after a later write has its first result, in a form that older owners keep whole", async () => {
   const { ring } = cluster.nodes[0]!;
   const key = keysOf("alone").find((one) => {
-    const { owner, backups } = ring.map.assignments[ring.partitionFor(one)]!;
-    return ![owner, ...backups].includes(ring.nodeId);
+    const { owner, replicas } = ring.map.assignments[ring.partitionFor(one)]!;
+    return ![owner, ...replicas].includes(ring.nodeId);
   })!;
   await add(key);
   const { spy, original } = spyOnCalls();

@@ -51,10 +51,10 @@ test("a local read falls back if this node doesn't serve the key or the disk has
 });
 
 test("a local read doesn't return a value that a replica still lacks", () => {
-  const backup = partition.addBackup();
+  const replica = partition.addReplica();
   set("k", "v");
   expect([reads.read("k", text), reads.read("other", text)]).toEqual([elsewhere, undefined]);
-  backup.confirmed(partition.owned.data.lsn);
+  replica.confirmed(partition.owned.data.lsn);
   expect(reads.read("k", text)).toBe("v");
 });
 

@@ -92,8 +92,8 @@ class OperationSpan {
 
   /** The operation has been executed here, and waits for the replicas. */
   replicates(streams: readonly AwaitedReplica[]): void {
-    const backups = streams.filter(({ required }) => required).map(({ to }) => to.id);
-    this.#replication ??= this.#span.child("replicate", { "ringcache.backups": backups });
+    const replicas = streams.filter(({ required }) => required).map(({ to }) => to.id);
+    this.#replication ??= this.#span.child("replicate", { "ringcache.backups": replicas });
   }
 
   end(outcome: string, error?: string, attributes?: Attributes): void {

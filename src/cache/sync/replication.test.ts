@@ -49,7 +49,7 @@ function memberOf(id: string): Member {
   };
 }
 
-class BackupNode {
+class ReplicaNode {
   readonly member: Member;
   readonly copies: Replicas;
   /** The write completions reported to this node's router. */
@@ -105,7 +105,7 @@ class BackupNode {
  * flight on that connection.
  */
 class Network {
-  readonly nodes = new Map<string, BackupNode>();
+  readonly nodes = new Map<string, ReplicaNode>();
   trouble: () => "none" | "lost" | "unanswered" = () => "none";
   /** No message gets through. */
   cut = false;
@@ -117,8 +117,8 @@ class Network {
   /** The total size of all messages. */
   bytes = 0;
 
-  add(id: string): BackupNode {
-    const node = new BackupNode(id);
+  add(id: string): ReplicaNode {
+    const node = new ReplicaNode(id);
     this.nodes.set(id, node);
     return node;
   }

@@ -68,15 +68,15 @@ test("a feed starts with a gap, and reports a change once all replicas have it",
   await runtime.advance(0);
   expect(first.told).toEqual(["set k"]);
   const link = { unconfirmedBytes: 0, add: () => {} } as unknown as ReplicaLink;
-  const backup = new ReplicaStream(owned, 1, b, link);
-  backup.required = true;
-  backup.startAt(owned.data.lsn);
-  owned.follow(backup);
+  const replica = new ReplicaStream(owned, 1, b, link);
+  replica.required = true;
+  replica.startAt(owned.data.lsn);
+  owned.follow(replica);
   const second = ask("go on", 1);
   write("k", "");
   await runtime.advance(0);
   expect(second.told).toBeUndefined();
-  backup.confirmed(owned.data.lsn);
+  replica.confirmed(owned.data.lsn);
   expect(second.told).toEqual(["delete k"]);
 });
 

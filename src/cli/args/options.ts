@@ -2,7 +2,7 @@
  * Defines every command and option. The parser, validation, help and `docs/options.md` are all derived from
  * these definitions. A flag overrides its environment variable, which overrides the default.
  */
-import { atticPolicies, backupsMax, defaultNodeConfig, evictionPolicies } from "../../config/config.ts";
+import { atticPolicies, defaultNodeConfig, evictionPolicies, replicasMax } from "../../config/config.ts";
 import { domainSyntax, inboxPrefixSyntax } from "../../coordination/names.ts";
 import { fsyncPolicies } from "../../disk/journal-sync.ts";
 import { drainSources } from "../../http/handlers/control.ts";
@@ -521,7 +521,7 @@ export const options = {
     refusedWith: 1,
   }),
   backups: option({
-    kind: whole(0, backupsMax),
+    kind: whole(0, replicasMax),
     default: String(defaultNodeConfig.backups),
     env: "RINGCACHE_BACKUPS",
     commands: nodes,

@@ -1,7 +1,7 @@
 import { inspect } from "node:util";
 import { describe, expect, test } from "vitest";
 import { machineMemoryBytes } from "../../base/machine.ts";
-import { backupsMax, defaultNodeConfig } from "../../config/config.ts";
+import { defaultNodeConfig, replicasMax } from "../../config/config.ts";
 import { nearest } from "../../config/options.ts";
 import { nodeConfig } from "../node/node-config.ts";
 import { CommandError } from "./command-error.ts";
@@ -167,8 +167,8 @@ describe("values", () => {
     expect(run("--partitions 16384").values.partitions).toBe(16_384);
     expect(run("dev --nodes 16").values.nodes).toBe(16);
     expect(run("--backups 0").values.backups).toBe(0);
-    expect(run(`dev --backups ${backupsMax}`).values.backups).toBe(backupsMax);
-    expect(refusal(`--backups ${backupsMax + 1}`).exitCode).toBe(2);
+    expect(run(`dev --backups ${replicasMax}`).values.backups).toBe(replicasMax);
+    expect(refusal(`--backups ${replicasMax + 1}`).exitCode).toBe(2);
     expect(refusal("dev --nodes 17").exitCode).toBe(2);
     expect(refusal("dev --nodes 0").exitCode).toBe(2);
   });

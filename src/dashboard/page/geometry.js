@@ -7,12 +7,12 @@
 export const size = 760;
 export const center = size / 2;
 export const band = { inner: 300, outer: 336 };
-export const backupBand = { outer: 294, height: 12, gap: 3 };
+export const replicaBand = { outer: 294, height: 12, gap: 3 };
 export const marks = { inner: 342, outer: 350 };
 
 /** The inner radius of the innermost replica band. @param {number} bands */
-export function backupFloor(bands) {
-  return backupBand.outer - bands * (backupBand.height + backupBand.gap) + backupBand.gap;
+export function replicaFloor(bands) {
+  return replicaBand.outer - bands * (replicaBand.height + replicaBand.gap) + replicaBand.gap;
 }
 
 const fullTurn = 2 * Math.PI;
@@ -78,7 +78,7 @@ export function separators(total, inner, outer) {
 export function partitionAt(x, y, total) {
   const [dx, dy] = [x - center, y - center];
   const radius = Math.hypot(dx, dy);
-  if (radius < backupBand.outer - 3 * (backupBand.height + backupBand.gap) || radius > marks.outer + 6)
+  if (radius < replicaBand.outer - 3 * (replicaBand.height + replicaBand.gap) || radius > marks.outer + 6)
     return -1;
   const turn = (Math.atan2(dx, -dy) / fullTurn + 1) % 1;
   return Math.min(Math.floor(turn * total), total - 1);

@@ -8,14 +8,14 @@ import { Swatch } from "./panels.js";
 /** @typedef {[name: string, value: unknown]} Fact */
 
 /** @param {KeyLocation} location @returns {Fact[]} */
-export function locationFacts({ slot, partition, owner, backups, incoming }) {
+export function locationFacts({ slot, partition, owner, backups: replicas, incoming }) {
   const node = (/** @type {string} */ id) => html`<span key=${id}><${Swatch} id=${id} /> ${id} </span>`;
   /** @type {Fact[]} */
   const facts = [
     ["Slot", String(slot)],
     ["Partition", String(partition)],
     ["Owner", owner === "" ? "none" : node(owner)],
-    ["Replicas on", backups.length === 0 ? "no other node" : backups.map(node)],
+    ["Replicas on", replicas.length === 0 ? "no other node" : replicas.map(node)],
   ];
   return incoming === "" ? facts : [...facts, ["Moving to", node(incoming)]];
 }

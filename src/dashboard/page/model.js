@@ -14,7 +14,7 @@ import { introduce } from "./identity.js";
 
 /**
  * A partition's assignment. Nodes are referenced by ID, because their indexes change with the membership.
- * @typedef {{ owner: string, backups: string[], term: number, incoming: string, wanted: string[] }} Assignment
+ * @typedef {{ owner: string, replicas: string[], term: number, incoming: string, wanted: string[] }} Assignment
  */
 
 /**
@@ -42,7 +42,7 @@ export const plotted = /** @type {const} */ ([
 export class Model {
   node = "";
   platform = "";
-  backupCount = 0;
+  replicaCount = 0;
   epoch = 0;
   coordinator = "";
   /** The cluster's feature level, which all nodes use with each other. */
@@ -95,16 +95,16 @@ export class Model {
     const isSame = this.platform === state.platform;
     this.node = state.node;
     this.platform = state.platform;
-    this.backupCount = state.backup_count;
+    this.replicaCount = state.backup_count;
     const { table: map } = state;
     const id = namesOf(map.members);
     const before = isSame ? this.assignments : [];
     const assignments = map.owners.map((owner, p) => {
-      const backups = (map.backups[p] ?? []).map(id);
-      const wanted = map.wanted[p]?.map(id) ?? backups;
+      const replicas = (map.backups[p] ?? []).map(id);
+      const wanted = map.wanted[p]?.map(id) ?? replicas;
       return {
         owner: id(owner),
-        backups,
+        replicas,
         term: map.terms[p] ?? 0,
         incoming: id(map.incoming[p] ?? -1),
         wanted,
@@ -157,10 +157,10 @@ export class Model {
   change(change) {
     if (change.previous !== this.epoch) return false;
     const id = namesOf(change.members);
-    for (const [p, owner, backups, term, incoming, wanted] of change.rows) {
+    for (const [p, owner, replicas, term, incoming, wanted] of change.rows) {
       const assignment = {
         owner: id(owner),
-        backups: backups.map(id),
+        replicas: replicas.map(id),
         term,
         incoming: id(incoming),
         wanted: wanted.map(id),
@@ -232,8 +232,8 @@ export class Model {
   }
 
   /** The nodes that store the partition on disk. @param {Assignment} assignment */
-  disksOf({ owner, backups }) {
-    return [owner, ...backups].filter((id) => this.member(id)?.disk);
+  disksOf({ owner, replicas }) {
+    return [owner, ...replicas].filter((id) => this.member(id)?.disk);
   }
 
   #count() {
@@ -248,12 +248,12 @@ export class Model {
       return counts;
     };
     const withDisk = new Set(this.members.filter(({ disk }) => disk).map(({ id }) => id));
-    for (const { owner, backups } of this.assignments) {
+    for (const { owner, replicas } of this.assignments) {
       countsOf(owner).owned++;
       let disks = withDisk.has(owner) ? 1 : 0;
-      for (const backup of backups) {
-        countsOf(backup).copies++;
-        if (withDisk.has(backup)) disks++;
+      for (const replica of replicas) {
+        countsOf(replica).copies++;
+        if (withDisk.has(replica)) disks++;
       }
       if (withDisk.size > 0) this.#onDisks.set(disks, (this.#onDisks.get(disks) ?? 0) + 1);
     }
@@ -367,7 +367,7 @@ function namesOf(members) {
  */
 export function stateOfAssignment(assignment, living) {
   if (!living.has(assignment.owner)) return "unowned";
-  const copies = assignment.backups.filter((id) => living.has(id)).length;
+  const copies = assignment.replicas.filter((id) => living.has(id)).length;
   return copies < assignment.wanted.length ? "few" : "whole";
 }
 

@@ -83,7 +83,8 @@ export function healthOf(model) {
   const { length } = model.warnings;
   if (length > 0) return { level: "warn", text: `${format.plural(length, "warning")}${moves}` };
   if (moving > 0) return { level: "warn", text: `${format.plural(moving, "partition")} moving` };
-  const copies = model.assignments.reduce((fewest, { backups }) => Math.min(fewest, backups.length), 99) + 1;
+  const copies =
+    model.assignments.reduce((fewest, { replicas }) => Math.min(fewest, replicas.length), 99) + 1;
   return {
     level: "good",
     text:

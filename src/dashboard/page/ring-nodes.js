@@ -4,7 +4,7 @@
  * between them.
  */
 import * as format from "./format.js";
-import { backupFloor, bow, center, inwards, point } from "./geometry.js";
+import { bow, center, inwards, point, replicaFloor } from "./geometry.js";
 import { identityOf, patternFill } from "./identity.js";
 import { loadOf } from "./model.js";
 import { svg } from "./ring.js";
@@ -45,7 +45,7 @@ export class NodeBadges {
       this.#byId.delete(id);
     }
     if (!ids.includes(this.#stop)) this.#stop = ids[0] ?? "";
-    const layout = layoutOf(ids.length, this.#model.backupCount);
+    const layout = layoutOf(ids.length, this.#model.replicaCount);
     ids.forEach((id, i) => {
       let badge = this.#byId.get(id);
       if (badge === undefined) {
@@ -204,9 +204,9 @@ export class NodeBadges {
 
 /** @typedef {{ count: number, radius: number, r: number }} Layout */
 
-/** @param {number} count @param {number} backupCount @returns {Layout} */
-function layoutOf(count, backupCount) {
-  const edge = backupFloor(Math.max(backupCount, 1)) - 8;
+/** @param {number} count @param {number} replicaCount @returns {Layout} */
+function layoutOf(count, replicaCount) {
+  const edge = replicaFloor(Math.max(replicaCount, 1)) - 8;
   // Make each badge, including its gauge, as large as its neighbours allow.
   const room = (Math.PI * (edge - 14)) / Math.max(count, 1);
   const r = Math.max(3, Math.min(26, room * 0.66));

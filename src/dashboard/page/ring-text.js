@@ -16,7 +16,7 @@ export function describePartition(model, p) {
     `slots ${first} to ${last}`,
     assignment.owner === "" ? "no owner" : `owner ${assignment.owner}`,
   ];
-  if (assignment.backups.length > 0) parts.push(`replicas on ${assignment.backups.join(", ")}`);
+  if (assignment.replicas.length > 0) parts.push(`replicas on ${assignment.replicas.join(", ")}`);
   if (assignment.incoming !== "") parts.push(`moving to ${assignment.incoming}`);
   if (model.onDisks().length > 0) parts.push(disksOf(model, assignment));
   return parts.join(", ");
@@ -48,7 +48,7 @@ export function middleOf(model, { node, partition }) {
       line("small", assignment.owner === "" ? "no owner" : `owner ${assignment.owner}`),
       line(
         "small",
-        assignment.backups.length === 0 ? "no replica" : `replica ${assignment.backups.join(", ")}`,
+        assignment.replicas.length === 0 ? "no replica" : `replica ${assignment.replicas.join(", ")}`,
       ),
     ];
     if (assignment.incoming !== "") lines.push(line("small", `moving to ${assignment.incoming}`));

@@ -5,12 +5,12 @@
  * with one path per node and band, so that 16,384 partitions need only a few hundred elements.
  */
 import {
-  backupBand,
-  backupFloor,
   band,
   marks,
   partitionAt,
   point,
+  replicaBand,
+  replicaFloor,
   sector,
   sectors,
   separators,
@@ -46,7 +46,7 @@ export class RingPicture {
     "aria-label": "The ring of partitions",
   });
   #owners = svg("g", { class: "owners" });
-  #backups = svg("g", { class: "backups" });
+  #replicas = svg("g", { class: "backups" });
   #lines = svg("path", { class: "separators" });
   #numbers = svg("g", { class: "numbers", "aria-hidden": "true" });
   #marks = svg("g", { class: "marks" });
@@ -66,7 +66,7 @@ export class RingPicture {
     this.#nodes = new NodeBadges(model, selection);
     this.#slider.append(
       this.#owners,
-      this.#backups,
+      this.#replicas,
       this.#lines,
       this.#numbers,
       this.#marks,
@@ -98,28 +98,28 @@ export class RingPicture {
   }
 
   #drawBands() {
-    const { assignments, backupCount } = this.#model;
+    const { assignments, replicaCount } = this.#model;
     /** @type {Map<string, number[]>} */
     const owned = new Map();
     /** @type {Map<string, number[]>[]} */
     const held = [];
     assignments.forEach((assignment, p) => {
       push(owned, assignment.owner, p);
-      assignment.backups.forEach((id, copy) => {
+      assignment.replicas.forEach((id, copy) => {
         held[copy] ??= new Map();
         push(held[copy], id, p);
       });
     });
     drawNodes(this.#owners, owned, assignments.length, band.inner, band.outer);
     const parts = held.flatMap((byNode, copy) => {
-      const outer = backupBand.outer - copy * (backupBand.height + backupBand.gap);
+      const outer = replicaBand.outer - copy * (replicaBand.height + replicaBand.gap);
       return [...byNode].map(([id, partitions]) =>
-        nodePath(id, partitions, assignments.length, outer - backupBand.height, outer),
+        nodePath(id, partitions, assignments.length, outer - replicaBand.height, outer),
       );
     });
-    const depth = Math.max(held.length, backupCount);
-    const floor = backupFloor(depth);
-    this.#backups.replaceChildren(...parts);
+    const depth = Math.max(held.length, replicaCount);
+    const floor = replicaFloor(depth);
+    this.#replicas.replaceChildren(...parts);
     if (this.#separatedFor !== assignments.length) {
       this.#separatedFor = assignments.length;
       this.#lines.setAttribute(
@@ -205,7 +205,7 @@ export class RingPicture {
       element.classList.toggle("faded", node !== "" && element.getAttribute("data-node") !== node);
     }
     const isShown = partition >= 0 && partition < assignments.length;
-    const floor = backupFloor(Math.max(this.#model.backupCount, 1));
+    const floor = replicaFloor(Math.max(this.#model.replicaCount, 1));
     this.#cursor.setAttribute(
       "d",
       isShown

@@ -345,7 +345,7 @@ describe("with replicas", () => {
     });
     await runtime.advance(500);
     await replicate(joined[0]!);
-    expect(joined[0]!.mapStore.map.assignments.every((assignment) => assignment.backups.length === 1)).toBe(
+    expect(joined[0]!.mapStore.map.assignments.every((assignment) => assignment.replicas.length === 1)).toBe(
       true,
     );
     return joined;
@@ -381,10 +381,10 @@ describe("with replicas", () => {
 
   test("a silent owner's successor must wait, and a later crash proof is published", async () => {
     const [a, b] = await replicated("a", "b", "c");
-    const backupOfA = a!.mapStore.map.assignments.some(
-      (assignment) => assignment.owner !== "b" && assignment.backups.includes("b"),
+    const replicaOfA = a!.mapStore.map.assignments.some(
+      (assignment) => assignment.owner !== "b" && assignment.replicas.includes("b"),
     );
-    expect(backupOfA).toBe(true);
+    expect(replicaOfA).toBe(true);
     kill(b!);
     await runtime.advance(2 * leaseMs);
     expect(dead(a!)).toEqual(["b silent"]);
@@ -412,7 +412,7 @@ describe("with replicas", () => {
   test("partitions whose holders are all silent wait until one of them is proven dead", async () => {
     const [a, b, c] = await replicated("a", "b", "c");
     await a!.mapStore.publish((map) => {
-      const shared = { owner: "b", backups: ["c"], wanted: ["c"], incoming: "" };
+      const shared = { owner: "b", replicas: ["c"], wanted: ["c"], incoming: "" };
       return {
         ...map,
         epoch: map.epoch + 1,
@@ -440,7 +440,7 @@ describe("with replicas", () => {
     const { map } = a!.mapStore;
     expect(memberOf(map, "b")?.incarnation).toBe("b2");
     expect(
-      map.assignments.some((assignment) => assignment.backups.includes("b") || assignment.owner === "b"),
+      map.assignments.some((assignment) => assignment.replicas.includes("b") || assignment.owner === "b"),
     ).toBe(false);
     expect(
       map.assignments

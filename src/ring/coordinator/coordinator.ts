@@ -276,7 +276,7 @@ export class Coordinator {
   }
 
   #next(map: PartitionMap): PartitionMap | undefined {
-    const { backups, membership } = this.#options;
+    const { backups: replicaCount, membership } = this.#options;
     const reports = membership.reports();
     const disks = new Map(reports.flatMap(({ incarnation, disk }) => (disk ? [[incarnation, disk]] : [])));
     // A holder that is about to be declared dead must not be promoted: the assignment would drop the disks
@@ -290,7 +290,7 @@ export class Coordinator {
     if (this.#grace.awaitsNewerMap(map, expected, disks, this.#options.mapStore.newerMap)) return undefined;
     const members = this.#grace.admissible(map, expected, disks);
     return plan(map, members, {
-      backups,
+      replicaCount,
       disks,
       separated: separations(reports),
       awaited: this.#restartGrace.expected(map),

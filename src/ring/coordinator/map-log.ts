@@ -39,9 +39,9 @@ function waitingOf({ members, assignments }: PartitionMap): { disks: number; sil
   const dead = new Map(
     members.flatMap((member) => (member.dead === "" ? [] : [[member.id, hasDisk(member)]])),
   );
-  for (const { owner, backups } of assignments) {
+  for (const { owner, replicas } of assignments) {
     if (!dead.has(owner)) continue;
-    if ([owner, ...backups].some((id) => dead.get(id) === true)) waiting.disks++;
+    if ([owner, ...replicas].some((id) => dead.get(id) === true)) waiting.disks++;
     else waiting.silent++;
   }
   return waiting;

@@ -44,17 +44,19 @@ describe("the main component", () => {
 
   test("is the one that holds the most partitions, even if another has more members", () => {
     const torn = members("a:b,c", "b:a", "c:a");
-    const alone = { owner: "a", backups: [] };
-    const both = { owner: "b", backups: ["a"] };
+    const alone = { owner: "a", replicas: [] };
+    const both = { owner: "b", replicas: ["a"] };
     expect([...mainComponent(torn, [alone, both])]).toEqual(["a"]);
     expect([...mainComponent(torn, [both, both])]).toEqual(["b", "c"]);
-    expect([...mainComponent(torn, [alone, { owner: "c", backups: ["b"] }])]).toEqual(["b", "c"]);
-    expect([...mainComponent(torn, [alone, alone, { owner: "c", backups: ["b"] }])]).toEqual(["a"]);
+    expect([...mainComponent(torn, [alone, { owner: "c", replicas: ["b"] }])]).toEqual(["b", "c"]);
+    expect([...mainComponent(torn, [alone, alone, { owner: "c", replicas: ["b"] }])]).toEqual(["a"]);
   });
 
   test("doesn't count partitions assigned to a newcomer's id", () => {
     const [a, b] = members("a:b", "b:a") as [Reachability, Reachability];
-    expect([...mainComponent([b, { ...a, isNewcomer: true }], [{ owner: "a", backups: [] }])]).toEqual(["b"]);
+    expect([...mainComponent([b, { ...a, isNewcomer: true }], [{ owner: "a", replicas: [] }])]).toEqual([
+      "b",
+    ]);
   });
 
   test("is the larger of two components, regardless of order", () => {

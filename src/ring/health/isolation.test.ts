@@ -214,7 +214,7 @@ describe("a node fences itself", () => {
     const abc = await cluster("a", "b", "c");
     const assignment = emptyMap(1).assignments[0]!;
     abc.assignments = [
-      { ...assignment, owner: "c", backups: ["a"] },
+      { ...assignment, owner: "c", replicas: ["a"] },
       { ...assignment, owner: "b" },
       { ...assignment, owner: "c" },
     ];

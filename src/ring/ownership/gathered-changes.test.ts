@@ -36,8 +36,8 @@ describe("in a large cluster", () => {
     await node.runtime.advance(gatherMs);
     expect(node.mapStore.map.epoch).toBe(epoch + 1);
     expect([0, 1].map((partition) => node.assignment(partition))).toMatchObject([
-      { backups: ["d"], term: epoch + 1 },
-      { backups: ["c"], term: epoch + 1 },
+      { replicas: ["d"], term: epoch + 1 },
+      { replicas: ["c"], term: epoch + 1 },
     ]);
   });
 
@@ -57,15 +57,15 @@ describe("in a large cluster", () => {
 
   test("an owner publishes its changes itself if the coordinator is unreachable", async () => {
     await node.publish(moving, all);
-    expect(node.assignment(0).backups).toEqual(["d"]);
+    expect(node.assignment(0).replicas).toEqual(["d"]);
   });
 
   test("an owner publishes its changes itself if the coordinator doesn't", async () => {
     node.gather = () => Promise.resolve();
     await node.publish(moving, all);
-    expect(node.assignment(0).backups).toEqual([]);
+    expect(node.assignment(0).replicas).toEqual([]);
     await node.runtime.advance(200);
-    expect(node.assignment(0).backups).toEqual(["d"]);
+    expect(node.assignment(0).replicas).toEqual(["d"]);
   });
 
   test("an owner whose changes always come too late publishes them itself in the end", async () => {
@@ -76,7 +76,7 @@ describe("in a large cluster", () => {
     };
     await node.publish(moving, all);
     await node.runtime.advance(1_000);
-    expect(node.assignment(0).backups).toEqual(["d"]);
+    expect(node.assignment(0).replicas).toEqual(["d"]);
     expect(asked).toBeGreaterThan(1);
   });
 });

@@ -16,7 +16,7 @@ afterEach(() => {
 });
 
 /** An assignment that this node owns, with the replica `b` as incoming owner. */
-const goes = { owner: "a", backups: ["b"], incoming: "b" };
+const goes = { owner: "a", replicas: ["b"], incoming: "b" };
 
 async function sealed(partition = 0): Promise<void> {
   await until(() => node.events.includes(`seal ${partition}`), "it is being sealed");
@@ -34,7 +34,7 @@ describe("a partition that is handed over", () => {
     expect(node.ownership.movesUnderWay).toBe(1);
     await node.keeper.end("fill 0 b");
     await sealed();
-    expect(node.assignment(0)).toMatchObject({ owner: "a", backups: ["b"], incoming: "b" });
+    expect(node.assignment(0)).toMatchObject({ owner: "a", replicas: ["b"], incoming: "b" });
     expect(node.taken()).toEqual(["backups 0 b1", "seal 0"]);
     expect(node.ownership.isActive(0)).toBe(false);
     expect(node.ownership.holds(0)).toBe(true);
@@ -45,21 +45,26 @@ describe("a partition that is handed over", () => {
     finish();
     await until(() => node.assignment(0).owner === "b", "handed over");
     const { epoch } = node.mapStore.map;
-    expect(node.assignment(0)).toMatchObject({ backups: ["a"], came: "handover", since: epoch, term: epoch });
+    expect(node.assignment(0)).toMatchObject({
+      replicas: ["a"],
+      came: "handover",
+      since: epoch,
+      term: epoch,
+    });
     expect(node.assignment(0)).toMatchObject({ incoming: "", wait: false });
     expect(node.taken()).toEqual(["release 0 done", "hand 0"]);
     expect(node.ownership.holds(0)).toBe(false);
     expect(node.ownership.movesUnderWay).toBe(0);
     // The partition is handed back, and the surplus replica is then dropped.
-    await node.publish({ 0: { owner: "a", backups: ["b"], came: "handover" } });
-    await until(() => node.assignment(0).backups.length === 0, "b is dropped");
+    await node.publish({ 0: { owner: "a", replicas: ["b"], came: "handover" } });
+    await until(() => node.assignment(0).replicas.length === 0, "b is dropped");
     expect(node.taken()).toEqual(["keep 0 handover", "backups 0 b1", "ready 0", "activate 0", "backups 0 -"]);
   });
 
   test("is batched into one map with up to seven others, one target node at a time", async () => {
     node.keeper.manual.add("seal");
     const assignments = Array.from({ length: 10 }, () => goes);
-    await node.publish({ ...assignments, 10: { owner: "a", backups: ["c"], incoming: "c" } });
+    await node.publish({ ...assignments, 10: { owner: "a", replicas: ["c"], incoming: "c" } });
     await sealed(7);
     await node.runtime.settle();
     expect(node.ownership.active()).toEqual([8, 9, 10]);
@@ -78,7 +83,7 @@ describe("a partition that is handed over", () => {
     node = await Owner.start({ keeps: false });
     await node.publish({ 0: { owner: "a", incoming: "b" } });
     await until(() => node.assignment(0).owner === "b", "handed over");
-    expect(node.assignment(0).backups).toEqual(["a"]);
+    expect(node.assignment(0).replicas).toEqual(["a"]);
   });
 
   test("moves even if a hook throws", async () => {
@@ -89,7 +94,7 @@ describe("a partition that is handed over", () => {
 
   test("isn't sealed until its dead replicas have been dropped", async () => {
     node.dead.add("c1");
-    await node.publish({ 0: { ...goes, backups: ["b", "c"] } });
+    await node.publish({ 0: { ...goes, replicas: ["b", "c"] } });
     await until(() => node.assignment(0).owner === "b", "handed over");
     expect(node.taken().slice(-4)).toEqual(["activate 0", "backups 0 b1", "seal 0", "hand 0"]);
   });
@@ -102,7 +107,7 @@ describe("a partition that is handed over", () => {
     node.keeper.manual.add("fill");
     change();
     await node.publish({ 0: { ...goes, wanted: ["b"] } });
-    await until(() => node.assignment(0).backups.length === 0, "b is dropped");
+    await until(() => node.assignment(0).replicas.length === 0, "b is dropped");
     await node.runtime.advance(1_000);
     expect(node.assignment(0).owner).toBe("a");
     expect(node.ownership.isActive(0)).toBe(true);
@@ -128,7 +133,7 @@ describe("a move that is cancelled", () => {
 
   test("in favour of another node hands the partition to that node", async () => {
     node.keeper.manual.add("seal");
-    await node.publish({ 0: { ...goes, backups: ["b", "c"] } });
+    await node.publish({ 0: { ...goes, replicas: ["b", "c"] } });
     await sealed();
     node.taken();
     await node.publish({ 0: { incoming: "c" } });
@@ -188,7 +193,7 @@ describe("a move that is cancelled", () => {
     node.dead.add("b1");
     node.ownership.check();
     expect(node.taken()).toEqual(["unseal 0", "fill 0 c"]);
-    await until(() => node.assignment(0).backups.join() === "c", "b is dropped, c is added");
+    await until(() => node.assignment(0).replicas.join() === "c", "b is dropped, c is added");
     expect(node.ownership.isActive(0)).toBe(true);
   });
 });
@@ -299,7 +304,7 @@ describe("after a handover whose map this node never saw", () => {
   async function unseen(assignment: Parameters<Owner["publish"]>[0][0]): Promise<string[]> {
     node.noteHooks();
     node.bucket.faults.push("late", ...new Array<"lost">(20).fill("lost"));
-    await node.publish({ 0: { ...goes, backups: ["b", "c"] } });
+    await node.publish({ 0: { ...goes, replicas: ["b", "c"] } });
     await until(() => node.bucket.writes === 1, "it was sent");
     node.bucket.deaf = true;
     await node.bucket.deliverLate();
@@ -311,14 +316,14 @@ describe("after a handover whose map this node never saw", () => {
   }
 
   test("this node serves its retained data again if it is promoted", async () => {
-    const events = await unseen({ owner: "a", backups: ["c"], came: "promotion" });
+    const events = await unseen({ owner: "a", replicas: ["c"], came: "promotion" });
     expect(events).toEqual([
       ...["hand 0", "keep 0 promotion", "backups 0 c1", "own 0", "ready 0", "activate 0"],
     ]);
   });
 
   test("this node keeps its data as a replica if another replica is promoted", async () => {
-    const events = await unseen({ owner: "c", backups: ["a"], came: "promotion" });
+    const events = await unseen({ owner: "c", replicas: ["a"], came: "promotion" });
     expect(events).toEqual(["hand 0"]);
   });
 });
@@ -342,7 +347,7 @@ describe("a handover during which this node", () => {
     await node.publish({ 0: goes });
     await until(() => node.bucket.writes === 1, "it was sent");
     node.taken();
-    const promoted = { owner: "b", backups: [], came: "promotion" } as const;
+    const promoted = { owner: "b", replicas: [], came: "promotion" } as const;
     await node.publish({ 0: promoted }, [{ ...a, dead: "silent" }, b, c, d]);
     expect(node.taken()).toEqual(["drop 0"]);
   });

@@ -59,7 +59,7 @@ export interface OwnershipEpoch {
   state: "opening" | "active" | "sealed" | "over";
   /** The term and replicas last passed to the host, and the number of such updates. */
   term: number;
-  backups: readonly Member[];
+  replicas: readonly Member[];
   timesTold: number;
   /** `owned`: `onOwn` is running or has run. `released`: `onRelease` is running or has run. */
   hooks: "none" | "owned" | "released";
@@ -87,7 +87,7 @@ export function newOwnershipEpoch(partition: number, since: number): OwnershipEp
     since,
     state: "opening",
     term: -1,
-    backups: [],
+    replicas: [],
     timesTold: 0,
     hooks: "none",
     fills: new Map(),
@@ -143,31 +143,31 @@ export class View {
    * The assignment's replicas. If a new incarnation has taken a replica's id, the old incarnation is
    * returned, because the new one was never synced.
    */
-  backupsOf(reign: OwnershipEpoch, assignment: Assignment): Member[] {
-    return assignment.backups.flatMap((id) => {
-      const known = reign.backups.find((member) => member.id === id) ?? reign.fills.get(id)?.to;
+  replicasOf(reign: OwnershipEpoch, assignment: Assignment): Member[] {
+    return assignment.replicas.flatMap((id) => {
+      const known = reign.replicas.find((member) => member.id === id) ?? reign.fills.get(id)?.to;
       return known ?? this.#members.get(id) ?? [];
     });
   }
 
   /** The replicas to drop from the assignment now, as the map lists them. */
   dropsOf(reign: OwnershipEpoch, assignment: Assignment): Member[] {
-    const named = assignment.backups.flatMap((id) => this.#members.get(id) ?? []);
+    const named = assignment.replicas.flatMap((id) => this.#members.get(id) ?? []);
     // Holders that are stopped together all stay in the assignment; see `areAllStopping` in
     // `ring/placement/plan.ts`.
     const self = this.#members.get(this.#self.id);
     if (self !== undefined && isStopping(self) && named.every(isStopping)) return [];
-    const backups = this.backupsOf(reign, assignment);
+    const replicas = this.replicasOf(reign, assignment);
     const gone = named.filter(
       (member) =>
         !this.#isUsable(member) ||
         this.#health.isBroken(reign.partition, member) ||
-        !backups.some(({ incarnation }) => incarnation === member.incarnation),
+        !replicas.some(({ incarnation }) => incarnation === member.incarnation),
     );
     if (gone.length > 0) return gone;
     if (reign.state !== "active" || assignment.incoming !== "") return [];
     // Drop a surplus replica only once all wanted replicas are in place.
-    if (!assignment.wanted.every((id) => assignment.backups.includes(id))) return [];
+    if (!assignment.wanted.every((id) => assignment.replicas.includes(id))) return [];
     // And only while this node has its lease: if no replicas are wanted, the previous owner is the only other
     // holder.
     if (!this.#health.isLeased()) return [];
@@ -187,7 +187,7 @@ export class View {
     // Leave the remaining syncs to the next owner, unless the handover is failing.
     if (this.successorOf(assignment) !== undefined && reign.failures === 0) return [];
     return [...new Set([assignment.incoming, ...assignment.wanted])].flatMap((id) => {
-      if (id === this.#self.id || assignment.backups.includes(id)) return [];
+      if (id === this.#self.id || assignment.replicas.includes(id)) return [];
       const member = this.#members.get(id);
       return member !== undefined && this.#isUsable(member) ? member : [];
     });
@@ -199,12 +199,12 @@ export class View {
       const member = this.#members.get(id);
       return member !== undefined && !member.leaving && this.#isUsable(member);
     };
-    return [assignment.owner, ...assignment.backups].filter(stays).length;
+    return [assignment.owner, ...assignment.replicas].filter(stays).length;
   }
 
   /** The incoming owner, if it is a usable replica. */
   successorOf(assignment: Assignment): Member | undefined {
-    if (assignment.incoming === "" || !assignment.backups.includes(assignment.incoming)) return undefined;
+    if (assignment.incoming === "" || !assignment.replicas.includes(assignment.incoming)) return undefined;
     const member = this.#members.get(assignment.incoming);
     return member !== undefined && this.#isUsable(member) ? member : undefined;
   }

@@ -12,7 +12,7 @@ afterEach(() => node.stop());
 
 describe("a newly assigned partition", () => {
   test("is served once its replicas are up to date, and only if this incarnation is its live owner", async () => {
-    await node.publish({ 0: { owner: "a", backups: ["b", "c"], wanted: ["b", "c"] }, 1: { owner: "b" } });
+    await node.publish({ 0: { owner: "a", replicas: ["b", "c"], wanted: ["b", "c"] }, 1: { owner: "b" } });
     expect(node.taken()).toEqual(["keep 0 empty", "backups 0 b1,c1", "ready 0", "activate 0"]);
     expect([0, 1].map((partition) => node.ownership.isActive(partition))).toEqual([true, false]);
     await node.publish({ 2: { owner: "a" } }, [member("a", "a2"), b, c]);
@@ -61,18 +61,18 @@ describe("a newly assigned partition", () => {
   });
 
   test("is ignored by a node that has left, which would otherwise empty its replicas", async () => {
-    await node.publish({ 0: { owner: "a", backups: ["b"] }, 1: { owner: "b", backups: ["a", "c"] } });
+    await node.publish({ 0: { owner: "a", replicas: ["b"] }, 1: { owner: "b", replicas: ["a", "c"] } });
     node.taken();
     node.hasLeft = true;
-    await node.publish({ 1: { owner: "a", backups: ["c"], came: "promotion" } });
+    await node.publish({ 1: { owner: "a", replicas: ["c"], came: "promotion" } });
     expect(node.taken()).toEqual([]);
     expect([0, 1].map((partition) => node.ownership.holds(partition))).toEqual([true, false]);
   });
 
   test("waits for the current replicas if they change during activation", async () => {
     node.keeper.manual.add("ready");
-    await node.publish({ 0: { owner: "a", backups: ["b"], wanted: ["b"] } });
-    await node.publish({ 0: { backups: ["b", "c"] } });
+    await node.publish({ 0: { owner: "a", replicas: ["b"], wanted: ["b"] } });
+    await node.publish({ 0: { replicas: ["b", "c"] } });
     expect(node.taken()).toEqual(["keep 0 empty", "backups 0 b1", "ready 0", "backups 0 b1,c1"]);
     await node.keeper.end("ready 0");
     await node.runtime.settle();
@@ -83,7 +83,7 @@ describe("a newly assigned partition", () => {
 
   test("is retried if its replicas can't be brought up to date", async () => {
     node.keeper.manual.add("ready");
-    await node.publish({ 0: { owner: "a", backups: ["b"], wanted: ["b"] } });
+    await node.publish({ 0: { owner: "a", replicas: ["b"], wanted: ["b"] } });
     await node.keeper.end("ready 0", new Error("a defect"));
     await node.runtime.advance(200);
     await node.keeper.end("ready 0");
@@ -201,7 +201,7 @@ describe("a partition that is taken away", () => {
 
   test("by fencing publishes no more changes, and doesn't cancel a sync whose target may have been added", async () => {
     node.keeper.manual.add("fill");
-    await node.publish({ 0: { owner: "a", backups: ["c"], wanted: ["b", "c"] } });
+    await node.publish({ 0: { owner: "a", replicas: ["c"], wanted: ["b", "c"] } });
     node.bucket.faults.push("late");
     await node.keeper.end("fill 0 b");
     await until(() => node.bucket.writes === 1, "the addition was sent");
@@ -213,7 +213,7 @@ describe("a partition that is taken away", () => {
     await node.runtime.advance(5_000);
     expect(node.bucket.writes).toBe(1);
     await node.bucket.deliverLate();
-    await until(() => node.assignment(0).backups.join() === "c,b", "the addition is known");
+    await until(() => node.assignment(0).replicas.join() === "c,b", "the addition is known");
     expect(node.taken()).toEqual([]);
   });
 });

@@ -170,9 +170,9 @@ export class Ownership {
   grantors(partition: number): readonly Member[] {
     const reign = this.#reigns[partition];
     if (reign?.state !== "active") return [];
-    if (reign.backups.every(({ id }) => reign.dropsSent.has(id))) return [];
+    if (reign.replicas.every(({ id }) => reign.dropsSent.has(id))) return [];
     const added = [...reign.fills.values()].filter((fill) => fill.sentOn !== undefined);
-    return added.length === 0 ? reign.backups : [...reign.backups, ...added.map((fill) => fill.to)];
+    return added.length === 0 ? reign.replicas : [...reign.replicas, ...added.map((fill) => fill.to)];
   }
 
   /**
@@ -257,10 +257,10 @@ export class Ownership {
     if (assignment === undefined) return;
     if (reign.dropsSentOn < this.#view.map.epoch) reign.dropsSent.clear();
     if (assignment.term !== reign.term) {
-      reign.backups = this.#view.backupsOf(reign, assignment);
+      reign.replicas = this.#view.replicasOf(reign, assignment);
       reign.term = assignment.term;
       reign.timesTold++;
-      this.#options.keeper?.setBackups(reign.partition, assignment.term, reign.backups);
+      this.#options.keeper?.setReplicas(reign.partition, assignment.term, reign.replicas);
     }
     this.#handovers.review(reign, assignment, this.#view);
     this.#fills.review(reign, assignment, this.#view);
@@ -352,10 +352,10 @@ export class Ownership {
     for (const { reign, assignment: was } of this.#current()) {
       const assignment = map.assignments[reign.partition]!;
       if (assignment === was) continue;
-      for (const id of was.backups) if (!namesCopy(assignment, id)) reign.dropsSent.add(id);
+      for (const id of was.replicas) if (!namesCopy(assignment, id)) reign.dropsSent.add(id);
       reign.dropsSentOn = base.epoch;
       for (const fill of reign.fills.values())
-        if (fill.state === "filled" && assignment.backups.includes(fill.to.id)) fill.sentOn = base.epoch;
+        if (fill.state === "filled" && assignment.replicas.includes(fill.to.id)) fill.sentOn = base.epoch;
       if (assignment.owner !== was.owner && reign.handover !== undefined) {
         reign.handover.sentOn = base.epoch;
         this.#handovers.sent(reign);
@@ -365,5 +365,5 @@ export class Ownership {
 }
 
 function namesCopy(assignment: Assignment, id: string): boolean {
-  return assignment.owner === id || assignment.backups.includes(id);
+  return assignment.owner === id || assignment.replicas.includes(id);
 }

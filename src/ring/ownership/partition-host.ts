@@ -28,7 +28,7 @@ export interface PartitionHost {
    * replica blocks writes until it leaves the map. Other members receive nothing more, unless they are being
    * synced. A replica inherited from the previous owner is reconciled with this owner's state.
    */
-  setBackups(partition: number, term: number, backups: readonly Member[]): void;
+  setReplicas(partition: number, term: number, replicas: readonly Member[]): void;
   /** Resolves when all current replicas are up to date. Waits indefinitely for one that doesn't answer. */
   ready(partition: number): Promise<void>;
   /** Starts executing operations, from this tick on. */
@@ -64,9 +64,9 @@ export interface PartitionHost {
    * Whether a drop of that replica may be published on the current map. If not, the host calls
    * `Ring.backupsChanged` once it may. If absent, drops are always allowed.
    */
-  mayDrop?(partition: number, backup: PeerIdentity): boolean;
+  mayDrop?(partition: number, replica: PeerIdentity): boolean;
   /**
    * Whether that replica reports that it doesn't have the partition, so that it must be dropped from the map.
    */
-  isBroken(partition: number, backup: PeerIdentity): boolean;
+  isBroken(partition: number, replica: PeerIdentity): boolean;
 }

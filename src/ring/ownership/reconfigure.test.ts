@@ -13,7 +13,7 @@ const another = { id: "b", incarnation: "b2" };
 
 const assignment: Assignment = {
   owner: "a",
-  backups: ["b", "c"],
+  replicas: ["b", "c"],
   term: 4,
   since: 3,
   came: "empty",
@@ -47,14 +47,14 @@ describe("an owner", () => {
       epoch: 8,
       members: [a, b, c, d],
       // An owner that adds a replica is serving, so `wait` is cleared.
-      assignments: [{ ...assignment, backups: ["b", "c", "d"], term: 8, wait: false }, assignment],
+      assignments: [{ ...assignment, replicas: ["b", "c", "d"], term: 8, wait: false }, assignment],
       writer: "",
     });
-    const incoming = { backups: [], wanted: [] };
+    const incoming = { replicas: [], wanted: [] };
     expect(reconfigure(mapOf(incoming), a, [change("add", b)])?.assignments[0]).toEqual({
       ...assignment,
       ...incoming,
-      backups: ["b"],
+      replicas: ["b"],
       term: 8,
       wait: false,
     });
@@ -65,7 +65,7 @@ describe("an owner", () => {
     for (const map of [dead, mapOf()]) {
       expect(reconfigure(map, a, [change("drop", b)])?.assignments[0]).toEqual({
         ...assignment,
-        backups: ["c"],
+        replicas: ["c"],
         term: 8,
       });
     }
@@ -75,7 +75,7 @@ describe("an owner", () => {
     expect(reconfigure(mapOf(), a, [change("hand", b)])?.assignments[0]).toEqual({
       ...assignment,
       owner: "b",
-      backups: ["a", "c"],
+      replicas: ["a", "c"],
       term: 8,
       since: 8,
       came: "handover",
@@ -88,15 +88,15 @@ describe("an owner", () => {
     const changes = [change("drop", c), change("add", d), change("hand", b)];
     expect(reconfigure(mapOf(), a, changes)?.assignments[0]).toMatchObject({
       owner: "b",
-      backups: ["a", "d"],
+      replicas: ["a", "d"],
     });
     // A dropped replica can't become the owner, and a former owner can't change anything.
     expect(reconfigure(mapOf(), a, [change("drop", b), change("hand", b)])?.assignments[0]).toMatchObject({
       owner: "a",
-      backups: ["c"],
+      replicas: ["c"],
     });
     expect(reconfigure(mapOf(), a, [change("hand", b), change("drop", c)])?.assignments[0]).toMatchObject({
-      backups: ["a", "c"],
+      replicas: ["a", "c"],
     });
   });
 });
@@ -111,13 +111,13 @@ describe("a change is ignored", () => {
     ["of a partition that isn't there", mapOf(), a, { ...change("drop", b), partition: 2 }],
     ["add: it is a backup", mapOf(), a, change("add", b)],
     ["add: it is the owner", mapOf({ wanted: ["a"] }), a, change("add", a)],
-    ["add: it isn't wanted", mapOf({ backups: [], wanted: ["b"] }), a, change("add", d)],
+    ["add: it isn't wanted", mapOf({ replicas: [], wanted: ["b"] }), a, change("add", d)],
     ["add: it isn't a member", mapOf({ wanted: ["d"] }, [a, b, c]), a, change("add", d)],
     ["add: it is dead", mapOf({}, [a, b, c, { ...d, dead: "gone" }]), a, change("add", d)],
-    ["add: another incarnation has its id", mapOf({ backups: [] }), a, change("add", another)],
+    ["add: another incarnation has its id", mapOf({ replicas: [] }), a, change("add", another)],
     ["drop: it is no backup", mapOf(), a, change("drop", d)],
     ["drop: another incarnation has its id", mapOf(), a, change("drop", another)],
-    ["hand: it has no copy", mapOf({ backups: ["c"] }), a, change("hand", b)],
+    ["hand: it has no copy", mapOf({ replicas: ["c"] }), a, change("hand", b)],
     ["hand: it isn't to be the owner", mapOf({ incoming: "c" }), a, change("hand", b)],
     ["hand: nobody is to be the owner", mapOf({ incoming: "" }), a, change("hand", b)],
     ["hand: it is dead", mapOf({}, [a, { ...b, dead: "silent" }, c, d]), a, change("hand", b)],
@@ -130,7 +130,7 @@ describe("a change is ignored", () => {
 
   test("without affecting the same owner's valid changes", () => {
     const map = reconfigure(mapOf(), a, [change("add", c), { ...change("drop", c), partition: 1 }]);
-    expect(map?.assignments).toEqual([assignment, { ...assignment, backups: ["b"], term: 8 }]);
+    expect(map?.assignments).toEqual([assignment, { ...assignment, replicas: ["b"], term: 8 }]);
   });
 });
 
@@ -164,7 +164,7 @@ test("any changes keep assignments well-formed, keep the old owner as a replica,
           ({ owner, others, wanted, incoming, since }): Assignment => ({
             ...assignment,
             owner,
-            backups: others.filter((id) => id !== owner),
+            replicas: others.filter((id) => id !== owner),
             wanted,
             incoming: incoming === owner ? "" : incoming,
             since,
@@ -184,16 +184,16 @@ test("any changes keep assignments well-formed, keep the old owner as a replica,
           expect([before.owner, members[0]!.dead]).toEqual(["a", ""]);
           expect(after.term).toBe(6);
           expect(after.wanted).toEqual(before.wanted);
-          expect(after.backups).not.toContain(after.owner);
-          expect(new Set(after.backups).size).toBe(after.backups.length);
+          expect(after.replicas).not.toContain(after.owner);
+          expect(new Set(after.replicas).size).toBe(after.replicas.length);
           if (after.owner === "a")
             expect([after.since, after.incoming]).toEqual([before.since, before.incoming]);
           else {
             expect(after.owner).toBe(before.incoming);
-            expect(after.backups).toContain("a");
+            expect(after.replicas).toContain("a");
             expect([after.since, after.came, after.wait, after.incoming]).toEqual([6, "handover", false, ""]);
           }
-          const added = after.backups.filter((id) => id !== "a" && !before.backups.includes(id));
+          const added = after.replicas.filter((id) => id !== "a" && !before.replicas.includes(id));
           for (const id of added) {
             expect([before.incoming, ...before.wanted]).toContain(id);
             expect(members.find((one) => one.id === id)?.dead).toBe("");

@@ -52,23 +52,23 @@ function changeAssignment(
   epoch: number,
 ): Assignment | undefined {
   const { id } = member;
-  const isBackup = assignment.backups.includes(id);
+  const isReplica = assignment.replicas.includes(id);
   switch (kind) {
     case "add":
       // `wanted` lists the next owner's replicas, so it may include the current owner.
-      if (isBackup || id === assignment.owner || living(map, member) === undefined) return undefined;
+      if (isReplica || id === assignment.owner || living(map, member) === undefined) return undefined;
       if (assignment.incoming !== id && !assignment.wanted.includes(id)) return undefined;
       // An owner that adds a replica is already serving, so its takeover delay is over.
-      return { ...assignment, backups: [...assignment.backups, id], term: epoch, wait: false };
+      return { ...assignment, replicas: [...assignment.replicas, id], term: epoch, wait: false };
     case "drop":
-      if (!isBackup || memberOf(map, id)?.incarnation !== member.incarnation) return undefined;
-      return { ...assignment, backups: assignment.backups.filter((other) => other !== id), term: epoch };
+      if (!isReplica || memberOf(map, id)?.incarnation !== member.incarnation) return undefined;
+      return { ...assignment, replicas: assignment.replicas.filter((other) => other !== id), term: epoch };
     case "hand":
-      if (!isBackup || assignment.incoming !== id || living(map, member) === undefined) return undefined;
+      if (!isReplica || assignment.incoming !== id || living(map, member) === undefined) return undefined;
       return {
         ...assignment,
         owner: id,
-        backups: [assignment.owner, ...assignment.backups.filter((other) => other !== id)],
+        replicas: [assignment.owner, ...assignment.replicas.filter((other) => other !== id)],
         term: epoch,
         since: epoch,
         came: "handover",

@@ -16,13 +16,13 @@ const fills = (): string[] => node.taken().filter((event) => event.startsWith("f
 describe("a missing replica", () => {
   test("is synced and added before surplus replicas are dropped", async () => {
     node.keeper.manual.add("fill");
-    await node.publish({ 0: { owner: "a", backups: ["d"], wanted: ["b", "c"] } });
+    await node.publish({ 0: { owner: "a", replicas: ["d"], wanted: ["b", "c"] } });
     expect(node.taken().slice(-3)).toEqual(["activate 0", "fill 0 b", "fill 0 c"]);
     await node.keeper.end("fill 0 b");
-    await until(() => node.assignment(0).backups.join() === "d,b", "b is added");
+    await until(() => node.assignment(0).replicas.join() === "d,b", "b is added");
     expect(node.taken()).toEqual(["backups 0 d1,b1"]);
     await node.keeper.end("fill 0 c");
-    await until(() => node.assignment(0).backups.join() === "b,c", "c is added, d is dropped");
+    await until(() => node.assignment(0).replicas.join() === "b,c", "c is added, d is dropped");
     await node.runtime.settle();
     expect(node.taken()).toEqual(["backups 0 d1,b1,c1", "backups 0 b1,c1"]);
     const { term } = node.assignment(0);
@@ -41,7 +41,7 @@ describe("a missing replica", () => {
     await node.runtime.advance(1_000);
     expect(fills()).toEqual(["fill 0 c"]);
     await node.keeper.end("fill 0 c");
-    await until(() => node.assignment(0).backups.join() === "c", "c is added");
+    await until(() => node.assignment(0).replicas.join() === "c", "c is added");
   });
 
   test("is retried with exponential back-off, capped at 10 s", async () => {
@@ -72,7 +72,7 @@ describe("a missing replica", () => {
     await node.runtime.settle();
     expect(node.taken().slice(0, 1)).toEqual(["forget 0 b"]);
     await node.runtime.advance(1_000);
-    expect(node.assignment(0).backups).toEqual([]);
+    expect(node.assignment(0).replicas).toEqual([]);
     expect(node.ownership.isActive(0)).toBe(true);
   });
 
@@ -82,7 +82,7 @@ describe("a missing replica", () => {
     expect(fills()).toEqual([]);
     node.unreachable.clear();
     node.ownership.check();
-    await until(() => node.assignment(0).backups.join() === "b", "b is added");
+    await until(() => node.assignment(0).replicas.join() === "b", "b is added");
   });
 
   test("isn't cancelled while its addition to the map is undecided, even if it is no longer wanted", async () => {
@@ -100,7 +100,7 @@ describe("a missing replica", () => {
     await node.bucket.deliverLate();
     await until(() => node.taken().includes("backups 0 b1"), "the addition is known");
     await node.runtime.advance(1_000);
-    await until(() => node.assignment(0).backups.length === 0, "it is dropped");
+    await until(() => node.assignment(0).replicas.length === 0, "it is dropped");
     expect(node.taken().filter((event) => event.startsWith("forget"))).toEqual([]);
   });
 
@@ -114,7 +114,7 @@ describe("a missing replica", () => {
     await node.publish({ 0: { wanted: ["c"] } });
     expect(node.taken()).toEqual(["forget 0 b", "fill 0 c"]);
     await node.runtime.advance(1_000);
-    expect(node.assignment(0).backups).toEqual([]);
+    expect(node.assignment(0).replicas).toEqual([]);
   });
 
   test("isn't added if a cancelled sync completes anyway", async () => {
@@ -126,14 +126,14 @@ describe("a missing replica", () => {
     expect(node.taken().slice(-3)).toEqual(["fill 0 b", "forget 0 b", "fill 0 b"]);
     await node.keeper.endFirst("fill 0 b");
     await node.runtime.advance(1_000);
-    expect(node.assignment(0).backups).toEqual([]);
+    expect(node.assignment(0).replicas).toEqual([]);
     await node.keeper.end("fill 0 b");
-    await until(() => node.assignment(0).backups.join() === "b", "b is added");
+    await until(() => node.assignment(0).replicas.join() === "b", "b is added");
   });
 
   test("isn't synced while the partition is sealed", async () => {
     node.keeper.manual.add("fill").add("seal");
-    await node.publish({ 0: { owner: "a", backups: ["b"], wanted: ["c"] } });
+    await node.publish({ 0: { owner: "a", replicas: ["b"], wanted: ["c"] } });
     await node.keeper.end("fill 0 c", new Error("unreachable"));
     await node.publish({ 0: { incoming: "b" } });
     expect(node.taken().slice(-1)).toEqual(["seal 0"]);
@@ -147,13 +147,13 @@ describe("a missing replica", () => {
     node.keeper.manual.add("fill");
     const assignments = Array.from({ length: 12 }, () => ({
       owner: "a",
-      backups: ["b"],
+      replicas: ["b"],
       wanted: ["b", "c"],
     }));
     await node.publish({
       ...assignments,
       10: { owner: "a", wanted: ["d"] },
-      11: { owner: "a", backups: ["b"], wanted: ["b"], incoming: "d" },
+      11: { owner: "a", replicas: ["b"], wanted: ["b"], incoming: "d" },
     });
     expect(fills()).toEqual([0, 1, 2, 3, 4, 5, 6, 7].map((i) => `fill ${i} c`));
     await node.publish({ 12: { owner: "a", wanted: ["d"] } });
@@ -164,11 +164,11 @@ describe("a missing replica", () => {
 
   test("is synced first if only leaving nodes hold the partition", async () => {
     node.keeper.manual.add("fill").add("seal");
-    const owned = { owner: "a", backups: ["b"], wanted: ["b"] };
+    const owned = { owner: "a", replicas: ["b"], wanted: ["b"] };
     const assignments = Array.from({ length: 8 }, () => owned);
     await node.publish({
       ...assignments,
-      8: { owner: "a", backups: ["c"], wanted: ["c"] },
+      8: { owner: "a", replicas: ["c"], wanted: ["c"] },
       9: { owner: "a" },
     });
     const moves = { incoming: "d", wanted: ["b"] };
@@ -179,7 +179,7 @@ describe("a missing replica", () => {
 
   test("of a moving partition is left to the next owner, unless the handover fails", async () => {
     node.keeper.manual.add("fill").add("seal");
-    await node.publish({ 0: { owner: "a", backups: ["b"], wanted: ["c"], incoming: "b" } });
+    await node.publish({ 0: { owner: "a", replicas: ["b"], wanted: ["c"], incoming: "b" } });
     expect(fills()).toEqual([]);
     await node.keeper.end("seal 0", new Error("a backup doesn't answer"));
     await node.runtime.settle();
@@ -191,8 +191,8 @@ describe("a dead replica", () => {
   test("is dropped from the map while the partition's activation waits for it", async () => {
     node.keeper.manual.add("ready");
     node.dead.add("b1");
-    await node.publish({ 0: { owner: "a", backups: ["b", "c"], wanted: ["b", "c"] } });
-    await until(() => node.assignment(0).backups.join() === "c", "b is dropped");
+    await node.publish({ 0: { owner: "a", replicas: ["b", "c"], wanted: ["b", "c"] } });
+    await until(() => node.assignment(0).replicas.join() === "c", "b is dropped");
     await node.runtime.settle();
     expect(node.taken()).toEqual(["keep 0 empty", "backups 0 b1,c1", "ready 0", "backups 0 c1"]);
     await node.keeper.end("ready 0");
@@ -208,16 +208,16 @@ describe("a dead replica", () => {
     ["is out of reach", () => node.unreachable.add("b1")],
     ["has no copy", () => node.keeper.broken.add("b")],
   ])("is dropped while the partition is served (%s)", async (_how, change) => {
-    const assignment = { owner: "a", backups: ["b"], wanted: ["b"] };
-    await node.publish({ 0: assignment, 1: assignment, 2: { owner: "c", backups: ["b"] } });
+    const assignment = { owner: "a", replicas: ["b"], wanted: ["b"] };
+    await node.publish({ 0: assignment, 1: assignment, 2: { owner: "c", replicas: ["b"] } });
     const writes = node.bucket.writes;
     node.taken();
     node.keeper.manual.add("fill");
     await change();
     node.ownership.check();
-    await until(() => node.assignment(0).backups.length === 0, "b is dropped");
+    await until(() => node.assignment(0).replicas.length === 0, "b is dropped");
     await node.runtime.settle();
-    expect(node.assignment(2).backups).toEqual(["b"]);
+    expect(node.assignment(2).replicas).toEqual(["b"]);
     expect(node.bucket.writes).toBe(writes + 1);
     expect(node.taken().slice(0, 2)).toEqual(["backups 0 -", "backups 1 -"]);
     expect(node.ownership.isActive(0)).toBe(true);
@@ -225,12 +225,12 @@ describe("a dead replica", () => {
 
   test("is dropped while the partition is sealed, and the handover continues without it", async () => {
     node.keeper.manual.add("seal");
-    await node.publish({ 0: { owner: "a", backups: ["b", "c"], wanted: ["b"], incoming: "c" } });
+    await node.publish({ 0: { owner: "a", replicas: ["b", "c"], wanted: ["b"], incoming: "c" } });
     await until(() => node.events.includes("seal 0"), "sealed");
     node.taken();
     node.dead.add("b1");
     node.ownership.check();
-    await until(() => node.assignment(0).backups.join() === "c", "b is dropped");
+    await until(() => node.assignment(0).replicas.join() === "c", "b is dropped");
     expect(node.ownership.isActive(0)).toBe(false);
     await node.keeper.end("seal 0");
     await until(() => node.assignment(0).owner === "c", "handed over");
@@ -238,10 +238,10 @@ describe("a dead replica", () => {
   });
 
   test("isn't confused with a new incarnation of its id, which is synced after the drop", async () => {
-    await node.publish({ 0: { owner: "a", backups: ["b"], wanted: ["b"] } });
+    await node.publish({ 0: { owner: "a", replicas: ["b"], wanted: ["b"] } });
     node.taken();
     node.bucket.faults.push("late");
-    await node.publish({ 0: { backups: ["b", "c"] } }, [a, member("b", "b2"), c, d]);
+    await node.publish({ 0: { replicas: ["b", "c"] } }, [a, member("b", "b2"), c, d]);
     expect(node.taken()).toEqual(["backups 0 b1,c1"]);
     await node.bucket.deliverLate();
     await until(() => node.taken().includes("fill 0 b"), "the new one is filled");
@@ -255,7 +255,7 @@ describe("a dead replica", () => {
     await until(() => node.bucket.writes === 1, "the addition was sent");
     node.bucket.deaf = true;
     await node.bucket.deliverLate();
-    await until(() => node.planner.map.assignments[0]!.backups.length === 1, "the others know");
+    await until(() => node.planner.map.assignments[0]!.replicas.length === 1, "the others know");
     node.bucket.deaf = false;
     node.taken();
     await node.publish({}, [a, member("b", "b2"), c, d]);
@@ -265,7 +265,7 @@ describe("a dead replica", () => {
   });
 
   test("is dropped once, and drops that arise during a publication are batched into the next", async () => {
-    const assignment = { owner: "a", backups: ["b", "c"], wanted: ["b", "c"] };
+    const assignment = { owner: "a", replicas: ["b", "c"], wanted: ["b", "c"] };
     await node.publish({ 0: assignment, 1: assignment, 2: assignment });
     node.bucket.faults.push("held");
     node.dead.add("b1");
@@ -275,7 +275,7 @@ describe("a dead replica", () => {
     node.ownership.check();
     await node.runtime.settle();
     node.bucket.release();
-    await until(() => [0, 1, 2].every((i) => node.assignment(i).backups.length === 0), "both are dropped");
+    await until(() => [0, 1, 2].every((i) => node.assignment(i).replicas.length === 0), "both are dropped");
     expect(node.bucket.writes).toBe(2);
   });
 });
@@ -285,30 +285,30 @@ describe("a surplus replica", () => {
     node.keeper.manual.add("fill").add("seal");
     node.dead.add("c1");
     await node.publish({
-      0: { owner: "a", backups: ["b"], wanted: ["c"] },
-      1: { owner: "a", backups: ["b", "d"], wanted: ["b"], incoming: "d" },
-      2: { owner: "a", backups: ["b", "d"], wanted: ["b"] },
+      0: { owner: "a", replicas: ["b"], wanted: ["c"] },
+      1: { owner: "a", replicas: ["b", "d"], wanted: ["b"], incoming: "d" },
+      2: { owner: "a", replicas: ["b", "d"], wanted: ["b"] },
     });
-    await until(() => node.assignment(2).backups.join() === "b", "d is dropped");
+    await until(() => node.assignment(2).replicas.join() === "b", "d is dropped");
     await node.runtime.advance(500);
-    expect([0, 1].map((i) => node.assignment(i).backups.join())).toEqual(["b", "b,d"]);
+    expect([0, 1].map((i) => node.assignment(i).replicas.join())).toEqual(["b", "b,d"]);
   });
 
   test("is kept while the owner has no lease and could be declared dead", async () => {
     node.isLeased = false;
-    await node.publish({ 0: { owner: "a", backups: ["b"], wanted: [] } });
+    await node.publish({ 0: { owner: "a", replicas: ["b"], wanted: [] } });
     await node.runtime.advance(500);
-    expect(node.assignment(0).backups).toEqual(["b"]);
+    expect(node.assignment(0).replicas).toEqual(["b"]);
     node.isLeased = true;
     node.ownership.check();
-    await until(() => node.assignment(0).backups.length === 0, "b is dropped");
+    await until(() => node.assignment(0).replicas.length === 0, "b is dropped");
   });
 });
 
 describe("the members whose peer leases let an owner serve", () => {
   test("are the replicas, if there are any", async () => {
     await node.publish({
-      0: { owner: "a", backups: ["b"], wanted: ["b"] },
+      0: { owner: "a", replicas: ["b"], wanted: ["b"] },
       1: { owner: "a" },
       2: { owner: "b" },
     });
@@ -316,7 +316,7 @@ describe("the members whose peer leases let an owner serve", () => {
   });
 
   test("are none while a drop of the last replica is undecided, and are restored if it failed", async () => {
-    await node.publish({ 0: { owner: "a", backups: ["b"], wanted: ["b"] } });
+    await node.publish({ 0: { owner: "a", replicas: ["b"], wanted: ["b"] } });
     node.bucket.faults.push("lost");
     node.unreachable.add("b1");
     node.ownership.check();
@@ -329,7 +329,7 @@ describe("the members whose peer leases let an owner serve", () => {
 
   test("include a member whose addition as a replica is undecided", async () => {
     node.keeper.manual.add("fill");
-    await node.publish({ 0: { owner: "a", backups: ["b"], wanted: ["b", "c"] } });
+    await node.publish({ 0: { owner: "a", replicas: ["b"], wanted: ["b", "c"] } });
     node.bucket.faults.push("lost");
     await node.keeper.end("fill 0 c");
     expect(node.ownership.grantors(0)).toEqual([b]);

@@ -44,7 +44,7 @@ export class ReplicaSyncs {
     for (const fill of [...reign.fills.values()]) {
       // A newer map shows whether the addition was applied.
       if (fill.sentOn !== undefined && view.map.epoch > fill.sentOn) fill.sentOn = undefined;
-      if (assignment.backups.includes(fill.to.id)) this.#end(fill);
+      if (assignment.replicas.includes(fill.to.id)) this.#end(fill);
       else if (fill.sentOn === undefined && !view.isWanted(assignment, fill.to)) this.#callOff(fill);
     }
     let copies = view.stayingCopies(assignment);
@@ -176,6 +176,6 @@ function isNoRoom(error: unknown): boolean {
 
 function holdsCopy(map: PartitionMap, partition: number, { id, incarnation }: Member): boolean {
   const assignment = map.assignments[partition]!;
-  if (assignment.owner !== id && !assignment.backups.includes(id)) return false;
+  if (assignment.owner !== id && !assignment.replicas.includes(id)) return false;
   return memberOf(map, id)?.incarnation === incarnation;
 }

@@ -42,7 +42,7 @@ function first(map: PartitionMap): PartitionMap | undefined {
   const assignments = map.assignments.map((assignment, partition) => ({
     ...assignment,
     owner: members[partition % membersCount]!.id,
-    backups: [members[(partition + 1) % membersCount]!.id],
+    replicas: [members[(partition + 1) % membersCount]!.id],
   }));
   return { ...map, epoch: 1, featureLevel: 2, members, assignments };
 }

@@ -51,7 +51,7 @@ export function encodeMap(map: PartitionMap, base?: PartitionMap, baseRevision?:
   const at = (id: string): number => indexes.get(id) ?? -1;
   const wireAssignment = (assignment: Assignment): WireAssignment => [
     at(assignment.owner),
-    assignment.backups.map(at),
+    assignment.replicas.map(at),
     assignment.term,
     assignment.since,
     comings.indexOf(assignment.came),
@@ -178,14 +178,14 @@ function mapFrom(
 }
 
 function assignmentFrom(wireAssignment: WireAssignment, id: (index: number) => string): Assignment {
-  const [owner, backups, term, since, came, wait, incoming, wanted] = wireAssignment;
+  const [owner, replicas, term, since, came, wait, incoming, wanted] = wireAssignment;
   const coming = comings[came];
   if (coming === undefined || !Number.isSafeInteger(term) || !Number.isSafeInteger(since)) {
     throw new Error("it has an invalid assignment");
   }
   return {
     owner: id(owner),
-    backups: backups.map(id),
+    replicas: replicas.map(id),
     term,
     since,
     came: coming,
@@ -211,7 +211,7 @@ function sameAssignment(a: Assignment, b: Assignment): boolean {
       a.came === b.came &&
       a.wait === b.wait &&
       a.incoming === b.incoming &&
-      sameIds(a.backups, b.backups) &&
+      sameIds(a.replicas, b.replicas) &&
       sameIds(a.wanted, b.wanted) &&
       (a.later === b.later || JSON.stringify(a.later) === JSON.stringify(b.later)))
   );

@@ -34,7 +34,7 @@ const map: fc.Arbitrary<PartitionMap> = fc
     const number = fc.nat(2 ** 40);
     const assignment = fc.record({
       owner: fc.constantFrom("", ...ids),
-      backups: fc.subarray(ids),
+      replicas: fc.subarray(ids),
       term: number,
       since: number,
       came: fc.constantFrom("empty" as const, "handover" as const, "promotion" as const),
@@ -96,7 +96,7 @@ test("fields added by a later release survive changes by owners and the planner"
   const read = decodeMap(Buffer.from(JSON.stringify(wire)));
   const [a, b] = read.members as [Member, Member];
   const added = reconfigure(read, a, [{ partition: 0, since: 1, kind: "add", member: b }])!;
-  const planned = plan(added, [a, { ...b, leaving: true }], { backups: 0 })!;
+  const planned = plan(added, [a, { ...b, leaving: true }], { replicaCount: 0 })!;
   const written = JSON.parse(Buffer.from(encodeMap(planned)).toString());
   expect(written).toEqual({
     ...{ ...wire, epoch: 5, writer: "" },
@@ -119,7 +119,7 @@ describe("queries on a map", () => {
   const members = of("a", "b", "c", "dead");
   const base: Assignment = {
     owner: "a",
-    backups: [],
+    replicas: [],
     term: 1,
     since: 1,
     came: "empty",
@@ -139,27 +139,27 @@ describe("queries on a map", () => {
   test.each<[Partial<Assignment>, { copies: number; settled: boolean; under: boolean; atRest: boolean }]>([
     [{}, { copies: 1, settled: true, under: false, atRest: true }],
     [
-      { backups: ["b"], wanted: ["b"] },
+      { replicas: ["b"], wanted: ["b"] },
       { copies: 2, settled: true, under: false, atRest: true },
     ],
     [
-      { backups: ["c"], wanted: ["b"] },
+      { replicas: ["c"], wanted: ["b"] },
       { copies: 2, settled: true, under: true, atRest: false },
     ],
     [
-      { backups: ["b", "c"], wanted: ["b"] },
+      { replicas: ["b", "c"], wanted: ["b"] },
       { copies: 3, settled: true, under: false, atRest: false },
     ],
     [
-      { backups: ["b", "dead"], wanted: ["b"] },
+      { replicas: ["b", "dead"], wanted: ["b"] },
       { copies: 2, settled: true, under: false, atRest: false },
     ],
     [
-      { backups: ["b"], wanted: ["b"], incoming: "c" },
+      { replicas: ["b"], wanted: ["b"], incoming: "c" },
       { copies: 2, settled: false, under: false, atRest: false },
     ],
     [
-      { owner: "dead", backups: ["b"], wanted: ["b"] },
+      { owner: "dead", replicas: ["b"], wanted: ["b"] },
       { copies: 1, settled: false, under: true, atRest: false },
     ],
     [{ owner: "" }, { copies: 0, settled: false, under: true, atRest: false }],
@@ -180,13 +180,13 @@ describe("queries on a map", () => {
     expect(isDrained(leaving, b)).toBe(true);
     expect(isDrained(mapOf({}), b)).toBe(false);
     expect(isDrained(leaving, { ...b, incarnation: "2" })).toBe(false);
-    for (const part of [{ owner: "b" }, { backups: ["b"] }, { incoming: "b" }, { wanted: ["b"] }]) {
+    for (const part of [{ owner: "b" }, { replicas: ["b"] }, { incoming: "b" }, { wanted: ["b"] }]) {
       expect(isDrained({ ...leaving, assignments: [{ ...base, ...part }] }, b)).toBe(false);
     }
   });
 
   test("partners are the members named in the same assignments", () => {
-    const map = mapOf({ backups: ["b"], wanted: ["c"] }, { owner: "b", incoming: "a" }, { owner: "d" });
+    const map = mapOf({ replicas: ["b"], wanted: ["c"] }, { owner: "b", incoming: "a" }, { owner: "d" });
     for (const id of ["b", "c"]) expect(partners(map, "a")).toContain(id);
     expect(partners(map, "a")).not.toContain("d");
   });
@@ -198,7 +198,7 @@ describe("queries on a map", () => {
       { owner: "b", since: 2, came: "promotion" },
       { owner: "b", since: 2, came: "handover" },
       { owner: "b", since: 2 },
-      { term: 2, backups: ["c"] },
+      { term: 2, replicas: ["c"] },
     );
     expect(lostPartitions(after, before)).toEqual([0]);
   });

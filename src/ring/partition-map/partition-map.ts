@@ -34,7 +34,7 @@ export interface Assignment {
   /**
    * Ids of the replicas, which hold every write that the owner has acknowledged. Never includes the owner.
    */
-  readonly backups: readonly string[];
+  readonly replicas: readonly string[];
   /** The epoch at which the owner or the replicas last changed. */
   readonly term: number;
   /** The epoch at which the current ownership began. Messages from an earlier ownership epoch are invalid. */
@@ -124,7 +124,7 @@ export function undoes(map: PartitionMap, known: PartitionMap): boolean {
 
 const emptyAssignment: Assignment = {
   owner: "",
-  backups: [],
+  replicas: [],
   term: 0,
   since: 0,
   came: "empty",
@@ -172,7 +172,7 @@ export function namedIn(assignment: Assignment, id: string): boolean {
   return (
     assignment.owner === id ||
     assignment.incoming === id ||
-    assignment.backups.includes(id) ||
+    assignment.replicas.includes(id) ||
     assignment.wanted.includes(id)
   );
 }
@@ -191,7 +191,7 @@ export function partners({ assignments }: PartitionMap, id: string): Set<string>
   const found = new Set<string>();
   for (const assignment of assignments) {
     if (!namedIn(assignment, id)) continue;
-    for (const other of [assignment.owner, assignment.incoming, ...assignment.backups, ...assignment.wanted])
+    for (const other of [assignment.owner, assignment.incoming, ...assignment.replicas, ...assignment.wanted])
       found.add(other);
   }
   return found;
@@ -205,9 +205,9 @@ export function isSettled(map: PartitionMap): boolean {
 
 /** How many copies of the partition, the owner's included, live members hold. */
 export function copiesOf(map: PartitionMap, partition: number): number {
-  const { owner, backups } = map.assignments[partition]!;
+  const { owner, replicas } = map.assignments[partition]!;
   const living = livingIds(map);
-  return [owner, ...backups].filter((id) => living.has(id)).length;
+  return [owner, ...replicas].filter((id) => living.has(id)).length;
 }
 
 /** The partitions that lack a live owner or one of their wanted replicas. */
@@ -236,24 +236,24 @@ export function isAtRest(map: PartitionMap): boolean {
   return (
     isSettled(map) &&
     underReplicated(map).length === 0 &&
-    map.assignments.every((assignment) => assignment.backups.length === assignment.wanted.length)
+    map.assignments.every((assignment) => assignment.replicas.length === assignment.wanted.length)
   );
 }
 
 /** The members that hold a complete partition. */
-export type Holders = Pick<Assignment, "owner" | "backups">;
+export type Holders = Pick<Assignment, "owner" | "replicas">;
 
-export function holdersOf({ owner, backups }: Holders): string[] {
-  return [owner, ...backups];
+export function holdersOf({ owner, replicas }: Holders): string[] {
+  return [owner, ...replicas];
 }
 
-export function holds({ owner, backups }: Holders, id: string): boolean {
-  return owner === id || backups.includes(id);
+export function holds({ owner, replicas }: Holders, id: string): boolean {
+  return owner === id || replicas.includes(id);
 }
 
 /** Whether one of `ids` is the partition's owner or a replica. */
-export function isHeldBy({ owner, backups }: Holders, ids: ReadonlySet<string>): boolean {
-  return ids.has(owner) || backups.some((id) => ids.has(id));
+export function isHeldBy({ owner, replicas }: Holders, ids: ReadonlySet<string>): boolean {
+  return ids.has(owner) || replicas.some((id) => ids.has(id));
 }
 
 export function livingMembers(map: PartitionMap): Member[] {

@@ -5,7 +5,7 @@
 import type { Assignment, PartitionMap } from "./partition-map.ts";
 
 /** A partition's assignment. */
-export interface Row extends Omit<Assignment, "backups"> {
+export interface Row extends Omit<Assignment, "replicas"> {
   /** IDs of the members that hold a replica. */
   readonly backups: readonly string[];
 }
@@ -32,8 +32,8 @@ export function releasedMapOf(map: PartitionMap): Table {
 function releasedAssignmentOf(assignment: Assignment): Row {
   let released = releasedAssignments.get(assignment);
   if (released === undefined) {
-    const { backups, ...rest } = assignment;
-    released = { ...rest, backups };
+    const { replicas, ...rest } = assignment;
+    released = { ...rest, backups: replicas };
     releasedAssignments.set(assignment, released);
   }
   return released;

@@ -19,7 +19,7 @@ export interface Seats {
   /** The planned owner, never a leaving member; `nobody` while undecided. */
   readonly target: Int32Array;
   /** The replicas, which could take over without a data transfer. */
-  readonly backups: (readonly number[])[];
+  readonly replicas: (readonly number[])[];
   /** Partitions that are blocked on something else, and don't count towards any member's share. */
   readonly apart: Uint8Array;
 }
@@ -29,11 +29,11 @@ export interface Seats {
  * staying members then have their shares. As few partitions as possible change their existing target or
  * owner.
  */
-export function balance(seats: Seats, backups: number): void {
-  const surplus = surplusOf(seats, backups);
+export function balance(seats: Seats, replicaCount: number): void {
+  const surplus = surplusOf(seats, replicaCount);
   if (surplus === undefined) return;
   takeBack(seats, surplus);
-  for (const underWay of [true, false]) giveToBackups(seats, surplus, underWay);
+  for (const underWay of [true, false]) giveToReplicas(seats, surplus, underWay);
   for (const underWay of [true, false]) giveUp(seats, surplus, underWay);
   assign(seats, surplus);
 }
@@ -42,7 +42,7 @@ export function balance(seats: Seats, backups: number): void {
  * Per member, the number of partitions that target it minus its share; undefined if no member stays. When
  * members tie for an extra partition, one that already has it wins, because any other choice costs a move.
  */
-function surplusOf({ members, owner, target, apart }: Seats, backups: number): Int32Array | undefined {
+function surplusOf({ members, owner, target, apart }: Seats, replicaCount: number): Int32Array | undefined {
   if (members.every(({ leaving }) => leaving)) return undefined;
   const count = new Int32Array(members.length);
   const owned = new Int32Array(members.length);
@@ -54,7 +54,7 @@ function surplusOf({ members, owner, target, apart }: Seats, backups: number): I
     count[i]!++;
     if (owner[partition] === i) owned[i]!++;
   });
-  const shares = ownerShares(members, size, backups, (i, share) => {
+  const shares = ownerShares(members, size, replicaCount, (i, share) => {
     if (count[i]! <= share) return 0;
     // Giving up a partition is cheaper for a member that hasn't received its data yet.
     return owned[i]! > share ? 2 : 1;
@@ -84,13 +84,13 @@ function takeBack(seats: Seats, surplus: Int32Array): void {
  * Next, gives surplus partitions to replicas that are below their share, which needs a handover but no
  * transfer.
  */
-function giveToBackups(seats: Seats, surplus: Int32Array, underWay: boolean): void {
-  const { target, backups } = seats;
+function giveToReplicas(seats: Seats, surplus: Int32Array, underWay: boolean): void {
+  const { target, replicas } = seats;
   // Iterate from the end, so that a member's remaining partitions tend to form one range of slots.
   for (let partition = target.length - 1; partition >= 0; partition--) {
     const from = target[partition]!;
     if (from === nobody || surplus[from]! <= 0 || isUnderWay(seats, partition) !== underWay) continue;
-    const to = backupThatLacks(backups[partition]!, surplus);
+    const to = replicaThatLacks(replicas[partition]!, surplus);
     if (to === nobody) continue;
     target[partition] = to;
     surplus[from]!--;
@@ -114,10 +114,10 @@ function giveUp(seats: Seats, surplus: Int32Array, underWay: boolean): void {
  * Assigns the partitions without a target, preferring replicas. Their number equals the members' total
  * deficit.
  */
-function assign({ target, backups, apart }: Seats, surplus: Int32Array): void {
+function assign({ target, replicas, apart }: Seats, surplus: Int32Array): void {
   for (let partition = 0; partition < target.length; partition++) {
     if (target[partition] !== nobody || apart[partition] === 1) continue;
-    const to = backupThatLacks(backups[partition]!, surplus);
+    const to = replicaThatLacks(replicas[partition]!, surplus);
     if (to === nobody) continue;
     target[partition] = to;
     surplus[to]!++;
@@ -132,8 +132,8 @@ function assign({ target, backups, apart }: Seats, surplus: Int32Array): void {
 }
 
 /** The replica that is furthest below its share. A leaving member's surplus is 0, so it is never chosen. */
-function backupThatLacks(backups: readonly number[], surplus: Int32Array): number {
+function replicaThatLacks(replicas: readonly number[], surplus: Int32Array): number {
   let best = nobody;
-  for (const i of backups) if (surplus[i]! < (best === nobody ? 0 : surplus[best]!)) best = i;
+  for (const i of replicas) if (surplus[i]! < (best === nobody ? 0 : surplus[best]!)) best = i;
   return best;
 }

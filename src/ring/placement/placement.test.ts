@@ -22,15 +22,15 @@ function imbalanceOf({ members, assignments }: PartitionMap): number {
 
 test.each([1, 2, 3])(
   "%i replicas are all placed, on as many machines as possible, after every join",
-  (backups) => {
+  (replicaCount) => {
     const grow = (hosts: string, before: PartitionMap): void => {
       const members = membersOn(hosts);
-      const map = plan(before, members, { backups })!;
+      const map = plan(before, members, { replicaCount })!;
       for (const assignment of map.assignments) {
-        expect(new Set(holdersOf(assignment)).size, hosts).toBe(Math.min(backups + 1, hosts.length));
-        expect(machinesOf(assignment), hosts).toBe(Math.min(backups + 1, new Set(hosts).size));
+        expect(new Set(holdersOf(assignment)).size, hosts).toBe(Math.min(replicaCount + 1, hosts.length));
+        expect(machinesOf(assignment), hosts).toBe(Math.min(replicaCount + 1, new Set(hosts).size));
       }
-      expect(plan(map, members, { backups }), hosts).toBeUndefined();
+      expect(plan(map, members, { replicaCount }), hosts).toBeUndefined();
       if (hosts.length < 6) for (const host of "abc") grow(hosts + host, map);
     };
     grow("a", emptyMap(12));
@@ -40,15 +40,15 @@ test.each([1, 2, 3])(
 test.each(["aaaa", "aabb", "aaaabbbb", "aabbcc"])(
   "replicas are balanced across the equally sized machines %s",
   (hosts) => {
-    for (const backups of [1, 2, 3]) {
-      expect(imbalanceOf(plan(emptyMap(48), membersOn(hosts), { backups })!)).toBeLessThanOrEqual(1);
+    for (const replicaCount of [1, 2, 3]) {
+      expect(imbalanceOf(plan(emptyMap(48), membersOn(hosts), { replicaCount })!)).toBeLessThanOrEqual(1);
     }
   },
 );
 
 test("a reachable member on the owner's machine is preferred to an unreachable one elsewhere", () => {
   const separated = new Map([["a0", new Set(["b2"])]]);
-  const { assignments } = plan(emptyMap(3), membersOn("aab"), { backups: 1, separated })!;
+  const { assignments } = plan(emptyMap(3), membersOn("aab"), { replicaCount: 1, separated })!;
   expect(assignments.find(({ owner }) => owner === "a0")!.wanted).toEqual(["a1"]);
 });
 

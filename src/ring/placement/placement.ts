@@ -48,7 +48,7 @@ export interface PlacementInput {
    * The members that have the data and so need no transfer: the current owner, or `nobody`, and the replicas.
    */
   readonly owner: Int32Array;
-  readonly backups: readonly (readonly number[])[];
+  readonly replicas: readonly (readonly number[])[];
   /** The replicas planned so far; `nobody` for one that is no longer eligible. */
   readonly wanted: readonly (readonly number[])[];
   /**
@@ -64,8 +64,12 @@ export interface PlacementInput {
  * Returns each partition's planned replicas, reusing the input's array where nothing changes. With `evens`,
  * validly placed replicas may also be moved to balance the load.
  */
-export function place(input: PlacementInput, backups: number, evens = true): readonly (readonly number[])[] {
-  const placement = new Placement(input, backups);
+export function place(
+  input: PlacementInput,
+  replicaCount: number,
+  evens = true,
+): readonly (readonly number[])[] {
+  const placement = new Placement(input, replicaCount);
   placement.fill();
   if (input.room !== undefined) placement.replaceRefusers(input.room);
   // Repeat until a fresh search finds nothing, so that the next plan, which starts from this result, changes
@@ -97,21 +101,21 @@ class Placement {
   readonly #at: Int32Array;
   #effort = 0;
 
-  constructor(input: PlacementInput, backups: number) {
+  constructor(input: PlacementInput, replicaCount: number) {
     const { members } = input;
     const count = members.length;
     this.#input = input;
     this.#count = count;
     this.#staying = members.map((member) => !member.leaving);
     this.#zone = domainsOf(members);
-    this.#zonesMatter = backups > 1 && new Set(this.#zone).size < count;
+    this.#zonesMatter = replicaCount > 1 && new Set(this.#zone).size < count;
     this.#mayHold = new Uint8Array(count * count);
     this.#size = new Int32Array(count);
     this.#spread = new Int32Array(count);
     this.#load = new Int32Array(count);
     this.#from = new Int32Array(count);
     this.#at = new Int32Array(count);
-    this.#findHolders(backups, hasNamedZones(members));
+    this.#findHolders(replicaCount, hasNamedZones(members));
     this.wanted = input.wanted.map((wanted, partition) =>
       this.#isFit(partition, wanted) ? wanted : this.#keepable(partition, wanted),
     );
@@ -133,7 +137,7 @@ class Placement {
   /**
    * Visits every pair of members, which is a million for a thousand members, so the loops allocate nothing.
    */
-  #findHolders(backups: number, isZoned: boolean): void {
+  #findHolders(replicaCount: number, isZoned: boolean): void {
     const { areSeparated } = this.#input;
     const count = this.#count;
     const zone = this.#zone;
@@ -145,19 +149,19 @@ class Placement {
       const own = zone[target];
       let holders = 0;
       let zones = 0;
-      for (let rank: number = Rank.elsewhere; rank <= Rank.unreachable && holders < backups; rank++) {
+      for (let rank: number = Rank.elsewhere; rank <= Rank.unreachable && holders < replicaCount; rank++) {
         for (let i = 0; i < count; i++) {
           if (!staying[i] || i === target || (isZoned && zone[i] === own)) continue;
           const ifReachable = zone[i] === own ? Rank.sameMachine : Rank.elsewhere;
           if (rank !== (areSeparated?.(target, i) === true ? Rank.unreachable : ifReachable)) continue;
-          if (rank === Rank.unreachable && holders >= backups) break;
+          if (rank === Rank.unreachable && holders >= replicaCount) break;
           mayHold[target * count + i] = 1;
           holders++;
           if (countedFor[zone[i]!] !== target) zones++;
           countedFor[zone[i]!] = target;
         }
       }
-      this.#size[target] = Math.min(holders, backups);
+      this.#size[target] = Math.min(holders, replicaCount);
       this.#spread[target] = Math.min(this.#size[target]!, zones);
     }
   }
@@ -247,13 +251,13 @@ class Placement {
    * those with the data.
    */
   #keepable(partition: number, wanted: readonly number[]): number[] {
-    const { target, owner, backups } = this.#input;
+    const { target, owner, replicas } = this.#input;
     const to = target[partition]!;
     const kept: number[] = [];
     if (to === nobody) return kept;
     for (const newZonesOnly of [true, false]) {
       if (!newZonesOnly && this.#zonesIn(kept, nobody) < this.#spread[to]!) break;
-      for (const some of [backups[partition]!, [owner[partition]!], wanted]) {
+      for (const some of [replicas[partition]!, [owner[partition]!], wanted]) {
         for (const i of some) {
           if (kept.length >= this.#size[to]!) break;
           if (i === nobody || this.#mayHold[to * this.#count + i] === 0 || kept.includes(i)) continue;
@@ -305,8 +309,8 @@ class Placement {
   }
 
   #host(hosted: Hosted, i: number, partition: number): void {
-    const { target, owner, backups } = this.#input;
-    const hasData = owner[partition] === i || backups[partition]!.includes(i);
+    const { target, owner, replicas } = this.#input;
+    const hasData = owner[partition] === i || replicas[partition]!.includes(i);
     hosted.add(i, target[partition]!, hasData, partition);
   }
 

@@ -41,8 +41,8 @@ function reports(
   );
 }
 
-function assignment(owner: string, ...backups: string[]): Assignment {
-  return { owner, backups, term: 1, since: 1, came: "empty", wait: false, incoming: "", wanted: backups };
+function assignment(owner: string, ...replicas: string[]): Assignment {
+  return { owner, replicas, term: 1, since: 1, came: "empty", wait: false, incoming: "", wanted: replicas };
 }
 
 const [a, b, c] = [started("a", 1), started("b", 1), started("c", 1)];
@@ -57,20 +57,20 @@ const assignments = [
 const map: PartitionMap = { epoch: 5, members: [a, b, c], assignments, writer: "w", featureLevel: 2 };
 const dead = (...members: Member[]): Member[] => members.map((member) => ({ ...member, dead: "gone" }));
 const owners = ({ assignments }: PartitionMap): string => assignments.map(({ owner }) => owner).join("");
-const backups = { backups: 1 };
+const replicas = { replicaCount: 1 };
 
 describe("when all nodes have died", () => {
   test("a partition waits for the disk of any of its holders, and resumes from it", () => {
     const a2 = started("a", 2);
-    const next = plan(map, [...dead(b, c), a2], { ...backups, disks: reports(["a", [1, 2], all]) })!;
+    const next = plan(map, [...dead(b, c), a2], { ...replicas, disks: reports(["a", [1, 2], all]) })!;
     expect(next.assignments.map(({ owner, came }) => (came === "promotion" ? owner : "-")).join("")).toBe(
       "aaa-a-",
     );
     // The other disks may no longer be used, because this owner has accepted writes since.
-    expect(next.assignments[0]).toMatchObject({ owner: "a", backups: [], since: 6 });
-    expect(next.assignments[3]).toMatchObject({ owner: "b", backups: ["c"], since: 1 });
+    expect(next.assignments[0]).toMatchObject({ owner: "a", replicas: [], since: 6 });
+    expect(next.assignments[3]).toMatchObject({ owner: "b", replicas: ["c"], since: 1 });
     const b2 = started("b", 2);
-    const after = plan(next, [a2, ...dead(c), b2], { ...backups, disks: reports(["b", [1, 2], all]) })!;
+    const after = plan(next, [a2, ...dead(c), b2], { ...replicas, disks: reports(["b", [1, 2], all]) })!;
     expect(after.assignments.every(({ came }) => came === "promotion")).toBe(true);
     expect([after.assignments[3]!.owner, after.assignments[5]!.owner]).toEqual(["b", "b"]);
   });
@@ -83,11 +83,11 @@ describe("when all nodes have died", () => {
       reports(["a", [1, 2], []]),
       new Map(),
     ]) {
-      const next = plan(map, [...dead(b, c), a2], { ...backups, disks: found as Map<string, DiskReport> })!;
+      const next = plan(map, [...dead(b, c), a2], { ...replicas, disks: found as Map<string, DiskReport> })!;
       // The partitions that b or c hold keep waiting for them.
       expect(owners(next)).toBe("bcbbcc");
       expect(next.assignments.every(({ came }) => came === "empty")).toBe(true);
-      expect(next.assignments[0]).toMatchObject({ owner: "b", backups: [], since: 1 });
+      expect(next.assignments[0]).toMatchObject({ owner: "b", replicas: [], since: 1 });
     }
   });
 
@@ -95,7 +95,7 @@ describe("when all nodes have died", () => {
     const a2 = started("a", 2);
     const lost = dead(b, c).map(withoutDisk);
     const next = plan({ ...map, members: [a, ...lost] }, [...lost, a2], {
-      ...backups,
+      ...replicas,
       disks: reports(["a", [1, 2], all]),
     })!;
     expect(owners(next)).toBe("aaaaaa");
@@ -111,7 +111,7 @@ describe("during a stopped node's restart grace period", () => {
   const awaited = new Set([away.incarnation]);
 
   test("its replicas take over, and it isn't replaced", () => {
-    const next = plan(stopped, [away, b, c], { ...backups, awaited })!;
+    const next = plan(stopped, [away, b, c], { ...replicas, awaited })!;
     expect(owners(next)).toBe("bcbbcc");
     expect(next.assignments.map(({ incoming }) => incoming).join("")).toBe("");
     expect(next.assignments.map(({ wanted }) => wanted.join("")).join("")).toBe("aaacab");
@@ -119,29 +119,29 @@ describe("during a stopped node's restart grace period", () => {
     // The owners drop it; then there is nothing to plan.
     const dropped = next.assignments.map((one) => ({
       ...one,
-      backups: one.backups.filter((id) => id !== "a"),
+      replicas: one.replicas.filter((id) => id !== "a"),
     }));
-    expect(plan({ ...next, assignments: dropped }, [away, b, c], { ...backups, awaited })).toBeUndefined();
+    expect(plan({ ...next, assignments: dropped }, [away, b, c], { ...replicas, awaited })).toBeUndefined();
   });
 
   test("it gets its partitions back if it returns, and is replaced once the period ends", () => {
-    const next = plan(stopped, [away, b, c], { ...backups, awaited })!;
+    const next = plan(stopped, [away, b, c], { ...replicas, awaited })!;
     const rested = {
       ...next,
       assignments: next.assignments.map((one) => ({
         ...one,
-        backups: one.backups.filter((id) => id !== "a"),
+        replicas: one.replicas.filter((id) => id !== "a"),
       })),
     };
     const back = plan(rested, [b, c, started("a", 2)], {
-      ...backups,
+      ...replicas,
       disks: reports(["a", [1, 2], [0, 1, 2, 4]]),
     })!;
     const given = back.assignments.flatMap(({ incoming, wanted }, i) =>
       incoming === "a" || wanted.includes("a") ? [i] : [],
     );
     expect([0, 1, 2, 4].filter((i) => given.includes(i)).length).toBeGreaterThanOrEqual(3);
-    const late = plan(rested, [away, b, c], backups)!;
+    const late = plan(rested, [away, b, c], replicas)!;
     expect(late.assignments.every(({ wanted }) => !wanted.includes("a") && wanted.length === 1)).toBe(true);
     expect(late.members.map(({ id }) => id)).toEqual(["b", "c"]);
   });

@@ -66,15 +66,15 @@ function possible(map: PartitionMap, partition: number): Change[] {
   );
   for (const id of lacking) changes.push(change("add", id));
   const isFull = assignment.incoming === "" && lacking.length === 0;
-  for (const id of assignment.backups) {
+  for (const id of assignment.replicas) {
     if (!lives(id) || (isFull && !assignment.wanted.includes(id))) changes.push(change("drop", id));
   }
-  if (assignment.backups.includes(assignment.incoming)) changes.push(change("hand", assignment.incoming));
+  if (assignment.replicas.includes(assignment.incoming)) changes.push(change("hand", assignment.incoming));
   return changes;
 }
 
 const holds = (assignment: Assignment, id: string): boolean =>
-  assignment.owner === id || assignment.backups.includes(id);
+  assignment.owner === id || assignment.replicas.includes(id);
 
 function ownersAct(map: PartitionMap, chosen: readonly number[]): PartitionMap {
   let now = map;
@@ -184,12 +184,12 @@ type Fate = "stays" | "promoted" | "empty" | "orphan" | "nothing";
 function checkOwner(old: Assignment, assignment: Assignment, view: View, epoch: number): Fate {
   const began = { term: epoch, since: epoch };
   if (view.lives(old.owner)) {
-    const backups = old.backups.filter((id) => !view.isTaken(id));
-    const term = backups.length < old.backups.length ? epoch : old.term;
-    const wait = old.wait || (term === epoch && backups.length === 0);
+    const replicas = old.replicas.filter((id) => !view.isTaken(id));
+    const term = replicas.length < old.replicas.length ? epoch : old.term;
+    const wait = old.wait || (term === epoch && replicas.length === 0);
     expect(assignment).toEqual({
       ...old,
-      backups,
+      replicas,
       term,
       wait,
       incoming: assignment.incoming,
@@ -197,18 +197,18 @@ function checkOwner(old: Assignment, assignment: Assignment, view: View, epoch: 
     });
     return "stays";
   }
-  const heirs = old.backups.filter((id) => view.lives(id));
+  const heirs = old.replicas.filter((id) => view.lives(id));
   const ownerIsSilent = old.owner !== "" && view.state(old.owner) === "silent";
   if (old.owner !== "" && heirs.length > 0) {
     const wait = old.wait || ownerIsSilent;
-    const backups = heirs.filter((id) => id !== assignment.owner);
-    expect(assignment).toMatchObject({ ...began, came: "promotion", wait, backups });
+    const replicas = heirs.filter((id) => id !== assignment.owner);
+    expect(assignment).toMatchObject({ ...began, came: "promotion", wait, replicas });
     expect(heirs).toContain(assignment.owner);
     if (heirs.some((id) => view.stays(id))) expect(view.stays(assignment.owner)).toBe(true);
     if (heirs.includes(old.incoming) && view.stays(old.incoming)) expect(assignment.owner).toBe(old.incoming);
     return "promoted";
   }
-  const areSilent = old.backups.length > 0 && old.backups.every((id) => view.state(id) === "silent");
+  const areSilent = old.replicas.length > 0 && old.replicas.every((id) => view.state(id) === "silent");
   if (ownerIsSilent && areSilent) {
     expect(assignment).toEqual({ ...old, incoming: "", wanted: [] });
     return "orphan";
@@ -217,15 +217,17 @@ function checkOwner(old: Assignment, assignment: Assignment, view: View, epoch: 
     expect(assignment).toEqual({ ...old, incoming: "", wanted: [] });
     return "nothing";
   }
-  const wait = old.wait || (ownerIsSilent && old.backups.length > 0);
-  expect(assignment).toMatchObject({ ...began, came: "empty", wait, backups: [], incoming: "" });
+  const wait = old.wait || (ownerIsSilent && old.replicas.length > 0);
+  expect(assignment).toMatchObject({ ...began, came: "empty", wait, replicas: [], incoming: "" });
   if (view.staying.length === 0) expect(assignment.owner).toBe("");
   else expect(view.staying.some((m) => m.id === assignment.owner)).toBe(true);
   return view.staying.length === 0 ? "nothing" : "empty";
 }
 
 function checkMembers(after: PartitionMap, view: View, of: readonly Member[]): void {
-  const named = new Set(after.assignments.flatMap((assignment) => [assignment.owner, ...assignment.backups]));
+  const named = new Set(
+    after.assignments.flatMap((assignment) => [assignment.owner, ...assignment.replicas]),
+  );
   named.delete("");
   expect(after.members.filter((m) => m.dead === "")).toEqual(view.living);
   for (const id of named) expect(memberOf(after, id), id).toBeDefined();
@@ -252,7 +254,7 @@ function checkBalance(map: PartitionMap, view: View, assignments: readonly Assig
 
 const zonesOf = (of: readonly Member[]): number => new Set(of.map((m) => m.zone || `${m.id}'s own`)).size;
 
-function checkWanted(assignments: readonly Assignment[], view: View, backups: number): void {
+function checkWanted(assignments: readonly Assignment[], view: View, replicaCount: number): void {
   const load = new Map(view.staying.map((m) => [m.id, 0]));
   for (const assignment of assignments) for (const id of assignment.wanted) load.set(id, load.get(id)! + 1);
   const byId = new Map(view.staying.map((m) => [m.id, m]));
@@ -267,7 +269,7 @@ function checkWanted(assignments: readonly Assignment[], view: View, backups: nu
       continue;
     }
     const eligible = eligibleFor(owner);
-    const size = Math.min(backups, eligible.length);
+    const size = Math.min(replicaCount, eligible.length);
     const wanted = assignment.wanted.map((id) => byId.get(id)!);
     expect(new Set(wanted).size).toBe(size);
     expect(wanted.every((m) => eligible.includes(m))).toBe(true);
@@ -287,13 +289,13 @@ function checkWanted(assignments: readonly Assignment[], view: View, backups: nu
   }
 }
 
-function checkStep(before: PartitionMap, of: readonly Member[], backups: number): PartitionMap {
-  const after = plan(before, of, { backups });
-  expect(plan(before, of, { backups })).toEqual(after);
+function checkStep(before: PartitionMap, of: readonly Member[], replicaCount: number): PartitionMap {
+  const after = plan(before, of, { replicaCount });
+  expect(plan(before, of, { replicaCount })).toEqual(after);
   if (after === undefined) return before;
   expect(after.epoch).toBe(before.epoch + 1);
   expect(sameContent(before, after)).toBe(false);
-  expect(plan(after, of, { backups })).toBeUndefined();
+  expect(plan(after, of, { replicaCount })).toBeUndefined();
 
   const view = new View(before, of);
   checkMembers(after, view, of);
@@ -316,7 +318,7 @@ function checkStep(before: PartitionMap, of: readonly Member[], backups: number)
   const ids = view.staying.map((m) => m.id);
   expect(changes).toBe(fewestChanges(valid, ids));
   checkBalance(after, view, counted);
-  checkWanted(after.assignments, view, backups);
+  checkWanted(after.assignments, view, replicaCount);
   return after;
 }
 
@@ -327,13 +329,13 @@ describe("over any history", () => {
         fc.integer({ min: 1, max: 40 }),
         fc.integer({ min: 0, max: 3 }),
         history,
-        (partitions, backups, steps) => {
+        (partitions, replicaCount, steps) => {
           const world: World = { map: emptyMap(partitions), members: [], born: 0, zones };
           for (const { what, isPlanned } of steps) {
             const { map: old } = world;
             happen(world, what);
             if (isPlanned === 0) continue;
-            world.map = checkStep(world.map, world.members.slice(), backups);
+            world.map = checkStep(world.map, world.members.slice(), replicaCount);
             world.map.assignments.forEach((assignment, i) => {
               expect(
                 assignment.term >= old.assignments[i]!.term && assignment.since >= old.assignments[i]!.since,
@@ -341,7 +343,7 @@ describe("over any history", () => {
               expect(assignment.since <= assignment.term && assignment.term <= world.map.epoch).toBe(true);
             });
           }
-          converge(world, backups);
+          converge(world, replicaCount);
         },
       ),
       { numRuns: 80 },
@@ -349,15 +351,15 @@ describe("over any history", () => {
   });
 
   /** Once every death is proven and the owners have applied all planned changes, nothing is left to do. */
-  function converge(world: World, backups: number): void {
+  function converge(world: World, replicaCount: number): void {
     const of = world.members.map((m): Member => (m.dead === "silent" ? { ...m, dead: "gone" } : m));
-    world.map = checkStep(world.map, of, backups);
+    world.map = checkStep(world.map, of, replicaCount);
     if (!of.some((m) => m.dead === "" && !m.leaving)) return;
     let { map } = world;
     for (let round = 0; round < 20; round++) {
       const before = map;
       for (const [partition] of map.assignments.entries()) map = ownersAct(map, [partition]);
-      const planned = plan(map, of, { backups });
+      const planned = plan(map, of, { replicaCount });
       if (planned !== undefined) {
         // The owners' changes need no new targets, only the removal of dead members that no assignment names.
         expect(planned.assignments).toEqual(map.assignments);
@@ -369,7 +371,7 @@ describe("over any history", () => {
     const leaving = new Set(of.filter((m) => m.leaving && m.dead === "").map((m) => m.id));
     expect(
       map.assignments.some((assignment) =>
-        [assignment.owner, ...assignment.backups].some((id) => leaving.has(id)),
+        [assignment.owner, ...assignment.replicas].some((id) => leaving.has(id)),
       ),
     ).toBe(false);
     expect(map.members.every((m) => m.dead === "")).toBe(true);
@@ -385,14 +387,14 @@ describe("over any history", () => {
           const moves = (map: PartitionMap): number =>
             map.assignments.filter((assignment) => assignment.incoming !== "").length;
           const of = Array.from({ length: n }, (_, i) => member(`n${i}`));
-          const before = plan(emptyMap(partitions), of, { backups: 1 })!;
-          const joined = plan(before, [...of, member("new")], { backups: 1 })!;
+          const before = plan(emptyMap(partitions), of, { replicaCount: 1 })!;
+          const joined = plan(before, [...of, member("new")], { replicaCount: 1 })!;
           expect(moves(joined)).toBe(Math.floor(partitions / (n + 1)));
           if (n === 1) return;
           const leaver = who % n;
           const left = of.map((m, i) => (i === leaver ? { ...m, leaving: true } : m));
           const owned = before.assignments.filter((assignment) => assignment.owner === `n${leaver}`).length;
-          expect(moves(plan(before, left, { backups: 1 })!)).toBe(owned);
+          expect(moves(plan(before, left, { replicaCount: 1 })!)).toBe(owned);
         },
       ),
     );
@@ -405,11 +407,11 @@ describe("over any history", () => {
         fc.integer({ min: 3, max: 19 }),
         fc.integer({ min: 1, max: 2 }),
         fc.nat(),
-        (partitions, n, backups, who) => {
+        (partitions, n, replicaCount, who) => {
           const of = Array.from({ length: n }, (_, i) => member(`n${i}`));
-          const placed = plan(emptyMap(partitions), of, { backups })!;
+          const placed = plan(emptyMap(partitions), of, { replicaCount })!;
           const assignments = placed.assignments.map(
-            (assignment): Assignment => ({ ...assignment, backups: assignment.wanted }),
+            (assignment): Assignment => ({ ...assignment, replicas: assignment.wanted }),
           );
           const before: PartitionMap = { ...placed, assignments };
           /** The number of replica syncs that the map requires. */
@@ -420,15 +422,15 @@ describe("over any history", () => {
             }, 0);
           // The new member's share as owner and replica, and as many again to replace replicas that become
           // owners.
-          const copies = partitions * (backups + 1);
+          const copies = partitions * (replicaCount + 1);
           const share = Math.ceil(copies / (n + 1));
-          expect(fills(plan(before, [...of, member("new")], { backups })!)).toBeLessThanOrEqual(
+          expect(fills(plan(before, [...of, member("new")], { replicaCount })!)).toBeLessThanOrEqual(
             2 * share + 2,
           );
           const dead = who % n;
           const lost = before.assignments.filter((assignment) => holds(assignment, `n${dead}`)).length;
           const survivors = of.filter((_, i) => i !== dead);
-          expect(fills(plan(before, survivors, { backups })!)).toBeLessThanOrEqual(2 * lost + n);
+          expect(fills(plan(before, survivors, { replicaCount })!)).toBeLessThanOrEqual(2 * lost + n);
         },
       ),
     );

@@ -24,7 +24,7 @@ import { weightsOf } from "./shares.ts";
 
 export interface PlanOptions {
   /** Synchronous replicas per partition, not counting the owner. */
-  readonly backups: number;
+  readonly replicaCount: number;
   /**
    * By id, the members that a member can't reach and therefore can't replicate to; see
    * `ring/health/components.ts`.
@@ -86,10 +86,10 @@ export function plan(
   const places = [...cast.living, ...(rests ? away : [])];
   const room = Room.of(places, seats);
   const unbalanced = seats.target.slice();
-  if (!rests) balance(seats, options.backups);
+  if (!rests) balance(seats, options.replicaCount);
   if (room !== undefined) redirectOwners(seats, unbalanced, room);
   const wantedBefore = map.assignments.map((assignment, partition) =>
-    wantedOf(assignment, seats.target[partition]!, places, cast, options.backups),
+    wantedOf(assignment, seats.target[partition]!, places, cast, options.replicaCount),
   );
   const idOf = (i: number): string => (i === nobody ? "" : places[i]!.id);
   const { separated } = options;
@@ -99,7 +99,7 @@ export function plan(
       : (i: number, other: number): boolean => separated.get(idOf(i))?.has(idOf(other)) === true;
   const wanted = place(
     { ...seats, members: places, wanted: wantedBefore, areSeparated, room },
-    options.backups,
+    options.replicaCount,
     !rests,
   );
 
@@ -112,7 +112,7 @@ export function plan(
     const next = aimedAssignment(owned, target, isSame ? assignment.wanted : wanted[partition]!.map(idOf));
     if (next !== assignment) changed = true;
     named.add(next.owner);
-    for (const id of next.backups) named.add(id);
+    for (const id of next.replicas) named.add(id);
     if (rests) for (const id of next.wanted) named.add(id);
     return next;
   });
@@ -131,7 +131,7 @@ function fateOf(
   const { survivors, dead } = cast;
   if (survivors.has(assignment.owner)) return "stays";
   if (assignment.owner === "") return "empty";
-  if (assignment.backups.some((id) => survivors.has(id)))
+  if (assignment.replicas.some((id) => survivors.has(id)))
     return areAllStopping(assignment, cast) ? "orphan" : "promoted";
   if (resumersOf(assignment, partition, cast).length > 0) return "restored";
   const holders = holdersOf(assignment).flatMap((id) => dead.get(id) ?? []);
@@ -139,7 +139,7 @@ function fateOf(
   // A silent owner may still be alive and serving under its replicas' peer leases, as long as they are all
   // alive too. Only the proven death of one of them rules that out.
   const isSilent = (id: string): boolean => dead.get(id)?.dead === "silent";
-  if (isSilent(assignment.owner) && assignment.backups.length > 0 && assignment.backups.every(isSilent))
+  if (isSilent(assignment.owner) && assignment.replicas.length > 0 && assignment.replicas.every(isSilent))
     return "orphan";
   return holders.some(({ incarnation }) => paused?.has(incarnation)) ? "awaited" : "empty";
 }
@@ -164,7 +164,7 @@ function wantedOf(
   target: number,
   places: readonly Member[],
   cast: MemberStates,
-  backups: number,
+  replicaCount: number,
 ): number[] {
   const away = places.slice(cast.living.length);
   const placeOf = (id: string): number => {
@@ -179,7 +179,7 @@ function wantedOf(
   const more = holdersOf(assignment)
     .map(placeOf)
     .filter((i) => i >= cast.living.length && !stay.includes(i));
-  const next = [...stay, ...more].slice(0, backups);
+  const next = [...stay, ...more].slice(0, replicaCount);
   return next.length === wanted.length && next.every((i, at) => i === wanted[at]) ? wanted : next;
 }
 
@@ -193,7 +193,7 @@ function seat(map: PartitionMap, cast: MemberStates, fates: readonly Fate[]): Se
   const owner = new Int32Array(size).fill(nobody);
   const target = new Int32Array(size).fill(nobody);
   const stays = (i: number): boolean => i !== nobody && !living[i]!.leaving;
-  const backups = map.assignments.map((assignment, partition) => {
+  const replicas = map.assignments.map((assignment, partition) => {
     if (fates[partition] === "stays") {
       const present = survivors.get(assignment.owner)!;
       const incoming = survivors.get(assignment.incoming) ?? nobody;
@@ -202,7 +202,7 @@ function seat(map: PartitionMap, cast: MemberStates, fates: readonly Fate[]): Se
     }
     const fate = fates[partition];
     if (fate === "restored") return resumersOf(assignment, partition, cast);
-    const copies = indexesOf(assignment.backups, cast);
+    const copies = indexesOf(assignment.replicas, cast);
     if (fate === "promoted") return copies;
     // A node that has returned with its disk needs only a delta.
     const back = [...cast.returned.values()].filter(
@@ -211,7 +211,7 @@ function seat(map: PartitionMap, cast: MemberStates, fates: readonly Fate[]): Se
     return [...copies, ...back.map(({ index }) => index)];
   });
   const apart = Uint8Array.from(fates, (fate) => (fate === "orphan" || fate === "awaited" ? 1 : 0));
-  return { members: living, owner, target, backups, apart };
+  return { members: living, owner, target, replicas, apart };
 }
 
 /**
@@ -219,14 +219,14 @@ function seat(map: PartitionMap, cast: MemberStates, fates: readonly Fate[]): Se
  * otherwise the least loaded one, preferring members that aren't leaving.
  */
 function promote(map: PartitionMap, fates: readonly Fate[], seats: Seats, { survivors }: MemberStates): void {
-  const { members, owner, target, backups } = seats;
+  const { members, owner, target, replicas } = seats;
   const load = new Int32Array(members.length);
   for (const i of target) if (i !== nobody) load[i]!++;
   const weights = weightsOf(members);
   const nextRatio = (i: number): number => (load[i]! + 1) / (weights?.[i] ?? 1);
   fates.forEach((fate, partition) => {
     if (fate !== "promoted" && fate !== "restored") return;
-    const copies = backups[partition]!;
+    const copies = replicas[partition]!;
     const incoming = survivors.get(map.assignments[partition]!.incoming);
     const staying = copies.filter((i) => !members[i]!.leaving);
     const among = staying.length > 0 ? staying : copies;
@@ -235,7 +235,7 @@ function promote(map: PartitionMap, fates: readonly Fate[], seats: Seats, { surv
     owner[partition] = heir;
     target[partition] = members[heir]!.leaving ? nobody : heir;
     // The other disks are stale as soon as the restored owner accepts a write.
-    backups[partition] = fate === "restored" ? [] : copies.filter((i) => i !== heir);
+    replicas[partition] = fate === "restored" ? [] : copies.filter((i) => i !== heir);
     load[heir]!++;
   });
 }
@@ -266,36 +266,38 @@ function ownedAssignment(
     case "awaited": {
       // Drop the holders whose id was taken by a node that came without this partition.
       const [first, ...others] = holdersOf(assignment).filter((id) => dead.has(id));
-      const isSame = first === assignment.owner && others.length === assignment.backups.length;
-      return isSame ? assignment : { ...assignment, owner: first!, backups: others, term: epoch, wait: true };
+      const isSame = first === assignment.owner && others.length === assignment.replicas.length;
+      return isSame
+        ? assignment
+        : { ...assignment, owner: first!, replicas: others, term: epoch, wait: true };
     }
     case "stays": {
       // The owner drops dead replicas itself. But an id that a new incarnation has taken must go now, because
       // that node has no data.
       const isStill = (id: string): boolean => survivors.has(id) || dead.has(id);
-      if (assignment.backups.every(isStill)) return assignment;
-      const backups = assignment.backups.filter(isStill);
+      if (assignment.replicas.every(isStill)) return assignment;
+      const replicas = assignment.replicas.filter(isStill);
       // The owner didn't make this change, and may still rely on its last replica's peer lease. Its successor
       // must therefore wait.
-      return { ...assignment, backups, term: epoch, wait: assignment.wait || backups.length === 0 };
+      return { ...assignment, replicas, term: epoch, wait: assignment.wait || replicas.length === 0 };
     }
     case "promoted":
     case "restored": {
       const owner = idOf(seats.owner[partition]!);
-      const backups = seats.backups[partition]!.map(idOf);
+      const replicas = seats.replicas[partition]!.map(idOf);
       // If the dead owner's own takeover delay wasn't over, its predecessor may still be serving too.
       const isUncertain = (id: string): boolean => dead.get(id)?.dead === "silent";
       const wait =
         assignment.wait || (fate === "restored" ? holdersOf(assignment).some(isUncertain) : ownerIsSilent);
-      return { ...assignment, owner, backups, term: epoch, since: epoch, came: "promotion", wait };
+      return { ...assignment, owner, replicas, term: epoch, since: epoch, came: "promotion", wait };
     }
     case "empty": {
       const owner = idOf(seats.target[partition]!);
       if (owner === assignment.owner && assignment.owner === "") return assignment;
       // A silent owner with replicas may still be serving under peer leases. One without can't be, since it
       // dropped them itself.
-      const wait = assignment.wait || (ownerIsSilent && assignment.backups.length > 0);
-      return { ...assignment, owner, backups: [], term: epoch, since: epoch, came: "empty", wait };
+      const wait = assignment.wait || (ownerIsSilent && assignment.replicas.length > 0);
+      return { ...assignment, owner, replicas: [], term: epoch, since: epoch, came: "empty", wait };
     }
   }
 }

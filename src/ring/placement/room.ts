@@ -10,10 +10,10 @@ const fullFromRefusals = 8;
 
 export class Room {
   readonly #refused: readonly ReadonlySet<number>[];
-  readonly #holders: Pick<Seats, "owner" | "backups">;
+  readonly #holders: Pick<Seats, "owner" | "replicas">;
 
   /** Undefined if no member has refused anything. */
-  static of(members: readonly Member[], holders: Pick<Seats, "owner" | "backups">): Room | undefined {
+  static of(members: readonly Member[], holders: Pick<Seats, "owner" | "replicas">): Room | undefined {
     const refused = members.map((member) => {
       const partitions = aboutOf(member).refused;
       return new Set<number>(Array.isArray(partitions) ? partitions : []);
@@ -21,7 +21,7 @@ export class Room {
     return refused.some(({ size }) => size > 0) ? new Room(refused, holders) : undefined;
   }
 
-  private constructor(refused: readonly ReadonlySet<number>[], holders: Pick<Seats, "owner" | "backups">) {
+  private constructor(refused: readonly ReadonlySet<number>[], holders: Pick<Seats, "owner" | "replicas">) {
     this.#refused = refused;
     this.#holders = holders;
   }
@@ -39,14 +39,14 @@ export class Room {
 
   /** A member that has the data needs no room for it. */
   holds(member: number, partition: number): boolean {
-    const { owner, backups } = this.#holders;
-    return owner[partition] === member || backups[partition]!.includes(member);
+    const { owner, replicas } = this.#holders;
+    return owner[partition] === member || replicas[partition]!.includes(member);
   }
 }
 
 /** Changes the targets that lack room. `before`: the targets before they were balanced. */
 export function redirectOwners(seats: Seats, before: Int32Array, room: Room): void {
-  const { members, owner, target, backups } = seats;
+  const { members, owner, target, replicas } = seats;
   const staying = members.flatMap(({ leaving }, i) => (leaving ? [] : [i]));
   target.forEach((to, partition) => {
     if (to === nobody || owner[partition] === nobody) return;
@@ -56,7 +56,7 @@ export function redirectOwners(seats: Seats, before: Int32Array, room: Room): vo
       target[partition] = was;
       return;
     }
-    const candidates = [owner[partition]!, ...backups[partition]!, ...staying];
+    const candidates = [owner[partition]!, ...replicas[partition]!, ...staying];
     target[partition] = candidates.find((i) => !members[i]!.leaving && room.accepts(i, partition)) ?? to;
   });
 }

@@ -12,8 +12,11 @@ function capacityOf(map: PartitionMap): number {
 }
 
 /** The members join one by one. */
-function grown(members: readonly Member[], partitions: number, backups: number): PartitionMap {
-  return members.reduce((map, _, i) => settle(map, members.slice(0, i + 1), backups), emptyMap(partitions));
+function grown(members: readonly Member[], partitions: number, replicaCount: number): PartitionMap {
+  return members.reduce(
+    (map, _, i) => settle(map, members.slice(0, i + 1), replicaCount),
+    emptyMap(partitions),
+  );
 }
 
 const limit = fc.oneof(fc.constantFrom(16, 100, 1_024), fc.integer({ min: 4, max: 400 }));
@@ -26,9 +29,9 @@ test("a 16 MB member that joins three of 100 MB gets a share in proportion, and 
   expect(Object.values(copiesByMember(after)).sort((a, b) => a - b)).toEqual([6, 40, 41, 41]);
   const moved = after.assignments.filter(({ owner }, i) => owner !== before.assignments[i]!.owner);
   expect(moved.map(({ owner }) => owner)).toEqual(["d", "d", "d"]);
-  const receivers = after.assignments.flatMap(({ owner, backups }, i) => {
+  const receivers = after.assignments.flatMap(({ owner, replicas }, i) => {
     const was = before.assignments[i]!;
-    return [owner, ...backups].filter((id) => id !== was.owner && !was.backups.includes(id));
+    return [owner, ...replicas].filter((id) => id !== was.owner && !was.replicas.includes(id));
   });
   expect(receivers).toEqual(Array(6).fill("d"));
 });
@@ -54,21 +57,23 @@ test.each([
     fc.integer({ min: 0, max: 2 }),
     fc.array(limit, { minLength: 9, maxLength: 9 }),
     fc.array(fc.tuple(limit, fc.nat(domains - 1)), { minLength: 1, maxLength: 3 }),
-    (backups, founders, joiners) => {
+    (replicaCount, founders, joiners) => {
       const at = (i: number, mb: number, domain: number): Member =>
         memberWith(`n${i}`, mb, { [kind]: `d${domain}` });
       // Enough for every replica, so that a new member adds no redundancy.
-      const members = founders.slice(0, domains * (backups + 1)).map((mb, i) => at(i, mb, i % domains));
-      let map = settle(emptyMap(64), members, backups);
+      const members = founders.slice(0, domains * (replicaCount + 1)).map((mb, i) => at(i, mb, i % domains));
+      let map = settle(emptyMap(64), members, replicaCount);
       for (const [mb, domain] of joiners) {
         members.push(at(members.length, mb, domain));
         fc.pre(new Set(members.map(({ about }) => about!.memory)).size > 1);
-        const next = settle(map, members, backups);
+        const next = settle(map, members, replicaCount);
         expect(capacityOf(next)).toBeGreaterThanOrEqual(capacityOf(map));
-        for (const { owner, backups: replicas } of next.assignments) {
+        for (const { owner, replicas } of next.assignments) {
           const holders = members.filter(({ id }) => id === owner || replicas.includes(id));
-          expect(holders).toHaveLength(backups + 1);
-          expect(new Set(holders.map((member) => member[kind])).size).toBe(Math.min(backups + 1, domains));
+          expect(holders).toHaveLength(replicaCount + 1);
+          expect(new Set(holders.map((member) => member[kind])).size).toBe(
+            Math.min(replicaCount + 1, domains),
+          );
         }
         map = next;
       }
@@ -81,10 +86,10 @@ test("equal limits, or a member that announces none, give the placement of a rin
   const property = fc.property(
     fc.integer({ min: 0, max: 2 }),
     fc.array(fc.tuple(limit, fc.constantFrom("", "x", "y")), { minLength: 1, maxLength: 7 }),
-    (backups, drawn) => {
+    (replicaCount, drawn) => {
       const assignmentsWith = (limitOf: (mb: number, i: number) => number | undefined) => {
         const members = drawn.map(([mb, zone], i) => memberWith(`n${i}`, limitOf(mb, i), { zone }));
-        return grown(members, 32, backups).assignments;
+        return grown(members, 32, replicaCount).assignments;
       };
       const plain = assignmentsWith(() => undefined);
       expect(assignmentsWith(() => 100)).toEqual(plain);
@@ -99,11 +104,11 @@ test("a plan for unequal limits is final, whichever member has left", () => {
     fc.integer({ min: 0, max: 2 }),
     fc.array(fc.tuple(limit, fc.constantFrom("", "x", "y")), { minLength: 2, maxLength: 7 }),
     fc.nat(),
-    (backups, drawn, pick) => {
+    (replicaCount, drawn, pick) => {
       const members = drawn.map(([mb, zone], i) => memberWith(`n${i}`, mb, { zone }));
       const after = members.map((member, i) => ({ ...member, leaving: i === pick % members.length }));
-      const planned = plan(grown(members, 32, backups), after, { backups })!;
-      expect(plan(planned, after, { backups })).toBeUndefined();
+      const planned = plan(grown(members, 32, replicaCount), after, { replicaCount })!;
+      expect(plan(planned, after, { replicaCount })).toBeUndefined();
     },
   );
   fc.assert(property, { numRuns: 60 });

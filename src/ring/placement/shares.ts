@@ -31,12 +31,12 @@ export type Preference = (member: number, share: number) => number;
 export function ownerShares(
   members: readonly Member[],
   count: number,
-  backups: number,
+  replicaCount: number,
   preference: Preference,
 ): Int32Array {
   const weights = weightsOf(members);
   const staying = members.flatMap(({ leaving }, i) => (leaving ? [] : [i]));
-  const groups = weights === undefined ? [staying] : groupsOf(members, staying, backups);
+  const groups = weights === undefined ? [staying] : groupsOf(members, staying, replicaCount);
   const shares = new Int32Array(members.length);
   groups.forEach((group, at) => {
     const part = Math.floor(count / groups.length) + (at < count % groups.length ? 1 : 0);
@@ -49,10 +49,10 @@ export function ownerShares(
  * Groups that own equally many partitions. With more copies than failure domains, the owner's domain holds one copy and
  * the others hold the rest. A domain that grew and therefore owned more would push replicas onto the others.
  */
-function groupsOf(members: readonly Member[], staying: number[], backups: number): number[][] {
+function groupsOf(members: readonly Member[], staying: number[], replicaCount: number): number[][] {
   const domains = domainsOf(members);
   const distinct = [...new Set(staying.map((i) => domains[i]))];
-  if (distinct.length > backups) return [staying];
+  if (distinct.length > replicaCount) return [staying];
   return distinct.map((domain) => staying.filter((i) => domains[i] === domain));
 }
 

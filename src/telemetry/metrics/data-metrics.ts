@@ -143,7 +143,7 @@ export const storageMetrics: readonly Metric[] = [
     help: "Entries on this node, in owned partitions and in replicas.",
     labels: ["role"],
     advice: "Sum `owner` over all nodes for the total number of entries.",
-    read: ({ owned, backup }) => each("role", { owner: owned.entries, backup: backup.entries }),
+    read: ({ owned, backup: replica }) => each("role", { owner: owned.entries, backup: replica.entries }),
   },
   {
     name: "ringcache_entry_memory_bytes",
@@ -151,7 +151,7 @@ export const storageMetrics: readonly Metric[] = [
     help: "Memory used by entries and their index.",
     labels: ["role"],
     advice: "Should be similar on all nodes. A node with more `backup` than others owns fewer partitions.",
-    read: ({ owned, backup }) => each("role", { owner: owned.sizeBytes, backup: backup.sizeBytes }),
+    read: ({ owned, backup: replica }) => each("role", { owner: owned.sizeBytes, backup: replica.sizeBytes }),
   },
   {
     name: "ringcache_memory_used_bytes",

@@ -23,7 +23,7 @@ function setBits(...offsets: number[]): Operation {
 test("setting a bit in a large value or at its end neither copies nor replicates the value, also in a transaction", () => {
   const pair = new PartitionPair();
   pair.run(setOf(key, Buffer.alloc(2 * mib), 5_000));
-  for (const store of [pair.owner, pair.backup])
+  for (const store of [pair.owner, pair.replica])
     vi.spyOn(store, "digest").mockReturnValue(pair.owner.digest());
   const parts = vi.spyOn(Segments.prototype, "partOf");
   const appends = vi.spyOn(Segments.prototype, "append");

@@ -73,7 +73,7 @@ test("a hash of any size matches a model on the owner and the replica, and leaks
         expect([pair.owner.count(0), pair.one(Code.exists, ["h"])]).toEqual(model.size > 0 ? [1, 1] : [0, 0]);
       }
       pair.one(Code.delete, ["h"]);
-      expect([pair.owner.size, pair.backup.size]).toEqual([0, 0]);
+      expect([pair.owner.size, pair.replica.size]).toEqual([0, 0]);
     }),
     { numRuns: 60 },
   );
@@ -136,7 +136,7 @@ test("a sorted set of any size keeps its members in order and reports their rank
         expect(pair.owner.count(0)).toBe(model.size > 0 ? 1 : 0);
       }
       pair.one(Code.delete, ["z"]);
-      expect([pair.owner.size, pair.backup.size]).toEqual([0, 0]);
+      expect([pair.owner.size, pair.replica.size]).toEqual([0, 0]);
     }),
     { numRuns: 60 },
   );
@@ -151,7 +151,7 @@ test("the only remaining member of a large sorted set can be rescored and remove
   pair.one(Code.sortedAdd, ["z"], { values: [bytes("member 0"), encoded(7)] });
   expect(membersOf(pair.one(Code.members, ["z"], { flags: Type.sortedSet }))).toEqual([["member 0", 7]]);
   pair.one(Code.removeMembers, ["z"], { values: [bytes("member 0")], flags: Type.sortedSet });
-  expect([pair.owner.size, pair.backup.size]).toEqual([0, 0]);
+  expect([pair.owner.size, pair.replica.size]).toEqual([0, 0]);
 });
 
 test("a large collection's fragments follow it when it is overwritten, renamed, copied, deleted or expired", () => {
@@ -176,7 +176,7 @@ test("a large collection's fragments follow it when it is overwritten, renamed, 
   pair.nowMs += 10;
   // An expired collection stays in the store until it is swept or overwritten.
   expect(pair.one(Code.add, ["d"], deltaOf(1n))).toBe(1);
-  expect([pair.owner.size, pair.backup.size]).toEqual([2, 2]);
+  expect([pair.owner.size, pair.replica.size]).toEqual([2, 2]);
 });
 
 test("clients can't use fragment keys", () => {

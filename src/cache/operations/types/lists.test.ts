@@ -113,7 +113,7 @@ test.each([
           expect(pair.owner.count(0)).toBe(model.length > 0 ? 1 : 0);
         }
         ask(Code.delete);
-        expect([pair.owner.size, pair.backup.size]).toEqual([0, 0]);
+        expect([pair.owner.size, pair.replica.size]).toEqual([0, 0]);
       }),
       { numRuns: 100 },
     );

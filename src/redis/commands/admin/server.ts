@@ -11,8 +11,8 @@ import { infoText } from "./info.ts";
  * The lowest replica count of any partition. An acknowledged write is on at least that many nodes besides the
  * owner.
  */
-function backupsOf({ ring }: RedisContext): number {
-  const counts = ring?.map.assignments.map((assignment) => assignment.backups.length) ?? [];
+function replicasOf({ ring }: RedisContext): number {
+  const counts = ring?.map.assignments.map((assignment) => assignment.replicas.length) ?? [];
   return counts.length === 0 ? 0 : counts.reduce((least, count) => Math.min(least, count));
 }
 
@@ -112,7 +112,7 @@ export const serverCommands = defineCommands("server", {
         call.error("ERR timeout is negative");
         return;
       }
-      call.integer(backupsOf(call.context));
+      call.integer(replicasOf(call.context));
     },
   },
   "module|list": {
