@@ -20,7 +20,8 @@ export async function run(plan) {
   const nats = await startNats();
   const folders = { subject: root, baseline: buildRevision(plan.base) };
   const results = [];
-  for (const part of [local, copied, http, routed]) results.push(...(await part(plan, nats.url, folders)));
+  for (const part of [local, replicated, http, routed])
+    results.push(...(await part(plan, nats.url, folders)));
   return results;
 }
 
@@ -88,7 +89,7 @@ async function local(plan, nats, folders) {
 }
 
 /** Two nodes with one replica. All requests go to one node, so half of them are routed. */
-async function copied(plan, nats, folders) {
+async function replicated(plan, nats, folders) {
   const nodes = await both(folders, (folder, name) =>
     cluster(nats, folder, `copied-${name}`, 2, ["--backups", "1"]),
   );

@@ -45,7 +45,7 @@ export const mutants = {
    */
   missCallOff: false,
   /** A replica that is no longer needed keeps its data. */
-  keepDroppedCopy: false,
+  keepDroppedReplica: false,
   /** A replica treats a write of an unknown kind as a delete, as a release that predates patches would. */
   unknownIsDelete: false,
   /** A replica sync omits the tag invalidations. */
@@ -80,7 +80,7 @@ export const mutants = {
    */
   ignoreClients: false,
   /** A near-cache entry is stored although its invalidation arrived first. */
-  keepOvertakenCopy: false,
+  keepOvertakenEntry: false,
   /** A near-cache invalidation that was lost counts as acknowledged. */
   lostIsDropped: false,
   /** Near-cache entries stay valid beyond the owner's lease. */
@@ -112,7 +112,7 @@ export const mutants = {
   /** A node keeps serving after a pause without checking its lease. */
   resumeWithoutLease: false,
   /** A node that was declared dead serves its old data after it rejoins. */
-  serveStaleCopy: false,
+  serveStaleReplica: false,
   /** A partition resumes from any disk that has data for it, even stale data. */
   promoteStaleDisk: false,
   /**

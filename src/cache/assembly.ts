@@ -138,7 +138,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
           stores,
           spareBytes: options.spareBytes,
           saver: persistence,
-          saved: persistence?.copies,
+          saved: persistence?.replicas,
           wake,
           completed,
         });

@@ -10,7 +10,7 @@ import { SlowLog } from "../telemetry/slow-log.ts";
 import { assemble, type CacheNodeOptions, type Parts } from "./assembly.ts";
 import type { CacheService, LookedUp, ScriptSetup } from "./cache-service.ts";
 import { Exports } from "./exports/exports.ts";
-import type { CopyState } from "./host/cache-host.ts";
+import type { ReplicaState } from "./host/cache-host.ts";
 import type { Request } from "./keyspace/operation.ts";
 import { lookUp } from "./look-up.ts";
 import type { NearReader } from "./near/near-reader.ts";
@@ -311,8 +311,8 @@ export class CacheNode implements CacheService {
   }
 
   /** For consistency checks: two replicas with the same owner and the same last write must be identical. */
-  copy(partition: number): CopyState | undefined {
-    return this.#parts.keeper.copy(partition);
+  copy(partition: number): ReplicaState | undefined {
+    return this.#parts.keeper.replica(partition);
   }
 
   /** The current length and limit of each of this node's queues. */
@@ -390,7 +390,7 @@ export class CacheNode implements CacheService {
       const settled = Promise.all([...partitions.all()].map((owned) => owned.until(() => owned.isSettled)));
       await settledWithin(this.#runtime, settled, settleMs);
       // Stop accepting replicated writes first, so that this node acknowledges nothing that its disk lacks.
-      keeper.closeCopies();
+      keeper.closeReplicas();
       await persistence.close();
     });
   }

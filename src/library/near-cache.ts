@@ -9,7 +9,7 @@
 
 import { mutants } from "../base/mutants.ts";
 import type { Runtime } from "../base/runtime.ts";
-import type { Copy, NearReader, Source } from "../cache/near/near-reader.ts";
+import type { EntryValidity, NearReader, Source } from "../cache/near/near-reader.ts";
 import { copyOfFound, type Found } from "../cache/operations/types/entries.ts";
 import { spanOf } from "../storage/span.ts";
 import type { NamespaceCounts } from "../telemetry/metrics/namespaces.ts";
@@ -31,7 +31,7 @@ const lifeShare = 0.98;
 const usesPerIdle = 8;
 
 /** The state captured before a read is sent, so that invalidations during the read apply to its result. */
-export interface Question extends Omit<Copy, "place"> {
+export interface Question extends Omit<EntryValidity, "place"> {
   readonly askedAtMs: number;
   /** See `NearNeighbours.orderOf`. */
   readonly order: number;
@@ -54,7 +54,7 @@ function overheadBytesOf({ prefix }: Group<unknown>): number {
 }
 
 /** All entries have the same object shape, which keeps look-ups monomorphic. */
-class NearEntry<V> implements Copy {
+class NearEntry<V> implements EntryValidity {
   readonly source: Source;
   readonly partition: number;
   readonly place: number;
@@ -293,7 +293,7 @@ export class NearValues<V> {
     if ((found.place ?? question.place) === undefined) return value;
     const before = this.#group?.entries.get(name);
     if (before !== undefined) this.#near.remove(before as NearEntry<unknown>);
-    const asked = mutants.keepOvertakenCopy ? { ...question, askedAt: this.#near.reader.now } : question;
+    const asked = mutants.keepOvertakenEntry ? { ...question, askedAt: this.#near.reader.now } : question;
     const group = this.#group ?? { prefix: this.#prefix, entries: new Map(), registry: this.#registry };
     this.#near.add(new NearEntry(name, group, asked, found, value, plain) as NearEntry<unknown>);
     return value;

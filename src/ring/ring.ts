@@ -34,7 +34,7 @@ import { releasedMapOf, type Table } from "./partition-map/released-map.ts";
 import { partitionOf, slotOf } from "./partition-map/slots.ts";
 import { requireFit } from "./partition-map/upgrade.ts";
 import { waitUntil } from "./partition-map/wait.ts";
-import { CopyOffer } from "./recovery/copy-offer.ts";
+import { ReplicaOffer } from "./recovery/replica-offer.ts";
 import { RingEmitter } from "./ring-emitter.ts";
 import type { RingOptions, RingStats } from "./ring-options.ts";
 import { openParts, type RingParts } from "./ring-parts.ts";
@@ -125,7 +125,7 @@ export class Ring extends RingEmitter {
       this.tell("lease");
       this.#ownership.check();
     };
-    const offer = new CopyOffer(options.disk, () => keeper?.retained?.());
+    const offer = new ReplicaOffer(options.disk, () => keeper?.retained?.());
     this.#services = new RingServices({
       ...options,
       ...parts,

@@ -178,20 +178,20 @@ const commands: fc.Arbitrary<Command>[] = [
     },
   ),
   command("begin a copy", fc.constantFrom(1_024, 4_096), ({ checked }, segmentBytesMax) => {
-    checked.beginCopy(segmentBytesMax);
+    checked.beginSync(segmentBytesMax);
   }),
   ...[1, 2, 3].map(() =>
     command(
       "go on with the copy",
       fc.record({ sizeBytes: fc.constantFrom(1, 900, 4_000, 100_000), moves: fc.boolean() }),
       (real, { sizeBytes, moves }) => {
-        const copy = real.checked.stepCopy(sizeBytes);
-        if (copy === undefined) return;
-        copy.audit();
+        const replica = real.checked.stepSync(sizeBytes);
+        if (replica === undefined) return;
+        replica.audit();
         if (moves) {
           real.checked.clear();
-          real.checked = copy;
-        } else copy.clear();
+          real.checked = replica;
+        } else replica.clear();
       },
     ),
   ),

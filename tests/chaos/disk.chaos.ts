@@ -110,10 +110,10 @@ test("one full disk of three blocks only writes to its partitions, allows reads 
   );
   // The other nodes learn of it slightly later.
   await eventually(tried, ({ length }) => length === 0, "everything is taken again");
-  const { entries, backup_entries: copied } = await two.stats();
+  const { entries, backup_entries: replicaEntries } = await two.stats();
   await two.kill();
   const back = await cluster.start("node-2", { args: small });
-  expect(back.events("disk-loaded")).toMatchObject([{ entries: entries + copied }]);
+  expect(back.events("disk-loaded")).toMatchObject([{ entries: entries + replicaEntries }]);
 });
 
 /** Starts a node that is expected to fail, and returns its exit code and stderr. */

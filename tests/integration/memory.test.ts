@@ -128,7 +128,7 @@ function megabytes(figures: ReadonlyMap<NodeProcess, number>): Record<string, nu
 }
 
 /** Waits until owners and replicas hold the same non-zero number of entries, and returns it. */
-async function copiesMatch(nodes: readonly NodeProcess[]): Promise<number> {
+async function replicasMatch(nodes: readonly NodeProcess[]): Promise<number> {
   const [owned] = await eventually(
     async () => {
       const stats = await Promise.all(nodes.map((node) => node.stats()));
@@ -136,7 +136,7 @@ async function copiesMatch(nodes: readonly NodeProcess[]): Promise<number> {
         stats.reduce((total, one) => total + one[field], 0);
       return [sum("entries"), sum("backup_entries")] as const;
     },
-    ([entries, copies]) => entries === copies && entries > 0,
+    ([entries, replicaEntries]) => entries === replicaEntries && entries > 0,
     "backups have as many entries as owners",
   );
   return owned;
@@ -207,7 +207,7 @@ test("full nodes stay within --max-memory without client errors while nodes join
   await load.pass(500);
   await load.stop();
   watch.end();
-  const entries = await copiesMatch(staying);
+  const entries = await replicasMatch(staying);
 
   console.log(
     `memory: ${JSON.stringify({
@@ -236,7 +236,7 @@ test("a node with a lower memory limit than the others stays within it", async (
   await whole(nodes);
   const watch = new Watch(nodes);
   await fill(nodes, "many", 1_600);
-  const entries = await copiesMatch(nodes);
+  const entries = await replicasMatch(nodes);
   watch.end();
   const stats = await Promise.all(nodes.map((node) => node.stats()));
   console.log(`memory: one of 16 MiB: ${JSON.stringify({ store: megabytes(watch.store), entries })}`);
@@ -294,7 +294,7 @@ test("with --eviction none, a full node rejects writes with 507 and accepts them
     const write = () => nodes[i % 2]!.http.set(`later:${i}`, value);
     await eventually(write, ({ status }) => status === 200, "writes are taken again");
   }
-  expect(await copiesMatch(nodes)).toBe(stored.length - half + 20);
+  expect(await replicasMatch(nodes)).toBe(stored.length - half + 20);
 });
 
 test("expired entries are freed promptly on owner and replica, on a simulated clock", async () => {
@@ -308,7 +308,7 @@ test("expired entries are freed promptly on owner and replica, on a simulated cl
   });
   const nodes = ["n1", "n2"].map((id) => simulated.start(id));
   await sim.run(5_000);
-  const copies = (): number =>
+  const replicaEntries = (): number =>
     nodes.map(({ cache }) => cache!.stats()).reduce((sum, one) => sum + one.entries + one.backup_entries, 0);
   // Each round ends at a different point in the sweep cycle.
   for (const round of [1, 2, 3, 4, 5]) {
@@ -317,8 +317,8 @@ test("expired entries are freed promptly on owner and replica, on a simulated cl
       await sim.settle(nodes[i % 2]!.library!.set(`${round}:${i}`, "value", { ttl: ttlMs / 1_000 }), 1_000);
     const lastExpiryMs = sim.nowMs + ttlMs;
     await sim.run(fromMs + ttlMs - 50);
-    expect(copies()).toBe(200);
-    expect(await sim.runUntil(() => copies() === 0, 60_000)).toBe(true);
+    expect(replicaEntries()).toBe(200);
+    expect(await sim.runUntil(() => replicaEntries() === 0, 60_000)).toBe(true);
     expect(sim.nowMs - lastExpiryMs).toBeLessThan(lagMsMax);
     await sim.run(sim.nowMs + 170 * round);
   }
@@ -343,7 +343,7 @@ test("the memory of expired entries is reused", async () => {
       "all have expired and gone",
     );
     rounds.push({ rss });
-    await copiesMatch(nodes);
+    await replicasMatch(nodes);
     for (const { total_evicted } of left) expect(total_evicted).toBe(0);
     // Each of the two nodes held every entry, as owner or replica.
     for (const [i, { memory_bytes }] of (await ofAll()).entries())
@@ -363,7 +363,7 @@ test("a node frees the memory of partitions that move away", async () => {
   const all = [...nodes, await start("node-3", 48)];
   await whole(all);
   // The old owner frees a partition once the new owner serves it, which is shortly after the map changes.
-  expect(await copiesMatch(all)).toBe(500);
+  expect(await replicasMatch(all)).toBe(500);
   const after = await Promise.all(all.map((node) => node.stats()));
   for (const [i, { memory_bytes }] of before.entries()) {
     // Each node gives up a third of its data, give or take a partition.
@@ -405,7 +405,7 @@ test("a node of 16 MB that joins three of 100 MB causes no eviction", async () =
   const all = [...nodes, await start("node-4", 16)];
   await expect.poll(async () => (await all[3]!.stats()).partition_count).toBe(3);
   await expect.poll(async () => (await all[0]!.status()).unsettled_partitions).toBe(0);
-  expect(await copiesMatch(all)).toBe(1_800);
+  expect(await replicasMatch(all)).toBe(1_800);
   for (const node of all) expect((await node.stats()).total_evicted).toBe(0);
 });
 

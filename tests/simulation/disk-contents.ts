@@ -33,7 +33,7 @@ export async function entriesOn(disk: SimDisk, partitions: number): Promise<stri
     async preserve() {},
   });
   await sim.settle(recovery.read(), 60_000);
-  const entries = [...loader.copies.values()].flatMap(({ store }) => contentsOf(store));
+  const entries = [...loader.replicas.values()].flatMap(({ store }) => contentsOf(store));
   for (const path of atticFilesOf(disk).filter((name) => !name.endsWith(".log"))) {
     const [store, bytes] = [stores.create(), disk.content(path)];
     const reader = new BackupReader(path, {

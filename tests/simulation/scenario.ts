@@ -253,8 +253,8 @@ class Scenario {
     await sim.run(sim.nowMs + calmMs);
     this.#clients.stop();
     await sim.runUntil(() => this.#clients.open === 0, 2 * requestDeadlineMs);
-    await this.#passes("differ", () => this.#watchdog.unequalCopy());
-    await this.#passes("copies", () => this.#watchdog.needlessCopy());
+    await this.#passes("differ", () => this.#watchdog.divergedReplica());
+    await this.#passes("copies", () => this.#watchdog.surplusReplica());
     this.#clients.readAll();
     await sim.runUntil(() => this.#clients.open === 0, 2 * requestDeadlineMs);
     const { open } = this.#clients;

@@ -2,7 +2,7 @@
  * Continuously checks cluster-wide invariants from outside the nodes, such as a single owner per partition,
  * consistent replicas and increasing epochs.
  */
-import type { CopyState } from "../../src/cache/host/cache-host.ts";
+import type { ReplicaState } from "../../src/cache/host/cache-host.ts";
 import { hasDisk } from "../../src/ring/partition-map/disks.ts";
 import {
   type Assignment,
@@ -66,7 +66,7 @@ export class Watchdog {
     cluster.sim.onEvent = (events) => {
       if (this.#dirty || events % lookEveryEvents === 0) this.#look();
       if (events % compareEveryEvents !== 0) return;
-      this.#lookAtCopies();
+      this.#checkReplicas();
       if (options.refusesWhenFull) this.#lookAtMemory();
     };
   }
@@ -92,7 +92,7 @@ export class Watchdog {
   }
 
   /** Describes a replica that is kept although the map doesn't list it, if there is one. */
-  needlessCopy(): string | undefined {
+  surplusReplica(): string | undefined {
     for (const [partition, assignment] of (this.#published?.assignments ?? []).entries()) {
       const kept = this.#cluster.up.find(
         ({ id, cache }) => !namedIn(assignment, id) && cache!.copy(partition),
@@ -107,10 +107,10 @@ export class Watchdog {
    * Describes a replica that differs from its owner, if there is one. Without client writes, only expiry
    * causes a difference, and only briefly.
    */
-  unequalCopy(): string | undefined {
+  divergedReplica(): string | undefined {
     let found: string | undefined;
-    this.#eachCopy((partition, owner, id, copy) => {
-      if (copy?.lsn === owner.lsn && copy.digest() === owner.digest()) return;
+    this.#eachReplica((partition, owner, id, replica) => {
+      if (replica?.lsn === owner.lsn && replica.digest() === owner.digest()) return;
       found = `the copy of partition ${partition} that ${id} has isn't what its owner has`;
     });
     return found;
@@ -202,23 +202,23 @@ export class Watchdog {
    * A replica in its owner's ownership epoch must never be ahead of the owner, and must match it at the same
    * LSN.
    */
-  #lookAtCopies(): void {
-    this.#eachCopy((partition, owner, id, copy) => {
-      if (copy === undefined || copy.since !== owner.since || copy.lsn < owner.lsn) return;
-      if (copy.lsn > owner.lsn) {
+  #checkReplicas(): void {
+    this.#eachReplica((partition, owner, id, replica) => {
+      if (replica === undefined || replica.since !== owner.since || replica.lsn < owner.lsn) return;
+      if (replica.lsn > owner.lsn) {
         this.#violation("differ", `partition ${partition}: ${id} is ahead of its owner`);
-      } else if (copy.digest() !== owner.digest()) {
+      } else if (replica.digest() !== owner.digest()) {
         this.#violation(
           "differ",
-          `partition ${partition}: ${id} differs from its owner at write ${copy.lsn}`,
+          `partition ${partition}: ${id} differs from its owner at write ${replica.lsn}`,
         );
       }
     });
   }
 
   /** Visits the replicas of every partition that its assigned owner is serving. */
-  #eachCopy(
-    look: (partition: number, owner: CopyState, id: string, copy: CopyState | undefined) => void,
+  #eachReplica(
+    look: (partition: number, owner: ReplicaState, id: string, replica: ReplicaState | undefined) => void,
   ): void {
     const nodes = new Map(this.#cluster.up.map(({ id, cache }) => [id, cache!]));
     for (const [partition, { owner, replicas }] of (this.#published?.assignments ?? []).entries()) {
@@ -320,7 +320,7 @@ export class Watchdog {
       if (!isBack && !hasWoken && !was.replicas.includes(assignment.owner))
         this.#violation("copies", `${what}: ${assignment.owner} had no copy`);
     }
-    const gone = lostCopies(was, assignment, before, map);
+    const gone = droppedHolders(was, assignment, before, map);
     if (gone.length === 0) return;
     // A node that may be cut off from some peers is allowed to continue with the rest.
     const excused = (id: string): boolean => this.health?.isSound(id) === false || !this.#runs(id);
@@ -410,15 +410,15 @@ export class Watchdog {
         return `partition ${partition} of ${owner} has the backups ${replicas}, ${expected} expected`;
       }
     }
-    const copies = ids.map(
+    const replicaCounts = ids.map(
       (id) => map.assignments.filter((assignment) => assignment.replicas.includes(id)).length,
     );
     if (zones || !haveRoom) return undefined;
-    const all = copies.map((count, i) => count + owned[i]!);
+    const all = replicaCounts.map((count, i) => count + owned[i]!);
     const isBalanced = areEqual
-      ? isInProportion(copies, limits)
+      ? isInProportion(replicaCounts, limits)
       : isInProportion(all, limits, map.assignments.length);
-    return isBalanced ? undefined : `unbalanced copies: ${copies} beside ${owned} for ${limits}`;
+    return isBalanced ? undefined : `unbalanced copies: ${replicaCounts} beside ${owned} for ${limits}`;
   }
 
   #wrongAbout(map: PartitionMap): string | undefined {
@@ -450,7 +450,7 @@ function sameZone(a: string, b: string): boolean {
 }
 
 /** The live members that held the partition before this change and no longer do. */
-function lostCopies(
+function droppedHolders(
   was: Assignment,
   assignment: Assignment,
   before: PartitionMap,

@@ -35,8 +35,8 @@ export class CheckedStore {
   readonly model: StoreModel;
   readonly options: CheckedOptions;
   /** A replica being synced from this store. It also receives every write, in order with the images. */
-  #copy: CheckedStore | undefined;
-  #copyCursor = 0;
+  #replica: CheckedStore | undefined;
+  #syncCursor = 0;
   /** During a scan, the keys that have existed since it began. */
   #throughout: Set<string> | undefined;
   /** The peak entry count since the store was last empty. */
@@ -48,8 +48,8 @@ export class CheckedStore {
     this.model = new StoreModel(options.segmentBytesMax);
   }
 
-  get copy(): CheckedStore | undefined {
-    return this.#copy;
+  get replica(): CheckedStore | undefined {
+    return this.#replica;
   }
 
   get(key: Buffer, nowMs: number): void {
@@ -218,31 +218,34 @@ export class CheckedStore {
   }
 
   /** Starts a replica sync, unless one is in progress. */
-  beginCopy(segmentBytesMax: number): void {
-    if (this.#copy !== undefined) return;
-    this.#copy = new CheckedStore({ ...this.options, segmentBytesMax });
-    this.#copyCursor = 0;
+  beginSync(segmentBytesMax: number): void {
+    if (this.#replica !== undefined) return;
+    this.#replica = new CheckedStore({ ...this.options, segmentBytesMax });
+    this.#syncCursor = 0;
   }
 
   /** Transfers the next image. Once the sync is complete, detaches the replica and returns it. */
-  stepCopy(sizeBytes: number): CheckedStore | undefined {
-    const copy = this.#copy;
-    if (copy === undefined) return undefined;
-    const { image, next } = this.store.image(this.#copyCursor, sizeBytes);
-    ok(next > this.#copyCursor);
+  stepSync(sizeBytes: number): CheckedStore | undefined {
+    const replica = this.#replica;
+    if (replica === undefined) return undefined;
+    const { image, next } = this.store.image(this.#syncCursor, sizeBytes);
+    ok(next > this.#syncCursor);
     ok(image.length > 0 || next === cursorEnd);
-    copy.#apply(image, this.model);
-    this.#copyCursor = next;
+    replica.#apply(image, this.model);
+    this.#syncCursor = next;
     if (next < cursorEnd) return undefined;
-    this.#copy = undefined;
-    strictEqual(copy.store.digest(), this.store.digest());
-    deepStrictEqual([copy.store.size, copy.store.sizeWithTtl], [this.store.size, this.store.sizeWithTtl]);
-    return copy;
+    this.#replica = undefined;
+    strictEqual(replica.store.digest(), this.store.digest());
+    deepStrictEqual(
+      [replica.store.size, replica.store.sizeWithTtl],
+      [this.store.size, this.store.sizeWithTtl],
+    );
+    return replica;
   }
 
   clear(): void {
-    this.#copy?.clear();
-    this.#copy = undefined;
+    this.#replica?.clear();
+    this.#replica = undefined;
     this.store.clear();
     this.model.clear();
     strictEqual(this.store.allocatedBytes, 0);
@@ -323,10 +326,10 @@ export class CheckedStore {
     this.check();
     const entry = this.model.entries.get(nameOf(key));
     if (entry === undefined) this.#throughout?.delete(nameOf(key));
-    const copy = this.#copy;
-    if (copy === undefined) return;
-    if (entry === undefined) copy.delete(key, beforeAllMs);
-    else copy.set(key, entry);
+    const replica = this.#replica;
+    if (replica === undefined) return;
+    if (entry === undefined) replica.delete(key, beforeAllMs);
+    else replica.set(key, entry);
   }
 
   #same(found: StoredEntry | undefined, wanted: ModelEntry | undefined): void {
@@ -342,8 +345,8 @@ export class CheckedStore {
 /** Asserts that the stores account for all allocated memory. */
 export function checkMemory(memory: StoreMemory, stores: readonly CheckedStore[]): void {
   let allocatedBytes = 0;
-  for (const { store, copy } of stores) {
-    allocatedBytes += store.allocatedBytes + (copy?.store.allocatedBytes ?? 0);
+  for (const { store, replica } of stores) {
+    allocatedBytes += store.allocatedBytes + (replica?.store.allocatedBytes ?? 0);
   }
   strictEqual(memory.usedBytes, allocatedBytes);
 }

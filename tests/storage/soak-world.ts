@@ -84,7 +84,7 @@ export class SoakWorld {
   audit(): void {
     for (const { checked } of this.#places) {
       checked.audit();
-      checked.copy?.audit();
+      checked.replica?.audit();
     }
     checkMemory(this.#memory, this.#stores());
     this.counts.audits++;
@@ -210,11 +210,11 @@ export class SoakWorld {
       this.counts.clears++;
     }
     if (random.chance(0.001)) this.#memory.limitBytes = random.pick(limitsBytes);
-    if (random.chance(0.01)) place.checked.beginCopy(random.pick([1_024, 4_096, 16_384, 65_536]));
-    const copy = place.checked.stepCopy(random.pick([10_000, 65_536, 300_000]));
-    if (copy === undefined) return;
+    if (random.chance(0.01)) place.checked.beginSync(random.pick([1_024, 4_096, 16_384, 65_536]));
+    const replica = place.checked.stepSync(random.pick([10_000, 65_536, 300_000]));
+    if (replica === undefined) return;
     place.checked.clear();
-    place.checked = copy;
+    place.checked = replica;
     this.counts.moves++;
   }
 }

@@ -57,12 +57,12 @@ export class PartitionPair {
     );
     const { answer, effects } = decodeEffects(encodeEffects(encodedResult(results), space.effects));
     expect(effects).toHaveLength(space.changes);
-    const copy = { store: this.replica } as Partition;
-    for (const effect of effects) expect(isApplicable(copy, effect, true)).toBe(true);
-    applyEffects(copy, effects, this.#lsn);
+    const replica = { store: this.replica } as Partition;
+    for (const effect of effects) expect(isApplicable(replica, effect, true)).toBe(true);
+    applyEffects(replica, effects, this.#lsn);
     expect(this.replica.digest()).toBe(this.owner.digest());
     // Apply the effects again, as on a syncing replica whose snapshot already includes them.
-    applyEffects(copy, effects, this.#lsn);
+    applyEffects(replica, effects, this.#lsn);
     expect(this.replica.digest()).toBe(this.owner.digest());
     this.effectBytes = effects.reduce((sum, { value }) => sum + value.length, 0);
     return plain(decodeResult(answer)) as Plain[];

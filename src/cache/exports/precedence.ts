@@ -9,7 +9,7 @@ export type Winner = "attic" | "live" | "unknown";
 
 export interface PrecedenceOptions {
   /** Undefined for a file of 0.3.0 or older, which doesn't record it. */
-  readonly copy: AtticCopy | undefined;
+  readonly replica: AtticCopy | undefined;
   readonly live: Origin;
   readonly log: RestoreLog;
   /** Conflicts that an earlier restore of the same data resolved are decided again. */
@@ -28,22 +28,23 @@ export class Precedence {
   /** The live partition's writes up to this LSN are in the copy's past. */
   readonly #sharedLsn: number;
 
-  constructor({ copy, live, log, reopens }: PrecedenceOptions) {
-    this.#copy = copy;
+  constructor({ replica, live, log, reopens }: PrecedenceOptions) {
+    this.#copy = replica;
     this.#log = log;
     this.#supersededLsn = this.#resolvedLsn = this.#deletedLsn = this.#sharedLsn = -1;
-    if (copy === undefined) return;
-    this.#sharedLsn = knownUpTo(live, copy.origin) ?? -1;
-    this.#supersededLsn = knownUpTo(copy.origin, live) ?? -1;
+    if (replica === undefined) return;
+    this.#sharedLsn = knownUpTo(live, replica.origin) ?? -1;
+    this.#supersededLsn = knownUpTo(replica.origin, live) ?? -1;
     const completed = log.copiesAt(Progress.complete);
-    const isRepeated = completed.some((restored) => isSameCopy(restored, copy));
-    if (isRepeated && !reopens) this.#resolvedLsn = copy.origin.lsn;
+    const isRepeated = completed.some((restored) => isSameCopy(restored, replica));
+    if (isRepeated && !reopens) this.#resolvedLsn = replica.origin.lsn;
     for (const restored of completed) {
-      if ((reopens || isRepeated) && contains(copy, restored)) continue;
-      this.#supersededLsn = Math.max(this.#supersededLsn, knownTo(restored, copy));
+      if ((reopens || isRepeated) && contains(replica, restored)) continue;
+      this.#supersededLsn = Math.max(this.#supersededLsn, knownTo(restored, replica));
     }
     for (const restored of log.copiesAt(Progress.conflicting)) {
-      if (!contains(copy, restored)) this.#deletedLsn = Math.max(this.#deletedLsn, knownTo(restored, copy));
+      if (!contains(replica, restored))
+        this.#deletedLsn = Math.max(this.#deletedLsn, knownTo(restored, replica));
     }
   }
 

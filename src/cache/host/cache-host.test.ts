@@ -117,7 +117,7 @@ test("a replica removed from the map is kept until its owner confirms, because t
   map = { ...map, members: [member("a"), member("b")] };
   const { since } = becomes({ owner: "b", replicas: ["a"], came: "handover" });
   const data = { store: testStores().create(), receipts: new DedupRecords() };
-  const copy = Object.assign(
+  const replica = Object.assign(
     new Replica({ ...data, history: undefined }, since, member("b").incarnation, 1),
     {
       whole: true,
@@ -126,7 +126,7 @@ test("a replica removed from the map is kept until its owner confirms, because t
   const other = new CacheHost({
     ...options,
     partitions: new Partitions(runtime, 1),
-    saved: new Map([[0, copy]]),
+    saved: new Map([[0, replica]]),
   });
   other.mapChanged();
   becomes({ replicas: [], since });

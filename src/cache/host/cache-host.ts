@@ -26,10 +26,10 @@ import { readLeaseLevel } from "../replication/read-grant.ts";
 import { ReplicaLink } from "../replication/replica-link.ts";
 import { ReplicaStream } from "../replication/replica-stream.ts";
 import { Pace } from "../sync/pace.ts";
-import { copyOfBefore, copyToKeep, dataToOwn, type Replica } from "../sync/replica.ts";
+import { dataToOwn, formerOwnerReplicaOf, type Replica, retainedReplicaOf } from "../sync/replica.ts";
 import { Replicas } from "../sync/replicas.ts";
 import type { Saver } from "../sync/saver.ts";
-import { CopyTraffic, fill, reserve, resume, type TransferOptions } from "../sync/transfer.ts";
+import { fill, reserve, resume, SyncTraffic, type TransferOptions } from "../sync/transfer.ts";
 import type { Feeds } from "../watches/feeds.ts";
 import { memoryWarnings } from "./memory-warnings.ts";
 import { MemoryPressure } from "./pressure.ts";
@@ -61,7 +61,7 @@ export interface CacheHostOptions {
   completed(sequence: number, answer: WriteAnswer): void;
 }
 
-export interface CopyState {
+export interface ReplicaState {
   /** The ownership epoch of the owner that holds this data, or that the replica follows. */
   readonly since: number;
   /** The LSN of the last applied write. */
@@ -72,14 +72,14 @@ export interface CopyState {
 
 export class CacheHost implements PartitionHost {
   readonly #options: CacheHostOptions;
-  readonly #copies: Replicas;
+  readonly #replicas: Replicas;
   /** By incarnation. */
   readonly #links = new Map<string, ReplicaLink>();
   readonly #retention: ReplicaRetention;
   readonly #room: ReplicaRoom;
   readonly #pace: Pace;
   /** Bytes sent and received by replica syncs. */
-  readonly traffic = new CopyTraffic();
+  readonly traffic = new SyncTraffic();
   readonly #pressure: MemoryPressure;
   readonly #host: OwnerHost;
   #sessions = 0;
@@ -103,9 +103,9 @@ export class CacheHost implements PartitionHost {
       () => ring.map.members.some(isLeaving),
       () => partitions.activity,
     );
-    const storeOf = (partition: number): PartitionStore | undefined => this.#copies.get(partition)?.store;
+    const storeOf = (partition: number): PartitionStore | undefined => this.#replicas.get(partition)?.store;
     this.#room = new ReplicaRoom({ ring, runtime, log, stores, storeOf, spareBytes });
-    this.#copies = new Replicas({
+    this.#replicas = new Replicas({
       room: this.#room,
       log,
       stores,
@@ -126,15 +126,15 @@ export class CacheHost implements PartitionHost {
     this.#retention = new ReplicaRetention({
       ring,
       runtime,
-      copies: this.#copies,
+      replicas: this.#replicas,
       hasDisk: saver !== undefined,
     });
-    for (const [partition, copy] of options.saved ?? []) this.#copies.keep(partition, copy);
+    for (const [partition, replica] of options.saved ?? []) this.#replicas.keep(partition, replica);
     saver?.serve((partition) => {
       const owned = partitions.find(partition);
       if (owned !== undefined) return { data: owned.data, settled: owned.settled };
-      const copy = this.#copies.get(partition);
-      return copy?.whole === true ? { data: copy, settled: copy.settled } : undefined;
+      const replica = this.#replicas.get(partition);
+      return replica?.whole === true ? { data: replica, settled: replica.settled } : undefined;
     });
     this.#pressure = new MemoryPressure({
       peers: ring.peers,
@@ -143,7 +143,7 @@ export class CacheHost implements PartitionHost {
       partitions,
       isDiskFull: () => saver?.isFull === true,
       featureLevel: () => ring.featureLevel,
-      copies: () => this.#copiesByOwner(),
+      replicas: () => this.#replicasByOwner(),
       member: (incarnation) => ring.map.members.find((member) => member.incarnation === incarnation),
     });
     this.#host = {
@@ -163,18 +163,18 @@ export class CacheHost implements PartitionHost {
     };
     ring.peers.handle(PeerKind.handoff, (request) => {
       this.traffic.receivedBytes += request.payload.length;
-      this.#copies.serveTransfer(request);
+      this.#replicas.serveTransfer(request);
       this.#pressure.noticed();
     });
     ring.peers.handle(PeerKind.replica, (request) => {
-      this.#copies.serveWrites(request);
+      this.#replicas.serveWrites(request);
       this.#pressure.noticed();
     });
   }
 
   /** The replicas that this node holds. */
   get replicas(): Pick<Replicas, "get" | "entries"> {
-    return this.#copies;
+    return this.#replicas;
   }
 
   get warnings(): string[] {
@@ -192,7 +192,7 @@ export class CacheHost implements PartitionHost {
    */
   replicaStats(): { complete: number; filling: number; entries: number; sizeBytes: number } {
     const held = { complete: 0, filling: 0, entries: 0, sizeBytes: 0 };
-    for (const [, { whole, store }] of this.#copies.entries()) {
+    for (const [, { whole, store }] of this.#replicas.entries()) {
       held.sizeBytes += store.allocatedBytes;
       if (!whole) held.filling++;
       else {
@@ -207,15 +207,15 @@ export class CacheHost implements PartitionHost {
    * The state of this node's data for the partition, as its owner or a replica. Undefined if it has no
    * current, complete data.
    */
-  copy(partition: number): CopyState | undefined {
+  replica(partition: number): ReplicaState | undefined {
     const owned = this.#options.partitions.find(partition);
     if (owned !== undefined) {
       const { since, data } = owned;
       return { since, lsn: data.lsn, digest: () => data.store.digest() };
     }
-    const copy = this.#copies.get(partition);
-    if (copy?.whole !== true || copy.isOfBefore) return undefined;
-    return { since: copy.since, lsn: copy.lsn, digest: () => copy.store.digest() };
+    const replica = this.#replicas.get(partition);
+    if (replica?.whole !== true || replica.isOfBefore) return undefined;
+    return { since: replica.since, lsn: replica.lsn, digest: () => replica.store.digest() };
   }
 
   /** The largest backlog of unacknowledged bytes on any replica link. */
@@ -242,18 +242,18 @@ export class CacheHost implements PartitionHost {
   own(partition: number, assignment: Assignment): void {
     const { log, partitions, readers, saver, ring, stores } = this.#options;
     const wanted = assignment.came !== "empty";
-    const archived = wanted ? saver?.archiving(partition) : this.#copies.preserve(partition);
-    const copy = this.#copies.take(partition);
-    if (wanted && copy === undefined) {
+    const archived = wanted ? saver?.archiving(partition) : this.#replicas.preserve(partition);
+    const replica = this.#replicas.take(partition);
+    if (wanted && replica === undefined) {
       log.error(
         { event: "copy-missing", partition, came: assignment.came },
         `partition ${partition} was assigned by ${assignment.came}, but has no local replica: it starts empty`,
       );
       partitions.lost([partition]);
     }
-    if (!wanted) discard(copy);
-    const data = dataToOwn(wanted ? copy : undefined, assignment.since, stores, saver !== undefined);
-    const tail = wanted ? (copy?.tail ?? []) : [];
+    if (!wanted) discard(replica);
+    const data = dataToOwn(wanted ? replica : undefined, assignment.since, stores, saver !== undefined);
+    const tail = wanted ? (replica?.tail ?? []) : [];
     const owned = new OwnedPartition(
       this.#host,
       partition,
@@ -381,14 +381,15 @@ export class CacheHost implements PartitionHost {
     const assignment = ring.map.assignments[partition]!;
     // The partition may already have returned to this node, through maps that this node skipped.
     const named = assignment.owner === ring.nodeId || assignment.replicas.includes(ring.nodeId);
-    if (owned !== undefined && how !== "handed" && !mutants.serveStaleCopy) {
-      this.#copies.keep(partition, copyOfBefore(owned.data, owned.settled));
-      if (how === "taken" && this.#copies.preserve(partition) === undefined) this.#copies.delete(partition);
+    if (owned !== undefined && how !== "handed" && !mutants.serveStaleReplica) {
+      this.#replicas.keep(partition, retainedReplicaOf(owned.data, owned.settled));
+      if (how === "taken" && this.#replicas.preserve(partition) === undefined)
+        this.#replicas.delete(partition);
     } else if (owned !== undefined && how === "handed" && named && !mutants.deleteBeforeActive) {
-      this.#copies.keep(partition, copyToKeep(owned.data, owned.since));
+      this.#replicas.keep(partition, formerOwnerReplicaOf(owned.data, owned.since));
     } else {
-      this.#copies.delete(partition);
-      if (!mutants.serveStaleCopy) discard(owned?.data);
+      this.#replicas.delete(partition);
+      if (!mutants.serveStaleReplica) discard(owned?.data);
     }
     this.#options.wake(partition);
   }
@@ -419,7 +420,7 @@ export class CacheHost implements PartitionHost {
     const isMember = (origin: string): boolean => members.has(origin);
     const nowMs = runtime.monotonicMs();
     partitions.reviewReceipts(isMember, nowMs);
-    for (const [, copy] of this.#copies.entries()) copy.receipts.review(isMember, nowMs);
+    for (const [, replica] of this.#replicas.entries()) replica.receipts.review(isMember, nowMs);
   }
 
   /** Called when this incarnation has been declared dead. */
@@ -432,22 +433,22 @@ export class CacheHost implements PartitionHost {
   }
 
   /** Stops accepting data from other owners. Replicas that are already on disk stay there. */
-  closeCopies(): void {
-    this.#copies.close();
+  closeReplicas(): void {
+    this.#replicas.close();
   }
 
   close(): void {
     this.#dropReview?.cancel();
     this.#pressure.close();
     this.#room.close();
-    this.#copies.close();
+    this.#replicas.close();
     for (const link of this.#links.values()) link.close();
     this.#links.clear();
   }
 
-  *#copiesByOwner(): Generator<{ store: PartitionStore; owner: Member | undefined }> {
+  *#replicasByOwner(): Generator<{ store: PartitionStore; owner: Member | undefined }> {
     const { map } = this.#options.ring;
-    for (const [partition, { store }] of this.#copies.entries()) {
+    for (const [partition, { store }] of this.#replicas.entries()) {
       yield { store, owner: memberOf(map, map.assignments[partition]!.owner) };
     }
   }

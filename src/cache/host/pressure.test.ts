@@ -35,7 +35,7 @@ const entryBytesMax = valueBytes + 40;
 /** Synchronously delivers one owner's writes to its replicas on one node. */
 class Link {
   unconfirmedBytes = 0;
-  readonly copies = new Map<number, PartitionStore>();
+  readonly replicas = new Map<number, PartitionStore>();
 
   add(
     stream: ReplicaStream,
@@ -44,9 +44,9 @@ class Link {
     _settled: number,
     { key, value, expiresAtMs }: OneWrite,
   ): void {
-    const copy = this.copies.get(partition);
-    if (value.length > 0) copy?.set(key.buffer, value.buffer, expiresAtMs, lsn);
-    else copy?.delete(key.buffer, 0);
+    const replicaStore = this.replicas.get(partition);
+    if (value.length > 0) replicaStore?.set(key.buffer, value.buffer, expiresAtMs, lsn);
+    else replicaStore?.delete(key.buffer, 0);
     stream.confirmed(lsn);
   }
 }
@@ -62,7 +62,7 @@ class Node {
   readonly stores: Stores;
   readonly partitions: Partitions;
   readonly pressure: MemoryPressure;
-  readonly copies: { store: PartitionStore; owner: Member | undefined }[] = [];
+  readonly replicas: { store: PartitionStore; owner: Member | undefined }[] = [];
   readonly asked: Asked[] = [];
   isDiskFull = false;
   readonly #network: Network;
@@ -91,7 +91,7 @@ class Node {
       partitions: this.partitions,
       isDiskFull: () => this.isDiskFull,
       featureLevel: () => thisRelease.level,
-      copies: () => this.copies,
+      replicas: () => this.replicas,
       member: (incarnation) => network.memberOf(incarnation),
     });
   }
@@ -116,9 +116,9 @@ class Node {
     });
     for (const replica of replicas) {
       const link = this.#network.link(this, replica);
-      const copy = replica.stores.create(store.seed);
-      link.copies.set(partition, copy);
-      replica.copies.push({ store: copy, owner: this.member });
+      const replicaStore = replica.stores.create(store.seed);
+      link.replicas.set(partition, replicaStore);
+      replica.replicas.push({ store: replicaStore, owner: this.member });
       const stream = new ReplicaStream(owned, partition + 1, replica.member, link as unknown as ReplicaLink);
       stream.required = true;
       stream.startAt(0);
@@ -349,7 +349,7 @@ describe("a node under pressure that holds replicas", () => {
     expect(onC.evicted + alone.evicted).toBe(0);
     expect(before - live(onB)).toBeGreaterThanOrEqual(30_000);
     expect(before - live(onB)).toBeLessThan(30_000 + entryBytesMax);
-    expect(network.link(a, b).copies.get(0)!.size).toBe(onB.data.store.size);
+    expect(network.link(a, b).replicas.get(0)!.size).toBe(onB.data.store.size);
   });
 
   test("causes no eviction and leaves no timer on an owner that replicates nothing to it", async () => {
@@ -381,7 +381,7 @@ describe("a node under pressure that holds replicas", () => {
     expect(b.usedBytes).toBeGreaterThan(0.8 * limitBytes);
     expect(own.evicted).toBe(0);
     for (const [i, { data }] of owned.entries()) {
-      expect(network.link(a, b).copies.get(i)!.digest()).toBe(data.store.digest());
+      expect(network.link(a, b).replicas.get(i)!.digest()).toBe(data.store.digest());
     }
   });
 
@@ -419,7 +419,7 @@ describe("a node under pressure that holds replicas", () => {
   test("sends no request for replicas without an owner, and stops its timer when closed", async () => {
     const a = begin();
     const lost = a.stores.create();
-    a.copies.push({ store: lost, owner: undefined });
+    a.replicas.push({ store: lost, owner: undefined });
     for (let i = 0; !a.stores.memory.isShort; i++)
       lost.set(Buffer.from(`k${i}`), Buffer.alloc(valueBytes), 0);
     a.pressure.noticed();
@@ -492,14 +492,14 @@ describe("with eviction off", () => {
     async (eviction) => {
       const a = begin({ eviction, maxMemoryBytes: 16 * limitBytes });
       const b = network.add("b", { eviction: "none" });
-      const copied = a.own(0, b);
-      a.fill(copied, limitBytes / 20);
+      const replicated = a.own(0, b);
+      a.fill(replicated, limitBytes / 20);
       const full = b.own(1);
       while (b.add(full) === "OK");
       b.pressure.noticed();
       await network.runtime.advance(25);
-      expect(a.add(copied)).toBe("MEMORY_FULL");
-      expect([copied.evicted, full.evicted]).toEqual([0, 0]);
+      expect(a.add(replicated)).toBe("MEMORY_FULL");
+      expect([replicated.evicted, full.evicted]).toEqual([0, 0]);
     },
   );
 

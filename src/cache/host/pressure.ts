@@ -64,7 +64,7 @@ export interface PressureOptions {
   isDiskFull(): boolean;
   featureLevel(): number;
   /** This node's replicas and their owners. `owner` is undefined if the owner can't be reached. */
-  copies(): Iterable<{ readonly store: PartitionStore; readonly owner: PeerIdentity | undefined }>;
+  replicas(): Iterable<{ readonly store: PartitionStore; readonly owner: PeerIdentity | undefined }>;
   /** A member's address, or undefined if it is no longer a member. */
   member(incarnation: string): Parameters<Peers["requestPromise"]>[0] | undefined;
 }
@@ -174,19 +174,19 @@ export class MemoryPressure {
   }
 
   #tellOwners(full: number): void {
-    const owners = new Set([...this.#options.copies()].map(({ owner }) => owner?.incarnation ?? ""));
+    const owners = new Set([...this.#options.replicas()].map(({ owner }) => owner?.incarnation ?? ""));
     for (const incarnation of owners) this.#ask(incarnation, 0, full);
   }
 
   /** Evicts locally, and asks the owners of this node's replicas to evict their share. */
   #work(): void {
-    const { stores, partitions, copies } = this.#options;
+    const { stores, partitions, replicas } = this.#options;
     const { memory } = stores;
     const tooMuchBytes = memory.costBytes - memory.shortFromBytes;
     if (tooMuchBytes <= 0) return;
     const held = new Map<string, Held>();
     for (const { data } of partitions.all()) add(held, "", data.store);
-    for (const { store, owner } of copies()) {
+    for (const { store, owner } of replicas()) {
       add(held, owner?.incarnation ?? "unknown", store);
       // Entries that the owner has already evicted may only need compaction to free their memory.
       store.compact(looksPerTurn >> 3);

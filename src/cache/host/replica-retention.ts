@@ -7,7 +7,7 @@ import type { Ring } from "../../ring/ring.ts";
 import { PeerKind } from "../../ring/rpc/calls.ts";
 import { noBytes } from "../keyspace/limits.ts";
 import { positionOf } from "../partition/partition.ts";
-import { copyOfBefore, type Replica } from "../sync/replica.ts";
+import { type Replica, retainedReplicaOf } from "../sync/replica.ts";
 import type { Replicas } from "../sync/replicas.ts";
 import { decodeAncestry, encodeMessage, no, TransferStage } from "../sync/transfer-wire.ts";
 
@@ -16,7 +16,7 @@ const askEveryMs = 1_000;
 export interface ReplicaRetentionOptions {
   readonly ring: Ring;
   readonly runtime: Runtime;
-  readonly copies: Replicas;
+  readonly replicas: Replicas;
   readonly hasDisk: boolean;
 }
 
@@ -31,8 +31,8 @@ export class ReplicaRetention {
   /** See `PartitionHost.retained`. */
   retained(): Map<number, Position> {
     const positions = new Map<number, Position>();
-    for (const [partition, copy] of this.#options.copies.entries()) {
-      if (copy.isOfBefore) positions.set(partition, positionOf(copy));
+    for (const [partition, replica] of this.#options.replicas.entries()) {
+      if (replica.isOfBefore) positions.set(partition, positionOf(replica));
     }
     return positions;
   }
@@ -42,32 +42,32 @@ export class ReplicaRetention {
    * the last copies of their partitions.
    */
   fenced(): void {
-    const { copies } = this.#options;
-    for (const [partition, copy] of copies.entries()) {
-      if (!copy.whole || mutants.forgetWhenFenced) copies.delete(partition);
-      else copies.replace(partition, copyOfBefore(copy, copy.settled));
+    const { replicas } = this.#options;
+    for (const [partition, replica] of replicas.entries()) {
+      if (!replica.whole || mutants.forgetWhenFenced) replicas.delete(partition);
+      else replicas.replace(partition, retainedReplicaOf(replica, replica.settled));
     }
   }
 
   mapChanged(): void {
-    const { copies, ring } = this.#options;
+    const { replicas, ring } = this.#options;
     const self = memberOf(ring.map, ring.nodeId);
     if (self?.incarnation !== ring.incarnation || self.dead !== "") return;
-    for (const [partition, copy] of copies.entries()) this.#review(partition, copy);
+    for (const [partition, replica] of replicas.entries()) this.#review(partition, replica);
   }
 
-  #review(partition: number, copy: Replica): void {
-    const { copies, hasDisk, ring } = this.#options;
+  #review(partition: number, replica: Replica): void {
+    const { replicas, hasDisk, ring } = this.#options;
     const assignment = ring.map.assignments[partition]!;
-    if (assignment.owner === ring.nodeId || assignment.since < copy.since) return;
-    if (assignment.replicas.includes(ring.nodeId) || mutants.keepDroppedCopy) return;
+    if (assignment.owner === ring.nodeId || assignment.since < replica.since) return;
+    if (assignment.replicas.includes(ring.nodeId) || mutants.keepDroppedReplica) return;
     // The owner may have dropped this replica, or synced it after this map was published: maps can arrive
     // late.
-    if (assignment.since === copy.since) void this.#askOwner(partition, copy);
-    else if (!hasDisk || !copy.whole) copies.delete(partition);
+    if (assignment.since === replica.since) void this.#askOwner(partition, replica);
+    else if (!hasDisk || !replica.whole) replicas.delete(partition);
     else {
-      const retained = copy.isOfBefore ? copy : copyOfBefore(copy, copy.settled);
-      copies.replace(partition, retained);
+      const retained = replica.isOfBefore ? replica : retainedReplicaOf(replica, replica.settled);
+      replicas.replace(partition, retained);
       void this.#askOwner(partition, retained);
     }
   }
@@ -76,45 +76,45 @@ export class ReplicaRetention {
    * Polls the owner until the replica is deleted or is assigned to this node again, in which case the owner
    * syncs it. A partition without a live owner may still need the replica.
    */
-  async #askOwner(partition: number, copy: Replica): Promise<void> {
-    const { copies, ring, runtime } = this.#options;
-    if (this.#asking.has(copy)) return;
-    this.#asking.add(copy);
-    while (copies.get(partition) === copy) {
+  async #askOwner(partition: number, replica: Replica): Promise<void> {
+    const { replicas, ring, runtime } = this.#options;
+    if (this.#asking.has(replica)) return;
+    this.#asking.add(replica);
+    while (replicas.get(partition) === replica) {
       const assignment = ring.map.assignments[partition]!;
       const owner = memberOf(ring.map, assignment.owner);
       if (owner?.dead !== "" || namedIn(assignment, ring.nodeId)) break;
-      if (copy.isOfBefore) await this.#removeByAncestry(partition, copy, owner);
-      else await this.#removeIfUnneeded(partition, copy, owner);
-      if (copies.get(partition) === copy) await sleep(runtime, askEveryMs);
+      if (replica.isOfBefore) await this.#removeByAncestry(partition, replica, owner);
+      else await this.#removeIfUnneeded(partition, replica, owner);
+      if (replicas.get(partition) === replica) await sleep(runtime, askEveryMs);
     }
-    this.#asking.delete(copy);
+    this.#asking.delete(replica);
   }
 
-  async #removeIfUnneeded(partition: number, copy: Replica, owner: Member): Promise<void> {
-    if (owner.incarnation !== copy.from) return;
-    const answer = await this.#ask(owner, TransferStage.needed, partition, copy);
-    if (answer?.equals(no)) this.#options.copies.delete(partition);
+  async #removeIfUnneeded(partition: number, replica: Replica, owner: Member): Promise<void> {
+    if (owner.incarnation !== replica.from) return;
+    const answer = await this.#ask(owner, TransferStage.needed, partition, replica);
+    if (answer?.equals(no)) this.#options.replicas.delete(partition);
   }
 
-  async #removeByAncestry(partition: number, copy: Replica, owner: Member): Promise<void> {
+  async #removeByAncestry(partition: number, replica: Replica, owner: Member): Promise<void> {
     // An owner of an earlier release can't report its ancestry, so the replica stays until the owner is
     // upgraded.
     if (aboutOf(owner).level < recoveryLevel) return;
-    const answer = await this.#ask(owner, TransferStage.ancestry, partition, copy);
+    const answer = await this.#ask(owner, TransferStage.ancestry, partition, replica);
     if (answer === undefined || answer.equals(no)) return;
-    const { copies } = this.#options;
-    if (copies.preserve(partition, decodeAncestry(answer)) === undefined) copies.delete(partition);
+    const { replicas } = this.#options;
+    if (replicas.preserve(partition, decodeAncestry(answer)) === undefined) replicas.delete(partition);
   }
 
   /** Resolves to undefined if the owner didn't reply, or the replica was replaced meanwhile. */
-  async #ask(owner: Member, step: number, partition: number, copy: Replica): Promise<Buffer | undefined> {
-    const { copies, ring } = this.#options;
-    const { since, session } = copy;
+  async #ask(owner: Member, step: number, partition: number, replica: Replica): Promise<Buffer | undefined> {
+    const { replicas, ring } = this.#options;
+    const { since, session } = replica;
     const question = encodeMessage({ step, partition, since, session, body: noBytes });
     const answer = await ring.peers
       .requestPromise(owner, PeerKind.handoff, question, askEveryMs)
       .catch(() => undefined);
-    return copies.get(partition) === copy && copy.since === since ? answer : undefined;
+    return replicas.get(partition) === replica && replica.since === since ? answer : undefined;
   }
 }

@@ -57,7 +57,7 @@ export class Source {
 }
 
 /** The metadata that determines whether a near-cache entry is valid. */
-export interface Copy {
+export interface EntryValidity {
   readonly source: Source;
   readonly partition: number;
   /** The key's bucket ID, from `placeOf`. */
@@ -83,7 +83,11 @@ export interface NearReaderOptions {
 /** The near cache's dependencies on the rest of its node. */
 export interface NearNeighbours {
   /** Has this node's replica invalidate the key when it is next written. Undefined: only the owner can track it. */
-  trackAtReplica(partition: number, key: Buffer, nowMs: number): Pick<Copy, "source" | "place"> | undefined;
+  trackAtReplica(
+    partition: number,
+    key: Buffer,
+    nowMs: number,
+  ): Pick<EntryValidity, "source" | "place"> | undefined;
   /** Identifies the key for {@link hasEarlier}. */
   orderOf(key: Buffer): number;
   /** Whether the library has an unfinished operation on the key, which a read must not overtake. */
@@ -125,7 +129,7 @@ export class NearReader implements LocalReader {
     return this.#options.namespaces.of(namespace);
   }
 
-  /** The logical time to store with an entry that is requested now: see {@link Copy}. */
+  /** The logical time to store with an entry that is requested now: see {@link EntryValidity}. */
   get now(): number {
     return this.#now;
   }
@@ -180,24 +184,24 @@ export class NearReader implements LocalReader {
    * Whether the entry equals the owner's value. `nowMs` is the monotonic time of the current tick. An entry
    * for which {@link isVoid} is true never becomes valid again.
    */
-  holds(copy: Copy, nowMs: number): boolean {
-    return (nowMs < copy.source.leaseEndsAtMs || mutants.nearWithoutLease) && !this.isVoid(copy);
+  holds(entry: EntryValidity, nowMs: number): boolean {
+    return (nowMs < entry.source.leaseEndsAtMs || mutants.nearWithoutLease) && !this.isVoid(entry);
   }
 
   /**
    * Whether the entry's session has ended, or an invalidation that may cover it has arrived since it was
    * requested.
    */
-  isVoid(copy: Copy): boolean {
+  isVoid(entry: EntryValidity): boolean {
     return (
-      this.isOverwritten(copy) ||
-      copy.askedAt < this.#partitionsDroppedAt[copy.partition]! ||
-      copy.source.isOver
+      this.isOverwritten(entry) ||
+      entry.askedAt < this.#partitionsDroppedAt[entry.partition]! ||
+      entry.source.isOver
     );
   }
 
   /** Whether the entry's key, or another key in its bucket, was written since the entry was requested. */
-  isOverwritten({ place, askedAt }: Copy): boolean {
+  isOverwritten({ place, askedAt }: EntryValidity): boolean {
     return askedAt < this.#droppedAt[place % numbersMax]!;
   }
 

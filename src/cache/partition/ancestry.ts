@@ -9,12 +9,12 @@ import { encodeSeed, type HashSeed } from "../../storage/hash.ts";
 /** A replica from an even older ancestor can't be proven superseded, and goes to the attic. */
 const ancestorsMax = 32;
 
-export interface CopyPosition extends Position {
+export interface ReplicaPosition extends Position {
   readonly lineage: string;
 }
 
 /** The position of the replica from which the partition resumed. */
-export interface Ancestor extends CopyPosition {
+export interface Ancestor extends ReplicaPosition {
   /** The committed LSN. All replicas with this replication ID are identical up to it. */
   readonly settled: number;
 }
@@ -43,18 +43,18 @@ export function ancestorsAfter({ ancestors }: Ancestry, parent: Ancestor): Ances
  * Whether a partition with this ancestry descends from the replica, so that deleting the replica loses no
  * acknowledged write.
  */
-export function supersedes({ lineage, ancestors }: Ancestry, copy: CopyPosition): boolean {
-  if (copy.lineage === lineage) return true;
-  const ancestor = ancestors.find((one) => one.lineage === copy.lineage);
-  return ancestor !== undefined && comparePositions(copy, ancestor) <= 0;
+export function supersedes({ lineage, ancestors }: Ancestry, replica: ReplicaPosition): boolean {
+  if (replica.lineage === lineage) return true;
+  const ancestor = ancestors.find((one) => one.lineage === replica.lineage);
+  return ancestor !== undefined && comparePositions(replica, ancestor) <= 0;
 }
 
 /** The LSN up to which the replica equals a partition with this ancestry, or undefined if that is unknown. */
 export function commonWrite(
   { lineage, ancestors }: Ancestry,
-  copy: Pick<Ancestor, "lineage" | "settled">,
+  replica: Pick<Ancestor, "lineage" | "settled">,
 ): number | undefined {
-  if (copy.lineage === lineage) return copy.settled;
+  if (replica.lineage === lineage) return replica.settled;
   const [parent] = ancestors;
-  return copy.lineage === parent?.lineage ? Math.min(copy.settled, parent.settled) : undefined;
+  return replica.lineage === parent?.lineage ? Math.min(replica.settled, parent.settled) : undefined;
 }

@@ -1,7 +1,7 @@
 /** The data of a partition, which has the same form on its owner and on every replica. */
 
 import type { PartitionStore } from "../../storage/partition-store.ts";
-import { type Ancestry, ancestryOfSeed, type CopyPosition } from "./ancestry.ts";
+import { type Ancestry, ancestryOfSeed, type ReplicaPosition } from "./ancestry.ts";
 import type { DedupRecords } from "./deduplication.ts";
 import type { History } from "./history.ts";
 
@@ -33,6 +33,6 @@ export function ancestryOf({ history, store }: Partition): Ancestry {
   return history ?? ancestryOfSeed(store.seed);
 }
 
-export function positionOf(data: Partition): CopyPosition {
+export function positionOf(data: Partition): ReplicaPosition {
   return { lineage: ancestryOf(data).lineage, epoch: data.epoch ?? 0, lsn: data.lsn };
 }

@@ -99,14 +99,14 @@ export class Partitions {
     this.#hits += removed.hits;
     this.#misses += removed.misses;
     this.#partitions[partition] = undefined;
-    if (mutants.serveStaleCopy) this.#stale.set(partition, removed);
+    if (mutants.serveStaleReplica) this.#stale.set(partition, removed);
     removed.close(error);
     return removed;
   }
 
-  /** Only for the `serveStaleCopy` mutant. */
+  /** Only for the `serveStaleReplica` mutant. */
   stale(partition: number): OwnedPartition | undefined {
-    return mutants.serveStaleCopy ? this.#stale.get(partition) : undefined;
+    return mutants.serveStaleReplica ? this.#stale.get(partition) : undefined;
   }
 
   removeAll(error: RingcacheError): void {

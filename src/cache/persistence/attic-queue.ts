@@ -26,7 +26,7 @@ export interface AtticQueueOptions {
 
 export class AtticQueue {
   /** By partition. */
-  readonly pending = new Map<number, { readonly copy: Replica; readonly done: Promise<void> }>();
+  readonly pending = new Map<number, { readonly replica: Replica; readonly done: Promise<void> }>();
   /** Resolves when everything added so far has ended. */
   idle: Promise<void> = Promise.resolve();
   readonly #options: AtticQueueOptions;
@@ -35,20 +35,20 @@ export class AtticQueue {
     this.#options = options;
   }
 
-  add(partition: number, copy: Replica): void {
+  add(partition: number, replica: Replica): void {
     this.idle = this.idle.then(async () => {
-      await this.#move(partition, copy).catch(this.#options.failed);
+      await this.#move(partition, replica).catch(this.#options.failed);
       this.pending.delete(partition);
-      discard(copy);
+      discard(replica);
     });
-    this.pending.set(partition, { copy, done: this.idle });
+    this.pending.set(partition, { replica, done: this.idle });
   }
 
-  async #move(partition: number, copy: Replica): Promise<void> {
+  async #move(partition: number, replica: Replica): Promise<void> {
     const { attic, isOn, log, moved, runtime } = this.#options;
     for (let isFirst = true; isOn(); isFirst = false) {
       try {
-        await attic.addDiverged(partition, copy);
+        await attic.addDiverged(partition, replica);
         if (isOn()) moved(partition);
         return;
       } catch (error) {

@@ -34,7 +34,7 @@ export interface AtticOptions {
   readonly mayDiscard: boolean;
 }
 
-type Copies = readonly (readonly [partition: number, copy: Replica])[];
+type ReplicaList = readonly (readonly [partition: number, copy: Replica])[];
 
 export class Attic {
   sizeBytes = 0;
@@ -70,20 +70,20 @@ export class Attic {
    * Archives a replica from which the partition's current history doesn't descend. Resolves when the original
    * may be deleted. Calls must not overlap.
    */
-  addDiverged(partition: number, copy: Replica): Promise<void> {
-    const copies: Copies = [[partition, copy]];
+  addDiverged(partition: number, replica: Replica): Promise<void> {
+    const replicas: ReplicaList = [[partition, replica]];
     return this.#add(
-      `partition-${partition}-${idOf(copies)}.bak`,
-      copies,
+      `partition-${partition}-${idOf(replicas)}.bak`,
+      replicas,
       `partition ${partition} continues without this node's replica`,
       false,
     );
   }
 
   /** Like {@link addDiverged}, for data salvaged from a damaged disk. */
-  addDamaged(copies: Copies, why: string): Promise<void> {
-    const name = this.#names.has("damaged.bak") ? `damaged-${idOf(copies)}.bak` : "damaged.bak";
-    return this.#add(name, copies, why, true);
+  addDamaged(replicas: ReplicaList, why: string): Promise<void> {
+    const name = this.#names.has("damaged.bak") ? `damaged-${idOf(replicas)}.bak` : "damaged.bak";
+    return this.#add(name, replicas, why, true);
   }
 
   /**
@@ -116,16 +116,16 @@ export class Attic {
     });
   }
 
-  async #add(name: string, all: Copies, why: string, isPartial: boolean): Promise<void> {
+  async #add(name: string, all: ReplicaList, why: string, isPartial: boolean): Promise<void> {
     const { log, runtime } = this.#options;
     for (const [, { store, lsn, clockOffsetMs }] of all) tidy(store, lsn, runtime.wallMs() + clockOffsetMs);
     // Keep a complete replica even if it is empty: it proves that the keys of older replicas were deleted.
-    const copies = all.filter(([, { store }]) => store.size > 0 || !isPartial);
-    if (copies.length === 0) return;
-    const entries = copies.reduce((sum, [, { store }]) => sum + store.size - store.fragments, 0);
-    const counts = { partitions: copies.length, entries };
+    const replicas = all.filter(([, { store }]) => store.size > 0 || !isPartial);
+    if (replicas.length === 0) return;
+    const entries = replicas.reduce((sum, [, { store }]) => sum + store.size - store.fragments, 0);
+    const counts = { partitions: replicas.length, entries };
     const file = `${atticFolder}/${name}`;
-    if (await this.#store(file, (draft) => this.#writeBackup(draft, copies, isPartial))) {
+    if (await this.#store(file, (draft) => this.#writeBackup(draft, replicas, isPartial))) {
       log.error(
         { event: "entries-salvaged", ...counts, file },
         `${why}: moved ${entries} entries to ${file}; \`ringcache restore\` brings them back`,
@@ -170,14 +170,14 @@ export class Attic {
     }
   }
 
-  async #writeBackup(file: DiskFile, copies: Copies, isPartial: boolean): Promise<number> {
+  async #writeBackup(file: DiskFile, replicas: ReplicaList, isPartial: boolean): Promise<number> {
     const { node, partitions, platform, runtime } = this.#options;
     const writer = new BackupWriter(file);
     const atMs = runtime.wallMs();
-    await writer.begin({ platform, partitions: copies.length, release: thisRelease.release, atMs });
-    for (const [partition, copy] of copies) {
-      const { store, lsn, clockOffsetMs, settled } = copy;
-      const attic = { origin: originOf(copy, settled), node, partitions, isPartial };
+    await writer.begin({ platform, partitions: replicas.length, release: thisRelease.release, atMs });
+    for (const [partition, replica] of replicas) {
+      const { store, lsn, clockOffsetMs, settled } = replica;
+      const attic = { origin: originOf(replica, settled), node, partitions, isPartial };
       const about: ExportedAbout = { lsn, entries: store.size - store.fragments, clockOffsetMs, attic };
       await writer.add(partition, atMs, Buffer.from(JSON.stringify(about)), imagesOf(store));
     }
@@ -206,7 +206,7 @@ export class Attic {
 }
 
 /** Derived from the positions, so that repeating the move after a crash writes the same file. */
-function idOf(copies: Copies): string {
-  const positions = copies.map(([partition, copy]) => [partition, positionOf(copy)]);
+function idOf(replicas: ReplicaList): string {
+  const positions = replicas.map(([partition, replica]) => [partition, positionOf(replica)]);
   return createHash("sha256").update(JSON.stringify(positions)).digest("hex").slice(0, 16);
 }

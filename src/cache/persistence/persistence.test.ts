@@ -101,7 +101,7 @@ class Machine {
 
   /** The entries loaded from disk, by partition. */
   get found(): [partition: number, entries: string[]][] {
-    return [...this.persistence.copies].map(([partition, { store }]) => [partition, contentsOf(store)]);
+    return [...this.persistence.replicas].map(([partition, { store }]) => [partition, contentsOf(store)]);
   }
 }
 

@@ -75,7 +75,7 @@ export interface PersistenceOptions extends DataOptions {
 
 export class Persistence implements Saver {
   /** The replicas loaded at startup, for the partition host to take over. */
-  readonly copies: ReadonlyMap<number, Replica>;
+  readonly replicas: ReadonlyMap<number, Replica>;
   /** Called every second while {@link stalledMs} is not 0. */
   stalled: () => void = () => {};
   readonly #options: PersistenceOptions;
@@ -91,8 +91,8 @@ export class Persistence implements Saver {
    * disk.
    */
   #find = (partition: number): Found | undefined => {
-    const copy = this.copies.get(partition);
-    return copy && { data: copy, settled: copy.settled };
+    const replica = this.replicas.get(partition);
+    return replica && { data: replica, settled: replica.settled };
   };
   /**
    * The origin of the previous deduplication record in the journal frame at `#originFrame`: see
@@ -117,11 +117,11 @@ export class Persistence implements Saver {
     options: PersistenceOptions,
     folder: DataFolder,
     attic: Attic,
-    copies: ReadonlyMap<number, Replica>,
+    replicas: ReadonlyMap<number, Replica>,
   ) {
     this.#options = options;
     this.#folder = folder;
-    this.copies = copies;
+    this.replicas = replicas;
     this.#attic = attic;
     this.#atticQueue = new AtticQueue({
       ...options,
@@ -166,7 +166,7 @@ export class Persistence implements Saver {
         },
         saved,
       );
-      loading?.loaded(saved.copies.size);
+      loading?.loaded(saved.replicas.size);
     } catch (error) {
       attic.close();
       throw error;
@@ -174,7 +174,7 @@ export class Persistence implements Saver {
       loading?.close();
       loading = undefined;
     }
-    made = new Persistence(options, folder, attic, saved.copies);
+    made = new Persistence(options, folder, attic, saved.replicas);
     try {
       await made.#setDamagedAside(saved);
     } catch (error) {
@@ -187,8 +187,8 @@ export class Persistence implements Saver {
 
   /** A damaged replica is never served, because keys deleted after the damage would reappear. */
   async #setDamagedAside(saved: SavedPartitions): Promise<void> {
-    const damaged = [...saved.copies].filter(([partition]) => !this.#folder.partitions.get(partition));
-    const salvaged = [...saved.salvaged].map(([partition, { copy }]) => [partition, copy] as const);
+    const damaged = [...saved.replicas].filter(([partition]) => !this.#folder.partitions.get(partition));
+    const salvaged = [...saved.salvaged].map(([partition, { replica }]) => [partition, replica] as const);
     try {
       await this.#attic.addDamaged([...new Map([...damaged, ...salvaged])], describeSalvage(saved.salvaged));
     } catch (error) {
@@ -200,7 +200,7 @@ export class Persistence implements Saver {
         `the disk is full: discarded ${entries} entries that followed a torn write in the journal`,
       );
     }
-    for (const [, copy] of salvaged) discard(copy);
+    for (const [, replica] of salvaged) discard(replica);
     saved.salvaged.clear();
     for (const [partition] of damaged) {
       this.drop(partition);
@@ -361,8 +361,8 @@ export class Persistence implements Saver {
     this.#folder.journal.add(FrameKind.note, partition, encodeAbout(found, this.#featureLevel));
   }
 
-  archive(partition: number, copy: Replica): void {
-    this.#atticQueue.add(partition, copy);
+  archive(partition: number, replica: Replica): void {
+    this.#atticQueue.add(partition, replica);
   }
 
   /** The number of replicas that are being moved to the attic. */
@@ -379,8 +379,8 @@ export class Persistence implements Saver {
   }
 
   content(partition: number): CheckpointContent | undefined {
-    const copy = this.#atticQueue.pending.get(partition)?.copy;
-    const found = copy ? { data: copy, settled: copy.settled } : this.#find(partition);
+    const replica = this.#atticQueue.pending.get(partition)?.replica;
+    const found = replica ? { data: replica, settled: replica.settled } : this.#find(partition);
     return found && { about: encodeAbout(found, this.#featureLevel), chunks: chunksOf(found.data) };
   }
 

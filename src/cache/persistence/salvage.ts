@@ -9,7 +9,7 @@ import { applyEffects, applyWrite, isApplicable } from "../sync/apply.ts";
 import type { Replica } from "../sync/replica.ts";
 
 export class Salvage {
-  readonly copy: Replica;
+  readonly replica: Replica;
   /**
    * Counts of the writes after the damage: those applied, and those that depend on a value that a lost write
    * may have changed.
@@ -22,18 +22,18 @@ export class Salvage {
   readonly #outdated = new Set<string>();
 
   /** `hasBase` means that the replica holds the partition's state at its LSN, instead of starting empty. */
-  constructor(copy: Replica, hasBase: boolean) {
-    this.copy = copy;
+  constructor(replica: Replica, hasBase: boolean) {
+    this.replica = replica;
     if (!hasBase) this.#resumedAt = 0;
   }
 
   add(write: Write): void {
-    const { copy } = this;
-    if (write.lsn <= copy.lsn) return;
+    const { replica } = this;
+    if (write.lsn <= replica.lsn) return;
     const all = write.kind === runKind ? decodeEffects(write.value.buffer).effects : [write];
     const effects = all.filter(({ key }) => !isReserved(key));
-    const isNext = write.lsn === copy.lsn + 1;
-    if (isNext && this.#resumedAt === undefined && applyWrite(copy, write, true) !== undefined)
+    const isNext = write.lsn === replica.lsn + 1;
+    if (isNext && this.#resumedAt === undefined && applyWrite(replica, write, true) !== undefined)
       this.applied++;
     else {
       if (!isNext || this.#resumedAt === undefined) this.#resumedAt = write.lsn;
@@ -42,19 +42,19 @@ export class Salvage {
     // A missing key proves nothing in a partial replica, so a deletion is kept as an expired entry.
     for (const { key, kind } of effects) {
       const isDeleted =
-        kind === EffectKind.delete && copy.store.access.refOf(copy.store.hash(key), key) === 0;
-      if (isDeleted) copy.store.set(key.buffer, noBytes, 1, write.lsn);
+        kind === EffectKind.delete && replica.store.access.refOf(replica.store.hash(key), key) === 0;
+      if (isDeleted) replica.store.set(key.buffer, noBytes, 1, write.lsn);
     }
   }
 
   /** Without fragments: a large collection is consistent only if no write is missing, so it keeps its earlier state. */
   #applyUsable(effects: readonly Effect[], lsn: number): void {
-    const { copy } = this;
-    copy.lsn = lsn;
+    const { replica } = this;
+    replica.lsn = lsn;
     let isWhole = true;
     for (const effect of effects) {
       if (this.#isUsable(effect)) {
-        applyEffects(copy, [effect], lsn);
+        applyEffects(replica, [effect], lsn);
         this.#outdated.delete(nameOf(effect.key));
       } else {
         this.#outdated.add(nameOf(effect.key));
@@ -67,13 +67,13 @@ export class Salvage {
 
   #isUsable(effect: Effect): boolean {
     const { kind, key, value } = effect;
-    if (!isApplicable(this.copy, effect, true)) return false;
+    if (!isApplicable(this.replica, effect, true)) return false;
     if (kind === EffectKind.setFlagged) {
       return !isLarge(value.buffer.readUInt32BE(0));
     }
     if (kind !== EffectKind.patch && kind !== EffectKind.patchMore && kind !== EffectKind.touch) return true;
     // These keep the old value, so it must have been written after the gap.
-    const { store } = this.copy;
+    const { store } = this.replica;
     const ref = store.access.refOf(store.hash(key), key);
     return ref !== 0 && store.access.version(ref) >= this.#resumedAt! && !this.#outdated.has(nameOf(key));
   }

@@ -57,9 +57,9 @@ export function encodeAbout({ data, settled }: Found, featureLevel: number): Buf
 }
 
 export class SavedPartitions implements PartitionLoader {
-  readonly copies = new Map<number, Replica>();
+  readonly replicas = new Map<number, Replica>();
   /**
-   * Writes salvaged from beyond damage in the journal. If the replica in {@link copies} ends at the damage,
+   * Writes salvaged from beyond damage in the journal. If the replica in {@link replicas} ends at the damage,
    * the salvage continues in that replica.
    */
   readonly salvaged = new Map<number, Salvage>();
@@ -72,7 +72,7 @@ export class SavedPartitions implements PartitionLoader {
   /** The total over all loaded replicas. */
   get entries(): number {
     let sum = 0;
-    for (const { store } of this.copies.values()) sum += store.size;
+    for (const { store } of this.replicas.values()) sum += store.size;
     return sum;
   }
 
@@ -84,27 +84,27 @@ export class SavedPartitions implements PartitionLoader {
     store.invalidations.apply(Buffer.from(known?.invalidations ?? "", "base64"));
     const lsn = known?.lsn ?? 0;
     const receipts = new DedupRecords(this.#stores.answers);
-    const copy = new Replica(
+    const replica = new Replica(
       { store, receipts, history: this.#stores.history(lsn, known && ancestryIn(known)) },
       0,
       "",
       0,
       known?.settled,
     );
-    copy.whole = true;
-    copy.isOfBefore = true;
-    copy.lsn = lsn;
-    copy.epoch = known?.epoch ?? 0;
-    copy.clockOffsetMs = known?.clockOffsetMs ?? 0;
-    this.copies.set(partition, copy);
+    replica.whole = true;
+    replica.isOfBefore = true;
+    replica.lsn = lsn;
+    replica.epoch = known?.epoch ?? 0;
+    replica.clockOffsetMs = known?.clockOffsetMs ?? 0;
+    this.replicas.set(partition, replica);
   }
 
   receipts(partition: number, bytes: Buffer): void {
-    this.copies.get(partition)!.receipts.add(Buffer.from(bytes));
+    this.replicas.get(partition)!.receipts.add(Buffer.from(bytes));
   }
 
   image(partition: number, bytes: Buffer): void {
-    this.copies.get(partition)!.store.apply(bytes);
+    this.replicas.get(partition)!.store.apply(bytes);
   }
 
   /**
@@ -115,8 +115,8 @@ export class SavedPartitions implements PartitionLoader {
     readWrites(bytes, (write) => {
       const { partition, lsn } = write;
       if (!counts(partition)) return;
-      const copy = this.copies.get(partition)!;
-      if (lsn !== copy.lsn + 1 || applyWrite(copy, write, false) === undefined) broken(partition);
+      const replica = this.replicas.get(partition)!;
+      if (lsn !== replica.lsn + 1 || applyWrite(replica, write, false) === undefined) broken(partition);
     });
   }
 
@@ -126,9 +126,12 @@ export class SavedPartitions implements PartitionLoader {
       const mode = modeOf(partition);
       if (mode === "ignore") return;
       if (!this.salvaged.has(partition)) {
-        const copy = this.copies.get(partition)!;
-        const hasBase = mode === "continue" && copy.lsn > 0;
-        this.salvaged.set(partition, new Salvage(mode === "continue" ? copy : this.#emptyAt(copy), hasBase));
+        const replica = this.replicas.get(partition)!;
+        const hasBase = mode === "continue" && replica.lsn > 0;
+        this.salvaged.set(
+          partition,
+          new Salvage(mode === "continue" ? replica : this.#emptyAt(replica), hasBase),
+        );
       }
       this.salvaged.get(partition)!.add(write);
     });
@@ -138,25 +141,25 @@ export class SavedPartitions implements PartitionLoader {
   #emptyAt({ clockOffsetMs, epoch, history, lsn, settled }: Replica): Replica {
     const stores = this.#stores;
     const parts = { store: stores.create(), receipts: new DedupRecords(stores.answers) };
-    const copy = new Replica({ ...parts, history: stores.history(lsn, history) }, 0, "", 0, settled);
-    return Object.assign(copy, { clockOffsetMs, epoch, lsn });
+    const replica = new Replica({ ...parts, history: stores.history(lsn, history) }, 0, "", 0, settled);
+    return Object.assign(replica, { clockOffsetMs, epoch, lsn });
   }
 
   /** Applies the metadata that was journaled when the partition changed owner. */
   note(partition: number, bytes: Buffer): void {
-    const copy = this.copies.get(partition)!;
-    if (copy.lsn === 0 && copy.store.size === 0) this.begin(partition, bytes);
+    const replica = this.replicas.get(partition)!;
+    if (replica.lsn === 0 && replica.store.size === 0) this.begin(partition, bytes);
     else {
       const about = JSON.parse(bytes.toString("utf8")) as About;
-      copy.history = new History(ancestryIn(about), copy.history!.removals);
-      copy.epoch = about.epoch ?? 0;
+      replica.history = new History(ancestryIn(about), replica.history!.removals);
+      replica.epoch = about.epoch ?? 0;
     }
   }
 
   drop(partition: number): void {
-    discard(this.copies.get(partition));
-    this.copies.delete(partition);
-    discard(this.salvaged.get(partition)?.copy);
+    discard(this.replicas.get(partition));
+    this.replicas.delete(partition);
+    discard(this.salvaged.get(partition)?.replica);
     this.salvaged.delete(partition);
   }
 }

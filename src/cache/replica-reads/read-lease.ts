@@ -12,7 +12,7 @@ import { Type, typeOf } from "../../storage/extension.ts";
 import type { Key } from "../../storage/span.ts";
 import { Keyspace } from "../keyspace/keyspace.ts";
 import type { Request } from "../keyspace/operation.ts";
-import { type Copy, type NearReader, Source } from "../near/near-reader.ts";
+import { type EntryValidity, type NearReader, Source } from "../near/near-reader.ts";
 import { everyPlace, placeOf, placesPerPartition } from "../near/near-wire.ts";
 import { execute } from "../operations/execute.ts";
 import type { Partitions } from "../partition/partitions.ts";
@@ -142,7 +142,7 @@ export class ReadLease implements ReplicaReads {
    * Invalidates the key in the near cache when its next write arrives. Every write passes through here before it commits,
    * so that also covers a value that the owner returns because the key is dirty.
    */
-  track(key: Key): Pick<Copy, "source" | "place"> | undefined {
+  track(key: Key): Pick<EntryValidity, "source" | "place"> | undefined {
     const { store } = this.replica;
     const hash = store.hash(key);
     const ref = store.access.locate(hash, key);

@@ -96,7 +96,7 @@ export function statusReport({
   const isUnowned = (assignment: Assignment): boolean => !living.has(assignment.owner);
   const isUnsettled = (assignment: Assignment, partition: number): boolean =>
     lacking.has(partition) ||
-    isCopying(assignment, living) ||
+    isSyncing(assignment, living) ||
     assignment.incoming !== "" ||
     isUnowned(assignment);
   return {
@@ -118,7 +118,7 @@ export function statusReport({
     ...diskCounts(map),
     ...awaitedDisks(map, copies),
     under_replicated_partitions: lacking.size,
-    copying_partitions: map.assignments.filter((assignment) => isCopying(assignment, living)).length,
+    copying_partitions: map.assignments.filter((assignment) => isSyncing(assignment, living)).length,
     moving_partitions: map.assignments.filter((assignment) => assignment.incoming !== "").length,
     unowned_partitions: map.assignments.filter(isUnowned).length,
     unsettled_partitions: map.assignments.filter(isUnsettled).length,
@@ -144,7 +144,7 @@ function underReplicated(map: PartitionMap, copies: readonly number[]): number[]
 }
 
 /** Whether a live owner still has to sync a planned replica or owner. */
-function isCopying({ owner, replicas, wanted, incoming }: Assignment, living: ReadonlySet<string>): boolean {
+function isSyncing({ owner, replicas, wanted, incoming }: Assignment, living: ReadonlySet<string>): boolean {
   const lacks = (id: string): boolean => id !== owner && !replicas.includes(id);
   return living.has(owner) && (wanted.some(lacks) || (incoming !== "" && lacks(incoming)));
 }

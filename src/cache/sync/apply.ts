@@ -13,24 +13,24 @@ import type { Replica } from "./replica.ts";
  * Applies a write atomically, with its deduplication record, and returns the write's result. Returns
  * undefined and changes nothing if the replica can't apply it: see {@link isApplicable}.
  */
-export function applyWrite(copy: Replica, write: Write, isWhole: boolean): WriteAnswer | undefined {
+export function applyWrite(replica: Replica, write: Write, isWhole: boolean): WriteAnswer | undefined {
   let answer: WriteAnswer = true;
   if (write.kind !== runKind) {
-    if (!isApplicable(copy, write, isWhole)) return undefined;
-    copy.lsn = write.lsn;
-    copy.written(write.key, write.lsn, write.settled, write.isVisible);
-    applyEffect(copy, write, write.lsn);
+    if (!isApplicable(replica, write, isWhole)) return undefined;
+    replica.lsn = write.lsn;
+    replica.written(write.key, write.lsn, write.settled, write.isVisible);
+    applyEffect(replica, write, write.lsn);
   } else {
     const run = decodeEffects(write.value.buffer);
-    if (!run.effects.every((effect) => isApplicable(copy, effect, isWhole))) return undefined;
-    copy.lsn = write.lsn;
-    for (const { key } of run.effects) copy.written(key, write.lsn, write.settled, write.isVisible);
-    applyEffects(copy, run.effects, write.lsn);
+    if (!run.effects.every((effect) => isApplicable(replica, effect, isWhole))) return undefined;
+    replica.lsn = write.lsn;
+    for (const { key } of run.effects) replica.written(key, write.lsn, write.settled, write.isVisible);
+    applyEffects(replica, run.effects, write.lsn);
     if (run.answer.length > 0) answer = Buffer.from(run.answer);
   }
   if (write.receipt !== undefined) {
     const { origin, sequence, oldest } = write.receipt;
-    copy.receipts.record(origin, sequence, oldest, answer);
+    replica.receipts.record(origin, sequence, oldest, answer);
   }
   return answer;
 }
@@ -56,10 +56,10 @@ const plainKinds: ReadonlySet<number> = new Set([
 ]);
 
 /** Applies the effects of write `lsn` to the replica. Idempotent. */
-export function applyEffects(copy: Partition, effects: readonly Effect[], lsn: number): void {
+export function applyEffects(replica: Partition, effects: readonly Effect[], lsn: number): void {
   const ahead = effects.length > 1 ? new Set<string>() : undefined;
   for (const effect of effects) {
-    applyEffect(copy, effect, lsn, ahead);
+    applyEffect(replica, effect, lsn, ahead);
   }
 }
 

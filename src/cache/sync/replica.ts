@@ -97,16 +97,16 @@ export class Replica implements Partition {
 }
 
 /** Wraps a dead incarnation's data as a retained replica, equivalent to one loaded from disk. */
-export function copyOfBefore(data: Partition, settled: number): Replica {
-  const copy = new Replica(data, 0, "", 0, settled);
+export function retainedReplicaOf(data: Partition, settled: number): Replica {
+  const replica = new Replica(data, 0, "", 0, settled);
   const { lsn, epoch = 0, born, clockOffsetMs } = data;
-  return Object.assign(copy, { lsn, epoch, born, clockOffsetMs, whole: true, isOfBefore: true });
+  return Object.assign(replica, { lsn, epoch, born, clockOffsetMs, whole: true, isOfBefore: true });
 }
 
 /** Turns a former owner's data into a replica. */
-export function copyToKeep(data: Partition, since: number): Replica {
-  const copy = new Replica(data, since, "", 0);
-  return Object.assign(copy, {
+export function formerOwnerReplicaOf(data: Partition, since: number): Replica {
+  const replica = new Replica(data, since, "", 0);
+  return Object.assign(replica, {
     lsn: data.lsn,
     epoch: since,
     clockOffsetMs: data.clockOffsetMs,
@@ -120,27 +120,27 @@ export function copyToKeep(data: Partition, since: number): Replica {
  * a disk.
  */
 export function dataToOwn(
-  copy: Replica | undefined,
+  replica: Replica | undefined,
   since: number,
   stores: Pick<Stores, "create" | "answers" | "history">,
   isKept: boolean,
 ): Partition {
-  if (copy === undefined) {
+  if (replica === undefined) {
     const history = isKept ? stores.history(0) : undefined;
     const receipts = new DedupRecords(stores.answers);
     return { store: stores.create(), receipts, lsn: 0, epoch: since, clockOffsetMs: 0, born: since, history };
   }
   // Without a disk, a retained replica comes from a holder that only paused, so it has every acknowledged
   // write.
-  if (copy.isOfBefore && isKept) {
+  if (replica.isOfBefore && isKept) {
     // Data from a disk may lack acknowledged writes, whose LSNs will be reused.
-    copy.born = since;
-    const { settled } = copy;
+    replica.born = since;
+    const { settled } = replica;
     // Start a new replication ID: other disks may have writes that this one lost in a power failure.
-    const ancestors = ancestorsAfter(ancestryOf(copy), { ...positionOf(copy), settled });
-    copy.history = stores.history(settled, { ancestors });
+    const ancestors = ancestorsAfter(ancestryOf(replica), { ...positionOf(replica), settled });
+    replica.history = stores.history(settled, { ancestors });
   }
-  copy.epoch = since;
-  copy.born ??= since;
-  return copy;
+  replica.epoch = since;
+  replica.born ??= since;
+  return replica;
 }

@@ -136,7 +136,7 @@ export class Replicas {
   readonly #seeds: (HashSeed | undefined)[] = [];
   readonly #warmUp = new WarmUp(prefetchedMax);
   readonly #options: ReplicasOptions;
-  readonly #copies = new Map<number, Replica>();
+  readonly #replicas = new Map<number, Replica>();
   /**
    * By partition, the ancestry in the latest offer. The replica that the following sync creates inherits it.
    */
@@ -147,30 +147,30 @@ export class Replicas {
   }
 
   get(partition: number): Replica | undefined {
-    return this.#copies.get(partition);
+    return this.#replicas.get(partition);
   }
 
   /** Every change of the map goes through here, because a replica that is replaced must answer no more reads. */
-  #set(partition: number, copy: Replica | undefined): void {
-    this.#copies.get(partition)?.endReads();
-    if (copy === undefined) this.#copies.delete(partition);
-    else this.#copies.set(partition, copy);
+  #set(partition: number, replica: Replica | undefined): void {
+    this.#replicas.get(partition)?.endReads();
+    if (replica === undefined) this.#replicas.delete(partition);
+    else this.#replicas.set(partition, replica);
   }
 
   /** Adds a replica that is already on the disk, and frees the previous one. */
-  keep(partition: number, copy: Replica): void {
-    discard(this.#copies.get(partition));
-    this.#set(partition, copy);
+  keep(partition: number, replica: Replica): void {
+    discard(this.#replicas.get(partition));
+    this.#set(partition, replica);
   }
 
   /** Replaces a replica with another that shares its data, so nothing is freed. */
-  replace(partition: number, copy: Replica): void {
-    this.#set(partition, copy);
+  replace(partition: number, replica: Replica): void {
+    this.#set(partition, replica);
   }
 
   delete(partition: number): void {
     this.#options.saver?.drop(partition);
-    discard(this.#copies.get(partition));
+    discard(this.#replicas.get(partition));
     this.#set(partition, undefined);
   }
 
@@ -182,30 +182,30 @@ export class Replicas {
   preserve(partition: number, successor?: Ancestry): Promise<void> | undefined {
     const { saver } = this.#options;
     if (saver === undefined || mutants.deleteUnsuperseded) return undefined;
-    const copy = this.#copies.get(partition);
+    const replica = this.#replicas.get(partition);
     // An empty replica counts if it has had writes: they deleted keys that an older replica may still have.
     if (
-      copy?.whole &&
-      (copy.store.size > 0 || copy.lsn > 0) &&
-      !(successor && supersedes(successor, positionOf(copy)))
+      replica?.whole &&
+      (replica.store.size > 0 || replica.lsn > 0) &&
+      !(successor && supersedes(successor, positionOf(replica)))
     ) {
       this.#set(partition, undefined);
-      saver.archive(partition, copy);
+      saver.archive(partition, replica);
     }
     return saver.archiving(partition);
   }
 
   /** Frees all replicas in memory. They stay on the disk. */
   close(): void {
-    for (const copy of this.#copies.values()) {
-      copy.endReads();
-      discard(copy);
+    for (const replica of this.#replicas.values()) {
+      replica.endReads();
+      discard(replica);
     }
-    this.#copies.clear();
+    this.#replicas.clear();
   }
 
   entries(): IterableIterator<[partition: number, copy: Replica]> {
-    return this.#copies.entries();
+    return this.#replicas.entries();
   }
 
   /**
@@ -213,10 +213,10 @@ export class Replicas {
    * replica.
    */
   take(partition: number): Replica | undefined {
-    const copy = this.#copies.get(partition);
-    if (copy?.whole === false) discard(copy);
+    const replica = this.#replicas.get(partition);
+    if (replica?.whole === false) discard(replica);
     this.#set(partition, undefined);
-    return copy?.whole === true ? copy : undefined;
+    return replica?.whole === true ? replica : undefined;
   }
 
   serveTransfer(request: IncomingRequest): void {
@@ -243,8 +243,8 @@ export class Replicas {
       // Complete these last, because their callbacks may run arbitrary code.
       for (const { sequence, answer } of completed) this.#options.completed(sequence, answer);
     });
-    const taken = (copy: Replica, write: Write, answer: WriteAnswer): void => {
-      if (saver !== undefined && copy.whole) saving.add(saver, write);
+    const taken = (replica: Replica, write: Write, answer: WriteAnswer): void => {
+      if (saver !== undefined && replica.whole) saving.add(saver, write);
       const { completes, receipt } = write;
       if (completes && receipt?.origin === this.#options.self()) {
         completed.push({ sequence: receipt.sequence, answer });
@@ -271,7 +271,7 @@ export class Replicas {
   #prefetch(message: Buffer): void {
     let count = 0;
     readWrites(message, ({ partition, key }) => {
-      const store = this.#copies.get(partition)?.store;
+      const store = this.#replicas.get(partition)?.store;
       if (count === prefetchedMax) return;
       if (store !== undefined) this.#warmUp.add(store.access, store.hash(key));
       this.#hashes[count] = key.hash;
@@ -284,20 +284,20 @@ export class Replicas {
   #write(
     write: Write,
     from: string,
-    taken: (copy: Replica, write: Write, answer: WriteAnswer) => void,
+    taken: (replica: Replica, write: Write, answer: WriteAnswer) => void,
   ): number {
     const { partition, session, lsn } = write;
-    const copy = this.#copies.get(partition);
-    const isVoid = copy === undefined || copy.session !== session || copy.from !== from;
-    if (isVoid || copy.since < this.#options.since(partition)) {
+    const replica = this.#replicas.get(partition);
+    const isVoid = replica === undefined || replica.session !== session || replica.from !== from;
+    if (isVoid || replica.since < this.#options.since(partition)) {
       if (!mutants.acceptOlderTerm) return Refusal.void;
-      if (copy === undefined) return 0;
+      if (replica === undefined) return 0;
     }
-    if (lsn <= copy.lsn) return 0;
-    if (lsn !== copy.lsn + 1 && !mutants.acceptOlderTerm) return Refusal.gap;
+    if (lsn <= replica.lsn) return 0;
+    if (lsn !== replica.lsn + 1 && !mutants.acceptOlderTerm) return Refusal.gap;
     // A new owner writes only after it has repaired this replica.
-    this.#matched(partition, copy);
-    const answer = applyWrite(copy, write, copy.whole);
+    this.#matched(partition, replica);
+    const answer = applyWrite(replica, write, replica.whole);
     if (answer === undefined) {
       // The write's effect can't be guessed, so the replica must be synced again.
       const error = `a write to partition ${partition} comes from a newer release or changes a missing entry`;
@@ -307,14 +307,14 @@ export class Replicas {
       );
       return Refusal.void;
     }
-    taken(copy, write, answer);
+    taken(replica, write, answer);
     return 0;
   }
 
-  #matched(partition: number, copy: Replica): void {
-    if (copy.epoch === copy.since) return;
-    copy.epoch = copy.since;
-    this.#options.saver?.note(partition, { data: copy, settled: copy.settled });
+  #matched(partition: number, replica: Replica): void {
+    if (replica.epoch === replica.since) return;
+    replica.epoch = replica.since;
+    this.#options.saver?.note(partition, { data: replica, settled: replica.settled });
   }
 
   #transfer(message: TransferMessage, from: string): Buffer | Promise<Buffer> {
@@ -324,65 +324,66 @@ export class Replicas {
       const ancestry = this.#options.ancestry(partition);
       return ancestry === undefined ? no : encodeAncestry(ancestry, recoveryLevel);
     }
-    const copy = this.#copies.get(partition);
-    const isOlder = since < Math.max(copy?.since ?? 0, this.#options.since(partition));
+    const replica = this.#replicas.get(partition);
+    const isOlder = since < Math.max(replica?.since ?? 0, this.#options.since(partition));
     if (step === TransferStage.resume)
       return this.#resume(message, from, isOlder && !mutants.acceptOlderTerm);
     if (isOlder || this.#options.refuses(partition)) return no;
     if (step === TransferStage.reserve)
       return this.#options.room?.admits(partition, decodeSize(body)) === false ? noRoom : yes;
-    if (step === TransferStage.begin) return this.#beginAnew(message, from, copy);
+    if (step === TransferStage.begin) return this.#beginAnew(message, from, replica);
     if (step === TransferStage.offer) return this.#offer(partition, decodeAncestry(body));
-    if (step === TransferStage.beginAgain) return this.#beginAgain(message, from, copy);
-    if (copy === undefined || copy.from !== from || copy.session !== session) return no;
-    return this.#continue(message, copy);
+    if (step === TransferStage.beginAgain) return this.#beginAgain(message, from, replica);
+    if (replica === undefined || replica.from !== from || replica.session !== session) return no;
+    return this.#continue(message, replica);
   }
 
   /** Handles the steps of the replica's current session. */
-  #continue({ step, partition, body }: TransferMessage, copy: Replica): Buffer {
+  #continue({ step, partition, body }: TransferMessage, replica: Replica): Buffer {
     const { room } = this.#options;
     switch (step) {
       case TransferStage.records:
-        if (copy.whole) return no;
-        copy.checksum = crc32(body, copy.checksum);
-        applyRecordsTo(copy, body);
+        if (replica.whole) return no;
+        replica.checksum = crc32(body, replica.checksum);
+        applyRecordsTo(replica, body);
         return yes;
       case TransferStage.image:
-        if (copy.whole) return no;
-        copy.checksum = crc32(body, copy.checksum);
-        copy.store.apply(body);
+        if (replica.whole) return no;
+        replica.checksum = crc32(body, replica.checksum);
+        replica.store.apply(body);
         if (room?.mayContinue(partition) !== false) return yes;
         this.delete(partition);
         return noRoom;
       case TransferStage.final: {
         const { lsn, entries, checksum, settled, born } = decodeFinal(body);
-        copy.settle(settled);
-        copy.born = born;
-        this.#setClock(copy);
-        copy.whole = copy.lsn === lsn && copy.store.size === entries && copy.checksum === checksum;
+        replica.settle(settled);
+        replica.born = born;
+        this.#setClock(replica);
+        replica.whole =
+          replica.lsn === lsn && replica.store.size === entries && replica.checksum === checksum;
         room?.completed(partition);
-        if (copy.whole) this.#save(partition, copy);
-        return copy.whole ? yes : no;
+        if (replica.whole) this.#save(partition, replica);
+        return replica.whole ? yes : no;
       }
       case TransferStage.matched:
-        this.#matched(partition, copy);
+        this.#matched(partition, replica);
         return yes;
       case TransferStage.saved:
-        return copy.isSaved ? yes : no;
+        return replica.isSaved ? yes : no;
       case TransferStage.fix:
-        copy.fixes.push(Buffer.from(body));
+        replica.fixes.push(Buffer.from(body));
         return yes;
       case TransferStage.fixed:
-        return this.#fixed(partition, copy, decodeFixed(body));
+        return this.#fixed(partition, replica, decodeFixed(body));
       default:
         return no;
     }
   }
 
-  #beginAnew(message: TransferMessage, from: string, copy: Replica | undefined): Buffer {
+  #beginAnew(message: TransferMessage, from: string, replica: Replica | undefined): Buffer {
     const { partition, session, body } = message;
     // An owner's session numbers increase, so this is a late message from an ended session on a broken link.
-    if (copy?.from === from && copy.session > session) return no;
+    if (replica?.from === from && replica.session > session) return no;
     const { room, stores } = this.#options;
     const begin = decodeBegin(body);
     if (begin.entries > 0 && room?.admits(partition) === false) return noRoom;
@@ -399,18 +400,18 @@ export class Replicas {
   }
 
   /** Starts a delta sync, which updates the retained replica in place. */
-  #beginAgain(message: TransferMessage, from: string, copy: Replica | undefined): Buffer {
+  #beginAgain(message: TransferMessage, from: string, replica: Replica | undefined): Buffer {
     const begin = decodeBegin(message.body);
-    if (copy?.isOfBefore !== true || copy.history === undefined) return no;
+    if (replica?.isOfBefore !== true || replica.history === undefined) return no;
     const ancestry = this.#offered.get(message.partition);
     if (ancestry === undefined || ancestry.lineage !== begin.lineage) return no;
     // The replica adopts its owner's replication ID. The sync undoes any local writes that the owner lacks.
-    const { removals } = copy.history;
-    const history = mutants.keepLineage ? copy.history : new History(ancestry, removals);
+    const { removals } = replica.history;
+    const history = mutants.keepLineage ? replica.history : new History(ancestry, removals);
     this.#options.saver?.drop(message.partition);
-    copy.receipts.clear();
+    replica.receipts.clear();
     // From here on, this node no longer offers the retained replica.
-    this.#begin(message, from, begin, copy.store, history);
+    this.#begin(message, from, begin, replica.store, history);
     return yes;
   }
 
@@ -437,10 +438,10 @@ export class Replicas {
    * Refines the clock offset with the measured difference to the owner's clock, which excludes network delay.
    * Entries then expire neither early nor late, and don't reappear.
    */
-  #setClock(copy: Replica): void {
-    const aheadMs = this.#options.aheadMs(copy.from);
-    if (aheadMs === undefined || copy.ownerOffsetMs === undefined) return;
-    copy.clockOffsetMs = Math.round(copy.ownerOffsetMs + aheadMs);
+  #setClock(replica: Replica): void {
+    const aheadMs = this.#options.aheadMs(replica.from);
+    if (aheadMs === undefined || replica.ownerOffsetMs === undefined) return;
+    replica.clockOffsetMs = Math.round(replica.ownerOffsetMs + aheadMs);
   }
 
   /** Answers an offer with the position of this node's retained replica, if it has one. */
@@ -448,11 +449,11 @@ export class Replicas {
     this.#offered.set(partition, ancestry);
     const archived = this.preserve(partition, ancestry);
     if (archived !== undefined) return archived.then(() => Buffer.from([Position.none]));
-    const copy = this.#copies.get(partition);
-    if (copy?.isOfBefore !== true) return Buffer.from([Position.none]);
-    const { history, settled } = copy;
+    const replica = this.#replicas.get(partition);
+    if (replica?.isOfBefore !== true) return Buffer.from([Position.none]);
+    const { history, settled } = replica;
     const common = history && commonWrite(ancestry, { lineage: history.lineage, settled });
-    const keys = common === undefined ? undefined : changedAfter(copy, common);
+    const keys = common === undefined ? undefined : changedAfter(replica, common);
     return keys === undefined ? Buffer.from([Position.forgotten]) : encodePosition(common!, keys);
   }
 
@@ -460,33 +461,33 @@ export class Replicas {
    * Applies all repairs in one tick. A partly repaired replica would be in a state that the partition never
    * had.
    */
-  #fixed(partition: number, copy: Replica, { lsn, fixes }: Fixed): Buffer {
+  #fixed(partition: number, replica: Replica, { lsn, fixes }: Fixed): Buffer {
     // A repair message is missing, or is left over from an abandoned attempt.
-    if (copy.fixes.length !== fixes) return no;
-    copy.endReads();
+    if (replica.fixes.length !== fixes) return no;
+    replica.endReads();
     // Writes that the new owner lacks are undone, so their deduplication records must not report them as
     // executed.
-    copy.receipts.clear();
-    copy.store.invalidations.clear();
-    for (const records of copy.fixes) {
+    replica.receipts.clear();
+    replica.store.invalidations.clear();
+    for (const records of replica.fixes) {
       // Keep these keys in the tail, because other replicas may not be repaired yet.
-      applyRecordsTo(copy, records, (key) => copy.written(key, lsn, 0));
+      applyRecordsTo(replica, records, (key) => replica.written(key, lsn, 0));
     }
-    copy.fixes = [];
-    copy.lsn = lsn;
-    copy.epoch = copy.since;
+    replica.fixes = [];
+    replica.lsn = lsn;
+    replica.epoch = replica.since;
     // The repairs bypass the journal, so the replica must be saved again.
     this.#options.saver?.drop(partition);
-    this.#save(partition, copy);
+    this.#save(partition, replica);
     return yes;
   }
 
   /** Requests a checkpoint. From now on, every write to the replica is journaled. */
-  #save(partition: number, copy: Replica): void {
+  #save(partition: number, replica: Replica): void {
     const { saver } = this.#options;
-    copy.isSaved = saver === undefined;
+    replica.isSaved = saver === undefined;
     void saver?.request(partition).then((isSaved) => {
-      copy.isSaved ||= isSaved;
+      replica.isSaved ||= isSaved;
     });
   }
 
@@ -494,16 +495,16 @@ export class Replicas {
   #resume({ partition, since, session, body }: TransferMessage, from: string, isOlder: boolean): Buffer {
     if (isOlder) return Buffer.from([Position.stale]);
     if (this.#options.refuses(partition)) return Buffer.from([Position.later]);
-    const copy = this.#copies.get(partition);
-    if (copy?.whole !== true) return Buffer.from([Position.none]);
-    if (copy.from === from && copy.session > session) return Buffer.from([Position.stale]);
-    copy.endReads();
-    copy.from = from;
-    copy.born = decodeBorn(body);
-    copy.since = since;
-    copy.session = session;
-    copy.fixes = [];
-    return encodePosition(copy.lsn, copy.tail);
+    const replica = this.#replicas.get(partition);
+    if (replica?.whole !== true) return Buffer.from([Position.none]);
+    if (replica.from === from && replica.session > session) return Buffer.from([Position.stale]);
+    replica.endReads();
+    replica.from = from;
+    replica.born = decodeBorn(body);
+    replica.since = since;
+    replica.session = session;
+    replica.fixes = [];
+    return encodePosition(replica.lsn, replica.tail);
   }
 }
 
@@ -524,18 +525,18 @@ function changedAfter({ store, history }: Replica, lsn: number): Buffer[] | unde
   return sizeBytes <= changedBytesMax ? keys : undefined;
 }
 
-function applyRecordsTo(copy: Replica, records: Buffer, touched: (key: Key) => void = () => {}): void {
+function applyRecordsTo(replica: Replica, records: Buffer, touched: (key: Key) => void = () => {}): void {
   applyRecords(records, {
     set: (key, { value, expiresAtMs, version, flags }) => {
-      copy.store.set(key, value, expiresAtMs, version, flags);
+      replica.store.set(key, value, expiresAtMs, version, flags);
       touched(keyOf(key));
     },
     delete: (key) => {
-      copy.store.delete(key, 0);
-      copy.history?.removals.add(copy.lsn, key);
+      replica.store.delete(key, 0);
+      replica.history?.removals.add(replica.lsn, key);
       touched(keyOf(key));
     },
-    receipts: (encoded) => copy.receipts.add(encoded),
-    invalidations: (encoded) => copy.store.invalidations.replace(encoded),
+    receipts: (encoded) => replica.receipts.add(encoded),
+    invalidations: (encoded) => replica.store.invalidations.replace(encoded),
   });
 }

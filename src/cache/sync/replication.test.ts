@@ -27,9 +27,9 @@ import type { DedupRecord } from "../protocol/write-wire.ts";
 import { ReplicaLink } from "../replication/replica-link.ts";
 import { ReplicaStream } from "../replication/replica-stream.ts";
 import { Pace } from "./pace.ts";
-import { copyToKeep, type Replica } from "./replica.ts";
+import { formerOwnerReplicaOf, type Replica } from "./replica.ts";
 import { Replicas } from "./replicas.ts";
-import { CopyTraffic, fill, resume, type TransferOptions } from "./transfer.ts";
+import { fill, resume, SyncTraffic, type TransferOptions } from "./transfer.ts";
 import { encodeBegin, encodeMessage, no, TransferStage } from "./transfer-wire.ts";
 
 const partition = 3;
@@ -51,7 +51,7 @@ function memberOf(id: string): Member {
 
 class ReplicaNode {
   readonly member: Member;
-  readonly copies: Replicas;
+  readonly replicas: Replicas;
   /** The write completions reported to this node's router. */
   readonly completed: [sequence: number, found: boolean | string][] = [];
   /** The ownership epoch in this node's map. */
@@ -63,7 +63,7 @@ class ReplicaNode {
 
   constructor(id: string) {
     this.member = memberOf(id);
-    this.copies = new Replicas({
+    this.replicas = new Replicas({
       ancestry: () => undefined,
       log: silentLog,
       stores,
@@ -78,8 +78,8 @@ class ReplicaNode {
     });
   }
 
-  get copy(): Replica | undefined {
-    return this.copies.get(partition);
+  get replica(): Replica | undefined {
+    return this.replicas.get(partition);
   }
 
   serve(from: string, kind: number, payload: Buffer): Buffer {
@@ -93,8 +93,8 @@ class ReplicaNode {
         answer = Buffer.from(bytes);
       },
     };
-    if (kind === PeerKind.replica) this.copies.serveWrites(request);
-    else this.copies.serveTransfer(request);
+    if (kind === PeerKind.replica) this.replicas.serveWrites(request);
+    else this.replicas.serveTransfer(request);
     this.served();
     return answer!;
   }
@@ -170,7 +170,7 @@ const runtime: Runtime = {
 
 /** The state that all syncs of a node share. */
 function shared(): Pick<TransferOptions, "pace" | "traffic"> {
-  return { pace: new Pace(runtime, () => false), traffic: new CopyTraffic() };
+  return { pace: new Pace(runtime, () => false), traffic: new SyncTraffic() };
 }
 
 class Owner {
@@ -273,9 +273,9 @@ test("a replica uses the owner's expiry clock, corrected by the measured clock d
   owner.owned.data.clockOffsetMs = -5_000;
   node.ownerAheadMs = 300.4;
   await Promise.all([owner.fill(node.member), owner.fill(other.member)]);
-  expect(node.copy!.clockOffsetMs).toBe(-4_700);
+  expect(node.replica!.clockOffsetMs).toBe(-4_700);
   // Without a measurement, the offset includes the message's delay.
-  expect(Math.abs(other.copy!.clockOffsetMs + 5_000)).toBeLessThan(5_000);
+  expect(Math.abs(other.replica!.clockOffsetMs + 5_000)).toBeLessThan(5_000);
 });
 
 describe("replication of a partition", () => {
@@ -297,8 +297,8 @@ describe("replication of a partition", () => {
     await owner.owned.until(() => owner.owned.isSettled);
     await turn();
     expect(answers).toEqual(["get other", "set k", "get k", "delete k"]);
-    expect(contents(node.copy!)).toEqual([]);
-    expect(node.copy!.lsn).toBe(2);
+    expect(contents(node.replica!)).toEqual([]);
+    expect(node.replica!.lsn).toBe(2);
   });
 
   test("a write kind from a later release makes the replica request a new sync instead of deleting the key", async () => {
@@ -312,8 +312,8 @@ describe("replication of a partition", () => {
     const write = { kind: 9, completes: false, key, value, expiresAtMs: 0, receipt: undefined };
     stream.write(partition, lsn + 1, lsn, write);
     while (!stream.broken) await turn();
-    expect(contents(node.copy!)).toEqual(["k=v@0"]);
-    expect(node.copy!.lsn).toBe(lsn);
+    expect(contents(node.replica!)).toEqual(["k=v@0"]);
+    expect(node.replica!.lsn).toBe(lsn);
   });
 
   test("a patch for a missing entry is refused instead of being stored as the whole value", async () => {
@@ -322,10 +322,10 @@ describe("replication of a partition", () => {
     const owner = new Owner(network, "a", 1);
     await owner.run(set("k", "0123456789"));
     const stream = await owner.fill(node.member);
-    node.copy!.store.delete(Buffer.from("k"), 0);
+    node.replica!.store.delete(Buffer.from("k"), 0);
     void owner.run(append("k", "+"));
     while (!stream.broken) await turn();
-    expect(contents(node.copy!)).toEqual([]);
+    expect(contents(node.replica!)).toEqual([]);
   });
 
   test("an internal error fails only its operation, and the replica stays identical", async () => {
@@ -343,7 +343,7 @@ describe("replication of a partition", () => {
     });
     expect(defects).toEqual([expect.any(RangeError)]);
     expect(await owner.run(set("other", "v"))).toBe("OK");
-    expect([contents(owner.owned.data), contents(node.copy!)]).toEqual([
+    expect([contents(owner.owned.data), contents(node.replica!)]).toEqual([
       ["k=v@0", "other=v@0"],
       ["k=v@0", "other=v@0"],
     ]);
@@ -416,12 +416,12 @@ describe("replication of a partition", () => {
     const fills = owner.fill(c.member).then(() => {
       filled = true;
     });
-    while (c.copy?.whole !== true) await turn();
+    while (c.replica?.whole !== true) await turn();
     for (let i = 0; i < 20; i++) await turn();
-    expect([filled, contents(b.copy!)]).toEqual([false, ["k=v@0"]]);
+    expect([filled, contents(b.replica!)]).toEqual([false, ["k=v@0"]]);
     network.cutFrom = "";
     await fills;
-    expect(contents(b.copy!)).toEqual([]);
+    expect(contents(b.replica!)).toEqual([]);
   });
 
   test("a sync finishes only when the replica has the in-flight writes that were acknowledged without it", async () => {
@@ -430,7 +430,7 @@ describe("replication of a partition", () => {
     const owner = new Owner(network, "a", 1);
     const stream = owner.stream(node.member);
     const filled = fill({ peers: owner.peers, runtime, owned: owner.owned, stream, ...shared() });
-    while (node.copy?.whole !== true) await turn();
+    while (node.replica?.whole !== true) await turn();
     // The final reply is still in flight. Until it arrives, writes don't wait for this replica.
     expect(stream.required).toBe(false);
     const held: (() => void)[] = [];
@@ -443,11 +443,11 @@ describe("replication of a partition", () => {
       isFilled = true;
     });
     for (let i = 0; i < 20; i++) await turn();
-    expect([isFilled, contents(node.copy!)]).toEqual([false, []]);
+    expect([isFilled, contents(node.replica!)]).toEqual([false, []]);
     network.held = undefined;
     for (const deliver of held) deliver();
     await filled;
-    expect(contents(node.copy!)).toEqual(["k=v@0"]);
+    expect(contents(node.replica!)).toEqual(["k=v@0"]);
   });
 
   test("a dropped replica no longer delays writes", async () => {
@@ -484,7 +484,7 @@ describe("replication of a partition", () => {
     void owner.run(set("k", "v")).then(() => (settled = true));
     while (!stream.broken) await turn();
     expect(settled).toBe(false);
-    expect(contents(node.copy!)).toEqual([]);
+    expect(contents(node.replica!)).toEqual([]);
     const begin = {
       step: TransferStage.begin,
       partition,
@@ -514,7 +514,7 @@ describe("replication of a partition", () => {
     expect(begin(1)).toEqual(no);
     const final = { step: TransferStage.final, partition, since: 1, session: 1, body: Buffer.alloc(16) };
     expect(node.serve("a", PeerKind.handoff, encodeMessage(final))).toEqual(no);
-    expect(node.copy!.whole).toBe(false);
+    expect(node.replica!.whole).toBe(false);
   });
 });
 
@@ -553,16 +553,16 @@ test("a delta sync makes a restarted node's replica identical, whatever was writ
         await play(before);
         await turn();
         // Simulate loading the replica from disk.
-        const copy = node.copies.take(partition)!;
+        const replica = node.replicas.take(partition)!;
         owner.drop(stream);
-        node.copies.keep(partition, Object.assign(copy, { isOfBefore: true }));
+        node.replicas.keep(partition, Object.assign(replica, { isOfBefore: true }));
         await play(meanwhile);
         network.bytes = 0;
         const filled = owner.fill(member);
         await play(during);
         await filled;
         await owner.run(set("last", "v"));
-        expect(contents(node.copy!)).toEqual(contents(owner.owned.data));
+        expect(contents(node.replica!)).toEqual(contents(owner.owned.data));
         expect(network.bytes).toBeLessThan(20_000);
       },
     ),
@@ -596,8 +596,8 @@ test("a sync produces an identical replica despite concurrent writes and broken 
         await filled;
         answers.push(owner.run(set("last", "v")));
         await Promise.all(answers);
-        expect(contents(node.copy!)).toEqual(contents(owner.owned.data));
-        expect(node.copy!.lsn).toBe(owner.owned.data.lsn);
+        expect(contents(node.replica!)).toEqual(contents(owner.owned.data));
+        expect(node.replica!.lsn).toBe(owner.owned.data.lsn);
         expect(owner.owned.waiting).toBe(0);
       },
     ),
@@ -650,23 +650,23 @@ test("a failover loses no acknowledged write and leaves the other replica identi
           return random % 5 === 0 ? "lost" : random % 7 === 0 ? "unanswered" : "none";
         };
         const [next, other] = first ? [nodes[0]!, nodes[1]!] : [nodes[1]!, nodes[0]!];
-        const copy = next.copies.take(partition)!;
-        const successor = new Owner(network, next.member.id, 2, copy, copy.tail);
+        const replica = next.replicas.take(partition)!;
+        const successor = new Owner(network, next.member.id, 2, replica, replica.tail);
         other.since = 2;
-        const before = stateOf(other.copy!);
-        const after = stateOf(copy);
-        other.served = () => expect([before, after]).toContainEqual(stateOf(other.copy!));
+        const before = stateOf(other.replica!);
+        const after = stateOf(replica);
+        other.served = () => expect([before, after]).toContainEqual(stateOf(other.replica!));
         await successor.resume(other.member);
         other.served = () => {};
         network.trouble = () => "none";
-        expect(stateOf(other.copy!)).toEqual(after);
+        expect(stateOf(other.replica!)).toEqual(after);
         expect(successor.owned.isSettled).toBe(true);
         for (const [name, values] of possible) {
           const entry = successor.owned.data.store.get(Buffer.from(name), 0);
           expect(values.map(({ value }) => value)).toContain(entry?.value.toString());
         }
         await successor.run(set("last", "v"));
-        expect(contents(other.copy!)).toEqual(contents(successor.owned.data));
+        expect(contents(other.replica!)).toEqual(contents(successor.owned.data));
       },
     ),
     { numRuns: 150 },
@@ -681,12 +681,12 @@ test("an owner that handed its partition over continues as a replica of the next
   await owner.fill(b.member);
   for (let i = 0; i < 50; i++) void owner.run(set(`k${i % 7}`, `v${i}`));
   await owner.owned.until(() => owner.owned.isSettled);
-  a.copies.keep(partition, copyToKeep(owner.owned.data, 1));
-  const copy = b.copies.take(partition)!;
-  const next = new Owner(network, "b", 2, copy, copy.tail);
+  a.replicas.keep(partition, formerOwnerReplicaOf(owner.owned.data, 1));
+  const replica = b.replicas.take(partition)!;
+  const next = new Owner(network, "b", 2, replica, replica.tail);
   await next.resume(a.member);
   await next.run(set("k1", "new"));
-  expect(contents(a.copy!)).toEqual(contents(next.owned.data));
+  expect(contents(a.replica!)).toEqual(contents(next.owned.data));
 });
 
 const tagged = (key: string): Operation =>
@@ -704,11 +704,11 @@ test("a replica that is synced after a tag invalidation hides the invalidated en
   await owner.run(invalidate);
   await owner.run(tagged("new"));
   await owner.fill(node.member);
-  expect([isThere(node.copy!, "old"), isThere(node.copy!, "new")]).toEqual([false, true]);
-  expect(node.copy!.store.digest()).toBe(owner.owned.data.store.digest());
+  expect([isThere(node.replica!, "old"), isThere(node.replica!, "new")]).toEqual([false, true]);
+  expect(node.replica!.store.digest()).toBe(owner.owned.data.store.digest());
   owner.owned.sweep(Date.now(), 100);
   await owner.owned.until(() => owner.owned.isSettled);
-  expect([node.copy!.store.size, node.copy!.store.invalidations.last]).toEqual([1, 0]);
+  expect([node.replica!.store.size, node.replica!.store.invalidations.last]).toEqual([1, 0]);
 });
 
 test.each(["the invalidation", "nothing of it"])(
@@ -723,16 +723,16 @@ test.each(["the invalidation", "nothing of it"])(
     const answers: unknown[] = [];
     void owner.run(invalidate).then((answer) => answers.push(answer));
     void owner.run(get("k")).then((answer) => answers.push(answer));
-    while (isThere(b.copy!, "k")) await turn();
-    expect([isThere(c.copy!, "k"), answers]).toEqual([true, []]);
+    while (isThere(b.replica!, "k")) await turn();
+    expect([isThere(c.replica!, "k"), answers]).toEqual([true, []]);
     owner.owned.close(new RingcacheError("CLOSED", "dead", { outcome: "unknown" }));
     network.cutFrom = "";
     const [next, other] = what === "the invalidation" ? [b, c] : [c, b];
-    const copy = next.copies.take(partition)!;
-    const successor = new Owner(network, next.member.id, 2, copy, copy.tail);
+    const replica = next.replicas.take(partition)!;
+    const successor = new Owner(network, next.member.id, 2, replica, replica.tail);
     other.since = 2;
     await successor.resume(other.member);
-    expect(isThere(other.copy!, "k")).toBe(next === c);
-    expect(other.copy!.store.digest()).toBe(copy.store.digest());
+    expect(isThere(other.replica!, "k")).toBe(next === c);
+    expect(other.replica!.store.digest()).toBe(replica.store.digest());
   },
 );

@@ -39,7 +39,7 @@ export interface Saver {
   /** Records the replica's epoch and ancestry, ahead of its next write. */
   note(partition: number, found: Found): void;
   /** Takes ownership of the replica, moves it to the attic, then drops it. */
-  archive(partition: number, copy: Replica): void;
+  archive(partition: number, replica: Replica): void;
   /**
    * Resolves when archiving has finished, so that the partition may be saved again. Undefined if it may be
    * saved now.

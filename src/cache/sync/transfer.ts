@@ -51,7 +51,7 @@ const changedAtOnce = 4_096;
 const savedAgainMs = 20;
 
 /** Counts the traffic of replica syncs. */
-export class CopyTraffic {
+export class SyncTraffic {
   sentBytes = 0;
   receivedBytes = 0;
   /** Syncs to members that had a retained replica, split into delta syncs and full syncs. */
@@ -65,7 +65,7 @@ export interface TransferOptions {
   readonly stream: ReplicaStream;
   /** Shared by all of this node's syncs. */
   readonly pace: Pace;
-  readonly traffic: CopyTraffic;
+  readonly traffic: SyncTraffic;
 }
 
 /**
@@ -74,7 +74,7 @@ export interface TransferOptions {
  */
 export async function fill(options: TransferOptions): Promise<void> {
   try {
-    await copyAll(options);
+    await runSync(options);
   } finally {
     options.stream.link.fillWindow.wake();
   }
@@ -97,7 +97,7 @@ function noRoomError({ owned, stream }: TransferOptions): RingcacheError {
   return new RingcacheError("MEMORY_FULL", `${stream.to.id} has no room for partition ${owned.partition}`);
 }
 
-async function copyAll(options: TransferOptions): Promise<void> {
+async function runSync(options: TransferOptions): Promise<void> {
   const { owned, stream } = options;
   const { store, receipts, clockOffsetMs, history } = owned.data;
   // A recently stopped node needs only a delta. The offer also gives a future owner the partition's

@@ -88,15 +88,15 @@ export class AtticMerge {
     const { importer, policy, runtime, tally } = this.#options;
     if (origin === undefined || born === undefined)
       throw new CommandError("This command restores an attic only to nodes of 0.4.0 or newer.", 1);
-    const copy = attic && { ...attic, atMs };
+    const replica = attic && { ...attic, atMs };
     const live = exported.keyspace();
     const log = new RestoreLog(live);
-    const precedence = new Precedence({ copy, live: origin, log, reopens: policy === "replace" });
+    const precedence = new Precedence({ replica, live: origin, log, reopens: policy === "replace" });
     const nowMs = clockOf(runtime, clockOffsetMs);
     const plan = planMerge({ entries, nowMs: nowMs(), live, precedence, policy });
-    const isLogged = copy !== undefined && (begin.featureLevel ?? 0) >= restoreLogLevel;
+    const isLogged = replica !== undefined && (begin.featureLevel ?? 0) >= restoreLogLevel;
     const send = async (batch: readonly PlannedWrite[], progress: Progress): Promise<boolean> => {
-      const logging = isLogged && { log: { text: log.encode(copy, progress), version: log.version } };
+      const logging = isLogged && { log: { text: log.encode(replica, progress), version: log.version } };
       const content = await this.#contentOf(batch, nowMs);
       const reply = await importer.merge({ partition, born, ...logging, ...content }, nowMs);
       if (!reply.applied) return false;

@@ -94,7 +94,7 @@ class Restore {
   readonly #waiting: (() => Promise<void>)[] = [];
   #underWay = 0;
   /** The attic replica that is being read. It is merged once it is complete. */
-  #copy: { readonly saved: SavedPartition; readonly entries: AtticEntry[] } | undefined;
+  #replica: { readonly saved: SavedPartition; readonly entries: AtticEntry[] } | undefined;
   /** Replicas are merged one at a time, because each needs memory for its live partition. */
   #merged: Promise<void> = Promise.resolve();
   #readBytes = 0;
@@ -119,14 +119,14 @@ class Restore {
     const isAttic = (saved: SavedPartition): boolean => saved.attic !== undefined || isAtticFile(source.name);
     const visitor = unitVisitor(this.#accepts, {
       add: (unit, saved) => (isAttic(saved) ? this.#collect(unit, saved) : this.#store(unit, saved)),
-      end: (saved) => isAttic(saved) && this.#mergeCopy(saved),
+      end: (saved) => isAttic(saved) && this.#mergeReplica(saved),
     });
     const damage = await new BackupReader(source.name, visitor)
       .read({ read: (bytes, at) => this.#read(source, bytes, at) })
       .catch((error: unknown) => error);
-    if (this.#copy !== undefined) {
-      const { attic, ...saved } = this.#copy.saved;
-      this.#mergeCopy({ ...saved, ...(attic && { attic: { ...attic, isPartial: true } }) });
+    if (this.#replica !== undefined) {
+      const { attic, ...saved } = this.#replica.saved;
+      this.#mergeReplica({ ...saved, ...(attic && { attic: { ...attic, isPartial: true } }) });
     }
     await this.#until(() => this.#underWay === 0 && this.#waiting.length === 0);
     this.#progress.clear();
@@ -143,13 +143,13 @@ class Restore {
   }
 
   #collect(unit: RestoreUnit, saved: SavedPartition): void {
-    this.#copy ??= { saved, entries: [] };
-    for (const entry of unit instanceof SplitCollection ? [unit] : unit) this.#copy.entries.push(entry);
+    this.#replica ??= { saved, entries: [] };
+    for (const entry of unit instanceof SplitCollection ? [unit] : unit) this.#replica.entries.push(entry);
   }
 
-  #mergeCopy(saved: SavedPartition): void {
-    const entries = this.#copy?.entries ?? [];
-    this.#copy = undefined;
+  #mergeReplica(saved: SavedPartition): void {
+    const entries = this.#replica?.entries ?? [];
+    this.#replica = undefined;
     this.#enqueue(() => {
       this.#merged = this.#merged.then(() => this.#merge.restore(saved, entries));
       return this.#merged;
@@ -158,7 +158,9 @@ class Restore {
 
   /** Reads more of the file, with backpressure: waits until no task is queued. */
   async #read({ file }: Source, bytes: Buffer, at: number): Promise<number> {
-    await this.#until(() => this.#waiting.length === 0 && (this.#copy === undefined || this.#underWay === 0));
+    await this.#until(
+      () => this.#waiting.length === 0 && (this.#replica === undefined || this.#underWay === 0),
+    );
     if (this.#failure !== undefined) return 0;
     const count = await file.read(bytes, at);
     this.#readBytes = at + count;

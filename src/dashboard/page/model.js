@@ -75,7 +75,7 @@ export class Model {
   second = Math.floor(Date.now() / 1000);
   /** Change counters, which views compare to decide whether to redraw. */
   version = { map: 0, samples: 0, events: 0 };
-  /** @type {Map<string, { owned: number, copies: number }>} */
+  /** @type {Map<string, { owned: number, replicas: number }>} */
   #counts = new Map();
   /** The number of partitions, by how many disks they are stored on. @type {Map<number, number>} */
   #onDisks = new Map();
@@ -219,7 +219,7 @@ export class Model {
   /** How many partitions a node owns, and how many replicas it holds. @param {string} id */
   holdings(id) {
     this.#count();
-    return this.#counts.get(id) ?? { owned: 0, copies: 0 };
+    return this.#counts.get(id) ?? { owned: 0, replicas: 0 };
   }
 
   /**
@@ -243,7 +243,7 @@ export class Model {
     this.#onDisks.clear();
     const countsOf = (/** @type {string} */ node) => {
       let counts = this.#counts.get(node);
-      counts ??= { owned: 0, copies: 0 };
+      counts ??= { owned: 0, replicas: 0 };
       this.#counts.set(node, counts);
       return counts;
     };
@@ -252,7 +252,7 @@ export class Model {
       countsOf(owner).owned++;
       let disks = withDisk.has(owner) ? 1 : 0;
       for (const replica of replicas) {
-        countsOf(replica).copies++;
+        countsOf(replica).replicas++;
         if (withDisk.has(replica)) disks++;
       }
       if (withDisk.size > 0) this.#onDisks.set(disks, (this.#onDisks.get(disks) ?? 0) + 1);
@@ -367,8 +367,8 @@ function namesOf(members) {
  */
 export function stateOfAssignment(assignment, living) {
   if (!living.has(assignment.owner)) return "unowned";
-  const copies = assignment.replicas.filter((id) => living.has(id)).length;
-  return copies < assignment.wanted.length ? "few" : "whole";
+  const replicas = assignment.replicas.filter((id) => living.has(id)).length;
+  return replicas < assignment.wanted.length ? "few" : "whole";
 }
 
 /** @param {readonly Member[]} members @returns {Set<string>} */

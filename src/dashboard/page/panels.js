@@ -142,7 +142,7 @@ function NodeRow({ model, selection, member }) {
   const { id, http, zone, release = "0.1.0" } = member;
   const isMixed = model.releases().length > 1;
   const sample = model.samples[id];
-  const { owned, copies } = model.holdings(id);
+  const { owned, replicas } = model.holdings(id);
   const state = stateOf(model, member);
   const hasDisks = model.onDisks().length > 0;
   const memory = sample && sample.memory_max_bytes > 0 ? sample.memory_bytes / sample.memory_max_bytes : 0;
@@ -191,7 +191,7 @@ function NodeRow({ model, selection, member }) {
     </th>
     <td data-name="State"><span class=${`state ${state.level}`}>${state.text}</span></td>
     <td data-name="Owns">${owned}</td>
-    <td data-name="Replicas">${copies}</td>
+    <td data-name="Replicas">${replicas}</td>
     ${cells.map((cell, i) => html`<td data-name=${columns[i + 4] ?? "Disk"} key=${i}>${cell ?? "–"}</td>`)}
   </tr>`;
 }

@@ -57,10 +57,10 @@ export function middleOf(model, { node, partition }) {
   }
   if (node !== "") {
     const sample = model.samples[node];
-    const { owned, copies } = model.holdings(node);
+    const { owned, replicas } = model.holdings(node);
     return [
       line("large", format.nodeName(node)),
-      line("small", `owns ${owned}, holds ${copies} replicas`),
+      line("small", `owns ${owned}, holds ${replicas} replicas`),
       line("small", sample === undefined ? "not responding" : `${format.count(loadOf(sample))} operations/s`),
       line(
         "small",

@@ -105,14 +105,14 @@ export class RingPicture {
     const held = [];
     assignments.forEach((assignment, p) => {
       push(owned, assignment.owner, p);
-      assignment.replicas.forEach((id, copy) => {
-        held[copy] ??= new Map();
-        push(held[copy], id, p);
+      assignment.replicas.forEach((id, replica) => {
+        held[replica] ??= new Map();
+        push(held[replica], id, p);
       });
     });
     drawNodes(this.#owners, owned, assignments.length, band.inner, band.outer);
-    const parts = held.flatMap((byNode, copy) => {
-      const outer = replicaBand.outer - copy * (replicaBand.height + replicaBand.gap);
+    const parts = held.flatMap((byNode, replica) => {
+      const outer = replicaBand.outer - replica * (replicaBand.height + replicaBand.gap);
       return [...byNode].map(([id, partitions]) =>
         nodePath(id, partitions, assignments.length, outer - replicaBand.height, outer),
       );

@@ -352,7 +352,7 @@ export class Ownership {
     for (const { reign, assignment: was } of this.#current()) {
       const assignment = map.assignments[reign.partition]!;
       if (assignment === was) continue;
-      for (const id of was.replicas) if (!namesCopy(assignment, id)) reign.dropsSent.add(id);
+      for (const id of was.replicas) if (!namesHolder(assignment, id)) reign.dropsSent.add(id);
       reign.dropsSentOn = base.epoch;
       for (const fill of reign.fills.values())
         if (fill.state === "filled" && assignment.replicas.includes(fill.to.id)) fill.sentOn = base.epoch;
@@ -364,6 +364,6 @@ export class Ownership {
   }
 }
 
-function namesCopy(assignment: Assignment, id: string): boolean {
+function namesHolder(assignment: Assignment, id: string): boolean {
   return assignment.owner === id || assignment.replicas.includes(id);
 }

@@ -62,7 +62,7 @@ export class ReplicaSyncs {
   endReign(reign: OwnershipEpoch, map: PartitionMap | undefined): void {
     for (const fill of [...reign.fills.values()]) {
       if (fill.sentOn === undefined) this.#callOff(fill);
-      else if (map !== undefined && !holdsCopy(map, reign.partition, fill.to)) this.#callOff(fill);
+      else if (map !== undefined && !holdsPartition(map, reign.partition, fill.to)) this.#callOff(fill);
       else this.#end(fill);
     }
   }
@@ -174,7 +174,7 @@ function isNoRoom(error: unknown): boolean {
   return error instanceof RingcacheError && error.code === "MEMORY_FULL";
 }
 
-function holdsCopy(map: PartitionMap, partition: number, { id, incarnation }: Member): boolean {
+function holdsPartition(map: PartitionMap, partition: number, { id, incarnation }: Member): boolean {
   const assignment = map.assignments[partition]!;
   if (assignment.owner !== id && !assignment.replicas.includes(id)) return false;
   return memberOf(map, id)?.incarnation === incarnation;

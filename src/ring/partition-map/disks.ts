@@ -8,7 +8,7 @@
 import { aboutOf, type Member, type PartitionMap } from "./partition-map.ts";
 import { decodePositions, type Position, unknownPosition } from "./position.ts";
 
-/** The partition data that a node offers in its member record; see `recovery/copy-offer.ts`. */
+/** The partition data that a node offers in its member record; see `recovery/replica-offer.ts`. */
 export interface DiskReport {
   /** The disk's recent boot IDs, the current one last. Empty without a disk. */
   readonly boots: readonly string[];

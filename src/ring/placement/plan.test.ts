@@ -335,7 +335,7 @@ describe("a new incarnation", () => {
 });
 
 describe("replica placement", () => {
-  function copies(map: PartitionMap): number[] {
+  function replicaCounts(map: PartitionMap): number[] {
     const counts = new Map(map.members.map((m) => [m.id, 0]));
     for (const r of map.assignments) for (const id of r.wanted) counts.set(id, counts.get(id)! + 1);
     return [...counts.values()];
@@ -354,7 +354,7 @@ describe("replica placement", () => {
         expect(new Set([...r.wanted, r.owner]).size).toBe(wanted + 1);
         expect(r.replicas).toEqual([]);
       }
-      expect(Math.max(...copies(map)) - Math.min(...copies(map))).toBeLessThanOrEqual(1);
+      expect(Math.max(...replicaCounts(map)) - Math.min(...replicaCounts(map))).toBeLessThanOrEqual(1);
     }
   });
 
@@ -365,7 +365,7 @@ describe("replica placement", () => {
     for (const r of map.assignments) {
       expect(new Set([r.owner, ...r.wanted].map((id) => zone.get(id))).size).toBe(3);
     }
-    expect(copies(map)).toEqual([20, 20, 20, 20, 20, 20]);
+    expect(replicaCounts(map)).toEqual([20, 20, 20, 20, 20, 20]);
     const three = plan(emptyMap(60), of, { replicaCount: 3 })!;
     for (const r of three.assignments) {
       expect(r.wanted.every((id) => zone.get(id) !== zone.get(r.owner))).toBe(true);
@@ -391,7 +391,7 @@ describe("replica placement", () => {
   test("is as even as zones of different sizes allow", () => {
     const of = ["x", "x", "x", "y", "y"].map((zone, i) => member(`n${i}`, { zone }));
     // Each member owns 12 partitions. Those owned in x need replicas in y, and vice versa.
-    expect(copies(plan(emptyMap(60), of, { replicaCount: 1 })!)).toEqual([8, 8, 8, 18, 18]);
+    expect(replicaCounts(plan(emptyMap(60), of, { replicaCount: 1 })!)).toEqual([8, 8, 8, 18, 18]);
   });
 
   test("replaces a dead replica in the plan, but leaves dropping it to the owner", () => {
@@ -498,8 +498,10 @@ describe("two members that can't reach each other, but reach the others,", () =>
     expect(plan(cut, of, { replicaCount, separated })).toBeUndefined();
     // As even as before once they reach each other.
     const healed = plan(cut, of, { replicaCount }) ?? cut;
-    const copies = ids.map((id) => healed.assignments.filter(({ wanted }) => wanted.includes(id)).length);
-    expect(Math.max(...copies) - Math.min(...copies)).toBeLessThanOrEqual(1);
+    const replicaCounts = ids.map(
+      (id) => healed.assignments.filter(({ wanted }) => wanted.includes(id)).length,
+    );
+    expect(Math.max(...replicaCounts) - Math.min(...replicaCounts)).toBeLessThanOrEqual(1);
   });
 
   test("are each other's replicas if there are too few others, but reachable members come first", () => {

@@ -202,13 +202,13 @@ function seat(map: PartitionMap, cast: MemberStates, fates: readonly Fate[]): Se
     }
     const fate = fates[partition];
     if (fate === "restored") return resumersOf(assignment, partition, cast);
-    const copies = indexesOf(assignment.replicas, cast);
-    if (fate === "promoted") return copies;
+    const candidates = indexesOf(assignment.replicas, cast);
+    if (fate === "promoted") return candidates;
     // A node that has returned with its disk needs only a delta.
     const back = [...cast.returned.values()].filter(
       ({ index, positionOf }) => hasDisk(living[index]!) && positionOf(partition) !== undefined,
     );
-    return [...copies, ...back.map(({ index }) => index)];
+    return [...candidates, ...back.map(({ index }) => index)];
   });
   const apart = Uint8Array.from(fates, (fate) => (fate === "orphan" || fate === "awaited" ? 1 : 0));
   return { members: living, owner, target, replicas, apart };
@@ -226,16 +226,16 @@ function promote(map: PartitionMap, fates: readonly Fate[], seats: Seats, { surv
   const nextRatio = (i: number): number => (load[i]! + 1) / (weights?.[i] ?? 1);
   fates.forEach((fate, partition) => {
     if (fate !== "promoted" && fate !== "restored") return;
-    const copies = replicas[partition]!;
+    const candidates = replicas[partition]!;
     const incoming = survivors.get(map.assignments[partition]!.incoming);
-    const staying = copies.filter((i) => !members[i]!.leaving);
-    const among = staying.length > 0 ? staying : copies;
+    const staying = candidates.filter((i) => !members[i]!.leaving);
+    const among = staying.length > 0 ? staying : candidates;
     const least = among.reduce((best, i) => (nextRatio(i) < nextRatio(best) ? i : best));
     const heir = incoming !== undefined && staying.includes(incoming) ? incoming : least;
     owner[partition] = heir;
     target[partition] = members[heir]!.leaving ? nobody : heir;
     // The other disks are stale as soon as the restored owner accepts a write.
-    replicas[partition] = fate === "restored" ? [] : copies.filter((i) => i !== heir);
+    replicas[partition] = fate === "restored" ? [] : candidates.filter((i) => i !== heir);
     load[heir]!++;
   });
 }

@@ -12,8 +12,8 @@ interface Candidate {
 
 /** The joining nodes with the newest data, as indexes in {@link MemberStates.living}. */
 export function resumersOf(assignment: Assignment, partition: number, cast: MemberStates): number[] {
-  const named = namedCopies(assignment, partition, cast);
-  const others = copiesIn(cast.folders.values(), partition);
+  const named = assignedReplicas(assignment, partition, cast);
+  const others = replicasIn(cast.folders.values(), partition);
   if (mutants.ignorePositions) return named.map(({ node }) => node.index);
   if (mutants.promoteStaleDisk && named.length === 0) return others.map(({ node }) => node.index);
   return newest([...named, ...others.filter(competes(assignment, named, cast))]).map(
@@ -27,9 +27,9 @@ export function lacksReports(map: PartitionMap, cast: MemberStates): boolean {
   return map.assignments.some((assignment, partition) => {
     if (holdersOf(assignment).some((id) => cast.survivors.has(id)) || hasOnlyPaused(assignment, cast))
       return false;
-    const [best] = newest(namedCopies(assignment, partition, cast));
+    const [best] = newest(assignedReplicas(assignment, partition, cast));
     if (awaitsDisk(assignment, cast))
-      return best !== undefined || copiesIn(cast.folders.values(), partition).length > 0;
+      return best !== undefined || replicasIn(cast.folders.values(), partition).length > 0;
     if (best !== undefined) return predates(best.position, assignment);
     return isRecovered(assignment, cast);
   });
@@ -38,9 +38,13 @@ export function lacksReports(map: PartitionMap, cast: MemberStates): boolean {
 /**
  * The data offered by the assignment's own holders, from the disks or processes by which the map knows them.
  */
-function namedCopies(assignment: Assignment, partition: number, { returned }: MemberStates): Candidate[] {
+function assignedReplicas(
+  assignment: Assignment,
+  partition: number,
+  { returned }: MemberStates,
+): Candidate[] {
   const holders = [...returned].filter(([id]) => holds(assignment, id)).map(([, node]) => node);
-  return copiesIn(holders, partition).filter(({ position }) => !isObsolete(position, assignment));
+  return replicasIn(holders, partition).filter(({ position }) => !isObsolete(position, assignment));
 }
 
 /**
@@ -90,7 +94,7 @@ function isObsolete(position: Position, assignment: Assignment): boolean {
   return assignment.came === "empty" && predates(position, assignment);
 }
 
-function copiesIn(nodes: Iterable<Offer>, partition: number): Candidate[] {
+function replicasIn(nodes: Iterable<Offer>, partition: number): Candidate[] {
   return [...nodes].flatMap((node) => {
     const position = node.positionOf(partition);
     return position === undefined ? [] : [{ node, position }];

@@ -70,7 +70,7 @@ export interface NodeSnapshot {
   /** Partitions that this node took over without their previous data. */
   readonly partitionsLost: number;
   readonly ownedStates: OwnedStates;
-  readonly copyStates: CopyStates;
+  readonly copyStates: ReplicaStates;
   readonly moves: MovesReading;
   /** Bytes sent and received for replica syncs. */
   readonly copyBytesSent: number;
@@ -113,7 +113,7 @@ export interface OwnedStates {
 }
 
 /** A node's replicas by state: complete, so that they could be promoted, or still syncing. */
-export interface CopyStates {
+export interface ReplicaStates {
   readonly complete: number;
   readonly filling: number;
 }

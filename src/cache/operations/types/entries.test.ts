@@ -16,13 +16,13 @@ import { replaces } from "./keys.ts";
 const bytes = (text: string): Buffer => Buffer.from(text, "latin1");
 const owner = testStores();
 let space: Keyspace;
-let copy: Partition;
+let replica: Partition;
 let nowMs = 0;
 let lsn = 0;
 
 beforeEach(() => {
   space = new Keyspace(owner.create(), 7);
-  copy = { store: owner.create() } as Partition;
+  replica = { store: owner.create() } as Partition;
   nowMs = 1_000_000;
   lsn = 0;
 });
@@ -33,9 +33,9 @@ function run(request: Operation): Result {
   const result = kept(execute(space, request));
   if (space.changes > 0) lsn++;
   const { effects } = decodeEffects(encodeEffects(Buffer.alloc(0), space.effects));
-  for (const effect of effects) expect(isApplicable(copy, effect, true)).toBe(true);
-  applyEffects(copy, effects, lsn);
-  expect(copy.store.digest()).toBe(space.store.digest());
+  for (const effect of effects) expect(isApplicable(replica, effect, true)).toBe(true);
+  applyEffects(replica, effects, lsn);
+  expect(replica.store.digest()).toBe(space.store.digest());
   return result;
 }
 
@@ -119,7 +119,7 @@ test("reads renew a sliding expiry up to the absolute TTL, without changing the 
       used.push(expiresAtMs - nowMs);
       space.begin(nowMs, ++lsn, true);
       space.retime(key, expiresAtMs);
-      applyEffects(copy, space.effects, lsn);
+      applyEffects(replica, space.effects, lsn);
     }
   }
   expect(used).toEqual([800, 600]);

@@ -9,7 +9,7 @@ import type { RecoveryRequest } from "../partition-map/recovery-request.ts";
 
 const incarnationsMax = 16;
 
-export class CopyOffer {
+export class ReplicaOffer {
   readonly #disk: RingDisk | undefined;
   readonly #retained: () => ReadonlyMap<number, Position> | undefined;
   /** Earlier incarnations of this process. */
@@ -26,12 +26,12 @@ export class CopyOffer {
 
   /** Undefined: there is nothing to offer. */
   report(map: PartitionMap, request: RecoveryRequest | undefined): DiskReport | undefined {
-    const copies = this.#retained() ?? new Map<number, Position>();
-    const hasPositions = featureLevelOf(map) >= recoveryLevel && copies.size > 0;
+    const replicas = this.#retained() ?? new Map<number, Position>();
+    const hasPositions = featureLevelOf(map) >= recoveryLevel && replicas.size > 0;
     if (!hasPositions && this.#disk === undefined) return undefined;
     return {
-      ...diskReport(this.#disk?.boots ?? [], copies.keys(), map.assignments.length),
-      ...(hasPositions && { positions: encodePositions(copies), incarnations: this.#incarnations }),
+      ...diskReport(this.#disk?.boots ?? [], replicas.keys(), map.assignments.length),
+      ...(hasPositions && { positions: encodePositions(replicas), incarnations: this.#incarnations }),
       ...this.#folder(map, request),
     };
   }
