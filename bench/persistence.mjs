@@ -40,8 +40,8 @@ export async function run(plan) {
   }
 }
 
-function node(nats, platform, name, folder, ...more) {
-  const args = ["--platform", platform, "--redis", "127.0.0.1:0", "--max-memory", "1gb", ...more];
+function node(nats, clusterName, name, folder, ...more) {
+  const args = ["--platform", clusterName, "--redis", "127.0.0.1:0", "--max-memory", "1gb", ...more];
   return startServer(nats, name, folder === undefined ? args : [...args, "--data", folder]);
 }
 

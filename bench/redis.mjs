@@ -35,7 +35,7 @@ const key = (tag) => `key:${tag}__rand_int__`;
 
 export async function run(plan) {
   const nats = await startNats();
-  const platform = (name) => [
+  const flagsFor = (name) => [
     "--platform",
     name,
     "--redis",
@@ -45,7 +45,7 @@ export async function run(plan) {
     "--max-memory",
     "1gb",
   ];
-  const single = await startServer(nats.url, "node-1", platform("single"));
+  const single = await startServer(nats.url, "node-1", flagsFor("single"));
   await settled(single.port, 1);
   const redis = await startRedisServer();
   const results = [];
@@ -58,7 +58,7 @@ export async function run(plan) {
     for (const test of tests)
       results.push(...(await against(plan, test, pipeline, { node, reference, plain })));
   }
-  results.push(...(await clustered(plan, nats, platform, node)));
+  results.push(...(await clustered(plan, nats, flagsFor, node)));
   return results;
 }
 
@@ -100,9 +100,9 @@ export function pair(name, subject, baseline, target, cpuTarget = target) {
   ];
 }
 
-async function clustered(plan, nats, platform, single) {
+async function clustered(plan, nats, flagsFor, single) {
   const nodes = [];
-  for (const name of ["node-1", "node-2"]) nodes.push(await startServer(nats.url, name, platform("pair")));
+  for (const name of ["node-1", "node-2"]) nodes.push(await startServer(nats.url, name, flagsFor("pair")));
   for (const { port } of nodes) await settled(port, 2);
   const processes = nodes.map(({ worker }) => worker);
   const [first, second] = nodes.map(({ redisPort: port }) => ({ port, processes }));

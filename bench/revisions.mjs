@@ -46,10 +46,10 @@ async function ratios(name, subjects, plan) {
 }
 
 /** Starts a separate cluster and waits until it is stable. */
-async function cluster(nats, folder, platform, size, more) {
+async function cluster(nats, folder, clusterName, size, more) {
   const nodes = [];
   for (let i = 1; i <= size; i++) {
-    const args = ["--platform", platform, "--redis", "127.0.0.1:0", "--max-memory", "1gb", ...more];
+    const args = ["--platform", clusterName, "--redis", "127.0.0.1:0", "--max-memory", "1gb", ...more];
     nodes.push(await startServer(nats, `node-${i}`, args, folder));
   }
   for (const { port } of nodes) await settled(port, size);

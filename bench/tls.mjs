@@ -29,7 +29,7 @@ export async function run(plan) {
 }
 
 async function doors(plan, nats, { ca, cert, key }) {
-  const own = (platform) => ["--platform", platform, "--redis", "127.0.0.1:0", "--backups", "0"];
+  const own = (clusterName) => ["--platform", clusterName, "--redis", "127.0.0.1:0", "--backups", "0"];
   const secure = await startServer(nats.url, "node-1", [
     ...own("secure"),
     ...["--tls-cert", cert, "--tls-key", key, "--tls-ca", ca],

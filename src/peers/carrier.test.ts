@@ -91,7 +91,7 @@ class Node {
       runtime: systemRuntime,
       transport,
       log,
-      platform: "p",
+      clusterName: "p",
       self,
       secret,
       ...options,

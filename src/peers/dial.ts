@@ -75,12 +75,12 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
   readonly #requests: Requests;
 
   constructor(context: LinkContext, peer: PeerAddress, timeoutMs: number, owner: DialOwner) {
-    const { runtime, platform, protocols, secrets, self, protections } = context;
+    const { runtime, platform: clusterName, protocols, secrets, self, protections } = context;
     this.#context = context;
     this.#peer = peer;
     this.#owner = owner;
     this.#decoder = new FrameDecoder(this, handshakeFrameSizeBytesMax, context.briefKinds);
-    const hello = { platform, from: self, to: peer, protocols };
+    const hello = { clusterName, from: self, to: peer, protocols };
     this.#secret = secrets[0]!;
     this.#hello = encodeHello(this.#secret, hello, runtime.randomBytes(randomBytes));
     this.#timeout = runtime.after(timeoutMs, () => {
@@ -89,7 +89,12 @@ export class Dial implements StreamHandlers, FrameHandler, RequestsOwner {
         if (!this.#open) this.#finish("lost", new Error(`no answer within ${timeoutMs} ms`));
       });
     });
-    const wanted = { protection: protections.towards(peer), names: [peer.id, peer.host], platform, secrets };
+    const wanted = {
+      protection: protections.towards(peer),
+      names: [peer.id, peer.host],
+      platform: clusterName,
+      secrets,
+    };
     this.#stream = context.transport.connect(peer.host, peer.port, this, wanted);
     this.#intake = new Intake(runtime, this.#stream, this.#decoder, (thrown) =>
       this.invalid("FRAME_INVALID", messageOf(thrown)),

@@ -16,7 +16,7 @@ const other = createSecretKey(Buffer.alloc(32, 2));
 const a = { id: "a", incarnation: "1" };
 const b = { id: "b", incarnation: "2" };
 const random = (n: number): Buffer => Buffer.alloc(randomBytes, n);
-const said = { platform: "p", from: a, to: b, protocols: [2, 4] as const };
+const said = { clusterName: "p", from: a, to: b, protocols: [2, 4] as const };
 const answered = { from: b, protocols: [3, 7] as const };
 const hello = encodeHello(secret, said, random(1));
 const welcome = encodeWelcome(secret, answered, random(2), hello);
@@ -72,7 +72,7 @@ describe("handshake", () => {
     };
     const oldHello = Buffer.from(old.hello, "hex");
     const first = { protocols: [2, 2] };
-    expect(decodeHello(secret, "p", oldHello)).toEqual({ platform: "p", from: a, to: b, ...first });
+    expect(decodeHello(secret, "p", oldHello)).toEqual({ clusterName: "p", from: a, to: b, ...first });
     expect(decodeWelcome(secret, Buffer.from(old.welcome, "hex"), oldHello)).toEqual({ from: b, ...first });
   });
 

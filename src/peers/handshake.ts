@@ -37,7 +37,7 @@ const nameBytesMax = 255;
 type Label = "hello" | "welcome" | "proof";
 
 export interface Hello {
-  readonly platform: string;
+  readonly clusterName: string;
   readonly from: PeerIdentity;
   /** The peer that the dialing side expects to reach. */
   readonly to: PeerIdentity;
@@ -145,7 +145,7 @@ function signedPart(
 export function encodeHello(secret: KeyObject, hello: Hello, random: Uint8Array): Buffer {
   const signed = Buffer.concat([
     Buffer.of(handshakeForm),
-    name(hello.platform),
+    name(hello.clusterName),
     identity(hello.from),
     identity(hello.to),
     nonceOf(random, hello.protocols),
@@ -154,14 +154,14 @@ export function encodeHello(secret: KeyObject, hello: Hello, random: Uint8Array)
 }
 
 /** Returns undefined if the message is malformed, or if the secret or cluster name differs. */
-export function decodeHello(secret: KeyObject, platform: string, message: Buffer): Hello | undefined {
+export function decodeHello(secret: KeyObject, clusterName: string, message: Buffer): Hello | undefined {
   const signed = signedPart(secret, "hello", message);
   if (signed === undefined) return undefined;
   const reader = new Reader(signed);
   if (reader.byte() !== handshakeForm) return undefined;
   const [name, from, to] = [reader.name(), reader.identity(), reader.identity()];
-  const hello: Hello = { platform: name, from, to, protocols: protocolsIn(reader.take(nonceBytes)) };
-  return reader.finished && hello.platform === platform ? hello : undefined;
+  const hello: Hello = { clusterName: name, from, to, protocols: protocolsIn(reader.take(nonceBytes)) };
+  return reader.finished && hello.clusterName === clusterName ? hello : undefined;
 }
 
 /** `hello` is the complete hello message that was received. */

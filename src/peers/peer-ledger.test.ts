@@ -21,7 +21,7 @@ afterEach(async () => {
 async function start(self: PeerIdentity, port = 0): Promise<{ peers: Peers; address: PeerAddress }> {
   const peers = new Peers({
     ...{ runtime: systemRuntime, transport: tcpTransport, log: silentLog },
-    ...{ platform: "p", self, secret: Buffer.alloc(32, 1) },
+    ...{ clusterName: "p", self, secret: Buffer.alloc(32, 1) },
   });
   peers.handle(echo, (request) => request.reply(request.payload));
   peers.handle(silent, () => {});

@@ -31,7 +31,7 @@ function make(self: PeerIdentity, options: Partial<PeersOptions> = {}): Peers {
     runtime: systemRuntime,
     transport: tcpTransport,
     log: silentLog,
-    platform: "p",
+    clusterName: "p",
     self,
     secret,
     ...options,
@@ -398,7 +398,7 @@ describe.each([
 });
 
 describe("Peers with unauthenticated connections, over TCP", () => {
-  const said = { platform: "p", from: a, to: b, protocols: [2, 3] as const };
+  const said = { clusterName: "p", from: a, to: b, protocols: [2, 3] as const };
   const hello = encodeHello(createSecretKey(secret), said, Buffer.alloc(16, 9));
   const wrong = encodeHello(createSecretKey(Buffer.alloc(32, 2)), said, Buffer.alloc(16, 9));
 

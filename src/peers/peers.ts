@@ -49,7 +49,7 @@ export interface PeersOptions {
   readonly runtime: Runtime;
   readonly transport: Transport;
   readonly log: Log;
-  readonly platform: string;
+  readonly clusterName: string;
   readonly self: PeerIdentity;
   /** The cluster secret, 32 bytes. */
   readonly secret: Uint8Array;
@@ -131,7 +131,7 @@ export class Peers implements IncomingOwner {
       runtime: options.runtime,
       transport: options.transport,
       log: options.log,
-      platform: options.platform,
+      platform: options.clusterName,
       self: options.self,
       protocols: options.protocols ?? thisRelease.protocols,
       handlers: this.#handlers,

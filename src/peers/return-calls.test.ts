@@ -18,7 +18,7 @@ afterEach(async () => {
 function make(self: PeerIdentity, options: Partial<PeersOptions> = {}): Peers {
   const secret = Buffer.alloc(32, 1);
   const world = { runtime: systemRuntime, transport: tcpTransport, log: silentLog };
-  const peers = new Peers({ ...world, platform: "p", self, secret, ...options });
+  const peers = new Peers({ ...world, clusterName: "p", self, secret, ...options });
   peers.handle(echo, (request) => request.reply(request.payload));
   peers.handle(silent, () => {});
   open.push(peers);

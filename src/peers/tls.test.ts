@@ -77,7 +77,7 @@ async function start(
 ): Promise<Node> {
   const self = { id, incarnation: `${id}1` };
   const peers = new Peers({
-    ...{ runtime: systemRuntime, transport, log: silentLog, platform: "p", self },
+    ...{ runtime: systemRuntime, transport, log: silentLog, clusterName: "p", self },
     secret: Buffer.alloc(32, secret),
   });
   opened.push(peers);

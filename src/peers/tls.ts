@@ -51,8 +51,8 @@ function derived(secret: KeyObject, purpose: string, sizeBytes: number): Buffer 
 }
 
 /** The PSK identity. It identifies the secret in use, but only to nodes that know that secret. */
-function identityOf(platform: string, secret: KeyObject): string {
-  return `${platform}:${derived(secret, "key name", keyNameBytes).toString("hex")}`;
+function identityOf(clusterName: string, secret: KeyObject): string {
+  return `${clusterName}:${derived(secret, "key name", keyNameBytes).toString("hex")}`;
 }
 
 const keyOf = (secret: KeyObject): Buffer => derived(secret, "tls", keyBytes);

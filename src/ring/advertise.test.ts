@@ -64,7 +64,7 @@ async function listening(id: string): Promise<{ peers: Peers; host: string; port
     runtime,
     transport: tcpTransport,
     log: silentLog,
-    platform: "p",
+    clusterName: "p",
     self,
     secret: Buffer.alloc(32),
   });

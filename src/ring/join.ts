@@ -114,23 +114,23 @@ async function linksOf(options: MemberOptions, peerTls: PeerTls, runtime: Runtim
 
 /** Opens the bucket with the cluster's shared state, creating it if necessary. */
 export function ringBucketOf(
-  platform: string,
+  clusterName: string,
   coordination: Coordination,
   startup: Startup,
 ): Promise<Bucket> {
-  return startup.until(coordination.name, () => coordination.openBucket(`${platform}-ring`));
+  return startup.until(coordination.name, () => coordination.openBucket(`${clusterName}-ring`));
 }
 
 /**
  * Reads the cluster's partition count, so that a client needn't configure it. Waits until the cluster exists.
  */
 export async function partitionsOf(
-  platform: string,
+  clusterName: string,
   coordination: Coordination,
   startup: Startup,
 ): Promise<number> {
-  const bucket = await ringBucketOf(platform, coordination, startup);
-  return (await startup.until("a member", () => readSettings(bucket, platform))).partitions;
+  const bucket = await ringBucketOf(clusterName, coordination, startup);
+  return (await startup.until("a member", () => readSettings(bucket, clusterName))).partitions;
 }
 
 /** Chooses the advertised and bind addresses as a step of `startup`. Throws as {@link chooseHosts}. */

@@ -29,21 +29,24 @@ export interface RingParts {
 /** Nothing stays open if it throws: PARTITIONS_MISMATCH, PORT_UNUSABLE, COORDINATION_REFUSED, DEADLINE_EXCEEDED, CLOSED. */
 export async function openParts(options: RingOptions, startup: Startup): Promise<RingParts> {
   const { config, coordination, runtime, transport, log } = options;
-  const { platform, partitions } = config;
+  const { platform: clusterName, partitions } = config;
   const open = (name: string, bucketOptions?: BucketOptions): Promise<Bucket> =>
     startup.until(`the bucket ${name}`, () => coordination.openBucket(name, bucketOptions));
   const { leaseMs } = config;
-  const members = await open(`${platform}-members`, {
+  const members = await open(`${clusterName}-members`, {
     leaseMs,
     isRenewal: isRenewalOf,
     ...(mutants.expiryIsDeath && { ttlMs: leaseMs }),
   });
-  const bucket = await open(`${platform}-ring`, { volatileKeys: [coordinatorKey], isRenewal: isRenewalOf });
+  const bucket = await open(`${clusterName}-ring`, {
+    volatileKeys: [coordinatorKey],
+    isRenewal: isRenewalOf,
+  });
   const isClient = config.role === "client";
   const settings = await startup.until(isClient ? "a member" : "the settings", () =>
     isClient
-      ? readSettings(bucket, platform, partitions)
-      : agreeOnSettings(bucket, runtime, platform, partitions),
+      ? readSettings(bucket, clusterName, partitions)
+      : agreeOnSettings(bucket, runtime, clusterName, partitions),
   );
   const disk = options.disk?.boot;
   const links = transport.protection;
@@ -61,7 +64,7 @@ export async function openParts(options: RingOptions, startup: Startup): Promise
     runtime,
     transport,
     log,
-    platform,
+    clusterName,
     self: identity,
     orderedKinds,
     briefKinds,

@@ -218,7 +218,7 @@ export class RingServices {
       ? new ClientRecovery({ ...options, contacts: this.#heartbeats })
       : new MapRestorer({
           ...options,
-          platform: config.platform,
+          clusterName: config.platform,
           leaseMs,
           membership: this.membership,
           isCutOff: () => options.coordination.status === "disconnected",
@@ -247,7 +247,7 @@ export class RingServices {
       log,
       peers,
       address: self,
-      platform: config.platform,
+      clusterName: config.platform,
       coordination: options.coordination,
       dead: (peer) => {
         options.peersChanged();

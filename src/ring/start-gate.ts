@@ -74,12 +74,12 @@ export async function passStartGate(mapStore: MapStore, options: StartGateOption
 }
 
 /** The operator may have mistyped the id. */
-function correctionOf(saved: SavedState | undefined, platform: string): string {
+function correctionOf(saved: SavedState | undefined, clusterName: string): string {
   const own = saved?.map?.history?.id;
   const instead = own
-    ? `, or \`ringcache recover --cluster ${own} --platform ${platform}\` for this folder's cluster`
+    ? `, or \`ringcache recover --cluster ${own} --platform ${clusterName}\` for this folder's cluster`
     : "";
-  return ` (if that request was a mistake, run \`ringcache recover --cancel --platform ${platform}\`${instead})`;
+  return ` (if that request was a mistake, run \`ringcache recover --cancel --platform ${clusterName}\`${instead})`;
 }
 
 function shellWord(text: string): string {

@@ -26,8 +26,8 @@ afterEach(async () => {
 });
 afterAll(() => nats.stop());
 
-async function start(platform: string, nodes: number, ...more: string[]): Promise<NodeProcess[]> {
-  cluster = new Cluster(nats.url, ["--platform", platform, ...more]);
+async function start(clusterName: string, nodes: number, ...more: string[]): Promise<NodeProcess[]> {
+  cluster = new Cluster(nats.url, ["--platform", clusterName, ...more]);
   const ids = Array.from({ length: nodes }, (_, i) => `node-${i + 1}`);
   const started = await Promise.all(ids.map((id) => cluster.start(id)));
   await settled(started);

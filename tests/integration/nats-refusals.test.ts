@@ -66,20 +66,20 @@ function urlOf(user: string, server = nats): string {
 }
 
 /** Starts a node that must fail, and returns its one-line error. */
-async function sentenceOf(platform: string, url: string, ...launcher: string[]): Promise<string> {
-  const node = cluster.spawn("node-1", { nats: url, args: ["-platform", platform], launcher });
+async function sentenceOf(clusterName: string, url: string, ...launcher: string[]): Promise<string> {
+  const node = cluster.spawn("node-1", { nats: url, args: ["-platform", clusterName], launcher });
   const late = setTimeout(() => node.signal("SIGKILL"), atOnceMs);
   const exit = await node.exited;
   clearTimeout(late);
-  expect([platform, exit]).toEqual([platform, { code: 1, signal: null }]);
+  expect([clusterName, exit]).toEqual([clusterName, { code: 1, signal: null }]);
   expect(node.stderr).toMatch(/^ringcache: [^\n]+\n$/);
   return node.stderr;
 }
 
 /** For each cluster name, creates an in-process cache that must be refused, and returns its error message. */
 async function refusals(
-  platforms: readonly string[],
-  url: (platform: string) => string,
+  clusterNames: readonly string[],
+  url: (clusterName: string) => string,
 ): Promise<Record<string, string>> {
   const refused = async (platform: string): Promise<[string, string]> => {
     try {
@@ -93,7 +93,7 @@ async function refusals(
     }
     throw new Error(`${platform} has joined`);
   };
-  return Object.fromEntries(await Promise.all(platforms.map(refused)));
+  return Object.fromEntries(await Promise.all(clusterNames.map(refused)));
 }
 
 test("account limits and missing permissions fail the start immediately and are named in the error", async () => {
@@ -148,10 +148,10 @@ test("an existing stream with the bucket's name but other settings is refused, a
   };
   const connection = await connect({ servers: `127.0.0.1:${nats.port}`, user: "free", pass: "p" });
   const manager = await jetstreamManager(connection);
-  for (const [platform, [settings]] of Object.entries(odd)) {
+  for (const [clusterName, [settings]] of Object.entries(odd)) {
     const { sealed = false, ...made } = settings;
-    const name = `KV_${platform}-members`;
-    const subjects = made.mirror === undefined ? { subjects: [`$KV.${platform}-members.>`] } : {};
+    const name = `KV_${clusterName}-members`;
+    const subjects = made.mirror === undefined ? { subjects: [`$KV.${clusterName}-members.>`] } : {};
     const usual = { name, ...subjects, discard: DiscardPolicy.New, max_msgs_per_subject: 1 };
     const { config } = await manager.streams.add({ ...usual, ...made });
     const closed: StreamConfig = { ...config, sealed };
@@ -161,9 +161,9 @@ test("an existing stream with the bucket's name but other settings is refused, a
   await manager.streams.add({ name: "everything", subjects: ["$KV.overlap-members.>"] });
   await connection.close();
   const said = await refusals([...Object.keys(odd), "overlap"], () => urlOf("free"));
-  for (const [platform, [, words]] of Object.entries(odd)) {
-    expect(said[platform]).toContain(`The stream KV_${platform}-members`);
-    expect(said[platform]).toContain(words);
+  for (const [clusterName, [, words]] of Object.entries(odd)) {
+    expect(said[clusterName]).toContain(`The stream KV_${clusterName}-members`);
+    expect(said[clusterName]).toContain(words);
   }
   expect(said.overlap).toContain("subjects overlap with an existing stream");
 });

@@ -23,8 +23,8 @@ async function status(...args: string[]): Promise<{ code: number | null; stdout:
   return { code, stdout: program.stdout, stderr: program.stderr };
 }
 
-async function startThree(platform: string, ...args: string[]): Promise<NodeProcess[]> {
-  cluster = new Cluster(nats.url, ["-platform", platform, ...args]);
+async function startThree(clusterName: string, ...args: string[]): Promise<NodeProcess[]> {
+  cluster = new Cluster(nats.url, ["-platform", clusterName, ...args]);
   const nodes: NodeProcess[] = [];
   // Started in order, so that node-1 is the coordinator.
   for (const node of ["node-1", "node-2", "node-3"]) nodes.push(await cluster.start(node));

@@ -84,7 +84,7 @@ const someone = { id: "node-2", incarnation: "0123456789abcdef" };
 const hello = encodeHello(
   createSecretKey(Buffer.alloc(32, 1)),
   {
-    platform: "cache-platform",
+    clusterName: "cache-platform",
     from: someone,
     to: { id: "node-1", incarnation: "fedcba9876543210" },
     protocols: [2, 3],

@@ -26,8 +26,16 @@ afterAll(() => nats?.stop());
 
 /** The long lease keeps a paused or slow node from being declared dead. */
 function newCluster(...args: readonly string[]): Cluster {
-  const platform = `pubsub-${++clusters}`;
-  return new Cluster(nats.url, ["--redis", "127.0.0.1:0", "--platform", platform, "--lease", "2m", ...args]);
+  const clusterName = `pubsub-${++clusters}`;
+  return new Cluster(nats.url, [
+    "--redis",
+    "127.0.0.1:0",
+    "--platform",
+    clusterName,
+    "--lease",
+    "2m",
+    ...args,
+  ]);
 }
 
 async function startMembers(cluster: Cluster, count: number): Promise<NodeProcess[]> {

@@ -203,7 +203,7 @@ export class AppWorld {
 
   /** The latest published partition map. */
   get #map(): PartitionMap | undefined {
-    const bucket = `${this.#cluster.platform}-ring`;
+    const bucket = `${this.#cluster.clusterName}-ring`;
     const get = (key: string): Uint8Array | undefined => this.#cluster.store.peek(bucket, key);
     const bytes = get("table");
     if (bytes === undefined) return undefined;

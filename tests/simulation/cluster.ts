@@ -145,7 +145,7 @@ export class Cluster {
   readonly disks: Disks | undefined;
   readonly partitions: number;
   readonly replicaCount: number;
-  readonly platform = "sim";
+  readonly clusterName = "sim";
   /** These two apply to the nodes that start from now on. */
   memoryBytes: number;
   usesDisks = true;
@@ -315,7 +315,7 @@ export class Cluster {
       eviction: this.#options.eviction,
       drainTimeoutMs,
       readyTimeoutMs: 0,
-      platform: this.platform,
+      platform: this.clusterName,
       partitions: this.partitions,
       advertiseHost: id,
       advertiseRedisCluster: `${id}:${clusterPort}`,

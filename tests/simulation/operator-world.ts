@@ -305,7 +305,7 @@ export class OperatorWorld {
   }
 
   async #followRunbook(): Promise<void> {
-    const { platform, store, up } = this.#cluster;
+    const { clusterName, store, up } = this.#cluster;
     const ring = up[0]?.cache?.ring;
     const refusal = this.#refusals[0]?.message;
     if (ring !== undefined && refusal === undefined) {
@@ -322,6 +322,6 @@ export class OperatorWorld {
     this.#killAll();
     await this.#wait(100, 200);
     const coordination = new SimCoordination(this.sim.node("operator"), store, { requestTimeoutMs: 600 });
-    await this.sim.settle(requestRecovery(coordination, platform, cluster), settleMsMax);
+    await this.sim.settle(requestRecovery(coordination, clusterName, cluster), settleMsMax);
   }
 }

@@ -49,7 +49,7 @@ function world(fsync?: "everysec", refusals?: string[]) {
         requestTimeoutMs: 600,
       });
       const id = /--cluster (\w+)/.exec(refusals![0]!)![1]!;
-      await sim.settle(requestRecovery(coordination, cluster.platform, id), 60_000);
+      await sim.settle(requestRecovery(coordination, cluster.clusterName, id), 60_000);
     },
     write: (value: string) =>
       sim.settle(Promise.all(keys.map((key) => cluster.up[0]!.library!.set(key, value))), 30_000),

@@ -67,7 +67,7 @@ export class WatchWorld {
   }
 
   #isWhole(): boolean {
-    const bucket = `${this.#cluster.platform}-ring`;
+    const bucket = `${this.#cluster.clusterName}-ring`;
     const get = (key: string): Uint8Array | undefined => this.#cluster.store.peek(bucket, key);
     const bytes = get("table");
     if (bytes === undefined) return false;

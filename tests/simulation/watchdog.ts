@@ -117,7 +117,7 @@ export class Watchdog {
   }
 
   #watchMap(cluster: Cluster): void {
-    cluster.store.open(`${cluster.platform}-ring`, {}).listeners.add({
+    cluster.store.open(`${cluster.clusterName}-ring`, {}).listeners.add({
       push: ({ key, value }) => {
         if (key !== "table" || value === undefined) return;
         const map = this.#read(value);
@@ -130,9 +130,9 @@ export class Watchdog {
 
   /** Returns undefined if the stored map is corrupt. */
   #read(value: Uint8Array): PartitionMap | undefined {
-    const { platform, store } = this.#cluster;
+    const { clusterName, store } = this.#cluster;
     try {
-      return publishedMap(value, (key) => store.peek(`${platform}-ring`, key));
+      return publishedMap(value, (key) => store.peek(`${clusterName}-ring`, key));
     } catch (error) {
       if (error instanceof BaseMissing)
         this.#violation("base", `a table builds on one that is gone: ${error.message}`);

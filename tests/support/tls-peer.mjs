@@ -10,7 +10,7 @@ import { TlsTransport } from "../../build/peers/tls.js";
 const log = { debug() {}, info() {}, warn() {}, error() {} };
 const self = { id: "b", incarnation: "b1" };
 const transport = new TlsTransport({ protection: "secret" });
-const peers = new Peers({ runtime, transport, log, platform: "p", self, secret: Buffer.alloc(32, 1) });
+const peers = new Peers({ runtime, transport, log, clusterName: "p", self, secret: Buffer.alloc(32, 1) });
 peers.handle(1, (request) => request.reply(request.payload));
 const { port } = await peers.listen("127.0.0.1", 0);
 peers.retain([{ id: "a", incarnation: "a1", host: "127.0.0.1", port: Number(process.argv[2]) }]);

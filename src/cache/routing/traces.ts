@@ -35,13 +35,13 @@ export class OperationTraces {
   readonly #spans: Spans;
   readonly #node: string;
   readonly #common: Attributes;
-  readonly #platform: string;
+  readonly #clusterName: string;
 
-  constructor(spans: Spans, node: string, platform: string) {
+  constructor(spans: Spans, node: string, clusterName: string) {
     this.#spans = spans;
     this.#node = node;
-    this.#platform = platform;
-    this.#common = { "db.system.name": "ringcache", "db.namespace": platform, "ringcache.node": node };
+    this.#clusterName = clusterName;
+    this.#common = { "db.system.name": "ringcache", "db.namespace": clusterName, "ringcache.node": node };
   }
 
   /** Starts the span of an operation of this node's clients. Undefined if it isn't recorded. */
@@ -61,7 +61,7 @@ export class OperationTraces {
   }
 
   #nameOf(request: Request): string {
-    return `${names[kindOf(request)]} ${this.#platform}`;
+    return `${names[kindOf(request)]} ${this.#clusterName}`;
   }
 
   #attributes(request: Request, partition: number): Attributes {

@@ -21,7 +21,7 @@ export class Members {
    * The cluster name from the first response. A remembered address may since have been reused by another
    * cluster.
    */
-  #platform: string | undefined;
+  #clusterName: string | undefined;
 
   constructor(context: Pick<ClientContext, "values" | "runtime">) {
     this.#context = context;
@@ -68,10 +68,10 @@ export class Members {
     if (!Array.isArray(body.members))
       throw new CommandError(`The server at ${shownUrl(url)} is not a ringcache node.`, 1);
     const report = body as unknown as StatusReport;
-    this.#platform ??= report.platform;
-    if (report.platform !== this.#platform) {
+    this.#clusterName ??= report.platform;
+    if (report.platform !== this.#clusterName) {
       throw new CommandError(
-        `The node at ${shownUrl(url)} belongs to cluster "${report.platform}", not "${this.#platform}".`,
+        `The node at ${shownUrl(url)} belongs to cluster "${report.platform}", not "${this.#clusterName}".`,
         1,
       );
     }

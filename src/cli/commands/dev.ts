@@ -266,9 +266,10 @@ interface Reached {
   readonly redis: string;
 }
 
-function howToJoin(folder: string | undefined, platform: string): string {
+function howToJoin(folder: string | undefined, clusterName: string): string {
   if (folder === undefined) return "";
-  const named = platform === defaultNodeConfig.platform ? "" : `, platform: ${JSON.stringify(platform)}`;
+  const named =
+    clusterName === defaultNodeConfig.platform ? "" : `, platform: ${JSON.stringify(clusterName)}`;
   return `
 From an application on this machine:
 

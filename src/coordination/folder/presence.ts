@@ -24,15 +24,15 @@ interface Probe {
 
 export class LocalPresence {
   readonly #runtime: Runtime;
-  readonly #platform: NodeJS.Platform;
+  readonly #os: NodeJS.Platform;
   readonly #answering = new Set<() => void>();
   /** One connection per name, kept until it is answered: macOS refuses connections once a paused process's backlog is full. */
   readonly #probes = new Map<string, Probe>();
   #isClosed = false;
 
-  constructor(runtime: Runtime, platform: NodeJS.Platform = process.platform) {
+  constructor(runtime: Runtime, os: NodeJS.Platform = process.platform) {
     this.#runtime = runtime;
-    this.#platform = platform;
+    this.#os = os;
   }
 
   answerAs(name: string): () => void {
@@ -97,8 +97,8 @@ export class LocalPresence {
   #pathOf(name: string): string {
     requireBucketName(name);
     const id = `ringcache-${createHash("sha256").update(name).digest("hex").slice(0, 32)}`;
-    if (this.#platform === "linux") return `\0${id}`.padEnd(abstractNameLength, "-");
+    if (this.#os === "linux") return `\0${id}`.padEnd(abstractNameLength, "-");
     // `TMPDIR` is ignored, because it can differ between processes.
-    return this.#platform === "win32" ? `\\\\.\\pipe\\${id}` : `/tmp/${id}.sock`;
+    return this.#os === "win32" ? `\\\\.\\pipe\\${id}` : `/tmp/${id}.sock`;
   }
 }

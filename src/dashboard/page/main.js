@@ -63,7 +63,7 @@ function draw() {
     place("nodes"),
   );
   render(html`<${EventList} model=${model} />`, place("events"));
-  const hasCluster = model.platform !== "" && feed.status !== "signed-out";
+  const hasCluster = model.clusterName !== "" && feed.status !== "signed-out";
   render(hasCluster ? html`<${NamespaceTable} feed=${feed} />` : null, place("namespaces"));
   // A user who is restricted to some keys may browse them, but not see the cluster.
   const isRestricted = feed.status === "signed-out" && Boolean(feed.who?.role);
@@ -78,7 +78,7 @@ function draw() {
   );
   const isAdmin = feed.who?.role === "admin" && feed.who.all_keys;
   render(isAdmin ? html`<${SlowLog} feed=${feed} />` : null, place("slow-log"));
-  document.title = model.platform === "" ? "ringcache" : `${model.platform} – ringcache`;
+  document.title = model.clusterName === "" ? "ringcache" : `${model.clusterName} – ringcache`;
   busyUntilMs = performance.now() + (performance.now() - startMs) * (1 / drawingShare - 1);
   // Finished moves stay visible briefly, so a redraw must remove them even if nothing else changes.
   clearTimeout(fadeTimer);

@@ -41,7 +41,7 @@ export const plotted = /** @type {const} */ ([
 
 export class Model {
   node = "";
-  platform = "";
+  clusterName = "";
   replicaCount = 0;
   epoch = 0;
   coordinator = "";
@@ -92,9 +92,9 @@ export class Model {
 
   /** @param {ClusterState} state */
   begin(state) {
-    const isSame = this.platform === state.platform;
+    const isSame = this.clusterName === state.platform;
     this.node = state.node;
-    this.platform = state.platform;
+    this.clusterName = state.platform;
     this.replicaCount = state.backup_count;
     const { table: map } = state;
     const id = namesOf(map.members);

@@ -27,7 +27,7 @@ export function Bar({ model, feed, theme }) {
   const health = healthOf(model);
   return html`
     <h1><img src="/dashboard/icon.svg" alt="" width="28" height="28" /><span>ringcache</span></h1>
-    <p class="platform">${model.platform}</p>
+    <p class="platform">${model.clusterName}</p>
     ${feed.status !== "signed-out" && html`<p class=${`chip ${health.level}`} id="health"><span class="mark" aria-hidden="true"></span>${health.text}</p>`}
     <${Connection} model=${model} feed=${feed} />
     ${feed.who?.user && html`<button type="button" class="theme" id="logout" onClick=${() => signOut(feed)}>Sign out ${feed.who.user}</button>`}

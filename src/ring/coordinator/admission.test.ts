@@ -18,7 +18,7 @@ class Node {
     const identity = { id, incarnation: `${id}1` };
     this.member = { ...identity, host: "h", port: 0, http: "", zone: "", leaving: false, dead: "" };
     this.peers = new Peers({
-      ...{ runtime: systemRuntime, transport: network, log: silentLog, platform: "p" },
+      ...{ runtime: systemRuntime, transport: network, log: silentLog, clusterName: "p" },
       self: identity,
       secret: Buffer.alloc(32),
     });

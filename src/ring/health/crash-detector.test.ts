@@ -49,7 +49,7 @@ beforeEach(() => {
     void lines.push(`${event}: ${message}`);
   const log: Log = { debug: note, info: note, warn: note, error: note };
   evidence = new CrashDetector({
-    ...{ runtime, log, platform: "p" },
+    ...{ runtime, log, clusterName: "p" },
     coordination: {
       name: "NATS",
       seek: async (name) => (name === "p-b1" ? presence : "present"),

@@ -64,7 +64,7 @@ const never = Number.NEGATIVE_INFINITY;
 export interface CrashDetectorOptions {
   readonly runtime: Runtime;
   readonly log: Log;
-  readonly platform: string;
+  readonly clusterName: string;
   readonly coordination: Pick<Coordination, "name" | "seek" | "vantage" | "mayLackPresence">;
   readonly peers: Pick<Peers, "handle" | "probe" | "requestPromise">;
   /** Where this node listens. */
@@ -94,8 +94,8 @@ interface Known {
   complainedAtMs: number;
 }
 
-export function nameInStore(platform: string, { incarnation }: PeerIdentity): string {
-  return `${platform}-${incarnation}`;
+export function nameInStore(clusterName: string, { incarnation }: PeerIdentity): string {
+  return `${clusterName}-${incarnation}`;
 }
 
 export class CrashDetector {
@@ -187,9 +187,9 @@ export class CrashDetector {
    * now has that port. Another incarnation on the port is no proof, because it may be the same process, fenced and about to offer its data.
    */
   async hasExited(peer: PeerAddress): Promise<boolean> {
-    const { address, coordination, peers, platform } = this.#options;
+    const { address, coordination, peers, clusterName } = this.#options;
     if (coordination.vantage.isLocal !== true) return false;
-    if ((await coordination.seek(nameInStore(platform, peer), askTimeoutMs)) !== "absent") return false;
+    if ((await coordination.seek(nameInStore(clusterName, peer), askTimeoutMs)) !== "absent") return false;
     if (hasNoAddress(peer)) return true;
     const isReplaced = peer.host === address.host && peer.port === address.port;
     if (!isReplaced && (await peers.probe(peer, askTimeoutMs)) !== "refused") return false;
@@ -239,12 +239,12 @@ export class CrashDetector {
    * or a node without permission to subscribe never answers.
    */
   async #greet(known: Known): Promise<void> {
-    const { coordination, log, platform, runtime } = this.#options;
+    const { coordination, log, clusterName, runtime } = this.#options;
     const { id, incarnation } = known.member;
     const isCurrent = (): boolean => !this.#stopped && this.#known.get(incarnation) === known;
     let waitMs = greetMsMin;
     for (let greetings = 1; isCurrent(); greetings++) {
-      const presence = await coordination.seek(nameInStore(platform, known.member), askTimeoutMs);
+      const presence = await coordination.seek(nameInStore(clusterName, known.member), askTimeoutMs);
       if (presence === "present") {
         known.hasAnswered = true;
         return;
@@ -300,8 +300,8 @@ export class CrashDetector {
 
   /** Probes the peer through the store. `absent` requires two such results, {@link apartMs} apart. */
   #seek(peer: PeerIdentity): Promise<Presence> {
-    const { coordination, platform, runtime } = this.#options;
-    const name = nameInStore(platform, peer);
+    const { coordination, clusterName, runtime } = this.#options;
+    const name = nameInStore(clusterName, peer);
     const startedAtMs = runtime.monotonicMs();
     return new Promise((resolve) => {
       let timer: Timer | undefined;

@@ -519,7 +519,7 @@ describe("over real links", () => {
       runtime,
       transport,
       log: silentLog,
-      platform: "p",
+      clusterName: "p",
       self: { id, incarnation },
       secret: Buffer.alloc(32, 7),
     });

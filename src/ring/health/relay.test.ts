@@ -29,7 +29,7 @@ class Node {
   constructor(id: string, transport: MemoryTransport) {
     const self = { id, incarnation: `${id}-1` };
     const secret = Buffer.alloc(32);
-    const options = { runtime: systemRuntime, transport, log: silentLog, platform: "p", secret };
+    const options = { runtime: systemRuntime, transport, log: silentLog, clusterName: "p", secret };
     this.peers = new Peers({ ...options, self });
     this.relay = new Relay({
       peers: this.peers,

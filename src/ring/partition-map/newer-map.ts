@@ -18,8 +18,8 @@ export function isAheadOf(newer: NewerMap | undefined, map: PartitionMap): newer
   return newer !== undefined && newer.cluster === map.history?.id && newer.epoch > map.epoch;
 }
 
-export function describeNewerMap({ node, cluster }: NewerMap, platform: string): string {
-  const command = `ringcache recover --cluster ${cluster} --platform ${platform}`;
+export function describeNewerMap({ node, cluster }: NewerMap, clusterName: string): string {
+  const command = `ringcache recover --cluster ${cluster} --platform ${clusterName}`;
   return `the data folder of ${node} has a newer partition map than the coordination store. Stop all nodes, run \`${command}\` with the store's address, and start them again`;
 }
 

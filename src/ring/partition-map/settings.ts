@@ -25,11 +25,11 @@ export interface Settings {
  */
 export async function readSettings(
   bucket: Bucket,
-  platform: string,
+  clusterName: string,
   partitions?: number,
 ): Promise<Settings | undefined> {
   const entry = await bucket.get(settingsKey);
-  return entry && check(entry.value, platform, partitions);
+  return entry && check(entry.value, clusterName, partitions);
 }
 
 /**
@@ -40,10 +40,10 @@ export async function readSettings(
 export async function agreeOnSettings(
   bucket: Bucket,
   runtime: Runtime,
-  platform: string,
+  clusterName: string,
   partitions: number,
 ): Promise<Settings | undefined> {
-  const found = await readSettings(bucket, platform, partitions);
+  const found = await readSettings(bucket, clusterName, partitions);
   if (found !== undefined) return found;
   const settings = { partitions, secret: runtime.randomBytes(secretSizeBytes) };
   return (await bucket.create(settingsKey, encode(settings))).written ? settings : undefined;
@@ -148,24 +148,24 @@ function isReadable(value: Uint8Array): boolean {
   }
 }
 
-function check(value: Uint8Array, platform: string, partitions?: number): Settings {
+function check(value: Uint8Array, clusterName: string, partitions?: number): Settings {
   let found: StoredSettings;
   try {
     found = decode(value);
   } catch (error) {
-    const message = `the settings of cluster "${platform}" can't be read: another application uses its bucket, so choose another --platform`;
+    const message = `the settings of cluster "${clusterName}" can't be read: another application uses its bucket, so choose another --platform`;
     throw new RingcacheError("COORDINATION_REFUSED", message, { cause: error });
   }
   if (found.version !== formatVersion) {
     throw new RingcacheError(
       "OPTION_INVALID",
-      `cluster "${platform}" was created by another version of ringcache (format ${found.version}, this is ${formatVersion})`,
+      `cluster "${clusterName}" was created by another version of ringcache (format ${found.version}, this is ${formatVersion})`,
     );
   }
   if (partitions !== undefined && found.partitions !== partitions) {
     throw new RingcacheError(
       "PARTITIONS_MISMATCH",
-      `cluster "${platform}" has ${found.partitions} partitions, this node was started with ${partitions}: start it with --partitions ${found.partitions}`,
+      `cluster "${clusterName}" has ${found.partitions} partitions, this node was started with ${partitions}: start it with --partitions ${found.partitions}`,
     );
   }
   return { partitions: found.partitions, secret: Buffer.from(found.secret, "hex") };

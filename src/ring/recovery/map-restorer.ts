@@ -38,7 +38,7 @@ export interface MapRestorerOptions {
   readonly settings: Settings;
   readonly runtime: Runtime;
   readonly log: Log;
-  readonly platform: string;
+  readonly clusterName: string;
   readonly leaseMs: number;
   readonly peers: Pick<Peers, "handle" | "identify" | "requestPromise" | "setSecret">;
   readonly mapStore: MapStore;
@@ -306,8 +306,8 @@ export class MapRestorer {
   }
 
   get #lastResort(): string {
-    const { platform, mapStore } = this.#options;
-    const command = `ringcache recover --cluster ${mapStore.map.history?.id} --platform ${platform}`;
+    const { clusterName, mapStore } = this.#options;
+    const command = `ringcache recover --cluster ${mapStore.map.history?.id} --platform ${clusterName}`;
     return `If they are lost, stop all nodes, run \`${command}\` with the store's address, and start them again`;
   }
 

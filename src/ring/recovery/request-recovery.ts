@@ -37,17 +37,17 @@ interface StoredRecord extends Entry {
  */
 export async function requireKnownCluster(
   coordination: Coordination,
-  platform: string,
+  clusterName: string,
   cluster: string,
 ): Promise<void> {
-  const ring = await coordination.openBucket(`${platform}-ring`);
+  const ring = await coordination.openBucket(`${clusterName}-ring`);
   if (storedMapIn(await ring.get(mapKey))?.history?.id === cluster) return;
   const request = decodeRecoveryRequest((await ring.get(recoveryKey))?.value);
   if (request?.cluster === cluster || request?.replaces === cluster) return;
   if ((await readClaim(ring, cluster)) !== undefined) return;
   throw new RingcacheError(
     "COORDINATION_REFUSED",
-    `No node of platform "${platform}" has reported cluster ${cluster} to this store, so nothing was changed. Check the id, --platform and the store's address against the message of the node. If the node is older than 0.4.0 or hasn't been started on this store, add --force.`,
+    `No node of platform "${clusterName}" has reported cluster ${cluster} to this store, so nothing was changed. Check the id, --platform and the store's address against the message of the node. If the node is older than 0.4.0 or hasn't been started on this store, add --force.`,
   );
 }
 
@@ -57,13 +57,13 @@ export async function requireKnownCluster(
  */
 export async function requestRecovery(
   coordination: Coordination,
-  platform: string,
+  clusterName: string,
   cluster: string,
   runtime: Runtime = systemRuntime,
 ): Promise<void> {
-  const ring = await coordination.openBucket(`${platform}-ring`);
-  const members = await coordination.openBucket(`${platform}-members`);
-  const records = await requireStopped(coordination, platform, members, runtime);
+  const ring = await coordination.openBucket(`${clusterName}-ring`);
+  const members = await coordination.openBucket(`${clusterName}-members`);
+  const records = await requireStopped(coordination, clusterName, members, runtime);
   const [map, before] = [await ring.get(mapKey), await ring.get(recoveryKey)];
   const partitionMap = storedMapIn(map);
   const earlier = decodeRecoveryRequest(before?.value);
@@ -90,15 +90,20 @@ export async function requestRecovery(
  */
 export async function cancelRecovery(
   coordination: Coordination,
-  platform: string,
+  clusterName: string,
   runtime: Runtime = systemRuntime,
 ): Promise<string | undefined> {
-  const ring = await coordination.openBucket(`${platform}-ring`);
+  const ring = await coordination.openBucket(`${clusterName}-ring`);
   const stored = await ring.get(recoveryKey);
   const [map, removed] = [await ring.get(mapKey), await ring.get(removedMapKey)];
   const request = decodeRecoveryRequest(stored?.value);
   if (request === undefined || (map !== undefined && !isSame(map, removed))) return undefined;
-  await requireStopped(coordination, platform, await coordination.openBucket(`${platform}-members`), runtime);
+  await requireStopped(
+    coordination,
+    clusterName,
+    await coordination.openBucket(`${clusterName}-members`),
+    runtime,
+  );
   // Restore the map first: a node that found neither a map nor the request would found a new cluster.
   if (map === undefined && removed !== undefined) requireWritten(await ring.create(mapKey, removed.value));
   if (request.previous === undefined) requireWritten(await ring.remove(recoveryKey, stored!.revision));
@@ -110,7 +115,7 @@ export async function cancelRecovery(
 /** Returns the members' records. */
 async function requireStopped(
   coordination: Coordination,
-  platform: string,
+  clusterName: string,
   members: Bucket,
   runtime: Runtime,
 ): Promise<StoredRecord[]> {
@@ -121,7 +126,7 @@ async function requireStopped(
   let running: string[] = [];
   const undecided: StoredRecord[] = [];
   for (const stored of records) {
-    const presence = await coordination.seek(nameInStore(platform, stored.record), seekTimeoutMs);
+    const presence = await coordination.seek(nameInStore(clusterName, stored.record), seekTimeoutMs);
     if (presence === "unknown" && coordination.mayLackPresence === true) undecided.push(stored);
     else if (presence !== "absent") running.push(stored.record.id);
   }
