@@ -89,7 +89,7 @@ async function withoutSockets(gets) {
 }
 
 async function startNode(kind, load, name) {
-  const worker = startWorker(`the node ${kind} metrics`, "door-node.mjs");
+  const worker = startWorker(`the node ${kind} metrics`, "server-node.mjs");
   const ports = await worker.call("start", kind === "with");
   const key = (i) => `key:${String(i).padStart(12, "0")}`;
   for (let i = 0; i < keyCount; i++) {

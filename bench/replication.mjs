@@ -115,16 +115,16 @@ async function measureRebuilds(cluster, { rounds, seconds }) {
   for (let round = 0; round < rounds; round++) {
     step(round, rounds, "copies rebuilt");
     const victim = cluster.servers[round % nodeCount];
-    const doors = cluster.servers.filter((server) => server !== victim).map(({ port }) => port);
+    const endpoints = cluster.servers.filter((server) => server !== victim).map(({ port }) => port);
     const { entries: owned, backup_entries: copied } = await getJson(victim.port, "/stats");
     const bytes = (owned + copied) * largeBytes;
     const bareSeconds = await sender.call("send", receiving, bytes);
     results.bare.push({ megabytesPerSecond: bytes / 1e6 / bareSeconds });
 
-    await load.call("start", doors, thinkMs);
+    await load.call("start", endpoints, thinkMs);
     await pause(seconds * 1000);
     results.before.push(await load.call("stop"));
-    await load.call("start", doors, thinkMs);
+    await load.call("start", endpoints, thinkMs);
     const killedAtMs = performance.now();
     await cluster.kill(victim);
     await cluster.whole();

@@ -56,7 +56,7 @@ async function cluster(nats, folder, clusterName, size, more) {
   return { port: nodes[0].redisPort, httpPort: nodes[0].port, processes: nodes.map(({ worker }) => worker) };
 }
 
-async function doors(plan, nodes, cases) {
+async function redisCases(plan, nodes, cases) {
   const results = [];
   for (const { name, ...what } of cases) {
     const subjects = await both(nodes, async ({ port, processes }) => {
@@ -85,7 +85,7 @@ async function local(plan, nats, folders) {
   for (const { port } of Object.values(nodes)) {
     await benchmark({ port }, { test: "SET", pipeline: 16, requests: 1_000_000 });
   }
-  return doors(plan, nodes, named(["GET", "SET", "INCR", "MSET"], [1, 16]));
+  return redisCases(plan, nodes, named(["GET", "SET", "INCR", "MSET"], [1, 16]));
 }
 
 /** Two nodes with one replica. All requests go to one node, so half of them are routed. */
@@ -93,7 +93,7 @@ async function replicated(plan, nats, folders) {
   const nodes = await both(folders, (folder, name) =>
     cluster(nats, folder, `copied-${name}`, 2, ["--backups", "1"]),
   );
-  return doors(plan, nodes, named(["SET", "GET", "MSET"], [1, 16], ", two nodes with a backup"));
+  return redisCases(plan, nodes, named(["SET", "GET", "MSET"], [1, 16], ", two nodes with a backup"));
 }
 
 async function http(plan, nats, folders) {

@@ -22,13 +22,13 @@ export async function run(plan) {
   try {
     const files = await makeCertificate(folder, ["localhost", "127.0.0.1", "node-a", "node-b"]);
     const nats = await startNats();
-    return [...(await doors(plan, nats, files)), ...(await links(plan, nats, files))];
+    return [...(await clientPorts(plan, nats, files)), ...(await links(plan, nats, files))];
   } finally {
     rmSync(folder, { recursive: true });
   }
 }
 
-async function doors(plan, nats, { ca, cert, key }) {
+async function clientPorts(plan, nats, { ca, cert, key }) {
   const own = (clusterName) => ["--platform", clusterName, "--redis", "127.0.0.1:0", "--backups", "0"];
   const secure = await startServer(nats.url, "node-1", [
     ...own("secure"),

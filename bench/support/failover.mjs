@@ -40,11 +40,11 @@ export async function measureFailover(cluster, killsCoordinator, quietMs) {
   const { load } = cluster;
   const { coordinator } = await getJson(cluster.servers[0].port, "/status");
   const victim = cluster.servers.find(({ id }) => (id === coordinator) === killsCoordinator);
-  const doors = cluster.servers.filter((server) => server !== victim).map(({ port }) => port);
-  await load.call("start", doors, thinkMs);
+  const endpoints = cluster.servers.filter((server) => server !== victim).map(({ port }) => port);
+  await load.call("start", endpoints, thinkMs);
   await sleep(quietMs);
   const quiet = await load.call("stop");
-  await load.call("start", doors, thinkMs);
+  await load.call("start", endpoints, thinkMs);
   await sleep(marginMs);
   await cluster.kill(victim);
   await cluster.whole();

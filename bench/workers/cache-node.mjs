@@ -29,7 +29,7 @@ serve({
   async openRedis() {
     const address = { host: "127.0.0.1", port: 0 };
     const ring = () => cache.node.ring;
-    return (await startRedis({ ...address, door: cache.node, ring, log, runtime })).port;
+    return (await startRedis({ ...address, service: cache.node, ring, log, runtime })).port;
   },
   /** Waits until every partition is in place and fully replicated. */
   async settled(nodes) {

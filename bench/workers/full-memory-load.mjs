@@ -109,21 +109,21 @@ class Load {
   }
 
   async #client(i) {
-    const doors = this.#ports.map((port) => new Connection(port));
+    const endpoints = this.#ports.map((port) => new Connection(port));
     for (let turn = i; !this.#over; turn++) {
       const number = this.#numbers[this.#next++ % requestCount];
-      await this.#use(doors[turn % doors.length], number).catch((error) => {
+      await this.#use(endpoints[turn % endpoints.length], number).catch((error) => {
         this.failed++;
         if (this.told.length < toldMax) this.told.push(error.message);
       });
     }
-    for (const door of doors) door.close();
+    for (const endpoint of endpoints) endpoint.close();
   }
 
-  async #use(door, number) {
+  async #use(endpoint, number) {
     const key = `full:${number}`;
     this.requests++;
-    const { status, body } = await door.ask("GET", `/get?key=${key}`);
+    const { status, body } = await endpoint.ask("GET", `/get?key=${key}`);
     if (status === 200) {
       if (!body.includes(`"value":"${valueFor(number)}"`)) throw new Error(`${key}: not what was stored`);
       this.hits++;
@@ -132,7 +132,11 @@ class Load {
     else throw new Error(`get ${key}: ${status} ${body}`);
     this.requests++;
     const ttl = number % ttlEvery === 0 ? { ttl: ttlSeconds } : {};
-    const stored = await door.ask("POST", "/set", JSON.stringify({ key, value: valueFor(number), ...ttl }));
+    const stored = await endpoint.ask(
+      "POST",
+      "/set",
+      JSON.stringify({ key, value: valueFor(number), ...ttl }),
+    );
     if (stored.status !== 200) throw new Error(`set ${key}: ${stored.status} ${stored.body}`);
   }
 }

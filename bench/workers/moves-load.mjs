@@ -14,7 +14,7 @@ const noise = randomBytes(1024 * 1024);
 
 let entries = 0;
 let valueBytes = 0;
-let doors = [];
+let endpoints = [];
 let latenciesMs = [];
 let timer;
 let failure;
@@ -61,7 +61,7 @@ function open(port, beginning, answerBytes, answered) {
   });
 }
 
-class Door {
+class Endpoint {
   #sentAtMs = [];
   #socket;
 
@@ -117,22 +117,22 @@ serve({
   /** Starts sending GETs to this server. */
   async start(port) {
     latenciesMs = [];
-    doors = [await new Door().open(port)];
+    endpoints = [await new Endpoint().open(port)];
     const fromMs = performance.now();
     let asked = 0;
     timer = setInterval(() => {
       const due = ((performance.now() - fromMs) * perSecond) / 1_000;
-      for (; asked < due; asked++) doors[asked % doors.length].get();
+      for (; asked < due; asked++) endpoints[asked % endpoints.length].get();
     }, 1);
   },
   /** From now on every other get is for this server. */
   async add(port) {
-    doors.push(await new Door().open(port));
+    endpoints.push(await new Endpoint().open(port));
   },
   /** Stops the GETs. Throws if any got an unexpected reply. */
   stop() {
     clearInterval(timer);
-    for (const door of doors) door.close();
+    for (const endpoint of endpoints) endpoint.close();
     if (failure !== undefined) throw new Error(failure);
     const sorted = latenciesMs.sort((a, b) => a - b);
     const at = (share) => sorted[Math.min(sorted.length - 1, Math.floor(sorted.length * share))];

@@ -56,7 +56,7 @@ const none: Readonly<Imported> = { stored: 0, kept: 0, expired: 0 };
 
 /** Rejects with a RangeError, before any write, if the image is malformed. */
 export async function importImage(
-  door: CacheService,
+  service: CacheService,
   image: Buffer,
   options: ImportOptions,
 ): Promise<Imported> {
@@ -67,14 +67,14 @@ export async function importImage(
       imported.expired++;
       continue;
     }
-    const { partition } = door.owner(entry.key);
+    const { partition } = service.owner(entry.key);
     const writes = byPartition.get(partition) ?? [];
     byPartition.set(partition, writes);
     if (isPart(entry)) for (const write of legacyMergeOf(entry, options)) writes.push(write);
     else writes.push(writeOf(entry, options));
   }
   const write = async (writes: readonly Operation[]): Promise<void> => {
-    for (const [i, result] of (await executeAll(door, writes)).entries()) {
+    for (const [i, result] of (await executeAll(service, writes)).entries()) {
       const { code } = writes[i]!;
       if (code === Code.exists) imported.stored += result === 0 ? 1 : 0;
       else if (code !== Code.set && code !== Code.put) continue;
@@ -92,51 +92,51 @@ export async function importImage(
  * All counts are 0 until the outcome is decided. If they still are after the last batch, the staging key was lost and the caller must start over.
  */
 export async function importBatch(
-  door: CacheService,
+  service: CacheService,
   image: Buffer,
   options: BatchOptions,
 ): Promise<Imported> {
   const [entry, ...others] = checkedEntriesOf(image);
   if (entry === undefined || others.length > 0 || !isPart(entry)) throw new RangeError("not a single batch");
-  const staging = stagingKeyOf(entry.key, options.id, door.partitionCount);
+  const staging = stagingKeyOf(entry.key, options.id, service.partitionCount);
   const finish = async (outcome: Partial<Imported>): Promise<Imported> => {
-    await execute(door, ofKey(Code.delete, staging));
+    await execute(service, ofKey(Code.delete, staging));
     return { ...none, ...outcome };
   };
   if (isExpired(entry, options.nowMs)) return finish({ expired: 1 });
   const add = addOf(staging, entry, true);
   const renew = operation(Code.expire, [staging], { numbers: [fromNow(stagingTtlMs)] });
-  const [targetTtl, renewed] = await executeAll(door, [ofKey(Code.expiry, entry.key), renew]);
+  const [targetTtl, renewed] = await executeAll(service, [ofKey(Code.expiry, entry.key), renew]);
   if (!options.replace && targetTtl !== -2) return finish({ kept: 1 });
   // In the same write, so that the staging key never exists without a TTL.
-  if (renewed === 0) await execute(door, runOf([add, renew]));
-  else await executeAll(door, [add, renew]);
-  return options.count === undefined ? none : finish(await commit(door, staging, entry, options));
+  if (renewed === 0) await execute(service, runOf([add, renew]));
+  else await executeAll(service, [add, renew]);
+  return options.count === undefined ? none : finish(await commit(service, staging, entry, options));
 }
 
 async function commit(
-  door: CacheService,
+  service: CacheService,
   staging: Buffer,
   entry: BackupEntry,
   options: BatchOptions,
 ): Promise<Partial<Imported>> {
-  const writes = await commitOf(door, staging, entry, options);
+  const writes = await commitOf(service, staging, entry, options);
   if (writes === undefined) return {};
-  const [unchanged, , renamed] = (await execute(door, runOf(writes))) as readonly Result[];
+  const [unchanged, , renamed] = (await execute(service, runOf(writes))) as readonly Result[];
   if (unchanged !== 1) return {};
   return renamed === 0 ? { kept: 1 } : { stored: 1 };
 }
 
 /** A guard on the staging key, then the operations that rename it. Undefined if it lacks members. */
 export async function commitOf(
-  door: CacheService,
+  service: CacheService,
   staging: Buffer,
   entry: BackupEntry,
   options: BatchOptions,
 ): Promise<Operation[] | undefined> {
   const counting = operation(Code.countMembers, [staging], { flags: typeOf(entry.flags) });
   const reads = runOf([ofKey(Code.version, staging), counting]);
-  const [version, count] = (await execute(door, reads)) as readonly [readonly number[], number];
+  const [version, count] = (await execute(service, reads)) as readonly [readonly number[], number];
   if (count !== options.count) return undefined;
   return [
     operation(Code.guard, [staging], { numbers: version }),
@@ -234,21 +234,24 @@ const adders: Readonly<Record<number, { readonly code: Code; readonly keepFlag: 
  * Uses one atomic batch if possible, and splits it if it is too large. Its size includes the existing values,
  * which only the owner knows.
  */
-async function executeAll(door: CacheService, operations: readonly Operation[]): Promise<readonly Result[]> {
-  if (operations.length === 1) return [await execute(door, operations[0]!)];
+async function executeAll(
+  service: CacheService,
+  operations: readonly Operation[],
+): Promise<readonly Result[]> {
+  if (operations.length === 1) return [await execute(service, operations[0]!)];
   try {
-    return (await execute(door, runOf(operations))) as readonly Result[];
+    return (await execute(service, runOf(operations))) as readonly Result[];
   } catch (error) {
     if (!(error instanceof RingcacheError) || error.code !== "OPERATION_TOO_LARGE") throw error;
     const half = operations.length >> 1;
-    const first = await executeAll(door, operations.slice(0, half));
-    return [...first, ...(await executeAll(door, operations.slice(half)))];
+    const first = await executeAll(service, operations.slice(0, half));
+    return [...first, ...(await executeAll(service, operations.slice(half)))];
   }
 }
 
-export function execute(door: CacheService, request: Request): Promise<Result> {
+export function execute(service: CacheService, request: Request): Promise<Result> {
   return new Promise((resolve, reject) => {
-    door.execute(request, (error, result) => {
+    service.execute(request, (error, result) => {
       const results: readonly Result[] = Array.isArray(result) ? result : [result];
       const failed = results.find(isFailure);
       if (error !== undefined) reject(error);

@@ -10,27 +10,27 @@ import { logRestoreOf } from "./operations/types/restore-log.ts";
 const notApplied: MergeReply = { applied: false, version: 0, changed: [] };
 
 /** Rejects with a RangeError, before any write, if the request is malformed. */
-export async function mergeImage(door: CacheService, request: MergeRequest): Promise<MergeReply> {
+export async function mergeImage(service: CacheService, request: MergeRequest): Promise<MergeReply> {
   const { born, log, partition, staged } = request;
   const entries = checkedEntriesOf(request.image);
   const fits = (entry: BackupEntry): boolean =>
-    door.owner(entry.key).partition === partition && isPart(entry) === (staged !== undefined);
-  if (partition >= door.partitionCount || !entries.every(fits) || (staged && entries.length !== 1))
+    service.owner(entry.key).partition === partition && isPart(entry) === (staged !== undefined);
+  if (partition >= service.partitionCount || !entries.every(fits) || (staged && entries.length !== 1))
     throw new RangeError("the entries don't match the request");
   const logging = log === undefined ? [] : [logRestoreOf(Buffer.from(log.text), log.version, born)];
   // Each round that fails leaves out at least one more key.
   for (let pending = entries; ; ) {
-    const writes = await writesOf(door, pending, request);
+    const writes = await writesOf(service, pending, request);
     if (writes === undefined) return notApplied;
     const guards = [...guardOf(pending, born), ...writes.guards];
     const parts = [...guards, ...logging, ...writes.changes];
-    const results = parts.length === 0 ? [] : ((await execute(door, runOf(parts, partition))) as Result[]);
+    const results = parts.length === 0 ? [] : ((await execute(service, runOf(parts, partition))) as Result[]);
     if (results.length === parts.length && results[guards.length + logging.length - 1] !== 0) {
       const written = new Set(pending);
       const changed = entries.flatMap((entry, i) => (written.has(entry) ? [] : [i]));
       return { applied: true, version: log ? (results[guards.length] as number) : 0, changed };
     }
-    const unchanged = await unchangedOf(door, pending, born);
+    const unchanged = await unchangedOf(service, pending, born);
     if (unchanged === undefined || unchanged.length === pending.length) return notApplied;
     pending = unchanged;
   }
@@ -44,18 +44,20 @@ function guardOf(entries: readonly BackupEntry[], born: number): Operation[] {
 
 /** Undefined if the partition has restarted, which makes versions incomparable. */
 async function unchangedOf(
-  door: CacheService,
+  service: CacheService,
   entries: readonly BackupEntry[],
   born: number,
 ): Promise<BackupEntry[] | undefined> {
   if (entries.length === 0) return [];
-  const [versions] = (await execute(door, runOf([operation(Code.version, keysOf(entries))]))) as [number[]];
+  const [versions] = (await execute(service, runOf([operation(Code.version, keysOf(entries))]))) as [
+    number[],
+  ];
   return versions.at(-1) === born ? entries.filter(({ version }, i) => versions[i] === version) : undefined;
 }
 
 /** Undefined if the staging key is incomplete. */
 async function writesOf(
-  door: CacheService,
+  service: CacheService,
   entries: readonly BackupEntry[],
   { nowMs, staged }: MergeRequest,
 ): Promise<{ guards: Operation[]; changes: Operation[] } | undefined> {
@@ -66,8 +68,8 @@ async function writesOf(
       isExpired(entry, nowMs) ? ofKey(Code.delete, entry.key) : writeOf(entry, options);
     return { guards: [], changes: entries.map(change) };
   }
-  const staging = stagingKeyOf(first.key, staged.id, door.partitionCount);
-  const commit = await commitOf(door, staging, first, { ...options, ...staged });
+  const staging = stagingKeyOf(first.key, staged.id, service.partitionCount);
+  const commit = await commitOf(service, staging, first, { ...options, ...staged });
   return commit && { guards: commit.slice(0, 1), changes: commit.slice(1) };
 }
 

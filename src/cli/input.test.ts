@@ -6,7 +6,7 @@ import { Readable } from "node:stream";
 import { createSecureContext } from "node:tls";
 import { afterAll, expect, onTestFinished, test } from "vitest";
 import { freePort } from "../../tests/support/nats-server.ts";
-import { StoreDoor } from "../../tests/support/store-door.ts";
+import { StoreService } from "../../tests/support/store-service.ts";
 import { encodings, paddedEncodings } from "../../tests/support/text-encodings.ts";
 import { certificate, privateKey } from "../../tests/support/tls-certificate.ts";
 import { systemRuntime as runtime } from "../base/runtime.ts";
@@ -132,7 +132,7 @@ test("commands fall back only to a development cluster, and only if no node is a
     const http = await startHttp({
       host: "127.0.0.1",
       port: 0,
-      door: new StoreDoor(runtime),
+      service: new StoreService(runtime),
       isDev,
       log,
       runtime,

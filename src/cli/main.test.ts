@@ -9,7 +9,7 @@ import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { PseudoTerminal } from "../../tests/support/pseudo-terminal.ts";
 import { needsPrograms } from "../../tests/support/requirements.ts";
-import { StoreDoor } from "../../tests/support/store-door.ts";
+import { StoreService } from "../../tests/support/store-service.ts";
 import { systemRuntime } from "../base/runtime.ts";
 import { type HttpApi, startHttp } from "../http/server.ts";
 import { silentLog } from "../telemetry/log.ts";
@@ -52,8 +52,8 @@ let env: NodeJS.ProcessEnv;
 
 beforeAll(async () => {
   if (!existsSync(program)) throw new Error("dist is missing: run `npm run build` first");
-  const door = new StoreDoor(systemRuntime);
-  http = await startHttp({ host: "127.0.0.1", port: 0, door, log: silentLog, runtime: systemRuntime });
+  const service = new StoreService(systemRuntime);
+  http = await startHttp({ host: "127.0.0.1", port: 0, service, log: silentLog, runtime: systemRuntime });
   env = { RINGCACHE_URL: `http://127.0.0.1:${http.port}` };
 });
 afterAll(() => http.close());

@@ -11,7 +11,7 @@ import { PassThrough } from "node:stream";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { ask } from "../../tests/support/command.ts";
 import { needsPrograms } from "../../tests/support/requirements.ts";
-import { StoreDoor } from "../../tests/support/store-door.ts";
+import { StoreService } from "../../tests/support/store-service.ts";
 import { systemRuntime } from "../base/runtime.ts";
 import { type HttpApi, startHttp } from "../http/server.ts";
 import { silentLog } from "../telemetry/log.ts";
@@ -153,8 +153,8 @@ describe("against an HTTP server", () => {
   let env: Terminal["env"];
 
   beforeAll(async () => {
-    const door = new StoreDoor(systemRuntime);
-    http = await startHttp({ host: "127.0.0.1", port: 0, door, log: silentLog, runtime: systemRuntime });
+    const service = new StoreService(systemRuntime);
+    http = await startHttp({ host: "127.0.0.1", port: 0, service, log: silentLog, runtime: systemRuntime });
     env = { RINGCACHE_URL: `http://127.0.0.1:${http.port}` };
   });
   afterAll(() => http.close());

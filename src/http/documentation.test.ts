@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { describe, expect, it } from "vitest";
 import { ManualRuntime } from "../../tests/support/manual-runtime.ts";
-import { StoreDoor } from "../../tests/support/store-door.ts";
+import { StoreService } from "../../tests/support/store-service.ts";
 import { type ErrorCode, errorTable } from "../base/errors.ts";
 import { systemRuntime } from "../base/runtime.ts";
 import { eventKinds } from "../cache/reports/report.ts";
@@ -41,16 +41,16 @@ describe("docs/http.md", () => {
   });
 
   it("explains every field of /stats and /status", () => {
-    const door = new StoreDoor(systemRuntime);
+    const service = new StoreService(systemRuntime);
     const explained = new Set([...page.matchAll(/`([a-z_]+)`/g)].map(([, name]) => name));
-    const status = door.status();
-    const fields = [door.stats(), door.stats().ring, status, status.members[0]!].flatMap(Object.keys);
+    const status = service.status();
+    const fields = [service.stats(), service.stats().ring, status, status.members[0]!].flatMap(Object.keys);
     expect(fields.filter((field) => !explained.has(field))).toEqual([]);
   });
 
   it("explains every field of /cluster and /lookup, and every kind of event", async () => {
     const explained = new Set([...page.matchAll(/`(?:table\.)?([a-z0-9_-]+)`/g)].map(([, name]) => name));
-    const cluster = await new StoreDoor(systemRuntime).cluster();
+    const cluster = await new StoreService(systemRuntime).cluster();
     const sampler = new Sampler({ runtime: new ManualRuntime(), measure: () => measures, sampled: () => {} });
     const { table, ...rest } = cluster;
     const sample = sampler.take();

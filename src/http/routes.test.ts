@@ -1,20 +1,20 @@
 import { afterAll, beforeAll, describe, expect, it } from "vitest";
 import { type RawAnswer, RawClient, rawRequest } from "../../tests/support/raw-http.ts";
-import { StoreDoor } from "../../tests/support/store-door.ts";
+import { StoreService } from "../../tests/support/store-service.ts";
 import { systemRuntime } from "../base/runtime.ts";
 import { silentLog } from "../telemetry/log.ts";
 import { defaultHttpLimits } from "./connection/limits.ts";
 import { type HttpApi, startHttp } from "./server.ts";
 
 const mebi = 1024 * 1024;
-const door = new StoreDoor(systemRuntime, "node-2");
+const service = new StoreService(systemRuntime, "node-2");
 let http: HttpApi;
 
 beforeAll(async () => {
   http = await startHttp({
     host: "127.0.0.1",
     port: 0,
-    door,
+    service,
     log: silentLog,
     runtime: systemRuntime,
     limits: { closeGraceMs: 0, lingerMs: 500 },
@@ -127,24 +127,24 @@ describe("keys and values", () => {
   it("lets an entry expire after its ttl in seconds", async () => {
     const beforeMs = systemRuntime.wallMs();
     await set({ key: "t", value: "v", ttl: 1.5 });
-    const expiresAtMs = door.expiresAtMs("t") ?? 0;
+    const expiresAtMs = service.expiresAtMs("t") ?? 0;
     expect(expiresAtMs).toBeGreaterThanOrEqual(beforeMs + 1_500);
     expect(expiresAtMs).toBeLessThanOrEqual(systemRuntime.wallMs() + 1_500);
     await set({ key: "t", value: "v", ttl: 0.001 });
-    while ((door.expiresAtMs("t") ?? 0) > systemRuntime.wallMs()) await new Promise(setImmediate);
+    while ((service.expiresAtMs("t") ?? 0) > systemRuntime.wallMs()) await new Promise(setImmediate);
     expect((await request("GET", "/get?key=t")).status).toBe(404);
   });
 });
 
 describe("reports", () => {
   it("answers /stats, /status and /ready", async () => {
-    expect(JSON.parse((await request("GET", "/stats")).body)).toEqual(door.stats());
-    expect(JSON.parse((await request("GET", "/status")).body)).toEqual(door.status());
+    expect(JSON.parse((await request("GET", "/stats")).body)).toEqual(service.stats());
+    expect(JSON.parse((await request("GET", "/status")).body)).toEqual(service.status());
     expect((await request("GET", "/ready")).body).toBe('{"ready":true,"node":"node-2"}');
-    door.ready = false;
+    service.ready = false;
     expectError(await request("GET", "/ready"), 503, "NOT_READY");
     await expectAlive();
-    door.ready = true;
+    service.ready = true;
   });
 
   it.each([
@@ -229,9 +229,9 @@ describe("malformed requests", () => {
     ["a negative infinite ttl", '{"key":"k","value":"v","ttl":-1e999}', "TTL_INVALID"],
     ["a ttl beyond all dates", '{"key":"k","value":"v","ttl":8640000000000}', "TTL_INVALID"],
   ])("POST /set rejects a body with %s", async (_what, body, code) => {
-    const executed = door.executed;
+    const executed = service.executed;
     expectError(await post(body), 400, code);
-    expect(door.executed).toBe(executed);
+    expect(service.executed).toBe(executed);
     await expectAlive();
   });
 
@@ -306,7 +306,7 @@ describe("the body size limit", () => {
   });
 
   it("closes the connection when exceeded, without executing later pipelined requests", async () => {
-    const executed = door.executed;
+    const executed = service.executed;
     const client = new RawClient(http.port);
     const body = Buffer.alloc(limit + 1, 0x20);
     await client.send(`POST /set HTTP/1.1\r\nContent-Length: ${body.length}\r\n\r\n`);
@@ -314,7 +314,7 @@ describe("the body size limit", () => {
     void client.send("DELETE /delete?key=k HTTP/1.1\r\n\r\n");
     expectError(await client.answer(), 413, "BODY_TOO_LARGE");
     expect(await client.untilClosed()).toBe("");
-    expect(door.executed).toBe(executed);
+    expect(service.executed).toBe(executed);
   });
 
   it("admits a body of exactly that size", async () => {

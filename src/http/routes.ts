@@ -56,7 +56,7 @@ const routes: ReadonlyMap<DescribedPath, Route> = new Map<DescribedPath, Route>(
     ),
   ],
   ["/invalidate", of("POST", roleFor(Code.invalidate), forDashboard(invalidate))],
-  ["/owner", of("GET", "read", ({ door }, _req, res, query) => owner(door, res, keyOfQuery(query)))],
+  ["/owner", of("GET", "read", ({ service }, _req, res, query) => owner(service, res, keyOfQuery(query)))],
   ["/stats", of("GET", "read", (context, _req, res) => report(context, res, "stats", sendOk))],
   ["/status", of("GET", "read", (context, _req, res) => report(context, res, "status", sendOk))],
   [
@@ -64,16 +64,16 @@ const routes: ReadonlyMap<DescribedPath, Route> = new Map<DescribedPath, Route>(
     of(
       "GET",
       "read",
-      json(async ({ door }) => ({ warnings: await door.clusterWarnings() })),
+      json(async ({ service }) => ({ warnings: await service.clusterWarnings() })),
     ),
   ],
   ["/metrics", of("GET", "read", (context, _req, res) => report(context, res, "metrics", sendMetrics))],
   [
     "/events",
-    of("GET", "read", ({ door, streams }, req, res) => {
+    of("GET", "read", ({ service, streams }, req, res) => {
       // Requires access to all keys, because the stream reveals hot keys. So does `/cluster`.
       res.caller.mayUse(undefined);
-      streams.open(req, res, originHeaders(door, req));
+      streams.open(req, res, originHeaders(service, req));
     }),
   ],
   ["/cluster", of("GET", "read", cluster)],
@@ -94,7 +94,7 @@ const routes: ReadonlyMap<DescribedPath, Route> = new Map<DescribedPath, Route>(
   ["/logout", of("POST", "anyone", logOut)],
   ["/whoami", of("GET", "anyone", (_context, _req, res) => whoAmI(res))],
   ["/health", of("GET", "anyone", (context, _req, res) => health(context, res))],
-  ["/ready", of("GET", "anyone", ({ door }, _req, res) => ready(door, res))],
+  ["/ready", of("GET", "anyone", ({ service }, _req, res) => ready(service, res))],
   ["/drain", of("POST", "admin", drain)],
   ["/rebalance", of("POST", "admin", (context, _req, res) => rebalance(context, res))],
   ["/upgrade", of("POST", "admin", upgrade)],
@@ -110,7 +110,8 @@ function of(method: Route["method"], role: Route["role"], run: Route["run"]): Ro
 /** Lets the dashboard of another member read the response, including an error. */
 function forDashboard(run: Route["run"]): Route["run"] {
   return (context, req, res, query) => {
-    for (const [name, value] of Object.entries(originHeaders(context.door, req))) res.setHeader(name, value);
+    for (const [name, value] of Object.entries(originHeaders(context.service, req)))
+      res.setHeader(name, value);
     run(context, req, res, query);
   };
 }
@@ -130,7 +131,7 @@ const toGet = roleFor(Code.get);
 
 /** Authenticates and handles a request. The response may be sent asynchronously. Never throws. */
 export function handleRequest(context: RouteContext, req: IncomingMessage, res: HttpAnswer): void {
-  const caller = context.doorkeeper.callerOf(req);
+  const caller = context.authenticator.callerOf(req);
   if (caller instanceof Promise) {
     caller.then(
       (found) => answer(context, req, res, found),
@@ -159,7 +160,7 @@ function answer(context: RouteContext, req: IncomingMessage, res: HttpAnswer, ca
 }
 
 function dispatch(context: RouteContext, req: IncomingMessage, res: HttpAnswer, target: string): void {
-  if (req.method !== "GET" && req.method !== "HEAD") refuseForeignPage(context.door, req);
+  if (req.method !== "GET" && req.method !== "HEAD") refuseForeignPage(context.service, req);
   const mark = target.indexOf("?");
   const path = mark === -1 ? target : target.slice(0, mark);
   const query = mark === -1 ? "" : target.slice(mark + 1);
@@ -183,11 +184,11 @@ function dispatch(context: RouteContext, req: IncomingMessage, res: HttpAnswer, 
 }
 
 /** If users are configured, the dashboard's files are public, because they contain the sign-in form. */
-function pageRoute({ pages, doorkeeper }: RouteContext, path: string): Route | undefined {
+function pageRoute({ pages, authenticator }: RouteContext, path: string): Route | undefined {
   const page = pages.get(path);
   return (
     page &&
-    of("GET", doorkeeper.hasUsers ? "anyone" : "read", (_context, req, res) => sendPage(page, req, res))
+    of("GET", authenticator.hasUsers ? "anyone" : "read", (_context, req, res) => sendPage(page, req, res))
   );
 }
 
@@ -212,9 +213,9 @@ export function answerThrown(log: Log, res: ServerResponse, thrown: unknown): vo
   else sendError(res, new RingcacheError("INTERNAL", "Internal error; see the node's log."));
 }
 
-function owner(door: CacheService, res: HttpAnswer, key: Buffer): void {
+function owner(service: CacheService, res: HttpAnswer, key: Buffer): void {
   res.caller.mayUse(key);
-  sendJson(res, 200, JSON.stringify({ key: key.toString("utf8"), ...door.owner(key) }));
+  sendJson(res, 200, JSON.stringify({ key: key.toString("utf8"), ...service.owner(key) }));
 }
 
 /** Builds the named report and responds with it through `send`. */
@@ -231,44 +232,44 @@ function report(
 
 function cluster(context: RouteContext, req: IncomingMessage, res: HttpAnswer): void {
   res.caller.mayUse(undefined);
-  report(context, res, "cluster", (_res, text) => sendReport(res, text, originHeaders(context.door, req)));
+  report(context, res, "cluster", (_res, text) => sendReport(res, text, originHeaders(context.service, req)));
 }
 
-function namespaces({ door }: RouteContext, caller: Caller): Promise<object> {
+function namespaces({ service }: RouteContext, caller: Caller): Promise<object> {
   // Requires access to all keys, because namespace names are key prefixes.
   caller.mayUse(undefined);
-  return door.namespaceUsage();
+  return service.namespaceUsage();
 }
 
-function slowLog({ door }: RouteContext, caller: Caller): Promise<object> {
+function slowLog({ service }: RouteContext, caller: Caller): Promise<object> {
   caller.mayUse(undefined);
-  return door.slowOperations();
+  return service.slowOperations();
 }
 
-function openApi({ doorkeeper }: RouteContext, _req: IncomingMessage, res: HttpAnswer): void {
-  sendOk(res, JSON.stringify(openApiDocument(routes, doorkeeper.hasUsers)));
+function openApi({ authenticator }: RouteContext, _req: IncomingMessage, res: HttpAnswer): void {
+  sendOk(res, JSON.stringify(openApiDocument(routes, authenticator.hasUsers)));
 }
 
 function sendOk(res: ServerResponse, text: string): void {
   sendJson(res, 200, text);
 }
 
-function lookUp({ door }: RouteContext, req: IncomingMessage, res: HttpAnswer, key: Buffer): void {
+function lookUp({ service }: RouteContext, req: IncomingMessage, res: HttpAnswer, key: Buffer): void {
   res.caller.mayUse(key);
-  const headers = originHeaders(door, req);
-  door.lookUp(key, (error, report) => {
+  const headers = originHeaders(service, req);
+  service.lookUp(key, (error, report) => {
     if (error !== undefined) sendError(res, error, true);
     else sendReport(res, JSON.stringify({ key: key.toString("utf8"), ...report }), headers);
   });
 }
 
-function health({ door, isDev }: RouteContext, res: ServerResponse): void {
-  sendJson(res, 200, JSON.stringify({ status: "ok", node: door.nodeId, ...(isDev && { dev: true }) }));
+function health({ service, isDev }: RouteContext, res: ServerResponse): void {
+  sendJson(res, 200, JSON.stringify({ status: "ok", node: service.nodeId, ...(isDev && { dev: true }) }));
 }
 
-function ready(door: CacheService, res: ServerResponse): void {
-  door.requireReady();
-  sendJson(res, 200, JSON.stringify({ ready: true, node: door.nodeId }));
+function ready(service: CacheService, res: ServerResponse): void {
+  service.requireReady();
+  sendJson(res, 200, JSON.stringify({ ready: true, node: service.nodeId }));
 }
 
 /** The log fields that identify the requester. */
@@ -278,25 +279,25 @@ function askedBy(req: IncomingMessage, res: HttpAnswer): { user: string; address
 
 /** Responds immediately or, with `wait=true`, once all partitions are handed over or the drain times out. */
 function drain(context: RouteContext, req: IncomingMessage, res: HttpAnswer, query: string): void {
-  const { door, control } = context;
+  const { service, control } = context;
   checkMayDrain(control?.drainFrom ?? "nowhere", req, res.caller.user !== "");
   const waits = booleanOfQuery(query, "wait");
   context.log.info({ event: "drain", ...askedBy(req, res) }, "drain requested");
   const held = (): { partitions: number; backups: number } => {
-    const self = door.status().members.find(({ id }) => id === door.nodeId);
+    const self = service.status().members.find(({ id }) => id === service.nodeId);
     return { partitions: self?.partitions ?? 0, backups: self?.backups ?? 0 };
   };
   const drained = control!.drain();
   if (!waits) {
     const { drainTimeoutMs: drain_timeout_ms } = control!;
-    sendJson(res, 202, JSON.stringify({ draining: true, node: door.nodeId, ...held(), drain_timeout_ms }));
+    sendJson(res, 202, JSON.stringify({ draining: true, node: service.nodeId, ...held(), drain_timeout_ms }));
     return;
   }
   drained.then(
     () => {
       const left = held();
       const isDrained = left.partitions + left.backups === 0;
-      sendJson(res, 200, JSON.stringify({ drained: isDrained, node: door.nodeId, ...left }));
+      sendJson(res, 200, JSON.stringify({ drained: isDrained, node: service.nodeId, ...left }));
     },
     (thrown: unknown) => context.fail(res, thrown),
   );
@@ -304,11 +305,11 @@ function drain(context: RouteContext, req: IncomingMessage, res: HttpAnswer, que
 
 /** Responds once the placement is planned. Partitions move afterwards. */
 function rebalance(context: RouteContext, res: ServerResponse): void {
-  const { door, control } = context;
+  const { service, control } = context;
   if (control === undefined)
     throw new RingcacheError("FORBIDDEN", "This node doesn't accept rebalance requests.");
   control.plan().then(
-    () => sendJson(res, 202, JSON.stringify({ planned: true, node: door.nodeId })),
+    () => sendJson(res, 202, JSON.stringify({ planned: true, node: service.nodeId })),
     (thrown: unknown) => context.fail(res, thrown),
   );
 }
@@ -330,7 +331,7 @@ function upgrade(context: RouteContext, req: IncomingMessage, res: HttpAnswer): 
   const { control } = context;
   checkMayDrain(control?.drainFrom ?? "nowhere", req, res.caller.user !== "");
   control!.finishUpgrade().then(
-    (level) => sendJson(res, 200, JSON.stringify({ feature_level: level, node: context.door.nodeId })),
+    (level) => sendJson(res, 200, JSON.stringify({ feature_level: level, node: context.service.nodeId })),
     (thrown: unknown) => context.fail(res, thrown),
   );
 }

@@ -1,7 +1,7 @@
 import { once } from "node:events";
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { RawClient, rawRequest } from "../../tests/support/raw-http.ts";
-import { StoreDoor } from "../../tests/support/store-door.ts";
+import { StoreService } from "../../tests/support/store-service.ts";
 import { RingcacheError } from "../base/errors.ts";
 import { systemRuntime } from "../base/runtime.ts";
 import { setOf } from "../cache/keyspace/operation.ts";
@@ -10,14 +10,14 @@ import { silentLog } from "../telemetry/log.ts";
 import type { HttpLimits } from "./connection/limits.ts";
 import { type HttpApi, startHttp } from "./server.ts";
 
-let door: StoreDoor;
+let service: StoreService;
 let http: HttpApi;
 
 async function start(limits: Partial<HttpLimits> = {}, sizeBytesMax = 64 * 1024 * 1024): Promise<void> {
   http = await startHttp({
     host: "127.0.0.1",
     port: 0,
-    door,
+    service,
     log: silentLog,
     runtime: systemRuntime,
     budget: new BufferBudget({ sizeBytesMax, runtime: systemRuntime, log: silentLog }),
@@ -31,7 +31,7 @@ async function restart(limits: Partial<HttpLimits>, sizeBytesMax?: number): Prom
 }
 
 function store(key: string, value: string): void {
-  door.execute(setOf(Buffer.from(key), Buffer.from(value)), () => {});
+  service.execute(setOf(Buffer.from(key), Buffer.from(value)), () => {});
 }
 
 const get = (key: string): string => `GET /get?key=${key} HTTP/1.1\r\nHost: x\r\n\r\n`;
@@ -39,7 +39,7 @@ const post = (body: string): string =>
   `POST /set HTTP/1.1\r\nHost: x\r\nContent-Length: ${Buffer.byteLength(body)}\r\n\r\n${body}`;
 
 beforeEach(async () => {
-  door = new StoreDoor(systemRuntime);
+  service = new StoreService(systemRuntime);
   await start();
 });
 
@@ -70,14 +70,14 @@ describe("the HTTP server at its connection limit", () => {
     void idle.send(get("k"));
     await idle.answer();
     const busy = new RawClient(http.port);
-    door.hold();
+    service.hold();
     void busy.send(get("k"));
     expect((await idle.answer()).status).toBe(503);
-    await door.untilHeld(1);
+    await service.untilHeld(1);
     const late = new RawClient(http.port);
     void late.send(get("k"));
     expect((await late.answer()).status).toBe(503);
-    door.release();
+    service.release();
     expect((await busy.answer()).status).toBe(404);
   });
 });
@@ -87,7 +87,7 @@ describe("starting the HTTP server", () => {
     const second = startHttp({
       host: "127.0.0.1",
       port: http.port,
-      door,
+      service,
       log: silentLog,
       runtime: systemRuntime,
     });
@@ -102,7 +102,7 @@ describe("starting the HTTP server", () => {
     ["127.0.0.1", 70_000],
     ["no-such-host.invalid", 0],
   ])("fails with PORT_UNUSABLE on %s:%i", async (host, port) => {
-    const other = startHttp({ host, port, door, log: silentLog, runtime: systemRuntime });
+    const other = startHttp({ host, port, service, log: silentLog, runtime: systemRuntime });
     await expect(other).rejects.toMatchObject({ code: "PORT_UNUSABLE" });
   });
 });
@@ -154,7 +154,7 @@ describe("the HTTP server", () => {
       expect((await client.answer()).status).toBe(200);
     }
     client.close();
-    expect(door.executed).toBe(bytes.length - 1);
+    expect(service.executed).toBe(bytes.length - 1);
   });
 
   it("parses a request that arrives byte by byte", async () => {
@@ -210,14 +210,14 @@ describe("the HTTP server", () => {
   });
 
   it("keeps serving after a client disconnects during its operation", async () => {
-    door.hold();
+    service.hold();
     const client = new RawClient(http.port);
     await client.send(get("k"));
-    await door.untilHeld(1);
+    await service.untilHeld(1);
     client.close();
     await once(client.socket, "close");
     await new Promise(setImmediate);
-    door.release();
+    service.release();
     expect((await rawRequest(http.port, get("k"))).status).toBe(404);
   });
 
@@ -270,7 +270,7 @@ describe("the HTTP server", () => {
       client.socket.pause();
       await client.send("GET /entries/k HTTP/1.1\r\n\r\n");
     }
-    while (door.executed < 21) await new Promise(setImmediate);
+    while (service.executed < 21) await new Promise(setImmediate);
     expect((await rawRequest(http.port, "GET /entries/k HTTP/1.1\r\n\r\n")).body).toBe(value);
     for (const client of stuck) client.close();
   });
@@ -291,25 +291,25 @@ describe("HTTP timeouts", () => {
 
   it("a connection without traffic is closed", async () => {
     await restart({ inactivityMs: 100 });
-    door.hold();
+    service.hold();
     const client = new RawClient(http.port);
     await client.send(get("k"));
     expect(await client.untilClosed()).toBe("");
-    door.release();
+    service.release();
   });
 });
 
 describe("closing the HTTP server", () => {
   it("finishes requests in progress and refuses new connections", async () => {
     store("k", "v");
-    door.hold();
+    service.hold();
     const client = new RawClient(http.port);
     await client.send(get("k"));
-    await door.untilHeld(1);
+    await service.untilHeld(1);
     const closed = http.close();
     const late = new RawClient(http.port);
     expect(await late.untilClosed()).toBe("");
-    door.release();
+    service.release();
     expect((await client.answer()).status).toBe(200);
     await closed;
     expect(await client.untilClosed()).toBe("");
@@ -321,7 +321,7 @@ describe("closing the HTTP server", () => {
     const client = new RawClient(http.port);
     client.socket.pause();
     await client.send(get("k"));
-    while (door.executed < 2) await new Promise(setImmediate);
+    while (service.executed < 2) await new Promise(setImmediate);
     const closed = http.close();
     client.socket.resume();
     expect(JSON.parse((await client.answer()).body).value.length).toBe(16 * 1024 * 1024);
@@ -338,18 +338,18 @@ describe("closing the HTTP server", () => {
     expect((await client.answer()).headers.connection).toBe("close");
     expect(await client.untilClosed()).toBe("");
     await closed;
-    expect(door.executed).toBe(2);
+    expect(service.executed).toBe(2);
   });
 
   it("waits at most closeTimeoutMs", async () => {
     await restart({ closeTimeoutMs: 100 });
-    door.hold();
+    service.hold();
     const client = new RawClient(http.port);
     await client.send(get("k"));
-    await door.untilHeld(1);
+    await service.untilHeld(1);
     await http.close();
     expect(await client.untilClosed()).toBe("");
-    door.release();
+    service.release();
   });
 
   it("is idempotent", async () => {
@@ -365,7 +365,7 @@ describe("when the cache service fails, the HTTP server", () => {
     ["LINK_LOST", "unknown", 503],
     ["CLOSED", "none", 503],
   ] as const)("returns %s with outcome %s", async (code, outcome, status) => {
-    door.failure = new RingcacheError(code, "Why.", { outcome });
+    service.failure = new RingcacheError(code, "Why.", { outcome });
     for (const request of [
       get("k"),
       post('{"key":"k","value":"v"}'),
@@ -378,7 +378,7 @@ describe("when the cache service fails, the HTTP server", () => {
   });
 
   it("returns INTERNAL for an unexpected exception and stays up", async () => {
-    door.stats = () => {
+    service.stats = () => {
       throw new TypeError("a defect");
     };
     const answer = await rawRequest(http.port, "GET /stats HTTP/1.1\r\n\r\n");

@@ -31,7 +31,7 @@ export interface HttpOptions {
   readonly host: string;
   /** 0: any free port. */
   readonly port: number;
-  readonly door: CacheService;
+  readonly service: CacheService;
   readonly log: Log;
   readonly runtime: Runtime;
   /** The buffer budget shared by all of a node's servers. If absent, this server creates its own. */
@@ -105,11 +105,11 @@ class HttpServer {
     this.#server = server;
     this.#options = options;
     this.#limits = limits;
-    const { door, log, runtime, control } = options;
+    const { service, log, runtime, control } = options;
     const { budget = new BufferBudget({ sizeBytesMax: defaultBuffersBytesMax, runtime, log }) } = options;
     this.#front = new ClientListener<Socket>({
       ...limits,
-      door: "http",
+      api: "http",
       who: "HTTP",
       runtime,
       log,
@@ -124,25 +124,25 @@ class HttpServer {
     });
     this.#stalls = new StallWatch(runtime, limits.inactivityMs, () => this.#front.connections());
     const { users, isInsecure = false, hosts = [] } = options;
-    const streams = new EventStreams(door, log);
+    const streams = new EventStreams(service, log);
     if (users !== undefined) {
       const review = (): void =>
         streams.review((caller) => !(caller instanceof SignedIn) || caller.isOneOf(users));
       users.onChange(review);
       users.signOuts.onChange(review);
     }
-    const tokens = new Tokens(door, runtime);
+    const tokens = new Tokens(service, runtime);
     this.#context = {
-      door,
+      service,
       runtime,
       control,
       log,
       tokens,
-      doorkeeper: new Authenticator({
+      authenticator: new Authenticator({
         users,
         tokens,
         isInsecure,
-        hosts: new KnownHosts(door, hosts, isInsecure),
+        hosts: new KnownHosts(service, hosts, isInsecure),
       }),
       bodies: new BodyReader({ ...limits, runtime, budget, isTraced: options.spans !== undefined }),
       budget,
@@ -150,7 +150,7 @@ class HttpServer {
       streams,
       isDev: options.isDev ?? false,
       pages: options.pages ?? noPages,
-      reports: new Reports(runtime, door, options.moreMetrics),
+      reports: new Reports(runtime, service, options.moreMetrics),
       refuse: (req, res, error) => {
         connectionOf(req.socket).isEnding = true;
         refuseBody(runtime, limits.lingerMs, req, res, error);
@@ -186,9 +186,9 @@ class HttpServer {
     const { host, port, tls, runtime, log } = this.#options;
     const server = this.#server;
     const isSecure = tls !== undefined && server instanceof HttpsServer;
-    const door = isSecure ? securePort(server, { door: "http", tls, runtime, log }) : server;
+    const listener = isSecure ? securePort(server, { api: "http", tls, runtime, log }) : server;
     try {
-      return await this.#front.open(door, host, port);
+      return await this.#front.open(listener, host, port);
     } catch (error) {
       this.#stalls.stop();
       throw error;
@@ -221,7 +221,7 @@ class HttpServer {
   }
 
   get authFailures(): number {
-    return this.#context.doorkeeper.failures;
+    return this.#context.authenticator.failures;
   }
 
   drain(): Promise<void> {

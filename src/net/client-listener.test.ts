@@ -24,13 +24,13 @@ function guest(name: string, { silent = false, idle = false } = {}): TestGuest {
   };
 }
 
-function frontDoor(connectionsMax: number) {
+function newListener(connectionsMax: number) {
   const runtime = new ManualRuntime();
   const refused: string[] = [];
   const told: unknown[] = [];
   const log: Log = { ...silentLog, warn: (fields) => void told.push(fields) };
   const guests = new ClientListener<TestGuest>({
-    ...{ door: "http", who: "HTTP", connectionsMax, runtime, log, closeTimeoutMs: 0, closeGraceMs: 0 },
+    ...{ api: "http", who: "HTTP", connectionsMax, runtime, log, closeTimeoutMs: 0, closeGraceMs: 0 },
     receivedBytes: ({ silent }) => (silent ? 0 : 1),
     isIdle: ({ idle }) => idle,
     isBusy: ({ idle }) => !idle,
@@ -40,7 +40,7 @@ function frontDoor(connectionsMax: number) {
 }
 
 test("a full server refuses the oldest silent connection, then an idle one, then the new one", () => {
-  const { guests, refused } = frontDoor(4);
+  const { guests, refused } = newListener(4);
   const early = guest("early", { silent: true });
   guests.enter(early);
   guests.enter(guest("silent 1", { silent: true }));
@@ -52,7 +52,7 @@ test("a full server refuses the oldest silent connection, then an idle one, then
 });
 
 test("an idle connection is found however many busy ones are older", () => {
-  const { guests, refused } = frontDoor(100);
+  const { guests, refused } = newListener(100);
   for (let i = 0; i < 99; i++) guests.enter(guest(`busy ${i}`));
   guests.enter(guest("idle", { idle: true }));
   for (let i = 0; i < 10 && !refused.includes("idle"); i++) guests.enter(guest(`new ${i}`));
@@ -60,7 +60,7 @@ test("an idle connection is found however many busy ones are older", () => {
 });
 
 test("a closed connection frees its slot", () => {
-  const { guests, refused } = frontDoor(1);
+  const { guests, refused } = newListener(1);
   const first = guest("first");
   guests.enter(first);
   guests.left(first);
@@ -69,7 +69,7 @@ test("a closed connection frees its slot", () => {
 });
 
 test("when too many refused connections linger, the oldest are closed immediately", () => {
-  const { guests, refused } = frontDoor(8);
+  const { guests, refused } = newListener(8);
   const many = Array.from({ length: 20 }, (_, i) => guest(`g${i}`, { silent: true }));
   for (const each of many) guests.enter(each);
   expect(refused).toHaveLength(12);
@@ -79,7 +79,7 @@ test("when too many refused connections linger, the oldest are closed immediatel
 });
 
 test("refused connections are logged at most once a minute, with their count", async () => {
-  const { guests, told, runtime } = frontDoor(1);
+  const { guests, told, runtime } = newListener(1);
   for (let i = 0; i < 10; i++) guests.enter(guest(`g${i}`));
   expect(told).toEqual([{ event: "door-full", door: "http", connectionsMax: 1, refused: 1 }]);
   await runtime.advance(60_000);
@@ -110,8 +110,8 @@ const clients = `
 `;
 
 test("a draining server answers clients that are still in the accept backlog", async () => {
-  const door = new ClientListener<Socket>({
-    ...{ door: "http", who: "HTTP", connectionsMax: 1_000, runtime: systemRuntime, log: silentLog },
+  const listener = new ClientListener<Socket>({
+    ...{ api: "http", who: "HTTP", connectionsMax: 1_000, runtime: systemRuntime, log: silentLog },
     ...{ closeTimeoutMs: 60_000, closeGraceMs: 100 },
     receivedBytes: ({ bytesRead }) => bytesRead,
     isIdle: () => false,
@@ -120,15 +120,15 @@ test("a draining server answers clients that are still in the accept backlog", a
   });
   const server = new Server((socket) => {
     socket.on("data", () => socket.write("answer"));
-    socket.on("close", () => door.left(socket));
-    door.enter(socket);
+    socket.on("close", () => listener.left(socket));
+    listener.enter(socket);
   });
-  const port = await door.open(server, "127.0.0.1", 0);
+  const port = await listener.open(server, "127.0.0.1", 0);
   const opened = new Int32Array(new SharedArrayBuffer(4));
   const worker = new Worker(clients, { eval: true, workerData: { port, count: 200, opened } });
   const answered = once(worker, "message");
   // This thread accepts nothing meanwhile.
   Atomics.wait(opened, 0, 0);
-  await door.drain();
+  await listener.drain();
   expect(await answered).toEqual([200]);
 });

@@ -22,7 +22,7 @@ const tellEveryMs = 60_000;
 const sweepMs = 20;
 
 export interface ClientListenerOptions<C> {
-  readonly door: "http" | "redis";
+  readonly api: "http" | "redis";
   /** The server's name in error messages. */
   readonly who: string;
   readonly connectionsMax: number;
@@ -78,12 +78,12 @@ export class ClientListener<C extends { destroy(): void }> {
 
   /** Resolves with the port. Throws PORT_UNUSABLE. */
   async open(server: PortServer, host: string, port: number): Promise<number> {
-    const { who, door, log } = this.#options;
+    const { who, api, log } = this.#options;
     const actualPort = await listenOn(server, who, host, port);
     // An accept error, such as running out of file descriptors, affects only one connection, so the server
     // keeps running.
     server.on("error", (error) =>
-      log.error({ event: "door-failed", door, err: error }, `the ${who} port can't accept a connection`),
+      log.error({ event: "door-failed", door: api, err: error }, `the ${who} port can't accept a connection`),
     );
     this.#servers.push(server);
     return actualPort;
@@ -144,13 +144,13 @@ export class ClientListener<C extends { destroy(): void }> {
   }
 
   #tell(): void {
-    const { door, connectionsMax, runtime, log } = this.#options;
+    const { api, connectionsMax, runtime, log } = this.#options;
     this.refused++;
     const nowMs = runtime.monotonicMs();
     if (nowMs - this.#toldMs < tellEveryMs) return;
     log.warn(
-      { event: "door-full", door, connectionsMax, refused: this.refused - this.#told },
-      `the ${door === "http" ? "HTTP" : "Redis"} server reached its limit of ${connectionsMax} connections; new ones are refused`,
+      { event: "door-full", door: api, connectionsMax, refused: this.refused - this.#told },
+      `the ${api === "http" ? "HTTP" : "Redis"} server reached its limit of ${connectionsMax} connections; new ones are refused`,
     );
     this.#toldMs = nowMs;
     this.#told = this.refused;

@@ -17,7 +17,7 @@ const epoch = "partition map epoch";
 const partition = "partition number";
 const peer = "the other node's id";
 const asker = "requesting user; empty without users";
-const door = "`http` or `redis`";
+const api = "`http` or `redis`";
 const location = "the store's URL without credentials, or its folder";
 
 export const logEvents = {
@@ -66,7 +66,7 @@ export const logEvents = {
   "auth-failed": {
     level: "warn",
     fields: {
-      door,
+      door: api,
       address: "client address",
       user: "user name; empty if the user doesn't exist",
       unlogged: "failures suppressed since the last line (at most ten are logged per minute)",
@@ -743,13 +743,13 @@ export const logEvents = {
   // Servers and peer links.
   "door-failed": {
     level: "error",
-    fields: { door, err },
+    fields: { door: api, err },
     meaning: "A listener failed to accept a connection, for example because file descriptors ran out.",
   },
   "door-full": {
     level: "warn",
     fields: {
-      door,
+      door: api,
       connectionsMax: "connection limit",
       refused: "count since the last line",
     },
@@ -759,7 +759,7 @@ export const logEvents = {
   "tls-failed": {
     level: "warn",
     fields: {
-      door,
+      door: api,
       failures: "connections since the last line",
       address: "address of the last client",
       error,

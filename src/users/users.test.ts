@@ -5,7 +5,7 @@ import { type Rights, User } from "./user.ts";
 import { type From, Users } from "./users.ts";
 
 const rights: Rights = { role: "read", keys: ["*"], channels: [] };
-const from: From = { door: "redis", address: "10.0.0.1" };
+const from: From = { api: "redis", address: "10.0.0.1" };
 
 let runtime: ManualRuntime;
 let checks: string[];

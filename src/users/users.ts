@@ -20,7 +20,7 @@ export interface Credentials {
 
 /** The origin of a login attempt. */
 export interface From {
-  readonly door: "http" | "redis";
+  readonly api: "http" | "redis";
   readonly address: string;
   /** Whether the client has disconnected. */
   isGone?(): boolean;
@@ -159,7 +159,7 @@ export class Users {
   }
 
   /** Logs a failed login. An unknown user name is omitted, because it might be a password. */
-  #tell({ door, address }: From, user: User | undefined): void {
+  #tell({ api, address }: From, user: User | undefined): void {
     const nowMs = this.#runtime.monotonicMs();
     if (nowMs - this.#minuteMs >= 60_000) {
       this.#minuteMs = nowMs;
@@ -171,7 +171,7 @@ export class Users {
     }
     const who = user === undefined ? "an unknown user" : `the user ${user.name}`;
     this.#log.warn(
-      { event: "auth-failed", door, address, user: user?.name ?? "", unlogged: this.#unlogged },
+      { event: "auth-failed", door: api, address, user: user?.name ?? "", unlogged: this.#unlogged },
       `authentication failed for ${who} from ${address}`,
     );
     this.#unlogged = 0;

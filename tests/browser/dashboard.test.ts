@@ -188,13 +188,13 @@ test("the page fails over to another node when the one that served it is killed,
 
 test("the dashboard shows hit ratios by namespace and the hottest keys", async () => {
   const platform = "shop";
-  const door = await cluster.start("door", { args: ["--platform", platform, "--max-memory", "64mb"] });
+  const endpoint = await cluster.start("door", { args: ["--platform", platform, "--max-memory", "64mb"] });
   const cache = await createCache({ nats: nats.url, platform, node: "web-1", maxMemory: "64mb" });
   const users = cache.namespace<string>("users");
   await users.set("1", "Alice");
   // Enough reads that neither rounded rates nor a sample taken between them change the ratio.
   for (let i = 0; i < 400; i++) await users.getOrSet(i % 4 === 0 ? "nobody" : "1", ({ skip }) => skip("Bob"));
-  const other = await openPage(browser, `http://127.0.0.1:${door.httpPort}/`);
+  const other = await openPage(browser, `http://127.0.0.1:${endpoint.httpPort}/`);
   const row = other.page.locator("#namespaces tbody tr", { hasText: "users" });
   await expect.poll(() => row.locator('[data-name="Hit ratio"]').textContent()).toBe("75 %");
   for (let i = 0; i < 5_000; i++) await users.get("1");

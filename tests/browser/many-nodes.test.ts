@@ -57,19 +57,19 @@ function work(): void {
 
 beforeAll(async () => {
   [browser] = await Promise.all([launchBrowser(), startAll()]);
-  const door = nodes.get("node-01")!;
+  const service = nodes.get("node-01")!;
   const isWhole = ({ members, unsettled_partitions }: ReturnType<CacheNode["status"]>): boolean =>
     members.length === count &&
     members.every((member) => member.partitions >= Math.floor(partitions / count)) &&
     unsettled_partitions === 0;
-  await eventually(async () => door.status(), isWhole, "every node has its share", 240_000);
+  await eventually(async () => service.status(), isWhole, "every node has its share", 240_000);
   // Imported from dist, because the build copies the page's libraries there.
   const built = new URL("../../dist/dashboard/pages.js", import.meta.url).href;
   const { dashboardPages }: typeof import("../../src/dashboard/pages.ts") = await import(built);
   http = await startHttp({
     host: "127.0.0.1",
     port: 0,
-    door,
+    service,
     log: silentLog,
     runtime,
     pages: dashboardPages(runtime),

@@ -41,6 +41,6 @@ test("kill -9 of a node that partitions move from", async () => {
     const target = await joining(stage);
     await stage.kill(source);
     expect(await interrupted(stage.nodes[0]!)).toBeGreaterThan(0);
-    return [...stage.others(source).map((door) => door.node), target];
+    return [...stage.others(source).map((endpoint) => endpoint.node), target];
   });
 });

@@ -18,16 +18,16 @@ const errorPauseMs = 50;
  * - `failing`: clients stay, and errors are tolerated.
  * - `dead`: clients move to other nodes, and errors are tolerated.
  */
-export type DoorState = "open" | "leaving" | "failing" | "dead";
+export type EndpointState = "open" | "leaving" | "failing" | "dead";
 
 /** One node's HTTP server, with the clients' keep-alive connections to it. */
-export class Door {
+export class Endpoint {
   readonly id: string;
   /** Requests without a response. */
   pending = 0;
   #node: NodeProcess;
   #http: HttpClient;
-  #state: DoorState = "open";
+  #state: EndpointState = "open";
   #openSinceMs = Number.NEGATIVE_INFINITY;
 
   constructor(node: NodeProcess) {
@@ -44,11 +44,11 @@ export class Door {
     return this.#http;
   }
 
-  get state(): DoorState {
+  get state(): EndpointState {
     return this.#state;
   }
 
-  set state(state: DoorState) {
+  set state(state: EndpointState) {
     if (state === "open" && this.#state !== "open") this.#openSinceMs = performance.now();
     this.#state = state;
   }
@@ -97,7 +97,7 @@ export class Load {
   operations = 0;
   /** By partition, when its operations were acknowledged. */
   readonly acknowledged = new Map<number, number[]>();
-  readonly doors: readonly Door[];
+  readonly endpoints: readonly Endpoint[];
   readonly #options: LoadOptions;
   readonly #keys: readonly string[];
   readonly #running: Promise<void>[] = [];
@@ -105,8 +105,8 @@ export class Load {
   #turn = 0;
   #stopping = false;
 
-  constructor(doors: readonly Door[], options: LoadOptions) {
-    this.doors = doors;
+  constructor(endpoints: readonly Endpoint[], options: LoadOptions) {
+    this.endpoints = endpoints;
     this.#options = options;
     this.#keys = keysOf(options);
     for (let partition = 0; partition < options.partitions; partition++) this.acknowledged.set(partition, []);
@@ -115,7 +115,7 @@ export class Load {
   run(): void {
     this.#keys.forEach((key, i) => {
       for (let j = 0; j < this.#options.clientsPerKey; j++) {
-        const home = this.doors[(i + j) % this.doors.length]!;
+        const home = this.endpoints[(i + j) % this.endpoints.length]!;
         this.#running.push(this.#client(`client-${i}.${j}`, key, home));
       }
     });
@@ -130,9 +130,9 @@ export class Load {
   /** Reads every key through every open server. */
   async readAll(): Promise<Map<string, Operation[]>> {
     const before = this.history.length;
-    const open = this.doors.filter((door) => door.state === "open");
-    for (const door of open) {
-      await Promise.all(this.#keys.map((key) => this.#operate(`final-${door.id}`, "get", key, door)));
+    const open = this.endpoints.filter((endpoint) => endpoint.state === "open");
+    for (const endpoint of open) {
+      await Promise.all(this.#keys.map((key) => this.#operate(`final-${endpoint.id}`, "get", key, endpoint)));
     }
     const byKey = new Map<string, Operation[]>(this.#keys.map((key) => [key, []]));
     for (const operation of this.history.slice(before)) byKey.get(operation.key)!.push(operation);
@@ -145,54 +145,54 @@ export class Load {
    */
   close(): void {
     this.#stopping = true;
-    for (const door of this.doors) door.http.close();
+    for (const endpoint of this.endpoints) endpoint.http.close();
   }
 
-  async #client(name: string, key: string, home: Door): Promise<void> {
+  async #client(name: string, key: string, home: Endpoint): Promise<void> {
     const think = (): number => this.#options.thinkMs * (0.5 + Math.random());
     // Stagger the clients' starts.
     await pause(Math.random() * this.#options.thinkMs);
     while (!this.#stopping) {
-      const door = this.#doorFor(home);
-      if (door === undefined) {
+      const endpoint = this.#endpointFor(home);
+      if (endpoint === undefined) {
         await pause(errorPauseMs);
         continue;
       }
       const dice = Math.random();
       const kind = dice < 0.45 ? "set" : dice < 0.9 ? "get" : "delete";
-      const isDone = await this.#operate(name, kind, key, door);
+      const isDone = await this.#operate(name, kind, key, endpoint);
       await pause(isDone ? think() : errorPauseMs);
     }
   }
 
-  #doorFor(home: Door): Door | undefined {
+  #endpointFor(home: Endpoint): Endpoint | undefined {
     if (home.state === "open" || home.state === "failing") return home;
-    const open = this.doors.filter((door) => door.state === "open");
+    const open = this.endpoints.filter((endpoint) => endpoint.state === "open");
     return open[this.#turn++ % open.length];
   }
 
   /** Runs and records one operation. Returns whether it succeeded. */
-  async #operate(client: string, kind: Kind, key: string, door: Door): Promise<boolean> {
+  async #operate(client: string, kind: Kind, key: string, endpoint: Endpoint): Promise<boolean> {
     const value = `${key}#${++this.#serial}`;
     const invokedAt = performance.now();
     const call = { client, key, invokedAt };
     let answer: JsonAnswer | undefined;
     let error: unknown;
-    door.pending++;
+    endpoint.pending++;
     try {
-      answer = await withinTime(ask(door.http, kind, key, value));
+      answer = await withinTime(ask(endpoint.http, kind, key, value));
     } catch (thrown) {
       error = thrown;
     }
-    door.pending--;
+    endpoint.pending--;
     // Nothing was sent, so a load balancer tries another node. A new connection may precede the first `Connection: close`.
-    if (isRefused(error) && door.node.isTerminating) {
-      if (door.state === "open") door.state = "leaving";
+    if (isRefused(error) && endpoint.node.isTerminating) {
+      if (endpoint.state === "open") endpoint.state = "leaving";
       return false;
     }
     const completedAt = performance.now();
     this.operations++;
-    if (answer?.closes && door.state === "open") door.state = "leaving";
+    if (answer?.closes && endpoint.state === "open") endpoint.state = "leaving";
     const done = answer === undefined ? undefined : answered({ ...call, completedAt }, kind, value, answer);
     if (done !== undefined) {
       this.history.push(done);
@@ -202,15 +202,15 @@ export class Load {
     if (mayHaveHappened(answer, error))
       this.history.push(written({ ...call, completedAt: undefined }, kind, value));
     const what = answer === undefined ? String(error) : JSON.stringify([answer.status, answer.body]);
-    this.#failuresOf(door, invokedAt, answer).push(
-      `${new Date().toISOString()} [${invokedAt}..${completedAt}] ${client} ${kind} ${key} ${value} at ${door.id}: ` +
+    this.#failuresOf(endpoint, invokedAt, answer).push(
+      `${new Date().toISOString()} [${invokedAt}..${completedAt}] ${client} ${kind} ${key} ${value} at ${endpoint.id}: ` +
         what.slice(0, 300),
     );
     return false;
   }
 
-  #failuresOf(door: Door, invokedAt: number, answer: JsonAnswer | undefined): string[] {
-    if (door.excuses(invokedAt)) return this.excused;
+  #failuresOf(endpoint: Endpoint, invokedAt: number, answer: JsonAnswer | undefined): string[] {
+    if (endpoint.excuses(invokedAt)) return this.excused;
     return answer?.status === 503 && invokedAt < this.patientUntilMs ? this.late : this.errors;
   }
 

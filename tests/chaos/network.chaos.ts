@@ -5,7 +5,7 @@
 import { expect, type TestContext, test } from "vitest";
 import type { StatusReport } from "../../src/cache/reports/report.ts";
 import { eventually, type NodeProcess } from "../support/node-process.ts";
-import type { Door } from "./load.ts";
+import type { Endpoint } from "./load.ts";
 import { Network, whyNoNetwork } from "./network.ts";
 import { onStage, pause, type Stage } from "./stage.ts";
 
@@ -89,7 +89,7 @@ const cases: readonly Case[] = [
 ];
 
 /** Cuts the node off for a while, then expects it to own partitions again. */
-async function cutOff(stage: Stage, network: Network, victim: Door, begin: Case["begin"]): Promise<void> {
+async function cutOff(stage: Stage, network: Network, victim: Endpoint, begin: Case["begin"]): Promise<void> {
   const [witness] = stage.others(victim);
   const owns = async (): Promise<number> =>
     (await witness!.node.stats()).ring.partitions_by_node[victim.id] ?? 0;

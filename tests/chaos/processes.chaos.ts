@@ -26,7 +26,7 @@ describe.each(backends)("with $name", ({ name, start }) => {
     await onStage(optionsOf("kill -9 of a node"), async (stage) => {
       const victim = await stage.notCoordinator();
       await stage.kill(victim);
-      return stage.others(victim).map((door) => door.node);
+      return stage.others(victim).map((endpoint) => endpoint.node);
     });
   });
 
@@ -34,7 +34,7 @@ describe.each(backends)("with $name", ({ name, start }) => {
     await onStage(optionsOf("kill -9 of the coordinator"), async (stage) => {
       const victim = await stage.coordinator();
       await stage.kill(victim);
-      return stage.others(victim).map((door) => door.node);
+      return stage.others(victim).map((endpoint) => endpoint.node);
     });
   });
 
@@ -75,11 +75,11 @@ describe.each(backends)("with $name", ({ name, start }) => {
 
   test("a rolling restart of all nodes", async () => {
     await onStage(optionsOf("a rolling restart of all nodes"), async (stage) => {
-      for (const door of stage.doors) {
+      for (const endpoint of stage.endpoints) {
         // The test doesn't notify the clients. They must detect the shutdown from the node's responses.
-        await door.node.terminate();
-        expect(door.state).toBe("leaving");
-        door.reopen(await stage.spawn(door.id).serving());
+        await endpoint.node.terminate();
+        expect(endpoint.state).toBe("leaving");
+        endpoint.reopen(await stage.spawn(endpoint.id).serving());
       }
       return stage.nodes;
     });

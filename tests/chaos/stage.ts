@@ -17,7 +17,7 @@ import { Cluster, eventually, type NodeProcess, settled, spread } from "../suppo
 import { startNatsStore, type TestStore } from "../support/test-store.ts";
 import { Ballast } from "./ballast.ts";
 import { admissible, type Gap, longestGap } from "./judge.ts";
-import { Door, Load } from "./load.ts";
+import { Endpoint, Load } from "./load.ts";
 import type { Network } from "./network.ts";
 
 const artefacts = fileURLToPath(new URL("../../.artefacts", import.meta.url));
@@ -51,7 +51,7 @@ export interface StageOptions {
 export class Stage {
   readonly store: TestStore;
   readonly cluster: Cluster;
-  readonly doors: readonly Door[];
+  readonly endpoints: readonly Endpoint[];
   readonly load: Load;
   readonly #options: StageOptions;
   readonly #ballast: Ballast;
@@ -62,9 +62,9 @@ export class Stage {
     this.store = store;
     this.cluster = cluster;
     this.#processes = nodes;
-    this.doors = nodes.map((node) => new Door(node));
+    this.endpoints = nodes.map((node) => new Endpoint(node));
     const { thinkMs = 120 } = options;
-    this.load = new Load(this.doors, { partitions, keysPerPartition: 1, clientsPerKey: 2, thinkMs });
+    this.load = new Load(this.endpoints, { partitions, keysPerPartition: 1, clientsPerKey: 2, thinkMs });
     const { entries, sizeBytes } = options.ballast ?? { entries: 500, sizeBytes: 100 };
     this.#ballast = new Ballast(entries, sizeBytes);
   }
@@ -98,26 +98,26 @@ export class Stage {
   }
 
   get nodes(): NodeProcess[] {
-    return this.doors.map((door) => door.node);
+    return this.endpoints.map((endpoint) => endpoint.node);
   }
 
   /** The coordinator's HTTP server. */
-  async coordinator(): Promise<Door> {
+  async coordinator(): Promise<Endpoint> {
     const { coordinator } = await eventually(
-      () => this.doors[0]!.node.status(),
-      (status) => this.doors.some((door) => door.id === status.coordinator),
+      () => this.endpoints[0]!.node.status(),
+      (status) => this.endpoints.some((endpoint) => endpoint.id === status.coordinator),
       "one of the nodes coordinates",
     );
-    return this.doors.find((door) => door.id === coordinator)!;
+    return this.endpoints.find((endpoint) => endpoint.id === coordinator)!;
   }
 
-  async notCoordinator(): Promise<Door> {
+  async notCoordinator(): Promise<Endpoint> {
     const coordinator = await this.coordinator();
-    return this.doors.findLast((door) => door !== coordinator)!;
+    return this.endpoints.findLast((endpoint) => endpoint !== coordinator)!;
   }
 
-  others(door: Door): Door[] {
-    return this.doors.filter((other) => other !== door);
+  others(endpoint: Endpoint): Endpoint[] {
+    return this.endpoints.filter((other) => other !== endpoint);
   }
 
   /** Starts an additional node, or restarts one of the original three. */
@@ -129,9 +129,9 @@ export class Stage {
   }
 
   /** SIGKILL; its clients go elsewhere. */
-  async kill(door: Door): Promise<void> {
-    door.state = "dead";
-    await door.node.kill();
+  async kill(endpoint: Endpoint): Promise<void> {
+    endpoint.state = "dead";
+    await endpoint.node.kill();
   }
 
   /**

@@ -11,7 +11,7 @@ import { describe, expect, test } from "vitest";
 import { parseAllDocuments, parse as parseYaml } from "yaml";
 import { programPath } from "../../scripts/programs.mjs";
 import { parse } from "../../src/cli/args/parse.ts";
-import { clientsPerDoor } from "../../src/cli/node/node-config.ts";
+import { clientsPerPort } from "../../src/cli/node/node-config.ts";
 import { buffersBytesOf } from "../../src/net/buffer-budget.ts";
 import { defaultRedisLimits } from "../../src/redis/resp/limits.ts";
 import { processMetrics } from "../../src/telemetry/metrics/process.ts";
@@ -301,7 +301,7 @@ test("the systemd unit has valid options, time to drain, and enough file descrip
   expect(values.data).toBe(`/var/lib/${settings.get("StateDirectory")}`);
   expect(Number(settings.get("TimeoutStopSec")) * 1_000).toBeGreaterThan(values["drain-timeout"] + 30_000);
   const descriptors = Number(settings.get("LimitNOFILE"));
-  expect(clientsPerDoor(2, descriptors)).toBeGreaterThanOrEqual(defaultRedisLimits.clientsMax);
+  expect(clientsPerPort(2, descriptors)).toBeGreaterThanOrEqual(defaultRedisLimits.clientsMax);
 });
 
 test("supervisors keep restarting a node whose store is down, but not one with an invalid option", async () => {

@@ -13,7 +13,7 @@ const thinkMs = 5;
 /** Concurrent requests when all entries are read back. */
 const lanes = 12;
 
-const doors = process.argv.slice(2).map((ports) => {
+const endpoints = process.argv.slice(2).map((ports) => {
   const [http, redis] = ports.split(":").map(Number);
   return { http, agent: new Agent({ keepAlive: true }), redis: new RedisClient(redis) };
 });
@@ -59,16 +59,19 @@ function RedisClient(port) {
   };
 }
 
-function http(door, method, path, body) {
+function http(endpoint, method, path, body) {
   return new Promise((resolve, reject) => {
-    const req = request({ port: door.http, host: "127.0.0.1", agent: door.agent, method, path }, (res) => {
-      let text = "";
-      res.setEncoding("utf8").on("data", (chunk) => {
-        text += chunk;
-      });
-      res.on("error", reject);
-      res.on("end", () => resolve(`${res.statusCode} ${text}`));
-    });
+    const req = request(
+      { port: endpoint.http, host: "127.0.0.1", agent: endpoint.agent, method, path },
+      (res) => {
+        let text = "";
+        res.setEncoding("utf8").on("data", (chunk) => {
+          text += chunk;
+        });
+        res.on("error", reject);
+        res.on("end", () => resolve(`${res.statusCode} ${text}`));
+      },
+    );
     req.on("error", reject);
     req.end(body);
   });
@@ -98,30 +101,30 @@ const isRight = (answer, right) => (right ? undefined : `answered ${answer.slice
  * One client per node and protocol. It reads the preloaded entries and writes its own key, which a Redis
  * client also reads back.
  */
-async function client(door, number, protocol) {
+async function client(endpoint, number, protocol) {
   for (let i = number; ; i++) {
     const key = i % entries;
     const own = `own:${protocol}:${number}`;
     if (protocol === "http") {
       await timed(`GET ${keyOf(key)}`, async () => {
-        const answer = await http(door, "GET", `/get?key=${keyOf(key)}`);
+        const answer = await http(endpoint, "GET", `/get?key=${keyOf(key)}`);
         return isRight(answer, answer.startsWith("200 ") && answer.includes(contentOf(key)));
       });
       await timed(`POST ${own}`, async () => {
-        const answer = await http(door, "POST", "/set", JSON.stringify({ key: own, value: String(i) }));
+        const answer = await http(endpoint, "POST", "/set", JSON.stringify({ key: own, value: String(i) }));
         return isRight(answer, answer.startsWith("200 "));
       });
     } else {
       await timed(`GET ${keyOf(key)}`, async () => {
-        const answer = await door.redis.command("GET", keyOf(key));
+        const answer = await endpoint.redis.command("GET", keyOf(key));
         return isRight(answer, answer === contentOf(key));
       });
       await timed(`SET ${own}`, async () => {
-        const answer = await door.redis.command("SET", own, String(i));
+        const answer = await endpoint.redis.command("SET", own, String(i));
         return isRight(answer, answer === "+OK");
       });
       await timed(`GET ${own}`, async () => {
-        const answer = await door.redis.command("GET", own);
+        const answer = await endpoint.redis.command("GET", own);
         return isRight(answer, answer === String(i));
       });
     }
@@ -135,7 +138,7 @@ async function missing() {
   let next = 0;
   const lane = async () => {
     for (let i = next++; i < entries; i = next++) {
-      const answer = await http(doors[i % doors.length], "GET", `/get?key=${keyOf(i)}`).catch(String);
+      const answer = await http(endpoints[i % endpoints.length], "GET", `/get?key=${keyOf(i)}`).catch(String);
       if (!answer.includes(contentOf(i))) lost.push(`${keyOf(i)}: ${answer.slice(0, 100)}`);
     }
   };
@@ -145,12 +148,12 @@ async function missing() {
 
 for (let i = 0; i < entries; i++) {
   const body = JSON.stringify({ key: keyOf(i), value: contentOf(i) });
-  const answer = await http(doors[i % doors.length], "POST", "/set", body);
+  const answer = await http(endpoints[i % endpoints.length], "POST", "/set", body);
   if (!answer.startsWith("200 ")) throw new Error(`${keyOf(i)} wasn't stored: ${answer}`);
 }
-doors.forEach((door, i) => {
-  void client(door, i, "http");
-  void client(door, i, "redis");
+endpoints.forEach((endpoint, i) => {
+  void client(endpoint, i, "http");
+  void client(endpoint, i, "redis");
 });
 console.log(JSON.stringify({ entries }));
 

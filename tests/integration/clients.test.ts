@@ -182,14 +182,14 @@ test("a client doesn't create a cluster: it waits for the first member and adopt
 });
 
 test("a node with --role client serves HTTP and Redis as a sidecar", async () => {
-  const door = await cluster.start("door", { args: ["--role", "client", "--redis", "127.0.0.1:0"] });
-  expect((await door.http.request("GET", "/ready")).status).toBe(200);
-  await door.http.set("by http", "v");
-  const port = Number(/:(\d+)$/.exec(String(door.events("serving")[0]!.redis))![1]);
+  const endpoint = await cluster.start("door", { args: ["--role", "client", "--redis", "127.0.0.1:0"] });
+  expect((await endpoint.http.request("GET", "/ready")).status).toBe(200);
+  await endpoint.http.set("by http", "v");
+  const port = Number(/:(\d+)$/.exec(String(endpoint.events("serving")[0]!.redis))![1]);
   const redis = await RespConnection.connect(port);
   expect((await redis.command("GET", "by http")).toString()).toBe("$1\r\nv\r\n");
   redis.close();
-  const url = `http://127.0.0.1:${door.httpPort}`;
+  const url = `http://127.0.0.1:${endpoint.httpPort}`;
   const status = cluster.add(new Program(["status", "--url", url]));
   await status.exited;
   expect(status.stdout).toMatch(/^clients +1: door$/m);
@@ -200,5 +200,5 @@ test("a node with --role client serves HTTP and Redis as a sidecar", async () =>
   const drain = cluster.add(new Program(["drain", "--url", url]));
   expect(await drain.exited).toEqual({ code: 0, signal: null });
   expect(drain.stdout).toBe("door has left: it was a client and held no data.\n");
-  expect(await door.exited).toEqual({ code: 0, signal: null });
+  expect(await endpoint.exited).toEqual({ code: 0, signal: null });
 });

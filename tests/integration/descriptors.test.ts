@@ -61,21 +61,21 @@ test.each([
   ["peer", /^$/],
 ] as const)(
   "idle connections to the %s port beyond the descriptor limit neither block other clients nor change membership",
-  async (door, refusal) => {
+  async (api, refusal) => {
     const [one, two] = nodes as [NodeProcess, NodeProcess];
     const { members, epoch } = await one.status();
     const [self] = members.filter(({ id }) => id === one.id);
     const portOf = (address: string | undefined): number => Number(address?.split(":").at(-1));
     const redisPort = portOf(String(one.events("serving")[0]!.redis));
-    const port = { http: one.httpPort, redis: redisPort, peer: portOf(self!.peer) }[door];
+    const port = { http: one.httpPort, redis: redisPort, peer: portOf(self!.peer) }[api];
     const idle = await idleConnections(port, flood);
     try {
       // Open a new connection to each server, and run operations that need the other node.
       one.http.close();
       expect(await ping(redisPort)).toBe("+PONG\r\n");
       for (let i = 0; i < 50; i++) {
-        expect((await one.http.set(`${door}:${i}`, "v")).status).toBe(200);
-        expect((await two.http.get(`${door}:${i}`)).body).toMatchObject({ found: true, value: "v" });
+        expect((await one.http.set(`${api}:${i}`, "v")).status).toBe(200);
+        expect((await two.http.get(`${api}:${i}`)).body).toMatchObject({ found: true, value: "v" });
       }
       expect((await one.http.request("GET", "/cluster")).status).toBe(200);
       const refused = idle.filter(({ socket, text }) => socket.destroyed || text !== "");
@@ -88,6 +88,6 @@ test.each([
     for (const node of nodes) {
       expect(node.log.filter(({ level }) => level === "error")).toEqual([]);
     }
-    if (door !== "peer") expect(one.events("door-full").map((line) => line.door)).toContain(door);
+    if (api !== "peer") expect(one.events("door-full").map((line) => line.door)).toContain(api);
   },
 );

@@ -255,9 +255,9 @@ test("with --eviction none, a full node rejects writes with 507 and accepts them
   const refused = new Set<string>();
   // Continue until each node has rejected both a key that it owns and one that it forwarded.
   for (let i = 0; refused.size < 4; i++) {
-    const door = nodes[i % 2]!;
+    const endpoint = nodes[i % 2]!;
     const key = `key:${i}`;
-    const { status, body } = await door.http.set(key, value);
+    const { status, body } = await endpoint.http.set(key, value);
     if (status === 200) stored.push(key);
     else {
       expect([status, body]).toEqual([
@@ -272,8 +272,8 @@ test("with --eviction none, a full node rejects writes with 507 and accepts them
           },
         },
       ]);
-      const { owner } = (await door.http.request("GET", `/owner?key=${key}`)).body as { owner: string };
-      refused.add(`${owner} by ${door.id}`);
+      const { owner } = (await endpoint.http.request("GET", `/owner?key=${key}`)).body as { owner: string };
+      refused.add(`${owner} by ${endpoint.id}`);
     }
     expect(i).toBeLessThan(5_000);
   }

@@ -84,8 +84,8 @@ test("operations are counted per API, and neither keys nor clients create new se
   }
   const after = samplesOf(await scrape(node));
   const grown = (name: string): number => after.get(name)! - before.get(name)!;
-  const ok = (door: string, operation: string): string =>
-    `ringcache_operations_total{door="${door}",operation="${operation}",outcome="ok"}`;
+  const ok = (api: string, operation: string): string =>
+    `ringcache_operations_total{door="${api}",operation="${operation}",outcome="ok"}`;
   expect(grown(ok("http", "set"))).toBe(100);
   expect(grown(ok("http", "get"))).toBe(100);
   expect(grown(ok("redis", "get"))).toBe(100);

@@ -229,8 +229,8 @@ describe("client certificates", () => {
   async function start(clientAuth: string): Promise<{ http: number; redis: number }> {
     const files = await authority.make();
     const tls = ["--tls-cert", files.cert, "--tls-key", files.key, "--tls-ca", files.ca];
-    const doors = ["--http", "127.0.0.1:0", "--redis", "127.0.0.1:0"];
-    const node = new Program(["dev", "--nodes", "1", ...doors, ...tls, "--tls-client-auth", clientAuth]);
+    const endpoints = ["--http", "127.0.0.1:0", "--redis", "127.0.0.1:0"];
+    const node = new Program(["dev", "--nodes", "1", ...endpoints, ...tls, "--tls-client-auth", clientAuth]);
     programs.push(node);
     const pattern = /node-1 {2}https:\/\/127.0.0.1:(\d+) {2}rediss:\/\/127.0.0.1:(\d+)/;
     const [, http, redis] = await node.until(

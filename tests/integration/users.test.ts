@@ -130,15 +130,15 @@ test("failed HTTP and Redis logins are throttled and logged, and can't inject te
     .split("\n")
     .map((line) => JSON.parse(line));
   const failures = logged.filter(({ event }) => event === "auth-failed");
-  expect(failures.map(({ door, address, user }) => `${door} ${address} ${user}`)).toEqual([
+  expect(failures.map(({ door: endpoint, address, user }) => `${endpoint} ${address} ${user}`)).toEqual([
     ...["http 127.0.0.9 root", ...Array(3).fill("http 127.0.0.9 ")],
     ...["redis 127.0.0.9 root", ...Array(3).fill("redis 127.0.0.9 ")],
   ]);
   for (const sign of ["fake", "owned", "hunter2"]) expect(node.stdout).not.toContain(sign);
   const metrics = await (await ask("/metrics", "root:root's")).text();
-  for (const door of ["http", "redis"]) {
+  for (const api of ["http", "redis"]) {
     expect(
-      Number(new RegExp(`ringcache_auth_failures_total{door="${door}"} (\\d+)`).exec(metrics)?.[1]),
+      Number(new RegExp(`ringcache_auth_failures_total{door="${api}"} (\\d+)`).exec(metrics)?.[1]),
     ).toBeGreaterThan(3);
   }
   // Clients at other addresses aren't throttled.

@@ -29,18 +29,18 @@ afterEach(async () => {
   for (const end of ends.splice(0)) await end();
 });
 
-const url = (door: 0 | 1 | 2): string => `redis://127.0.0.1:${subject.ports[door]}`;
+const url = (endpoint: 0 | 1 | 2): string => `redis://127.0.0.1:${subject.ports[endpoint]}`;
 
 /** A plain client, for inspecting what a package has stored. */
-function plain(door: 0 | 1 | 2): Redis {
-  const redis = new Redis(subject.ports[door]);
+function plain(endpoint: 0 | 1 | 2): Redis {
+  const redis = new Redis(subject.ports[endpoint]);
   ends.push(() => redis.disconnect());
   return redis;
 }
 
 describe("@keyv/redis", () => {
-  function keyv(door: 0 | 1 | 2, namespace: string): Keyv {
-    const one = new Keyv(new KeyvRedis(url(door)), { namespace });
+  function keyv(endpoint: 0 | 1 | 2, namespace: string): Keyv {
+    const one = new Keyv(new KeyvRedis(url(endpoint)), { namespace });
     ends.push(() => one.disconnect());
     return one;
   }
@@ -87,8 +87,8 @@ describe("@keyv/redis", () => {
 });
 
 test("cache-manager shares entries between nodes", async () => {
-  const [first, second] = [0, 1].map((door) => {
-    const cache = createCache({ stores: [createKeyv(url(door as 0 | 1))], ttl: 100_000 });
+  const [first, second] = [0, 1].map((endpoint) => {
+    const cache = createCache({ stores: [createKeyv(url(endpoint as 0 | 1))], ttl: 100_000 });
     ends.push(() => cache.disconnect());
     return cache;
   }) as [ReturnType<typeof createCache>, ReturnType<typeof createCache>];
@@ -112,8 +112,8 @@ test("cache-manager shares entries between nodes", async () => {
 });
 
 test("bentocache's Redis driver and bus work across nodes", async () => {
-  const bento = (door: 0 | 1 | 2) => {
-    const connection = { host: "127.0.0.1", port: subject.ports[door] };
+  const bento = (endpoint: 0 | 1 | 2) => {
+    const connection = { host: "127.0.0.1", port: subject.ports[endpoint] };
     const cache = new BentoCache({
       default: "cache",
       stores: {
@@ -156,9 +156,9 @@ test("bentocache's Redis driver and bus work across nodes", async () => {
 });
 
 test("unstorage's Redis driver shares items between nodes", async () => {
-  const storage = (door: 0 | 1 | 2) => {
+  const storage = (endpoint: 0 | 1 | 2) => {
     const one = createStorage({
-      driver: unstorageRedis({ base: "un", host: "127.0.0.1", port: subject.ports[door] }),
+      driver: unstorageRedis({ base: "un", host: "127.0.0.1", port: subject.ports[endpoint] }),
     });
     ends.push(() => one.dispose());
     return one;
@@ -185,8 +185,8 @@ test("unstorage's Redis driver shares items between nodes", async () => {
 
 test("async-cache-dedupe invalidates by reference across nodes", async () => {
   const compute = vi.fn(async (id: number) => ({ id }));
-  const cache = (door: 0 | 1 | 2) => {
-    const storage = { type: "redis", options: { client: plain(door), invalidation: true } } as const;
+  const cache = (endpoint: 0 | 1 | 2) => {
+    const storage = { type: "redis", options: { client: plain(endpoint), invalidation: true } } as const;
     return createDedupe({ ttl: 100, storage }).define(
       "fetch",
       { references: (id: number) => [`user:${id}`, "users"] },
@@ -205,8 +205,8 @@ test("async-cache-dedupe invalidates by reference across nodes", async () => {
 
 test("async-cache-dedupe shares and clears entries with invalidation off", async () => {
   const compute = vi.fn(async (id: number) => ({ id }));
-  const cache = (door: 0 | 1 | 2) =>
-    createDedupe({ ttl: 100, storage: { type: "redis", options: { client: plain(door) } } }).define(
+  const cache = (endpoint: 0 | 1 | 2) =>
+    createDedupe({ ttl: 100, storage: { type: "redis", options: { client: plain(endpoint) } } }).define(
       "fetch",
       compute,
     );

@@ -36,16 +36,16 @@ afterEach(async () => {
   for (const end of ends.splice(0)) await end();
 });
 
-type Door = 0 | 1 | 2;
+type Endpoint = 0 | 1 | 2;
 
-function ioredis(door: Door, Client: typeof Redis = Redis): Redis {
-  const redis = new Client(subject.ports[door]);
+function ioredis(endpoint: Endpoint, Client: typeof Redis = Redis): Redis {
+  const redis = new Client(subject.ports[endpoint]);
   ends.push(() => redis.disconnect());
   return redis;
 }
 
-async function nodeRedis(door: Door, create = createClient) {
-  const client = create({ url: `redis://127.0.0.1:${subject.ports[door]}` });
+async function nodeRedis(endpoint: Endpoint, create = createClient) {
+  const client = create({ url: `redis://127.0.0.1:${subject.ports[endpoint]}` });
   ends.push(() => client.disconnect());
   await client.connect();
   return client;
@@ -65,18 +65,18 @@ function listening(app: express.Express): Promise<string> {
 }
 
 describe("rate-limiter-flexible", () => {
-  test.each<[string, (door: Door) => unknown]>([
-    ["ioredis 5", (door) => ioredis(door)],
-    ["ioredis 6", (door) => ioredis(door, Redis6 as unknown as typeof Redis)],
-    ["iovalkey", (door) => ioredis(door, Valkey as unknown as typeof Redis)],
-    ["node-redis 6", (door) => nodeRedis(door)],
-    ["node-redis 4", (door) => nodeRedis(door, createClient4 as unknown as typeof createClient)],
+  test.each<[string, (endpoint: Endpoint) => unknown]>([
+    ["ioredis 5", (endpoint) => ioredis(endpoint)],
+    ["ioredis 6", (endpoint) => ioredis(endpoint, Redis6 as unknown as typeof Redis)],
+    ["iovalkey", (endpoint) => ioredis(endpoint, Valkey as unknown as typeof Redis)],
+    ["node-redis 6", (endpoint) => nodeRedis(endpoint)],
+    ["node-redis 4", (endpoint) => nodeRedis(endpoint, createClient4 as unknown as typeof createClient)],
   ])("over %s: two nodes share one limit", async (name, connect) => {
     // The package's documentation requires this option with node-redis.
     const useRedisPackage = name.startsWith("node-redis");
-    const limiter = async (door: Door) =>
+    const limiter = async (endpoint: Endpoint) =>
       new RateLimiterRedis({
-        storeClient: await connect(door),
+        storeClient: await connect(endpoint),
         useRedisPackage,
         points: 3,
         duration: 1_000,
@@ -102,8 +102,8 @@ describe("rate-limiter-flexible", () => {
   });
 
   test("a limit that never resets works, using a transaction instead of a script", async () => {
-    const limiter = (door: Door) =>
-      new RateLimiterRedis({ storeClient: ioredis(door), points: 2, duration: 0 });
+    const limiter = (endpoint: Endpoint) =>
+      new RateLimiterRedis({ storeClient: ioredis(endpoint), points: 2, duration: 0 });
     const [first, second] = [limiter(0), limiter(2)];
     expect((await first.consume("user")).consumedPoints).toBe(1);
     expect((await second.consume("user")).consumedPoints).toBe(2);
@@ -119,10 +119,10 @@ describe("rate-limiter-flexible", () => {
 });
 
 describe("@fastify/rate-limit", () => {
-  async function server(door: Door, Client: typeof Redis) {
+  async function server(endpoint: Endpoint, Client: typeof Redis) {
     const app = fastify();
     ends.push(() => app.close());
-    await app.register(fastifyRateLimit, { max: 2, timeWindow: 1_000_000, redis: ioredis(door, Client) });
+    await app.register(fastifyRateLimit, { max: 2, timeWindow: 1_000_000, redis: ioredis(endpoint, Client) });
     app.get("/", async () => "in");
     const backoff = { max: 1, timeWindow: 100_000, exponentialBackoff: true };
     app.get("/slower", { config: { rateLimit: backoff } }, async () => "in");
@@ -155,24 +155,24 @@ describe("@fastify/rate-limit", () => {
 });
 
 describe("rate-limit-redis with express-rate-limit", () => {
-  test.each<[string, (door: Door) => Promise<(...args: string[]) => Promise<unknown>>]>([
+  test.each<[string, (endpoint: Endpoint) => Promise<(...args: string[]) => Promise<unknown>>]>([
     [
       "node-redis 6",
-      async (door) => {
-        const client = await nodeRedis(door);
+      async (endpoint) => {
+        const client = await nodeRedis(endpoint);
         return (...args) => client.sendCommand(args);
       },
     ],
     [
       "ioredis 5",
-      async (door) => {
-        const client = ioredis(door);
+      async (endpoint) => {
+        const client = ioredis(endpoint);
         return (command, ...args) => client.call(command!, ...args);
       },
     ],
   ])("over %s: two servers share one limit", async (_, connect) => {
-    const server = async (door: Door) => {
-      const store = new LimitStore({ sendCommand: (await connect(door)) as never });
+    const server = async (endpoint: Endpoint) => {
+      const store = new LimitStore({ sendCommand: (await connect(endpoint)) as never });
       const app = express();
       app.use(rateLimit({ windowMs: 1_000_000, limit: 2, standardHeaders: true, store }));
       app.get("/", (_request, response) => void response.send("in"));
@@ -193,8 +193,8 @@ describe("rate-limit-redis with express-rate-limit", () => {
 });
 
 test("connect-redis with express-session: a session continues on another server", async () => {
-  const server = async (door: Door) => {
-    const store = new SessionStore({ client: await nodeRedis(door) });
+  const server = async (endpoint: Endpoint) => {
+    const store = new SessionStore({ client: await nodeRedis(endpoint) });
     const app = express();
     app.use(session({ store, secret: "of the test", resave: false, saveUninitialized: false }));
     app.get("/", (request, response) => {

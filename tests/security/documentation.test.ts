@@ -11,14 +11,14 @@ test("each cell of the security matrix links to an existing test, or says why th
   expect(rows).toHaveLength(5);
   const without: string[] = [];
   for (const row of rows) {
-    const [door, ...cells] = row
+    const [api, ...cells] = row
       .split("|")
       .map((cell) => cell.trim())
       .filter((cell) => cell !== "");
     expect(cells).toHaveLength(5);
     for (const cell of cells) {
       const links = [...cell.matchAll(/\]\(([^)]+)\)/g)].map(([, path]) => path!);
-      if (links.length === 0) without.push(`${door}: ${cell}`);
+      if (links.length === 0) without.push(`${api}: ${cell}`);
       for (const path of links) {
         expect(path).toMatch(/\.test\.ts$/);
         expect([path, existsSync(new URL(path, page))]).toEqual([path, true]);

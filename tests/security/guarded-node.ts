@@ -23,7 +23,7 @@ export function userOf(name: string, rights: Rights): User {
   return new User(name, rights, name, async (password) => String(password) === name);
 }
 
-class NotingDoor extends ServiceSlot {
+class RecordingService extends ServiceSlot {
   readonly operations: Operation[] = [];
   /** If true, the most common commands are batched, and aren't recorded. */
   hasBatch = false;
@@ -39,7 +39,7 @@ class NotingDoor extends ServiceSlot {
 }
 
 export class GuardedNode {
-  readonly door: NotingDoor;
+  readonly service: RecordingService;
   readonly http: HttpApi;
   readonly redis: RedisServer;
   /** The admin operations that were requested, such as `drain`. */
@@ -59,13 +59,13 @@ export class GuardedNode {
       transport: new MemoryTransport(runtime),
     });
     await node.ring.waitForPartitions();
-    const door = new NotingDoor("a", Via.redis);
-    door.fill(node);
-    door.hasBatch = hasBatch;
+    const service = new RecordingService("a", Via.redis);
+    service.fill(node);
+    service.hasBatch = hasBatch;
     const orders: string[] = [];
     const access = users && new Users(users, runtime, log);
     const given = {
-      ...{ host: "127.0.0.1", port: 0, door, log, runtime },
+      ...{ host: "127.0.0.1", port: 0, service, log, runtime },
       users: access,
     };
     const control = {
@@ -77,18 +77,18 @@ export class GuardedNode {
     };
     const http = await startHttp({ ...given, control });
     const redis = await startRedis({ ...given, ring: () => node.ring });
-    return Object.assign(new GuardedNode(node, door, http, redis, orders), { users: access });
+    return Object.assign(new GuardedNode(node, service, http, redis, orders), { users: access });
   }
 
   private constructor(
     node: CacheNode,
-    door: NotingDoor,
+    service: RecordingService,
     http: HttpApi,
     redis: RedisServer,
     orders: string[],
   ) {
     this.#node = node;
-    this.door = door;
+    this.service = service;
     this.http = http;
     this.redis = redis;
     this.orders = orders;

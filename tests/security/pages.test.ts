@@ -17,7 +17,7 @@ beforeAll(async () => {
 afterAll(() => Promise.all([open.close(), closed.close()]));
 beforeEach(() => {
   for (const node of [open, closed]) {
-    node.door.operations.length = 0;
+    node.service.operations.length = 0;
     node.orders.length = 0;
   }
 });
@@ -91,9 +91,12 @@ describe("a page of another site", () => {
         expect([path, status, JSON.parse(text).error.code]).toEqual([path, 403, "FORBIDDEN"]);
       }
     }
-    expect([...open.door.operations, ...closed.door.operations, ...open.orders, ...closed.orders]).toEqual(
-      [],
-    );
+    expect([
+      ...open.service.operations,
+      ...closed.service.operations,
+      ...open.orders,
+      ...closed.orders,
+    ]).toEqual([]);
   });
 
   test("gets no CORS header that would let it read responses", async () => {
@@ -119,7 +122,7 @@ describe("a page of another site", () => {
       }
     }
     expect(new Set(answered)).toEqual(new Set(["/", "/whoami", "/health", "/ready", "/login", "/logout"]));
-    expect([...open.door.operations, ...open.orders]).toEqual([]);
+    expect([...open.service.operations, ...open.orders]).toEqual([]);
   });
 });
 

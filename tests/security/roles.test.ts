@@ -24,7 +24,7 @@ beforeAll(async () => {
 });
 afterAll(() => node.close());
 beforeEach(() => {
-  node.door.operations.length = 0;
+  node.service.operations.length = 0;
   node.orders.length = 0;
 });
 
@@ -49,7 +49,7 @@ describe("every Redis command", () => {
         `-NOPERM this user has no permissions to run the '${name}' command\r\n`,
       );
     }
-    expect(node.door.operations).toEqual([]);
+    expect(node.service.operations).toEqual([]);
     expect(forbidden.length).toBeGreaterThan({ read: 50, write: 8, admin: -1 }[role]);
     connection.close();
   });
@@ -61,12 +61,12 @@ describe("every Redis command", () => {
           "read",
           steps.map(({ args }) => args),
         );
-        const changing = node.door.operations.filter(({ code }) => table[code]!.may !== "read");
+        const changing = node.service.operations.filter(({ code }) => table[code]!.may !== "read");
         expect(changing.map(({ code }) => table[code]!.name)).toEqual([]);
       }),
       { numRuns: runs },
     );
-    expect(node.door.operations.length).toBeGreaterThan(runs);
+    expect(node.service.operations.length).toBeGreaterThan(runs);
   });
 
   test("touches only keys that the user may access", async () => {
@@ -76,14 +76,14 @@ describe("every Redis command", () => {
           "limited",
           steps.map(({ args }) => args),
         );
-        const keys = node.door.operations.flatMap((operation) =>
+        const keys = node.service.operations.flatMap((operation) =>
           operation.keys.map(({ buffer }) => String(buffer)),
         );
         expect(keys.filter((key) => !key.startsWith("{t}"))).toEqual([]);
       }),
       { numRuns: runs },
     );
-    expect(node.door.operations.length).toBeGreaterThan(runs / 2);
+    expect(node.service.operations.length).toBeGreaterThan(runs / 2);
   });
 });
 
@@ -176,14 +176,14 @@ describe("every HTTP route", () => {
       if ((await ask(role, request)) === 403) refused.add(request.path.split("?")[0]!);
     expect([...refused].sort()).toEqual(paths);
     if (role !== "admin") expect(node.orders).toEqual([]);
-    const may = new Set(node.door.operations.map(({ code }) => table[code]!.may));
+    const may = new Set(node.service.operations.map(({ code }) => table[code]!.may));
     expect([...may].sort()).toEqual(role === "read" ? ["read"] : ["add", "free", "read"]);
   });
 
   test("hides foreign entries and key names from a user with key patterns", async () => {
     for (const request of requests) await ask("limited", request);
     // /keys scans, and describes only the user's own keys.
-    const foreign = node.door.operations.filter(
+    const foreign = node.service.operations.filter(
       ({ code, keys }) => code !== Code.describe || !keys[0]!.text.startsWith("{t}"),
     );
     expect(foreign.filter(({ code }) => code !== Code.scan)).toEqual([]);
@@ -204,6 +204,6 @@ describe("every HTTP route", () => {
       expect([authorization, answer.status]).toEqual([authorization, 401]);
       expect(answer.headers.get("www-authenticate")).toContain("Basic");
     }
-    expect(node.door.operations).toEqual([]);
+    expect(node.service.operations).toEqual([]);
   });
 });

@@ -8,14 +8,14 @@ import { dashboardPages } from "../../src/dashboard/pages.ts";
 import { type HttpApi, startHttp } from "../../src/http/server.ts";
 import { silentLog } from "../../src/telemetry/log.ts";
 import { RawClient, rawRequest } from "../support/raw-http.ts";
-import { StoreDoor } from "../support/store-door.ts";
+import { StoreService } from "../support/store-service.ts";
 
-const door = new StoreDoor(systemRuntime);
+const service = new StoreService(systemRuntime);
 let http: HttpApi;
 
 beforeAll(async () => {
   http = await startHttp({
-    ...{ host: "127.0.0.1", port: 0, door, log: silentLog, runtime: systemRuntime },
+    ...{ host: "127.0.0.1", port: 0, service, log: silentLog, runtime: systemRuntime },
     ...{ pages: dashboardPages(systemRuntime), limits: { closeGraceMs: 0, lingerMs: 100 } },
   });
 });

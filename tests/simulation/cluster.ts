@@ -246,11 +246,11 @@ export class Cluster {
       const { runtime } = process;
       const log = this.#log(id);
       try {
-        const doors = slotsOf(id);
+        const services = slotsOf(id);
         // As in production, the server listens before the node has joined.
         node.redis = await startRedis({
           ...{ host: id, port: redisPort, cluster: { host: id, port: clusterPort } },
-          ...{ door: doors.redis, ring: () => node.cache?.ring, runtime, log },
+          ...{ service: services.redis, ring: () => node.cache?.ring, runtime, log },
           // Clients connect from other hosts, without a password.
           isInsecure: true,
           createServer: simServer(this.clientNetwork.transportOf(process)),
@@ -276,7 +276,7 @@ export class Cluster {
         });
         const { ring } = node.cache;
         ring.on("fenced", () => this.fenced.add(ring.incarnation));
-        doors.fill(node.cache);
+        services.fill(node.cache);
         node.state = "up";
         node.upSinceMs = this.sim.nowMs;
         this.onUp?.(node);

@@ -22,7 +22,7 @@ export interface CacheLoadOptions {
   readonly renewEvery?: number;
 }
 
-interface Door {
+interface Endpoint {
   readonly node: NodeProcess;
   readonly http: HttpClient;
   underWay: number;
@@ -35,15 +35,15 @@ export class CacheLoad {
   readonly failures: string[] = [];
   readonly #options: CacheLoadOptions;
   readonly #cumulative: Float64Array;
-  readonly #doors: Door[] = [];
+  readonly #endpoints: Endpoint[] = [];
   #turn = 0;
   #over = false;
   #lanes: Promise<void>[] = [];
 
-  constructor(doors: readonly NodeProcess[], options: CacheLoadOptions) {
+  constructor(endpoints: readonly NodeProcess[], options: CacheLoadOptions) {
     this.#options = options;
     this.#cumulative = zipf(options.keyCount);
-    for (const node of doors) this.enter(node);
+    for (const node of endpoints) this.enter(node);
   }
 
   run(): this {
@@ -54,7 +54,7 @@ export class CacheLoad {
   async stop(): Promise<void> {
     this.#over = true;
     await Promise.all(this.#lanes);
-    for (const { http } of this.#doors) http.close();
+    for (const { http } of this.#endpoints) http.close();
   }
 
   /** Resolves after `requests` more requests have completed, or at the first failure. */
@@ -65,28 +65,28 @@ export class CacheLoad {
 
   /** Adds the node to the rotation. */
   enter(node: NodeProcess): void {
-    this.#doors.push({ node, http: new HttpClient(node.httpPort, this.#options.lanes), underWay: 0 });
+    this.#endpoints.push({ node, http: new HttpClient(node.httpPort, this.#options.lanes), underWay: 0 });
   }
 
   /** Removes the node from the rotation and waits for its pending requests. */
   async leave(node: NodeProcess): Promise<void> {
-    const at = this.#doors.findIndex((door) => door.node === node);
-    const [door] = this.#doors.splice(at, 1);
-    while (door!.underWay > 0) await pause(5);
-    door!.http.close();
+    const at = this.#endpoints.findIndex((endpoint) => endpoint.node === node);
+    const [endpoint] = this.#endpoints.splice(at, 1);
+    while (endpoint!.underWay > 0) await pause(5);
+    endpoint!.http.close();
   }
 
   async #lane(): Promise<void> {
     while (!this.#over) {
-      const door = this.#doors[this.#turn++ % this.#doors.length]!;
+      const endpoint = this.#endpoints[this.#turn++ % this.#endpoints.length]!;
       const number = this.#next();
-      door.underWay++;
+      endpoint.underWay++;
       try {
-        await this.#use(door.http, number);
+        await this.#use(endpoint.http, number);
       } catch (error) {
-        this.failures.push(`${door.node.id}, key ${number}: ${String(error).slice(0, 300)}`);
+        this.failures.push(`${endpoint.node.id}, key ${number}: ${String(error).slice(0, 300)}`);
       }
-      door.underWay--;
+      endpoint.underWay--;
     }
   }
 

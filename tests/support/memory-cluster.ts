@@ -62,13 +62,13 @@ export class MemoryCluster {
       log,
     });
     this.nodes.push(node);
-    const door = new ServiceSlot(id, Via.redis);
-    door.fill(node);
+    const service = new ServiceSlot(id, Via.redis);
+    service.fill(node);
     this.servers.push(
       await startRedis({
         host: "127.0.0.1",
         port: 0,
-        door,
+        service,
         ring: () => node.ring,
         log,
         runtime,

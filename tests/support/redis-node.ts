@@ -9,11 +9,11 @@ import { MemoryTransport } from "../../src/peers/memory-transport.ts";
 import { type RedisServer, startRedis } from "../../src/redis/server/server.ts";
 import { silentLog } from "../../src/telemetry/log.ts";
 
-const opened: { node?: CacheNode; door?: RedisServer; readonly sockets: Socket[] } = { sockets: [] };
+const opened: { node?: CacheNode; server?: RedisServer; readonly sockets: Socket[] } = { sockets: [] };
 
 afterEach(async () => {
   for (const socket of opened.sockets.splice(0)) socket.destroy();
-  await opened.door?.close();
+  await opened.server?.close();
   await opened.node?.close();
 });
 
@@ -38,11 +38,11 @@ export async function startMemoryNode(own: Partial<NodeConfig> = {}): Promise<Ca
 export async function startRedisNode(own: Partial<NodeConfig> = {}): Promise<RedisServer> {
   const node = await startMemoryNode(own);
   opened.node = node;
-  opened.door = await startRedis({
-    ...{ host: "127.0.0.1", port: 0, cluster: { host: "127.0.0.1", port: 0 }, door: node },
+  opened.server = await startRedis({
+    ...{ host: "127.0.0.1", port: 0, cluster: { host: "127.0.0.1", port: 0 }, service: node },
     ...{ ring: () => node.ring, log: silentLog, runtime },
   });
-  return opened.door;
+  return opened.server;
 }
 
 function encode(args: readonly string[]): string {

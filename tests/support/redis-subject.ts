@@ -44,8 +44,8 @@ async function startRealRedis(): Promise<RedisSubject> {
 }
 
 /** A Redis port from the node's `serving` log line. */
-export function redisPort(node: NodeProcess, door: "redis" | "redisCluster" = "redis"): number {
-  const address = node.events("serving")[0]?.[door];
+export function redisPort(node: NodeProcess, api: "redis" | "redisCluster" = "redis"): number {
+  const address = node.events("serving")[0]?.[api];
   if (typeof address !== "string") throw new Error(`${node.id} says nothing of a Redis door`);
   return Number(address.slice(address.lastIndexOf(":") + 1));
 }

@@ -1,7 +1,7 @@
 /** Upgrades a cluster from each earlier release, node by node under constant load, including a rollback. */
 import { expect, test } from "vitest";
 import { thisRelease } from "../../src/config/release.ts";
-import type { Door } from "../chaos/load.ts";
+import type { Endpoint } from "../chaos/load.ts";
 import { onStage, type Stage } from "../chaos/stage.ts";
 import { eventually, type NodeProcess, Program, settled } from "../support/node-process.ts";
 import { programOf, releases, releaseThatSays } from "./releases.ts";
@@ -15,7 +15,7 @@ test.each(releases)("a rolling upgrade from $version under load", async ({ versi
   const previousRelease = programOf(commit);
   const options = { title: `from ${version}`, suite: "upgrade", gapMsMax, script: previousRelease };
   await onStage(options, async (stage) => {
-    const [first, second, third] = stage.doors as [Door, Door, Door];
+    const [first, second, third] = stage.endpoints as [Endpoint, Endpoint, Endpoint];
     await replace(stage, first);
     // Kill an old node in the mixed cluster, so that replicas on one release take over from an owner on the
     // other.
@@ -35,7 +35,7 @@ test.each(releases)("a rolling upgrade from $version under load", async ({ versi
     expect((await ringcache(stage, "upgrade", "--finish")).code).toBe(0);
     const isFinished = ({ feature_level }: { feature_level?: number }): boolean =>
       feature_level === thisRelease.level;
-    for (const { node } of stage.doors) {
+    for (const { node } of stage.endpoints) {
       await eventually(() => node.status(), isFinished, `${node.id} knows of the new level`);
     }
     await (level === 1
@@ -49,22 +49,22 @@ test.each(releases)("a rolling upgrade from $version under load", async ({ versi
  * Restarts the node gracefully. Its clients detect the shutdown from its responses and use other nodes until
  * it is back.
  */
-async function replace(stage: Stage, door: Door, script?: string): Promise<void> {
-  if (door.node.script === firstRelease) await takeOutOfRotation(door);
-  await door.node.terminate();
-  expect(door.state).toBe("leaving");
-  await begin(stage, door, script);
+async function replace(stage: Stage, endpoint: Endpoint, script?: string): Promise<void> {
+  if (endpoint.node.script === firstRelease) await takeOutOfRotation(endpoint);
+  await endpoint.node.terminate();
+  expect(endpoint.state).toBe("leaving");
+  await begin(stage, endpoint, script);
 }
 
 /** As `docs/upgrades.md` advises: a busy 0.1.0 node closes connections with unread requests when it stops. */
-async function takeOutOfRotation(door: Door): Promise<void> {
-  door.state = "leaving";
-  await expect.poll(() => door.pending).toBe(0);
+async function takeOutOfRotation(endpoint: Endpoint): Promise<void> {
+  endpoint.state = "leaving";
+  await expect.poll(() => endpoint.pending).toBe(0);
 }
 
-async function begin(stage: Stage, door: Door, script?: string): Promise<void> {
-  const node = await stage.spawn(door.id, script).serving();
-  door.reopen(node);
+async function begin(stage: Stage, endpoint: Endpoint, script?: string): Promise<void> {
+  const node = await stage.spawn(endpoint.id, script).serving();
+  endpoint.reopen(node);
   // As in any rolling restart, wait until this node is ready before restarting the next.
   if (script === undefined) await node.logged("ready", readyMsMax);
   // 0.1.0 doesn't log that event.

@@ -1,7 +1,7 @@
 /** Describes requests of the library and the HTTP API for the slow log. */
 import { clientKey, databaseOf } from "../../storage/databases.ts";
 import type { Span } from "../../storage/span.ts";
-import { doors, type Via } from "../../telemetry/metrics/operations.ts";
+import { apis, type Via } from "../../telemetry/metrics/operations.ts";
 import type { SlowOperation } from "../../telemetry/slow-log.ts";
 import { Code, type Request, runCode } from "../keyspace/operation.ts";
 
@@ -26,7 +26,7 @@ export function slowOperationOf(request: Request, via: Via): SlowOperation {
   const command =
     request.code === runCode ? [...new Set(request.parts.map(nameOf))].join("+") : nameOf(request);
   const { key, database = 0 } = slowKeyOf(request.keys[0]);
-  return { interface: doors[via], command, database, key };
+  return { interface: apis[via], command, database, key };
 }
 
 /** Splits a stored key into the client's key and its database number. */

@@ -4,7 +4,7 @@
  */
 
 import type { RingcacheError } from "../../base/errors.ts";
-import { doors, Kind, type Via } from "../../telemetry/metrics/operations.ts";
+import { apis, Kind, type Via } from "../../telemetry/metrics/operations.ts";
 import type { Attributes, OpenSpan, Spans } from "../../telemetry/tracing.ts";
 import type { Request } from "../keyspace/operation.ts";
 import type { Result } from "../keyspace/result.ts";
@@ -46,7 +46,7 @@ export class OperationTraces {
 
   /** Starts the span of an operation of this node's clients. Undefined if it isn't recorded. */
   begin(request: Request, partition: number, via: Via): ClientSpan | undefined {
-    const attributes = { ...this.#attributes(request, partition), "ringcache.door": doors[via] };
+    const attributes = { ...this.#attributes(request, partition), "ringcache.door": apis[via] };
     const span = this.#spans.client(this.#nameOf(request), attributes);
     return span && new ClientSpan(span, kindOf(request), this.#node);
   }

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { Random } from "../../../tests/simulation/random.ts";
 import { ask } from "../../../tests/support/command.ts";
-import { StoreDoor } from "../../../tests/support/store-door.ts";
+import { StoreService } from "../../../tests/support/store-service.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { imagesOf } from "../../cache/exports/exported-partition.ts";
 import { Keyspace } from "../../cache/keyspace/keyspace.ts";
@@ -25,13 +25,13 @@ import { PartitionStore } from "../../storage/partition-store.ts";
 import { Span } from "../../storage/span.ts";
 import { silentLog } from "../../telemetry/log.ts";
 
-let door: StoreDoor;
+let service: StoreService;
 let http: HttpApi;
 let folder: string;
 
 beforeEach(async () => {
-  door = new StoreDoor(systemRuntime);
-  const options = { door, log: silentLog, runtime: systemRuntime, limits: { closeGraceMs: 0 } };
+  service = new StoreService(systemRuntime);
+  const options = { service, log: silentLog, runtime: systemRuntime, limits: { closeGraceMs: 0 } };
   http = await startHttp({ host: "127.0.0.1", port: 0, ...options });
   folder = await mkdtemp(join(tmpdir(), "ringcache-merge-"));
 });
@@ -47,7 +47,7 @@ const add = (key: string, members: readonly string[]) =>
 const numbered = (count: number, bytes: number) =>
   Array.from({ length: count }, (_, i) => String(i).padStart(bytes, "m"));
 const restore = (...args: string[]) => ask(["restore", ...args, "--url", `http://127.0.0.1:${http.port}`]);
-const live = (one: Operation) => new Promise<Result>((resolve) => door.execute(one, (_, r) => resolve(r)));
+const live = (one: Operation) => new Promise<Result>((resolve) => service.execute(one, (_, r) => resolve(r)));
 
 /** A string, or the sorted members of a set. */
 async function read(run: (one: Operation) => Result | Promise<Result>, key: string) {
@@ -161,7 +161,7 @@ test.each(seeds)("the newest attic replica wins in any restore order (seed %i)",
   const files = await randomAttics(new Random(seed), history, keys);
   expect(await restoreAll(seed, files)).toEqual([0]);
   expect(await liveValues(...keys)).toEqual(await history.values(keys));
-  expect(door.stats().entries_with_ttl).toBe(0);
+  expect(service.stats().entries_with_ttl).toBe(0);
 });
 
 test.each(seeds)(
@@ -207,7 +207,7 @@ test("a cluster that resumed from an older replica takes the attic's later chang
     history.write(set(key, "old"));
     await live(set(key, "old"));
   }
-  door.ancestors = [history.position];
+  service.ancestors = [history.position];
   history.epoch++;
   history.write(set("changed", "attic"), del("deleted"), set("both", "attic"), set("added", "attic"));
   for (const write of [set("changed live", "live"), del("deleted live"), set("both", "live")])
@@ -259,10 +259,10 @@ test("a restored key that a client has since changed is not mistaken for the old
 
 test("a key that a client writes during the restore is kept and reported", async () => {
   const file = await new History().write(set("raced", "attic"), set("other", "attic")).save("a");
-  const original = door.execute.bind(door);
-  door.execute = (request, done) => {
+  const original = service.execute.bind(service);
+  service.execute = (request, done) => {
     if (partsOf(request).some(({ code }) => code === Code.guard)) {
-      door.execute = original;
+      service.execute = original;
       original(set("raced", "live"), () => {});
     }
     original(request, done);
@@ -307,7 +307,7 @@ test("repeating the restores after a flush or an eviction brings the newest stat
 });
 
 test("below feature level 4, restoring a newer replica after an older one is reported instead of ignored", async () => {
-  door.featureLevel = 3;
+  service.featureLevel = 3;
   const history = new History().write(set("key", "old"));
   expect(await restore(await history.save("a"))).toMatchObject({ code: 0 });
   expect(await restore(await history.write(set("key", "new")).save("b"))).toMatchObject({ code: 1 });

@@ -17,7 +17,7 @@ import type { Values } from "../args/options.ts";
 /** The TLS settings of a node's servers and peer links. */
 export interface NodeTls extends Links {
   /** Undefined if the HTTP and Redis servers don't use TLS. */
-  readonly door: ServerTls | undefined;
+  readonly serverTls: ServerTls | undefined;
 }
 
 /** Throws OPTION_INVALID for invalid files. */
@@ -27,14 +27,14 @@ export async function openTls(
   runtime: Runtime,
   log: Log,
 ): Promise<NodeTls> {
-  const door = await openDoorTls(values, runtime, log);
+  const serverTls = await openServerTls(values, runtime, log);
   const secretFile = values["secret-file"];
-  const links = await openLinks({ peerTls, certificates: door?.certificates, secretFile, runtime, log });
-  return { door, ...links };
+  const links = await openLinks({ peerTls, certificates: serverTls?.certificates, secretFile, runtime, log });
+  return { serverTls, ...links };
 }
 
 /** Returns undefined if the HTTP and Redis servers don't use TLS. Throws OPTION_INVALID for invalid files. */
-export async function openDoorTls(
+export async function openServerTls(
   values: Values,
   runtime: Runtime,
   log: Log,
@@ -46,9 +46,9 @@ export async function openDoorTls(
 }
 
 /** The URL prefix of a server, such as `https://`. */
-export function schemeOf(door: "http" | "redis", values: Values): string {
+export function schemeOf(api: "http" | "redis", values: Values): string {
   const isSecure = values["tls-cert"] !== "";
-  return `${door}${isSecure ? "s" : ""}://`;
+  return `${api}${isSecure ? "s" : ""}://`;
 }
 
 /** The files for a TLS client, from the options that start with `prefix`. */

@@ -14,7 +14,7 @@ import { findSpans } from "../../telemetry/tracing.ts";
 import { CommandError } from "../args/command-error.ts";
 import type { OptionFiles } from "../args/environment.ts";
 import type { Values } from "../args/options.ts";
-import { openDoorTls, schemeOf } from "../client/tls.ts";
+import { openServerTls, schemeOf } from "../client/tls.ts";
 import { nodeControl } from "../node/control.ts";
 import { dataOf, returningNodes } from "../node/data.ts";
 import { type DevStore, openDevStore } from "../node/dev-store.ts";
@@ -22,7 +22,7 @@ import { fixHeapGrowth } from "../node/heap.ts";
 import { exitOnDefect, listenForStop, stopWithin } from "../node/lifecycle.ts";
 import { explainLoading } from "../node/loading.ts";
 import { createLog, type RootLog } from "../node/log.ts";
-import { clientsPerDoor, httpLimits } from "../node/node-config.ts";
+import { clientsPerPort, httpLimits } from "../node/node-config.ts";
 import { isOpen, warnIfProtected } from "../node/protected.ts";
 import { openRedis } from "../node/redis-server.ts";
 import { listenForReload, onTerminalClosed } from "../node/reload-signals.ts";
@@ -40,13 +40,13 @@ type Close = () => Promise<void>;
 
 /** The resources opened so far. Servers are closed first, because their in-flight requests need the nodes. */
 interface Opened {
-  readonly doors: Close[];
+  readonly servers: Close[];
   readonly nodes: Close[];
   store?: DevStore;
 }
 
-async function closeAll({ doors, nodes, store }: Opened): Promise<void> {
-  await Promise.all(doors.map((close) => close()));
+async function closeAll({ servers, nodes, store }: Opened): Promise<void> {
+  await Promise.all(servers.map((close) => close()));
   await Promise.all(nodes.map((close) => close()));
   store?.close();
 }
@@ -66,7 +66,7 @@ export async function dev(values: Values, files: OptionFiles, runtime: Runtime):
   const stop = listenForStop(runtime, log);
   const reloads = listenForReload(log);
   onTerminalClosed(() => stop.ask("SIGHUP"));
-  const opened: Opened = { doors: [], nodes: [] };
+  const opened: Opened = { servers: [], nodes: [] };
   let nodes: Reached[];
   try {
     nodes = await startNodes(values, { files, reloads, runtime, log }, outlet, opened);
@@ -96,19 +96,19 @@ async function startNodes(
   const users = await openUsers(values.users, context);
   const redisUsers = users ?? (await openRedisPassword(values, context));
   const open: (HttpApi | RedisServer)[] = [];
-  const ofProcess = new ProcessExposition(runtime, { log: outlet, doors: open });
-  const doors: Doors[] = [];
+  const ofProcess = new ProcessExposition(runtime, { log: outlet, servers: open });
+  const endpoints: Endpoints[] = [];
   const pages = dashboardPages(runtime);
-  const tls = await openDoorTls(values, runtime, log);
+  const tls = await openServerTls(values, runtime, log);
   if (tls !== undefined) reloads.push(tls.certificates);
-  const clientsMax = clientsPerDoor(values.nodes * (values.redis === undefined ? 1 : 2));
+  const clientsMax = clientsPerPort(values.nodes * (values.redis === undefined ? 1 : 2));
   // Bind all ports first, so that no node starts if one of them is in use.
   for (let i = 0; i < values.nodes; i++) {
     const slots = slotsOf(`node-${i + 1}`);
     const { host, port } = values.http;
     const sizeBytesMax = buffersBytesOf(values["max-buffers"], values["max-memory"] / values.nodes);
     const budget = new BufferBudget({ sizeBytesMax, runtime, log });
-    const doorsOfNode: Doors = {
+    const endpointsOfNode: Endpoints = {
       slots,
       budget,
       port: 0,
@@ -116,12 +116,12 @@ async function startNodes(
       node: undefined,
       closings: [],
     };
-    const node = (): CacheNode | undefined => doorsOfNode.node;
+    const node = (): CacheNode | undefined => endpointsOfNode.node;
     const http = await startHttp({
       host,
       port: port === 0 ? 0 : port + i,
       budget,
-      door: slots.http,
+      service: slots.http,
       log,
       runtime,
       users,
@@ -134,16 +134,16 @@ async function startNodes(
       control: nodeControl(
         values,
         node,
-        () => void leave(doorsOfNode, log.child({ node: slots.http.nodeId })),
+        () => void leave(endpointsOfNode, log.child({ node: slots.http.nodeId })),
       ),
       spans,
       tls,
     });
     open.push(http);
-    opened.doors.push(() => http.close());
-    doorsOfNode.port = http.port;
-    doorsOfNode.closings.push(() => http.close());
-    doors.push(doorsOfNode);
+    opened.servers.push(() => http.close());
+    endpointsOfNode.port = http.port;
+    endpointsOfNode.closings.push(() => http.close());
+    endpoints.push(endpointsOfNode);
     const ring = (): RingView | undefined => node()?.ring;
     const redis = await openRedis(
       values,
@@ -157,25 +157,25 @@ async function startNodes(
     if (redis === undefined) continue;
     slots.http.redisPort = redis.port;
     open.push(redis);
-    opened.doors.push(() => redis.close());
-    doorsOfNode.closings.push(() => redis.close());
-    doorsOfNode.redis = redis;
+    opened.servers.push(() => redis.close());
+    endpointsOfNode.closings.push(() => redis.close());
+    endpointsOfNode.redis = redis;
   }
   const host = values.http.host === "" ? "localhost" : values.http.host;
   const store = await openDevStore(
     values.coordination,
-    { ...values.http, port: doors[0]!.port },
+    { ...values.http, port: endpoints[0]!.port },
     runtime,
     log,
   );
   opened.store = store;
-  const start = async (doorsOfNode: Doors): Promise<void> => {
-    const { slots, budget, port, redis } = doorsOfNode;
+  const start = async (endpointsOfNode: Endpoints): Promise<void> => {
+    const { slots, budget, port, redis } = endpointsOfNode;
     const nodeLog = log.child({ node: slots.http.nodeId });
     const coordination = store.connect(nodeLog);
     // No handover, because all nodes stop together.
     opened.nodes.push(async () => {
-      await doorsOfNode.node?.close();
+      await endpointsOfNode.node?.close();
       await coordination.close();
     });
     const node = await CacheNode.start({
@@ -211,37 +211,39 @@ async function startNodes(
       data: dataOf(values, slots.http.nodeId, log, (look) => explainLoading(slots, look)),
     });
     slots.fill(node);
-    doorsOfNode.node = node;
+    endpointsOfNode.node = node;
   };
   const returning = await returningNodes(
     values,
-    doors.map(({ slots }) => slots.http.nodeId),
+    endpoints.map(({ slots }) => slots.http.nodeId),
   );
   // Start the nodes that have data first: a new node would otherwise create a different cluster.
   for (const isReturning of [true, false]) {
-    const group = doors.filter(({ slots }) => returning.has(slots.http.nodeId) === isReturning);
+    const group = endpoints.filter(({ slots }) => returning.has(slots.http.nodeId) === isReturning);
     // Wait for every start to succeed or fail before anything is closed.
     const failed = (await Promise.allSettled(group.map(start))).find(
       (result) => result.status === "rejected",
     );
     if (failed !== undefined) throw failed.reason;
   }
-  const first = doors[0]?.node;
+  const first = endpoints[0]?.node;
   await first?.ring.waitForNodes(values.nodes, settleMs).catch(() => undefined);
   await first?.ring.waitForPartitions(settleMs).catch(() => undefined);
-  return doors.map(({ port, redis }) => ({
+  return endpoints.map(({ port, redis }) => ({
     url: `${schemeOf("http", values)}${formatAddress({ host, port })}`,
     redis: reachedHere(redis),
   }));
 }
 
 /** A server's `host:port` for local clients. Empty if the server is off. */
-function reachedHere(door: Address | undefined): string {
-  return door === undefined ? "" : formatAddress({ host: door.host || "localhost", port: door.port });
+function reachedHere(endpoint: Address | undefined): string {
+  return endpoint === undefined
+    ? ""
+    : formatAddress({ host: endpoint.host || "localhost", port: endpoint.port });
 }
 
 /** A node and its servers, which are opened before it starts. */
-interface Doors {
+interface Endpoints {
   readonly slots: ServiceSlots;
   readonly budget: BufferBudget;
   port: number;
@@ -251,7 +253,7 @@ interface Doors {
 }
 
 /** Drains and stops one node while the others keep running. */
-async function leave({ node, closings }: Doors, log: Log): Promise<void> {
+async function leave({ node, closings }: Endpoints, log: Log): Promise<void> {
   if (node === undefined || node.ring.state !== "open") return;
   log.info({ event: "stopping", by: "drain" }, "leaving the ring");
   await node.evacuate();

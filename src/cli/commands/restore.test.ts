@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { ask } from "../../../tests/support/command.ts";
-import { StoreDoor } from "../../../tests/support/store-door.ts";
+import { StoreService } from "../../../tests/support/store-service.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { imagesOf } from "../../cache/exports/exported-partition.ts";
@@ -23,14 +23,14 @@ import { Type } from "../../storage/extension.ts";
 import { PartitionStore } from "../../storage/partition-store.ts";
 import { silentLog } from "../../telemetry/log.ts";
 
-let door: StoreDoor;
+let service: StoreService;
 let http: HttpApi;
 let data: string;
 let attic: string;
 
 beforeEach(async () => {
-  door = new StoreDoor(systemRuntime);
-  const options = { door, log: silentLog, runtime: systemRuntime, limits: { closeGraceMs: 0 } };
+  service = new StoreService(systemRuntime);
+  const options = { service, log: silentLog, runtime: systemRuntime, limits: { closeGraceMs: 0 } };
   http = await startHttp({ host: "127.0.0.1", port: 0, ...options });
   data = await mkdtemp(join(tmpdir(), "ringcache-restore-"));
   attic = join(data, "attic");
@@ -51,7 +51,7 @@ const largeSet = Array.from({ length: 20 }, (_, i) =>
 const restore = (...args: string[]): ReturnType<typeof ask> =>
   ask(["restore", ...args, "--json", "--url", `http://127.0.0.1:${http.port}`]);
 const apply = (one: Operation): Promise<Result> =>
-  new Promise((resolve) => door.execute(one, (_, result) => resolve(result)));
+  new Promise((resolve) => service.execute(one, (_, result) => resolve(result)));
 const get = async (name: string): Promise<string | undefined> =>
   foundOf(await apply(ofKey(Code.find, Buffer.from(name))))?.value.toString();
 
@@ -72,9 +72,9 @@ async function writeBackup(name: string, atMs: number, writes: readonly Operatio
 
 /** Calls `fault` once, with the staging key, before the `nth` operation with that code. */
 function before(nth: number, code: Code, fault: (staging: Buffer) => void): void {
-  const original = door.execute.bind(door);
+  const original = service.execute.bind(service);
   let seen = 0;
-  door.execute = (request, done) => {
+  service.execute = (request, done) => {
     const match = partsOf(request).find((part) => part.code === code);
     if (match !== undefined && ++seen === nth) fault(match.keys[0]!.buffer);
     original(request, done);
@@ -140,7 +140,7 @@ test("a file that is truncated within a collection restores none of it, nor an o
     code: 1,
     stderr: expect.stringContaining("new.bak is truncated"),
   });
-  expect(door.stats().entries).toBe(0);
+  expect(service.stats().entries).toBe(0);
 });
 
 test("an interrupted restore leaves the old value and a staging key that expires", async () => {
@@ -148,12 +148,12 @@ test("an interrupted restore leaves the old value and a staging key that expires
   let staging = "";
   before(3, Code.setAdd, (name) => {
     staging = name.toString();
-    door.failure = new RingcacheError("INTERNAL", "Interrupted.");
+    service.failure = new RingcacheError("INTERNAL", "Interrupted.");
   });
   expect((await restore(await writeBackup("a.bak", 1, largeSet), "--replace")).code).toBe(1);
-  door.failure = undefined;
+  service.failure = undefined;
   expect(await get("key")).toBe("live");
-  expect(door.expiresAtMs(staging)).toBeGreaterThan(0);
+  expect(service.expiresAtMs(staging)).toBeGreaterThan(0);
 });
 
 test.each([
@@ -170,7 +170,7 @@ test("a key that a client creates during staging is kept", async () => {
   before(1, Code.rename, () => void apply(set("key", "live")));
   const { stdout } = await restore(await writeBackup("a.bak", 1, largeSet));
   expect(JSON.parse(stdout)).toEqual({ stored: 0, kept: 1, expired: 0 });
-  expect([await get("key"), door.expiresAtMs("key"), door.stats().entries]).toEqual(["live", 0, 1]);
+  expect([await get("key"), service.expiresAtMs("key"), service.stats().entries]).toEqual(["live", 0, 1]);
 });
 
 test("an idle timeout is not restored as a TTL", async () => {

@@ -21,7 +21,7 @@ import { fixHeapGrowth, limitGarbage } from "../node/heap.ts";
 import { exitOnDefect, listenForStop, stopWithin } from "../node/lifecycle.ts";
 import { explainLoading, showLoading } from "../node/loading.ts";
 import { createLog } from "../node/log.ts";
-import { clientsPerDoor, httpLimits, nodeConfig, reachedAt } from "../node/node-config.ts";
+import { clientsPerPort, httpLimits, nodeConfig, reachedAt } from "../node/node-config.ts";
 import { isOpen, warnIfProtected } from "../node/protected.ts";
 import { openRedis } from "../node/redis-server.ts";
 import { listenForReload, onTerminalClosed } from "../node/reload-signals.ts";
@@ -84,14 +84,14 @@ export async function start(
   }
   const { config, redis } = running;
   const { advertiseHttp: http, advertiseRedisCluster: redisCluster, platform } = config;
-  const doors = {
+  const endpoints = {
     http,
     ...(redis !== undefined && { redis: reachedAt(redis, config.advertiseHost) }),
     ...(redisCluster !== "" && { redisCluster }),
   };
   log.info(
-    { event: "serving", ...doors, platform, ...running.store },
-    `serving on ${schemeOf("http", values)}${http}${doors.redis === undefined ? "" : ` and ${schemeOf("redis", values)}${doors.redis}`}`,
+    { event: "serving", ...endpoints, platform, ...running.store },
+    `serving on ${schemeOf("http", values)}${http}${endpoints.redis === undefined ? "" : ` and ${schemeOf("redis", values)}${endpoints.redis}`}`,
   );
   warnIfProtected(values, log);
   if (variation.serving !== undefined) outlet.write(variation.serving(`${schemeOf("http", values)}${http}/`));
@@ -152,16 +152,16 @@ async function startNode(
     // The store may have closed the connection because the password has just changed.
     coordination.onStatus(() => void url?.reload());
     opened.push(() => coordination.close());
-    const doors = slotsOf(values.node, () => startup.awaited);
-    const clientsMax = clientsPerDoor(values.redis === undefined ? 1 : 2);
+    const services = slotsOf(values.node, () => startup.awaited);
+    const clientsMax = clientsPerPort(values.redis === undefined ? 1 : 2);
     const open: (HttpApi | RedisServer)[] = [];
-    const ofProcess = new ProcessExposition(runtime, { log: outlet, doors: open });
+    const ofProcess = new ProcessExposition(runtime, { log: outlet, servers: open });
     const sizeBytesMax = buffersBytesOf(values["max-buffers"], values["max-memory"]);
     const budget = new BufferBudget({ sizeBytesMax, runtime, log });
     const http = await startHttp({
       ...values.http,
       budget,
-      door: doors.http,
+      service: services.http,
       log,
       runtime,
       users,
@@ -176,17 +176,17 @@ async function startNode(
       ),
       moreMetrics: () => ofProcess.text(),
       spans,
-      tls: tls.door,
+      tls: tls.serverTls,
     });
     open.push(http);
     opened.push(() => http.close());
-    const redis = await openRedis(values, runtime, log, doors.redis, () => node?.ring, {
+    const redis = await openRedis(values, runtime, log, services.redis, () => node?.ring, {
       clientsMax,
       budget,
-      tls: tls.door,
+      tls: tls.serverTls,
       users: users ?? (await openRedisPassword(values, context)),
     });
-    doors.http.redisPort = redis?.port;
+    services.http.redisPort = redis?.port;
     if (redis !== undefined) open.push(redis);
     opened.push(async () => redis?.close());
     const hosts = await openHosts(given, coordination, startup);
@@ -201,7 +201,7 @@ async function startNode(
       await startup.within("the list of revoked tokens", users.signOuts.follow(bucket));
     }
     const loading: DataOptions["loading"] = (look) => {
-      explainLoading(doors, look);
+      explainLoading(services, look);
       void showLoading(look, outlet, runtime);
     };
     const joined = await CacheNode.start({
@@ -217,7 +217,7 @@ async function startNode(
       data: dataOf(values, "", log, loading, () => leave(diskFailed)),
     });
     node = joined;
-    doors.fill(node);
+    services.fill(node);
     const { location } = coordination;
     return {
       config,

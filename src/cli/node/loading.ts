@@ -14,8 +14,8 @@ const mib = 1024 ** 2;
 /** See `DataOptions.loading`. */
 type Look = () => LoadProgress | undefined;
 
-export function explainLoading(doors: ServiceSlots, look: Look): void {
-  doors.explain(() => {
+export function explainLoading(services: ServiceSlots, look: Look): void {
+  services.explain(() => {
     const progress = look();
     return progress && describeLoading(progress);
   });

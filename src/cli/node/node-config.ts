@@ -57,9 +57,9 @@ export function reachedAt({ host, port }: Address, advertiseHost: string): strin
 const reservedMin = 256;
 
 /** The connection limit for each of the process's HTTP and Redis servers, given how many there are. */
-export function clientsPerDoor(doors: number, descriptors: number = descriptorsMax()): number {
+export function clientsPerPort(endpoints: number, descriptors: number = descriptorsMax()): number {
   const reserved = Math.max(descriptors / 4, Math.min(reservedMin, descriptors / 2));
-  return Math.max(Math.floor((descriptors - reserved) / doors), 1);
+  return Math.max(Math.floor((descriptors - reserved) / endpoints), 1);
 }
 
 /** Derives the HTTP server's limits from the request deadline and the connection limit. */

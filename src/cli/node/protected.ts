@@ -11,13 +11,13 @@ export function isOpen(values: Values): boolean {
 export function warnIfProtected(values: Values, log: Log): void {
   const { http, redis, users, "redis-password": password } = values;
   if (isOpen(values) || users !== "") return;
-  const doors = [
+  const endpoints = [
     ...(isExposed(http.host) ? ["http"] : []),
     ...(redis !== undefined && isExposed(redis.host) && password === "" ? ["redis"] : []),
   ];
-  if (doors.length === 0) return;
+  if (endpoints.length === 0) return;
   log.warn(
-    { event: "protected", doors: doors.join(", ") },
+    { event: "protected", doors: endpoints.join(", ") },
     "no users are configured, so only local clients are served; set --users, or --insecure to allow unauthenticated access",
   );
 }

@@ -28,7 +28,7 @@ export async function openRedis(
   values: Values,
   runtime: Runtime,
   log: Log,
-  door: ServiceSlot,
+  service: ServiceSlot,
   ring: () => RingView | undefined,
   { clientsMax, budget, tls, users }: SharedResources,
   nth = 0,
@@ -50,7 +50,7 @@ export async function openRedis(
   const scriptTimeoutMs = values["script-timeout"] ?? defaultScriptTimeoutMs(values["request-deadline"]);
   return startRedis({
     ...above(redis),
-    door,
+    service,
     ring,
     log,
     runtime,

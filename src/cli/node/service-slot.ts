@@ -27,7 +27,7 @@ export class ServiceSlot implements CacheService {
   /** Reported in the status, where `ringcache import` and `export` look for it. */
   redisPort: number | undefined;
   readonly #via: Via;
-  #door: CacheService | undefined;
+  #service: CacheService | undefined;
   #scriptSetup: ScriptSetup | undefined;
   /** Describes the node's current startup step. Returns undefined if no long step is running. */
   #doing: () => string | undefined = () => undefined;
@@ -40,9 +40,9 @@ export class ServiceSlot implements CacheService {
     this.#via = via;
   }
 
-  fill(door: CacheService): void {
-    this.#door = door;
-    if (this.#scriptSetup !== undefined) door.serveScripts?.(this.#scriptSetup);
+  fill(service: CacheService): void {
+    this.#service = service;
+    if (this.#scriptSetup !== undefined) service.serveScripts?.(this.#scriptSetup);
   }
 
   /** Sets the source of the startup description that NOT_READY errors give until {@link fill} is called. */
@@ -55,15 +55,15 @@ export class ServiceSlot implements CacheService {
   }
 
   get slowLog(): CacheService["slowLog"] {
-    return this.#door?.slowLog;
+    return this.#service?.slowLog;
   }
 
   get runtimeConfig(): CacheService["runtimeConfig"] {
-    return this.#door?.runtimeConfig;
+    return this.#service?.runtimeConfig;
   }
 
   get transactions(): CacheService["transactions"] {
-    return this.#door?.transactions;
+    return this.#service?.transactions;
   }
 
   requireReady(): void {
@@ -71,12 +71,12 @@ export class ServiceSlot implements CacheService {
   }
 
   execute(request: Request, done: Done, deadlineMs?: number): void {
-    if (this.#door === undefined) done(this.#notReady(), null, this.nodeId);
-    else this.#door.execute(request, done, deadlineMs, this.#via);
+    if (this.#service === undefined) done(this.#notReady(), null, this.nodeId);
+    else this.#service.execute(request, done, deadlineMs, this.#via);
   }
 
   batch(): Batch | undefined {
-    return this.#door?.batch(this.#via);
+    return this.#service?.batch(this.#via);
   }
 
   watchKeys(filter: Filter): Watcher {
@@ -85,7 +85,7 @@ export class ServiceSlot implements CacheService {
 
   serveScripts(setup: ScriptSetup): void {
     this.#scriptSetup = setup;
-    this.#door?.serveScripts?.(setup);
+    this.#service?.serveScripts?.(setup);
   }
 
   owner(key: Buffer): OwnerReport {
@@ -97,7 +97,7 @@ export class ServiceSlot implements CacheService {
   }
 
   storageState(): StorageState | undefined {
-    return this.#door?.storageState();
+    return this.#service?.storageState();
   }
 
   status(): StatusReport {
@@ -132,7 +132,7 @@ export class ServiceSlot implements CacheService {
   }
 
   unwatch(watcher: ClusterWatcher): void {
-    this.#door?.unwatch(watcher);
+    this.#service?.unwatch(watcher);
   }
 
   sign(text: string): readonly Buffer[] {
@@ -148,13 +148,13 @@ export class ServiceSlot implements CacheService {
   }
 
   lookUp(key: Buffer, done: LookedUp): void {
-    if (this.#door === undefined) done(this.#notReady(), undefined);
-    else this.#door.lookUp(key, done);
+    if (this.#service === undefined) done(this.#notReady(), undefined);
+    else this.#service.lookUp(key, done);
   }
 
   #filled(): CacheService {
-    if (this.#door === undefined) throw this.#notReady();
-    return this.#door;
+    if (this.#service === undefined) throw this.#notReady();
+    return this.#service;
   }
 
   #notReady(): RingcacheError {
@@ -169,7 +169,7 @@ export interface ServiceSlots {
   readonly http: ServiceSlot;
   readonly redis: ServiceSlot;
   explain(doing: () => string | undefined): void;
-  fill(door: CacheService): void;
+  fill(service: CacheService): void;
 }
 
 export function slotsOf(nodeId: string, awaited?: () => string): ServiceSlots {
@@ -182,9 +182,9 @@ export function slotsOf(nodeId: string, awaited?: () => string): ServiceSlots {
       http.explain(doing);
       redis.explain(doing);
     },
-    fill(door) {
-      http.fill(door);
-      redis.fill(door);
+    fill(service) {
+      http.fill(service);
+      redis.fill(service);
     },
   };
 }

@@ -153,7 +153,7 @@ function hostOf({ rawHeaders }: IncomingMessage): string | undefined {
 }
 
 function fromOf({ socket }: IncomingMessage): From {
-  return { door: "http", address: clientAddress(socket), isGone: () => socket.destroyed };
+  return { api: "http", address: clientAddress(socket), isGone: () => socket.destroyed };
 }
 
 /** Parses HTTP Basic credentials (RFC 7617). */

@@ -16,14 +16,14 @@ const samePage = new Set(["same-origin", "none"]);
  * Throws FORBIDDEN for a cross-origin request, unless it comes from a member's dashboard. Call it for every
  * request that changes state.
  */
-export function refuseForeignPage(door: CacheService, req: IncomingMessage): void {
+export function refuseForeignPage(service: CacheService, req: IncomingMessage): void {
   const { origin, host, "sec-fetch-site": site } = req.headers;
   const header = origin !== undefined ? "origin" : site !== undefined ? "sec-fetch-site" : undefined;
   if (header === undefined) return;
   const isOwn =
     origin === undefined
       ? samePage.has(String(site))
-      : origin.replace(/^https?:\/\//, "") === host || isMemberOrigin(door, req);
+      : origin.replace(/^https?:\/\//, "") === host || isMemberOrigin(service, req);
   if (isOwn) return;
   throw new RingcacheError(
     "FORBIDDEN",
@@ -32,7 +32,7 @@ export function refuseForeignPage(door: CacheService, req: IncomingMessage): voi
 }
 
 export class KnownHosts {
-  readonly #door: CacheService;
+  readonly #service: CacheService;
   readonly #names: ReadonlySet<string>;
   readonly #isInsecure: boolean;
 
@@ -40,8 +40,8 @@ export class KnownHosts {
    * `names` are additional allowed host names. With `isInsecure`, clients on the network may also use private
    * names such as `*.svc`.
    */
-  constructor(door: CacheService, names: readonly string[], isInsecure: boolean) {
-    this.#door = door;
+  constructor(service: CacheService, names: readonly string[], isInsecure: boolean) {
+    this.#service = service;
     this.#names = new Set([machineName(), ...names].map((name) => name.toLowerCase()));
     this.#isInsecure = isInsecure;
   }
@@ -57,7 +57,7 @@ export class KnownHosts {
 
   #isMember(name: string): boolean {
     try {
-      return [...this.#door.httpAddresses()].some((address) => nameOf(address) === name);
+      return [...this.#service.httpAddresses()].some((address) => nameOf(address) === name);
     } catch {
       // This node has not joined yet.
       return false;

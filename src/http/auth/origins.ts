@@ -9,9 +9,9 @@ export type OriginHeaders = Readonly<Record<string, string>>;
 
 const none: OriginHeaders = { Vary: "Origin" };
 
-export function originHeaders(door: CacheService, req: IncomingMessage): OriginHeaders {
+export function originHeaders(service: CacheService, req: IncomingMessage): OriginHeaders {
   const { origin } = req.headers;
-  if (origin === undefined || !isMemberOrigin(door, req)) return none;
+  if (origin === undefined || !isMemberOrigin(service, req)) return none;
   // Allow the session cookie, which is shared by nodes that differ only in their port.
   return {
     Vary: "Origin",
@@ -22,13 +22,13 @@ export function originHeaders(door: CacheService, req: IncomingMessage): OriginH
 
 /** Whether the request's `Origin` is a current or former member. Throws NOT_READY. */
 export function isMemberOrigin(
-  door: CacheService,
+  service: CacheService,
   { headers: { origin = "" }, socket }: IncomingMessage,
 ): boolean {
   // If this node uses TLS, the members' pages were also served over TLS.
   const [scheme, port] = "encrypted" in socket ? ["https://", 443] : ["http://", 80];
   const asked = hostOf(origin, scheme, port);
-  return [...door.httpAddresses()].some((address) => normal(address, port) === asked);
+  return [...service.httpAddresses()].some((address) => normal(address, port) === asked);
 }
 
 function hostOf(origin: string, scheme: string, port: number): string | undefined {

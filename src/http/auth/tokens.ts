@@ -17,11 +17,11 @@ const cookieName = "ringcache";
 const form = /^(\d{1,12})\.([A-Za-z0-9_-]{16})\.([A-Za-z0-9_-]{43})\.([A-Za-z0-9_.@-]{1,64})$/;
 
 export class Tokens {
-  readonly #door: CacheService;
+  readonly #service: CacheService;
   readonly #runtime: Runtime;
 
-  constructor(door: CacheService, runtime: Runtime) {
-    this.#door = door;
+  constructor(service: CacheService, runtime: Runtime) {
+    this.#service = service;
     this.#runtime = runtime;
   }
 
@@ -48,7 +48,7 @@ export class Tokens {
   }
 
   #sign({ endSeconds, id }: SignIn, { name, version }: User): readonly Buffer[] {
-    return this.#door.sign(`${endSeconds} ${id} ${name} ${version}`);
+    return this.#service.sign(`${endSeconds} ${id} ${name} ${version}`);
   }
 }
 

@@ -1,29 +1,29 @@
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { RawClient } from "../../../tests/support/raw-http.ts";
 import { until } from "../../../tests/support/recorder.ts";
-import { StoreDoor } from "../../../tests/support/store-door.ts";
+import { StoreService } from "../../../tests/support/store-service.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { setOf } from "../../cache/keyspace/operation.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { type HttpApi, startHttp } from "../server.ts";
 
-let door: StoreDoor;
+let service: StoreService;
 let http: HttpApi;
 let client: RawClient;
 
 function store(key: string, value: Buffer): void {
-  door.execute(setOf(Buffer.from(key), value), () => {});
+  service.execute(setOf(Buffer.from(key), value), () => {});
 }
 
 beforeEach(async () => {
-  door = new StoreDoor(systemRuntime);
+  service = new StoreService(systemRuntime);
   store("k", Buffer.from("v"));
-  const own = { door, log: silentLog, runtime: systemRuntime, limits: { closeGraceMs: 0 } };
+  const own = { service, log: silentLog, runtime: systemRuntime, limits: { closeGraceMs: 0 } };
   http = await startHttp({ host: "127.0.0.1", port: 0, ...own });
   client = new RawClient(http.port);
 });
 afterEach(async () => {
-  door.release();
+  service.release();
   client.close();
   await http.close();
 });
@@ -39,12 +39,12 @@ describe("a client that half-closes its connection", () => {
     ["PUT /entries/n", put],
     ["POST /set", post],
   ])("receives the response to %s even if the operation is delayed", async (_what, request) => {
-    door.hold();
+    service.hold();
     client.socket.end(request);
-    await door.untilHeld(1);
+    await service.untilHeld(1);
     // Give the server time to see the half-close.
     for (let i = 0; i < 20; i++) await new Promise(setImmediate);
-    door.release();
+    service.release();
     expect((await client.answer()).status).toBe(200);
     expect(await client.untilClosed()).toBe("");
   });
@@ -59,18 +59,18 @@ describe("a client that half-closes its connection", () => {
   );
 
   it("receives the responses to all its pipelined requests", async () => {
-    door.hold();
+    service.hold();
     client.socket.end(`${post}${"GET /get?key=k HTTP/1.1\r\n\r\n".repeat(500)}`);
-    await door.untilHeld(1);
-    door.release();
+    await service.untilHeld(1);
+    service.release();
     for (let i = 0; i <= 500; i++) expect((await client.answer()).status).toBe(200);
     expect(await client.untilClosed()).toBe("");
   });
 
   it("keeps receiving server-sent events", async () => {
     client.socket.end("GET /events HTTP/1.1\r\n\r\n");
-    await until(() => door.watchers.size === 1, "it watches");
-    for (const watcher of door.watchers)
+    await until(() => service.watchers.size === 1, "it watches");
+    for (const watcher of service.watchers)
       watcher.happened([{ id: 7, at_ms: 1, kind: "joined", node: "late" }]);
     await http.close();
     expect(await client.untilClosed()).toContain('"node":"late"');
@@ -87,26 +87,26 @@ describe("a client that pipelines requests without reading the responses", () =>
   it("has at most 64 executed at a time, and receives all responses in order", async () => {
     const count = 5_000;
     for (let i = 0; i < count; i++) store(`${i}`, Buffer.from(`${i}`));
-    door.hold();
+    service.hold();
     const sent = client.send(
       Array.from({ length: count }, (_, i) => `GET /get?key=${i} HTTP/1.1\r\n\r\n`).join(""),
     );
-    await door.untilHeld(64);
+    await service.untilHeld(64);
     for (let i = 0; i < 20; i++) await new Promise(setImmediate);
-    expect(door.heldCount).toBe(64);
-    door.release();
+    expect(service.heldCount).toBe(64);
+    service.release();
     for (let i = 0; i < count; i++) expect(JSON.parse((await client.answer()).body).value).toBe(`${i}`);
     await sent;
   });
 
   it("has only one large value buffered at a time", async () => {
     store("large", Buffer.alloc(16 * 1024 * 1024));
-    const before = door.executed;
+    const before = service.executed;
     client.socket.pause();
     await client.send("GET /entries/large HTTP/1.1\r\n\r\n".repeat(1_000));
-    await until(() => door.executed > before, "the first is carried out");
+    await until(() => service.executed > before, "the first is carried out");
     for (let i = 0; i < 20; i++) await new Promise(setImmediate);
-    expect(door.executed).toBe(before + 1);
+    expect(service.executed).toBe(before + 1);
     client.socket.resume();
     expect((await client.answer()).body.length).toBe(16 * 1024 * 1024);
     expect((await client.answer()).body.length).toBe(16 * 1024 * 1024);

@@ -1,24 +1,24 @@
 import { afterEach, beforeEach, describe, expect, it } from "vitest";
 import { RawClient, rawRequest } from "../../../tests/support/raw-http.ts";
-import { StoreDoor } from "../../../tests/support/store-door.ts";
+import { StoreService } from "../../../tests/support/store-service.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { setOf } from "../../cache/keyspace/operation.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { type HttpApi, startHttp } from "../server.ts";
 
-let door: StoreDoor;
+let service: StoreService;
 let http: HttpApi;
 
 const get = (key: string): string => `GET /get?key=${key} HTTP/1.1\r\nHost: x\r\n\r\n`;
 
 beforeEach(async () => {
-  door = new StoreDoor(systemRuntime);
-  door.execute(setOf(Buffer.from("k"), Buffer.from("v")), () => {});
+  service = new StoreService(systemRuntime);
+  service.execute(setOf(Buffer.from("k"), Buffer.from("v")), () => {});
   const limits = { closeGraceMs: 0, lingerMs: 200 };
   http = await startHttp({
     host: "127.0.0.1",
     port: 0,
-    door,
+    service,
     log: silentLog,
     runtime: systemRuntime,
     limits,
@@ -61,11 +61,11 @@ describe("input that isn't valid HTTP", () => {
   });
 
   it("is rejected only after earlier, delayed requests are answered", async () => {
-    door.hold();
+    service.hold();
     const client = new RawClient(http.port);
     await client.send(`${get("k")}${get("none")}garbage\r\n\r\n`);
-    await door.untilHeld(2);
-    door.release();
+    await service.untilHeld(2);
+    service.release();
     expect((await client.answer()).status).toBe(200);
     expect((await client.answer()).status).toBe(404);
     expect((await client.answer()).status).toBe(400);

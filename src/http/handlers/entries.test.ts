@@ -7,7 +7,7 @@ import { runInNewContext } from "node:vm";
 import { afterAll, expect, test } from "vitest";
 import { RawClient, rawRequest } from "../../../tests/support/raw-http.ts";
 import { beforeAllWith } from "../../../tests/support/requirements.ts";
-import { StoreDoor } from "../../../tests/support/store-door.ts";
+import { StoreService } from "../../../tests/support/store-service.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { Code, ofKey } from "../../cache/keyspace/operation.ts";
 import { foundOf } from "../../cache/operations/types/entries.ts";
@@ -15,11 +15,11 @@ import { silentLog } from "../../telemetry/log.ts";
 import { type HttpApi, startHttp } from "../server.ts";
 
 const mebi = 1024 * 1024;
-const door = new StoreDoor(systemRuntime);
+const service = new StoreService(systemRuntime);
 let http: HttpApi;
 
 beforeAllWith(["curl"], async () => {
-  const own = { door, log: silentLog, runtime: systemRuntime, limits: { closeGraceMs: 0 } };
+  const own = { service, log: silentLog, runtime: systemRuntime, limits: { closeGraceMs: 0 } };
   http = await startHttp({ host: "127.0.0.1", port: 0, ...own });
 });
 afterAll(() => http?.close());
@@ -65,7 +65,7 @@ test("PUT sets an entry's tags and stale period from the query", async () => {
   const stored = await curl("tagged?ttl=0.001&stale=60&tag=org%3A7&tag=vip", upload, Buffer.from("v"));
   expect(stored.toString()).toBe('{"success":true,"node":"node-1"}');
   const found = await new Promise((resolve) => {
-    door.execute(ofKey(Code.find, Buffer.from("tagged")), (_error, result) => {
+    service.execute(ofKey(Code.find, Buffer.from("tagged")), (_error, result) => {
       const { value, tags, isStale } = foundOf(result)!;
       resolve([value.toString(), tags.map(String), isStale]);
     });

@@ -31,7 +31,7 @@ import { BoundedBytes } from "../json/bounded-bytes.ts";
 import { writeVersioned } from "./versioned-write.ts";
 
 export interface EntryContext extends ValueContext {
-  readonly door: CacheService;
+  readonly service: CacheService;
   readonly bodies: BodyReader;
   /** Rejects a request whose body is still arriving, and closes its connection. */
   refuse(req: IncomingMessage, res: ServerResponse, error: RingcacheError): void;
@@ -51,7 +51,7 @@ const allow = "GET, HEAD, PUT, DELETE";
 
 export function get(context: EntryContext, res: HttpAnswer, key: Buffer): void {
   res.caller.mayUse(key);
-  context.door.execute(ofKey(Code.get, key), (error, value, node) => {
+  context.service.execute(ofKey(Code.get, key), (error, value, node) => {
     if (error !== undefined) sendError(res, error, true);
     else if (isFailure(value)) sendError(res, wrongTypeError());
     else sendText(context, res, (value as Span | null)?.buffer, node);
@@ -59,16 +59,16 @@ export function get(context: EntryContext, res: HttpAnswer, key: Buffer): void {
 }
 
 export function remove(context: EntryContext, res: HttpAnswer, key: Buffer): void {
-  const { door, outbox } = context;
+  const { service, outbox } = context;
   res.caller.mayUse(key);
   if (isConditional(res.req)) {
-    writeVersioned(door, key, preconditionsOf(res.req), () => ofKey(Code.delete, key)).then(
+    writeVersioned(service, key, preconditionsOf(res.req), () => ofKey(Code.delete, key)).then(
       ({ result, node }) => sendDeleted(outbox, res, result === 1, node),
       (thrown: unknown) => failOperation(context, res, thrown),
     );
     return;
   }
-  door.execute(ofKey(Code.delete, key), (error, count, node) => {
+  service.execute(ofKey(Code.delete, key), (error, count, node) => {
     if (error === undefined) sendDeleted(outbox, res, count === 1, node);
     else sendError(res, error, true);
   });
@@ -120,14 +120,14 @@ function getBytes(context: EntryContext, res: HttpAnswer, key: Buffer): void {
   res.caller.mayUse(key);
   const preconditions = preconditionsOf(res.req);
   const read = runOf([ofKey(Code.version, key), ofKey(Code.get, key), ofKey(Code.expiry, key)]);
-  context.door.execute({ ...read, kind: Kind.get }, (error, results, node) => {
+  context.service.execute({ ...read, kind: Kind.get }, (error, results, node) => {
     try {
       if (error !== undefined) throw error;
       const [version, value, ttlMs] = results as readonly [Result, Result, number];
       if (isFailure(value)) throw wrongTypeError();
       // A 404 takes precedence over preconditions.
       if (value === null) return sendText(context, res, undefined, node);
-      const entry = { etag: etagOf(context.door, version), ttlMs, node };
+      const entry = { etag: etagOf(context.service, version), ttlMs, node };
       const failed = failedHeader(preconditions, entry.etag);
       if (failed === "If-Match") throw preconditionFailed(failed);
       if (failed === "If-None-Match") sendNotModified(res, entry);
@@ -160,7 +160,9 @@ function storeVersioned(
   request: SetRequest,
   preconditions: Preconditions,
 ): void {
-  writeVersioned(context.door, request.key, preconditions, (condition) => writeOf(request, condition)).then(
+  writeVersioned(context.service, request.key, preconditions, (condition) =>
+    writeOf(request, condition),
+  ).then(
     ({ etag, node }) => {
       // RFC 9110, section 9.3.4: no validator if the content was transformed.
       if (etag !== undefined && codingOf(res.req) === undefined) res.setHeader("ETag", etag);
@@ -175,8 +177,8 @@ export function failOperation(context: EntryContext, res: HttpAnswer, thrown: un
   else context.fail(res, thrown);
 }
 
-function store({ door, outbox }: EntryContext, res: HttpAnswer, request: Operation): void {
-  door.execute(request, (error, _result, node) => {
+function store({ service, outbox }: EntryContext, res: HttpAnswer, request: Operation): void {
+  service.execute(request, (error, _result, node) => {
     if (error === undefined) sendStored(outbox, res, node);
     else sendError(res, error, true);
   });

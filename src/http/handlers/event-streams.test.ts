@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { RawClient, rawRequest } from "../../../tests/support/raw-http.ts";
 import { until } from "../../../tests/support/recorder.ts";
-import { StoreDoor } from "../../../tests/support/store-door.ts";
+import { StoreService } from "../../../tests/support/store-service.ts";
 import { RingcacheError } from "../../base/errors.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { watchersMax } from "../../cache/reports/cluster-view.ts";
@@ -9,13 +9,13 @@ import type { ClusterEvent } from "../../cache/reports/report.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { type HttpApi, startHttp } from "../server.ts";
 
-let door: StoreDoor;
+let service: StoreService;
 let http: HttpApi;
 const clients: RawClient[] = [];
 
 beforeEach(async () => {
-  door = new StoreDoor(systemRuntime);
-  const own = { door, log: silentLog, runtime: systemRuntime };
+  service = new StoreService(systemRuntime);
+  const own = { service, log: silentLog, runtime: systemRuntime };
   http = await startHttp({ host: "127.0.0.1", port: 0, ...own, limits: { closeGraceMs: 0 } });
 });
 
@@ -28,9 +28,9 @@ async function watch(read: (text: string) => void = () => {}): Promise<RawClient
   const client = new RawClient(http.port);
   clients.push(client);
   client.socket.on("data", (chunk: Buffer) => read(chunk.toString("latin1")));
-  const { size } = door.watchers;
+  const { size } = service.watchers;
   await client.send("GET /events HTTP/1.1\r\nHost: x\r\n\r\n");
-  await until(() => door.watchers.size > size, "it watches");
+  await until(() => service.watchers.size > size, "it watches");
   return client;
 }
 
@@ -38,7 +38,7 @@ const get = (target: string, headers = ""): ReturnType<typeof rawRequest> =>
   rawRequest(http.port, Buffer.from(`GET ${target} HTTP/1.1\r\nHost: x\r\n${headers}\r\n`));
 
 function tell(events: readonly ClusterEvent[]): void {
-  for (const watcher of door.watchers) watcher.happened(events);
+  for (const watcher of service.watchers) watcher.happened(events);
 }
 
 test("an event stream starts with the full state, delivers events, and ends when the node stops", async () => {
@@ -55,7 +55,7 @@ test("an event stream starts with the full state, delivers events, and ends when
   expect(happened).toBeGreaterThan(state);
   // The terminating chunk of a complete body.
   expect(sent.endsWith("0\r\n\r\n")).toBe(true);
-  expect(door.watchers.size).toBe(0);
+  expect(service.watchers.size).toBe(0);
 });
 
 test("a slow event stream client uses bounded memory, gets the full state when it catches up, and is closed if it never does", async () => {
@@ -81,7 +81,7 @@ test("a slow event stream client uses bounded memory, gets the full state when i
   client.socket.pause();
   await until(() => {
     tell([...large]);
-    return door.watchers.size === 0;
+    return service.watchers.size === 0;
   }, "it is given up");
 });
 
@@ -90,7 +90,7 @@ test("a disconnected event stream client is removed when the next events are sen
   client.close();
   await until(() => {
     tell([]);
-    return door.watchers.size === 0;
+    return service.watchers.size === 0;
   }, "it has gone");
 });
 
@@ -99,7 +99,7 @@ test("at the stream limit, the oldest stream of the address with the most stream
   const other = new RawClient(http.port, "127.0.0.2");
   clients.push(other);
   await other.send(request);
-  await until(() => door.watchers.size === 1, "it watches");
+  await until(() => service.watchers.size === 1, "it watches");
   let told = "";
   await watch((text) => {
     told += text;
@@ -110,23 +110,23 @@ test("at the stream limit, the oldest stream of the address with the most stream
     await Promise.all(opened.map((client) => client.send(request)));
   };
   await open(watchersMax - 2);
-  await until(() => door.watchers.size === watchersMax, "all watch");
+  await until(() => service.watchers.size === watchersMax, "all watch");
   await open(1);
   await until(() => told.includes('event: replaced\ndata: {"watchers_max":256}'), "the oldest is told");
-  await until(() => door.watchers.size === watchersMax, "the new one watches");
+  await until(() => service.watchers.size === watchersMax, "the new one watches");
   // This stream is the oldest of all, but comes from another address.
   expect(other.socket.readableEnded).toBe(false);
 });
 
 test("GET /events returns 503 while the node is not ready", async () => {
-  door.failure = new RingcacheError("NOT_READY", "It is still joining.");
+  service.failure = new RingcacheError("NOT_READY", "It is still joining.");
   const refused = await get("/events");
   expect([refused.status, JSON.parse(refused.body).error.code]).toEqual([503, "NOT_READY"]);
-  door.failure = undefined;
+  service.failure = undefined;
 });
 
 test("only pages of members may read across origins", async () => {
-  door.http = "127.0.0.1:8081";
+  service.http = "127.0.0.1:8081";
   const allowed = async (origin: string): Promise<string | undefined> => {
     const { headers } = await get("/lookup?key=a", `Origin: ${origin}\r\n`);
     expect(headers.vary).toBe("Origin");

@@ -29,13 +29,13 @@ const missedMax = 30;
 export type Headers = Readonly<Record<string, string>>;
 
 export class EventStreams {
-  readonly #door: CacheService;
+  readonly #service: CacheService;
   readonly #log: Log;
   readonly #streams = new Set<EventStream>();
   #closed = false;
 
-  constructor(door: CacheService, log: Log) {
-    this.#door = door;
+  constructor(service: CacheService, log: Log) {
+    this.#service = service;
     this.#log = log;
   }
 
@@ -56,7 +56,7 @@ export class EventStreams {
 
   #forget(stream: EventStream): void {
     this.#streams.delete(stream);
-    this.#door.unwatch(stream);
+    this.#service.unwatch(stream);
     stream.ended = true;
   }
 
@@ -87,7 +87,7 @@ export class EventStreams {
 
   async #begin(stream: EventStream): Promise<void> {
     try {
-      await this.#door.watch(stream);
+      await this.#service.watch(stream);
     } catch (thrown) {
       if (!(thrown instanceof RingcacheError)) {
         this.#log.error(
@@ -100,7 +100,7 @@ export class EventStreams {
       );
     }
     // The stream may have ended while `watch` was pending.
-    if (stream.ended || this.#closed) this.#door.unwatch(stream);
+    if (stream.ended || this.#closed) this.#service.unwatch(stream);
   }
 }
 

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, beforeEach, expect, test } from "vitest";
-import { StoreDoor } from "../../../tests/support/store-door.ts";
+import { StoreService } from "../../../tests/support/store-service.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { decodePiece } from "../../cache/exports/chunk.ts";
 import { imagesOf } from "../../cache/exports/exported-partition.ts";
@@ -11,12 +11,12 @@ import { PartitionStore } from "../../storage/partition-store.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { type HttpApi, startHttp } from "../server.ts";
 
-const door = new StoreDoor(systemRuntime);
+const service = new StoreService(systemRuntime);
 let http: HttpApi;
 let store: PartitionStore;
 
 beforeAll(async () => {
-  const own = { door, log: silentLog, runtime: systemRuntime, limits: { closeGraceMs: 0 } };
+  const own = { service, log: silentLog, runtime: systemRuntime, limits: { closeGraceMs: 0 } };
   http = await startHttp({ host: "127.0.0.1", port: 0, ...own });
 });
 afterAll(() => http.close());
@@ -41,7 +41,7 @@ test("an import skips entries that have expired by the image's clock, and overwr
     200,
     { stored: 2, kept: 0, expired: 1 },
   ]);
-  const leftMs = door.expiresAtMs("b")! - Date.now();
+  const leftMs = service.expiresAtMs("b")! - Date.now();
   expect(leftMs).toBeGreaterThan(1_000);
   expect(leftMs).toBeLessThanOrEqual(3_000);
   store.set(Buffer.from("a"), Buffer.from("4"), 0);
@@ -91,7 +91,7 @@ test("a large collection imported in parts is reassembled regardless of their or
     operation(Code.countMembers, [Buffer.from(key as string)], { flags: flags as number }),
   );
   const results = await new Promise((resolve) => {
-    door.execute(runOf(counts), (_, found) => resolve(found));
+    service.execute(runOf(counts), (_, found) => resolve(found));
   });
   expect(results).toEqual([9_000, 9_000, 9_000, 9_000]);
 });
@@ -118,8 +118,8 @@ test.each([
   ["no partition", "/export?partition=-1", () => Buffer.alloc(0)],
   ["a partition that the cluster lacks", "/export?partition=197", () => Buffer.alloc(0)],
 ])("an import or export with %s is rejected and writes nothing", async (_, path, body) => {
-  const before = door.stats().entries;
+  const before = service.stats().entries;
   const { status, bytes } = await post(path, body());
   expect([status, JSON.parse(bytes.toString())]).toMatchObject([400, { error: { code: "FIELD_INVALID" } }]);
-  expect(door.stats().entries).toBe(before);
+  expect(service.stats().entries).toBe(before);
 });

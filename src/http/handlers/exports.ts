@@ -28,11 +28,11 @@ export function sendPiece(context: EntryContext, res: HttpAnswer, query: string)
   res.caller.mayUse(undefined);
   const parameters = new URLSearchParams(query);
   const partition = wholeOf(parameters, "partition");
-  const { door } = context;
-  if (partition >= door.partitionCount)
-    throw new RingcacheError("FIELD_INVALID", `"partition" must be less than ${door.partitionCount}.`);
-  door.exportPartition(partition, parameters.get("id") ?? undefined).then(
-    (piece) => sendValue(context, res, piece, { etag: undefined, ttlMs: 0, node: door.nodeId }),
+  const { service } = context;
+  if (partition >= service.partitionCount)
+    throw new RingcacheError("FIELD_INVALID", `"partition" must be less than ${service.partitionCount}.`);
+  service.exportPartition(partition, parameters.get("id") ?? undefined).then(
+    (piece) => sendValue(context, res, piece, { etag: undefined, ttlMs: 0, node: service.nodeId }),
     (thrown: unknown) => context.fail(res, thrown),
   );
 }
@@ -71,18 +71,18 @@ export function importEntries(
  * batch instead of merging it into the key. With `merge`, all parameters are in the body.
  */
 function importerOf(
-  { door }: EntryContext,
+  { service }: EntryContext,
   parameters: URLSearchParams,
 ): (image: Buffer) => Promise<Imported | MergeReply> {
-  if (parameters.has("merge")) return async (body) => mergeImage(door, decodeMerge(body));
+  if (parameters.has("merge")) return async (body) => mergeImage(service, decodeMerge(body));
   const replace = parameters.get("replace") === "true";
   const id = parameters.get("staging");
   const nowMs = wholeOf(parameters, id === null ? "now" : "at");
-  if (id === null) return (image) => importImage(door, image, { nowMs, replace });
+  if (id === null) return (image) => importImage(service, image, { nowMs, replace });
   if (!/^[0-9a-f]{16}$/.test(id))
     throw new RingcacheError("FIELD_INVALID", '"staging" must be 16 hexadecimal digits.');
   const count = parameters.has("count") ? wholeOf(parameters, "count") : undefined;
-  return (image) => importBatch(door, image, { nowMs, replace, id, count });
+  return (image) => importBatch(service, image, { nowMs, replace, id, count });
 }
 
 function wholeOf(parameters: URLSearchParams, name: string): number {

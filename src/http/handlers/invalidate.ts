@@ -28,7 +28,7 @@ export function invalidate(context: EntryContext, req: IncomingMessage, res: Htt
     if (refused !== undefined) context.refuse(req, res, refused);
     else {
       invalidateBy(context, body).then(
-        () => sendJson(res, 200, JSON.stringify({ success: true, node: context.door.nodeId })),
+        () => sendJson(res, 200, JSON.stringify({ success: true, node: context.service.nodeId })),
         (thrown: unknown) => context.fail(res, thrown),
       );
     }
@@ -36,7 +36,7 @@ export function invalidate(context: EntryContext, req: IncomingMessage, res: Htt
 }
 
 /** Throws BODY_NOT_JSON, FIELD_INVALID, and the errors of {@link everywhere}. */
-async function invalidateBy({ door }: EntryContext, body: JsonFields): Promise<void> {
+async function invalidateBy({ service }: EntryContext, body: JsonFields): Promise<void> {
   body.end();
   if (body.error !== undefined) throw new RingcacheError("BODY_NOT_JSON", body.error);
   const tag = body.get("tag");
@@ -48,9 +48,9 @@ async function invalidateBy({ door }: EntryContext, body: JsonFields): Promise<v
   const part = operation(Code.invalidate, [], { flags, values: [tag.bytes.bytes()] });
   const run = (request: Run): Promise<void> =>
     new Promise((resolve, reject) => {
-      door.execute(request, (error) => (error === undefined ? resolve() : reject(error)));
+      service.execute(request, (error) => (error === undefined ? resolve() : reject(error)));
     });
-  await everywhere(door.partitionCount, part, run);
+  await everywhere(service.partitionCount, part, run);
 }
 
 function modeOf(body: JsonFields): string {

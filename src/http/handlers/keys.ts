@@ -24,7 +24,7 @@ export const memberCursorMax: number = 2 ** 32 - 1;
 
 export const stateChoices: readonly (StateName | "any")[] = [...stateNames, "any"];
 
-export async function listKeys({ door }: EntryContext, caller: Caller, query: string): Promise<object> {
+export async function listKeys({ service }: EntryContext, caller: Caller, query: string): Promise<object> {
   const [pattern = noBytes] = parametersOf(query, "match");
   if (pattern.length > patternSizeBytesMax)
     throw new RingcacheError("FIELD_INVALID", `The pattern is longer than ${patternSizeBytesMax} bytes.`);
@@ -33,32 +33,32 @@ export async function listKeys({ door }: EntryContext, caller: Caller, query: st
     throw new RingcacheError("KEY_TOO_LONG", `The key is longer than ${keySizeBytesMax} bytes.`);
   const database = wholeOfQuery(query, "db", databaseCount - 1);
   const cursor = wholeOfQuery(query, "cursor", Number.MAX_SAFE_INTEGER);
-  const { states, ...remark } = selectionOf(door, query);
+  const { states, ...remark } = selectionOf(service, query);
   const isVisible = (name: Buffer): boolean => caller.hasKey(name);
   if (key === undefined)
-    return { ...(await readKeys(door, { pattern, database, cursor, states, isVisible })), ...remark };
+    return { ...(await readKeys(service, { pattern, database, cursor, states, isVisible })), ...remark };
   // A key that has a database's prefix would name an entry of that database.
   const isListed = isVisible(key) && !hasPrefix(key);
-  const page = isListed ? await readKey(door, storedKey(database, key), states) : { keys: [], cursor: 0 };
+  const page = isListed ? await readKey(service, storedKey(database, key), states) : { keys: [], cursor: 0 };
   return { ...page, ...remark };
 }
 
-export async function showKey({ door }: EntryContext, caller: Caller, query: string): Promise<object> {
+export async function showKey({ service }: EntryContext, caller: Caller, query: string): Promise<object> {
   const key = permittedKey(caller, query);
   const cursor = wholeOfQuery(query, "cursor", memberCursorMax);
-  const { states, ...remark } = selectionOf(door, query);
-  const page = await readValue(door, key, cursor, states);
+  const { states, ...remark } = selectionOf(service, query);
+  const page = await readValue(service, key, cursor, states);
   return { found: page !== undefined, ...page, ...remark };
 }
 
-export async function deleteKey({ door }: EntryContext, caller: Caller, query: string): Promise<object> {
+export async function deleteKey({ service }: EntryContext, caller: Caller, query: string): Promise<object> {
   const key = permittedKey(caller, query);
-  const [count] = await run(door, [ofKey(Code.delete, key)]);
+  const [count] = await run(service, [ofKey(Code.delete, key)]);
   return { deleted: count === 1 };
 }
 
 export async function expireKey(
-  { door, runtime }: EntryContext,
+  { service, runtime }: EntryContext,
   caller: Caller,
   query: string,
 ): Promise<object> {
@@ -66,7 +66,7 @@ export async function expireKey(
   if (!parametersOf(query, "ttl")[0]?.toString().trim())
     throw new RingcacheError("FIELD_INVALID", '"ttl" is required; 0 removes the expiry.');
   const { expiry = 0 } = entryOptionsOf(query, runtime.wallMs());
-  const [before] = await run(door, [
+  const [before] = await run(service, [
     ofKey(Code.expiry, key),
     operation(Code.expire, [key], { numbers: [expiry] }),
   ]);
@@ -87,12 +87,12 @@ function permittedKey(caller: Caller, query: string): Buffer {
  * Parses the `state` filter. `fresh_only` is set if the cluster's feature level can't list stale and negative
  * entries yet. Throws FIELD_INVALID and UPGRADE_INCOMPLETE.
  */
-function selectionOf(door: CacheService, query: string): { states: States; fresh_only?: true } {
+function selectionOf(service: CacheService, query: string): { states: States; fresh_only?: true } {
   const state = parseChoice(parametersOf(query, "state")[0]?.toString() ?? "fresh", stateChoices);
   if (state === undefined)
     throw new RingcacheError("FIELD_INVALID", `"state" must be one of ${stateChoices.join(", ")}.`);
   if (state === "fresh") return { states: undefined };
-  if ((door.status().feature_level ?? 0) >= statesLevel)
+  if ((service.status().feature_level ?? 0) >= statesLevel)
     return { states: state === "any" ? State.fresh | State.stale | State.negative : State[state] };
   if (state === "any") return { states: undefined, fresh_only: true };
   throw new RingcacheError(

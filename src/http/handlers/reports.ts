@@ -15,12 +15,12 @@ export class Reports {
   readonly metrics: Report;
 
   /** `moreMetrics` is appended to the node's own metrics. */
-  constructor(runtime: Runtime, door: CacheService, moreMetrics: Report = async () => "") {
+  constructor(runtime: Runtime, service: CacheService, moreMetrics: Report = async () => "") {
     const shared = (make: Report): Report => sharedInTurn(runtime, make);
-    this.stats = shared(async () => JSON.stringify(door.stats()));
-    this.status = shared(async () => JSON.stringify(door.status()));
-    this.cluster = shared(async () => JSON.stringify(await door.cluster()));
-    this.metrics = shared(async () => (await Promise.all([door.metrics(), moreMetrics()])).join(""));
+    this.stats = shared(async () => JSON.stringify(service.stats()));
+    this.status = shared(async () => JSON.stringify(service.status()));
+    this.cluster = shared(async () => JSON.stringify(await service.cluster()));
+    this.metrics = shared(async () => (await Promise.all([service.metrics(), moreMetrics()])).join(""));
   }
 }
 

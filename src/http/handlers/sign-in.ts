@@ -10,7 +10,7 @@ import { JsonFields } from "../json/json-fields.ts";
 import type { EntryContext } from "./entries.ts";
 
 export interface SignInContext extends EntryContext {
-  readonly doorkeeper: Authenticator;
+  readonly authenticator: Authenticator;
   readonly tokens: Tokens;
 }
 
@@ -21,7 +21,7 @@ const fields: ReadonlyMap<string, number> = new Map([
 ]);
 
 export function logIn(context: SignInContext, req: IncomingMessage, res: HttpAnswer): void {
-  const { doorkeeper, tokens, bodies } = context;
+  const { authenticator, tokens, bodies } = context;
   const body = new JsonFields(fields);
   bodies.read(req, body, (refused) => {
     if (refused !== undefined) {
@@ -30,7 +30,7 @@ export function logIn(context: SignInContext, req: IncomingMessage, res: HttpAns
     }
     const enter = async (): Promise<void> => {
       const credentials = { name: String(fieldOf(body, "user")), password: fieldOf(body, "password") };
-      const user = await doorkeeper.signIn(credentials, req);
+      const user = await authenticator.signIn(credentials, req);
       const token = tokens.issue(user);
       answer(res, { user: user.name, role: user.rights.role, token, expires_in: tokenSeconds }, token);
     };
@@ -39,8 +39,8 @@ export function logIn(context: SignInContext, req: IncomingMessage, res: HttpAns
 }
 
 /** Responds once the token is revoked on all nodes. */
-export function logOut({ doorkeeper, fail }: SignInContext, req: IncomingMessage, res: HttpAnswer): void {
-  doorkeeper.signOut(req).then(
+export function logOut({ authenticator, fail }: SignInContext, req: IncomingMessage, res: HttpAnswer): void {
+  authenticator.signOut(req).then(
     () => answer(res, { user: null }, ""),
     (thrown: unknown) => fail(res, thrown),
   );

@@ -22,49 +22,49 @@ export interface Written {
  * PRECONDITION_FAILED and the cache service's errors.
  */
 export async function writeVersioned(
-  door: CacheService,
+  service: CacheService,
   key: Buffer,
   preconditions: Preconditions,
   writeOf: (condition?: "present") => Operation,
 ): Promise<Written> {
   const { ifMatch, ifNoneMatch } = preconditions;
   if (ifNoneMatch !== undefined || typeof ifMatch === "object")
-    return await writeGuarded(door, key, preconditions, writeOf());
+    return await writeGuarded(service, key, preconditions, writeOf());
   // `If-Match: *` holds for any version, so a guard would only make it lose races.
   const write = writeOf(ifMatch && "present");
-  const [node, result = null, version] = await execute(door, {
+  const [node, result = null, version] = await execute(service, {
     ...runOf([write, ofKey(Code.version, key)]),
     kind: kindOf(write),
   });
   if (ifMatch === "*" && !(write.code === Code.delete ? result === 1 : storedOf(result).stored))
     throw preconditionFailed("If-Match");
-  return { result, etag: etagOf(door, version!), node };
+  return { result, etag: etagOf(service, version!), node };
 }
 
 async function writeGuarded(
-  door: CacheService,
+  service: CacheService,
   key: Buffer,
   preconditions: Preconditions,
   write: Operation,
 ): Promise<Written> {
   const readVersion = ofKey(Code.version, key);
   for (let attempt = 0; attempt < attemptsMax; attempt++) {
-    const [, before] = await execute(door, runOf([readVersion]));
-    const failed = failedHeader(preconditions, etagOf(door, before!));
+    const [, before] = await execute(service, runOf([readVersion]));
+    const failed = failedHeader(preconditions, etagOf(service, before!));
     if (failed !== undefined) throw preconditionFailed(failed);
     const guard = operation(Code.guard, [key], { numbers: before as number[] });
-    const [node, held, result = null, after] = await execute(door, {
+    const [node, held, result = null, after] = await execute(service, {
       ...runOf([guard, write, readVersion]),
       kind: kindOf(write),
     });
-    if (held === 1) return { result, etag: etagOf(door, after!), node };
+    if (held === 1) return { result, etag: etagOf(service, after!), node };
   }
   throw new RingcacheError("OVERLOADED", "The entry changes too often to check the precondition; try again.");
 }
 
-function execute(door: CacheService, run: Run): Promise<[node: string, ...results: Result[]]> {
+function execute(service: CacheService, run: Run): Promise<[node: string, ...results: Result[]]> {
   return new Promise((resolve, reject) => {
-    door.execute(run, (error, results, node) => {
+    service.execute(run, (error, results, node) => {
       if (error !== undefined) return reject(error);
       const failed = (results as Result[]).find(isFailure);
       if (failed === undefined) resolve([node, ...(results as Result[])]);

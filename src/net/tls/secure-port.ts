@@ -40,7 +40,7 @@ export function serverOptions({ certificates, clientAuth }: ServerTls): TlsOptio
 }
 
 export interface SecurePortOptions {
-  readonly door: "http" | "redis";
+  readonly api: "http" | "redis";
   readonly tls: ServerTls;
   readonly runtime: Runtime;
   readonly log: Log;
@@ -101,7 +101,7 @@ interface TlsError extends NodeJS.ErrnoException {
 const plainCodes = new Set(["ERR_SSL_HTTP_REQUEST", "ERR_SSL_WRONG_VERSION_NUMBER"]);
 
 /** Logs failed handshakes for the operator, because the client learns little about the cause. */
-function tellFailures(server: Server, { door, runtime, log }: SecurePortOptions): void {
+function tellFailures(server: Server, { api, runtime, log }: SecurePortOptions): void {
   let failures = 0;
   let toldMs = Number.NEGATIVE_INFINITY;
   // An HTTPS server's own listener would treat the failure as a bad request.
@@ -116,7 +116,7 @@ function tellFailures(server: Server, { door, runtime, log }: SecurePortOptions)
     const why = plainCodes.has(error.code ?? "")
       ? "the client doesn't use TLS"
       : (error.reason ?? messageOf(error));
-    const fields = { door, failures, address: clientAddress(socket), error: why };
+    const fields = { door: api, failures, address: clientAddress(socket), error: why };
     log.warn({ event: "tls-failed", ...fields }, `TLS handshake with a client failed: ${why}`);
     failures = 0;
   });

@@ -218,7 +218,7 @@ export class Call {
 
   /** Executes the request, under the call's locks if it has any. Handlers reach the data only through this. */
   execute(request: Request, done: Done): void {
-    (this.attempt?.transaction ?? this.context.door).execute(request, done);
+    (this.attempt?.transaction ?? this.context.service).execute(request, done);
   }
 
   /** Called by the connection when its output has room again. */

@@ -16,7 +16,7 @@ import type { RedisLimits } from "../resp/limits.ts";
 import type { KeyTracking, Session } from "./session.ts";
 
 export interface RedisContext {
-  readonly door: CacheService;
+  readonly service: CacheService;
   /** Undefined until the node has joined. */
   readonly ring: RingView | undefined;
   /** A batch for requests that read many keys in one tick; undefined while none is available. */
@@ -57,8 +57,8 @@ export interface RedisContext {
 }
 
 /** The port on which a connection was accepted. */
-export function portOf({ port, clusterPort }: RedisContext, atClusterDoor: boolean): number {
-  return atClusterDoor ? clusterPort! : port;
+export function portOf({ port, clusterPort }: RedisContext, isOnClusterPort: boolean): number {
+  return isOnClusterPort ? clusterPort! : port;
 }
 
 export interface Statistics {

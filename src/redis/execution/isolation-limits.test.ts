@@ -38,7 +38,7 @@ test("HTTP reads and writes wait for a lock", async () => {
   const http = await startHttp({
     host: "127.0.0.1",
     port: 0,
-    door: node,
+    service: node,
     log,
     runtime,
     limits: { closeGraceMs: 0 },

@@ -41,8 +41,8 @@ export interface Isolated {
 }
 
 /** Undefined until the node has joined and every member supports slot locks. */
-export function transactionsOf({ door, ring }: RedisContext): Transactions | undefined {
-  return (ring?.featureLevel ?? 0) >= transactionsLevel ? door.transactions : undefined;
+export function transactionsOf({ service, ring }: RedisContext): Transactions | undefined {
+  return (ring?.featureLevel ?? 0) >= transactionsLevel ? service.transactions : undefined;
 }
 
 /** The handler, under locks on its command's keys. */
@@ -91,7 +91,7 @@ async function run(call: Call, work: Isolated, transactions: Transactions): Prom
 
 /** Undefined: the work is too large to be locked. */
 async function scopeOf(call: Call, work: Isolated): Promise<LockScope | undefined> {
-  const scope = new LockScope(call.context.door.partitionCount);
+  const scope = new LockScope(call.context.service.partitionCount);
   let sizeBytes = 0;
   for (const { args } of work.requests) for (const { length } of args) sizeBytes += length;
   const isTooLarge = (): boolean =>

@@ -18,9 +18,9 @@ export function onceJoined(handler: Handler): Handler {
   return (call) => attempt(call, joinWaitMs);
 }
 
-function whyNotJoined({ door, ring }: RedisContext): RingcacheError | undefined {
+function whyNotJoined({ service, ring }: RedisContext): RingcacheError | undefined {
   try {
-    if (ring === undefined) door.requireReady();
+    if (ring === undefined) service.requireReady();
     return undefined;
   } catch (error) {
     if (error instanceof RingcacheError) return error;

@@ -105,7 +105,7 @@ export abstract class Session {
    * Whether the client connected to the cluster port, where SCAN, DBSIZE and similar commands cover only this
    * node.
    */
-  readonly atClusterDoor: boolean;
+  readonly isOnClusterPort: boolean;
   /** Whether the client gets MOVED and CROSSSLOT instead of having its requests forwarded. */
   isClusterAware: boolean;
   /** Whether the client has sent a command that only cluster clients send, such as CLUSTER SLOTS. */
@@ -136,12 +136,12 @@ export abstract class Session {
    */
   readonly cleanups = new Set<() => void>();
 
-  constructor(context: RedisContext, atClusterDoor: boolean) {
+  constructor(context: RedisContext, isOnClusterPort: boolean) {
     this.context = context;
     this.out = new ReplyWriter(context.buffers, 2, outSizeBytesMin);
     this.user = firstUser(context);
-    this.atClusterDoor = atClusterDoor;
-    this.isClusterAware = atClusterDoor;
+    this.isOnClusterPort = isOnClusterPort;
+    this.isClusterAware = isOnClusterPort;
   }
 
   get authenticated(): boolean {
@@ -206,7 +206,7 @@ export abstract class Session {
 
   /** Restores the initial state, for RESET. Only the library name and version are kept. */
   reset(): void {
-    this.isClusterAware = this.atClusterDoor;
+    this.isClusterAware = this.isOnClusterPort;
     this.hasSentClusterCommand = false;
     this.letGo();
     this.transaction = undefined;

@@ -5,7 +5,7 @@ import type { Span } from "../../storage/span.ts";
 import type { Session } from "./session.ts";
 
 export function slowThresholdMs({ context }: Session): number {
-  return context.door.slowLog?.thresholdMs ?? Number.POSITIVE_INFINITY;
+  return context.service.slowLog?.thresholdMs ?? Number.POSITIVE_INFINITY;
 }
 
 /** `stored`: the command's first key. */
@@ -18,7 +18,7 @@ export function logSlow(
   const { context, socket, name } = session;
   const { key, database = session.database } = slowKeyOf(stored);
   const client = formatEnd(socket.remoteAddress, socket.remotePort);
-  context.door.slowLog?.add(
+  context.service.slowLog?.add(
     { interface: "redis", command, database, key, client, clientName: name },
     durationMs,
   );

@@ -14,7 +14,7 @@ test("every refusal is counted, and each kind is logged once without the client'
   const server = await startRedis({
     host: "127.0.0.1",
     port: 0,
-    door: node,
+    service: node,
     ring: () => node.ring,
     log,
     runtime,
@@ -49,7 +49,7 @@ test("every refusal is counted, and each kind is logged once without the client'
   expect(server.refusals).toEqual({ command: 6, database: 2, script: 0, limit: 4 });
   const metrics = new ProcessExposition(runtime, {
     log: { dropped: 0, defects: { count: 0 } },
-    doors: [server],
+    servers: [server],
   });
   expect(await metrics.text()).toContain('ringcache_redis_refusals_total{kind="command"} 6');
 });

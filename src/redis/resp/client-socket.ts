@@ -36,11 +36,11 @@ const tcpOptions = { allowHalfOpen: true, noDelay: true, keepAlive: true, keepAl
 export const tcpServer: CreateServer = (accept) =>
   new Server(tcpOptions, (socket) => accept(new ResetTolerantSocket(socket)));
 
-export function tlsServer(options: Omit<SecurePortOptions, "door">): CreateServer {
+export function tlsServer(options: Omit<SecurePortOptions, "api">): CreateServer {
   return (accept) => {
     const server = new TlsServer({ ...tcpOptions, ...serverOptions(options.tls) }, (socket) =>
       accept(new ResetTolerantSocket(socket)),
     );
-    return securePort(server, { ...options, door: "redis" });
+    return securePort(server, { ...options, api: "redis" });
   };
 }

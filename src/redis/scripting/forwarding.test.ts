@@ -114,11 +114,11 @@ test("errors keep earlier writes, limits roll them back, and EVAL_RO can't write
 
 test("the owner applies the rights that the user has at the client's node", async () => {
   const own = await MemoryCluster.start(config, 2);
-  const door = own.nodes[0]!;
+  const service = own.nodes[0]!;
   const user = new User("default", { role: "write", keys: ["own*"], channels: [] }, "", async () => true);
   const users = new Users([user], runtime, silentLog);
   const options = { host: "127.0.0.1", port: 0, log: silentLog, scriptTimeoutMs: 120_000 };
-  const server = await startRedis({ ...options, door, ring: () => door.ring, runtime, users });
+  const server = await startRedis({ ...options, service, ring: () => service.ring, runtime, users });
   const client = new Redis(server.port, "127.0.0.1", { password: "secret", enableReadyCheck: false });
   onTestFinished(async () => {
     client.disconnect();

@@ -32,12 +32,12 @@ afterAll(() => cluster.close());
 /** Starts a separate node whose Redis server has these options. */
 async function startWith(options: Partial<RedisOptions>, password?: string) {
   const own = await MemoryCluster.start({ partitions: 16 }, 1);
-  const door = own.nodes[0]!;
+  const service = own.nodes[0]!;
   const server = await startRedis({
     host: "127.0.0.1",
     port: 0,
-    door,
-    ring: () => door.ring,
+    service,
+    ring: () => service.ring,
     log: silentLog,
     runtime,
     ...options,

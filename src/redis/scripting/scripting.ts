@@ -55,7 +55,7 @@ export class Scripting {
     this.#environment = environment;
     this.#threads = new ThreadPool(environment.context.runtime);
     this.cache = new ScriptCache(this.#engine, environment.definitions);
-    environment.context.door.serveScripts?.((ring) => {
+    environment.context.service.serveScripts?.((ring) => {
       ring.handle<string | null, null>(cacheMethod, (payload) => this.#receive(payload));
       ring.handle<null, null>(slowMethod, () => this.#extendDeadlines());
       ring.handle<Buffer, Buffer | undefined>(forwardMethod, (payload) => this.#serve(payload));
@@ -135,7 +135,7 @@ export class Scripting {
   }
 
   #extendDeadlines(): null {
-    this.#environment.context.door.transactions?.extension.renew();
+    this.#environment.context.service.transactions?.extension.renew();
     return null;
   }
 

@@ -38,7 +38,7 @@ function freezeClocks(skewMs: number): void {
   const { time } = Environment.prototype;
   const frozenMs = Date.now();
   vi.spyOn(Environment.prototype, "time").mockImplementation(function (this: Environment, _, earliestMicros) {
-    return time.call(this, frozenMs + skewMs * Number(this.context.door.nodeId.at(-1)), earliestMicros);
+    return time.call(this, frozenMs + skewMs * Number(this.context.service.nodeId.at(-1)), earliestMicros);
   });
 }
 

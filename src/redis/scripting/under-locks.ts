@@ -95,7 +95,7 @@ class ScriptAttempt implements CoroutineListener, TimeoutListener {
     this.#timeout = new ScriptTimeout(
       context.runtime,
       environment.timeoutMs,
-      context.door.transactions!.requestDeadlineMs,
+      context.service.transactions!.requestDeadlineMs,
       this,
     );
     this.#commands = new ScriptCommands(call, environment, evaluation, this.#timeout);

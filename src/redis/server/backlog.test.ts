@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { until } from "../../../tests/support/recorder.ts";
-import { StoreDoor } from "../../../tests/support/store-door.ts";
+import { StoreService } from "../../../tests/support/store-service.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import { BufferBudget } from "../../net/buffer-budget.ts";
 import { silentLog } from "../../telemetry/log.ts";
@@ -18,11 +18,11 @@ const sockets: Socket[] = [];
 beforeEach(async () => {
   const own = { log: silentLog, runtime: systemRuntime };
   budget = new BufferBudget({ sizeBytesMax: 32 * mib, ...own });
-  const door = new StoreDoor(systemRuntime);
+  const service = new StoreService(systemRuntime);
   redis = await startRedis({
     host: "127.0.0.1",
     port: 0,
-    door,
+    service,
     ring: () => undefined,
     budget,
     debug: true,

@@ -1,6 +1,6 @@
 import { connect, type Socket } from "node:net";
 import { afterEach, describe, expect, test } from "vitest";
-import { StoreDoor } from "../../../tests/support/store-door.ts";
+import { StoreService } from "../../../tests/support/store-service.ts";
 import { systemRuntime } from "../../base/runtime.ts";
 import {
   type Assignment,
@@ -55,11 +55,11 @@ interface Asked {
   readonly alone?: boolean;
 }
 
-const opened: { readonly doors: RedisServer[]; readonly sockets: Socket[] } = { doors: [], sockets: [] };
+const opened: { readonly servers: RedisServer[]; readonly sockets: Socket[] } = { servers: [], sockets: [] };
 
 afterEach(async () => {
   for (const socket of opened.sockets.splice(0)) socket.destroy();
-  await Promise.all(opened.doors.splice(0).map((door) => door.close()));
+  await Promise.all(opened.servers.splice(0).map((server) => server.close()));
 });
 
 /** Sends the lines on one connection, and returns everything received until it closes. */
@@ -75,13 +75,13 @@ async function ask(
     serves: (partition: number) => map.assignments[partition]!.owner === "a",
     on: () => undefined,
   };
-  const door = await startRedis({
-    ...{ host: "127.0.0.1", port: 0, door: new StoreDoor(systemRuntime, "a") },
+  const server = await startRedis({
+    ...{ host: "127.0.0.1", port: 0, service: new StoreService(systemRuntime, "a") },
     ...(!alone && { cluster: { host: "127.0.0.1", port: 0 } }),
     ...{ ring: () => ring as unknown as RingView, log: silentLog, runtime: systemRuntime },
   });
-  opened.doors.push(door);
-  const socket = connect({ port: plain || alone ? door.port : door.cluster!.port, host: "127.0.0.1" });
+  opened.servers.push(server);
+  const socket = connect({ port: plain || alone ? server.port : server.cluster!.port, host: "127.0.0.1" });
   opened.sockets.push(socket);
   socket.write(`${lines.join("\r\n")}\r\nQUIT\r\n`);
   let text = "";
@@ -232,13 +232,13 @@ describe("the cluster topology", () => {
 
 describe("binding the cluster port", () => {
   const options = {
-    ...{ host: "127.0.0.1", port: 0, door: new StoreDoor(systemRuntime, "a"), ring: () => undefined },
+    ...{ host: "127.0.0.1", port: 0, service: new StoreService(systemRuntime, "a"), ring: () => undefined },
     ...{ log: silentLog, runtime: systemRuntime },
   };
   const start = async (more: Partial<RedisOptions>): Promise<RedisServer> => {
-    const door = await startRedis({ ...options, ...more });
-    opened.doors.push(door);
-    return door;
+    const server = await startRedis({ ...options, ...more });
+    opened.servers.push(server);
+    return server;
   };
 
   test("fails if the configured port is in use, and releases the main port", async () => {

@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { connect, type Socket } from "node:net";
 import { afterEach, describe, expect, test } from "vitest";
 import { startHoldableNode } from "../../../tests/support/holdable-node.ts";
-import { StoreDoor } from "../../../tests/support/store-door.ts";
+import { StoreService } from "../../../tests/support/store-service.ts";
 import { type Runtime, systemRuntime } from "../../base/runtime.ts";
 import { batchOperationsMax } from "../../cache/keyspace/limits.ts";
 import { BufferBudget } from "../../net/buffer-budget.ts";
@@ -11,28 +11,28 @@ import { defaultUser } from "../../users/user.ts";
 import { Users } from "../../users/users.ts";
 import { type RedisOptions, type RedisServer, startRedis } from "./server.ts";
 
-const door = await startHoldableNode();
-const opened: { readonly doors: RedisServer[]; readonly clients: Client[] } = { doors: [], clients: [] };
+const service = await startHoldableNode();
+const opened: { readonly servers: RedisServer[]; readonly clients: Client[] } = { servers: [], clients: [] };
 
 afterEach(async () => {
-  door.release();
+  service.release();
   for (const client of opened.clients.splice(0)) client.socket.destroy();
-  await Promise.all(opened.doors.splice(0).map((one) => one.close()));
+  await Promise.all(opened.servers.splice(0).map((one) => one.close()));
 });
 
 async function start(options: Partial<RedisOptions> = {}): Promise<RedisServer> {
-  const ring = () => door.node.ring;
+  const ring = () => service.node.ring;
   const base = {
     host: "127.0.0.1",
     port: 0,
-    door: door.node,
+    service: service.node,
     ring,
     log: silentLog,
     runtime: systemRuntime,
     debug: true,
   };
   const started = await startRedis({ ...base, ...options });
-  opened.doors.push(started);
+  opened.servers.push(started);
   return started;
 }
 
@@ -218,11 +218,11 @@ describe("while operations wait", () => {
     const one = await client();
     one.send(request("SET", "a", "1"));
     await one.receive("+OK\r\n");
-    door.hold();
+    service.hold();
     one.send(`${request("GET", "a")}PING\r\n${request("GET", "b")}${request("ECHO", "x")}nope\r\n`);
-    await door.untilHeld(2);
+    await service.untilHeld(2);
     expect(one.text).toBe("");
-    door.release();
+    service.release();
     await one.receive(
       `${bulk("1")}+PONG\r\n$-1\r\n${bulk("x")}-ERR unknown command 'nope', with args beginning with: \r\n`,
     );
@@ -230,42 +230,42 @@ describe("while operations wait", () => {
 
   test("a later request with the same key doesn't overtake", async () => {
     const one = await client();
-    door.hold();
+    service.hold();
     one.send(`${request("SET", "order", "1")}${request("GET", "order")}${request("SET", "other", "2")}`);
     // The write of another key doesn't wait.
-    await door.untilHeld(2);
+    await service.untilHeld(2);
     // A later request on another connection has started, so the GET would have started too if it weren't
     // waiting.
     const other = new Client(one.socket.remotePort!);
     other.send(request("GET", "order"));
-    await door.untilHeld(3);
-    expect(door.heldCount).toBe(3);
-    door.release();
+    await service.untilHeld(3);
+    expect(service.heldCount).toBe(3);
+    service.release();
     await one.receive(`+OK\r\n${bulk("1")}+OK\r\n`);
   });
 
   test("a read doesn't wait for another read of the same key, but a write does", async () => {
     const one = await client();
-    door.hold();
+    service.hold();
     one.send(`${request("GET", "read")}${request("GET", "read")}${request("SET", "read", "1")}`);
-    await door.untilHeld(2);
+    await service.untilHeld(2);
     const other = new Client(one.socket.remotePort!);
     other.send(request("GET", "read"));
-    await door.untilHeld(3);
-    expect(door.heldCount).toBe(3);
-    door.release();
+    await service.untilHeld(3);
+    expect(service.heldCount).toBe(3);
+    service.release();
     await one.receive("$-1\r\n$-1\r\n+OK\r\n");
   });
 
   test("their keys and values are not overwritten by later input", async () => {
     const one = await client();
-    door.hold();
+    service.hold();
     const count = 200;
     for (let i = 0; i < count; i++) {
       one.send(request("SET", `kept:${i}`, `value ${i} ${"x".repeat(i * 10)}`));
-      await door.untilHeld(i + 1);
+      await service.untilHeld(i + 1);
     }
-    door.release();
+    service.release();
     await one.receive("+OK\r\n".repeat(count));
     for (let i = 0; i < count; i++) {
       one.send(request("GET", `kept:${i}`));
@@ -276,15 +276,15 @@ describe("while operations wait", () => {
   test("no more requests start than the limit plus one batch", async () => {
     const { port } = await start({ limits: { unansweredMax: 5 } });
     const one = new Client(port);
-    door.hold();
+    service.hold();
     one.send(Array.from({ length: 600 }, (_, i) => request("GET", `many:${i}`)).join(""));
-    await door.untilHeld(5);
+    await service.untilHeld(5);
     await roundTrips(port);
-    expect(door.heldCount).toBeLessThanOrEqual(batchOperationsMax + 4);
-    const heldBefore = door.executed;
-    door.release();
+    expect(service.heldCount).toBeLessThanOrEqual(batchOperationsMax + 4);
+    const heldBefore = service.executed;
+    service.release();
     await one.receive("$-1\r\n".repeat(600));
-    expect(door.executed - heldBefore).toBe(600);
+    expect(service.executed - heldBefore).toBe(600);
   });
 
   test("the server closes only after they are answered", async () => {
@@ -292,9 +292,9 @@ describe("while operations wait", () => {
     const [one, idle] = [new Client(started.port), new Client(started.port)];
     idle.send("PING\r\n");
     await idle.receive("+PONG\r\n");
-    door.hold();
+    service.hold();
     one.send(request("GET", "late"));
-    await door.untilHeld(1);
+    await service.untilHeld(1);
     let closed = false;
     const closing = started.close().then(() => {
       closed = true;
@@ -302,7 +302,7 @@ describe("while operations wait", () => {
     // Idle connections are closed first.
     await idle.untilEnd();
     expect(closed).toBe(false);
-    door.release();
+    service.release();
     await one.receive("$-1\r\n");
     await closing;
   });
@@ -315,16 +315,16 @@ describe("connection limits", () => {
     one.send(request("SET", "large", "x".repeat(1_000_000)));
     await one.receive("+OK\r\n");
     one.socket.pause();
-    const before = door.executed;
+    const before = service.executed;
     const count = 500;
     one.send(request("GET", "large").repeat(count));
     // Requests execute only until the socket buffers are full, which is far fewer than were sent.
     let seen: number;
     do {
-      seen = door.executed;
+      seen = service.executed;
       await roundTrips(started.port);
-    } while (door.executed > seen);
-    expect(door.executed - before).toBeLessThan(100);
+    } while (service.executed > seen);
+    expect(service.executed - before).toBeLessThan(100);
     one.socket.resume();
     const whole = bulk("x".repeat(1_000_000)).length * count;
     let size = 0;
@@ -433,10 +433,10 @@ test("CLIENT REPLY OFF and SKIP suppress replies, and ON restores them", async (
 
 test("CLIENT REPLY SKIP also suppresses a delayed reply", async () => {
   const one = await client();
-  door.hold();
+  service.hold();
   one.send(`${request("CLIENT", "REPLY", "SKIP")}${request("GET", "a")}${request("GET", "b")}PING\r\n`);
-  await door.untilHeld(2);
-  door.release();
+  await service.untilHeld(2);
+  service.release();
   await one.receive("$-1\r\n+PONG\r\n");
 });
 
@@ -488,13 +488,13 @@ describe("with a password", () => {
 
 test("errors of the cache layer are translated into Redis errors", async () => {
   const { RingcacheError } = await import("../../base/errors.ts");
-  const door = new StoreDoor(systemRuntime);
-  const one = await client({ door });
+  const service = new StoreService(systemRuntime);
+  const one = await client({ service });
   const fail = async (error: InstanceType<typeof RingcacheError>, text: string): Promise<void> => {
-    door.failure = error;
+    service.failure = error;
     one.send(request("SET", "a", "1"));
     await one.receive(`-${text}\r\n`);
-    door.failure = undefined;
+    service.failure = undefined;
   };
   await fail(
     new RingcacheError("MEMORY_FULL", "x"),
@@ -516,15 +516,15 @@ test("starting on a port that is in use fails with PORT_UNUSABLE", async () => {
 test("a client that disconnects while its requests wait is cleaned up", async () => {
   const started = await start();
   const one = new Client(started.port);
-  door.hold();
+  service.hold();
   one.send(request("GET", "a").repeat(10));
-  await door.untilHeld(1);
+  await service.untilHeld(1);
   one.socket.resetAndDestroy();
   const other = new Client(started.port);
   await once(other.socket, "connect");
   other.send(request("CLIENT", "LIST"));
   await other.until((text) => text.endsWith("\n\r\n"));
-  door.release();
+  service.release();
   for (;;) {
     other.text = "";
     other.send(request("CLIENT", "LIST"));

@@ -38,7 +38,7 @@ const heldBytesMax = 16 * 1024;
 export interface ConnectionOptions {
   readonly turns: Ticks;
   readonly handlers: Handlers;
-  readonly atClusterDoor: boolean;
+  readonly isOnClusterPort: boolean;
   /** Called when the last reply has been sent. The socket may stay open so that the client can read it. */
   readonly ended: () => void;
 }
@@ -84,9 +84,9 @@ export class Connection extends Session implements Requester, Caller, TickTask {
     id: number,
     socket: ClientSocket,
     context: RedisContext,
-    { turns, handlers, atClusterDoor, ended }: ConnectionOptions,
+    { turns, handlers, isOnClusterPort, ended }: ConnectionOptions,
   ) {
-    super(context, atClusterDoor);
+    super(context, isOnClusterPort);
     this.id = id;
     this.socket = socket;
     this.intake = new Intake(socket, context.limits, context.budget);

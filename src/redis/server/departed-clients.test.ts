@@ -31,8 +31,8 @@ afterAll(async () => {
 
 /** Another server on the first node. */
 async function serve(options: Partial<RedisOptions> = {}): Promise<RedisServer> {
-  const door = cluster.nodes[0]!;
-  const base = { host: "127.0.0.1", port: 0, door, ring: () => door.ring, log, runtime, debug: true };
+  const service = cluster.nodes[0]!;
+  const base = { host: "127.0.0.1", port: 0, service, ring: () => service.ring, log, runtime, debug: true };
   servers.push(await startRedis({ ...base, ...options }));
   return servers.at(-1)!;
 }
@@ -162,7 +162,7 @@ test.each(["closes", "resets"])("a TLS client that %s has its requests executed"
 
 test("reads are skipped once their replies can't be delivered", async () => {
   const { node } = holdable;
-  const server = await serve({ door: node, ring: () => node.ring });
+  const server = await serve({ service: node, ring: () => node.ring });
   const socket = await open(server.port);
   const before = holdable.executed;
   const reads = pipeline(2_000, () => [["GET", "k"]]);
@@ -175,7 +175,7 @@ test("reads are skipped once their replies can't be delivered", async () => {
 
 test("CLIENT KILL discards the remaining requests of a disconnected client", async () => {
   const { node } = holdable;
-  const server = await serve({ door: node, ring: () => node.ring });
+  const server = await serve({ service: node, ring: () => node.ring });
   const [socket, admin] = [await open(server.port), new Redis(server.port, "127.0.0.1")];
   holdable.hold();
   await send(socket, renames("killed"));

@@ -65,9 +65,11 @@ export class PendingKeys {
   }
 }
 
-function isExecuted({ isMultiStep, context: { door, ring } }: Call, key: Buffer): boolean {
+function isExecuted({ isMultiStep, context: { service, ring } }: Call, key: Buffer): boolean {
   return (
-    !isMultiStep && ring?.serves(ring.partitionFor(key)) === true && door.transactions?.isLocked(key) !== true
+    !isMultiStep &&
+    ring?.serves(ring.partitionFor(key)) === true &&
+    service.transactions?.isLocked(key) !== true
   );
 }
 

@@ -34,7 +34,7 @@ export interface RedisOptions {
   readonly host: string;
   /** 0: any free port. */
   readonly port: number;
-  readonly door: CacheService;
+  readonly service: CacheService;
   /** Undefined until the node has joined. */
   readonly ring: () => RingView | undefined;
   readonly log: Log;
@@ -127,7 +127,7 @@ export async function startRedis(options: RedisOptions): Promise<RedisServer> {
 }
 
 class ServerContext implements RedisContext {
-  readonly door: CacheService;
+  readonly service: CacheService;
   readonly log: Log;
   readonly runtime: Runtime;
   readonly scheduler: Scheduler;
@@ -161,8 +161,8 @@ class ServerContext implements RedisContext {
   readonly #handlers: Handlers;
 
   constructor(options: RedisOptions) {
-    const { door, log, runtime, host, port } = options;
-    this.door = door;
+    const { service, log, runtime, host, port } = options;
+    this.service = service;
     this.log = log;
     this.runtime = runtime;
     this.scheduler = new Scheduler(runtime);
@@ -189,7 +189,7 @@ class ServerContext implements RedisContext {
     this.#front = new ClientListener<Connection>({
       ...this.limits,
       connectionsMax: this.limits.clientsMax,
-      door: "redis",
+      api: "redis",
       who: "Redis",
       runtime,
       log,
@@ -206,7 +206,7 @@ class ServerContext implements RedisContext {
   }
 
   get notify(): string {
-    return this.door.runtimeConfig?.overrides.notify ?? this.#notify;
+    return this.service.runtimeConfig?.overrides.notify ?? this.#notify;
   }
 
   get detectsClusterClients(): boolean {
@@ -214,7 +214,7 @@ class ServerContext implements RedisContext {
   }
 
   get reads(): Batch | undefined {
-    this.#reads ??= this.door.batch();
+    this.#reads ??= this.service.batch();
     return this.#reads;
   }
 
@@ -242,18 +242,18 @@ class ServerContext implements RedisContext {
     }
   }
 
-  async #listen(host: string, port: number, atClusterDoor: boolean): Promise<number> {
-    const server = this.#createServer((socket) => this.#accept(socket, host, atClusterDoor));
+  async #listen(host: string, port: number, isOnClusterPort: boolean): Promise<number> {
+    const server = this.#createServer((socket) => this.#accept(socket, host, isOnClusterPort));
     return await this.#front.open(server, host, port);
   }
 
-  #accept(socket: ClientSocket, host: string, atClusterDoor: boolean): void {
+  #accept(socket: ClientSocket, host: string, isOnClusterPort: boolean): void {
     this.statistics.connections++;
     const id = ++this.#lastId;
     const connection = new Connection(id, socket, this, {
       turns: this.#turns,
       handlers: this.#handlers,
-      atClusterDoor,
+      isOnClusterPort,
       ended: () => this.sessions.delete(id),
     });
     this.sessions.set(id, connection);
@@ -282,7 +282,7 @@ class ServerContext implements RedisContext {
   }
 
   #commonRequests(): RequestBatch | undefined {
-    const batch = this.#common === undefined ? this.door.batch() : undefined;
+    const batch = this.#common === undefined ? this.service.batch() : undefined;
     if (batch !== undefined)
       this.#common = new RequestBatch(batch, this.ring!.map.assignments.length, this.counts);
     return this.#common;

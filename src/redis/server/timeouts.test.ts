@@ -1,7 +1,7 @@
 import { afterEach, describe, expect, test } from "vitest";
 import { ManualRuntime } from "../../../tests/support/manual-runtime.ts";
 import { encode, RespConnection } from "../../../tests/support/redis-resp.ts";
-import { StoreDoor } from "../../../tests/support/store-door.ts";
+import { StoreService } from "../../../tests/support/store-service.ts";
 import { silentLog } from "../../telemetry/log.ts";
 import { defaultUser } from "../../users/user.ts";
 import { Users } from "../../users/users.ts";
@@ -10,13 +10,13 @@ import { type RedisServer, startRedis } from "./server.ts";
 
 const { requestStalledMs, requestTimeoutMs, authenticationTimeoutMs, timeoutCheckMs } = defaultRedisLimits;
 const runtime = new ManualRuntime();
-const door = new StoreDoor(runtime);
-const opened: { doors: RedisServer[]; clients: RespConnection[] } = { doors: [], clients: [] };
+const service = new StoreService(runtime);
+const opened: { servers: RedisServer[]; clients: RespConnection[] } = { servers: [], clients: [] };
 
 afterEach(async () => {
   for (const client of opened.clients.splice(0)) client.close();
   await runtime.settle();
-  const closings = opened.doors.splice(0).map((one) => one.close());
+  const closings = opened.servers.splice(0).map((one) => one.close());
   await runtime.advance(10_000);
   await Promise.all(closings);
 });
@@ -27,14 +27,14 @@ afterEach(async () => {
  */
 async function connect(password = ""): Promise<{ client: RespConnection; passed: () => Promise<void> }> {
   const started = await startRedis({
-    ...{ host: "127.0.0.1", port: 0, door, ring: () => undefined, log: silentLog, runtime },
+    ...{ host: "127.0.0.1", port: 0, service, ring: () => undefined, log: silentLog, runtime },
     users: password === "" ? undefined : new Users([defaultUser(password)], runtime, silentLog),
   });
   const [client, other] = [
     await RespConnection.connect(started.port),
     await RespConnection.connect(started.port),
   ];
-  opened.doors.push(started);
+  opened.servers.push(started);
   opened.clients.push(client, other);
   return { client, passed: async () => void (await other.command("HELLO", "x")) };
 }

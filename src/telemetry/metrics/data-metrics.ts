@@ -1,7 +1,7 @@
 /** Metrics for operations and stored data. */
 import { each, type Metric, one } from "./metric.ts";
 import { namespacesMax, others } from "./namespaces.ts";
-import { doors, operationKinds, outcomes, paths, sampleShare } from "./operations.ts";
+import { apis, operationKinds, outcomes, paths, sampleShare } from "./operations.ts";
 
 export const operationMetrics: readonly Metric[] = [
   {
@@ -12,12 +12,12 @@ export const operationMetrics: readonly Metric[] = [
     advice:
       "Any `outcome` other than `ok` is an [error](errors.md) returned to a client. `deadline_exceeded` and `link_lost` indicate failures of nodes or the coordination store, `overloaded` excess load, and `memory_full` a full node with `--eviction none`.",
     read: ({ operations }) =>
-      doors.flatMap((door, i) =>
+      apis.flatMap((api, i) =>
         operationKinds.flatMap((operation, kind) =>
           kind === 0
             ? []
             : outcomes.map((outcome, j) => ({
-                labels: { door, operation, outcome },
+                labels: { door: api, operation, outcome },
                 value: operations.counts[i]![kind]![j]!,
               })),
         ),
@@ -31,8 +31,8 @@ export const operationMetrics: readonly Metric[] = [
     advice:
       "If `local` rises, check event loop lag. `replicated` reflects the slowest replica. `routed` reflects the owner, the network and partition moves.",
     read: ({ operations }) =>
-      doors.flatMap((door, i) =>
-        paths.map((path, j) => ({ labels: { door, path }, value: operations.latency[i]![j]! })),
+      apis.flatMap((api, i) =>
+        paths.map((path, j) => ({ labels: { door: api, path }, value: operations.latency[i]![j]! })),
       ),
   },
   {

@@ -6,10 +6,10 @@
 import type { Runtime } from "../../base/runtime.ts";
 import { Histogram, type HistogramReading } from "./histogram.ts";
 
-/** The API that an operation came through, as an index into {@link doors}. */
+/** The API that an operation came through, as an index into {@link apis}. */
 export const Via = { http: 0, redis: 1, library: 2 } as const;
 export type Via = (typeof Via)[keyof typeof Via];
-export const doors = ["http", "redis", "library"] as const;
+export const apis = ["http", "redis", "library"] as const;
 
 /** The kinds of operation that are counted separately, as indexes into {@link operationKinds}. */
 export const Kind = { get: 1, set: 2, delete: 3, has: 4, compareAndSet: 5, run: 6 } as const;
@@ -64,10 +64,10 @@ export interface OperationsReading {
 export class OperationCounters {
   readonly #runtime: Runtime;
   /** Indexed by API, kind and outcome, with 8 slots for each of the last two. */
-  readonly #counts = new Float64Array(doors.length * 64);
+  readonly #counts = new Float64Array(apis.length * 64);
   readonly #forPeers = new Float64Array(8);
   /** Indexed by API and path. */
-  readonly #latency = doors.map(() => paths.map(() => new Histogram(latencyBoundsMs)));
+  readonly #latency = apis.map(() => paths.map(() => new Histogram(latencyBoundsMs)));
   /** Library reads served by this node and, below, by other nodes. */
   localReads = 0;
   remoteReads = 0;
@@ -126,13 +126,13 @@ export class OperationCounters {
   }
 
   read(): OperationsReading {
-    const count = (door: number, kind: number, outcome: number): number =>
-      this.#counts[(door << 6) | (kind << 3) | outcome]!;
+    const count = (api: number, kind: number, outcome: number): number =>
+      this.#counts[(api << 6) | (kind << 3) | outcome]!;
     return {
-      counts: doors.map((_, door) =>
-        operationKinds.map((_, kind) => outcomes.map((_, outcome) => count(door, kind, outcome))),
+      counts: apis.map((_, api) =>
+        operationKinds.map((_, kind) => outcomes.map((_, outcome) => count(api, kind, outcome))),
       ),
-      latency: this.#latency.map((ofDoor) => ofDoor.map((histogram) => histogram.read())),
+      latency: this.#latency.map((ofApi) => ofApi.map((histogram) => histogram.read())),
       forPeers: [...this.#forPeers.subarray(0, operationKinds.length)],
     };
   }

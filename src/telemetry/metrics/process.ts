@@ -121,7 +121,7 @@ export const processMetrics = {
 export interface ProcessCounts {
   readonly log: { readonly dropped: number; readonly defects: { readonly count: number } };
   /** The servers that have been started so far. */
-  readonly doors: readonly {
+  readonly servers: readonly {
     readonly kind: "http" | "redis";
     readonly refused: number;
     readonly authFailures: number;
@@ -152,7 +152,7 @@ export class ProcessExposition {
 
 const load = (): Promise<typeof import("prom-client")> => import("prom-client");
 
-async function openRegistry(runtime: Runtime, { log, doors }: ProcessCounts): Promise<Registry> {
+async function openRegistry(runtime: Runtime, { log, servers }: ProcessCounts): Promise<Registry> {
   const { Counter, collectDefaultMetrics, Registry } = await load();
   const registry = new Registry();
   collectDefaultMetrics({ register: registry, eventLoopMonitoringPrecision: loopProbeMs });
@@ -179,7 +179,7 @@ async function openRegistry(runtime: Runtime, { log, doors }: ProcessCounts): Pr
     labelNames: ["door"],
     collect() {
       this.reset();
-      for (const { kind, refused } of doors) this.inc({ door: kind }, refused);
+      for (const { kind, refused } of servers) this.inc({ door: kind }, refused);
     },
   });
   new Counter({
@@ -188,7 +188,7 @@ async function openRegistry(runtime: Runtime, { log, doors }: ProcessCounts): Pr
     labelNames: ["door"],
     collect() {
       this.reset();
-      for (const door of doors) this.inc({ door: door.kind }, door.authFailures);
+      for (const server of servers) this.inc({ door: server.kind }, server.authFailures);
     },
   });
   new Counter({
@@ -197,7 +197,7 @@ async function openRegistry(runtime: Runtime, { log, doors }: ProcessCounts): Pr
     labelNames: ["kind"],
     collect() {
       this.reset();
-      for (const { refusals = {} } of doors) {
+      for (const { refusals = {} } of servers) {
         for (const [kind, count] of Object.entries(refusals)) this.inc({ kind }, count);
       }
     },

@@ -62,7 +62,7 @@ const accepted = ofClusterClient((call) => call.ok());
 
 /** On the cluster port, a node reports only its own keys. */
 function isElsewhere({ session, context: { ring, mastership } }: Call, slot: number): boolean {
-  return session.atClusterDoor && !mastership!.serves(partitionOf(slot, ring!.map.assignments.length));
+  return session.isOnClusterPort && !mastership!.serves(partitionOf(slot, ring!.map.assignments.length));
 }
 
 function slots(call: Call, ring: RingView): void {

@@ -20,12 +20,12 @@ const patternsMax = 100;
 /** The parameters that CONFIG GET reports: those that clients and tools query. */
 function parameters({
   context,
-  atClusterDoor,
+  isOnClusterPort,
   isClusterAware,
 }: Session): Readonly<Record<string, string | number>> {
   const { limits } = context;
-  const state = context.door.storageState();
-  const { slowLog, runtimeConfig } = context.door;
+  const state = context.service.storageState();
+  const { slowLog, runtimeConfig } = context.service;
   const fsync = state?.disk?.fsync;
   return {
     appendonly: fsync === undefined ? "no" : "yes",
@@ -33,14 +33,14 @@ function parameters({
     bind: context.host,
     "client-output-buffer-limit": `normal ${limits.outputBytesMax} 0 0 slave 0 0 0 pubsub ${limits.pubsubOutputBytesMax} 0 0`,
     "client-query-buffer-limit": limits.requestBytesMax,
-    "cluster-enabled": atClusterDoor ? "yes" : "no",
+    "cluster-enabled": isOnClusterPort ? "yes" : "no",
     databases: hasDatabases(context) && !isClusterAware ? databaseCount : 1,
     ...(runtimeConfig && { loglevel: runtimeConfig.logLevel }),
     maxclients: limits.clientsMax,
     maxmemory: memoryMaxBytes(context),
     ...(state && { "maxmemory-policy": policyNames[state.eviction] }),
     "notify-keyspace-events": normalized(context.notify),
-    port: portOf(context, atClusterDoor),
+    port: portOf(context, isOnClusterPort),
     "proto-max-bulk-len": limits.bulkBytesMax,
     ...(slowLog && {
       "latency-monitor-threshold": Number.isFinite(slowLog.thresholdMs) ? Math.ceil(slowLog.thresholdMs) : 0,
@@ -58,8 +58,8 @@ function parameters({
   };
 }
 
-function memoryMaxBytes({ door, ring }: RedisContext): number {
-  return ring === undefined ? 0 : door.stats().memory_max_bytes;
+function memoryMaxBytes({ service, ring }: RedisContext): number {
+  return ring === undefined ? 0 : service.stats().memory_max_bytes;
 }
 
 function setParameters(call: Call): void {
@@ -70,7 +70,7 @@ function setParameters(call: Call): void {
     call.end();
     return;
   }
-  context.door
+  context.service
     .runtimeConfig!.set(settings)
     .then(() => call.ok())
     .catch((error: unknown) => (error instanceof RingcacheError ? call.fail(error) : session.fail(error)));

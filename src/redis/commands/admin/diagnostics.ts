@@ -5,10 +5,10 @@ import { defineCommands } from "../../execution/command-definition.ts";
 
 /** Reports, for this node, the fields of Redis's MEMORY STATS that apply to ringcache. */
 function memoryStats(call: Call): void {
-  const { door, ring, budget } = call.context;
-  const stats = ring === undefined ? undefined : door.stats();
+  const { service, ring, budget } = call.context;
+  const stats = ring === undefined ? undefined : service.stats();
   const bytes = stats?.memory_bytes ?? 0;
-  const peakBytes = door.storageState()?.peakBytes ?? bytes;
+  const peakBytes = service.storageState()?.peakBytes ?? bytes;
   const count = (stats?.entries ?? 0) + (stats?.backup_entries ?? 0);
   const fields: readonly (readonly [string, number])[] = [
     ["peak.allocated", peakBytes],

@@ -50,7 +50,7 @@ test("a data folder is reported as an append-only file", async () => {
   const { port, close } = await startRedis({
     host: "127.0.0.1",
     port: 0,
-    door: node,
+    service: node,
     ring: () => node.ring,
     log,
     runtime,

@@ -53,7 +53,7 @@ export function infoText(session: Session, names: readonly string[]): string {
 }
 
 function server({ context, isClusterAware }: Session): Fields {
-  const { runtime, statistics: counted, door } = context;
+  const { runtime, statistics: counted, service } = context;
   const seconds = Math.floor((runtime.monotonicMs() - counted.startedMs) / 1000);
   return {
     redis_version: redisVersion,
@@ -63,7 +63,7 @@ function server({ context, isClusterAware }: Session): Fields {
     arch_bits: /64|s390x/.test(process.arch) ? 64 : 32,
     multiplexing_api: "libuv",
     process_id: process.pid,
-    run_id: nodeIdOf(`${door.nodeId} ${counted.startedWallMs}`),
+    run_id: nodeIdOf(`${service.nodeId} ${counted.startedWallMs}`),
     tcp_port: portOf(context, isClusterAware),
     server_time_usec: Math.floor(runtime.wallMs() * 1000),
     uptime_in_seconds: seconds,
@@ -86,10 +86,10 @@ function clients({ sessions, limits, tracked }: RedisContext): Fields {
 }
 
 function memory(context: RedisContext): Fields {
-  const { door, ring } = context;
-  const stats = ring === undefined ? undefined : door.stats();
+  const { service, ring } = context;
+  const stats = ring === undefined ? undefined : service.stats();
   const used = stats?.memory_bytes ?? 0;
-  const state = door.storageState();
+  const state = service.storageState();
   const peak = state?.peakBytes ?? used;
   const max = stats?.memory_max_bytes ?? 0;
   return {
@@ -119,8 +119,8 @@ function human(bytes: number): string {
 }
 
 /** The journal is reported as an append-only file. */
-function persistence({ door, ring }: RedisContext): Fields {
-  const disk = door.storageState()?.disk;
+function persistence({ service, ring }: RedisContext): Fields {
+  const disk = service.storageState()?.disk;
   return {
     // Clients check this before they send commands, and a node that has not joined can't serve them.
     loading: ring === undefined ? 1 : 0,
@@ -142,8 +142,8 @@ export function resetStatistics(context: RedisContext): void {
   context.counts.reset();
 }
 
-function countedSoFar({ statistics: counted, counts, door, ring }: RedisContext): Record<string, number> {
-  const stats = ring === undefined ? undefined : door.stats();
+function countedSoFar({ statistics: counted, counts, service, ring }: RedisContext): Record<string, number> {
+  const stats = ring === undefined ? undefined : service.stats();
   return {
     total_connections_received: counted.connections,
     total_commands_processed: counted.commands,
@@ -189,11 +189,11 @@ function errorStatistics({ counts }: RedisContext): Fields {
 }
 
 /** No Redis replicas are attached: partitions are replicated over the peer protocol. */
-function replication({ door }: RedisContext): Fields {
+function replication({ service }: RedisContext): Fields {
   return {
     role: "master",
     connected_slaves: 0,
-    master_replid: nodeIdOf(door.nodeId),
+    master_replid: nodeIdOf(service.nodeId),
   };
 }
 
@@ -203,10 +203,10 @@ function cpu(): Fields {
 }
 
 /** The keys that this node owns. Parsers need `avg_ttl`; 0 is Redis's value for "not estimated". */
-function keyspace({ context, atClusterDoor }: Session): Fields {
-  const databases = context.door.storageState()?.databases ?? [];
+function keyspace({ context, isOnClusterPort }: Session): Fields {
+  const databases = context.service.storageState()?.databases ?? [];
   return Object.fromEntries(
-    (atClusterDoor ? databases.slice(0, 1) : databases).flatMap(({ keys, withTtl }, database) =>
+    (isOnClusterPort ? databases.slice(0, 1) : databases).flatMap(({ keys, withTtl }, database) =>
       keys === 0 ? [] : [[`db${database}`, `keys=${keys},expires=${withTtl},avg_ttl=0`]],
     ),
   );

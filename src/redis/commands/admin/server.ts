@@ -38,8 +38,8 @@ function debug(call: Call): void {
 }
 
 /** Like a Redis that has never saved, a node with no known disk sync reports its start time. */
-function lastSavedMs({ door, runtime, statistics }: RedisContext): number {
-  const disk = door.storageState()?.disk;
+function lastSavedMs({ service, runtime, statistics }: RedisContext): number {
+  const disk = service.storageState()?.disk;
   if (disk === undefined || disk.lagMs === null || disk.hasFailed) return statistics.startedWallMs;
   return runtime.wallMs() - disk.lagMs;
 }

@@ -32,7 +32,7 @@ export function keysInSlot(
   keep: boolean,
   done: (error: RingcacheError | undefined, found: ScannedKeys) => void,
 ): void {
-  const { door, ring } = context;
+  const { service, ring } = context;
   if (ring === undefined) {
     done(new RingcacheError("NOT_READY", "the node has not joined"), nothing);
     return;
@@ -42,7 +42,7 @@ export function keysInSlot(
   let count = 0;
   const page = (cursor: number): void => {
     const scan = scanOf(database, cursor, pageEntries);
-    door.execute(runOf([scan], partition), (error, results) => {
+    service.execute(runOf([scan], partition), (error, results) => {
       if (error !== undefined) {
         done(error, nothing);
         return;

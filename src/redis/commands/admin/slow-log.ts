@@ -19,7 +19,7 @@ function getEntries(call: Call): void {
     call.error("ERR count should be greater than or equal to -1");
     return;
   }
-  const entries = context.door.slowLog?.entries().slice(0, count < 0n ? undefined : Number(count)) ?? [];
+  const entries = context.service.slowLog?.entries().slice(0, count < 0n ? undefined : Number(count)) ?? [];
   out.array(entries.length);
   for (const entry of entries) {
     const words = wordsOf(entry, session.user?.hasAllEntries === true);
@@ -47,7 +47,7 @@ function wordsOf(entry: SlowEntry, withKey: boolean): Buffer[] {
 /** The events that the call's arguments name; all if it has none. */
 function eventsOf({ args, context }: Call): LatencyEvent[] {
   const names = args.slice(2).map((name) => textOf(name).toLowerCase());
-  return [...(context.door.slowLog?.latency ?? [])]
+  return [...(context.service.slowLog?.latency ?? [])]
     .map(([source, history]) => ({ ...history, source, name: source === "redis" ? "command" : source }))
     .filter(({ name }) => names.length === 0 || names.includes(name));
 }
@@ -82,7 +82,7 @@ export const slowLogCommands = defineCommands("server", {
     flags: "admin loading stale",
     categories: "admin slow dangerous",
     tips: "request_policy:all_nodes response_policy:agg_sum nondeterministic_output",
-    handle: (call) => call.integer(call.context.door.slowLog?.entries().length ?? 0),
+    handle: (call) => call.integer(call.context.service.slowLog?.entries().length ?? 0),
   },
   "slowlog|reset": {
     summary: "Empties this node's slow log",
@@ -92,7 +92,7 @@ export const slowLogCommands = defineCommands("server", {
     categories: "admin slow dangerous",
     tips: "request_policy:all_nodes response_policy:all_succeeded",
     handle(call) {
-      call.context.door.slowLog?.reset();
+      call.context.service.slowLog?.reset();
       call.ok();
     },
   },
@@ -146,7 +146,7 @@ export const slowLogCommands = defineCommands("server", {
     tips: "request_policy:all_nodes response_policy:all_succeeded",
     handle(call) {
       const events = eventsOf(call);
-      for (const { source } of events) call.context.door.slowLog?.latency.delete(source);
+      for (const { source } of events) call.context.service.slowLog?.latency.delete(source);
       call.integer(events.length);
     },
   },

@@ -28,7 +28,7 @@ function signIn(call: Call, name: Buffer, password: Buffer, then: () => void): v
     return;
   }
   const address = clientAddress(session.socket);
-  const from: From = { door: "redis", address, isGone: () => session.isClosed };
+  const from: From = { api: "redis", address, isGone: () => session.isClosed };
   users.signIn({ name: user, password: Buffer.from(password) }, from).then(
     (found) => {
       session.signIn(found);

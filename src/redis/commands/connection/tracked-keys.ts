@@ -184,7 +184,7 @@ export class TrackedKeys implements KeyTracking {
   }
 
   #begin(): { readonly watcher: Watcher; readonly begun: Promise<void> } {
-    const watcher = this.#context.door.watchKeys({ prefix: "" });
+    const watcher = this.#context.service.watchKeys({ prefix: "" });
     const begun = new Promise<void>((resolve) => void this.#listen(watcher, resolve));
     return { watcher, begun };
   }

@@ -306,7 +306,7 @@ export const keyCommands = defineCommands("generic", {
     tips: "nondeterministic_output",
     keys: [keyAt(2, "RO")],
     handle(call) {
-      const isLfu = call.context.door.storageState()?.eviction === "s3-fifo";
+      const isLfu = call.context.service.storageState()?.eviction === "s3-fifo";
       executePlan(call, ([, , key]) =>
         planOfOne(ofKey(Code.expiry, key!), (out, result) =>
           result === -2 ? out.null() : out.error(isLfu ? noIdleTime : "ERR idle time is not tracked"),

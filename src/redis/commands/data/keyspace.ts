@@ -92,12 +92,12 @@ function partitionsOf(call: Call, set = setOf(call)): number[] {
 }
 
 function setOf({ session, context }: Call): PartitionSet | undefined {
-  return session.atClusterDoor ? context.mastership?.served : undefined;
+  return session.isOnClusterPort ? context.mastership?.served : undefined;
 }
 
 /** For DBSIZE and RANDOMKEY. Excludes recently lost partitions, so that two nodes don't both cover one. */
 function ownPartitionsOf(call: Call): number[] {
-  return partitionsOf(call, call.session.atClusterDoor ? call.context.mastership?.own : undefined);
+  return partitionsOf(call, call.session.isOnClusterPort ? call.context.mastership?.own : undefined);
 }
 
 function partitionCount({ context }: Call): number {
@@ -208,7 +208,7 @@ function scan(call: Call): void {
     call.error(options);
     return;
   }
-  const { mastership } = call.session.atClusterDoor ? call.context : { mastership: undefined };
+  const { mastership } = call.session.isOnClusterPort ? call.context : { mastership: undefined };
   const number = given === 0 ? (mastership?.beginScan() ?? 0) : Math.floor(given / scanFactor);
   const set = mastership?.ofScan(number);
   const found: Buffer[] = [];
@@ -283,7 +283,7 @@ function flush(call: Call): void {
       : `flush of database ${call.database} requested`,
   );
   // Without locks, a concurrent RENAME could move a key into a partition that is already flushed.
-  (session.atClusterDoor ? flushPartitions : isolated(flushPartitions, "resumable"))(call);
+  (session.isOnClusterPort ? flushPartitions : isolated(flushPartitions, "resumable"))(call);
 }
 
 function flushPartitions(call: Call): void {

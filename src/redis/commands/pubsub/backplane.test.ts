@@ -50,12 +50,12 @@ class Network {
     const { role = "member", level = thisRelease.level, channelDelayMs, beforeJoin } = options;
     const warnings: string[] = [];
     const log: Log = { ...silentLog, warn: ({ event }) => warnings.push(event) };
-    const door = new ServiceSlot(id, Via.redis);
+    const service = new ServiceSlot(id, Via.redis);
     let cache: CacheNode | undefined;
     const server = await startRedis({
       host: "127.0.0.1",
       port: 0,
-      door,
+      service,
       ring: () => cache?.ring,
       log,
       runtime,
@@ -70,7 +70,7 @@ class Network {
       runtime,
       log,
     });
-    door.fill(cache);
+    service.fill(cache);
     const { mock } = vi.spyOn(cache.ring.peers, "call");
     const kinds: number[] = [PeerKind.meshGreeting, PeerKind.meshRequest, PeerKind.relay, PeerKind.relayed];
     const requests: Node["requests"] = () =>

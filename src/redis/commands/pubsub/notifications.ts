@@ -68,7 +68,7 @@ export class Notifications {
   /** For a new subscription: calls `then` once every later event will be delivered. */
   whenListening(then: () => void): void {
     if (!this.#hasHadSubscribers)
-      this.#context.door.runtimeConfig?.onChange(async () => await this.#update());
+      this.#context.service.runtimeConfig?.onChange(async () => await this.#update());
     this.#hasHadSubscribers = true;
     const begun = this.#update();
     if (begun === undefined) then();
@@ -105,7 +105,7 @@ export class Notifications {
   }
 
   async #listen(begun: () => void): Promise<void> {
-    const watcher = this.#context.door.watchKeys({ prefix: "", events: true });
+    const watcher = this.#context.service.watchKeys({ prefix: "", events: true });
     this.#watcher = watcher;
     for (let change = await watcher.next(); change !== undefined; change = await watcher.next()) {
       // Gaps are not reported to clients: Redis doesn't report missed events either.

@@ -47,7 +47,7 @@ class Inquiry {
 
   async #ask(question: Question): Promise<readonly Counts[]> {
     const { context, session } = this.#call;
-    const nodes = this.#nodes ?? (session.atClusterDoor ? [] : await otherNodes(context));
+    const nodes = this.#nodes ?? (session.isOnClusterPort ? [] : await otherNodes(context));
     const own = answer(hubOf(context), question, context.scheduler);
     const answers = await Promise.all(nodes.map((ask) => ask(question)));
     this.#nodes = nodes.filter((_, i) => answers[i] !== undefined);

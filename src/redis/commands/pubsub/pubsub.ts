@@ -81,7 +81,7 @@ function publish(isShard: boolean): Handler {
     const hub = hubOf(call.context);
     // Redis Cluster counts only the connected node's receivers.
     const reply = ({ local, remote }: Receivers): void =>
-      call.integer(session.atClusterDoor ? local : local + remote);
+      call.integer(session.isOnClusterPort ? local : local + remote);
     const refusal = hub.refusalOf(publication);
     if (refusal !== undefined) call.error(refusal);
     else if (attempt === undefined) hub.publish(publication, reply);

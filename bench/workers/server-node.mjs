@@ -20,10 +20,16 @@ serve({
   async start(metrics) {
     const slots = slotsOf("node-1");
     ofProcess = metrics
-      ? new ProcessExposition({ log: { dropped: 0, defects: { count: 0 } }, doors: [] })
+      ? new ProcessExposition({ log: { dropped: 0, defects: { count: 0 } }, servers: [] })
       : undefined;
-    const http = await startHttp({ ...address, door: slots.http, log, runtime });
-    const redis = await startRedis({ ...address, door: slots.redis, ring: () => node?.ring, log, runtime });
+    const http = await startHttp({ ...address, service: slots.http, log, runtime });
+    const redis = await startRedis({
+      ...address,
+      service: slots.redis,
+      ring: () => node?.ring,
+      log,
+      runtime,
+    });
     const own = { node: "node-1", backups: 0, peerHost: "127.0.0.1", advertiseHost: "127.0.0.1" };
     const coordination = new MemoryCoordination(new MemoryStore(runtime));
     const config = { ...defaultNodeConfig, ...own };

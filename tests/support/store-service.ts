@@ -22,7 +22,7 @@ import type {
 import type { SlowLogReport } from "../../src/cache/reports/slow-log-report.ts";
 import { testStores } from "./stores.ts";
 
-export class StoreDoor implements CacheService {
+export class StoreService implements CacheService {
   readonly nodeId: string;
   /** The HTTP address that it reports. */
   http = "";
