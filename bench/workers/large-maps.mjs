@@ -42,7 +42,7 @@ async function withNode(map, use) {
   const no = () => false;
   const ownership = new Ownership(
     {
-      ...{ runtime, log, mapStore, keeper: undefined, onOwn: none, onRelease: none, changed() {} },
+      ...{ runtime, log, mapStore, host: undefined, onOwn: none, onRelease: none, changed() {} },
       ...{ isDead: no, isUnreachable: no, isBroken: no, hasLeft: no, isLeased: () => true, waitMs: () => 0 },
     },
     map.members[1],

@@ -33,7 +33,7 @@ import { OperationTraces } from "./routing/traces.ts";
 import { Watches } from "./watches/watches.ts";
 
 /** The ring's options plus the cache's own. The cache supplies the partition host itself. */
-export interface CacheNodeOptions extends Omit<RingOptions, "keeper" | "closed"> {
+export interface CacheNodeOptions extends Omit<RingOptions, "host" | "closed"> {
   /**
    * Whether operations are counted and timed. Default: true. Benchmarks turn it off to measure the overhead.
    */
@@ -110,7 +110,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
         ...(options.near && { near: options.near }),
         ...(config.role === "member" && { memory: stores.memory.limitBytes }),
       },
-      keeper: (joining) => {
+      host: (joining) => {
         const router = new Router(joining, runtime, partitions, counters, traces, budget.sizeBytesMax / 2);
         if (persistence !== undefined) router.save = () => persistence?.flush() !== false;
         serveOperations(router);
@@ -128,7 +128,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
         const near = options.near && new NearReader({ ring: joining, runtime, isEventual, namespaces });
         readers.local = near;
         const watches = new Watches(joining, runtime, partitions);
-        const keeper = new CacheHost({
+        const host = new CacheHost({
           readers,
           feeds: watches.feeds,
           ring: joining,
@@ -147,7 +147,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
           ring: joining,
           runtime,
           partitions,
-          replicas: keeper.replicas,
+          replicas: host.replicas,
           near,
         });
         router.replicas = replicas;
@@ -159,12 +159,12 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
           };
         }
         joining.on("map", (map) => {
-          keeper.mapChanged();
+          host.mapChanged();
           persistence?.saveMap(map);
         });
         joining.on("clients", () => partitions.reviewFlights(joining.departed()));
         joining.on("fenced", () => {
-          keeper.fenced();
+          host.fenced();
           readers.reset();
           near?.reset();
         });
@@ -188,7 +188,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
         parts.current = {
           partitions,
           router,
-          keeper,
+          host,
           stores,
           counters,
           namespaces,
@@ -203,7 +203,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
         };
         // The disk may have failed before the ring existed to announce it.
         if (persistence?.isOn === false) runtime.soon(forsakeDisk);
-        return keeper;
+        return host;
       },
     });
     await persistence?.commit(ring.map);
@@ -213,7 +213,7 @@ export async function assemble(options: CacheNodeOptions): Promise<{ ring: Ring;
     // Close before the replicas leave memory: a checkpoint that missed one would drop it from the disk.
     const closed = persistence?.close();
     parts.current?.router.close();
-    parts.current?.keeper.close();
+    parts.current?.host.close();
     parts.current?.readers.close();
     parts.current?.near?.close();
     parts.current?.watches.close();

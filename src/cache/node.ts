@@ -91,7 +91,7 @@ export class CacheNode implements CacheService {
       logControl: options.logControl,
       slowLog: this.slowLog,
       memory: parts.stores.memory,
-      memoryLimitChanged: () => parts.keeper.memoryLimitChanged(),
+      memoryLimitChanged: () => parts.host.memoryLimitChanged(),
     });
     this.#runtime = runtime;
     this.#view = new ClusterView({
@@ -211,7 +211,7 @@ export class CacheNode implements CacheService {
   }
 
   serveScripts(setup: ScriptSetup): void {
-    this.#parts.keeper.serveScripts(setup(this.ring));
+    this.#parts.host.serveScripts(setup(this.ring));
   }
 
   owner(key: Buffer): OwnerReport {
@@ -221,14 +221,14 @@ export class CacheNode implements CacheService {
   }
 
   stats(): StatsReport {
-    const { partitions, keeper, stores } = this.#parts;
+    const { partitions, host, stores } = this.#parts;
     return statsReport({
       node: this.nodeId,
       map: this.ring.map,
       owned: this.ring.ownedPartitions(),
       totals: {
         ...partitions.totals(),
-        replicaEntries: keeper.replicaStats().entries,
+        replicaEntries: host.replicaStats().entries,
         memoryBytes: stores.memory.usedBytes,
         memoryMaxBytes: stores.memory.limitBytes,
       },
@@ -312,7 +312,7 @@ export class CacheNode implements CacheService {
 
   /** For consistency checks: two replicas with the same owner and the same last write must be identical. */
   copy(partition: number): ReplicaState | undefined {
-    return this.#parts.keeper.replica(partition);
+    return this.#parts.host.replica(partition);
   }
 
   /** The current length and limit of each of this node's queues. */
@@ -365,7 +365,7 @@ export class CacheNode implements CacheService {
     if (this.#closed) return;
     this.#closed = true;
     this.#review.cancel();
-    const { keeper, near, partitions, persistence, readers, router, watches } = this.#parts;
+    const { host, near, partitions, persistence, readers, router, watches } = this.#parts;
     near?.close();
     watches.close();
     // Nothing is persisted after this tick, so replies must stop in this tick too.
@@ -374,7 +374,7 @@ export class CacheNode implements CacheService {
     this.#readiness.close();
     router.close();
     partitions.removeAll(new RingcacheError("CLOSED", "the node was closed", { outcome: "unknown" }));
-    keeper.close();
+    host.close();
     readers.close();
     await this.ring.stop();
     if (saved !== undefined) await keptAlive(this.#runtime, saved);
@@ -382,7 +382,7 @@ export class CacheNode implements CacheService {
   }
 
   async #withdraw(persistence: Persistence): Promise<void> {
-    const { keeper, partitions, router } = this.#parts;
+    const { host, partitions, router } = this.#parts;
     router.replicas?.close();
     const drainLocks = (): Promise<void> =>
       this.#briefly(Promise.all([...partitions.all()].map((owned) => owned.drainLocks())));
@@ -390,7 +390,7 @@ export class CacheNode implements CacheService {
       const settled = Promise.all([...partitions.all()].map((owned) => owned.until(() => owned.isSettled)));
       await settledWithin(this.#runtime, settled, settleMs);
       // Stop accepting replicated writes first, so that this node acknowledges nothing that its disk lacks.
-      keeper.closeReplicas();
+      host.closeReplicas();
       await persistence.close();
     });
   }
@@ -413,7 +413,7 @@ export class CacheNode implements CacheService {
 
   #scheduleReview(): Timer {
     return this.#runtime.after(reviewEveryMs, () => {
-      this.#parts.keeper.reviewReceipts();
+      this.#parts.host.reviewReceipts();
       this.#review = this.#scheduleReview();
     });
   }

@@ -40,7 +40,7 @@ export interface RingOptions<R = never> {
   /**
    * Creates the partition host, which holds and moves the partitions' data. Absent for a ring without data.
    */
-  readonly keeper?: (ring: R) => PartitionHost;
+  readonly host?: (ring: R) => PartitionHost;
 }
 
 export interface RingEvents {

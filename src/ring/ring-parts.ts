@@ -52,7 +52,7 @@ export async function openParts(options: RingOptions, startup: Startup): Promise
   const links = transport.protection;
   const about: About = {
     ...(options.about ?? thisRelease),
-    kind: options.keeper === undefined ? "ring" : "cache",
+    kind: options.host === undefined ? "ring" : "cache",
     ...(disk !== undefined && { disk }),
     ...(config.machine && { machine: config.machine }),
     ...(links !== undefined && { links }),

@@ -125,7 +125,7 @@ export class Ring extends RingEmitter {
       this.tell("lease");
       this.#ownership.check();
     };
-    const offer = new ReplicaOffer(options.disk, () => keeper?.retained?.());
+    const offer = new ReplicaOffer(options.disk, () => host?.retained?.());
     this.#services = new RingServices({
       ...options,
       ...parts,
@@ -160,21 +160,21 @@ export class Ring extends RingEmitter {
       admission,
       ...config,
       stored: store.writer("coordinator"),
-      mayBePaused: (member) => keeper !== undefined && !this.#services.evidence.isMissing(member),
+      mayBePaused: (member) => host !== undefined && !this.#services.evidence.isMissing(member),
     });
     this.#failedDisk = new FailedDisk({ mapStore, membership, coordinator: this.#coordinator, regained });
-    const keeper = options.keeper?.(this);
+    const host = options.host?.(this);
     this.#ownership = new Ownership(
       {
         runtime,
         log,
         mapStore,
-        keeper,
+        host,
         onOwn: () => this.#own,
         onRelease: () => this.#release,
         isDead: (member) => this.#services.evidence.isDead(member),
         isUnreachable: (member) => this.#services.isolation.shouldDrop(member),
-        isBroken: (partition, member) => keeper?.isBroken(partition, member) === true,
+        isBroken: (partition, member) => host?.isBroken(partition, member) === true,
         hasLeft: () => this.#departure.state === "left",
         isLeased: () => this.#services.membership.leaseHolds,
         waitMs: (assignment) => this.#services.waits.leftMs(assignment),

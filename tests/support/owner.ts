@@ -32,7 +32,7 @@ interface End {
 }
 
 /** Records its calls. Steps succeed immediately, except those in `manual`, which wait for the test. */
-export class FakeKeeper implements PartitionHost {
+export class FakeHost implements PartitionHost {
   readonly manual = new Set<Step>();
   /** The IDs of replicas that report not having the partition's data. */
   readonly broken = new Set<string>();
@@ -120,7 +120,7 @@ export class FakeKeeper implements PartitionHost {
 export class Owner {
   readonly runtime: ManualRuntime;
   readonly events: string[] = [];
-  readonly keeper = new FakeKeeper(this.events);
+  readonly host = new FakeHost(this.events);
   /** The hooks. */
   readonly own: PartitionsHook[] = [];
   readonly release: PartitionsHook[] = [];
@@ -164,13 +164,13 @@ export class Owner {
         runtime,
         log: silentLog,
         mapStore: this.mapStore,
-        keeper: keeps ? this.keeper : undefined,
+        host: keeps ? this.host : undefined,
         onOwn: () => this.own,
         onRelease: () => this.release,
         changed: () => {},
         isDead: ({ incarnation }: PeerIdentity) => this.dead.has(incarnation),
         isUnreachable: ({ incarnation }: PeerIdentity) => this.unreachable.has(incarnation),
-        isBroken: (partition, replica) => this.keeper.isBroken(partition, replica),
+        isBroken: (partition, replica) => this.host.isBroken(partition, replica),
         hasLeft: () => this.hasLeft,
         isLeased: () => this.isLeased,
         gather: (asked) => this.gather(asked),

@@ -18,7 +18,7 @@ const key = Buffer.from("k");
 
 let runtime: ManualRuntime;
 let partitions: Partitions;
-let keeper: CacheHost;
+let host: CacheHost;
 let options: CacheHostOptions;
 /** The owner's reply when asked whether it still needs a replica. */
 let needed = yes;
@@ -63,39 +63,39 @@ beforeEach(() => {
     wake: () => {},
     completed: () => {},
   };
-  keeper = new CacheHost(options);
-  keeper.own(0, becomes({ owner: "a", came: "empty" }));
-  keeper.activate(0);
+  host = new CacheHost(options);
+  host.own(0, becomes({ owner: "a", came: "empty" }));
+  host.activate(0);
   const answer = { waits: () => 0, done: () => {}, failed: () => {} };
   expect(partitions.get(0).submit(setOf(key, Buffer.from("v")), answer, 0)).toBe(true);
   expect(entries()).toBe(1);
 });
 
 afterEach(() => {
-  keeper.close();
+  host.close();
   partitions.close();
 });
 
 describe("a partition that was handed over", () => {
   test("stays as a replica while the map lists it, and is served again after a promotion", () => {
     becomes({ owner: "b", replicas: ["a"], came: "handover" });
-    keeper.release(0, "handed");
-    expect([entries(), keeper.replicaStats().entries]).toEqual([undefined, 1]);
-    keeper.own(0, becomes({ owner: "a", replicas: [], came: "promotion" }));
+    host.release(0, "handed");
+    expect([entries(), host.replicaStats().entries]).toEqual([undefined, 1]);
+    host.own(0, becomes({ owner: "a", replicas: [], came: "promotion" }));
     expect(entries()).toBe(1);
   });
 
   test("keeps its data if it returns by a promotion before this node sees the intermediate map", () => {
     const assignment = becomes({ owner: "a", replicas: [], came: "promotion" });
-    keeper.release(0, "handed");
-    keeper.own(0, assignment);
+    host.release(0, "handed");
+    host.own(0, assignment);
     expect(entries()).toBe(1);
   });
 
   test("is deleted if the map doesn't list this node as a replica", () => {
     becomes({ owner: "b", replicas: ["c"], came: "handover" });
-    keeper.release(0, "handed");
-    expect(keeper.replicaStats()).toEqual({ complete: 0, filling: 0, entries: 0, sizeBytes: 0 });
+    host.release(0, "handed");
+    expect(host.replicaStats()).toEqual({ complete: 0, filling: 0, entries: 0, sizeBytes: 0 });
   });
 });
 
@@ -105,12 +105,12 @@ test.each([
 ])("a replica that %s is deleted and its memory is freed", (_, change) => {
   map = { ...map, members: [member("a")] };
   const assignment = becomes({ owner: "b", replicas: ["a", "c"], came: "handover" });
-  keeper.release(0, "handed");
-  keeper.mapChanged();
-  expect(keeper.replicaStats().entries).toBe(1);
+  host.release(0, "handed");
+  host.mapChanged();
+  expect(host.replicaStats().entries).toBe(1);
   becomes(change(assignment));
-  keeper.mapChanged();
-  expect(keeper.replicaStats()).toEqual({ complete: 0, filling: 0, entries: 0, sizeBytes: 0 });
+  host.mapChanged();
+  expect(host.replicaStats()).toEqual({ complete: 0, filling: 0, entries: 0, sizeBytes: 0 });
 });
 
 test("a replica removed from the map is kept until its owner confirms, because the map may predate the sync", async () => {
@@ -141,7 +141,7 @@ test("a replica removed from the map is kept until its owner confirms, because t
 
 test("a partition that was taken over loses its local data, whatever the map says", () => {
   const assignment = becomes({ owner: "a", replicas: [], came: "promotion" });
-  keeper.release(0, "taken");
-  keeper.own(0, assignment);
+  host.release(0, "taken");
+  host.own(0, assignment);
   expect(entries()).toBe(0);
 });

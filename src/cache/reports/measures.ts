@@ -15,7 +15,7 @@ const lagMsMax = 5_000;
 const executedLevel = 3;
 
 export function measuresOf(ring: Ring, parts: CountedParts, runtime: Runtime): Measures {
-  const { partitions, keeper, stores, counters, namespaces, persistence } = parts;
+  const { partitions, host, stores, counters, namespaces, persistence } = parts;
   const { entries, evicted, hits, misses } = partitions.totals();
   return {
     incarnation: ring.incarnation,
@@ -28,7 +28,7 @@ export function measuresOf(ring: Ring, parts: CountedParts, runtime: Runtime): M
     namespaces: namespaces.read(),
     hotKeys: partitions.hotKeys.read(runtime.monotonicMs()),
     ...(ring.featureLevel >= executedLevel && { executed: partitions.hotKeys.operations }),
-    replicaEntries: keeper.replicaStats().entries,
+    replicaEntries: host.replicaStats().entries,
     memoryBytes: stores.memory.usedBytes,
     memoryMaxBytes: stores.memory.limitBytes,
     disk: persistence?.read(),
@@ -39,14 +39,14 @@ export function measuresOf(ring: Ring, parts: CountedParts, runtime: Runtime): M
 /** The node's connection to the coordination store, and its warnings about persistent problems. */
 export function standingOf(
   ring: Ring,
-  { keeper, persistence, certificates, fileWarnings }: CountedParts,
+  { host, persistence, certificates, fileWarnings }: CountedParts,
 ): { coordination: string; warnings: readonly string[] } {
   const { isStoring, warnings } = ring.inside();
   return {
     coordination: isStoring ? ring.coordination.status : "refusing",
     warnings: [
       ...warnings,
-      ...keeper.warnings,
+      ...host.warnings,
       ...diskWarnings(ring.nodeId, persistence?.read()),
       ...certificates.warnings(),
       ...fileWarnings(),

@@ -12,12 +12,12 @@ export interface Queue {
   readonly max: number;
 }
 
-export function queuesOf({ partitions, keeper, router }: CountedParts): readonly Queue[] {
+export function queuesOf({ partitions, host, router }: CountedParts): readonly Queue[] {
   return [
     { name: "answers of a partition that wait for its backups", size: partitions.waiting, max: waitingMax },
     {
       name: "bytes that a backup has not confirmed",
-      size: keeper.unconfirmedBytes,
+      size: host.unconfirmedBytes,
       max: unconfirmedBytesMax,
     },
     { name: "operations that wait for a partition", size: router.room.count, max: waitersMax },

@@ -22,7 +22,7 @@ import type { StatusReport } from "./report.ts";
 export interface CountedParts {
   readonly partitions: Partitions;
   readonly router: Router;
-  readonly keeper: CacheHost;
+  readonly host: CacheHost;
   readonly stores: Stores;
   readonly budget: BufferBudget;
   /** Undefined if the node doesn't persist data. */
@@ -46,7 +46,7 @@ interface Node {
 
 export function snapshotOf(node: Node, parts: CountedParts, runtime: Runtime): NodeSnapshot {
   const { ring, nodeId, ready } = node;
-  const { partitions, keeper, router, stores, counters, namespaces, budget, persistence, readers, near } =
+  const { partitions, host, router, stores, counters, namespaces, budget, persistence, readers, near } =
     parts;
   const { map } = ring;
   const {
@@ -59,7 +59,7 @@ export function snapshotOf(node: Node, parts: CountedParts, runtime: Runtime): N
     suspectedAddresses,
   } = ring.inside();
   const totals = partitions.totals();
-  const { complete, filling, entries, sizeBytes } = keeper.replicaStats();
+  const { complete, filling, entries, sizeBytes } = host.replicaStats();
   const status = node.status();
   return {
     node: nodeId,
@@ -107,10 +107,10 @@ export function snapshotOf(node: Node, parts: CountedParts, runtime: Runtime): N
     ownedStates,
     copyStates: { complete, filling },
     moves,
-    copyBytesSent: keeper.traffic.sentBytes,
-    copyBytesReceived: keeper.traffic.receivedBytes,
+    copyBytesSent: host.traffic.sentBytes,
+    copyBytesReceived: host.traffic.receivedBytes,
     disk: persistence?.read() ?? null,
-    rejoins: keeper.traffic.rejoins,
+    rejoins: host.traffic.rejoins,
     cluster: {
       members: livingMembers(map).length,
       clients: ring.clients.length,

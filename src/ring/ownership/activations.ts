@@ -14,7 +14,7 @@ const retryDelayMs = 100;
 export interface ActivationsOptions {
   readonly runtime: Runtime;
   readonly log: Log;
-  readonly keeper: PartitionHost | undefined;
+  readonly host: PartitionHost | undefined;
   readonly hooks: Hooks;
   onOwn(): readonly PartitionsHook[];
   waitMs(assignment: Assignment): number;
@@ -93,22 +93,22 @@ export class Activations {
   }
 
   #open(reign: OwnershipEpoch): void {
-    const { keeper, opened } = this.#options;
-    if (keeper === undefined || reign.isKeptSealed) opened(reign);
-    else void this.#openWhenReady(reign, keeper);
+    const { host, opened } = this.#options;
+    if (host === undefined || reign.isKeptSealed) opened(reign);
+    else void this.#openWhenReady(reign, host);
   }
 
   /**
    * Waits until the replicas have all of the owner's data. Otherwise a read could return a value that a
    * failover rolls back.
    */
-  async #openWhenReady(reign: OwnershipEpoch, keeper: PartitionHost): Promise<void> {
+  async #openWhenReady(reign: OwnershipEpoch, host: PartitionHost): Promise<void> {
     const { log, opened, runtime } = this.#options;
     const { partition } = reign;
     for (;;) {
       const told = reign.timesTold;
       try {
-        await keeper.ready(partition);
+        await host.ready(partition);
         if (reign.state !== "opening") return;
         // Wait again if the set of replicas has changed meanwhile.
         if (reign.timesTold === told) break;

@@ -24,7 +24,7 @@ async function sealed(partition = 0): Promise<void> {
 
 describe("a partition that is handed over", () => {
   test("is synced to the incoming owner, sealed, released and switched, and the new owner drops surplus replicas", async () => {
-    for (const step of ["fill", "seal"] as const) node.keeper.manual.add(step);
+    for (const step of ["fill", "seal"] as const) node.host.manual.add(step);
     await node.publish({ 0: { owner: "a" } });
     const finish = node.slowHook("release");
     node.taken();
@@ -32,13 +32,13 @@ describe("a partition that is handed over", () => {
     await node.publish({ 0: { incoming: "b" } });
     expect(node.taken()).toEqual(["fill 0 b"]);
     expect(node.ownership.movesUnderWay).toBe(1);
-    await node.keeper.end("fill 0 b");
+    await node.host.end("fill 0 b");
     await sealed();
     expect(node.assignment(0)).toMatchObject({ owner: "a", replicas: ["b"], incoming: "b" });
     expect(node.taken()).toEqual(["backups 0 b1", "seal 0"]);
     expect(node.ownership.isActive(0)).toBe(false);
     expect(node.ownership.holds(0)).toBe(true);
-    await node.keeper.end("seal 0");
+    await node.host.end("seal 0");
     await node.runtime.settle();
     expect(node.taken()).toEqual(["release 0"]);
     expect(node.assignment(0).owner).toBe("a");
@@ -62,18 +62,18 @@ describe("a partition that is handed over", () => {
   });
 
   test("is batched into one map with up to seven others, one target node at a time", async () => {
-    node.keeper.manual.add("seal");
+    node.host.manual.add("seal");
     const assignments = Array.from({ length: 10 }, () => goes);
     await node.publish({ ...assignments, 10: { owner: "a", replicas: ["c"], incoming: "c" } });
     await sealed(7);
     await node.runtime.settle();
     expect(node.ownership.active()).toEqual([8, 9, 10]);
-    for (const i of [0, 1, 2, 3, 4, 5, 6, 7]) await node.keeper.end(`seal ${i}`);
+    for (const i of [0, 1, 2, 3, 4, 5, 6, 7]) await node.host.end(`seal ${i}`);
     await sealed(9);
     expect(node.bucket.writes).toBe(1);
     expect(node.ownership.active()).toEqual([10]);
-    await Promise.all([node.keeper.end("seal 8"), node.keeper.end("seal 9")]);
-    await node.keeper.end("seal 10");
+    await Promise.all([node.host.end("seal 8"), node.host.end("seal 9")]);
+    await node.host.end("seal 10");
     await until(() => node.assignment(10).owner === "c", "handed over");
     expect(node.bucket.writes).toBe(3);
   });
@@ -102,9 +102,9 @@ describe("a partition that is handed over", () => {
   test.each([
     ["dead", () => node.dead.add("b1")],
     ["out of reach", () => node.unreachable.add("b1")],
-    ["without a copy", () => node.keeper.broken.add("b")],
+    ["without a copy", () => node.host.broken.add("b")],
   ])("stays for as long as its next owner is %s", async (_how, change) => {
-    node.keeper.manual.add("fill");
+    node.host.manual.add("fill");
     change();
     await node.publish({ 0: { ...goes, wanted: ["b"] } });
     await until(() => node.assignment(0).replicas.length === 0, "b is dropped");
@@ -118,40 +118,40 @@ describe("a partition that is handed over", () => {
 describe("a move that is cancelled", () => {
   test("while the partition is sealed resumes serving without running a hook", async () => {
     node.noteHooks();
-    node.keeper.manual.add("seal");
+    node.host.manual.add("seal");
     await node.publish({ 0: { ...goes, wanted: ["b"] } });
     await sealed();
     node.taken();
     await node.publish({ 0: { incoming: "" } });
     expect(node.taken()).toEqual(["unseal 0"]);
     expect(node.ownership.isActive(0)).toBe(true);
-    await node.keeper.end("seal 0");
+    await node.host.end("seal 0");
     await node.runtime.advance(2_000);
     expect(node.taken()).toEqual([]);
     expect(node.assignment(0).owner).toBe("a");
   });
 
   test("in favour of another node hands the partition to that node", async () => {
-    node.keeper.manual.add("seal");
+    node.host.manual.add("seal");
     await node.publish({ 0: { ...goes, replicas: ["b", "c"] } });
     await sealed();
     node.taken();
     await node.publish({ 0: { incoming: "c" } });
     await until(() => node.events.filter((event) => event === "seal 0").length === 1, "sealed again");
-    await node.keeper.end("seal 0");
+    await node.host.end("seal 0");
     await until(() => node.assignment(0).owner === "c", "handed over");
     expect(node.taken()).toEqual(["unseal 0", "seal 0", "hand 0"]);
   });
 
   test("while another partition of its batch is being sealed doesn't run onRelease", async () => {
     node.noteHooks();
-    node.keeper.manual.add("seal");
+    node.host.manual.add("seal");
     await node.publish({ 0: { ...goes, wanted: ["b"] }, 1: goes });
     await sealed(1);
-    await node.keeper.end("seal 0");
+    await node.host.end("seal 0");
     node.taken();
     await node.publish({ 0: { incoming: "" } });
-    await node.keeper.end("seal 1");
+    await node.host.end("seal 1");
     await until(() => node.assignment(1).owner === "b", "the other is handed over");
     expect(node.taken()).toEqual(["unseal 0", "release 1", "hand 1"]);
     expect(node.ownership.isActive(0)).toBe(true);
@@ -186,7 +186,7 @@ describe("a move that is cancelled", () => {
   );
 
   test("by a locally detected crash of the next owner resumes serving", async () => {
-    node.keeper.manual.add("seal");
+    node.host.manual.add("seal");
     await node.publish({ 0: { ...goes, wanted: ["c"] } });
     await sealed();
     node.taken();
@@ -200,10 +200,10 @@ describe("a move that is cancelled", () => {
 
 describe("a partition that can't be sealed", () => {
   test.each([
-    ["fails", () => node.keeper.end("seal 0", new Error("unreachable"))],
+    ["fails", () => node.host.end("seal 0", new Error("unreachable"))],
     ["takes too long", () => node.runtime.advance(1_001)],
   ])("because sealing %s is served meanwhile, and retried with back-off", async (_how, fail) => {
-    node.keeper.manual.add("seal");
+    node.host.manual.add("seal");
     await node.publish({ 0: goes });
     await sealed();
     node.taken();
@@ -221,7 +221,7 @@ describe("a partition that can't be sealed", () => {
     expect(node.taken()).toEqual([]);
     await node.runtime.advance(200);
     await sealed();
-    await node.keeper.end("seal 0");
+    await node.host.end("seal 0");
     await until(() => node.assignment(0).owner === "b", "handed over");
     expect(node.taken()).toEqual(["seal 0", "hand 0"]);
   });
@@ -265,14 +265,14 @@ describe("a handover whose map write is unanswered", () => {
   });
 
   test("resumes serving if its change was never sent because another publication hangs", async () => {
-    node.keeper.manual.add("seal");
+    node.host.manual.add("seal");
     await node.publish({ 0: { ...goes, wanted: ["b"] }, 1: goes });
     await sealed(1);
     node.bucket.cutOff = true;
     // A publication by this node that is unrelated to ownership.
     const other = node.mapStore.publish((map) => ({ ...map, epoch: map.epoch + 1 }));
     await until(() => node.bucket.writes === 1, "it hangs");
-    await Promise.all([node.keeper.end("seal 0"), node.keeper.end("seal 1")]);
+    await Promise.all([node.host.end("seal 0"), node.host.end("seal 1")]);
     await node.runtime.settle();
     expect(node.ownership.active()).toEqual([]);
     await node.runtime.advance(1_001);
@@ -281,7 +281,7 @@ describe("a handover whose map write is unanswered", () => {
     // Once it is known that nothing can be published, nothing is sealed any more.
     expect(node.taken().filter((event) => event === "seal 0")).toHaveLength(1);
     node.bucket.cutOff = false;
-    node.keeper.manual.clear();
+    node.host.manual.clear();
     await node.runtime.advance(2_000);
     await other;
     await until(() => node.assignment(0).owner === "b", "handed over");
@@ -366,11 +366,11 @@ describe("a handover during which this node", () => {
 
   test("stops while sealing hands nothing over", async () => {
     node.noteHooks();
-    node.keeper.manual.add("seal");
+    node.host.manual.add("seal");
     await node.publish({ 0: goes });
     await sealed();
     await node.ownership.stop();
-    await node.keeper.end("seal 0");
+    await node.host.end("seal 0");
     await node.runtime.advance(5_000);
     expect(node.taken().filter((event) => event.startsWith("release"))).toEqual(["release 0"]);
     expect(node.bucket.writes).toBe(0);

@@ -30,7 +30,7 @@ const plantedUnsealMs = 300;
 export interface HandoversOptions {
   readonly runtime: Runtime;
   readonly log: Log;
-  readonly keeper: PartitionHost | undefined;
+  readonly host: PartitionHost | undefined;
   readonly hooks: Hooks;
   readonly counters: MoveCounters;
   onRelease(): readonly PartitionsHook[];
@@ -153,16 +153,16 @@ export class Handovers {
   }
 
   async #handOver(steps: readonly Step[]): Promise<void> {
-    const { hooks, keeper, onRelease, publish, runtime } = this.#options;
+    const { hooks, host, onRelease, publish, runtime } = this.#options;
     const draining = steps.flatMap((step) => {
-      const drained = keeper?.drain?.(step.reign.partition);
+      const drained = host?.drain?.(step.reign.partition);
       return drained === undefined ? [] : [this.#await(step, drained)];
     });
     if (draining.length > 0) await Promise.all(draining);
     if (this.#stopped) return;
     const batch = steps.filter(isCurrent);
     for (const { reign } of batch) reign.state = "sealed";
-    await Promise.all(batch.map((step) => keeper && this.#await(step, keeper.seal(step.reign.partition))));
+    await Promise.all(batch.map((step) => host && this.#await(step, host.seal(step.reign.partition))));
 
     const release = onRelease();
     const released = batch.filter(isCurrent);

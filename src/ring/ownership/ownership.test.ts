@@ -52,7 +52,7 @@ describe("a newly assigned partition", () => {
     // A move is planned meanwhile, but no sync starts before the partition is served.
     await node.publish({ 0: { incoming: "b" } });
     expect(node.taken()).toEqual([]);
-    node.keeper.manual.add("fill");
+    node.host.manual.add("fill");
     finish();
     await node.runtime.settle();
     expect(node.taken()).toEqual([
@@ -70,23 +70,23 @@ describe("a newly assigned partition", () => {
   });
 
   test("waits for the current replicas if they change during activation", async () => {
-    node.keeper.manual.add("ready");
+    node.host.manual.add("ready");
     await node.publish({ 0: { owner: "a", replicas: ["b"], wanted: ["b"] } });
     await node.publish({ 0: { replicas: ["b", "c"] } });
     expect(node.taken()).toEqual(["keep 0 empty", "backups 0 b1", "ready 0", "backups 0 b1,c1"]);
-    await node.keeper.end("ready 0");
+    await node.host.end("ready 0");
     await node.runtime.settle();
     expect(node.taken()).toEqual(["ready 0"]);
-    await node.keeper.end("ready 0");
+    await node.host.end("ready 0");
     await until(() => node.ownership.isActive(0), "active");
   });
 
   test("is retried if its replicas can't be brought up to date", async () => {
-    node.keeper.manual.add("ready");
+    node.host.manual.add("ready");
     await node.publish({ 0: { owner: "a", replicas: ["b"], wanted: ["b"] } });
-    await node.keeper.end("ready 0", new Error("a defect"));
+    await node.host.end("ready 0", new Error("a defect"));
     await node.runtime.advance(200);
-    await node.keeper.end("ready 0");
+    await node.host.end("ready 0");
     await until(() => node.ownership.isActive(0), "active");
   });
 
@@ -184,13 +184,13 @@ describe("a partition that is taken away", () => {
   });
 
   test("cancels its replica syncs, unless the map lists their target", async () => {
-    node.keeper.manual.add("fill");
+    node.host.manual.add("fill");
     const assignment = { owner: "a", wanted: ["b", "c"] };
     await node.publish({ 0: assignment, 1: assignment, 2: assignment });
     node.taken();
     // Both additions to partition 1 are still unanswered when it is taken away.
     node.bucket.faults.push("late");
-    await Promise.all([node.keeper.end("fill 1 b"), node.keeper.end("fill 1 c")]);
+    await Promise.all([node.host.end("fill 1 b"), node.host.end("fill 1 c")]);
     await until(() => node.bucket.writes === 1, "the addition was sent");
     node.bucket.cutOff = true;
     await node.publish({ 0: { owner: "d" }, 1: { owner: "b", came: "promotion" } });
@@ -200,10 +200,10 @@ describe("a partition that is taken away", () => {
   });
 
   test("by fencing publishes no more changes, and doesn't cancel a sync whose target may have been added", async () => {
-    node.keeper.manual.add("fill");
+    node.host.manual.add("fill");
     await node.publish({ 0: { owner: "a", replicas: ["c"], wanted: ["b", "c"] } });
     node.bucket.faults.push("late");
-    await node.keeper.end("fill 0 b");
+    await node.host.end("fill 0 b");
     await until(() => node.bucket.writes === 1, "the addition was sent");
     node.taken();
     node.ownership.loseAll(member("a", "a2"));
@@ -222,7 +222,7 @@ describe("a node that stops", () => {
   test("runs onRelease only for partitions that had onOwn, and publishes no more changes", async () => {
     node.noteHooks();
     node.waitMs = 500;
-    node.keeper.manual.add("fill");
+    node.host.manual.add("fill");
     await node.publish({
       0: { owner: "a", wanted: ["b"] },
       1: { owner: "a" },
@@ -230,7 +230,7 @@ describe("a node that stops", () => {
     });
     node.taken();
     const stopped = node.ownership.stop();
-    await node.keeper.end("fill 0 b");
+    await node.host.end("fill 0 b");
     await stopped;
     node.dead.add("b1");
     node.ownership.check();

@@ -36,7 +36,7 @@ export interface OwnershipOptions {
   readonly log: Log;
   readonly mapStore: MapStore;
   /** Undefined: there is no data, and every step succeeds at once. */
-  readonly keeper: PartitionHost | undefined;
+  readonly host: PartitionHost | undefined;
   onOwn(): readonly PartitionsHook[];
   onRelease(): readonly PartitionsHook[];
   /** Partitions this node serves have changed. */
@@ -78,7 +78,7 @@ export class Ownership {
   #stopped = false;
 
   constructor(options: OwnershipOptions, self: Member, partitions: number) {
-    const { keeper, log, runtime, mapStore } = options;
+    const { host, log, runtime, mapStore } = options;
     const { counters } = this;
     this.#options = options;
     this.#self = self;
@@ -102,18 +102,18 @@ export class Ownership {
     this.#activations = new Activations({
       runtime,
       log,
-      keeper,
+      host,
       hooks: this.#hooks,
       onOwn: () => options.onOwn(),
       waitMs: (assignment) => options.waitMs(assignment),
       view: () => this.#view,
       opened: (reign) => this.#opened(reign),
     });
-    this.#fills = new ReplicaSyncs({ runtime, log, keeper, counters, filled: () => this.#changes.wake() });
+    this.#fills = new ReplicaSyncs({ runtime, log, host, counters, filled: () => this.#changes.wake() });
     this.#handovers = new Handovers({
       runtime,
       log,
-      keeper,
+      host,
       hooks: this.#hooks,
       counters,
       onRelease: () => options.onRelease(),
@@ -246,7 +246,7 @@ export class Ownership {
     const reign = newOwnershipEpoch(partition, assignment.since);
     if (assignment.came === "promotion") this.counters.failovers++;
     this.#reigns[partition] = reign;
-    this.#options.keeper?.own(partition, assignment);
+    this.#options.host?.own(partition, assignment);
     this.#review(reign);
     return reign;
   }
@@ -260,7 +260,7 @@ export class Ownership {
       reign.replicas = this.#view.replicasOf(reign, assignment);
       reign.term = assignment.term;
       reign.timesTold++;
-      this.#options.keeper?.setReplicas(reign.partition, assignment.term, reign.replicas);
+      this.#options.host?.setReplicas(reign.partition, assignment.term, reign.replicas);
     }
     this.#handovers.review(reign, assignment, this.#view);
     this.#fills.review(reign, assignment, this.#view);
@@ -277,7 +277,7 @@ export class Ownership {
     if (reign.isKeptSealed) this.#serveOn(reign);
     else {
       reign.state = "active";
-      this.#options.keeper?.activate(reign.partition);
+      this.#options.host?.activate(reign.partition);
       this.#tellChanged();
     }
     this.#review(reign);
@@ -287,7 +287,7 @@ export class Ownership {
   #serveOn(reign: OwnershipEpoch): void {
     reign.state = "active";
     reign.isKeptSealed = false;
-    this.#options.keeper?.unseal(reign.partition);
+    this.#options.host?.unseal(reign.partition);
     this.#tellChanged();
   }
 
@@ -305,7 +305,7 @@ export class Ownership {
     this.#activations.endReign(reign);
     this.#handovers.endReign(reign, handed);
     this.#fills.endReign(reign, map);
-    this.#options.keeper?.release(partition, handed ? "handed" : isMember ? "taken" : "fenced");
+    this.#options.host?.release(partition, handed ? "handed" : isMember ? "taken" : "fenced");
     this.#tellChanged();
     if (!handed) {
       this.#options.log.debug(
@@ -335,7 +335,7 @@ export class Ownership {
       for (const member of this.#view.dropsOf(reign, assignment)) {
         // Waiting for a process that has ended would only delay the failover.
         const hasEnded = member.dead === "gone" || this.#options.isDead(member);
-        if (hasEnded || this.#options.keeper?.mayDrop?.(partition, member) !== false)
+        if (hasEnded || this.#options.host?.mayDrop?.(partition, member) !== false)
           changes.push({ partition, since, kind: "drop", member });
       }
       for (const { state, to } of reign.fills.values())

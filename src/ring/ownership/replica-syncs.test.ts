@@ -15,13 +15,13 @@ const fills = (): string[] => node.taken().filter((event) => event.startsWith("f
 
 describe("a missing replica", () => {
   test("is synced and added before surplus replicas are dropped", async () => {
-    node.keeper.manual.add("fill");
+    node.host.manual.add("fill");
     await node.publish({ 0: { owner: "a", replicas: ["d"], wanted: ["b", "c"] } });
     expect(node.taken().slice(-3)).toEqual(["activate 0", "fill 0 b", "fill 0 c"]);
-    await node.keeper.end("fill 0 b");
+    await node.host.end("fill 0 b");
     await until(() => node.assignment(0).replicas.join() === "d,b", "b is added");
     expect(node.taken()).toEqual(["backups 0 d1,b1"]);
-    await node.keeper.end("fill 0 c");
+    await node.host.end("fill 0 c");
     await until(() => node.assignment(0).replicas.join() === "b,c", "c is added, d is dropped");
     await node.runtime.settle();
     expect(node.taken()).toEqual(["backups 0 d1,b1,c1", "backups 0 b1,c1"]);
@@ -31,25 +31,25 @@ describe("a missing replica", () => {
   });
 
   test("is retried after a failed sync for as long as it is wanted", async () => {
-    node.keeper.manual.add("fill");
+    node.host.manual.add("fill");
     await node.publish({ 0: { owner: "a", wanted: ["b"] } });
-    await node.keeper.end("fill 0 b", new Error("unreachable"));
+    await node.host.end("fill 0 b", new Error("unreachable"));
     await node.runtime.advance(300);
     expect(fills()).toEqual(["fill 0 b", "fill 0 b"]);
-    await node.keeper.end("fill 0 b", new Error("unreachable"));
+    await node.host.end("fill 0 b", new Error("unreachable"));
     await node.publish({ 0: { wanted: ["c"] } });
     await node.runtime.advance(1_000);
     expect(fills()).toEqual(["fill 0 c"]);
-    await node.keeper.end("fill 0 c");
+    await node.host.end("fill 0 c");
     await until(() => node.assignment(0).replicas.join() === "c", "c is added");
   });
 
   test("is retried with exponential back-off, capped at 10 s", async () => {
-    node.keeper.manual.add("fill");
+    node.host.manual.add("fill");
     await node.publish({ 0: { owner: "a", wanted: ["b"] } });
     expect(fills()).toEqual(["fill 0 b"]);
     for (const delayMsMin of [100, 200, 400, 800, 1_600, 3_200, 5_000, 5_000, 5_000]) {
-      await node.keeper.end("fill 0 b", new Error("refused"));
+      await node.host.end("fill 0 b", new Error("refused"));
       await node.runtime.advance(delayMsMin - 1);
       expect(fills()).toEqual([]);
       await node.runtime.advance(delayMsMin + 1);
@@ -64,7 +64,7 @@ describe("a missing replica", () => {
     ["its process is known to be dead", () => node.dead.add("b1")],
     ["it is out of reach", () => node.unreachable.add("b1")],
   ])("has its running sync cancelled when %s", async (_why, change) => {
-    node.keeper.manual.add("fill");
+    node.host.manual.add("fill");
     await node.publish({ 0: { owner: "a", wanted: ["b"] } });
     node.taken();
     await change();
@@ -86,11 +86,11 @@ describe("a missing replica", () => {
   });
 
   test("isn't cancelled while its addition to the map is undecided, even if it is no longer wanted", async () => {
-    node.keeper.manual.add("fill");
+    node.host.manual.add("fill");
     await node.publish({ 0: { owner: "a", wanted: ["b"] }, 1: { owner: "a", wanted: ["b"] } });
     node.taken();
     node.bucket.faults.push("late", "lost");
-    await node.keeper.end("fill 0 b");
+    await node.host.end("fill 0 b");
     await until(() => node.bucket.writes === 1, "the addition was sent");
     // b is found dead, but may have been added anyway. Only the next map shows whether it must be dropped.
     node.dead.add("b1");
@@ -105,10 +105,10 @@ describe("a missing replica", () => {
   });
 
   test("is cancelled when a competing map no longer wants it", async () => {
-    node.keeper.manual.add("fill");
+    node.host.manual.add("fill");
     await node.publish({ 0: { owner: "a", wanted: ["b"] } });
     node.bucket.faults.push("lost");
-    await node.keeper.end("fill 0 b");
+    await node.host.end("fill 0 b");
     await until(() => node.bucket.writes === 1, "the addition was tried");
     node.taken();
     await node.publish({ 0: { wanted: ["c"] } });
@@ -118,23 +118,23 @@ describe("a missing replica", () => {
   });
 
   test("isn't added if a cancelled sync completes anyway", async () => {
-    node.keeper.manual.add("fill");
-    node.keeper.forgetsLate = true;
+    node.host.manual.add("fill");
+    node.host.forgetsLate = true;
     await node.publish({ 0: { owner: "a", wanted: ["b"] } });
     await node.publish({ 0: { wanted: [] } });
     await node.publish({ 0: { wanted: ["b"] } });
     expect(node.taken().slice(-3)).toEqual(["fill 0 b", "forget 0 b", "fill 0 b"]);
-    await node.keeper.endFirst("fill 0 b");
+    await node.host.endFirst("fill 0 b");
     await node.runtime.advance(1_000);
     expect(node.assignment(0).replicas).toEqual([]);
-    await node.keeper.end("fill 0 b");
+    await node.host.end("fill 0 b");
     await until(() => node.assignment(0).replicas.join() === "b", "b is added");
   });
 
   test("isn't synced while the partition is sealed", async () => {
-    node.keeper.manual.add("fill").add("seal");
+    node.host.manual.add("fill").add("seal");
     await node.publish({ 0: { owner: "a", replicas: ["b"], wanted: ["c"] } });
-    await node.keeper.end("fill 0 c", new Error("unreachable"));
+    await node.host.end("fill 0 c", new Error("unreachable"));
     await node.publish({ 0: { incoming: "b" } });
     expect(node.taken().slice(-1)).toEqual(["seal 0"]);
     await node.runtime.advance(500);
@@ -144,7 +144,7 @@ describe("a missing replica", () => {
   });
 
   test("is queued behind eight running syncs, with moves and unreplicated partitions first", async () => {
-    node.keeper.manual.add("fill");
+    node.host.manual.add("fill");
     const assignments = Array.from({ length: 12 }, () => ({
       owner: "a",
       replicas: ["b"],
@@ -157,13 +157,13 @@ describe("a missing replica", () => {
     });
     expect(fills()).toEqual([0, 1, 2, 3, 4, 5, 6, 7].map((i) => `fill ${i} c`));
     await node.publish({ 12: { owner: "a", wanted: ["d"] } });
-    for (const i of [0, 1, 2, 3, 4]) await node.keeper.end(`fill ${i} c`);
+    for (const i of [0, 1, 2, 3, 4]) await node.host.end(`fill ${i} c`);
     await node.runtime.settle();
     expect(fills()).toEqual(["fill 10 d", "fill 11 d", "fill 12 d", "fill 8 c", "fill 9 c"]);
   });
 
   test("is synced first if only leaving nodes hold the partition", async () => {
-    node.keeper.manual.add("fill").add("seal");
+    node.host.manual.add("fill").add("seal");
     const owned = { owner: "a", replicas: ["b"], wanted: ["b"] };
     const assignments = Array.from({ length: 8 }, () => owned);
     await node.publish({
@@ -178,10 +178,10 @@ describe("a missing replica", () => {
   });
 
   test("of a moving partition is left to the next owner, unless the handover fails", async () => {
-    node.keeper.manual.add("fill").add("seal");
+    node.host.manual.add("fill").add("seal");
     await node.publish({ 0: { owner: "a", replicas: ["b"], wanted: ["c"], incoming: "b" } });
     expect(fills()).toEqual([]);
-    await node.keeper.end("seal 0", new Error("a backup doesn't answer"));
+    await node.host.end("seal 0", new Error("a backup doesn't answer"));
     await node.runtime.settle();
     expect(fills()).toEqual(["fill 0 c"]);
   });
@@ -189,14 +189,14 @@ describe("a missing replica", () => {
 
 describe("a dead replica", () => {
   test("is dropped from the map while the partition's activation waits for it", async () => {
-    node.keeper.manual.add("ready");
+    node.host.manual.add("ready");
     node.dead.add("b1");
     await node.publish({ 0: { owner: "a", replicas: ["b", "c"], wanted: ["b", "c"] } });
     await until(() => node.assignment(0).replicas.join() === "c", "b is dropped");
     await node.runtime.settle();
     expect(node.taken()).toEqual(["keep 0 empty", "backups 0 b1,c1", "ready 0", "backups 0 c1"]);
-    await node.keeper.end("ready 0");
-    await node.keeper.end("ready 0");
+    await node.host.end("ready 0");
+    await node.host.end("ready 0");
     await until(() => node.ownership.isActive(0), "active");
     // It is still wanted, but isn't synced.
     expect(fills()).toEqual([]);
@@ -206,13 +206,13 @@ describe("a dead replica", () => {
     ["says the table", () => node.publish({}, [a, { ...b, dead: "gone" }, c, d])],
     ["is known here", () => node.dead.add("b1")],
     ["is out of reach", () => node.unreachable.add("b1")],
-    ["has no copy", () => node.keeper.broken.add("b")],
+    ["has no copy", () => node.host.broken.add("b")],
   ])("is dropped while the partition is served (%s)", async (_how, change) => {
     const assignment = { owner: "a", replicas: ["b"], wanted: ["b"] };
     await node.publish({ 0: assignment, 1: assignment, 2: { owner: "c", replicas: ["b"] } });
     const writes = node.bucket.writes;
     node.taken();
-    node.keeper.manual.add("fill");
+    node.host.manual.add("fill");
     await change();
     node.ownership.check();
     await until(() => node.assignment(0).replicas.length === 0, "b is dropped");
@@ -224,7 +224,7 @@ describe("a dead replica", () => {
   });
 
   test("is dropped while the partition is sealed, and the handover continues without it", async () => {
-    node.keeper.manual.add("seal");
+    node.host.manual.add("seal");
     await node.publish({ 0: { owner: "a", replicas: ["b", "c"], wanted: ["b"], incoming: "c" } });
     await until(() => node.events.includes("seal 0"), "sealed");
     node.taken();
@@ -232,7 +232,7 @@ describe("a dead replica", () => {
     node.ownership.check();
     await until(() => node.assignment(0).replicas.join() === "c", "b is dropped");
     expect(node.ownership.isActive(0)).toBe(false);
-    await node.keeper.end("seal 0");
+    await node.host.end("seal 0");
     await until(() => node.assignment(0).owner === "c", "handed over");
     expect(node.taken()).toEqual(["backups 0 c1", "hand 0"]);
   });
@@ -248,10 +248,10 @@ describe("a dead replica", () => {
   });
 
   test("is identified by its incarnation even if it was added in a map that this node missed", async () => {
-    node.keeper.manual.add("fill");
+    node.host.manual.add("fill");
     await node.publish({ 0: { owner: "a", wanted: ["b"] } });
     node.bucket.faults.push("late", ...new Array<"lost">(20).fill("lost"));
-    await node.keeper.end("fill 0 b");
+    await node.host.end("fill 0 b");
     await until(() => node.bucket.writes === 1, "the addition was sent");
     node.bucket.deaf = true;
     await node.bucket.deliverLate();
@@ -282,7 +282,7 @@ describe("a dead replica", () => {
 
 describe("a surplus replica", () => {
   test("is kept while a wanted replica is missing or the partition is moving", async () => {
-    node.keeper.manual.add("fill").add("seal");
+    node.host.manual.add("fill").add("seal");
     node.dead.add("c1");
     await node.publish({
       0: { owner: "a", replicas: ["b"], wanted: ["c"] },
@@ -328,10 +328,10 @@ describe("the members whose peer leases let an owner serve", () => {
   });
 
   test("include a member whose addition as a replica is undecided", async () => {
-    node.keeper.manual.add("fill");
+    node.host.manual.add("fill");
     await node.publish({ 0: { owner: "a", replicas: ["b"], wanted: ["b", "c"] } });
     node.bucket.faults.push("lost");
-    await node.keeper.end("fill 0 c");
+    await node.host.end("fill 0 c");
     expect(node.ownership.grantors(0)).toEqual([b]);
     await until(() => node.bucket.writes === 1, "it was tried to add c");
     expect(node.ownership.grantors(0)).toEqual([b, c]);

@@ -19,7 +19,7 @@ const noRoomRetriesMax = 3;
 export interface ReplicaSyncsOptions {
   readonly runtime: Runtime;
   readonly log: Log;
-  readonly keeper: PartitionHost | undefined;
+  readonly host: PartitionHost | undefined;
   readonly counters: MoveCounters;
   /** A sync has completed, so its target should be added to the map as a replica. */
   filled(reign: OwnershipEpoch): void;
@@ -110,11 +110,11 @@ export class ReplicaSyncs {
   }
 
   async #run(fill: ReplicaSync): Promise<void> {
-    const { counters, keeper, filled, runtime } = this.#options;
+    const { counters, host, filled, runtime } = this.#options;
     const { reign, to } = fill;
     const fromMs = runtime.monotonicMs();
     try {
-      await keeper?.fill(reign.partition, to);
+      await host?.fill(reign.partition, to);
     } catch (error) {
       if (!isNoRoom(error)) counters.copiesFailed++;
       if (fill.state === "running") this.#retry(fill, error);
@@ -158,7 +158,7 @@ export class ReplicaSyncs {
   #callOff(fill: ReplicaSync): void {
     const { state, to } = fill;
     this.#end(fill);
-    if (state === "running" || state === "filled") this.#options.keeper?.forget(fill.reign.partition, to);
+    if (state === "running" || state === "filled") this.#options.host?.forget(fill.reign.partition, to);
   }
 
   #end(fill: ReplicaSync): void {
