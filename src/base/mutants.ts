@@ -49,7 +49,7 @@ export const mutants = {
   /** A replica treats a write of an unknown kind as a delete, as a release that predates patches would. */
   unknownIsDelete: false,
   /** A replica sync omits the tag invalidations. */
-  fillWithoutTags: false,
+  syncWithoutTags: false,
   /** A new owner omits the tag invalidations when it reconciles a replica with its own state. */
   fixWithoutTags: false,
   /** A load whose token was issued by an earlier owner stores its value. */

@@ -73,7 +73,7 @@ const bugs: Record<Bug, Found> = {
   keepDroppedReplica: { profile: "everything", seeds: 10, first: 3 },
   missCallOff: { profile: "replans", seeds: 100, first: 2 },
   unknownIsDelete: { profile: "runs", seeds: 10, first: 2 },
-  fillWithoutTags: { profile: "tags", seeds: 40, first: 3 },
+  syncWithoutTags: { profile: "tags", seeds: 40, first: 3 },
   fixWithoutTags: { profile: "applications", seeds: 100, first: 11 },
   ackBeforeReaders: { profile: "readers", seeds: 60, first: 10 },
   ignoreReaders: { profile: "quickFailovers", seeds: 150, first: 8 },

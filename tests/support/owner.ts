@@ -61,7 +61,7 @@ export class FakeHost implements PartitionHost {
     this.#events.push(`activate ${partition}`);
   }
 
-  fill(partition: number, to: Member): Promise<void> {
+  syncReplica(partition: number, to: Member): Promise<void> {
     return this.#step("fill", `fill ${partition} ${to.id}`);
   }
 

@@ -29,7 +29,7 @@ import { Pace } from "../sync/pace.ts";
 import { dataToOwn, formerOwnerReplicaOf, type Replica, retainedReplicaOf } from "../sync/replica.ts";
 import { Replicas } from "../sync/replicas.ts";
 import type { Saver } from "../sync/saver.ts";
-import { fill, reserve, resume, SyncTraffic, type TransferOptions } from "../sync/transfer.ts";
+import { reserve, resume, SyncTraffic, syncReplica, type TransferOptions } from "../sync/transfer.ts";
 import type { Feeds } from "../watches/feeds.ts";
 import { memoryWarnings } from "./memory-warnings.ts";
 import { MemoryPressure } from "./pressure.ts";
@@ -320,7 +320,7 @@ export class CacheHost implements PartitionHost {
     this.#options.wake(partition);
   }
 
-  async fill(partition: number, to: Member): Promise<void> {
+  async syncReplica(partition: number, to: Member): Promise<void> {
     const { partitions, readers, stores } = this.#options;
     if (mutants.missCallOff) await readers.introductions.introduceAllTo(to);
     const owned = partitions.present(partition);
@@ -334,7 +334,7 @@ export class CacheHost implements PartitionHost {
       if (stores.eviction === "none" || owned.data.store.exemptBytes > 0) await reserve(transfer);
       await readers.introductions.introduceAllTo(to);
       if (stream.closed) throw callOff(partition);
-      await fill(transfer);
+      await syncReplica(transfer);
     } catch (error) {
       owned.unfollow(stream);
       throw error;

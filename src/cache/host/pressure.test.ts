@@ -507,10 +507,10 @@ describe("with eviction off", () => {
     const a = begin({ eviction: "none" });
     const b = network.add("b");
     const owned = a.own(0, b);
-    const filling = a.own(1, b);
-    filling.streams[0]!.required = false;
+    const syncing = a.own(1, b);
+    syncing.streams[0]!.required = false;
     a.hear(b, true, 0);
-    expect([a.add(owned), a.add(filling)]).toEqual(["MEMORY_FULL", "OK"]);
+    expect([a.add(owned), a.add(syncing)]).toEqual(["MEMORY_FULL", "OK"]);
     await network.runtime.advance(999);
     expect(a.add(owned)).toBe("MEMORY_FULL");
     await network.runtime.advance(1);

@@ -93,7 +93,7 @@ class BatchCall implements CallHandler {
 export class ReplicaLink {
   readonly to: PeerAddress;
   /** Shared by all replica syncs to that node. */
-  readonly fillWindow: SyncWindow;
+  readonly syncWindow: SyncWindow;
   readonly #peers: Peers;
   readonly #runtime: Runtime;
   readonly #isKept: () => boolean;
@@ -118,7 +118,7 @@ export class ReplicaLink {
     this.#isKept = isKept;
     this.#peers = peers;
     this.#runtime = runtime;
-    this.fillWindow = new SyncWindow(runtime);
+    this.syncWindow = new SyncWindow(runtime);
     this.to = to;
   }
 

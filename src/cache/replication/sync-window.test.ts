@@ -31,7 +31,7 @@ class Node {
     return this.#answers.length;
   }
 
-  async fill(): Promise<void> {
+  async sync(): Promise<void> {
     for (;;) {
       await this.window.enter();
       this.window.leave(this.isOver);
@@ -55,7 +55,7 @@ class Node {
 
 test("a nearby receiver has only a few milliseconds of work in flight, however many syncs are running", async () => {
   const node = new Node(0.1, 0.5);
-  for (let i = 0; i < 8; i++) void node.fill();
+  for (let i = 0; i < 8; i++) void node.sync();
   await turn();
   await node.answer(500);
   expect(node.inFlight).toBeGreaterThanOrEqual(3);
@@ -89,7 +89,7 @@ test("a burst of replies from a busy receiver doesn't inflate the sync window", 
 
 test("the sync window grows to keep a distant receiver busy", async () => {
   const node = new Node(20, 0.5);
-  for (let i = 0; i < 8; i++) void node.fill();
+  for (let i = 0; i < 8; i++) void node.sync();
   await turn();
   await node.answer(500);
   const fromMs = node.clock.nowMs;
@@ -99,7 +99,7 @@ test("the sync window grows to keep a distant receiver busy", async () => {
 
 test("at most 8 MiB of sync data is in flight", async () => {
   const node = new Node(1_000, 0.01);
-  for (let i = 0; i < 8; i++) void node.fill();
+  for (let i = 0; i < 8; i++) void node.sync();
   await turn();
   for (let i = 0; i < 500; i++) {
     await node.answer(1);
@@ -131,16 +131,16 @@ test("a sync that is cancelled while waiting passes its room in the window to th
 test("a sync that ends without using its room in the window wakes the next", async () => {
   const window = new SyncWindow(new Clock().runtime);
   const entered: number[] = [];
-  const enter = async (fill: number): Promise<void> => {
+  const enter = async (sync: number): Promise<void> => {
     await window.enter();
-    entered.push(fill);
+    entered.push(sync);
   };
-  for (let fill = 0; fill < 8; fill++) void enter(fill);
+  for (let sync = 0; sync < 8; sync++) void enter(sync);
   await turn();
   const first = entered.length;
   expect(first).toBeLessThan(8);
   // All of them fail before they send anything.
-  for (let fill = 0; fill < 8; fill++) {
+  for (let sync = 0; sync < 8; sync++) {
     window.leave(false);
     window.wake();
     await turn();

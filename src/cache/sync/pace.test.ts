@@ -21,11 +21,11 @@ class Loop {
   }
 }
 
-/** Starts `fills` syncs whose chunks take `pieceMs` each. The result counts the finished chunks. */
-function filling(loop: Loop, fills: number, pieceMs: number, isHurried = false): { pieces: number } {
+/** Starts `syncs` syncs whose chunks take `pieceMs` each. The result counts the finished chunks. */
+function startSyncs(loop: Loop, syncs: number, pieceMs: number, isHurried = false): { pieces: number } {
   const pace = new Pace(loop.runtime, () => isHurried);
   const done = { pieces: 0 };
-  const fill = async (): Promise<void> => {
+  const sync = async (): Promise<void> => {
     for (;;) {
       await pace.turn();
       const fromMs = loop.nowMs;
@@ -34,14 +34,14 @@ function filling(loop: Loop, fills: number, pieceMs: number, isHurried = false):
       pace.worked(fromMs);
     }
   };
-  for (let i = 0; i < fills; i++) void fill();
+  for (let i = 0; i < syncs; i++) void sync();
   return done;
 }
 
 test("on an idle node, syncs together work for a millisecond per tick, however many there are", async () => {
-  for (const fills of [1, 8]) {
+  for (const syncs of [1, 8]) {
     const loop = new Loop();
-    const done = filling(loop, fills, 0.25);
+    const done = startSyncs(loop, syncs, 0.25);
     for (let i = 0; i < 100; i++) await loop.turn(0.01);
     expect(done.pieces / 400).toBeCloseTo(1, 1);
   }
@@ -53,7 +53,7 @@ test("on a busy node, syncs get half of the time, or four fifths while a node le
     [true, 0.8],
   ] as const) {
     const loop = new Loop();
-    const done = filling(loop, 8, 0.5, isHurried);
+    const done = startSyncs(loop, 8, 0.5, isHurried);
     for (let i = 0; i < 1_000; i++) await loop.turn(0.25);
     expect((done.pieces * 0.5) / loop.nowMs).toBeCloseTo(share, 1);
   }

@@ -29,7 +29,7 @@ import { ReplicaStream } from "../replication/replica-stream.ts";
 import { Pace } from "./pace.ts";
 import { formerOwnerReplicaOf, type Replica } from "./replica.ts";
 import { Replicas } from "./replicas.ts";
-import { fill, resume, SyncTraffic, type TransferOptions } from "./transfer.ts";
+import { resume, SyncTraffic, syncReplica, type TransferOptions } from "./transfer.ts";
 import { encodeBegin, encodeMessage, no, TransferStage } from "./transfer-wire.ts";
 
 const partition = 3;
@@ -211,11 +211,11 @@ class Owner {
   }
 
   /** Syncs a replica, retrying until it succeeds. */
-  async fill(to: Member): Promise<ReplicaStream> {
+  async syncReplica(to: Member): Promise<ReplicaStream> {
     for (let attempt = 0; ; attempt++) {
       const stream = this.stream(to);
       try {
-        await fill({ peers: this.peers, runtime, owned: this.owned, stream, ...shared() });
+        await syncReplica({ peers: this.peers, runtime, owned: this.owned, stream, ...shared() });
         return stream;
       } catch (error) {
         if (attempt > 200) throw error;
@@ -272,7 +272,7 @@ test("a replica uses the owner's expiry clock, corrected by the measured clock d
   const owner = new Owner(network, "a", 1);
   owner.owned.data.clockOffsetMs = -5_000;
   node.ownerAheadMs = 300.4;
-  await Promise.all([owner.fill(node.member), owner.fill(other.member)]);
+  await Promise.all([owner.syncReplica(node.member), owner.syncReplica(other.member)]);
   expect(node.replica!.clockOffsetMs).toBe(-4_700);
   // Without a measurement, the offset includes the message's delay.
   expect(Math.abs(other.replica!.clockOffsetMs + 5_000)).toBeLessThan(5_000);
@@ -283,7 +283,7 @@ describe("replication of a partition", () => {
     const network = new Network();
     const node = network.add("b");
     const owner = new Owner(network, "a", 1);
-    await owner.fill(node.member);
+    await owner.syncReplica(node.member);
     network.cut = true;
     const answers: string[] = [];
     const note = (name: string) => (): void => void answers.push(name);
@@ -306,7 +306,7 @@ describe("replication of a partition", () => {
     const node = network.add("b");
     const owner = new Owner(network, "a", 1);
     await owner.run(set("k", "v"));
-    const stream = await owner.fill(node.member);
+    const stream = await owner.syncReplica(node.member);
     const { lsn } = owner.owned.data;
     const [key, value] = [keyOf(Buffer.from("k")), spanOf(Buffer.alloc(0))];
     const write = { kind: 9, completes: false, key, value, expiresAtMs: 0, receipt: undefined };
@@ -321,7 +321,7 @@ describe("replication of a partition", () => {
     const node = network.add("b");
     const owner = new Owner(network, "a", 1);
     await owner.run(set("k", "0123456789"));
-    const stream = await owner.fill(node.member);
+    const stream = await owner.syncReplica(node.member);
     node.replica!.store.delete(Buffer.from("k"), 0);
     void owner.run(append("k", "+"));
     while (!stream.broken) await turn();
@@ -333,7 +333,7 @@ describe("replication of a partition", () => {
     const node = network.add("b");
     const store = new PartitionStore({ seed: { low: 1, high: 2 }, segmentBytesMax: 1_024 });
     const owner = new Owner(network, "a", 1, { ...empty(), store });
-    await owner.fill(node.member);
+    await owner.syncReplica(node.member);
     const { defects } = owner;
     await owner.run(set("k", "v"));
     // The value needs more segments than an entry can have. Production code never creates such a store.
@@ -358,7 +358,7 @@ describe("replication of a partition", () => {
       sequence++;
       await owner.run(set(key, "v"), 60_000, { origin, sequence, oldest: sequence });
     };
-    const toB = await owner.fill(b.member);
+    const toB = await owner.syncReplica(b.member);
     await write("not named by the table yet", "b-1");
     toB.named = true;
     await write("complete", "b-1");
@@ -372,7 +372,7 @@ describe("replication of a partition", () => {
       [2, true],
       [5, true],
     ]);
-    const toC = await owner.fill(c.member);
+    const toC = await owner.syncReplica(c.member);
     toC.named = true;
     sequence = 5;
     await write("waits for two", "b-1");
@@ -390,7 +390,7 @@ describe("replication of a partition", () => {
     const network = new Network();
     const b = network.add("b");
     const owner = new Owner(network, "a", 1);
-    (await owner.fill(b.member)).named = true;
+    (await owner.syncReplica(b.member)).named = true;
     let lost = 0;
     // The acknowledgement is lost, so the write is resent.
     network.trouble = () => (lost++ === 0 ? "unanswered" : "none");
@@ -408,19 +408,19 @@ describe("replication of a partition", () => {
     const network = new Network();
     const [b, c] = [network.add("b"), network.add("c")];
     const owner = new Owner(network, "a", 1);
-    await owner.fill(b.member);
+    await owner.syncReplica(b.member);
     await owner.run(set("k", "v"));
     network.cutFrom = "b";
     void owner.run(del("k"));
-    let filled = false;
-    const fills = owner.fill(c.member).then(() => {
-      filled = true;
+    let synced = false;
+    const syncing = owner.syncReplica(c.member).then(() => {
+      synced = true;
     });
     while (c.replica?.whole !== true) await turn();
     for (let i = 0; i < 20; i++) await turn();
-    expect([filled, contents(b.replica!)]).toEqual([false, ["k=v@0"]]);
+    expect([synced, contents(b.replica!)]).toEqual([false, ["k=v@0"]]);
     network.cutFrom = "";
-    await fills;
+    await syncing;
     expect(contents(b.replica!)).toEqual([]);
   });
 
@@ -429,7 +429,7 @@ describe("replication of a partition", () => {
     const node = network.add("b");
     const owner = new Owner(network, "a", 1);
     const stream = owner.stream(node.member);
-    const filled = fill({ peers: owner.peers, runtime, owned: owner.owned, stream, ...shared() });
+    const synced = syncReplica({ peers: owner.peers, runtime, owned: owner.owned, stream, ...shared() });
     while (node.replica?.whole !== true) await turn();
     // The final reply is still in flight. Until it arrives, writes don't wait for this replica.
     expect(stream.required).toBe(false);
@@ -438,22 +438,22 @@ describe("replication of a partition", () => {
     expect(await owner.run(set("k", "v"))).toBe("OK");
     while (!stream.required || held.length === 0) await turn();
     expect(owner.owned.isSettled).toBe(false);
-    let isFilled = false;
-    void filled.then(() => {
-      isFilled = true;
+    let isSynced = false;
+    void synced.then(() => {
+      isSynced = true;
     });
     for (let i = 0; i < 20; i++) await turn();
-    expect([isFilled, contents(node.replica!)]).toEqual([false, []]);
+    expect([isSynced, contents(node.replica!)]).toEqual([false, []]);
     network.held = undefined;
     for (const deliver of held) deliver();
-    await filled;
+    await synced;
     expect(contents(node.replica!)).toEqual(["k=v@0"]);
   });
 
   test("a dropped replica no longer delays writes", async () => {
     const network = new Network();
     const owner = new Owner(network, "a", 1);
-    const stream = await owner.fill(network.add("b").member);
+    const stream = await owner.syncReplica(network.add("b").member);
     network.cut = true;
     const answer = owner.run(set("k", "v"));
     await turn();
@@ -464,7 +464,7 @@ describe("replication of a partition", () => {
   test("a waiting write has an unknown outcome if it times out or the ownership ends", async () => {
     const network = new Network();
     const owner = new Owner(network, "a", 1);
-    await owner.fill(network.add("b").member);
+    await owner.syncReplica(network.add("b").member);
     network.cut = true;
     const late = owner.run(set("k", "v"), -1);
     const lost = owner.run(set("k", "w"));
@@ -478,7 +478,7 @@ describe("replication of a partition", () => {
     const network = new Network();
     const node = network.add("b");
     const owner = new Owner(network, "a", 1);
-    const stream = await owner.fill(node.member);
+    const stream = await owner.syncReplica(node.member);
     node.since = 2;
     let settled = false;
     void owner.run(set("k", "v")).then(() => (settled = true));
@@ -543,7 +543,7 @@ test("a delta sync makes a restarted node's replica identical, whatever was writ
         const member = { ...node.member, about: { ...thisRelease, disk: "1" } };
         const owner = new Owner(network, "a", 1, { ...empty(), history: stores.history(0) });
         for (let i = 0; i < 400; i++) await owner.run(set(`k${i}`, "x".repeat(100)));
-        const stream = await owner.fill(member);
+        const stream = await owner.syncReplica(member);
         const play = async (steps: typeof before): Promise<void> => {
           for (const [i, [kind, name]] of steps.entries()) {
             if (kind === "turn") await turn();
@@ -558,9 +558,9 @@ test("a delta sync makes a restarted node's replica identical, whatever was writ
         node.replicas.keep(partition, Object.assign(replica, { isOfBefore: true }));
         await play(meanwhile);
         network.bytes = 0;
-        const filled = owner.fill(member);
+        const synced = owner.syncReplica(member);
         await play(during);
-        await filled;
+        await synced;
         await owner.run(set("last", "v"));
         expect(contents(node.replica!)).toEqual(contents(owner.owned.data));
         expect(network.bytes).toBeLessThan(20_000);
@@ -587,13 +587,13 @@ test("a sync produces an identical replica despite concurrent writes and broken 
           random = (random * 1_103_515_245 + 12_345) % 2 ** 31;
           return random % 11 === 0 ? "lost" : random % 13 === 0 ? "unanswered" : "none";
         };
-        const filled = owner.fill(node.member);
+        const synced = owner.syncReplica(node.member);
         const answers: Promise<unknown>[] = [];
         for (const [i, [kind, name]] of steps.entries()) {
           if (kind === "turn") await turn();
           else answers.push(owner.run(command([kind, name], i)));
         }
-        await filled;
+        await synced;
         answers.push(owner.run(set("last", "v")));
         await Promise.all(answers);
         expect(contents(node.replica!)).toEqual(contents(owner.owned.data));
@@ -615,7 +615,7 @@ test("a failover loses no acknowledged write and leaves the other replica identi
         const network = new Network();
         const nodes = [network.add("b"), network.add("c")];
         const owner = new Owner(network, "a", 1);
-        for (const node of nodes) await owner.fill(node.member);
+        for (const node of nodes) await owner.syncReplica(node.member);
         let random = seed;
         network.trouble = () => {
           random = (random * 1_103_515_245 + 12_345) % 2 ** 31;
@@ -678,7 +678,7 @@ test("an owner that handed its partition over continues as a replica of the next
   const a = network.add("a");
   const b = network.add("b");
   const owner = new Owner(network, "a", 1);
-  await owner.fill(b.member);
+  await owner.syncReplica(b.member);
   for (let i = 0; i < 50; i++) void owner.run(set(`k${i % 7}`, `v${i}`));
   await owner.owned.until(() => owner.owned.isSettled);
   a.replicas.keep(partition, formerOwnerReplicaOf(owner.owned.data, 1));
@@ -703,7 +703,7 @@ test("a replica that is synced after a tag invalidation hides the invalidated en
   await owner.run(tagged("old"));
   await owner.run(invalidate);
   await owner.run(tagged("new"));
-  await owner.fill(node.member);
+  await owner.syncReplica(node.member);
   expect([isThere(node.replica!, "old"), isThere(node.replica!, "new")]).toEqual([false, true]);
   expect(node.replica!.store.digest()).toBe(owner.owned.data.store.digest());
   owner.owned.sweep(Date.now(), 100);
@@ -717,7 +717,7 @@ test.each(["the invalidation", "nothing of it"])(
     const network = new Network();
     const [b, c] = [network.add("b"), network.add("c")];
     const owner = new Owner(network, "a", 1);
-    for (const node of [b, c]) await owner.fill(node.member);
+    for (const node of [b, c]) await owner.syncReplica(node.member);
     await owner.run(tagged("k"));
     network.cutFrom = "c";
     const answers: unknown[] = [];

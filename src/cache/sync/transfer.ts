@@ -72,11 +72,11 @@ export interface TransferOptions {
  * Syncs a replica. Resolves when the member has all data, by which time writes require it. Rejects if the
  * member is unreachable or refuses, or if the stream is closed.
  */
-export async function fill(options: TransferOptions): Promise<void> {
+export async function syncReplica(options: TransferOptions): Promise<void> {
   try {
     await runSync(options);
   } finally {
-    options.stream.link.fillWindow.wake();
+    options.stream.link.syncWindow.wake();
   }
 }
 
@@ -122,7 +122,7 @@ async function runSync(options: TransferOptions): Promise<void> {
   // From this tick on, every write is also sent to the member, after the messages sent before it.
   stream.startAt(owned.data.lsn);
   for (const encoded of receipts.encode()) snapshot.receipts(encoded);
-  if (store.invalidations.last !== 0 && !mutants.fillWithoutTags) {
+  if (store.invalidations.last !== 0 && !mutants.syncWithoutTags) {
     snapshot.invalidations(store.invalidations.encode());
   }
   snapshot.flush();
@@ -274,9 +274,9 @@ class Snapshot {
   async #rest(): Promise<void> {
     const { pace, stream } = this.#options;
     pace.worked(this.#fromMs);
-    await stream.link.fillWindow.enter();
+    await stream.link.syncWindow.enter();
     await pace.turn();
-    stream.link.fillWindow.leave(this.#isOver);
+    stream.link.syncWindow.leave(this.#isOver);
     this.#check();
     this.#fromMs = this.#options.runtime.monotonicMs();
   }
@@ -322,7 +322,7 @@ class Snapshot {
     this.#unconfirmedBytes += message.length;
     traffic.sentBytes += message.length;
     this.#sentBytes += message.length;
-    const left = stream.link.fillWindow.sent(message.length);
+    const left = stream.link.syncWindow.sent(message.length);
     const ended = (isAnswered: boolean): void => {
       this.#unconfirmedBytes -= message.length;
       left(isAnswered);

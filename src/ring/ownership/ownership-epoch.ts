@@ -64,7 +64,7 @@ export interface OwnershipEpoch {
   /** `owned`: `onOwn` is running or has run. `released`: `onRelease` is running or has run. */
   hooks: "none" | "owned" | "released";
   /** By the target's id. */
-  readonly fills: Map<string, ReplicaSync>;
+  readonly syncs: Map<string, ReplicaSync>;
   handover: Handover | undefined;
   /** The handover was cancelled, but the host stays sealed until `onOwn` has run again. */
   isKeptSealed: boolean;
@@ -90,7 +90,7 @@ export function newOwnershipEpoch(partition: number, since: number): OwnershipEp
     replicas: [],
     timesTold: 0,
     hooks: "none",
-    fills: new Map(),
+    syncs: new Map(),
     handover: undefined,
     isKeptSealed: false,
     movesSinceMs: undefined,
@@ -145,7 +145,7 @@ export class View {
    */
   replicasOf(reign: OwnershipEpoch, assignment: Assignment): Member[] {
     return assignment.replicas.flatMap((id) => {
-      const known = reign.replicas.find((member) => member.id === id) ?? reign.fills.get(id)?.to;
+      const known = reign.replicas.find((member) => member.id === id) ?? reign.syncs.get(id)?.to;
       return known ?? this.#members.get(id) ?? [];
     });
   }

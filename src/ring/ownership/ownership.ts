@@ -69,7 +69,7 @@ export class Ownership {
   readonly #reigns: (OwnershipEpoch | undefined)[];
   readonly #hooks: Hooks;
   readonly #activations: Activations;
-  readonly #fills: ReplicaSyncs;
+  readonly #syncs: ReplicaSyncs;
   readonly #handovers: Handovers;
   readonly #changes: OwnerChanges;
   #self: Member;
@@ -109,7 +109,7 @@ export class Ownership {
       view: () => this.#view,
       opened: (reign) => this.#opened(reign),
     });
-    this.#fills = new ReplicaSyncs({ runtime, log, host, counters, filled: () => this.#changes.wake() });
+    this.#syncs = new ReplicaSyncs({ runtime, log, host, counters, synced: () => this.#changes.wake() });
     this.#handovers = new Handovers({
       runtime,
       log,
@@ -171,8 +171,8 @@ export class Ownership {
     const reign = this.#reigns[partition];
     if (reign?.state !== "active") return [];
     if (reign.replicas.every(({ id }) => reign.dropsSent.has(id))) return [];
-    const added = [...reign.fills.values()].filter((fill) => fill.sentOn !== undefined);
-    return added.length === 0 ? reign.replicas : [...reign.replicas, ...added.map((fill) => fill.to)];
+    const added = [...reign.syncs.values()].filter((sync) => sync.sentOn !== undefined);
+    return added.length === 0 ? reign.replicas : [...reign.replicas, ...added.map((sync) => sync.to)];
   }
 
   /**
@@ -221,7 +221,7 @@ export class Ownership {
     this.#stopped = true;
     this.#activations.stop();
     this.#changes.stop();
-    this.#fills.stop();
+    this.#syncs.stop();
     this.#handovers.stop();
     const owned: number[] = [];
     for (const reign of this.#reigns) {
@@ -263,13 +263,13 @@ export class Ownership {
       this.#options.host?.setReplicas(reign.partition, assignment.term, reign.replicas);
     }
     this.#handovers.review(reign, assignment, this.#view);
-    this.#fills.review(reign, assignment, this.#view);
+    this.#syncs.review(reign, assignment, this.#view);
   }
 
   /** Starts the work that the reviews have queued. */
   #startWork(): void {
     this.#changes.wake();
-    this.#fills.start();
+    this.#syncs.start();
     this.#handovers.start();
   }
 
@@ -304,7 +304,7 @@ export class Ownership {
     this.#reigns[partition] = undefined;
     this.#activations.endReign(reign);
     this.#handovers.endReign(reign, handed);
-    this.#fills.endReign(reign, map);
+    this.#syncs.endReign(reign, map);
     this.#options.host?.release(partition, handed ? "handed" : isMember ? "taken" : "fenced");
     this.#tellChanged();
     if (!handed) {
@@ -338,7 +338,7 @@ export class Ownership {
         if (hasEnded || this.#options.host?.mayDrop?.(partition, member) !== false)
           changes.push({ partition, since, kind: "drop", member });
       }
-      for (const { state, to } of reign.fills.values())
+      for (const { state, to } of reign.syncs.values())
         if (state === "filled") changes.push({ partition, since, kind: "add", member: to });
       // The handover comes last, regardless of the target's current health: once sent, it must be repeated
       // until its outcome is known.
@@ -354,8 +354,8 @@ export class Ownership {
       if (assignment === was) continue;
       for (const id of was.replicas) if (!namesHolder(assignment, id)) reign.dropsSent.add(id);
       reign.dropsSentOn = base.epoch;
-      for (const fill of reign.fills.values())
-        if (fill.state === "filled" && assignment.replicas.includes(fill.to.id)) fill.sentOn = base.epoch;
+      for (const sync of reign.syncs.values())
+        if (sync.state === "filled" && assignment.replicas.includes(sync.to.id)) sync.sentOn = base.epoch;
       if (assignment.owner !== was.owner && reign.handover !== undefined) {
         reign.handover.sentOn = base.epoch;
         this.#handovers.sent(reign);

@@ -38,7 +38,7 @@ export interface PartitionHost {
    * receives every write, and is required for its acknowledgement. Rejects if `to` is unreachable or refuses
    * (with MEMORY_FULL if it has no room), or if {@link forget} is called.
    */
-  fill(partition: number, to: Member): Promise<void>;
+  syncReplica(partition: number, to: Member): Promise<void>;
   /**
    * Cancels a running or completed sync, because `to` won't become a replica. Does nothing if there is no
    * such sync.

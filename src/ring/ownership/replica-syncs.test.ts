@@ -11,7 +11,7 @@ beforeEach(async () => {
 
 afterEach(() => node.stop());
 
-const fills = (): string[] => node.taken().filter((event) => event.startsWith("fill"));
+const syncs = (): string[] => node.taken().filter((event) => event.startsWith("fill"));
 
 describe("a missing replica", () => {
   test("is synced and added before surplus replicas are dropped", async () => {
@@ -35,11 +35,11 @@ describe("a missing replica", () => {
     await node.publish({ 0: { owner: "a", wanted: ["b"] } });
     await node.host.end("fill 0 b", new Error("unreachable"));
     await node.runtime.advance(300);
-    expect(fills()).toEqual(["fill 0 b", "fill 0 b"]);
+    expect(syncs()).toEqual(["fill 0 b", "fill 0 b"]);
     await node.host.end("fill 0 b", new Error("unreachable"));
     await node.publish({ 0: { wanted: ["c"] } });
     await node.runtime.advance(1_000);
-    expect(fills()).toEqual(["fill 0 c"]);
+    expect(syncs()).toEqual(["fill 0 c"]);
     await node.host.end("fill 0 c");
     await until(() => node.assignment(0).replicas.join() === "c", "c is added");
   });
@@ -47,13 +47,13 @@ describe("a missing replica", () => {
   test("is retried with exponential back-off, capped at 10 s", async () => {
     node.host.manual.add("fill");
     await node.publish({ 0: { owner: "a", wanted: ["b"] } });
-    expect(fills()).toEqual(["fill 0 b"]);
+    expect(syncs()).toEqual(["fill 0 b"]);
     for (const delayMsMin of [100, 200, 400, 800, 1_600, 3_200, 5_000, 5_000, 5_000]) {
       await node.host.end("fill 0 b", new Error("refused"));
       await node.runtime.advance(delayMsMin - 1);
-      expect(fills()).toEqual([]);
+      expect(syncs()).toEqual([]);
       await node.runtime.advance(delayMsMin + 1);
-      expect(fills()).toEqual(["fill 0 b"]);
+      expect(syncs()).toEqual(["fill 0 b"]);
     }
   });
 
@@ -79,7 +79,7 @@ describe("a missing replica", () => {
   test("is synced once it is reachable again", async () => {
     node.unreachable.add("b1");
     await node.publish({ 0: { owner: "a", wanted: ["b"] } });
-    expect(fills()).toEqual([]);
+    expect(syncs()).toEqual([]);
     node.unreachable.clear();
     node.ownership.check();
     await until(() => node.assignment(0).replicas.join() === "b", "b is added");
@@ -155,11 +155,11 @@ describe("a missing replica", () => {
       10: { owner: "a", wanted: ["d"] },
       11: { owner: "a", replicas: ["b"], wanted: ["b"], incoming: "d" },
     });
-    expect(fills()).toEqual([0, 1, 2, 3, 4, 5, 6, 7].map((i) => `fill ${i} c`));
+    expect(syncs()).toEqual([0, 1, 2, 3, 4, 5, 6, 7].map((i) => `fill ${i} c`));
     await node.publish({ 12: { owner: "a", wanted: ["d"] } });
     for (const i of [0, 1, 2, 3, 4]) await node.host.end(`fill ${i} c`);
     await node.runtime.settle();
-    expect(fills()).toEqual(["fill 10 d", "fill 11 d", "fill 12 d", "fill 8 c", "fill 9 c"]);
+    expect(syncs()).toEqual(["fill 10 d", "fill 11 d", "fill 12 d", "fill 8 c", "fill 9 c"]);
   });
 
   test("is synced first if only leaving nodes hold the partition", async () => {
@@ -174,16 +174,16 @@ describe("a missing replica", () => {
     const moves = { incoming: "d", wanted: ["b"] };
     const leaving = [{ ...a, leaving: true }, b, { ...c, leaving: true }, d];
     await node.publish({ ...assignments.map(() => moves), 8: moves, 9: moves }, leaving);
-    expect(fills().slice(0, 2)).toEqual(["fill 8 d", "fill 9 d"]);
+    expect(syncs().slice(0, 2)).toEqual(["fill 8 d", "fill 9 d"]);
   });
 
   test("of a moving partition is left to the next owner, unless the handover fails", async () => {
     node.host.manual.add("fill").add("seal");
     await node.publish({ 0: { owner: "a", replicas: ["b"], wanted: ["c"], incoming: "b" } });
-    expect(fills()).toEqual([]);
+    expect(syncs()).toEqual([]);
     await node.host.end("seal 0", new Error("a backup doesn't answer"));
     await node.runtime.settle();
-    expect(fills()).toEqual(["fill 0 c"]);
+    expect(syncs()).toEqual(["fill 0 c"]);
   });
 });
 
@@ -199,7 +199,7 @@ describe("a dead replica", () => {
     await node.host.end("ready 0");
     await until(() => node.ownership.isActive(0), "active");
     // It is still wanted, but isn't synced.
-    expect(fills()).toEqual([]);
+    expect(syncs()).toEqual([]);
   });
 
   test.each([

@@ -12,7 +12,7 @@ import { backOffMs } from "./back-off.ts";
 import type { OwnershipEpoch, ReplicaSync, SyncRank, View } from "./ownership-epoch.ts";
 import type { PartitionHost } from "./partition-host.ts";
 
-const fillsMax = 8;
+const concurrentSyncsMax = 8;
 /** Caps the back-off after a refusal for lack of room at about a second: asking is cheap, and room may appear at any time. */
 const noRoomRetriesMax = 3;
 
@@ -22,7 +22,7 @@ export interface ReplicaSyncsOptions {
   readonly host: PartitionHost | undefined;
   readonly counters: MoveCounters;
   /** A sync has completed, so its target should be added to the map as a replica. */
-  filled(reign: OwnershipEpoch): void;
+  synced(reign: OwnershipEpoch): void;
 }
 
 export class ReplicaSyncs {
@@ -41,17 +41,17 @@ export class ReplicaSyncs {
    * limit allows.
    */
   review(reign: OwnershipEpoch, assignment: Assignment, view: View): void {
-    for (const fill of [...reign.fills.values()]) {
+    for (const sync of [...reign.syncs.values()]) {
       // A newer map shows whether the addition was applied.
-      if (fill.sentOn !== undefined && view.map.epoch > fill.sentOn) fill.sentOn = undefined;
-      if (assignment.replicas.includes(fill.to.id)) this.#end(fill);
-      else if (fill.sentOn === undefined && !view.isWanted(assignment, fill.to)) this.#callOff(fill);
+      if (sync.sentOn !== undefined && view.map.epoch > sync.sentOn) sync.sentOn = undefined;
+      if (assignment.replicas.includes(sync.to.id)) this.#end(sync);
+      else if (sync.sentOn === undefined && !view.isWanted(assignment, sync.to)) this.#callOff(sync);
     }
     let copies = view.stayingCopies(assignment);
     for (const to of view.missingOf(reign, assignment)) {
-      const fill = reign.fills.get(to.id) ?? this.#add(reign, to);
-      fill.rank = Math.min(copies++, assignment.incoming === to.id ? 1 : 2) as SyncRank;
-      if (fill.state === "waiting") this.#enqueue(fill);
+      const sync = reign.syncs.get(to.id) ?? this.#add(reign, to);
+      sync.rank = Math.min(copies++, assignment.incoming === to.id ? 1 : 2) as SyncRank;
+      if (sync.state === "waiting") this.#enqueue(sync);
     }
   }
 
@@ -60,24 +60,24 @@ export class ReplicaSyncs {
    * target that may have become a replica keeps its data.
    */
   endReign(reign: OwnershipEpoch, map: PartitionMap | undefined): void {
-    for (const fill of [...reign.fills.values()]) {
-      if (fill.sentOn === undefined) this.#callOff(fill);
-      else if (map !== undefined && !holdsPartition(map, reign.partition, fill.to)) this.#callOff(fill);
-      else this.#end(fill);
+    for (const sync of [...reign.syncs.values()]) {
+      if (sync.sentOn === undefined) this.#callOff(sync);
+      else if (map !== undefined && !holdsPartition(map, reign.partition, sync.to)) this.#callOff(sync);
+      else this.#end(sync);
     }
   }
 
   start(): void {
     if (this.#stopped) return;
     for (const queue of this.#waiting) {
-      for (const fill of queue) {
-        if (this.#running.size >= fillsMax) return;
+      for (const sync of queue) {
+        if (this.#running.size >= concurrentSyncsMax) return;
         // The sync of a sealed partition waits until it is active again.
-        if (fill.reign.state !== "active") continue;
-        queue.delete(fill);
-        this.#running.add(fill);
-        fill.state = "running";
-        void this.#run(fill);
+        if (sync.reign.state !== "active") continue;
+        queue.delete(sync);
+        this.#running.add(sync);
+        sync.state = "running";
+        void this.#run(sync);
       }
     }
   }
@@ -85,11 +85,11 @@ export class ReplicaSyncs {
   /** Starts no more syncs, and ignores the results of running ones. */
   stop(): void {
     this.#stopped = true;
-    for (const fill of this.#running) fill.state = "ended";
+    for (const sync of this.#running) sync.state = "ended";
   }
 
   #add(reign: OwnershipEpoch, to: Member): ReplicaSync {
-    const fill: ReplicaSync = {
+    const sync: ReplicaSync = {
       reign,
       to,
       state: "waiting",
@@ -98,75 +98,75 @@ export class ReplicaSyncs {
       failures: 0,
       pause: undefined,
     };
-    reign.fills.set(to.id, fill);
-    return fill;
+    reign.syncs.set(to.id, sync);
+    return sync;
   }
 
-  #enqueue(fill: ReplicaSync): void {
+  #enqueue(sync: ReplicaSync): void {
     this.#waiting.forEach((queue, rank) => {
-      if (rank === fill.rank) queue.add(fill);
-      else queue.delete(fill);
+      if (rank === sync.rank) queue.add(sync);
+      else queue.delete(sync);
     });
   }
 
-  async #run(fill: ReplicaSync): Promise<void> {
-    const { counters, host, filled, runtime } = this.#options;
-    const { reign, to } = fill;
+  async #run(sync: ReplicaSync): Promise<void> {
+    const { counters, host, synced, runtime } = this.#options;
+    const { reign, to } = sync;
     const fromMs = runtime.monotonicMs();
     try {
-      await host?.fill(reign.partition, to);
+      await host?.syncReplica(reign.partition, to);
     } catch (error) {
       if (!isNoRoom(error)) counters.copiesFailed++;
-      if (fill.state === "running") this.#retry(fill, error);
+      if (sync.state === "running") this.#retry(sync, error);
       return;
     }
     // The sync was cancelled meanwhile, and the host has already been notified.
-    if (fill.state !== "running") {
+    if (sync.state !== "running") {
       counters.copiesFailed++;
       return;
     }
     counters.copied++;
     counters.copy.add(runtime.monotonicMs() - fromMs);
-    this.#running.delete(fill);
-    fill.state = "filled";
-    filled(reign);
+    this.#running.delete(sync);
+    sync.state = "filled";
+    synced(reign);
     this.start();
   }
 
-  #retry(fill: ReplicaSync, error: unknown): void {
+  #retry(sync: ReplicaSync, error: unknown): void {
     const { log, runtime } = this.#options;
-    const { partition } = fill.reign;
+    const { partition } = sync.reign;
     // The receiver reports a lack of room, once for all partitions.
-    if (isNoRoom(error)) fill.failures = Math.min(fill.failures, noRoomRetriesMax);
+    if (isNoRoom(error)) sync.failures = Math.min(sync.failures, noRoomRetriesMax);
     else {
       log.warn(
-        { event: "fill-retry", partition, to: fill.to.id, error: messageOf(error) },
-        `syncing partition ${partition} to ${fill.to.id} failed, retrying`,
+        { event: "fill-retry", partition, to: sync.to.id, error: messageOf(error) },
+        `syncing partition ${partition} to ${sync.to.id} failed, retrying`,
       );
     }
-    this.#running.delete(fill);
-    fill.state = "pausing";
-    fill.pause = runtime.after(backOffMs(runtime, fill.failures++), () => {
-      fill.state = "waiting";
-      this.#enqueue(fill);
+    this.#running.delete(sync);
+    sync.state = "pausing";
+    sync.pause = runtime.after(backOffMs(runtime, sync.failures++), () => {
+      sync.state = "waiting";
+      this.#enqueue(sync);
       this.start();
     });
     this.start();
   }
 
   /** Cancels the sync, which invalidates the data that the target has received. */
-  #callOff(fill: ReplicaSync): void {
-    const { state, to } = fill;
-    this.#end(fill);
-    if (state === "running" || state === "filled") this.#options.host?.forget(fill.reign.partition, to);
+  #callOff(sync: ReplicaSync): void {
+    const { state, to } = sync;
+    this.#end(sync);
+    if (state === "running" || state === "filled") this.#options.host?.forget(sync.reign.partition, to);
   }
 
-  #end(fill: ReplicaSync): void {
-    fill.state = "ended";
-    fill.pause?.cancel();
-    fill.reign.fills.delete(fill.to.id);
-    for (const queue of this.#waiting) queue.delete(fill);
-    this.#running.delete(fill);
+  #end(sync: ReplicaSync): void {
+    sync.state = "ended";
+    sync.pause?.cancel();
+    sync.reign.syncs.delete(sync.to.id);
+    for (const queue of this.#waiting) queue.delete(sync);
+    this.#running.delete(sync);
   }
 }
 

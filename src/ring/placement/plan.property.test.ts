@@ -415,7 +415,7 @@ describe("over any history", () => {
           );
           const before: PartitionMap = { ...placed, assignments };
           /** The number of replica syncs that the map requires. */
-          const fills = (map: PartitionMap): number =>
+          const syncs = (map: PartitionMap): number =>
             map.assignments.reduce((sum, assignment) => {
               const aims = new Set([assignment.incoming, ...assignment.wanted].filter((id) => id !== ""));
               return sum + [...aims].filter((id) => !holds(assignment, id)).length;
@@ -424,13 +424,13 @@ describe("over any history", () => {
           // owners.
           const copies = partitions * (replicaCount + 1);
           const share = Math.ceil(copies / (n + 1));
-          expect(fills(plan(before, [...of, member("new")], { replicaCount })!)).toBeLessThanOrEqual(
+          expect(syncs(plan(before, [...of, member("new")], { replicaCount })!)).toBeLessThanOrEqual(
             2 * share + 2,
           );
           const dead = who % n;
           const lost = before.assignments.filter((assignment) => holds(assignment, `n${dead}`)).length;
           const survivors = of.filter((_, i) => i !== dead);
-          expect(fills(plan(before, survivors, { replicaCount })!)).toBeLessThanOrEqual(2 * lost + n);
+          expect(syncs(plan(before, survivors, { replicaCount })!)).toBeLessThanOrEqual(2 * lost + n);
         },
       ),
     );
