@@ -119,7 +119,7 @@ export const mutants = {
    * A resynced replica keeps its previous replication ID, whose history includes writes that the owner never
    * saw.
    */
-  keepLineage: false,
+  keepReplicationId: false,
   /** Journal files are deleted before the directory entry of the checkpoint that replaces them is durable. */
   removeBeforeFolderSync: false,
   /** Journal files are deleted that were completed after the set of needed files was computed. */

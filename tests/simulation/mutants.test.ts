@@ -95,7 +95,7 @@ const bugs: Record<Bug, Found> = {
   dropWithoutGap: { profile: "watchers", seeds: 20, first: 4 },
   ownBeforeRelease: { profile: "handovers", seeds: 10 },
   promoteStaleDisk: { profile: "disks", seeds: 200, first: 79 },
-  keepLineage: { profile: "operator", seeds: 200, first: 32 },
+  keepReplicationId: { profile: "operator", seeds: 200, first: 32 },
   removeBeforeFolderSync: { profile: "one disk", seeds: 10, first: 4 },
   removeNewFiles: { profile: "slow cleanup", seeds: 20, first: 6 },
   answerUnsaved: { profile: "unreported failure", seeds: 20 },

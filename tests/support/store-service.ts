@@ -8,7 +8,7 @@ import { encodePiece } from "../../src/cache/exports/chunk.ts";
 import { Keyspace } from "../../src/cache/keyspace/keyspace.ts";
 import type { Request } from "../../src/cache/keyspace/operation.ts";
 import { execute } from "../../src/cache/operations/execute.ts";
-import type { Ancestor } from "../../src/cache/partition/ancestry.ts";
+import type { WireAncestor } from "../../src/cache/partition/ancestry-wire.ts";
 import type { Done } from "../../src/cache/protocol/answers.ts";
 import type { NamespaceReport } from "../../src/cache/reports/namespace-report.ts";
 import type {
@@ -32,7 +32,7 @@ export class StoreService implements CacheService {
   /** How many operations were carried out. */
   executed = 0;
   /** The ancestors that an export reports. */
-  ancestors: readonly Ancestor[] = [];
+  ancestors: readonly WireAncestor[] = [];
   featureLevel = 4;
   readonly #runtime: Runtime;
   readonly #space = new Keyspace(testStores().create());

@@ -24,7 +24,7 @@ function chainOf(origin: Origin): Ancestor[] {
 }
 
 export function replicationIdOf(origin: Origin): string {
-  return ancestorFromWire(origin).lineage;
+  return ancestorFromWire(origin).replicationId;
 }
 
 /**
@@ -34,7 +34,7 @@ export function replicationIdOf(origin: Origin): string {
 export function knownUpTo(subject: Origin, other: Origin): number | undefined {
   const others = chainOf(other);
   for (const own of chainOf(subject)) {
-    const shared = others.find(({ lineage }) => lineage === own.lineage);
+    const shared = others.find(({ replicationId }) => replicationId === own.replicationId);
     if (shared === undefined) continue;
     if (comparePositions(own, shared) <= 0) return own.lsn;
     // Under different owners, the same LSN can name different writes unless it was committed.

@@ -10,7 +10,7 @@ import { encodeSeed, type HashSeed } from "../../storage/hash.ts";
 const ancestorsMax = 32;
 
 export interface ReplicaPosition extends Position {
-  readonly lineage: string;
+  readonly replicationId: string;
 }
 
 /** The position of the replica from which the partition resumed. */
@@ -21,7 +21,7 @@ export interface Ancestor extends ReplicaPosition {
 
 export interface Ancestry {
   /** 16 hex digits. */
-  readonly lineage: string;
+  readonly replicationId: string;
   /** Newest first. Empty if this replication ID began with an empty partition. */
   readonly ancestors: readonly Ancestor[];
 }
@@ -31,7 +31,7 @@ export interface Ancestry {
  * because it is equally unique and shared by all its replicas.
  */
 export function ancestryOfSeed(seed: HashSeed): Ancestry {
-  return { lineage: encodeSeed(seed).toString("hex"), ancestors: [] };
+  return { replicationId: encodeSeed(seed).toString("hex"), ancestors: [] };
 }
 
 /** The ancestors of a partition that resumes from `parent`, a replica with the given ancestry. */
@@ -43,18 +43,20 @@ export function ancestorsAfter({ ancestors }: Ancestry, parent: Ancestor): Ances
  * Whether a partition with this ancestry descends from the replica, so that deleting the replica loses no
  * acknowledged write.
  */
-export function supersedes({ lineage, ancestors }: Ancestry, replica: ReplicaPosition): boolean {
-  if (replica.lineage === lineage) return true;
-  const ancestor = ancestors.find((one) => one.lineage === replica.lineage);
+export function supersedes({ replicationId, ancestors }: Ancestry, replica: ReplicaPosition): boolean {
+  if (replica.replicationId === replicationId) return true;
+  const ancestor = ancestors.find((one) => one.replicationId === replica.replicationId);
   return ancestor !== undefined && comparePositions(replica, ancestor) <= 0;
 }
 
 /** The LSN up to which the replica equals a partition with this ancestry, or undefined if that is unknown. */
 export function commonWrite(
-  { lineage, ancestors }: Ancestry,
-  replica: Pick<Ancestor, "lineage" | "settled">,
+  { replicationId, ancestors }: Ancestry,
+  replica: Pick<Ancestor, "replicationId" | "settled">,
 ): number | undefined {
-  if (replica.lineage === lineage) return replica.settled;
+  if (replica.replicationId === replicationId) return replica.settled;
   const [parent] = ancestors;
-  return replica.lineage === parent?.lineage ? Math.min(replica.settled, parent.settled) : undefined;
+  return replica.replicationId === parent?.replicationId
+    ? Math.min(replica.settled, parent.settled)
+    : undefined;
 }

@@ -80,12 +80,12 @@ export class Removals {
  * Two replicas with the same replication ID are identical up to the last write that both know is committed.
  */
 export class History implements Ancestry {
-  readonly lineage: string;
+  readonly replicationId: string;
   readonly ancestors: readonly Ancestor[];
   readonly removals: Removals;
 
-  constructor({ lineage, ancestors }: Ancestry, removals: Removals) {
-    this.lineage = lineage;
+  constructor({ replicationId, ancestors }: Ancestry, removals: Removals) {
+    this.replicationId = replicationId;
     this.ancestors = ancestors;
     this.removals = removals;
   }

@@ -34,5 +34,5 @@ export function ancestryOf({ history, store }: Partition): Ancestry {
 }
 
 export function positionOf(data: Partition): ReplicaPosition {
-  return { lineage: ancestryOf(data).lineage, epoch: data.epoch ?? 0, lsn: data.lsn };
+  return { replicationId: ancestryOf(data).replicationId, epoch: data.epoch ?? 0, lsn: data.lsn };
 }

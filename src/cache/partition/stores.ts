@@ -33,7 +33,7 @@ export interface StoresOptions {
  */
 const removalsShare = 64;
 const removalsBytesMin = 4 * 1024;
-const lineageBytes = 8;
+const replicationIdBytes = 8;
 
 export class Stores {
   readonly memory: StoreMemory;
@@ -62,16 +62,19 @@ export class Stores {
   /**
    * Creates the history of a partition that may have replicas on disks. Its removal log starts after `lsn`.
    */
-  history(lsn: number, { lineage = this.#newLineage(), ancestors = [] }: Partial<Ancestry> = {}): History {
+  history(
+    lsn: number,
+    { replicationId = this.#newReplicationId(), ancestors = [] }: Partial<Ancestry> = {},
+  ): History {
     const sizeBytesMax = Math.max(
       this.memory.limitBytes / removalsShare / this.#partitions,
       removalsBytesMin,
     );
-    return new History({ lineage, ancestors }, new Removals(sizeBytesMax, lsn));
+    return new History({ replicationId, ancestors }, new Removals(sizeBytesMax, lsn));
   }
 
-  #newLineage(): string {
-    return this.#runtime.randomBytes(lineageBytes).toString("hex");
+  #newReplicationId(): string {
+    return this.#runtime.randomBytes(replicationIdBytes).toString("hex");
   }
 
   /** A replica uses its owner's seed, so that a scan cursor stays valid when the replica takes over. */

@@ -33,8 +33,8 @@ interface About {
 }
 
 /** See `ancestryOfSeed`. */
-function ancestryIn({ lineage, seed, ancestors = [] }: About): Ancestry {
-  return { lineage: lineage || seed, ancestors: ancestors.map(ancestorFromWire) };
+function ancestryIn({ lineage: replicationId, seed, ancestors = [] }: About): Ancestry {
+  return { replicationId: replicationId || seed, ancestors: ancestors.map(ancestorFromWire) };
 }
 
 export function encodeAbout({ data, settled }: Found, featureLevel: number): Buffer {
@@ -45,7 +45,7 @@ export function encodeAbout({ data, settled }: Found, featureLevel: number): Buf
     entries: store.size,
     clockOffsetMs,
     settled,
-    lineage: history?.lineage ?? "",
+    lineage: history?.replicationId ?? "",
     seed,
     ...(featureLevel >= recoveryLevel && {
       epoch: data.epoch,

@@ -387,11 +387,11 @@ export class Replicas {
     const { room, stores } = this.#options;
     const begin = decodeBegin(body);
     if (begin.entries > 0 && room?.admits(partition) === false) return noRoom;
-    const { lineage = ancestryOfSeed(begin.seed).lineage } = begin;
+    const { replicationId = ancestryOfSeed(begin.seed).replicationId } = begin;
     const offered = this.#offered.get(partition);
-    const ancestry = offered?.lineage === lineage ? offered : { lineage, ancestors: [] };
+    const ancestry = offered?.replicationId === replicationId ? offered : { replicationId, ancestors: [] };
     if (this.preserve(partition, ancestry) !== undefined) return no;
-    const history = begin.lineage === undefined ? undefined : stores.history(begin.lsn, ancestry);
+    const history = begin.replicationId === undefined ? undefined : stores.history(begin.lsn, ancestry);
     this.delete(partition);
     const store = stores.create(begin.seed);
     store.reserve(begin.entries);
@@ -404,10 +404,10 @@ export class Replicas {
     const begin = decodeBegin(message.body);
     if (replica?.isOfBefore !== true || replica.history === undefined) return no;
     const ancestry = this.#offered.get(message.partition);
-    if (ancestry === undefined || ancestry.lineage !== begin.lineage) return no;
+    if (ancestry === undefined || ancestry.replicationId !== begin.replicationId) return no;
     // The replica adopts its owner's replication ID. The sync undoes any local writes that the owner lacks.
     const { removals } = replica.history;
-    const history = mutants.keepLineage ? replica.history : new History(ancestry, removals);
+    const history = mutants.keepReplicationId ? replica.history : new History(ancestry, removals);
     this.#options.saver?.drop(message.partition);
     replica.receipts.clear();
     // From here on, this node no longer offers the retained replica.
@@ -452,7 +452,7 @@ export class Replicas {
     const replica = this.#replicas.get(partition);
     if (replica?.isOfBefore !== true) return Buffer.from([Position.none]);
     const { history, settled } = replica;
-    const common = history && commonWrite(ancestry, { lineage: history.lineage, settled });
+    const common = history && commonWrite(ancestry, { replicationId: history.replicationId, settled });
     const keys = common === undefined ? undefined : changedAfter(replica, common);
     return keys === undefined ? Buffer.from([Position.forgotten]) : encodePosition(common!, keys);
   }

@@ -128,7 +128,7 @@ export function decodeSize(body: Buffer): ReplicaSize {
 
 export interface Begin {
   /** The replication ID: see `History`. Absent if the partition has no history. */
-  readonly lineage?: string | undefined;
+  readonly replicationId?: string | undefined;
   /** The number of entries, or 0 if it is unknown. */
   readonly entries: number;
   readonly lsn: number;
@@ -145,7 +145,7 @@ export function encodeBegin({
   nowMs,
   entries,
   clockOffsetMs = 0,
-  lineage = "",
+  replicationId = "",
 }: Begin & { nowMs: number }): Buffer {
   const numbers = Buffer.allocUnsafe(numberBytes + timeBytes);
   const more = Buffer.allocUnsafe(numberBytes + timeBytes);
@@ -153,7 +153,7 @@ export function encodeBegin({
   more.writeDoubleBE(clockOffsetMs, numberBytes);
   numbers.writeUIntBE(lsn, 0, numberBytes);
   numbers.writeDoubleBE(nowMs, numberBytes);
-  return Buffer.concat([numbers, encodeSeed(seed), more, Buffer.from(lineage, "latin1")]);
+  return Buffer.concat([numbers, encodeSeed(seed), more, Buffer.from(replicationId, "latin1")]);
 }
 
 /** The form of 0.1.0, which {@link decodeBegin} recognises by its length. */
@@ -174,8 +174,8 @@ export function decodeBegin(body: Buffer): Begin {
   const at = seedFrom + seedBytes;
   const entries = body.readUIntBE(at, numberBytes);
   const clockOffsetMs = body.readDoubleBE(at + numberBytes);
-  const lineage = body.toString("latin1", at + numberBytes + timeBytes);
-  return { lsn, seed, nowMs, entries, clockOffsetMs, ...(lineage !== "" && { lineage }) };
+  const replicationId = body.toString("latin1", at + numberBytes + timeBytes);
+  return { lsn, seed, nowMs, entries, clockOffsetMs, ...(replicationId !== "" && { replicationId }) };
 }
 
 interface WireAncestry {
@@ -187,17 +187,19 @@ interface WireAncestry {
 }
 
 /** `level` is the highest feature level that the receiver supports. */
-export function encodeAncestry({ lineage, ancestors }: Ancestry, level: number): Buffer {
-  const before = ancestors[0] && { lineage: ancestors[0].lineage, settled: ancestors[0].settled };
+export function encodeAncestry({ replicationId, ancestors }: Ancestry, level: number): Buffer {
+  const before = ancestors[0] && { lineage: ancestors[0].replicationId, settled: ancestors[0].settled };
   const wire: WireAncestry =
-    level >= recoveryLevel ? { lineage, ancestors: ancestors.map(ancestorToWire) } : { lineage, before };
+    level >= recoveryLevel
+      ? { lineage: replicationId, ancestors: ancestors.map(ancestorToWire) }
+      : { lineage: replicationId, before };
   return Buffer.from(JSON.stringify(wire));
 }
 
 export function decodeAncestry(body: Buffer): Ancestry {
-  const { lineage, ancestors, before } = JSON.parse(body.toString("utf8")) as WireAncestry;
+  const { lineage: replicationId, ancestors, before } = JSON.parse(body.toString("utf8")) as WireAncestry;
   const listed = ancestors ?? (before ? [{ ...before, epoch: 0, lsn: before.settled }] : []);
-  return { lineage, ancestors: listed.map(ancestorFromWire) };
+  return { replicationId, ancestors: listed.map(ancestorFromWire) };
 }
 
 export interface Fixed {

@@ -116,7 +116,7 @@ async function runSync(options: TransferOptions): Promise<void> {
     nowMs,
     clockOffsetMs,
     entries: store.size,
-    lineage: history?.lineage,
+    replicationId: history?.replicationId,
   });
   snapshot.send(removed === undefined ? TransferStage.begin : TransferStage.beginAgain, begin);
   // From this tick on, every write is also sent to the member, after the messages sent before it.

@@ -16,7 +16,7 @@ import { Code, type Operation, ofKey, operation, setOf } from "../../cache/keysp
 import { Members } from "../../cache/keyspace/packed.ts";
 import type { Result } from "../../cache/keyspace/result.ts";
 import { execute, partsOf } from "../../cache/operations/execute.ts";
-import type { Ancestor } from "../../cache/partition/ancestry.ts";
+import type { WireAncestor } from "../../cache/partition/ancestry-wire.ts";
 import { BackupWriter } from "../../disk/backup-file.ts";
 import { NodeDisk } from "../../disk/node-disk.ts";
 import { type HttpApi, startHttp } from "../../http/server.ts";
@@ -69,17 +69,17 @@ async function liveValues(...keys: string[]) {
 /** Models the write history of one partition. */
 class History {
   readonly #space = new Keyspace(new PartitionStore({ seed: { low: 1, high: 2 } }));
-  lineage: string;
-  ancestors: Ancestor[] = [];
+  replicationId: string;
+  ancestors: WireAncestor[] = [];
   epoch = 1;
   lsn = 0;
 
-  constructor(lineage = "first") {
-    this.lineage = lineage;
+  constructor(replicationId = "first") {
+    this.replicationId = replicationId;
   }
 
-  get position(): Ancestor {
-    return { lineage: this.lineage, epoch: this.epoch, lsn: this.lsn, settled: this.lsn };
+  get position(): WireAncestor {
+    return { lineage: this.replicationId, epoch: this.epoch, lsn: this.lsn, settled: this.lsn };
   }
 
   write(...writes: Operation[]): this {
@@ -91,9 +91,9 @@ class History {
   }
 
   /** Starts a new replication ID, as a restart from disk does. */
-  resume(lineage: string): this {
+  resume(replicationId: string): this {
     this.ancestors = [this.position, ...this.ancestors];
-    this.lineage = lineage;
+    this.replicationId = replicationId;
     this.epoch++;
     return this;
   }
@@ -107,7 +107,7 @@ class History {
 
   /** Returns the path of an attic file with the present state. */
   async save(node: string, { atMs = 1, isPartial = false } = {}): Promise<string> {
-    const name = `${node}-${this.lineage}-${this.lsn}.bak`;
+    const name = `${node}-${this.replicationId}-${this.lsn}.bak`;
     const file = await new NodeDisk(folder).open(name, "write");
     const writer = new BackupWriter(file);
     await writer.begin({ platform: "test", partitions: 1, release: "0.4.0", atMs });
