@@ -20,7 +20,7 @@ const member = (i) => ({
 const options = { replicaCount: 1 };
 
 /** The map as it will be once all planned moves and replica syncs have finished. */
-function settled(map) {
+function stabilized(map) {
   const assignments = map.assignments.map((assignment) => ({
     ...assignment,
     ...{ owner: assignment.incoming || assignment.owner, incoming: "", replicas: assignment.wanted },
@@ -59,7 +59,7 @@ async function withNode(map, use) {
 serve({
   async measure(nodes, partitions, rounds) {
     const members = Array.from({ length: nodes }, (_, i) => member(i));
-    const before = settled(plan(emptyMap(partitions), members, options));
+    const before = stabilized(plan(emptyMap(partitions), members, options));
     const times = { planMs: [], encodeMs: [], decodeMs: [], applyMs: [] };
     const timed = (name, work) => {
       const fromMs = performance.now();

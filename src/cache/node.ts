@@ -47,7 +47,7 @@ import type { Filter } from "./watches/change.ts";
 import type { Watcher } from "./watches/watcher.ts";
 
 /** How long a node that leaves without a handover waits for replicas to acknowledge its last writes. */
-const settleMs = 1_000;
+const commitWaitMs = 1_000;
 const reviewEveryMs = 60_000;
 
 export class CacheNode implements CacheService {
@@ -387,15 +387,17 @@ export class CacheNode implements CacheService {
     const drainLocks = (): Promise<void> =>
       this.#briefly(Promise.all([...partitions.all()].map((owned) => owned.drainLocks())));
     await this.ring.withdraw(drainLocks, async () => {
-      const settled = Promise.all([...partitions.all()].map((owned) => owned.until(() => owned.isSettled)));
-      await settledWithin(this.#runtime, settled, settleMs);
+      const committed = Promise.all(
+        [...partitions.all()].map((owned) => owned.until(() => owned.isCommitted)),
+      );
+      await settledWithin(this.#runtime, committed, commitWaitMs);
       // Stop accepting replicated writes first, so that this node acknowledges nothing that its disk lacks.
       host.closeReplicas();
       await persistence.close();
     });
   }
 
-  async #briefly(work: Promise<unknown>, waitMs = settleMs): Promise<void> {
+  async #briefly(work: Promise<unknown>, waitMs = commitWaitMs): Promise<void> {
     await keptAlive(this.#runtime, settledWithin(this.#runtime, work, waitMs));
   }
 

@@ -7,7 +7,7 @@ import { describeDifference, sharedSettingNames } from "./membership/shared-sett
 import type { Ownership } from "./ownership/ownership.ts";
 import {
   aboutOf,
-  isSettled,
+  isStable,
   livingMembers,
   type Member,
   type PartitionMap,
@@ -22,7 +22,7 @@ export function ringStats(map: PartitionMap, owned: number, isCoordinator: boole
     num_nodes: livingMembers(map).length,
     owned_partitions: owned,
     is_coordinator: isCoordinator,
-    is_rebalancing: !isSettled(map),
+    is_rebalancing: !isStable(map),
     partitions_by_node: partitionsByOwner(map),
   };
 }

@@ -23,7 +23,7 @@ import { MapStore } from "./partition-map/map-store.ts";
 import {
   aboutOf,
   featureLevelOf,
-  isSettled,
+  isStable,
   livingMembers,
   type Member,
   memberOf,
@@ -474,8 +474,8 @@ export class Ring extends RingEmitter {
 
   /** Resolves when every partition has an owner and none moves; onOwn may still run. Throws DEADLINE_EXCEEDED. */
   waitForPartitions(timeoutMs = 30_000): Promise<void> {
-    const settled = (): boolean => this.isMember && isSettled(this.map);
-    return this.#waitFor(settled, timeoutMs, "every partition to be settled");
+    const hasStabilized = (): boolean => this.isMember && isStable(this.map);
+    return this.#waitFor(hasStabilized, timeoutMs, "every partition to be settled");
   }
 
   /** Asks the coordinator to replan the whole ring, and resolves when the map is stable. */

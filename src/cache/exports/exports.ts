@@ -80,7 +80,7 @@ export class Exports {
       }
       this.#end(id);
       // An uncommitted write could still be rolled back.
-      if (await owned.until(() => owned.settled >= end.lsn)) return piece;
+      if (await owned.until(() => owned.committedLsn >= end.lsn)) return piece;
     }
     this.#end(id);
     return failed(read.failure || "its owner has changed");

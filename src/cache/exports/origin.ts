@@ -13,9 +13,9 @@ export interface Origin extends WireAncestor {
   readonly ancestors: readonly WireAncestor[];
 }
 
-export function originOf(data: Partition, settled: number): Origin {
+export function originOf(data: Partition, committedLsn: number): Origin {
   const ancestors = ancestryOf(data).ancestors.map(ancestorToWire);
-  return { ...ancestorToWire({ ...positionOf(data), settled }), ancestors };
+  return { ...ancestorToWire({ ...positionOf(data), committedLsn }), ancestors };
 }
 
 /** The position of the replica itself, followed by its ancestors. */
@@ -38,7 +38,7 @@ export function knownUpTo(subject: Origin, other: Origin): number | undefined {
     if (shared === undefined) continue;
     if (comparePositions(own, shared) <= 0) return own.lsn;
     // Under different owners, the same LSN can name different writes unless it was committed.
-    return own.epoch === shared.epoch ? shared.lsn : Math.min(shared.settled, shared.lsn);
+    return own.epoch === shared.epoch ? shared.lsn : Math.min(shared.committedLsn, shared.lsn);
   }
   return undefined;
 }

@@ -65,7 +65,7 @@ export class PartitionExport implements Follower {
     return { kind: "changes", bytes: batch.take(), ...this.#end() };
   }
 
-  write(_partition: number, _lsn: number, _settled: number, { kind, key, value }: OneWrite): void {
+  write(_partition: number, _lsn: number, _committedLsn: number, { kind, key, value }: OneWrite): void {
     if (this.failure !== "") return;
     if (kind !== runKind) this.#note(key);
     else for (const effect of decodeEffects(value.buffer).effects) this.#note(effect.key);

@@ -132,9 +132,9 @@ export class CacheHost implements PartitionHost {
     for (const [partition, replica] of options.saved ?? []) this.#replicas.keep(partition, replica);
     saver?.serve((partition) => {
       const owned = partitions.find(partition);
-      if (owned !== undefined) return { data: owned.data, settled: owned.settled };
+      if (owned !== undefined) return { data: owned.data, committedLsn: owned.committedLsn };
       const replica = this.#replicas.get(partition);
-      return replica?.whole === true ? { data: replica, settled: replica.settled } : undefined;
+      return replica?.whole === true ? { data: replica, committedLsn: replica.committedLsn } : undefined;
     });
     this.#pressure = new MemoryPressure({
       peers: ring.peers,
@@ -301,7 +301,7 @@ export class CacheHost implements PartitionHost {
     // In a handover, the previous owner has already invalidated the near caches.
     const isHandedOver = ring.map.assignments[partition]!.came === "handover";
     const read = isHandedOver ? undefined : readers.begin(partition);
-    if (!(await owned.until(() => owned.isSettled))) throw callOff(partition);
+    if (!(await owned.until(() => owned.isCommitted))) throw callOff(partition);
     await Promise.all([read, saver?.archiving(partition)]);
   }
 
@@ -357,7 +357,7 @@ export class CacheHost implements PartitionHost {
   async seal(partition: number): Promise<void> {
     const owned = this.#options.partitions.present(partition);
     owned.serving = false;
-    if (!(await owned.until(() => owned.isSettled))) throw callOff(partition);
+    if (!(await owned.until(() => owned.isCommitted))) throw callOff(partition);
     if (!mutants.handBeforeReaders) await owned.readers?.dropped();
   }
 
@@ -382,7 +382,7 @@ export class CacheHost implements PartitionHost {
     // The partition may already have returned to this node, through maps that this node skipped.
     const named = assignment.owner === ring.nodeId || assignment.replicas.includes(ring.nodeId);
     if (owned !== undefined && how !== "handed" && !mutants.serveStaleReplica) {
-      this.#replicas.keep(partition, retainedReplicaOf(owned.data, owned.settled));
+      this.#replicas.keep(partition, retainedReplicaOf(owned.data, owned.committedLsn));
       if (how === "taken" && this.#replicas.preserve(partition) === undefined)
         this.#replicas.delete(partition);
     } else if (owned !== undefined && how === "handed" && named && !mutants.deleteBeforeActive) {

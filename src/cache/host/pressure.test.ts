@@ -41,7 +41,7 @@ class Link {
     stream: ReplicaStream,
     partition: number,
     lsn: number,
-    _settled: number,
+    _committedLsn: number,
     { key, value, expiresAtMs }: OneWrite,
   ): void {
     const replicaStore = this.replicas.get(partition);

@@ -45,7 +45,7 @@ export class ReplicaRetention {
     const { replicas } = this.#options;
     for (const [partition, replica] of replicas.entries()) {
       if (!replica.whole || mutants.forgetWhenFenced) replicas.delete(partition);
-      else replicas.replace(partition, retainedReplicaOf(replica, replica.settled));
+      else replicas.replace(partition, retainedReplicaOf(replica, replica.committedLsn));
     }
   }
 
@@ -66,7 +66,7 @@ export class ReplicaRetention {
     if (assignment.since === replica.since) void this.#askOwner(partition, replica);
     else if (!hasDisk || !replica.whole) replicas.delete(partition);
     else {
-      const retained = replica.isOfBefore ? replica : retainedReplicaOf(replica, replica.settled);
+      const retained = replica.isOfBefore ? replica : retainedReplicaOf(replica, replica.committedLsn);
       replicas.replace(partition, retained);
       void this.#askOwner(partition, retained);
     }

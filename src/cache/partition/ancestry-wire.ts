@@ -9,10 +9,10 @@ export interface WireAncestor extends Position {
   readonly settled: number;
 }
 
-export function ancestorToWire({ replicationId, epoch, lsn, settled }: Ancestor): WireAncestor {
-  return { lineage: replicationId, epoch, lsn, settled };
+export function ancestorToWire({ replicationId, epoch, lsn, committedLsn }: Ancestor): WireAncestor {
+  return { lineage: replicationId, epoch, lsn, settled: committedLsn };
 }
 
 export function ancestorFromWire(wire: WireAncestor): Ancestor {
-  return { replicationId: wire.lineage, epoch: wire.epoch, lsn: wire.lsn, settled: wire.settled };
+  return { replicationId: wire.lineage, epoch: wire.epoch, lsn: wire.lsn, committedLsn: wire.settled };
 }

@@ -16,7 +16,7 @@ export interface ReplicaPosition extends Position {
 /** The position of the replica from which the partition resumed. */
 export interface Ancestor extends ReplicaPosition {
   /** The committed LSN. All replicas with this replication ID are identical up to it. */
-  readonly settled: number;
+  readonly committedLsn: number;
 }
 
 export interface Ancestry {
@@ -52,11 +52,11 @@ export function supersedes({ replicationId, ancestors }: Ancestry, replica: Repl
 /** The LSN up to which the replica equals a partition with this ancestry, or undefined if that is unknown. */
 export function commonWrite(
   { replicationId, ancestors }: Ancestry,
-  replica: Pick<Ancestor, "replicationId" | "settled">,
+  replica: Pick<Ancestor, "replicationId" | "committedLsn">,
 ): number | undefined {
-  if (replica.replicationId === replicationId) return replica.settled;
+  if (replica.replicationId === replicationId) return replica.committedLsn;
   const [parent] = ancestors;
   return replica.replicationId === parent?.replicationId
-    ? Math.min(replica.settled, parent.settled)
+    ? Math.min(replica.committedLsn, parent.committedLsn)
     : undefined;
 }

@@ -12,5 +12,5 @@ test("closing a partition doesn't commit writes that its replica has not confirm
   replica.confirmed(1);
   owned.close(new RingcacheError("LINK_LOST", "fenced"));
   served.close();
-  expect([owned.data.lsn, owned.settled]).toEqual([2, 1]);
+  expect([owned.data.lsn, owned.committedLsn]).toEqual([2, 1]);
 });

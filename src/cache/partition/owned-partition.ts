@@ -96,7 +96,7 @@ export class OwnedPartition implements StreamOwner {
   readonly #progress = new Progress();
   readonly #uncommitted = new Uncommitted();
   #followers: readonly Follower[] = [];
-  #settled: number;
+  #committedLsn: number;
   #closed = false;
 
   constructor(
@@ -114,11 +114,11 @@ export class OwnedPartition implements StreamOwner {
     this.data = data;
     this.tail = tail;
     this.readers = readers;
-    this.#settled = data.lsn;
+    this.#committedLsn = data.lsn;
     this.#space = new Keyspace(data.store, data.born ?? since, since, readers);
     this.#space.host = host;
     this.#arrivals = new LoadWaiters(this.#space, (answer, result) =>
-      this.#answer(answer, result, this.#settled < data.lsn, undefined),
+      this.#answer(answer, result, this.#committedLsn < data.lsn, undefined),
     );
     this.locks = new SlotLocks({
       since,
@@ -157,14 +157,14 @@ export class OwnedPartition implements StreamOwner {
   }
 
   /** The committed LSN: every write up to it is on all required replicas. */
-  get settled(): number {
-    return this.#settled;
+  get committedLsn(): number {
+    return this.#committedLsn;
   }
 
   /** Replicas may show every write up to this one: it is committed, gone from near caches, and not under a slot lock. */
   get visible(): number {
-    const unlocked = mutants.visibleUnderLock ? this.#settled : this.locks.unlockedLsn;
-    return Math.min(this.#settled, unlocked, this.readers?.droppedLsn ?? this.#settled);
+    const unlocked = mutants.visibleUnderLock ? this.#committedLsn : this.locks.unlockedLsn;
+    return Math.min(this.#committedLsn, unlocked, this.readers?.droppedLsn ?? this.#committedLsn);
   }
 
   /** Sends all future writes to the follower. */
@@ -202,19 +202,21 @@ export class OwnedPartition implements StreamOwner {
   /** Whether the key's value is committed, not outdated in any near cache, and not locked. */
   isClean(key: Key): boolean {
     if (!this.locks.isEmpty && this.locks.isLocked(slotOf(key.bytes, key.from, key.to))) return false;
-    return this.#isSettled(key) && this.readers?.isClean(key) !== false;
+    return this.#isKeyCommitted(key) && this.readers?.isClean(key) !== false;
   }
 
-  #isSettled(key: Key): boolean {
+  #isKeyCommitted(key: Key): boolean {
     return (
       this.#uncommitted.isEmpty || mutants.readUnreplicated || !this.#uncommitted.has(this.#space.hash(key))
     );
   }
 
   /** Whether all writes are committed and acknowledged by every required follower. */
-  get isSettled(): boolean {
+  get isCommitted(): boolean {
     const { lsn } = this.data;
-    return this.#settled === lsn && this.#followers.every(({ required, acked }) => !required || acked >= lsn);
+    return (
+      this.#committedLsn === lsn && this.#followers.every(({ required, acked }) => !required || acked >= lsn)
+    );
   }
 
   /** The required replicas that have reported that they lack the partition's data. */
@@ -258,7 +260,7 @@ export class OwnedPartition implements StreamOwner {
         const result = resultOf(request, before);
         if (receipt.keepsResult === true)
           this.#replicateResult(receipt, writeAnswerOf(request, result, true));
-        return this.#answer(answer, result, this.#settled < data.lsn, undefined);
+        return this.#answer(answer, result, this.#committedLsn < data.lsn, undefined);
       }
     }
     if (locking === undefined)
@@ -278,7 +280,7 @@ export class OwnedPartition implements StreamOwner {
    * qualify.
    */
   #readPlain(key: Key, answer: Answer, wallMs: number): boolean {
-    if (!this.#isSettled(key) || this.readers?.isClean(key) === false) return false;
+    if (!this.#isKeyCommitted(key) || this.readers?.isClean(key) === false) return false;
     const value = this.#space.readPlain(key, wallMs + this.data.clockOffsetMs);
     if (value === undefined) return false;
     this.#sample(key);
@@ -303,7 +305,7 @@ export class OwnedPartition implements StreamOwner {
     const lock = locks.use(operation, request, options);
     if (typeof lock === "number") return answerNow(answer, [lock]);
     if ((options.flags & TokenFlag.commit) !== 0 && !mutants.commitWithoutWaiting)
-      return this.#answer(answer, [1], this.#settled < data.lsn, undefined);
+      return this.#answer(answer, [1], this.#committedLsn < data.lsn, undefined);
     const readsClock = (options.flags & TokenFlag.readClock) !== 0;
     return answerNow(answer, [readsClock ? this.#space.scriptClock.earliestFor(lock.slots) : 1]);
   }
@@ -363,7 +365,7 @@ export class OwnedPartition implements StreamOwner {
     }
     if (hasChanged) this.#changed(space.effects, receipt, written, undefined, commitsLater);
     else if (receipt?.keepsResult === true) this.#replicateResult(receipt, written!);
-    const waits = this.#settled < data.lsn && (hasChanged || this.#isDirty(request));
+    const waits = this.#committedLsn < data.lsn && (hasChanged || this.#isDirty(request));
     // Read these before replying, because the reply's callback may submit another request synchronously.
     const addedBytes = adds && hasChanged ? space.addedBytes : 0;
     const { used, landed } = space;
@@ -491,18 +493,19 @@ export class OwnedPartition implements StreamOwner {
    */
   whenKnown(told: () => void): void {
     const answer = { waits: () => Number.POSITIVE_INFINITY, done: told, failed: () => {} };
-    this.#answer(answer, null, this.#settled < this.data.lsn, undefined);
+    this.#answer(answer, null, this.#committedLsn < this.data.lsn, undefined);
   }
 
   progressed(): void {
     // Closing the followers commits nothing: a later delta sync starts from the last committed write.
     if (this.#closed) return;
     const { lsn } = this.data;
-    let settled = lsn;
-    for (const { required, acked } of this.#followers) if (required && acked < settled) settled = acked;
-    invariant(this.#settled <= lsn, "more writes are committed than were applied");
-    if (settled > this.#settled) this.#settled = settled;
-    this.#uncommitted.settle(this.#settled);
+    let committedLsn = lsn;
+    for (const { required, acked } of this.#followers)
+      if (required && acked < committedLsn) committedLsn = acked;
+    invariant(this.#committedLsn <= lsn, "more writes are committed than were applied");
+    if (committedLsn > this.#committedLsn) this.#committedLsn = committedLsn;
+    this.#uncommitted.commit(this.#committedLsn);
     this.#progress.step();
   }
 
@@ -563,7 +566,9 @@ export class OwnedPartition implements StreamOwner {
     // A request without keys covers the whole partition.
     if (parts.every(({ keys }) => keys.length === 0)) return true;
     // The version of a missing key is an LSN, which a failover must not reuse.
-    return parts.some(({ code, keys }) => code === Code.watch || keys.some((key) => !this.#isSettled(key)));
+    return parts.some(
+      ({ code, keys }) => code === Code.watch || keys.some((key) => !this.#isKeyCommitted(key)),
+    );
   }
 
   #removed(key: Buffer, cause: "expiry" | "eviction"): void {
@@ -587,7 +592,7 @@ export class OwnedPartition implements StreamOwner {
   ): void {
     const lsn = ++this.data.lsn;
     if (effects.length === 0) {
-      this.#settled = lsn;
+      this.#committedLsn = lsn;
       return;
     }
     const isRead = cause !== "use" && this.readers?.changed(effects, lsn) === true;
@@ -602,7 +607,7 @@ export class OwnedPartition implements StreamOwner {
         if (kind === EffectKind.delete) history.removals.add(lsn, key.buffer);
     }
     if (this.#followers.length === 0) {
-      this.#settled = lsn;
+      this.#committedLsn = lsn;
       return;
     }
     const only = isRead ? undefined : onlyReplica(this.#followers);
@@ -614,10 +619,10 @@ export class OwnedPartition implements StreamOwner {
   #replicate(lsn: number, write: OneWrite): void {
     let mustWait = false;
     for (const follower of this.#followers) {
-      follower.write(this.partition, lsn, this.#settled, write);
+      follower.write(this.partition, lsn, this.#committedLsn, write);
       mustWait ||= follower.required && follower.acked < lsn;
     }
-    if (!mustWait) this.#settled = lsn;
+    if (!mustWait) this.#committedLsn = lsn;
     else {
       for (const { key } of write.effects!) {
         this.#uncommitted.add(lsn, key.length === 0 ? anyHash : this.#space.hash(key));

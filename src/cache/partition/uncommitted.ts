@@ -81,7 +81,7 @@ export class Uncommitted {
   }
 
   /** Marks the writes up to `lsn` as committed, and delivers their waiting replies in order. */
-  settle(lsn: number): void {
+  commit(lsn: number): void {
     for (let place = this.#first; place !== undefined && place.lsn <= lsn; place = this.#first) {
       const { answer, result } = place;
       this.#removeFirst(place);

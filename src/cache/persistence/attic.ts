@@ -176,8 +176,8 @@ export class Attic {
     const atMs = runtime.wallMs();
     await writer.begin({ platform, partitions: replicas.length, release: thisRelease.release, atMs });
     for (const [partition, replica] of replicas) {
-      const { store, lsn, clockOffsetMs, settled } = replica;
-      const attic = { origin: originOf(replica, settled), node, partitions, isPartial };
+      const { store, lsn, clockOffsetMs, committedLsn } = replica;
+      const attic = { origin: originOf(replica, committedLsn), node, partitions, isPartial };
       const about: ExportedAbout = { lsn, entries: store.size - store.fragments, clockOffsetMs, attic };
       await writer.add(partition, atMs, Buffer.from(JSON.stringify(about)), imagesOf(store));
     }

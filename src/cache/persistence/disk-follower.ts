@@ -29,9 +29,10 @@ export class DiskFollower implements Follower {
     return this.#persistence.isCongested;
   }
 
-  write(partition: number, lsn: number, settled: number, write: OneWrite): void {
+  write(partition: number, lsn: number, committedLsn: number, write: OneWrite): void {
     this.#written = lsn;
-    if (this.#persistence.write({ session: 0, partition, lsn, settled }, write, this, lsn)) this.acked = lsn;
+    if (this.#persistence.write({ session: 0, partition, lsn, committedLsn }, write, this, lsn))
+      this.acked = lsn;
   }
 
   confirmed(lsn: number): void {

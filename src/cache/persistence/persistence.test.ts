@@ -94,7 +94,7 @@ class Machine {
 
   #write(partition: number, lsn: number, key: string, kind: number, value: Span): void {
     const write = { kind, completes: false, expiresAtMs: 0, value, receipt: undefined };
-    const place = { session: 0, partition, lsn, settled: lsn };
+    const place = { session: 0, partition, lsn, committedLsn: lsn };
     this.persistence.write(place, { ...write, key: keyOf(Buffer.from(key)) }, { confirmed: () => {} }, lsn);
     this.persistence.flush();
   }

@@ -92,7 +92,7 @@ export class Persistence implements Saver {
    */
   #find = (partition: number): Found | undefined => {
     const replica = this.replicas.get(partition);
-    return replica && { data: replica, settled: replica.settled };
+    return replica && { data: replica, committedLsn: replica.committedLsn };
   };
   /**
    * The origin of the previous deduplication record in the journal frame at `#originFrame`: see
@@ -315,7 +315,7 @@ export class Persistence implements Saver {
     journal.add(
       FrameKind.note,
       owned.partition,
-      encodeAbout({ data: owned.data, settled: owned.settled }, this.#featureLevel),
+      encodeAbout({ data: owned.data, committedLsn: owned.committedLsn }, this.#featureLevel),
     );
     owned.follow(new DiskFollower(this, owned, owned.data.lsn));
   }
@@ -380,7 +380,7 @@ export class Persistence implements Saver {
 
   content(partition: number): CheckpointContent | undefined {
     const replica = this.#atticQueue.pending.get(partition)?.replica;
-    const found = replica ? { data: replica, settled: replica.settled } : this.#find(partition);
+    const found = replica ? { data: replica, committedLsn: replica.committedLsn } : this.#find(partition);
     return found && { about: encodeAbout(found, this.#featureLevel), chunks: chunksOf(found.data) };
   }
 

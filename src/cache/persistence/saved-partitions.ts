@@ -37,14 +37,14 @@ function ancestryIn({ lineage: replicationId, seed, ancestors = [] }: About): An
   return { replicationId: replicationId || seed, ancestors: ancestors.map(ancestorFromWire) };
 }
 
-export function encodeAbout({ data, settled }: Found, featureLevel: number): Buffer {
+export function encodeAbout({ data, committedLsn }: Found, featureLevel: number): Buffer {
   const { store, lsn, clockOffsetMs, history } = data;
   const seed = encodeSeed(store.seed).toString("hex");
   const about: About = {
     lsn,
     entries: store.size,
     clockOffsetMs,
-    settled,
+    settled: committedLsn,
     lineage: history?.replicationId ?? "",
     seed,
     ...(featureLevel >= recoveryLevel && {
@@ -138,10 +138,10 @@ export class SavedPartitions implements PartitionLoader {
   }
 
   /** Creates an empty replica at the same position in the partition's history. */
-  #emptyAt({ clockOffsetMs, epoch, history, lsn, settled }: Replica): Replica {
+  #emptyAt({ clockOffsetMs, epoch, history, lsn, committedLsn }: Replica): Replica {
     const stores = this.#stores;
     const parts = { store: stores.create(), receipts: new DedupRecords(stores.answers) };
-    const replica = new Replica({ ...parts, history: stores.history(lsn, history) }, 0, "", 0, settled);
+    const replica = new Replica({ ...parts, history: stores.history(lsn, history) }, 0, "", 0, committedLsn);
     return Object.assign(replica, { clockOffsetMs, epoch, lsn });
   }
 

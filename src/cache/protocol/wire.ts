@@ -290,7 +290,7 @@ export const AnswerCode = {
   /**
    * Executed, but possibly not committed. The sender must retry, and a write must keep its sequence number.
    */
-  unsettled: 7,
+  uncommitted: 7,
   /** Not executed, because memory is full. */
   full: 8,
   /** Not executed, because the request is too large for any node. */

@@ -13,7 +13,7 @@ function message(): Buffer {
     const key = keyOf(Buffer.from(`key-${i}`));
     const value = spanOf(Buffer.alloc(i * 10, i));
     const receipt = origin === "" ? undefined : { origin, sequence: 100 + i, oldest: 90 + i };
-    const place = { session: 7, partition: i, lsn: 2 ** 40 + i, settled: 2 ** 40 - 1 };
+    const place = { session: 7, partition: i, lsn: 2 ** 40 + i, committedLsn: 2 ** 40 - 1 };
     const write = {
       kind: EffectKind.set,
       completes: i === 4,
@@ -51,7 +51,7 @@ describe("writes on the wire", () => {
         session: 7,
         partition: i,
         lsn: 2 ** 40 + i,
-        settled: 2 ** 40 - 1,
+        committedLsn: 2 ** 40 - 1,
         kind: EffectKind.set,
         completes: i === 4,
         isVisible: i === 3 || i === 4,
@@ -64,7 +64,7 @@ describe("writes on the wire", () => {
   });
 
   it("may have fields of a later release, which are skipped", () => {
-    const place = { session: 1, partition: 0, lsn: 1, settled: 0 };
+    const place = { session: 1, partition: 0, lsn: 1, committedLsn: 0 };
     const [key, value] = [keyOf(Buffer.from("key")), spanOf(Buffer.from("value"))];
     const write = { kind: EffectKind.set, completes: true, key, value, expiresAtMs: 0, receipt: undefined };
     const bytes = Buffer.alloc(writeSizeBytes(write));
@@ -85,7 +85,7 @@ describe("writes on the wire", () => {
   });
 
   it("are rejected if the first refers to a previous origin, or the last is truncated", () => {
-    const place = { session: 1, partition: 0, lsn: 1, settled: 0 };
+    const place = { session: 1, partition: 0, lsn: 1, committedLsn: 0 };
     const receipt = { origin: "r", sequence: 1, oldest: 1 };
     const key = keyOf(Buffer.from("k"));
     const bytes = Buffer.alloc(100);

@@ -55,7 +55,7 @@ export interface Write {
   /** The write's sequence number in its partition. LSNs are consecutive. */
   lsn: number;
   /** The committed LSN: every write up to it is on all required replicas. */
-  settled: number;
+  committedLsn: number;
   kind: number;
   /**
    * The write commits when this replica has it, and it was routed from this replica's node. That node can
@@ -71,7 +71,7 @@ export interface Write {
 }
 
 /** A write's stream, partition and position. */
-export type WritePlace = Readonly<Pick<Write, "session" | "partition" | "lsn" | "settled">>;
+export type WritePlace = Readonly<Pick<Write, "session" | "partition" | "lsn" | "committedLsn">>;
 
 /**
  * The reason for an owner-initiated write. `use` extends the idle deadlines of used entries, and `tidying`
@@ -115,7 +115,7 @@ export function putWrite(
   let end = putUint32(bytes, at, place.session);
   end = putUint16(bytes, end, place.partition);
   end = putUint48(bytes, end, place.lsn);
-  end = putUint48(bytes, end, place.settled);
+  end = putUint48(bytes, end, place.committedLsn);
   bytes[end++] = kind | (write.completes ? completesFlag : 0) | (isVisible ? visibleFlag : 0);
   const isSame = receipt !== undefined && receipt.origin === originBefore;
   bytes[end++] = receipt === undefined ? 0 : isSame ? sameOrigin : receipt.origin.length;
@@ -142,7 +142,7 @@ export function readWrites(message: Buffer, visit: (write: Write) => void): void
     session: 0,
     partition: 0,
     lsn: 0,
-    settled: 0,
+    committedLsn: 0,
     kind: 0,
     completes: false,
     isVisible: false,
@@ -157,7 +157,7 @@ export function readWrites(message: Buffer, visit: (write: Write) => void): void
     write.session = uint32At(message, at);
     write.partition = uint16At(message, at + 4);
     write.lsn = uint48At(message, at + 6);
-    write.settled = uint48At(message, at + 12);
+    write.committedLsn = uint48At(message, at + 12);
     const kind = message[at + 18]!;
     write.kind = kind & ~(completesFlag | laterFlag | visibleFlag);
     write.isVisible = (kind & visibleFlag) !== 0;

@@ -18,8 +18,8 @@ async function start(...args: Parameters<typeof MemoryCluster.start>): Promise<M
   const isPlaced = ({ incoming, replicas, wanted }: Assignment) =>
     incoming === "" && String(replicas.toSorted()) === String(wanted.toSorted());
   const { nodes } = started;
-  const isSettled = ({ map }: Ring) => map.members.length === nodes.length && map.assignments.every(isPlaced);
-  await vi.waitUntil(() => nodes.every(({ ring }) => isSettled(ring)), 60_000);
+  const isStable = ({ map }: Ring) => map.members.length === nodes.length && map.assignments.every(isPlaced);
+  await vi.waitUntil(() => nodes.every(({ ring }) => isStable(ring)), 60_000);
   return started;
 }
 

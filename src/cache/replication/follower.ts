@@ -10,8 +10,8 @@ export interface Follower {
   readonly acked: number;
   /** Whether the follower is so far behind that the partition must refuse requests. */
   readonly isCongested: boolean;
-  /** Delivers write `lsn`. `settled` is the committed LSN at that time. The follower copies the bytes. */
-  write(partition: number, lsn: number, settled: number, write: OneWrite): void;
+  /** Delivers write `lsn`. `committedLsn` is the committed LSN at that time. The follower copies the bytes. */
+  write(partition: number, lsn: number, committedLsn: number, write: OneWrite): void;
   /** The follower receives no more writes and is no longer required. */
   close(): void;
 }

@@ -133,7 +133,7 @@ export class ReplicaLink {
     stream: WriteStream,
     partition: number,
     lsn: number,
-    settled: number,
+    committedLsn: number,
     write: OneWrite,
     isVisible = false,
   ): void {
@@ -149,7 +149,7 @@ export class ReplicaLink {
       batch = { bytes, sizeBytes: 0, origin: "", last: new Map(), confirmed: false, attempt: 0 };
       this.#open = batch;
     }
-    const place = { session: stream.session, partition, lsn, settled };
+    const place = { session: stream.session, partition, lsn, committedLsn };
     const from = batch.sizeBytes;
     batch.sizeBytes = putWrite(batch.bytes, from, place, write, batch.origin, isVisible);
     batch.origin = write.receipt?.origin ?? batch.origin;

@@ -49,13 +49,13 @@ export class ReplicaStream implements WriteStream, Follower {
     this.live = true;
   }
 
-  write(partition: number, lsn: number, settled: number, write: OneWrite): void {
+  write(partition: number, lsn: number, committedLsn: number, write: OneWrite): void {
     if (!this.live || this.closed) return;
     const isRead = this.readGrant.onDirty !== undefined;
     // A replica with a disk may show a write only after journaling it.
     const isVisible = isRead && write.visibleAt === this && !hasDisk(this.to);
     if (isRead && !isVisible) this.readGrant.dirtied(lsn);
-    this.link.add(this, partition, lsn, settled, write, isVisible);
+    this.link.add(this, partition, lsn, committedLsn, write, isVisible);
   }
 
   confirmed(lsn: number): void {

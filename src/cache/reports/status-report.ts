@@ -94,7 +94,7 @@ export function statusReport({
   const living = livingIds(map);
   const lacking = new Set(underReplicated(map, copies));
   const isUnowned = (assignment: Assignment): boolean => !living.has(assignment.owner);
-  const isUnsettled = (assignment: Assignment, partition: number): boolean =>
+  const isUnstable = (assignment: Assignment, partition: number): boolean =>
     lacking.has(partition) ||
     isSyncing(assignment, living) ||
     assignment.incoming !== "" ||
@@ -121,7 +121,7 @@ export function statusReport({
     copying_partitions: map.assignments.filter((assignment) => isSyncing(assignment, living)).length,
     moving_partitions: map.assignments.filter((assignment) => assignment.incoming !== "").length,
     unowned_partitions: map.assignments.filter(isUnowned).length,
-    unsettled_partitions: map.assignments.filter(isUnsettled).length,
+    unsettled_partitions: map.assignments.filter(isUnstable).length,
   };
 }
 

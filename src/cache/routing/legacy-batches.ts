@@ -92,7 +92,7 @@ function operationsOf(
   return operations;
 }
 
-/** Sends one reply. Whatever hasn't finished by then is reported as `unsettled`. */
+/** Sends one reply. Whatever hasn't finished by then is reported as `uncommitted`. */
 class BatchResponder implements Responder {
   readonly message: IncomingRequest;
   isFull = false;
@@ -125,8 +125,8 @@ class BatchResponder implements Responder {
     if (this.isSent) return;
     this.isSent = true;
     const isSaved = this.#router.save();
-    const unsettled = this.#format.refused(AnswerCode.unsettled, 0);
-    this.message.reply(Buffer.concat(this.#replies.map((reply) => (isSaved && reply) || unsettled)));
+    const uncommitted = this.#format.refused(AnswerCode.uncommitted, 0);
+    this.message.reply(Buffer.concat(this.#replies.map((reply) => (isSaved && reply) || uncommitted)));
   }
 
   #set(index: number, reply: Buffer): void {

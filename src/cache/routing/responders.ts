@@ -96,7 +96,7 @@ class FrameResponder implements Responder {
   #flush(): void {
     if (this.#sizeBytes === 0) return;
     const bytes = this.#bytes;
-    const payload = this.#router.save() ? bytes.subarray(0, this.#sizeBytes) : this.#allUnsettled();
+    const payload = this.#router.save() ? bytes.subarray(0, this.#sizeBytes) : this.#allUncommitted();
     const isLarge = bytes.length > replyBytes;
     this.#bytes = noBytes;
     this.#sizeBytes = 0;
@@ -110,10 +110,10 @@ class FrameResponder implements Responder {
    * Replaces all results with retryable refusals, because the disk hasn't accepted the writes that they
    * depend on.
    */
-  #allUnsettled(): Buffer {
+  #allUncommitted(): Buffer {
     const bytes = Buffer.allocUnsafe(refusalBytes * this.#indexes.length);
     for (const [i, index] of this.#indexes.entries())
-      putRefusal(bytes, refusalBytes * i, index, AnswerCode.unsettled, 0);
+      putRefusal(bytes, refusalBytes * i, index, AnswerCode.uncommitted, 0);
     return bytes;
   }
 }
@@ -130,7 +130,7 @@ class CommandResponder implements Responder {
 
   found(index: number, result: Result, request: Request): void {
     if (!this.#router.save()) {
-      this.refused(index, AnswerCode.unsettled, 0);
+      this.refused(index, AnswerCode.uncommitted, 0);
       return;
     }
     const answer = encodeAnswer(request, result);

@@ -271,7 +271,7 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
       case AnswerCode.late:
         this.expire();
         break;
-      case AnswerCode.unsettled:
+      case AnswerCode.uncommitted:
         this.#mayBeExecuted();
         this.#wait(retryMs);
         break;

@@ -192,6 +192,6 @@ const answerCodes: Readonly<Partial<Record<RingcacheError["code"], number>>> = {
 };
 
 function answerCodeOf({ code, outcome }: RingcacheError): number {
-  if (outcome === "unknown" && code !== "INTERNAL") return AnswerCode.unsettled;
+  if (outcome === "unknown" && code !== "INTERNAL") return AnswerCode.uncommitted;
   return answerCodes[code] ?? AnswerCode.overloaded;
 }

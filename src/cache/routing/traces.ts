@@ -23,7 +23,7 @@ const refusals: Readonly<Record<number, string>> = {
   [AnswerCode.late]: "late",
   [AnswerCode.overloaded]: "overloaded",
   [AnswerCode.closed]: "closed",
-  [AnswerCode.unsettled]: "unsettled",
+  [AnswerCode.uncommitted]: "unsettled",
   [AnswerCode.full]: "full",
   [AnswerCode.exemptFull]: "full",
   [AnswerCode.tooLarge]: "too_large",
@@ -135,7 +135,7 @@ export class ServerSpan extends OperationSpan {
   refused(code: number): void {
     const refusal = refusals[code] ?? "failed";
     // The origin retries these, so they don't count as failures.
-    const isRetried = code === AnswerCode.notOwner || code === AnswerCode.unsettled;
+    const isRetried = code === AnswerCode.notOwner || code === AnswerCode.uncommitted;
     this.end(refusal, isRetried ? undefined : refusal);
   }
 }

@@ -18,13 +18,13 @@ export function applyWrite(replica: Replica, write: Write, isWhole: boolean): Wr
   if (write.kind !== runKind) {
     if (!isApplicable(replica, write, isWhole)) return undefined;
     replica.lsn = write.lsn;
-    replica.written(write.key, write.lsn, write.settled, write.isVisible);
+    replica.written(write.key, write.lsn, write.committedLsn, write.isVisible);
     applyEffect(replica, write, write.lsn);
   } else {
     const run = decodeEffects(write.value.buffer);
     if (!run.effects.every((effect) => isApplicable(replica, effect, isWhole))) return undefined;
     replica.lsn = write.lsn;
-    for (const { key } of run.effects) replica.written(key, write.lsn, write.settled, write.isVisible);
+    for (const { key } of run.effects) replica.written(key, write.lsn, write.committedLsn, write.isVisible);
     applyEffects(replica, run.effects, write.lsn);
     if (run.answer.length > 0) answer = Buffer.from(run.answer);
   }

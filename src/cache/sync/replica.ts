@@ -50,16 +50,16 @@ export class Replica implements Partition {
   fixes: Buffer[] = [];
   reads: ReplicaReads | undefined;
   readonly #tail = new KeyTail();
-  #settled = 0;
+  #committedLsn = 0;
 
   constructor(
     { store, receipts, history }: Pick<Partition, "store" | "receipts" | "history">,
     since: number,
     from: string,
     session: number,
-    settled = 0,
+    committedLsn = 0,
   ) {
-    this.#settled = settled;
+    this.#committedLsn = committedLsn;
     this.store = store;
     this.receipts = receipts;
     this.history = history;
@@ -69,8 +69,8 @@ export class Replica implements Partition {
   }
 
   /** The highest LSN that this replica knows is committed. */
-  get settled(): number {
-    return this.#settled;
+  get committedLsn(): number {
+    return this.#committedLsn;
   }
 
   /** The keys that may differ between this replica and the others. */
@@ -78,10 +78,10 @@ export class Replica implements Partition {
     return this.#tail.keys;
   }
 
-  written(key: Key, lsn: number, settled: number, isVisible = false): void {
+  written(key: Key, lsn: number, committedLsn: number, isVisible = false): void {
     this.reads?.written(key, lsn, isVisible);
-    this.settle(settled);
-    if (lsn > settled) this.#tail.add(key, lsn);
+    this.commit(committedLsn);
+    if (lsn > committedLsn) this.#tail.add(key, lsn);
   }
 
   endReads(): void {
@@ -89,16 +89,16 @@ export class Replica implements Partition {
     this.reads = undefined;
   }
 
-  settle(settled: number): void {
-    if (settled <= this.#settled) return;
-    this.#settled = settled;
-    this.#tail.dropUpTo(settled);
+  commit(committedLsn: number): void {
+    if (committedLsn <= this.#committedLsn) return;
+    this.#committedLsn = committedLsn;
+    this.#tail.dropUpTo(committedLsn);
   }
 }
 
 /** Wraps a dead incarnation's data as a retained replica, equivalent to one loaded from disk. */
-export function retainedReplicaOf(data: Partition, settled: number): Replica {
-  const replica = new Replica(data, 0, "", 0, settled);
+export function retainedReplicaOf(data: Partition, committedLsn: number): Replica {
+  const replica = new Replica(data, 0, "", 0, committedLsn);
   const { lsn, epoch = 0, born, clockOffsetMs } = data;
   return Object.assign(replica, { lsn, epoch, born, clockOffsetMs, whole: true, isOfBefore: true });
 }
@@ -135,10 +135,10 @@ export function dataToOwn(
   if (replica.isOfBefore && isKept) {
     // Data from a disk may lack acknowledged writes, whose LSNs will be reused.
     replica.born = since;
-    const { settled } = replica;
+    const { committedLsn } = replica;
     // Start a new replication ID: other disks may have writes that this one lost in a power failure.
-    const ancestors = ancestorsAfter(ancestryOf(replica), { ...positionOf(replica), settled });
-    replica.history = stores.history(settled, { ancestors });
+    const ancestors = ancestorsAfter(ancestryOf(replica), { ...positionOf(replica), committedLsn });
+    replica.history = stores.history(committedLsn, { ancestors });
   }
   replica.epoch = since;
   replica.born ??= since;

@@ -314,7 +314,7 @@ export class Replicas {
   #matched(partition: number, replica: Replica): void {
     if (replica.epoch === replica.since) return;
     replica.epoch = replica.since;
-    this.#options.saver?.note(partition, { data: replica, settled: replica.settled });
+    this.#options.saver?.note(partition, { data: replica, committedLsn: replica.committedLsn });
   }
 
   #transfer(message: TransferMessage, from: string): Buffer | Promise<Buffer> {
@@ -355,8 +355,8 @@ export class Replicas {
         this.delete(partition);
         return noRoom;
       case TransferStage.final: {
-        const { lsn, entries, checksum, settled, born } = decodeFinal(body);
-        replica.settle(settled);
+        const { lsn, entries, checksum, committedLsn, born } = decodeFinal(body);
+        replica.commit(committedLsn);
         replica.born = born;
         this.#setClock(replica);
         replica.whole =
@@ -451,8 +451,8 @@ export class Replicas {
     if (archived !== undefined) return archived.then(() => Buffer.from([Position.none]));
     const replica = this.#replicas.get(partition);
     if (replica?.isOfBefore !== true) return Buffer.from([Position.none]);
-    const { history, settled } = replica;
-    const common = history && commonWrite(ancestry, { replicationId: history.replicationId, settled });
+    const { history, committedLsn } = replica;
+    const common = history && commonWrite(ancestry, { replicationId: history.replicationId, committedLsn });
     const keys = common === undefined ? undefined : changedAfter(replica, common);
     return keys === undefined ? Buffer.from([Position.forgotten]) : encodePosition(common!, keys);
   }

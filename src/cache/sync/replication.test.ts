@@ -294,7 +294,7 @@ describe("replication of a partition", () => {
     for (let i = 0; i < 20; i++) await turn();
     expect(answers).toEqual(["get other"]);
     network.cut = false;
-    await owner.owned.until(() => owner.owned.isSettled);
+    await owner.owned.until(() => owner.owned.isCommitted);
     await turn();
     expect(answers).toEqual(["get other", "set k", "get k", "delete k"]);
     expect(contents(node.replica!)).toEqual([]);
@@ -437,7 +437,7 @@ describe("replication of a partition", () => {
     network.held = held;
     expect(await owner.run(set("k", "v"))).toBe("OK");
     while (!stream.required || held.length === 0) await turn();
-    expect(owner.owned.isSettled).toBe(false);
+    expect(owner.owned.isCommitted).toBe(false);
     let isSynced = false;
     void synced.then(() => {
       isSynced = true;
@@ -660,7 +660,7 @@ test("a failover loses no acknowledged write and leaves the other replica identi
         other.served = () => {};
         network.trouble = () => "none";
         expect(stateOf(other.replica!)).toEqual(after);
-        expect(successor.owned.isSettled).toBe(true);
+        expect(successor.owned.isCommitted).toBe(true);
         for (const [name, values] of possible) {
           const entry = successor.owned.data.store.get(Buffer.from(name), 0);
           expect(values.map(({ value }) => value)).toContain(entry?.value.toString());
@@ -680,7 +680,7 @@ test("an owner that handed its partition over continues as a replica of the next
   const owner = new Owner(network, "a", 1);
   await owner.syncReplica(b.member);
   for (let i = 0; i < 50; i++) void owner.run(set(`k${i % 7}`, `v${i}`));
-  await owner.owned.until(() => owner.owned.isSettled);
+  await owner.owned.until(() => owner.owned.isCommitted);
   a.replicas.keep(partition, formerOwnerReplicaOf(owner.owned.data, 1));
   const replica = b.replicas.take(partition)!;
   const next = new Owner(network, "b", 2, replica, replica.tail);
@@ -707,7 +707,7 @@ test("a replica that is synced after a tag invalidation hides the invalidated en
   expect([isThere(node.replica!, "old"), isThere(node.replica!, "new")]).toEqual([false, true]);
   expect(node.replica!.store.digest()).toBe(owner.owned.data.store.digest());
   owner.owned.sweep(Date.now(), 100);
-  await owner.owned.until(() => owner.owned.isSettled);
+  await owner.owned.until(() => owner.owned.isCommitted);
   expect([node.replica!.store.size, node.replica!.store.invalidations.last]).toEqual([1, 0]);
 });
 

@@ -8,7 +8,7 @@ import type { Replica } from "./replica.ts";
 /** A partition's local data and its committed LSN. */
 export interface Found {
   readonly data: Partition;
-  readonly settled: number;
+  readonly committedLsn: number;
 }
 
 export interface Saver {

@@ -188,7 +188,7 @@ interface WireAncestry {
 
 /** `level` is the highest feature level that the receiver supports. */
 export function encodeAncestry({ replicationId, ancestors }: Ancestry, level: number): Buffer {
-  const before = ancestors[0] && { lineage: ancestors[0].replicationId, settled: ancestors[0].settled };
+  const before = ancestors[0] && { lineage: ancestors[0].replicationId, settled: ancestors[0].committedLsn };
   const wire: WireAncestry =
     level >= recoveryLevel
       ? { lineage: replicationId, ancestors: ancestors.map(ancestorToWire) }
@@ -223,7 +223,7 @@ export interface Final {
   readonly lsn: number;
   readonly entries: number;
   readonly checksum: number;
-  readonly settled: number;
+  readonly committedLsn: number;
   /** See `Partition.born`. Undefined if the owner's release doesn't send it. */
   readonly born: number | undefined;
 }
@@ -239,10 +239,10 @@ export function decodeBorn(body: Buffer): number | undefined {
   return body.length < numberBytes ? undefined : body.readUIntBE(0, numberBytes);
 }
 
-export function encodeFinal({ lsn, entries, checksum, settled, born = 0 }: Final): Buffer {
+export function encodeFinal({ lsn, entries, checksum, committedLsn, born = 0 }: Final): Buffer {
   const body = Buffer.allocUnsafe(28);
   body.writeUIntBE(born, 22, 6);
-  body.writeUIntBE(settled, 16, 6);
+  body.writeUIntBE(committedLsn, 16, 6);
   body.writeUIntBE(lsn, 0, 6);
   body.writeUIntBE(entries, 6, 6);
   body.writeUInt32BE(checksum, 12);
@@ -250,12 +250,12 @@ export function encodeFinal({ lsn, entries, checksum, settled, born = 0 }: Final
 }
 
 export function decodeFinal(body: Buffer): Final {
-  const settled = body.length < 22 ? 0 : body.readUIntBE(16, 6);
+  const committedLsn = body.length < 22 ? 0 : body.readUIntBE(16, 6);
   return {
     lsn: body.readUIntBE(0, 6),
     entries: body.readUIntBE(6, 6),
     checksum: body.readUInt32BE(12),
-    settled,
+    committedLsn,
     born: decodeBorn(body.subarray(22)),
   };
 }

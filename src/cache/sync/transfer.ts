@@ -137,9 +137,9 @@ async function runSync(options: TransferOptions): Promise<void> {
   const { lsn } = owned.data;
   // Also wait for the writes that were committed without this replica. They are acknowledged, but may still
   // be in flight to it.
-  const has = (): boolean => stream.acked >= lsn && owned.settled >= lsn;
-  const settled = await owned.until(() => stream.closed || stream.broken || has());
-  if (!settled || stream.closed || stream.broken)
+  const has = (): boolean => stream.acked >= lsn && owned.committedLsn >= lsn;
+  const isOwned = await owned.until(() => stream.closed || stream.broken || has());
+  if (!isOwned || stream.closed || stream.broken)
     throw new RingcacheError("CLOSED", "the replica sync was cancelled");
   // Every replica in the map must have the whole partition on its disk, because a stopped cluster restarts
   // from those disks.
@@ -288,8 +288,8 @@ class Snapshot {
     // The writes so far must arrive before the final message, whose counts include them.
     stream.link.flush();
     const { store, lsn, born } = owned.data;
-    const { settled } = owned;
-    const final = { lsn, entries: store.size, checksum: this.#checksum, settled, born };
+    const { committedLsn } = owned;
+    const final = { lsn, entries: store.size, checksum: this.#checksum, committedLsn, born };
     this.send(TransferStage.final, encodeFinal(final));
     await this.#until(() => this.#unconfirmedBytes === 0);
   }

@@ -47,7 +47,7 @@ export class ChangeFollower implements Follower {
     this.#options = options;
   }
 
-  write(_partition: number, _lsn: number, _settled: number, write: OneWrite): void {
+  write(_partition: number, _lsn: number, _committedLsn: number, write: OneWrite): void {
     if (write.cause === "use" || write.cause === "tidying") return;
     const wantsEvents = this.#options.wantsEvents();
     for (const effect of write.effects!) {

@@ -13,7 +13,7 @@ const lookMsMin = 2_000;
  * Consecutive polls that must show no pending work, because a new partition map takes a moment to reach every
  * node.
  */
-const settledLooks = 3;
+const stablePollsMin = 3;
 
 /** `ringcache rebalance`: exit code 0 once nothing moves and every replica that can be placed is in sync. */
 export async function rebalance(context: ClientContext): Promise<number> {
@@ -25,14 +25,14 @@ export async function rebalance(context: ClientContext): Promise<number> {
     await ask(context, "POST", "/rebalance", { accepted: [202] });
     const members = new Members(context);
     let total = 0;
-    let settled = 0;
+    let stablePolls = 0;
     for (;;) {
       const leftMs = values.timeout - (runtime.monotonicMs() - fromMs);
       const report = await members.status(Math.max(leftMs, lookMsMin));
       const left = report.unsettled_partitions;
       total = Math.max(total, left);
-      settled = left === 0 ? settled + 1 : 0;
-      if (settled >= settledLooks) {
+      stablePolls = left === 0 ? stablePolls + 1 : 0;
+      if (stablePolls >= stablePollsMin) {
         progress.clear();
         await answer(context, report, `${whole(report)}\n`);
         return 0;

@@ -34,7 +34,7 @@ function mapOf(owners: readonly string[], members: readonly Member[]): Partition
 
 const here = member("a", "10.0.0.1:6379");
 const there = member("b", "[fd00::1]:6380");
-const settled = mapOf(["a", "b", "a", "a"], [here, there]);
+const stableMap = mapOf(["a", "b", "a", "a"], [here, there]);
 
 /** This node, `a`, owns the first key, and `b` owns the second. */
 const mine = keyOf(0);
@@ -65,7 +65,7 @@ afterEach(async () => {
 /** Sends the lines on one connection, and returns everything received until it closes. */
 async function ask(
   lines: readonly string[],
-  { map = settled, plain = false, alone = false }: Asked = {},
+  { map = stableMap, plain = false, alone = false }: Asked = {},
 ): Promise<string> {
   const partitionFor = (key: Buffer): number => partitionOf(slotOf(key), partitions);
   const ring = {
@@ -149,8 +149,8 @@ describe("the cluster port", () => {
 
   test("treats the incoming owner as the master as soon as a move is planned", async () => {
     const towards = (incoming: string): PartitionMap => ({
-      ...settled,
-      assignments: settled.assignments.map((assignment) => ({ ...assignment, incoming })),
+      ...stableMap,
+      assignments: stableMap.assignments.map((assignment) => ({ ...assignment, incoming })),
     });
     expect(await ask([`GET ${mine}`], { map: towards("b") })).toMatch(/^-MOVED \d+ fd00::1:6380\r\n$/);
     expect(await ask([`GET ${theirs}`], { map: towards("a") })).toBe("$-1\r\n");
@@ -202,9 +202,12 @@ describe("the cluster topology", () => {
 
   test("omits a leaving node as soon as its slots are reassigned", async () => {
     const leaving = { ...there, leaving: true };
-    const assignment = settled.assignments[1]!;
-    const before = { ...settled, members: [here, leaving] };
-    const planned = { ...before, assignments: settled.assignments.with(1, { ...assignment, incoming: "a" }) };
+    const assignment = stableMap.assignments[1]!;
+    const before = { ...stableMap, members: [here, leaving] };
+    const planned = {
+      ...before,
+      assignments: stableMap.assignments.with(1, { ...assignment, incoming: "a" }),
+    };
     for (const line of ["CLUSTER SLOTS", "CLUSTER SHARDS", "CLUSTER NODES"]) {
       expect(await ask([line], { map: before })).toContain(b);
       expect(await ask([line], { map: planned })).not.toContain(b);

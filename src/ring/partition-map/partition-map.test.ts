@@ -8,7 +8,7 @@ import {
   copiesOf,
   isAtRest,
   isDrained,
-  isSettled,
+  isStable,
   lostPartitions,
   type Member,
   type PartitionMap,
@@ -136,39 +136,39 @@ describe("queries on a map", () => {
     };
   };
 
-  test.each<[Partial<Assignment>, { copies: number; settled: boolean; under: boolean; atRest: boolean }]>([
-    [{}, { copies: 1, settled: true, under: false, atRest: true }],
+  test.each<[Partial<Assignment>, { copies: number; stable: boolean; under: boolean; atRest: boolean }]>([
+    [{}, { copies: 1, stable: true, under: false, atRest: true }],
     [
       { replicas: ["b"], wanted: ["b"] },
-      { copies: 2, settled: true, under: false, atRest: true },
+      { copies: 2, stable: true, under: false, atRest: true },
     ],
     [
       { replicas: ["c"], wanted: ["b"] },
-      { copies: 2, settled: true, under: true, atRest: false },
+      { copies: 2, stable: true, under: true, atRest: false },
     ],
     [
       { replicas: ["b", "c"], wanted: ["b"] },
-      { copies: 3, settled: true, under: false, atRest: false },
+      { copies: 3, stable: true, under: false, atRest: false },
     ],
     [
       { replicas: ["b", "dead"], wanted: ["b"] },
-      { copies: 2, settled: true, under: false, atRest: false },
+      { copies: 2, stable: true, under: false, atRest: false },
     ],
     [
       { replicas: ["b"], wanted: ["b"], incoming: "c" },
-      { copies: 2, settled: false, under: false, atRest: false },
+      { copies: 2, stable: false, under: false, atRest: false },
     ],
     [
       { owner: "dead", replicas: ["b"], wanted: ["b"] },
-      { copies: 1, settled: false, under: true, atRest: false },
+      { copies: 1, stable: false, under: true, atRest: false },
     ],
-    [{ owner: "" }, { copies: 0, settled: false, under: true, atRest: false }],
+    [{ owner: "" }, { copies: 0, stable: false, under: true, atRest: false }],
   ])(
     "holder count, stability and replication status of %o",
-    (assignment, { copies, settled, under, atRest }) => {
+    (assignment, { copies, stable, under, atRest }) => {
       const it = mapOf(assignment);
       expect(copiesOf(it, 0)).toBe(copies);
-      expect(isSettled(it)).toBe(settled);
+      expect(isStable(it)).toBe(stable);
       expect(underReplicated(it)).toEqual(under ? [0] : []);
       expect(isAtRest(it)).toBe(atRest);
     },

@@ -198,7 +198,7 @@ export function partners({ assignments }: PartitionMap, id: string): Set<string>
 }
 
 /** Every partition has a living owner and none is on the move. */
-export function isSettled(map: PartitionMap): boolean {
+export function isStable(map: PartitionMap): boolean {
   const living = livingIds(map);
   return map.assignments.every((assignment) => living.has(assignment.owner) && assignment.incoming === "");
 }
@@ -234,7 +234,7 @@ export function incompletePartitions(map: PartitionMap): number[] {
 /** Whether the map is stable and every partition has exactly its wanted replicas. */
 export function isAtRest(map: PartitionMap): boolean {
   return (
-    isSettled(map) &&
+    isStable(map) &&
     underReplicated(map).length === 0 &&
     map.assignments.every((assignment) => assignment.replicas.length === assignment.wanted.length)
   );

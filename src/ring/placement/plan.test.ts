@@ -45,13 +45,13 @@ function targets(map: PartitionMap): Map<string, number> {
 
 const moves = (map: PartitionMap): number => map.assignments.filter((r) => r.incoming !== "").length;
 
-function settled(of: readonly Member[], partitions: number): PartitionMap {
+function stableMapOf(of: readonly Member[], partitions: number): PartitionMap {
   return plan(emptyMap(partitions), of, noReplicas) ?? emptyMap(partitions);
 }
 
 describe("owners", () => {
   test("the first members become owners of all partitions directly", () => {
-    const map = settled(members("a", "b", "c"), 7);
+    const map = stableMapOf(members("a", "b", "c"), 7);
     expect(map.epoch).toBe(1);
     expect(map.writer).toBe("");
     for (const r of map.assignments) expect(r).toEqual(assignment(r.owner));
@@ -66,7 +66,7 @@ describe("owners", () => {
   });
 
   test("a join moves its share and touches neither owner nor term", () => {
-    const before = settled(members("a", "b"), 64);
+    const before = stableMapOf(members("a", "b"), 64);
     const after = plan(before, members("a", "b", "c"), noReplicas)!;
     expect(moves(after)).toBe(21);
     after.assignments.forEach((r, i) => {
@@ -76,14 +76,14 @@ describe("owners", () => {
   });
 
   test("a leaving member's partitions are planned to move, and it owns them until then", () => {
-    const before = settled(members("a", "b", "c"), 9);
+    const before = stableMapOf(members("a", "b", "c"), 9);
     const after = plan(before, [member("a"), member("b", { leaving: true }), member("c")], noReplicas)!;
     expect(moves(after)).toBe(3);
     expect(after.assignments.filter((r) => r.owner === "b" && r.incoming !== "")).toHaveLength(3);
   });
 
   test("when everyone leaves, all keep what they own", () => {
-    const before = settled(members("a", "b"), 5);
+    const before = stableMapOf(members("a", "b"), 5);
     const of = members("a", "b").map((m) => ({ ...m, leaving: true }));
     expect(plan(before, of, noReplicas)!.assignments).toEqual(before.assignments);
   });
@@ -162,7 +162,7 @@ describe("owners", () => {
   });
 
   test("a changed address is published without changing any assignment", () => {
-    const before = settled(members("a", "b"), 4);
+    const before = stableMapOf(members("a", "b"), 4);
     const after = plan(before, [member("a"), member("b", { http: "h:8080" })], noReplicas)!;
     expect(after.assignments).toEqual(before.assignments);
     expect(after.members[1]!.http).toBe("h:8080");
@@ -174,7 +174,7 @@ describe("a dead owner", () => {
   const goneA = member("a", { dead: "gone" });
 
   test("without replicas is replaced immediately, and its partitions restart empty", () => {
-    const before = settled(members("a", "b", "c"), 9);
+    const before = stableMapOf(members("a", "b", "c"), 9);
     const after = plan(before, [member("a"), member("b", { dead: "gone" }), member("c")], noReplicas)!;
     after.assignments.forEach((r, i) => {
       const old = before.assignments[i]!;
@@ -285,7 +285,7 @@ describe("a dead owner", () => {
   });
 
   test("that was the last member leaves its partitions unowned, at a new term", () => {
-    const after = plan(settled(members("a"), 2), [], noReplicas)!;
+    const after = plan(stableMapOf(members("a"), 2), [], noReplicas)!;
     expect(after.assignments).toEqual([
       assignment("", { term: 2, since: 2 }),
       assignment("", { term: 2, since: 2 }),
