@@ -415,7 +415,7 @@ export class CacheNode implements CacheService {
 
   #scheduleReview(): Timer {
     return this.#runtime.after(reviewEveryMs, () => {
-      this.#parts.host.reviewReceipts();
+      this.#parts.host.reviewDedupRecords();
       this.#review = this.#scheduleReview();
     });
   }

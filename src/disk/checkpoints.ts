@@ -20,7 +20,7 @@ const journalShare = 0.75;
 const lookEveryMs = 1_000;
 
 export interface Chunk {
-  readonly kind: "receipts" | "image";
+  readonly kind: "dedupRecords" | "image";
   /** Must stay unchanged until the next chunk is requested. */
   readonly bytes: Uint8Array;
 }

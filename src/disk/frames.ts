@@ -25,7 +25,7 @@ export const FrameKind = {
   closed: 6,
   /** The frames of a checkpoint, in this order: see `checkpoint-file.ts`. */
   header: 7,
-  receipts: 8,
+  dedupRecords: 8,
   image: 9,
   footer: 10,
   /** The first and last frames of a backup file: see `backup-file.ts`. */

@@ -33,7 +33,7 @@ export interface PartitionLoader {
    * undefined if it starts empty.
    */
   begin(partition: number, about: Buffer | undefined): void;
-  receipts(partition: number, bytes: Buffer): void;
+  dedupRecords(partition: number, bytes: Buffer): void;
   image(partition: number, bytes: Buffer): void;
   /**
    * Applies a sequence of writes to any partitions. Call `counts` for each write, and skip it if that returns
@@ -313,7 +313,7 @@ export class Recovery implements JournalVisitor, ReadProgress {
       chunk: (kind, body) => {
         this.readBytes += body.length;
         if (kind === FrameKind.image) loader.image(partition, body);
-        else loader.receipts(partition, body);
+        else loader.dedupRecords(partition, body);
       },
     });
     const span = await reader.read(disk, path, sizeBytes, mark);

@@ -68,7 +68,7 @@ class Loader implements PartitionLoader {
     this.loaded.set(partition, { life, lsn, data: new Map() });
   }
 
-  receipts(): void {}
+  dedupRecords(): void {}
 
   salvage(): void {}
 
@@ -349,7 +349,7 @@ export class DiskWorld {
   }
 
   *#chunks(life: Life): Generator<Chunk> {
-    yield { kind: "receipts", bytes: Buffer.from("none") };
+    yield { kind: "dedupRecords", bytes: Buffer.from("none") };
     for (let from = 0; from < keys; from += keysPerImage) {
       if (this.#present.get(life.partition) !== life) throw new Error("a checkpoint of what was dropped");
       const entries = [...life.data].filter(([key]) => key >= from && key < from + keysPerImage);

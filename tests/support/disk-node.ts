@@ -90,7 +90,7 @@ export class DiskNode implements PartitionLoader {
     this.partitions.set(partition, new Map());
   }
 
-  receipts(): void {}
+  dedupRecords(): void {}
 
   image(partition: number, bytes: Buffer): void {
     this.#apply(partition, bytes.toString());

@@ -21,7 +21,7 @@ export class ServedPartition {
   constructor(ring: object) {
     const runtime = new ManualRuntime();
     this.#partitions = new Partitions(runtime, 1);
-    const data = { store: testStores().create(), receipts: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
+    const data = { store: testStores().create(), dedupRecords: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
     this.owned = new OwnedPartition(testHost(a.id), 0, 1, data);
     this.#partitions.open(this.owned);
     this.router = new Router(ring as Ring, runtime, this.#partitions);

@@ -74,7 +74,7 @@ export class ExportedPartition {
         set: (key, { value, expiresAtMs, version, flags }) =>
           store.set(key, value, expiresAtMs, version, flags),
         delete: (key) => store.delete(key, 0),
-        receipts: () => {},
+        dedupRecords: () => {},
         invalidations: (encoded) => store.invalidations.replace(encoded),
       });
     }

@@ -14,7 +14,7 @@ import { PartitionExport } from "./partition-export.ts";
 const stores = testStores();
 
 function partitionOf(): OwnedPartition {
-  const data = { store: stores.create(), receipts: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
+  const data = { store: stores.create(), dedupRecords: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
   return new OwnedPartition(testHost("a"), 0, 1, data);
 }
 

@@ -116,7 +116,7 @@ test.each([
 test("a replica removed from the map is kept until its owner confirms, because the map may predate the sync", async () => {
   map = { ...map, members: [member("a"), member("b")] };
   const { since } = becomes({ owner: "b", replicas: ["a"], came: "handover" });
-  const data = { store: testStores().create(), receipts: new DedupRecords() };
+  const data = { store: testStores().create(), dedupRecords: new DedupRecords() };
   const replica = Object.assign(
     new Replica({ ...data, history: undefined }, since, member("b").incarnation, 1),
     {

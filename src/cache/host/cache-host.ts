@@ -414,13 +414,13 @@ export class CacheHost implements PartitionHost {
   }
 
   /** Drops the deduplication records of routers that left long ago, in both owned partitions and replicas. */
-  reviewReceipts(): void {
+  reviewDedupRecords(): void {
     const { partitions, ring, runtime } = this.#options;
     const members = new Set([...ring.map.members, ...ring.clients].map(({ incarnation }) => incarnation));
     const isMember = (origin: string): boolean => members.has(origin);
     const nowMs = runtime.monotonicMs();
-    partitions.reviewReceipts(isMember, nowMs);
-    for (const [, replica] of this.#replicas.entries()) replica.receipts.review(isMember, nowMs);
+    partitions.reviewDedupRecords(isMember, nowMs);
+    for (const [, replica] of this.#replicas.entries()) replica.dedupRecords.review(isMember, nowMs);
   }
 
   /** Called when this incarnation has been declared dead. */

@@ -110,7 +110,7 @@ class Node {
     });
     const owned = new OwnedPartition(host, partition, 1, {
       store,
-      receipts: new DedupRecords(),
+      dedupRecords: new DedupRecords(),
       lsn: 0,
       clockOffsetMs: 0,
     });

@@ -274,11 +274,11 @@ test("whether an operation may write or add data is known before it executes", (
 });
 
 test("deduplication records keep a batch's result and survive transfer to another node", () => {
-  const receipts = new DedupRecords();
-  receipts.record("a", 1, 1, true);
-  receipts.record("a", 2, 1, bytes("an answer"));
+  const dedupRecords = new DedupRecords();
+  dedupRecords.record("a", 1, 1, true);
+  dedupRecords.record("a", 2, 1, bytes("an answer"));
   const other = new DedupRecords();
-  for (const encoded of receipts.encode()) {
+  for (const encoded of dedupRecords.encode()) {
     other.add(encoded);
     expect(() => new DedupRecords().add(encoded.subarray(0, encoded.length - 1))).toThrow(RangeError);
   }

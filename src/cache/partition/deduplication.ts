@@ -11,7 +11,7 @@
 import type { WriteAnswer } from "../protocol/wire.ts";
 
 /** A router can't have more writes in flight, because its links and its waiting room are bounded. */
-const receiptsMax = 262_144;
+const dedupRecordsMax = 262_144;
 
 /**
  * How long a router's records are kept after it leaves the cluster. This exceeds the longest deadline of an
@@ -72,7 +72,7 @@ class Origin {
   }
 
   get hasObsolete(): boolean {
-    return this.size > 0 && (this.#sequences[this.#from]! < this.oldest || this.size > receiptsMax);
+    return this.size > 0 && (this.#sequences[this.#from]! < this.oldest || this.size > dedupRecordsMax);
   }
 
   *[Symbol.iterator](): Generator<[number, WriteAnswer]> {
@@ -159,7 +159,7 @@ export class DedupRecords {
     }
     this.#count(known.set(sequence, found) ?? false, -1);
     this.#count(found, 1);
-    if (oldest > known.oldest || known.size > receiptsMax) this.#forget(known, oldest);
+    if (oldest > known.oldest || known.size > dedupRecordsMax) this.#forget(known, oldest);
     this.#answers.told(origin, oldest);
   }
 

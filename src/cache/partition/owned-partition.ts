@@ -233,7 +233,7 @@ export class OwnedPartition implements StreamOwner {
    * `none`. A reply that is already waiting can fail through {@link expire} or {@link close}.
    *
    * @param wallMs This node's wall clock.
-   * @param receipt Identifies a write that its router may resend.
+   * @param dedupRecord Identifies a write that its router may resend.
    * @param isAdmitted The caller has already checked that there is enough memory.
    * @returns Whether the request was answered synchronously.
    */
@@ -241,7 +241,7 @@ export class OwnedPartition implements StreamOwner {
     request: Request,
     answer: Answer,
     wallMs: number,
-    receipt?: DedupRecord,
+    dedupRecord?: DedupRecord,
     isAdmitted = false,
   ): boolean {
     const { data } = this;
@@ -251,20 +251,20 @@ export class OwnedPartition implements StreamOwner {
     if (locking !== undefined && partsOf(request).length === 1)
       return this.#changeLock(locking, request, answer, wallMs);
     if (this.#followers.length > 0 && this.isCongested) return this.#refuse(answer, "OVERLOADED");
-    const isPlainRead = request.code === Code.get && receipt === undefined;
+    const isPlainRead = request.code === Code.get && dedupRecord === undefined;
     if (isPlainRead && this.#readPlain(request.keys[0]!, answer, wallMs)) return true;
-    if (receipt !== undefined) {
-      const before = data.receipts.find(receipt.origin, receipt.sequence);
+    if (dedupRecord !== undefined) {
+      const before = data.dedupRecords.find(dedupRecord.origin, dedupRecord.sequence);
       if (before === "over") return this.#refuse(answer, "DEADLINE_EXCEEDED");
       if (before !== "new") {
         const result = resultOf(request, before);
-        if (receipt.keepsResult === true)
-          this.#replicateResult(receipt, writeAnswerOf(request, result, true));
+        if (dedupRecord.keepsResult === true)
+          this.#replicateResult(dedupRecord, writeAnswerOf(request, result, true));
         return this.#answer(answer, result, this.#committedLsn < data.lsn, undefined);
       }
     }
     if (locking === undefined)
-      return this.#execute(request, answer, wallMs + data.clockOffsetMs, receipt, isAdmitted, undefined);
+      return this.#execute(request, answer, wallMs + data.clockOffsetMs, dedupRecord, isAdmitted, undefined);
     // After deduplication: a write that survived a failover has happened, although its lock is gone.
     const options = optionsIn(locking);
     const lock = this.locks.use(locking, request, options);
@@ -272,7 +272,7 @@ export class OwnedPartition implements StreamOwner {
     const commitsLater =
       (options.flags & TokenFlag.commitLater) !== 0 &&
       this.streams.every(({ link }) => link.unconfirmedBytes < deferredBytesMax);
-    return this.#execute(request, answer, lock.nowMs, receipt, isAdmitted, lock.undo, commitsLater);
+    return this.#execute(request, answer, lock.nowMs, dedupRecord, isAdmitted, lock.undo, commitsLater);
   }
 
   /**
@@ -357,14 +357,15 @@ export class OwnedPartition implements StreamOwner {
     }
     const hasChanged = space.changes > 0;
     // A read that is resent without the write that followed it may be executed again.
-    const receipt = sent === undefined || sent.keepsResult === true || mayChange(request) ? sent : undefined;
+    const dedupRecord =
+      sent === undefined || sent.keepsResult === true || mayChange(request) ? sent : undefined;
     let written: WriteAnswer | undefined;
-    if (receipt !== undefined) {
-      written = writeAnswerOf(request, result, !hasChanged && receipt.keepsResult);
-      data.receipts.record(receipt.origin, receipt.sequence, receipt.oldest, written);
+    if (dedupRecord !== undefined) {
+      written = writeAnswerOf(request, result, !hasChanged && dedupRecord.keepsResult);
+      data.dedupRecords.record(dedupRecord.origin, dedupRecord.sequence, dedupRecord.oldest, written);
     }
-    if (hasChanged) this.#changed(space.effects, receipt, written, undefined, commitsLater);
-    else if (receipt?.keepsResult === true) this.#replicateResult(receipt, written!);
+    if (hasChanged) this.#changed(space.effects, dedupRecord, written, undefined, commitsLater);
+    else if (dedupRecord?.keepsResult === true) this.#replicateResult(dedupRecord, written!);
     const waits = this.#committedLsn < data.lsn && (hasChanged || this.#isDirty(request));
     // Read these before replying, because the reply's callback may submit another request synchronously.
     const addedBytes = adds && hasChanged ? space.addedBytes : 0;
@@ -403,9 +404,9 @@ export class OwnedPartition implements StreamOwner {
    * Replicates the deduplication record of a request that changed nothing, as a write without effects. Otherwise a retry
    * after a failover would execute it again, behind the write that followed it.
    */
-  #replicateResult(receipt: DedupRecord, written: WriteAnswer): void {
+  #replicateResult(dedupRecord: DedupRecord, written: WriteAnswer): void {
     if (this.#followers.length > 0 && !mutants.forgetUnchanged)
-      this.#replicate(++this.data.lsn, resultOnly(receipt, written));
+      this.#replicate(++this.data.lsn, resultOnly(dedupRecord, written));
   }
 
   /** Extends the idle deadlines of entries that were used. No reply waits for this write. */
@@ -581,11 +582,11 @@ export class OwnedPartition implements StreamOwner {
   /**
    * The single exit point for changes. Publishes the effects of a request, or of the node itself, as one
    * write. `effects` is empty if nothing follows the partition. `written` is the result of the request that
-   * `receipt` identifies.
+   * `dedupRecord` identifies.
    */
   #changed(
     effects: readonly Effect[],
-    receipt: DedupRecord | undefined,
+    dedupRecord: DedupRecord | undefined,
     written: WriteAnswer | undefined,
     cause?: Cause,
     commitsLater = false,
@@ -611,9 +612,9 @@ export class OwnedPartition implements StreamOwner {
       return;
     }
     const only = isRead ? undefined : onlyReplica(this.#followers);
-    const completes = receipt !== undefined && only?.to.incarnation === receipt.origin;
+    const completes = dedupRecord !== undefined && only?.to.incarnation === dedupRecord.origin;
     const visibleAt = this.locks.isEmpty || mutants.visibleUnderLock ? only : undefined;
-    this.#replicate(lsn, oneWrite(effects, receipt, written, completes, cause, visibleAt, commitsLater));
+    this.#replicate(lsn, oneWrite(effects, dedupRecord, written, completes, cause, visibleAt, commitsLater));
   }
 
   #replicate(lsn: number, write: OneWrite): void {

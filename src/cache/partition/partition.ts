@@ -7,7 +7,7 @@ import type { History } from "./history.ts";
 
 export interface Partition {
   readonly store: PartitionStore;
-  readonly receipts: DedupRecords;
+  readonly dedupRecords: DedupRecords;
   /** The LSN of the last applied write. */
   lsn: number;
   /** See `Position.epoch`; absent: unknown. */
@@ -24,9 +24,9 @@ export interface Partition {
 }
 
 /** Frees the memory of a partition or replica that is no longer needed. */
-export function discard(partition: Pick<Partition, "store" | "receipts"> | undefined): void {
+export function discard(partition: Pick<Partition, "store" | "dedupRecords"> | undefined): void {
   partition?.store.clear();
-  partition?.receipts.clear();
+  partition?.dedupRecords.clear();
 }
 
 export function ancestryOf({ history, store }: Partition): Ancestry {

@@ -133,8 +133,8 @@ export class Partitions {
     if (--this.hotKeys.left === 0) this.hotKeys.add(key);
   }
 
-  reviewReceipts(isMember: (origin: string) => boolean, nowMs: number): void {
-    for (const owned of this.#partitions) owned?.data.receipts.review(isMember, nowMs);
+  reviewDedupRecords(isMember: (origin: string) => boolean, nowMs: number): void {
+    for (const owned of this.#partitions) owned?.data.dedupRecords.review(isMember, nowMs);
   }
 
   totals(): PartitionTotals {

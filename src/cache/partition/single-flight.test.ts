@@ -37,7 +37,7 @@ beforeEach(() => {
 });
 
 function partitionOf(since: number): OwnedPartition {
-  const data = { store: testStores().create(), receipts: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
+  const data = { store: testStores().create(), dedupRecords: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
   return new OwnedPartition(testHost("a"), 0, since, data);
 }
 

@@ -30,7 +30,7 @@ class CountingRuntime extends ManualRuntime {
 beforeEach(async () => {
   runtime = new CountingRuntime();
   partitions = new Partitions(runtime, 4);
-  const data = { store: testStores().create(), receipts: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
+  const data = { store: testStores().create(), dedupRecords: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
   owned = new OwnedPartition(testHost("a"), 2, 1, data);
   owned.serving = true;
   partitions.open(owned);

@@ -47,7 +47,7 @@ class Machine {
   }
 
   begin(partition: number): void {
-    const data = { store: testStores().create(), receipts: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
+    const data = { store: testStores().create(), dedupRecords: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
     this.persistence.follow(new OwnedPartition(testHost("a"), partition, 1, data), true);
   }
 
@@ -93,7 +93,7 @@ class Machine {
   }
 
   #write(partition: number, lsn: number, key: string, kind: number, value: Span): void {
-    const write = { kind, completes: false, expiresAtMs: 0, value, receipt: undefined };
+    const write = { kind, completes: false, expiresAtMs: 0, value, dedupRecord: undefined };
     const place = { session: 0, partition, lsn, committedLsn: lsn };
     this.persistence.write(place, { ...write, key: keyOf(Buffer.from(key)) }, { confirmed: () => {} }, lsn);
     this.persistence.flush();

@@ -327,7 +327,7 @@ export class Persistence implements Saver {
     if (journal.frame !== this.#originFrame) this.#origin = "";
     const end = putWrite(journal.bytes, at, place, write, this.#origin);
     this.#originFrame = journal.frame;
-    this.#origin = write.receipt?.origin ?? this.#origin;
+    this.#origin = write.dedupRecord?.origin ?? this.#origin;
     journal.touched(place.partition);
     return journal.filled(end, waiter, number);
   }
@@ -472,8 +472,8 @@ function warnIfOverLimit({ log, stores }: PersistenceOptions): void {
   );
 }
 
-function* chunksOf({ store, receipts }: Partition): Generator<Chunk> {
-  for (const bytes of receipts.encode()) yield { kind: "receipts", bytes };
+function* chunksOf({ store, dedupRecords }: Partition): Generator<Chunk> {
+  for (const bytes of dedupRecords.encode()) yield { kind: "dedupRecords", bytes };
   for (let cursor = 0; cursor < cursorEnd; ) {
     const { image, next } = store.image(cursor, chunkBytes);
     yield { kind: "image", bytes: image };

@@ -83,9 +83,9 @@ export class SavedPartitions implements PartitionLoader {
     store.reserve(known?.entries ?? 0);
     store.invalidations.apply(Buffer.from(known?.invalidations ?? "", "base64"));
     const lsn = known?.lsn ?? 0;
-    const receipts = new DedupRecords(this.#stores.answers);
+    const dedupRecords = new DedupRecords(this.#stores.answers);
     const replica = new Replica(
-      { store, receipts, history: this.#stores.history(lsn, known && ancestryIn(known)) },
+      { store, dedupRecords, history: this.#stores.history(lsn, known && ancestryIn(known)) },
       0,
       "",
       0,
@@ -99,8 +99,8 @@ export class SavedPartitions implements PartitionLoader {
     this.replicas.set(partition, replica);
   }
 
-  receipts(partition: number, bytes: Buffer): void {
-    this.replicas.get(partition)!.receipts.add(Buffer.from(bytes));
+  dedupRecords(partition: number, bytes: Buffer): void {
+    this.replicas.get(partition)!.dedupRecords.add(Buffer.from(bytes));
   }
 
   image(partition: number, bytes: Buffer): void {
@@ -140,7 +140,7 @@ export class SavedPartitions implements PartitionLoader {
   /** Creates an empty replica at the same position in the partition's history. */
   #emptyAt({ clockOffsetMs, epoch, history, lsn, committedLsn }: Replica): Replica {
     const stores = this.#stores;
-    const parts = { store: stores.create(), receipts: new DedupRecords(stores.answers) };
+    const parts = { store: stores.create(), dedupRecords: new DedupRecords(stores.answers) };
     const replica = new Replica({ ...parts, history: stores.history(lsn, history) }, 0, "", 0, committedLsn);
     return Object.assign(replica, { clockOffsetMs, epoch, lsn });
   }

@@ -12,7 +12,7 @@ function message(): Buffer {
   origins.forEach((origin, i) => {
     const key = keyOf(Buffer.from(`key-${i}`));
     const value = spanOf(Buffer.alloc(i * 10, i));
-    const receipt = origin === "" ? undefined : { origin, sequence: 100 + i, oldest: 90 + i };
+    const dedupRecord = origin === "" ? undefined : { origin, sequence: 100 + i, oldest: 90 + i };
     const place = { session: 7, partition: i, lsn: 2 ** 40 + i, committedLsn: 2 ** 40 - 1 };
     const write = {
       kind: EffectKind.set,
@@ -20,7 +20,7 @@ function message(): Buffer {
       key,
       value,
       expiresAtMs: i === 2 ? 1.5e12 : 0,
-      receipt,
+      dedupRecord,
     };
     const from = end;
     end = putWrite(bytes, end, place, write, before, i === 3 || i === 4);
@@ -33,12 +33,12 @@ function message(): Buffer {
 function read(bytes: Buffer): object[] {
   const writes: object[] = [];
   readWrites(bytes, (write) => {
-    const receipt: DedupRecord | undefined = write.receipt && { ...write.receipt };
+    const dedupRecord: DedupRecord | undefined = write.dedupRecord && { ...write.dedupRecord };
     writes.push({
       ...write,
       key: Buffer.from(write.key.buffer),
       value: Buffer.from(write.value.buffer),
-      receipt,
+      dedupRecord,
     });
   });
   return writes;
@@ -58,7 +58,7 @@ describe("writes on the wire", () => {
         expiresAtMs: i === 2 ? 1.5e12 : 0,
         key: Buffer.from(`key-${i}`),
         value: Buffer.alloc(i * 10, i),
-        receipt: origin === "" ? undefined : { origin, sequence: 100 + i, oldest: 90 + i },
+        dedupRecord: origin === "" ? undefined : { origin, sequence: 100 + i, oldest: 90 + i },
       })),
     );
   });
@@ -66,7 +66,14 @@ describe("writes on the wire", () => {
   it("may have fields of a later release, which are skipped", () => {
     const place = { session: 1, partition: 0, lsn: 1, committedLsn: 0 };
     const [key, value] = [keyOf(Buffer.from("key")), spanOf(Buffer.from("value"))];
-    const write = { kind: EffectKind.set, completes: true, key, value, expiresAtMs: 0, receipt: undefined };
+    const write = {
+      kind: EffectKind.set,
+      completes: true,
+      key,
+      value,
+      expiresAtMs: 0,
+      dedupRecord: undefined,
+    };
     const bytes = Buffer.alloc(writeSizeBytes(write));
     const before = putWrite(bytes, 0, place, write, "") - "keyvalue".length;
     bytes[18]! |= 0x40;
@@ -86,14 +93,14 @@ describe("writes on the wire", () => {
 
   it("are rejected if the first refers to a previous origin, or the last is truncated", () => {
     const place = { session: 1, partition: 0, lsn: 1, committedLsn: 0 };
-    const receipt = { origin: "r", sequence: 1, oldest: 1 };
+    const dedupRecord = { origin: "r", sequence: 1, oldest: 1 };
     const key = keyOf(Buffer.from("k"));
     const bytes = Buffer.alloc(100);
     const end = putWrite(
       bytes,
       0,
       place,
-      { kind: 1, completes: false, key, value: key, expiresAtMs: 0, receipt },
+      { kind: 1, completes: false, key, value: key, expiresAtMs: 0, dedupRecord },
       "r",
     );
     expect(() => read(bytes.subarray(0, end))).toThrow(RangeError);

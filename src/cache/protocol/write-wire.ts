@@ -25,7 +25,7 @@ import type { Effect } from "../keyspace/effects.ts";
 export const runKind = 4;
 
 const headerBytes = 36;
-const receiptBytes = 12;
+const dedupRecordBytes = 12;
 const sameOrigin = 255;
 /** Added to the kind of a write that {@link Write.completes}. */
 const completesFlag = 0x80;
@@ -67,7 +67,7 @@ export interface Write {
   expiresAtMs: number;
   readonly key: Key;
   readonly value: Span;
-  receipt: DedupRecord | undefined;
+  dedupRecord: DedupRecord | undefined;
 }
 
 /** A write's stream, partition and position. */
@@ -81,7 +81,7 @@ export type Cause = "use" | "expiry" | "eviction" | "tidying";
 
 /** One write, as the owner passes it to its followers, which must copy the bytes. */
 export type OneWrite = Readonly<
-  Pick<Write, "kind" | "completes" | "expiresAtMs" | "key" | "value" | "receipt">
+  Pick<Write, "kind" | "completes" | "expiresAtMs" | "key" | "value" | "dedupRecord">
 > & {
   /** Undefined for a write that a request caused. Not sent to other nodes. */
   readonly cause?: Cause | undefined;
@@ -94,8 +94,8 @@ export type OneWrite = Readonly<
 };
 
 /** An upper bound. The write is smaller if it has the same origin as the previous one. */
-export function writeSizeBytes({ key, value, receipt }: OneWrite): number {
-  const origin = receipt === undefined ? 0 : receiptBytes + receipt.origin.length;
+export function writeSizeBytes({ key, value, dedupRecord }: OneWrite): number {
+  const origin = dedupRecord === undefined ? 0 : dedupRecordBytes + dedupRecord.origin.length;
   return headerBytes + origin + key.length + value.length;
 }
 
@@ -111,21 +111,21 @@ export function putWrite(
   originBefore: string,
   isVisible = false,
 ): number {
-  const { kind, key, value, expiresAtMs, receipt } = write;
+  const { kind, key, value, expiresAtMs, dedupRecord } = write;
   let end = putUint32(bytes, at, place.session);
   end = putUint16(bytes, end, place.partition);
   end = putUint48(bytes, end, place.lsn);
   end = putUint48(bytes, end, place.committedLsn);
   bytes[end++] = kind | (write.completes ? completesFlag : 0) | (isVisible ? visibleFlag : 0);
-  const isSame = receipt !== undefined && receipt.origin === originBefore;
-  bytes[end++] = receipt === undefined ? 0 : isSame ? sameOrigin : receipt.origin.length;
+  const isSame = dedupRecord !== undefined && dedupRecord.origin === originBefore;
+  bytes[end++] = dedupRecord === undefined ? 0 : isSame ? sameOrigin : dedupRecord.origin.length;
   end = putUint32(bytes, end, key.length);
   end = putUint32(bytes, end, value.length);
   end = bytes.writeDoubleBE(expiresAtMs, end);
-  if (receipt !== undefined) {
-    end = putUint48(bytes, end, receipt.sequence);
-    end = putUint48(bytes, end, receipt.oldest);
-    if (!isSame) end += bytes.write(receipt.origin, end, "latin1");
+  if (dedupRecord !== undefined) {
+    end = putUint48(bytes, end, dedupRecord.sequence);
+    end = putUint48(bytes, end, dedupRecord.oldest);
+    if (!isSame) end += bytes.write(dedupRecord.origin, end, "latin1");
   }
   copyBytes(key.bytes, key.from, key.to, bytes, end);
   end += key.length;
@@ -149,9 +149,9 @@ export function readWrites(message: Buffer, visit: (write: Write) => void): void
     expiresAtMs: 0,
     key: new Key(),
     value: new Span(),
-    receipt: undefined,
+    dedupRecord: undefined,
   };
-  const receipt = { origin: "", sequence: 0, oldest: 0 };
+  const dedupRecord = { origin: "", sequence: 0, oldest: 0 };
   for (let at = 0; at < message.length; ) {
     if (at + headerBytes > message.length) throw new RangeError("truncated write in a message");
     write.session = uint32At(message, at);
@@ -168,16 +168,17 @@ export function readWrites(message: Buffer, visit: (write: Write) => void): void
     // Most entries have no expiry. A real expiry never starts with a zero byte, so decoding can be skipped.
     write.expiresAtMs = message[at + 28] === 0 ? 0 : message.readDoubleBE(at + 28);
     at += headerBytes;
-    write.receipt = undefined;
+    write.dedupRecord = undefined;
     if (originLength > 0) {
-      receipt.sequence = uint48At(message, at);
-      receipt.oldest = uint48At(message, at + 6);
-      at += receiptBytes;
+      dedupRecord.sequence = uint48At(message, at);
+      dedupRecord.oldest = uint48At(message, at + 6);
+      at += dedupRecordBytes;
       if (originLength !== sameOrigin) {
-        receipt.origin = message.toString("latin1", at, at + originLength);
+        dedupRecord.origin = message.toString("latin1", at, at + originLength);
         at += originLength;
-      } else if (receipt.origin === "") throw new RangeError("a write refers to a missing earlier origin");
-      write.receipt = receipt;
+      } else if (dedupRecord.origin === "")
+        throw new RangeError("a write refers to a missing earlier origin");
+      write.dedupRecord = dedupRecord;
     }
     if ((kind & laterFlag) !== 0) at += 2 + message.readUInt16BE(at);
     const keyEnd = at + keyLength;

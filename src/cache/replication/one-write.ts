@@ -8,11 +8,11 @@ import type { Follower } from "./follower.ts";
 import { ReplicaStream } from "./replica-stream.ts";
 
 /**
- * `written` is the result of the request that `receipt` identifies. For the other parameters, see `OneWrite`.
+ * `written` is the result of the request that `dedupRecord` identifies. For the other parameters, see `OneWrite`.
  */
 export function oneWrite(
   effects: readonly Effect[],
-  receipt: DedupRecord | undefined,
+  dedupRecord: DedupRecord | undefined,
   written: WriteAnswer | undefined,
   completes: boolean,
   cause: Cause | undefined,
@@ -30,7 +30,7 @@ export function oneWrite(
     value: isSingle ? first.value : spanOf(encodeEffects(hasBytes ? written : noBytes, effects)),
     expiresAtMs: isSingle ? first.expiresAtMs : 0,
     completes: completes && isKept,
-    receipt: isKept ? receipt : undefined,
+    dedupRecord: isKept ? dedupRecord : undefined,
     cause,
     effects,
     visibleAt,
@@ -39,7 +39,7 @@ export function oneWrite(
 }
 
 /** A write that changes no entry, and only carries a request's result. */
-export function resultOnly(receipt: DedupRecord, written: WriteAnswer): OneWrite {
+export function resultOnly(dedupRecord: DedupRecord, written: WriteAnswer): OneWrite {
   const value = spanOf(encodeEffects(written as Buffer, []));
   return {
     kind: runKind,
@@ -47,7 +47,7 @@ export function resultOnly(receipt: DedupRecord, written: WriteAnswer): OneWrite
     value,
     expiresAtMs: 0,
     completes: false,
-    receipt,
+    dedupRecord,
     cause: undefined,
     effects: [],
   };

@@ -152,7 +152,7 @@ export class ReplicaLink {
     const place = { session: stream.session, partition, lsn, committedLsn };
     const from = batch.sizeBytes;
     batch.sizeBytes = putWrite(batch.bytes, from, place, write, batch.origin, isVisible);
-    batch.origin = write.receipt?.origin ?? batch.origin;
+    batch.origin = write.dedupRecord?.origin ?? batch.origin;
     batch.last.set(stream, lsn);
     this.#unconfirmedBytes += batch.sizeBytes - from;
     if (write.commitsLater === true) this.#linger ??= this.#runtime.after(lingerMs, this.#lingered);

@@ -211,12 +211,12 @@ export class RoutedOperation implements Waiter, Sendable, Ordered, Pending {
       return;
     }
     const { sequence } = this;
-    const receipt =
+    const dedupRecord =
       this.#unansweredAs === ""
         ? undefined
         : { origin: this.#unansweredAs, sequence, oldest: unanswered.oldest };
     this.#leave();
-    owned.submit(this.request, this.#localAnswer(), runtime.wallMs(), receipt);
+    owned.submit(this.request, this.#localAnswer(), runtime.wallMs(), dedupRecord);
   }
 
   #localAnswer(): Answer {

@@ -169,10 +169,10 @@ class ServedRequest implements Waiter, Answer {
       keepsResult,
       origin = this.#responder.message.from.incarnation,
     } = this.#sent;
-    const receipt = sequence === 0 ? undefined : { origin, sequence, oldest, keepsResult };
+    const dedupRecord = sequence === 0 ? undefined : { origin, sequence, oldest, keepsResult };
     counters?.carriedOut(kindOf(request));
     this.isExecuted = true;
-    partitions.get(this.partition).submit(request, this, wallMs, receipt);
+    partitions.get(this.partition).submit(request, this, wallMs, dedupRecord);
   }
 
   #refuse(code: number): void {

@@ -28,9 +28,9 @@ export function applyWrite(replica: Replica, write: Write, isWhole: boolean): Wr
     applyEffects(replica, run.effects, write.lsn);
     if (run.answer.length > 0) answer = Buffer.from(run.answer);
   }
-  if (write.receipt !== undefined) {
-    const { origin, sequence, oldest } = write.receipt;
-    replica.receipts.record(origin, sequence, oldest, answer);
+  if (write.dedupRecord !== undefined) {
+    const { origin, sequence, oldest } = write.dedupRecord;
+    replica.dedupRecords.record(origin, sequence, oldest, answer);
   }
   return answer;
 }

@@ -19,7 +19,7 @@ export interface ReplicaReads {
 
 export class Replica implements Partition {
   readonly store: PartitionStore;
-  readonly receipts: DedupRecords;
+  readonly dedupRecords: DedupRecords;
   lsn = 0;
   epoch = 0;
   clockOffsetMs = 0;
@@ -53,7 +53,7 @@ export class Replica implements Partition {
   #committedLsn = 0;
 
   constructor(
-    { store, receipts, history }: Pick<Partition, "store" | "receipts" | "history">,
+    { store, dedupRecords, history }: Pick<Partition, "store" | "dedupRecords" | "history">,
     since: number,
     from: string,
     session: number,
@@ -61,7 +61,7 @@ export class Replica implements Partition {
   ) {
     this.#committedLsn = committedLsn;
     this.store = store;
-    this.receipts = receipts;
+    this.dedupRecords = dedupRecords;
     this.history = history;
     this.since = since;
     this.from = from;
@@ -127,8 +127,16 @@ export function dataToOwn(
 ): Partition {
   if (replica === undefined) {
     const history = isKept ? stores.history(0) : undefined;
-    const receipts = new DedupRecords(stores.answers);
-    return { store: stores.create(), receipts, lsn: 0, epoch: since, clockOffsetMs: 0, born: since, history };
+    const dedupRecords = new DedupRecords(stores.answers);
+    return {
+      store: stores.create(),
+      dedupRecords,
+      lsn: 0,
+      epoch: since,
+      clockOffsetMs: 0,
+      born: since,
+      history,
+    };
   }
   // Without a disk, a retained replica comes from a holder that only paused, so it has every acknowledged
   // write.

@@ -245,9 +245,9 @@ export class Replicas {
     });
     const taken = (replica: Replica, write: Write, answer: WriteAnswer): void => {
       if (saver !== undefined && replica.whole) saving.add(saver, write);
-      const { completes, receipt } = write;
-      if (completes && receipt?.origin === this.#options.self()) {
-        completed.push({ sequence: receipt.sequence, answer });
+      const { completes, dedupRecord } = write;
+      if (completes && dedupRecord?.origin === this.#options.self()) {
+        completed.push({ sequence: dedupRecord.sequence, answer });
       }
     };
     this.#prefetch(request.payload);
@@ -409,7 +409,7 @@ export class Replicas {
     const { removals } = replica.history;
     const history = mutants.keepReplicationId ? replica.history : new History(ancestry, removals);
     this.#options.saver?.drop(message.partition);
-    replica.receipts.clear();
+    replica.dedupRecords.clear();
     // From here on, this node no longer offers the retained replica.
     this.#begin(message, from, begin, replica.store, history);
     return yes;
@@ -423,10 +423,10 @@ export class Replicas {
     history: History | undefined,
   ): void {
     const { stores, wallMs } = this.#options;
-    const receipts = new DedupRecords(stores.answers);
+    const dedupRecords = new DedupRecords(stores.answers);
     // The owner has the same invalidations. It has either removed their entries already, or sends them again.
     store.invalidations.clear();
-    const begun = new Replica({ store, receipts, history }, since, from, session);
+    const begun = new Replica({ store, dedupRecords, history }, since, from, session);
     begun.lsn = lsn;
     begun.epoch = since;
     begun.clockOffsetMs = nowMs === undefined ? 0 : clockOffsetMs(nowMs, wallMs());
@@ -467,7 +467,7 @@ export class Replicas {
     replica.endReads();
     // Writes that the new owner lacks are undone, so their deduplication records must not report them as
     // executed.
-    replica.receipts.clear();
+    replica.dedupRecords.clear();
     replica.store.invalidations.clear();
     for (const records of replica.fixes) {
       // Keep these keys in the tail, because other replicas may not be repaired yet.
@@ -536,7 +536,7 @@ function applyRecordsTo(replica: Replica, records: Buffer, touched: (key: Key) =
       replica.history?.removals.add(replica.lsn, key);
       touched(keyOf(key));
     },
-    receipts: (encoded) => replica.receipts.add(encoded),
+    dedupRecords: (encoded) => replica.dedupRecords.add(encoded),
     invalidations: (encoded) => replica.store.invalidations.replace(encoded),
   });
 }

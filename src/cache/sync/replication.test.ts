@@ -232,20 +232,20 @@ class Owner {
   }
 
   /** Executes a request, and resolves to its result or error. */
-  run(request: Request, deadlineMs = 60_000, receipt?: DedupRecord): Promise<unknown> {
+  run(request: Request, deadlineMs = 60_000, dedupRecord?: DedupRecord): Promise<unknown> {
     return new Promise((resolve) => {
       const answer = {
         waits: () => performance.now() + deadlineMs,
         done: (result: Result) => resolve(plain(result)),
         failed: resolve,
       };
-      this.owned.submit(request, answer, Date.now(), receipt);
+      this.owned.submit(request, answer, Date.now(), dedupRecord);
     });
   }
 }
 
 function empty(): Partition {
-  return { store: stores.create(), receipts: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
+  return { store: stores.create(), dedupRecords: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
 }
 
 const set = (key: string, value: string): Operation => setOf(Buffer.from(key), Buffer.from(value));
@@ -259,9 +259,9 @@ function contents({ store }: Partition): string[] {
 }
 
 /** A partition's entries and deduplication records. */
-function stateOf(data: Partition): { entries: string[]; receipts: string[] } {
-  const receipts = data.receipts.encode().map((origin) => origin.toString("hex"));
-  return { entries: contents(data), receipts: receipts.sort() };
+function stateOf(data: Partition): { entries: string[]; dedupRecords: string[] } {
+  const dedupRecords = data.dedupRecords.encode().map((origin) => origin.toString("hex"));
+  return { entries: contents(data), dedupRecords: dedupRecords.sort() };
 }
 
 const turn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve));
@@ -309,7 +309,7 @@ describe("replication of a partition", () => {
     const stream = await owner.syncReplica(node.member);
     const { lsn } = owner.owned.data;
     const [key, value] = [keyOf(Buffer.from("k")), spanOf(Buffer.alloc(0))];
-    const write = { kind: 9, completes: false, key, value, expiresAtMs: 0, receipt: undefined };
+    const write = { kind: 9, completes: false, key, value, expiresAtMs: 0, dedupRecord: undefined };
     stream.write(partition, lsn + 1, lsn, write);
     while (!stream.broken) await turn();
     expect(contents(node.replica!)).toEqual(["k=v@0"]);
@@ -632,8 +632,8 @@ test("a failover loses no acknowledged write and leaves the other replica identi
             const value = kind === "append" ? (before.at(-1)!.value ?? "") + given : given;
             possible.set(name, [...before, { step: i, value }]);
             // One of the routers has only ever written once.
-            const receipt = { origin: i === 3 ? "r" : `r${i % 2}`, sequence: i + 1, oldest: 0 };
-            void owner.run(now, undefined, receipt).then((answer) => {
+            const dedupRecord = { origin: i === 3 ? "r" : `r${i % 2}`, sequence: i + 1, oldest: 0 };
+            void owner.run(now, undefined, dedupRecord).then((answer) => {
               if (answer instanceof RingcacheError) return;
               possible.set(
                 name,

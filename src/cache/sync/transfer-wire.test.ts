@@ -25,7 +25,7 @@ function read(messages: readonly Buffer[]): unknown[] {
         seen.push(["set", key.toString("hex"), value.toString("hex"), expiresAtMs, version, flags]);
       },
       delete: (key) => void seen.push(["delete", key.toString("hex")]),
-      receipts: (encoded) => void seen.push(["receipts", encoded.toString("hex")]),
+      dedupRecords: (encoded) => void seen.push(["dedupRecords", encoded.toString("hex")]),
       invalidations: (encoded) => void seen.push(["invalidations", encoded.toString("hex")]),
     });
   }
@@ -34,7 +34,7 @@ function read(messages: readonly Buffer[]): unknown[] {
 
 test("sync records are decoded in order, however they are split into messages", () => {
   fc.assert(
-    fc.property(fc.array(record), bytes, (records, receipts) => {
+    fc.property(fc.array(record), bytes, (records, dedupRecords) => {
       const batch = new RecordBatch();
       const messages: Buffer[] = [];
       const wanted: unknown[] = [];
@@ -49,8 +49,8 @@ test("sync records are decoded in order, however they are split into messages", 
         }
         if (item.cut) messages.push(batch.take());
       }
-      batch.receipts(receipts);
-      wanted.push(["receipts", receipts.toString("hex")]);
+      batch.dedupRecords(dedupRecords);
+      wanted.push(["dedupRecords", dedupRecords.toString("hex")]);
       const { sizeBytes } = batch;
       messages.push(batch.take());
       expect(messages.at(-1)!.length).toBe(sizeBytes);

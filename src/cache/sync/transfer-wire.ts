@@ -304,7 +304,7 @@ export function decodePosition(answer: Buffer): { lsn: number; keys: Buffer[] } 
 
 /** u8 kind, u32 key length, u32 value length, f64 expiry, u48 version, u32 flags, key, value. */
 const recordHeaderBytes = 27;
-const RecordKind = { set: 1, delete: 2, receipts: 3, invalidations: 4 } as const;
+const RecordKind = { set: 1, delete: 2, dedupRecords: 3, invalidations: 4 } as const;
 
 /** Collects records; `take` hands over what was collected. */
 export class RecordBatch {
@@ -325,8 +325,8 @@ export class RecordBatch {
   }
 
   /** {@link DedupRecords} in their encoded form, in place of a value. */
-  receipts(encoded: Buffer): void {
-    this.#add(RecordKind.receipts, noBytes, encoded, 0, 0, 0);
+  dedupRecords(encoded: Buffer): void {
+    this.#add(RecordKind.dedupRecords, noBytes, encoded, 0, 0, 0);
   }
 
   /** All of the partition's invalidations, encoded. From feature level 2. */
@@ -366,7 +366,7 @@ export class RecordBatch {
 export interface RecordSink {
   set(key: Buffer, entry: StoredEntry): void;
   delete(key: Buffer): void;
-  receipts(encoded: Buffer): void;
+  dedupRecords(encoded: Buffer): void;
   invalidations(encoded: Buffer): void;
 }
 
@@ -384,7 +384,7 @@ export function applyRecords(bytes: Buffer, sink: RecordSink): void {
       const version = bytes.readUIntBE(at + 17, 6);
       sink.set(key, { value, expiresAtMs, version, flags: bytes.readUInt32BE(at + 23) });
     } else if (bytes[at] === RecordKind.delete) sink.delete(key);
-    else if (bytes[at] === RecordKind.receipts) sink.receipts(value);
+    else if (bytes[at] === RecordKind.dedupRecords) sink.dedupRecords(value);
     else if (bytes[at] === RecordKind.invalidations) sink.invalidations(value);
     else throw new RangeError("unknown record type");
     at = valueEnd;

@@ -99,7 +99,7 @@ function noRoomError({ owned, stream }: TransferOptions): RingcacheError {
 
 async function runSync(options: TransferOptions): Promise<void> {
   const { owned, stream } = options;
-  const { store, receipts, clockOffsetMs, history } = owned.data;
+  const { store, dedupRecords, clockOffsetMs, history } = owned.data;
   // A recently stopped node needs only a delta. The offer also gives a future owner the partition's
   // ancestors.
   const takesOffer = hasDisk(stream.to) || aboutOf(stream.to).level >= recoveryLevel;
@@ -121,7 +121,7 @@ async function runSync(options: TransferOptions): Promise<void> {
   snapshot.send(removed === undefined ? TransferStage.begin : TransferStage.beginAgain, begin);
   // From this tick on, every write is also sent to the member, after the messages sent before it.
   stream.startAt(owned.data.lsn);
-  for (const encoded of receipts.encode()) snapshot.receipts(encoded);
+  for (const encoded of dedupRecords.encode()) snapshot.dedupRecords(encoded);
   if (store.invalidations.last !== 0 && !mutants.syncWithoutTags) {
     snapshot.invalidations(store.invalidations.encode());
   }
@@ -220,8 +220,8 @@ class Snapshot {
     this.#fromMs = options.runtime.monotonicMs();
   }
 
-  receipts(encoded: Buffer): void {
-    this.#batch.receipts(encoded);
+  dedupRecords(encoded: Buffer): void {
+    this.#batch.dedupRecords(encoded);
     if (this.#batch.sizeBytes >= chunkBytes) this.flush();
   }
 
@@ -424,7 +424,7 @@ async function attempt({ peers, owned, stream }: TransferOptions): Promise<boole
  */
 function* fixes({ data, tail }: OwnedPartition, keys: readonly Buffer[]): Generator<Buffer> {
   const batch = new RecordBatch();
-  for (const encoded of data.receipts.encode()) batch.receipts(encoded);
+  for (const encoded of data.dedupRecords.encode()) batch.dedupRecords(encoded);
   const { invalidations } = data.store;
   if (invalidations.last !== 0 && !mutants.fixWithoutTags) batch.invalidations(invalidations.encode());
   for (const key of [...tail, ...keys]) {

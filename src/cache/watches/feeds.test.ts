@@ -33,7 +33,7 @@ afterEach(() => {
 });
 
 function own(since: number): OwnedPartition {
-  const data = { store: testStores().create(), receipts: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
+  const data = { store: testStores().create(), dedupRecords: new DedupRecords(), lsn: 0, clockOffsetMs: 0 };
   const one = new OwnedPartition(testHost("a"), 0, since, data);
   one.serving = true;
   partitions.open(one);
