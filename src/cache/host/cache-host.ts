@@ -22,7 +22,7 @@ import { ancestryOf, discard } from "../partition/partition.ts";
 import { callOff, type Partitions } from "../partition/partitions.ts";
 import type { Stores } from "../partition/stores.ts";
 import type { WriteAnswer } from "../protocol/wire.ts";
-import { readLeaseLevel } from "../replication/read-grant.ts";
+import { readLeaseLevel } from "../replication/granted-read-lease.ts";
 import { ReplicaLink } from "../replication/replica-link.ts";
 import { ReplicaStream } from "../replication/replica-stream.ts";
 import { Pace } from "../sync/pace.ts";
@@ -286,7 +286,7 @@ export class CacheHost implements PartitionHost {
       if (stream === undefined) {
         stream = this.#stream(owned, member);
         stream.required = true;
-        if (ring.featureLevel >= readLeaseLevel) stream.readGrant.inherit(runtime.monotonicMs());
+        if (ring.featureLevel >= readLeaseLevel) stream.readLease.inherit(runtime.monotonicMs());
         void resume(this.#transfer(owned, stream));
       }
       stream.required = true;
@@ -397,7 +397,7 @@ export class CacheHost implements PartitionHost {
   mayDrop(partition: number, replica: PeerIdentity): boolean {
     const { partitions, ring, runtime } = this.#options;
     const stream = partitions.find(partition)?.streams.find((one) => one.leadsTo(replica));
-    const leftMs = stream?.readGrant.revoke(runtime.monotonicMs(), ring.map.epoch) ?? 0;
+    const leftMs = stream?.readLease.revoke(runtime.monotonicMs(), ring.map.epoch) ?? 0;
     if (leftMs === 0 || mutants.dropWhileLeased) return true;
     this.#dropReview ??= runtime.after(Math.min(leftMs + 1, dropReviewMs), () => {
       this.#dropReview = undefined;

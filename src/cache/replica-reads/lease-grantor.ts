@@ -9,13 +9,13 @@ import { PeerKind } from "../../ring/rpc/calls.ts";
 import type { OwnedPartition } from "../partition/owned-partition.ts";
 import type { Partitions } from "../partition/partitions.ts";
 import { grantableMs } from "../protocol/leases.ts";
-import { readLeaseLevel } from "../replication/read-grant.ts";
+import { readLeaseLevel } from "../replication/granted-read-lease.ts";
 import type { ReplicaStream } from "../replication/replica-stream.ts";
 import {
   decodeLeaseRequest,
-  encodeGrants,
+  encodeLeaseReply,
   encodeWatermarks,
-  type Grant,
+  type PartitionLease,
   readHints,
   type Watermark,
 } from "./lease-wire.ts";
@@ -53,29 +53,29 @@ export class LeaseGrantor {
   #grant(request: IncomingRequest): void {
     const ring = this.#ring;
     const leaseMs = ring.featureLevel < readLeaseLevel ? 0 : Math.max(grantableMs(ring.leaseLeftMs), 0);
-    const grants: Grant[] = [];
+    const leases: PartitionLease[] = [];
     for (const { partition, session } of leaseMs === 0 ? [] : decodeLeaseRequest(request.payload)) {
       const owned = ring.serves(partition) ? this.#partitions.get(partition) : undefined;
       const stream = owned?.streams.find((one) => one.session === session && one.leadsTo(request.from));
       // The next owner knows only the replicas that the map lists.
       const isListed = stream?.named === true && stream.required && stream.live && !stream.broken;
-      if (!isListed || !stream.readGrant.grant(leaseMs, this.#runtime.monotonicMs(), ring.map.epoch))
+      if (!isListed || !stream.readLease.grant(leaseMs, this.#runtime.monotonicMs(), ring.map.epoch))
         continue;
       const { data, visible } = owned!;
-      if (stream.readGrant.onDirty === undefined) this.#track(owned!, stream);
+      if (stream.readLease.onDirty === undefined) this.#track(owned!, stream);
       // A new lease begins with every key dirty.
-      stream.readGrant.dirtied(data.lsn);
-      stream.readGrant.announcedLsn = visible;
-      grants.push({ partition, session, visible, nowMs: this.#runtime.wallMs() + data.clockOffsetMs });
+      stream.readLease.dirtied(data.lsn);
+      stream.readLease.announcedLsn = visible;
+      leases.push({ partition, session, visible, nowMs: this.#runtime.wallMs() + data.clockOffsetMs });
     }
-    request.reply(encodeGrants(leaseMs, grants));
+    request.reply(encodeLeaseReply(leaseMs, leases));
   }
 
   #track(owned: OwnedPartition, stream: ReplicaStream): void {
     const { incarnation } = stream.to;
     const dirty: Dirty = { owned, stream, isListed: false };
     if (!this.#dirty.has(incarnation)) this.#dirty.set(incarnation, []);
-    stream.readGrant.onDirty = () => {
+    stream.readLease.onDirty = () => {
       if (!dirty.isListed) this.#dirty.get(incarnation)?.push(dirty);
       dirty.isListed = true;
     };
@@ -88,12 +88,12 @@ export class LeaseGrantor {
     let kept = 0;
     for (const dirty of list) {
       const { partition, visible } = dirty.owned;
-      const { closed, readGrant, session } = dirty.stream;
-      if (!closed && visible > readGrant.announcedLsn) {
-        readGrant.announcedLsn = visible;
+      const { closed, readLease, session } = dirty.stream;
+      if (!closed && visible > readLease.announcedLsn) {
+        readLease.announcedLsn = visible;
         watermarks.push({ partition, session, visible });
       }
-      dirty.isListed = !closed && readGrant.announcedLsn < readGrant.dirtyLsn;
+      dirty.isListed = !closed && readLease.announcedLsn < readLease.dirtyLsn;
       if (dirty.isListed) list[kept++] = dirty;
     }
     list.length = kept;

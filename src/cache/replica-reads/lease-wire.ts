@@ -26,14 +26,14 @@ export interface Watermark extends Held {
   readonly visible: number;
 }
 
-export interface Grant extends Watermark {
+export interface PartitionLease extends Watermark {
   /** The time on the clock that the owner uses for expiry. */
   readonly nowMs: number;
 }
 
 const heldBytes = 6;
 const watermarkBytes = 12;
-const grantBytes = 20;
+const partitionLeaseBytes = 20;
 export const hintBytes = 6;
 
 export function encodeLeaseRequest(replicas: readonly Held[]): Buffer {
@@ -49,19 +49,19 @@ export function decodeLeaseRequest(bytes: Buffer): Held[] {
   }));
 }
 
-export function encodeGrants(leaseMs: number, grants: readonly Grant[]): Buffer {
-  const bytes = Buffer.allocUnsafe(2 + grantBytes * grants.length);
+export function encodeLeaseReply(leaseMs: number, leases: readonly PartitionLease[]): Buffer {
+  const bytes = Buffer.allocUnsafe(2 + partitionLeaseBytes * leases.length);
   let at = putUint16(bytes, 0, leaseMs);
-  for (const grant of grants) at = bytes.writeDoubleBE(grant.nowMs, putWatermark(bytes, at, grant));
+  for (const lease of leases) at = bytes.writeDoubleBE(lease.nowMs, putWatermark(bytes, at, lease));
   return bytes;
 }
 
-export function decodeGrants(bytes: Buffer): { leaseMs: number; grants: Grant[] } {
-  const grants = each(bytes, 2, grantBytes, (at) => ({
+export function decodeLeaseReply(bytes: Buffer): { leaseMs: number; leases: PartitionLease[] } {
+  const leases = each(bytes, 2, partitionLeaseBytes, (at) => ({
     ...watermarkAt(bytes, at),
     nowMs: bytes.readDoubleBE(at + watermarkBytes),
   }));
-  return { leaseMs: bytes.readUInt16BE(0), grants };
+  return { leaseMs: bytes.readUInt16BE(0), leases };
 }
 
 export function encodeWatermarks(watermarks: readonly Watermark[]): Buffer {

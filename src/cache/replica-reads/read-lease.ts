@@ -19,7 +19,7 @@ import type { Partitions } from "../partition/partitions.ts";
 import type { Answer } from "../protocol/answers.ts";
 import { driftFactor } from "../protocol/leases.ts";
 import type { Replica, ReplicaReads } from "../sync/replica.ts";
-import type { Grant } from "./lease-wire.ts";
+import type { PartitionLease } from "./lease-wire.ts";
 import type { ReadHints } from "./read-hints.ts";
 
 /** Keys that share a bucket are dirty together. A power of two. */
@@ -75,7 +75,7 @@ export class ReadLease implements ReplicaReads {
   }
 
   /** Times are on the monotonic clock. */
-  renew({ visible, nowMs }: Grant, askedAtMs: number, endsAtMs: number): void {
+  renew({ visible, nowMs }: PartitionLease, askedAtMs: number, endsAtMs: number): void {
     this.source.leaseEndsAtMs = Math.max(this.source.leaseEndsAtMs, endsAtMs);
     this.#grantedWallMs = nowMs;
     this.#askedAtMs = askedAtMs;

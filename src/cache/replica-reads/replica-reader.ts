@@ -11,9 +11,9 @@ import { Code, type Request } from "../keyspace/operation.ts";
 import type { NearReader } from "../near/near-reader.ts";
 import type { Partitions } from "../partition/partitions.ts";
 import { readLeaseMs, renewEveryMs } from "../protocol/leases.ts";
-import { readLeaseLevel } from "../replication/read-grant.ts";
+import { readLeaseLevel } from "../replication/granted-read-lease.ts";
 import type { Replicas } from "../sync/replicas.ts";
-import { decodeGrants, decodeWatermarks, encodeLeaseRequest, type Held } from "./lease-wire.ts";
+import { decodeLeaseReply, decodeWatermarks, encodeLeaseRequest, type Held } from "./lease-wire.ts";
 import { ReadHints } from "./read-hints.ts";
 import { type Lessor, ReadLease } from "./read-lease.ts";
 
@@ -145,10 +145,10 @@ export class ReplicaReader {
       .requestPromise(owner, PeerKind.readLease, encodeLeaseRequest(held), readLeaseMs)
       .catch(() => undefined);
     if (reply === undefined) return;
-    const { leaseMs, grants } = decodeGrants(reply);
+    const { leaseMs, leases } = decodeLeaseReply(reply);
     // Once its own lease ends, this node may be declared dead, and writes no longer wait for it.
     const endsAtMs = Math.min(askedAtMs + leaseMs, runtime.monotonicMs() + ring.leaseLeftMs);
-    for (const grant of grants) this.#open(owner, grant)?.renew(grant, askedAtMs, endsAtMs);
+    for (const granted of leases) this.#open(owner, granted)?.renew(granted, askedAtMs, endsAtMs);
   }
 
   /** Returns the replica's lease, creating it if necessary. Undefined if the replica is gone. */

@@ -4,7 +4,7 @@ import { hasDisk } from "../../ring/partition-map/disks.ts";
 import type { Member } from "../../ring/partition-map/partition-map.ts";
 import type { OneWrite } from "../protocol/write-wire.ts";
 import type { Follower } from "./follower.ts";
-import { ReadGrant } from "./read-grant.ts";
+import { GrantedReadLease } from "./granted-read-lease.ts";
 import { type ReplicaLink, unconfirmedBytesMax, type WriteStream } from "./replica-link.ts";
 
 /** What a stream tells the partition that it belongs to. */
@@ -18,7 +18,7 @@ export class ReplicaStream implements WriteStream, Follower {
   readonly session: number;
   readonly to: Member;
   readonly link: ReplicaLink;
-  readonly readGrant = new ReadGrant();
+  readonly readLease = new GrantedReadLease();
   readonly #owner: StreamOwner;
   /** No write is acknowledged without it. */
   required = false;
@@ -51,10 +51,10 @@ export class ReplicaStream implements WriteStream, Follower {
 
   write(partition: number, lsn: number, committedLsn: number, write: OneWrite): void {
     if (!this.live || this.closed) return;
-    const isRead = this.readGrant.onDirty !== undefined;
+    const isRead = this.readLease.onDirty !== undefined;
     // A replica with a disk may show a write only after journaling it.
     const isVisible = isRead && write.visibleAt === this && !hasDisk(this.to);
-    if (isRead && !isVisible) this.readGrant.dirtied(lsn);
+    if (isRead && !isVisible) this.readLease.dirtied(lsn);
     this.link.add(this, partition, lsn, committedLsn, write, isVisible);
   }
 

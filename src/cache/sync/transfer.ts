@@ -391,7 +391,7 @@ async function attempt({ peers, owned, stream }: TransferOptions): Promise<boole
   };
   const answer = await ask(TransferStage.resume, encodeBorn(data.born ?? since));
   if (stream.closed) return false;
-  if (answer[0] === Position.none || answer[0] === Position.known) stream.readGrant.resumed();
+  if (answer[0] === Position.none || answer[0] === Position.known) stream.readLease.resumed();
   if (answer[0] === Position.none) {
     stream.refused();
     return false;

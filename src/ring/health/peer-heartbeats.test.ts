@@ -158,7 +158,7 @@ describe("pings", () => {
     contacts.setMembers(self, members, new Set(["b"]));
     await runtime.advance(3 * leaseMs);
     expect([wire.pings("b"), wire.pings("c")]).toEqual([1 + 9, 1 + 3]);
-    expect(contacts.holdsGrant(member("b"))).toBe(true);
+    expect(contacts.holdsPeerLease(member("b"))).toBe(true);
     contacts.setMembers(self, members, new Set(["b", "c"]));
     expect(wire.pings("c")).toBe(2 + 3);
     await runtime.advance(3 * leaseMs);
@@ -172,11 +172,11 @@ describe("pings", () => {
     expect([wire.pings("b"), wire.pings("c")]).toEqual([3, 1]);
     wire.answers.set("b", 1);
     await runtime.advance(intervalMs);
-    expect(contacts.holdsGrant(member("b"))).toBe(true);
+    expect(contacts.holdsPeerLease(member("b"))).toBe(true);
     // A new incarnation needs a new peer lease.
     contacts.revoke();
     await runtime.advance(intervalMs);
-    expect(contacts.holdsGrant(member("b"))).toBe(true);
+    expect(contacts.holdsPeerLease(member("b"))).toBe(true);
   });
 
   test("are sent every interval to a non-partner with pending calls, so its failure is detected quickly", async () => {
@@ -223,15 +223,15 @@ describe("a peer lease held by this node", () => {
   test("counts from before the ping was sent, not from the reply", async () => {
     wire.answers.set("b", "held");
     contacts.setMembers(self, [member("b")]);
-    expect(contacts.holdsGrant(member("b"))).toBe(false);
+    expect(contacts.holdsPeerLease(member("b"))).toBe(false);
     runtime.stall(1_000);
     wire.release();
     contacts.setMembers(self, [member("b")]);
-    expect(contacts.holdsGrant(member("b"))).toBe(true);
+    expect(contacts.holdsPeerLease(member("b"))).toBe(true);
     runtime.stall(leaseMs - 1_000 - 1);
-    expect(contacts.holdsGrant(member("b"))).toBe(true);
+    expect(contacts.holdsPeerLease(member("b"))).toBe(true);
     runtime.stall(1);
-    expect(contacts.holdsGrant(member("b"))).toBe(false);
+    expect(contacts.holdsPeerLease(member("b"))).toBe(false);
   });
 
   test("counts from the reply with the leaseFromAnswer mutant", async () => {
@@ -241,16 +241,16 @@ describe("a peer lease held by this node", () => {
     runtime.stall(1_000);
     wire.release();
     runtime.stall(leaseMs - 1);
-    expect(contacts.holdsGrant(member("b"))).toBe(true);
+    expect(contacts.holdsPeerLease(member("b"))).toBe(true);
   });
 
   test("is renewed before it runs out, and runs out when answers end", async () => {
     contacts.setMembers(self, [member("b")]);
     await runtime.advance(10 * leaseMs);
-    expect(contacts.holdsGrant(member("b"))).toBe(true);
+    expect(contacts.holdsPeerLease(member("b"))).toBe(true);
     wire.answers.set("b", "held");
     await runtime.advance(leaseMs);
-    expect(contacts.holdsGrant(member("b"))).toBe(false);
+    expect(contacts.holdsPeerLease(member("b"))).toBe(false);
   });
 
   test("is neither extended nor revoked by a refusal, which still shows that the peer is reachable", async () => {
@@ -258,9 +258,9 @@ describe("a peer lease held by this node", () => {
     await runtime.settle();
     wire.answers.set("b", 0);
     await runtime.advance(leaseMs - 1);
-    expect(contacts.holdsGrant(member("b"))).toBe(true);
+    expect(contacts.holdsPeerLease(member("b"))).toBe(true);
     await runtime.advance(1);
-    expect(contacts.holdsGrant(member("b"))).toBe(false);
+    expect(contacts.holdsPeerLease(member("b"))).toBe(false);
     await runtime.advance(10 * leaseMs);
     expect(contacts.unreachable()).toEqual([]);
   });
@@ -268,14 +268,14 @@ describe("a peer lease held by this node", () => {
   test("is tied to the grantor's incarnation", async () => {
     contacts.setMembers(self, [member("b")]);
     await runtime.settle();
-    expect(contacts.holdsGrant(member("b"))).toBe(true);
-    expect(contacts.holdsGrant(member("b", "b2"))).toBe(false);
+    expect(contacts.holdsPeerLease(member("b"))).toBe(true);
+    expect(contacts.holdsPeerLease(member("b", "b2"))).toBe(false);
     wire.answers.set("b", "held");
     contacts.setMembers(self, [member("b", "b2")]);
-    expect(contacts.holdsGrant(member("b"))).toBe(false);
-    expect(contacts.holdsGrant(member("b", "b2"))).toBe(false);
+    expect(contacts.holdsPeerLease(member("b"))).toBe(false);
+    expect(contacts.holdsPeerLease(member("b", "b2"))).toBe(false);
     wire.release();
-    expect(contacts.holdsGrant(member("b", "b2"))).toBe(true);
+    expect(contacts.holdsPeerLease(member("b", "b2"))).toBe(true);
   });
 
   test("is tied to this node's incarnation, even if the reply is still in flight", async () => {
@@ -284,14 +284,14 @@ describe("a peer lease held by this node", () => {
     wire.answers.set("b", "held");
     await runtime.advance(intervalMs);
     contacts.revoke();
-    expect(contacts.holdsGrant(member("b"))).toBe(false);
+    expect(contacts.holdsPeerLease(member("b"))).toBe(false);
     wire.release();
-    expect(contacts.holdsGrant(member("b"))).toBe(false);
+    expect(contacts.holdsPeerLease(member("b"))).toBe(false);
     wire.answers.set("b", 1);
     await runtime.advance(intervalMs);
-    expect(contacts.holdsGrant(member("b"))).toBe(true);
+    expect(contacts.holdsPeerLease(member("b"))).toBe(true);
     contacts.setMembers(member("a", "a2"), [member("b")]);
-    expect(contacts.holdsGrant(member("b"))).toBe(false);
+    expect(contacts.holdsPeerLease(member("b"))).toBe(false);
   });
 });
 
@@ -351,12 +351,12 @@ describe("a peer lease granted by this node", () => {
   });
 
   test("counts towards the latest expiry unless its holder is excepted", () => {
-    expect(contacts.latestGrantMs(() => false)).toBe(Number.NEGATIVE_INFINITY);
+    expect(contacts.latestPeerLeaseMs(() => false)).toBe(Number.NEGATIVE_INFINITY);
     wire.ask(member("b"), asking(1_000));
     wire.ask(member("c"), asking(3_000));
-    expect(contacts.latestGrantMs(() => false)).toBe(runtime.nowMs + 3_060);
-    expect(contacts.latestGrantMs((incarnation) => incarnation === "c1")).toBe(runtime.nowMs + 1_020);
-    expect(contacts.latestGrantMs(() => true)).toBe(Number.NEGATIVE_INFINITY);
+    expect(contacts.latestPeerLeaseMs(() => false)).toBe(runtime.nowMs + 3_060);
+    expect(contacts.latestPeerLeaseMs((incarnation) => incarnation === "c1")).toBe(runtime.nowMs + 1_020);
+    expect(contacts.latestPeerLeaseMs(() => true)).toBe(Number.NEGATIVE_INFINITY);
   });
 });
 
@@ -548,14 +548,14 @@ describe("over real links", () => {
     a.contacts.setMembers(a.member, [a.member, b.member]);
     b.contacts.setMembers(b.member, [a.member, b.member]);
     await runtime.advance(10 * leaseMs);
-    expect(a.contacts.holdsGrant(b.member)).toBe(true);
-    expect(b.contacts.holdsGrant(a.member)).toBe(true);
+    expect(a.contacts.holdsPeerLease(b.member)).toBe(true);
+    expect(b.contacts.holdsPeerLease(a.member)).toBe(true);
     expect(b.contacts.grantedUntilMs("a1")).toBeGreaterThan(runtime.nowMs);
     expect(a.contacts.unreachable()).toEqual([]);
     b.contacts.stop();
     await close(b.peers);
     await runtime.advance(leaseMs);
-    expect(a.contacts.holdsGrant(b.member)).toBe(false);
+    expect(a.contacts.holdsPeerLease(b.member)).toBe(false);
     expect(a.contacts.unreachable()).toEqual(["b"]);
   });
 
@@ -568,9 +568,9 @@ describe("over real links", () => {
     const promisedMs = b.contacts.grantedUntilMs("a1");
     a.contacts.revoke();
     a.peers.setSelf({ id: "a", incarnation: "a2" });
-    expect(a.contacts.holdsGrant(b.member)).toBe(false);
+    expect(a.contacts.holdsPeerLease(b.member)).toBe(false);
     await runtime.advance(2 * intervalMs);
-    expect(a.contacts.holdsGrant(b.member)).toBe(true);
+    expect(a.contacts.holdsPeerLease(b.member)).toBe(true);
     expect(b.contacts.grantedUntilMs("a1")).toBe(promisedMs);
     expect(b.contacts.grantedUntilMs("a2")).toBeGreaterThan(promisedMs);
   });

@@ -20,12 +20,12 @@ import type { Member } from "../partition-map/partition-map.ts";
 import { PeerKind } from "../rpc/calls.ts";
 
 /** The longest peer lease. A request for more is refused. */
-const grantMsMax = 600_000;
+const peerLeaseMsMax = 600_000;
 /**
  * The maximum number of outstanding peer leases; further ones are refused. Only members get them, and each
  * has one incarnation.
  */
-const grantsMax = 4_096;
+const peerLeasesMax = 4_096;
 /** The maximum number of pings in flight to one member. */
 const pingsMax = 8;
 /** Consecutive failed pings before a member counts as unreachable. */
@@ -93,7 +93,7 @@ export class PeerHeartbeats {
   readonly #askedMs: number;
   readonly #contacts = new Map<string, Contact>();
   /** Expiry of the peer leases that this node has granted, by incarnation, on its monotonic clock. */
-  readonly #promises = new Map<string, number>();
+  readonly #grantedLeases = new Map<string, number>();
   /** This node's running time, which excludes stalls. */
   #runMs = 0;
   #ranUntilMs: number;
@@ -113,9 +113,9 @@ export class PeerHeartbeats {
     this.clocks = new Clocks(options.runtime, options.log);
     const { heartbeatMs, leaseMs, peers, runtime } = options;
     this.#intervalMs = pingIntervalMs(heartbeatMs, leaseMs);
-    this.#askedMs = Math.min(Math.floor(leaseMs), grantMsMax);
+    this.#askedMs = Math.min(Math.floor(leaseMs), peerLeaseMsMax);
     this.#request.writeUInt32BE(this.#askedMs);
-    peers.handle(PeerKind.grant, (request) => {
+    peers.handle(PeerKind.peerLease, (request) => {
       const answer = Buffer.alloc(answerBytes);
       answer[0] = this.#grant(request.from, request.payload);
       answer.writeDoubleBE(runtime.wallMs(), 1);
@@ -160,7 +160,7 @@ export class PeerHeartbeats {
   /**
    * Whether this incarnation holds a valid peer lease from `peer`. Check it in the tick that relies on it.
    */
-  holdsGrant(peer: PeerIdentity): boolean {
+  holdsPeerLease(peer: PeerIdentity): boolean {
     const contact = this.#contacts.get(peer.id);
     return (
       contact !== undefined &&
@@ -174,16 +174,16 @@ export class PeerHeartbeats {
    * pruned.
    */
   grantedUntilMs(incarnation: string): number {
-    return this.#promises.get(incarnation) ?? Number.NEGATIVE_INFINITY;
+    return this.#grantedLeases.get(incarnation) ?? Number.NEGATIVE_INFINITY;
   }
 
   /**
    * The latest expiry of the peer leases granted to incarnations that don't match `except`; -Infinity if
    * there is none.
    */
-  latestGrantMs(except: (incarnation: string) => boolean): number {
+  latestPeerLeaseMs(except: (incarnation: string) => boolean): number {
     let latestMs = Number.NEGATIVE_INFINITY;
-    for (const [incarnation, untilMs] of this.#promises) {
+    for (const [incarnation, untilMs] of this.#grantedLeases) {
       if (untilMs > latestMs && !except(incarnation)) latestMs = untilMs;
     }
     return latestMs;
@@ -253,8 +253,8 @@ export class PeerHeartbeats {
     this.#schedule(this.#intervalMs);
     const isHeartbeat = nowMs > this.#heartbeatDueMs - this.#intervalMs / 2;
     if (isHeartbeat) this.#heartbeatDueMs = nowMs + untilNext(runtime, heartbeatMs);
-    for (const [incarnation, untilMs] of this.#promises) {
-      if (untilMs <= nowMs) this.#promises.delete(incarnation);
+    for (const [incarnation, untilMs] of this.#grantedLeases) {
+      if (untilMs <= nowMs) this.#grantedLeases.delete(incarnation);
     }
     for (const contact of this.#contacts.values()) {
       for (const ping of contact.pings) {
@@ -330,7 +330,7 @@ export class PeerHeartbeats {
     const ping: Ping = { sentAtMs: runtime.monotonicMs(), sentAtRunMs: this.#runMs, judged: false };
     contact.pings.add(ping);
     contact.pingedAtMs = ping.sentAtMs;
-    peers.call(contact.member, PeerKind.grant, this.#request, leaseMs, {
+    peers.call(contact.member, PeerKind.peerLease, this.#request, leaseMs, {
       reply: (payload) => {
         if (payload.length === answerBytes && contact.pings.has(ping))
           this.clocks.told(contact.member.id, payload.readDoubleBE(1), ping.sentAtMs);
@@ -394,10 +394,11 @@ export class PeerHeartbeats {
   #grant(from: PeerIdentity, payload: Buffer): number {
     if (this.#stopped || payload.length !== 4 || !this.#options.mayGrant(from)) return refused;
     const askedMs = payload.readUInt32BE();
-    const known = this.#promises.get(from.incarnation);
-    if (askedMs > grantMsMax || (known === undefined && this.#promises.size >= grantsMax)) return refused;
+    const known = this.#grantedLeases.get(from.incarnation);
+    if (askedMs > peerLeaseMsMax || (known === undefined && this.#grantedLeases.size >= peerLeasesMax))
+      return refused;
     const untilMs = this.#options.runtime.monotonicMs() + askedMs * (1 + clockDriftMax);
-    this.#promises.set(from.incarnation, Math.max(known ?? untilMs, untilMs));
+    this.#grantedLeases.set(from.incarnation, Math.max(known ?? untilMs, untilMs));
     return granted;
   }
 }

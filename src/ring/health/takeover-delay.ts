@@ -46,7 +46,9 @@ export class TakeoverDelay {
       return Math.max(0, sinceMs + this.#silenceMs - nowMs);
     }
     const living = new Set(mapStore.map.members.filter(({ dead }) => dead === "").map((m) => m.incarnation));
-    const grantedMs = contacts.latestGrantMs((incarnation) => living.has(incarnation) || isDead(incarnation));
+    const grantedMs = contacts.latestPeerLeaseMs(
+      (incarnation) => living.has(incarnation) || isDead(incarnation),
+    );
     const grantedBeforeMs = mayHaveGranted ? this.#startedAtMs + this.#silenceMs : 0;
     return Math.max(0, Math.max(grantedMs, grantedBeforeMs) - nowMs);
   }

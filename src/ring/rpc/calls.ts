@@ -10,7 +10,7 @@ export const PeerKind = {
   rpc: 1,
   command: 2,
   handoff: 3,
-  grant: 4,
+  peerLease: 4,
   replica: 5,
   lastMap: 6,
   pressure: 7,

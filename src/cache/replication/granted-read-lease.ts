@@ -6,7 +6,7 @@ import { driftFactor, readLeaseMs } from "../protocol/leases.ts";
 
 export const readLeaseLevel = 4;
 
-export class ReadGrant {
+export class GrantedReadLease {
   /**
    * Set when the first lease is granted. Called when the replica has a key that only a watermark can clean.
    */
