@@ -252,6 +252,6 @@ function asOthers(loaded: Loaded): Loaded {
   return loaded.status === Status.granted ? { ...loaded, status: Status.others } : loaded;
 }
 
-function waitOf(key: Buffer, { reign, id }: Token, isLate = false): string {
-  return `${reign}:${id}:${isLate}:${nameOf({ buffer: key })}`;
+function waitOf(key: Buffer, { ownershipEpoch, id }: Token, isLate = false): string {
+  return `${ownershipEpoch}:${id}:${isLate}:${nameOf({ buffer: key })}`;
 }

@@ -40,7 +40,7 @@ export class Row {
 
 interface Changing {
   /** The partition's owner and ownership epoch when the change began. */
-  readonly reign: string;
+  readonly ownershipEpoch: string;
   isAlive(): boolean;
 }
 
@@ -76,14 +76,14 @@ export class Judge {
   readonly rows: readonly Row[];
   readonly lock: Lock = { token: "", heldFromMs: 0, heldUntilMs: 0 };
   readonly #nowMs: () => number;
-  readonly #reignOf: (row: Row) => string;
+  readonly #ownershipEpochOf: (row: Row) => string;
   #ids = 0;
 
-  /** `reignOf` returns the owner and ownership epoch of a row's partition. */
-  constructor(rows: readonly Row[], nowMs: () => number, reignOf: (row: Row) => string) {
+  /** `ownershipEpochOf` returns the owner and ownership epoch of a row's partition. */
+  constructor(rows: readonly Row[], nowMs: () => number, ownershipEpochOf: (row: Row) => string) {
     this.rows = rows;
     this.#nowMs = nowMs;
-    this.#reignOf = reignOf;
+    this.#ownershipEpochOf = ownershipEpochOf;
   }
 
   get nowMs(): number {
@@ -92,7 +92,7 @@ export class Judge {
 
   /** While this is unchanged, a load can be ended only by the caller that runs its factory. */
   stateOf(row: Row): string {
-    return `${this.#reignOf(row)} ${row.changes}`;
+    return `${this.#ownershipEpochOf(row)} ${row.changes}`;
   }
 
   /** Builds a unique cache value from the row's current state. */
@@ -165,7 +165,10 @@ export class Judge {
    * returned function when it completes.
    */
   changes(rows: readonly Row[], isAlive: () => boolean): () => void {
-    const all = rows.map((row) => ({ row, change: { reign: this.#reignOf(row), isAlive } }));
+    const all = rows.map((row) => ({
+      row,
+      change: { ownershipEpoch: this.#ownershipEpochOf(row), isAlive },
+    }));
     for (const { row, change } of all) {
       row.changes++;
       row.changing.add(change);
@@ -200,8 +203,8 @@ export class Judge {
 
   /** A request can still arrive after its sender has died, but only at the same owner. */
   #isChanging(row: Row): boolean {
-    const now = this.#reignOf(row);
-    return [...row.changing].some(({ reign, isAlive }) => isAlive() || reign === now);
+    const now = this.#ownershipEpochOf(row);
+    return [...row.changing].some(({ ownershipEpoch, isAlive }) => isAlive() || ownershipEpoch === now);
   }
 
   violation(kind: string, what: string): void {

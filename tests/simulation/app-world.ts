@@ -68,7 +68,7 @@ export class AppWorld {
       return new Row(`row-${i}`, `tag-${i % tagsMax}`);
     });
     const nowMs = (): number => sim.nowMs;
-    this.judge = new Judge(assignments, nowMs, (assignment) => this.#reignOf(assignment));
+    this.judge = new Judge(assignments, nowMs, (assignment) => this.#ownershipEpochOf(assignment));
     this.#cluster = new Cluster(sim, {
       partitions: random.integer(1, 4),
       backups: random.pick([1, 2]),
@@ -181,21 +181,22 @@ export class AppWorld {
     for (let missing = 3 - cluster.nodes.length; missing > 0; missing--) this.#start();
     if (!(await sim.runUntil(isReady, readyMsMax))) return;
     const { up } = cluster;
-    const reign = this.#reignOf(assignment);
-    const others = up.filter(({ id }) => id !== ownerIn(reign));
+    const ownershipEpoch = this.#ownershipEpochOf(assignment);
+    const others = up.filter(({ id }) => id !== ownerIn(ownershipEpoch));
     void this.#applicationOf(this.#random.pick(others)).endTagged(assignment);
     const partition = this.#partitionOf(assignment);
     const lastWrites = (): Set<number | undefined> =>
       new Set(others.map(({ cache }) => cache!.copy(partition)?.lsn));
     if (!(await sim.runUntil(() => lastWrites().size > 1, toldMsMax))) return;
     this.#killOwner(assignment);
-    if (!(await sim.runUntil(() => this.#reignOf(assignment) !== reign, takeOverMsMax))) return;
+    if (!(await sim.runUntil(() => this.#ownershipEpochOf(assignment) !== ownershipEpoch, takeOverMsMax)))
+      return;
     await sim.run(sim.nowMs + this.#random.between(...servesMs));
     this.#killOwner(assignment);
   }
 
   #killOwner(assignment: Row): void {
-    const owner = ownerIn(this.#reignOf(assignment));
+    const owner = ownerIn(this.#ownershipEpochOf(assignment));
     const node = this.#cluster.up.find(({ id }) => id === owner);
     this.sim.trace("fault", `kill ${owner}, the owner of ${assignment.name}`);
     if (node !== undefined) this.#cluster.kill(node);
@@ -220,13 +221,13 @@ export class AppWorld {
     return partitionOf(slotOf(Buffer.from(`${namespace}:${name}`)), this.#cluster.partitions);
   }
 
-  #reignOf(of: Row): string {
+  #ownershipEpochOf(of: Row): string {
     const assignment = this.#map?.assignments[this.#partitionOf(of)];
     return `${assignment?.owner} ${assignment?.since}`;
   }
 }
 
 /** Extracts the node ID from an "owner epoch" string. */
-function ownerIn(reign: string): string {
-  return reign.slice(0, reign.indexOf(" "));
+function ownerIn(ownershipEpoch: string): string {
+  return ownershipEpoch.slice(0, ownershipEpoch.indexOf(" "));
 }

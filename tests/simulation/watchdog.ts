@@ -50,7 +50,7 @@ export class Watchdog {
   readonly #cluster: Cluster;
   readonly #options: WatchdogOptions;
   /** The incarnation that served each ownership epoch, keyed by partition and starting epoch. */
-  readonly #reigns = new Map<string, string>();
+  readonly #ownershipEpochs = new Map<string, string>();
   readonly #maps = new Map<string, PartitionMap>();
   #published: PartitionMap | undefined;
   #wiped = false;
@@ -176,11 +176,11 @@ export class Watchdog {
         }
         if (owner !== "") this.#violation("owners", `${owner} and ${id} both serve partition ${partition}`);
         owner = id;
-        const reign = `${partition}/${ring.map.assignments[partition]!.since}`;
-        const other = this.#reigns.get(reign) ?? ring.incarnation;
+        const ownershipEpoch = `${partition}/${ring.map.assignments[partition]!.since}`;
+        const other = this.#ownershipEpochs.get(ownershipEpoch) ?? ring.incarnation;
         if (other !== ring.incarnation)
-          this.#violation("owners", `two nodes serve in reign ${reign}, ${id} too`);
-        else this.#reigns.set(reign, other);
+          this.#violation("owners", `two nodes serve in reign ${ownershipEpoch}, ${id} too`);
+        else this.#ownershipEpochs.set(ownershipEpoch, other);
       }
     }
     for (const { id, cache } of running) {
@@ -240,7 +240,7 @@ export class Watchdog {
     const before = rebuilt ? (this.#unseen(map) ?? latest) : latest;
     if (rebuilt && !this.#survived(before)) {
       for (let partition = 0; partition < map.assignments.length; partition++) this.lost.add(partition);
-      this.#reigns.clear();
+      this.#ownershipEpochs.clear();
       return;
     }
     // After a wipe, epochs may skip: a member may restore a map that another member has already restored.
@@ -293,13 +293,17 @@ export class Watchdog {
     const what = `partition ${partition} in table ${map.epoch}`;
     // No ownership epoch begins for a dead owner whose disk is being waited for.
     const isAwaited = memberOf(map, assignment.owner)?.dead !== "";
-    const reign = (assignment.owner !== was.owner && !isAwaited) || assignment.since !== was.since;
-    if (assignment.owner !== was.owner || reign || assignment.replicas.join() !== was.replicas.join()) {
+    const ownershipEpoch = (assignment.owner !== was.owner && !isAwaited) || assignment.since !== was.since;
+    if (
+      assignment.owner !== was.owner ||
+      ownershipEpoch ||
+      assignment.replicas.join() !== was.replicas.join()
+    ) {
       if (assignment.term !== map.epoch) this.#violation("term", `${what}: changed, but not its term`);
     }
-    if (reign && assignment.since !== map.epoch)
+    if (ownershipEpoch && assignment.since !== map.epoch)
       this.#violation("term", `${what}: a reign began, but not now`);
-    if (reign && assignment.came !== "empty") {
+    if (ownershipEpoch && assignment.came !== "empty") {
       if (assignment.came === "handover") {
         this.handoffs++;
         this.#handedOver(was, partition, before);

@@ -66,7 +66,7 @@ export class Keyspace {
    */
   readonly born: number;
   /** The epoch at which the current owner took ownership. */
-  readonly reign: number;
+  readonly ownershipEpoch: number;
   /** Tracks the readers that hold near-cache entries: see `PartitionReaders`. */
   readonly readers: { register(session: number, key: Key): number } | undefined;
   readonly flights = new SingleFlight();
@@ -109,10 +109,10 @@ export class Keyspace {
   readonly #value = new Span();
   #ref = 0;
 
-  constructor(store: PartitionStore, born = 0, reign = born, readers?: Keyspace["readers"]) {
+  constructor(store: PartitionStore, born = 0, ownershipEpoch = born, readers?: Keyspace["readers"]) {
     this.store = store;
     this.born = born;
-    this.reign = reign;
+    this.ownershipEpoch = ownershipEpoch;
     this.readers = readers;
   }
 

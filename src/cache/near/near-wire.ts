@@ -7,7 +7,7 @@ export const placesPerPartition = 4_096;
 /** A special bucket number that means the whole partition. */
 export const everyPlace: number = placesPerPartition;
 
-export const NearMessage = { renew: 1, drop: 2, reign: 3, introduce: 4 } as const;
+export const NearMessage = { renew: 1, drop: 2, ownershipEpoch: 3, introduce: 4 } as const;
 
 /** Replies to a renewal request that refuse the lease. Any other reply is the lease's duration. */
 export const Renewal = {
@@ -85,7 +85,7 @@ export function partsOfPlace(place: number): { partition: number; place: number 
  * u8 {@link NearMessage}, then a list of u32: bucket IDs to invalidate, or partitions that have a new owner.
  */
 export function encodeDrops(
-  message: typeof NearMessage.drop | typeof NearMessage.reign,
+  message: typeof NearMessage.drop | typeof NearMessage.ownershipEpoch,
   numbers: readonly number[],
 ): Buffer {
   const bytes = Buffer.allocUnsafe(1 + 4 * numbers.length);

@@ -126,7 +126,7 @@ export class Readers {
     const { ring, runtime } = this.#options;
     const { peers, nodeId, map } = ring;
     this.local?.dropPartitions(partitions);
-    const payload = encodeDrops(NearMessage.reign, partitions);
+    const payload = encodeDrops(NearMessage.ownershipEpoch, partitions);
     const members = livingMembers(map).filter(({ id }) => id !== nodeId);
     const readers = members.filter((member) => aboutOf(member).near === "linearizable");
     const ask = (reader: PeerAddress): Promise<unknown> =>
@@ -155,7 +155,7 @@ export class Readers {
     }
     const { local } = this;
     if (kind === NearMessage.drop) local?.dropPlaces(decodeDrops(payload));
-    else if (kind === NearMessage.reign) local?.dropPartitions(decodeDrops(payload));
+    else if (kind === NearMessage.ownershipEpoch) local?.dropPartitions(decodeDrops(payload));
     else if (kind === NearMessage.introduce) this.introductions.met(decodeIntroduction(payload));
     else throw new RingcacheError("METHOD_UNKNOWN", `unknown near-cache message type ${kind}`);
     request.reply(nothing);

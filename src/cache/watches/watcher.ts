@@ -58,7 +58,7 @@ export class Watcher {
   /** By incarnation. */
   readonly #sources = new Map<string, Source>();
   /** The latest known ownership epoch, by partition. */
-  readonly #reigns = new Map<number, number>();
+  readonly #ownershipEpochs = new Map<number, number>();
   #changes: Change[] = [];
   #wake: () => void = () => {};
   #isTorn = true;
@@ -75,7 +75,7 @@ export class Watcher {
   /** Must be called with every new partition map. */
   mapChanged(map: PartitionMap, previous: PartitionMap): void {
     // A different cluster has replaced the previous one, so epochs start over.
-    if (isAnother(map.history, previous.history)) this.#reigns.clear();
+    if (isAnother(map.history, previous.history)) this.#ownershipEpochs.clear();
     this.#findSources();
   }
 
@@ -168,8 +168,8 @@ export class Watcher {
       if (!isFirst && from + i <= source.after) return;
       const { kind, partition, since } = change;
       // This change was in flight when a new owner took over, and that owner's changes are newer.
-      if (since < (this.#reigns.get(partition) ?? 0)) return;
-      this.#reigns.set(partition, since);
+      if (since < (this.#ownershipEpochs.get(partition) ?? 0)) return;
+      this.#ownershipEpochs.set(partition, since);
       if (kind === ChangeKind.gap) isTorn = true;
       else this.#changes.push(change);
     });

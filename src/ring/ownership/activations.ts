@@ -20,7 +20,7 @@ export interface ActivationsOptions {
   waitMs(assignment: Assignment): number;
   view(): View;
   /** The partition must be served from this tick on. */
-  opened(reign: OwnershipEpoch): void;
+  opened(ownershipEpoch: OwnershipEpoch): void;
 }
 
 export class Activations {
@@ -34,12 +34,12 @@ export class Activations {
   }
 
   /** Queues a partition for activation, which {@link review} starts. */
-  add(reign: OwnershipEpoch): void {
-    this.#waiting.add(reign);
+  add(ownershipEpoch: OwnershipEpoch): void {
+    this.#waiting.add(ownershipEpoch);
   }
 
-  endReign(reign: OwnershipEpoch): void {
-    this.#waiting.delete(reign);
+  endOwnershipEpoch(ownershipEpoch: OwnershipEpoch): void {
+    this.#waiting.delete(ownershipEpoch);
   }
 
   stop(): void {
@@ -53,14 +53,14 @@ export class Activations {
     this.#timer?.cancel();
     const arrived: OwnershipEpoch[] = [];
     let nextMs = Number.POSITIVE_INFINITY;
-    for (const reign of this.#waiting) {
-      const assignment = view().assignmentOf(reign);
+    for (const ownershipEpoch of this.#waiting) {
+      const assignment = view().assignmentOf(ownershipEpoch);
       if (assignment === undefined) continue;
       const leftMs = assignment.wait ? waitMs(assignment) : 0;
       if (leftMs > 0) nextMs = Math.min(nextMs, leftMs);
-      else arrived.push(reign);
+      else arrived.push(ownershipEpoch);
     }
-    for (const reign of arrived) this.#waiting.delete(reign);
+    for (const ownershipEpoch of arrived) this.#waiting.delete(ownershipEpoch);
     if (this.#waiting.size > 0)
       this.#timer = runtime.after(Math.min(Math.max(nextMs, 1), waitMsMax), () => this.review());
     if (arrived.length > 0) this.#arrive(arrived);
@@ -70,58 +70,59 @@ export class Activations {
    * Reactivates a partition whose handover was cancelled after `onRelease`. It stays sealed until `onOwn` has
    * run again.
    */
-  reopen(reign: OwnershipEpoch): void {
-    reign.state = "opening";
-    reign.isKeptSealed = true;
-    this.#arrive([reign]);
+  reopen(ownershipEpoch: OwnershipEpoch): void {
+    ownershipEpoch.state = "opening";
+    ownershipEpoch.isKeptSealed = true;
+    this.#arrive([ownershipEpoch]);
   }
 
   /** Runs `onOwn` and then activates the partitions, which no other node serves any more. */
-  #arrive(reigns: readonly OwnershipEpoch[]): void {
+  #arrive(ownershipEpochs: readonly OwnershipEpoch[]): void {
     const { hooks, onOwn } = this.#options;
-    for (const reign of reigns) reign.hooks = "owned";
+    for (const ownershipEpoch of ownershipEpochs) ownershipEpoch.hooks = "owned";
     const own = onOwn();
     const open = (): void => {
-      for (const reign of reigns) if (reign.state === "opening") this.#open(reign);
+      for (const ownershipEpoch of ownershipEpochs)
+        if (ownershipEpoch.state === "opening") this.#open(ownershipEpoch);
     };
     // Without hooks or a host, a partition is served in the same tick in which the map assigns it.
     if (own.length === 0) open();
     else {
-      const partitions = reigns.map(({ partition }) => partition);
+      const partitions = ownershipEpochs.map(({ partition }) => partition);
       void hooks.run("onOwn", own, partitions).then(open);
     }
   }
 
-  #open(reign: OwnershipEpoch): void {
+  #open(ownershipEpoch: OwnershipEpoch): void {
     const { host, opened } = this.#options;
-    if (host === undefined || reign.isKeptSealed) opened(reign);
-    else void this.#openWhenReady(reign, host);
+    if (host === undefined || ownershipEpoch.isKeptSealed) opened(ownershipEpoch);
+    else void this.#openWhenReady(ownershipEpoch, host);
   }
 
   /**
    * Waits until the replicas have all of the owner's data. Otherwise a read could return a value that a
    * failover rolls back.
    */
-  async #openWhenReady(reign: OwnershipEpoch, host: PartitionHost): Promise<void> {
+  async #openWhenReady(ownershipEpoch: OwnershipEpoch, host: PartitionHost): Promise<void> {
     const { log, opened, runtime } = this.#options;
-    const { partition } = reign;
+    const { partition } = ownershipEpoch;
     for (;;) {
-      const told = reign.timesTold;
+      const told = ownershipEpoch.timesTold;
       try {
         await host.ready(partition);
-        if (reign.state !== "opening") return;
+        if (ownershipEpoch.state !== "opening") return;
         // Wait again if the set of replicas has changed meanwhile.
-        if (reign.timesTold === told) break;
+        if (ownershipEpoch.timesTold === told) break;
       } catch (error) {
-        if (reign.state !== "opening") return;
+        if (ownershipEpoch.state !== "opening") return;
         log.warn(
           { event: "open-retry", partition, error: messageOf(error) },
           `cannot update the replicas of partition ${partition}, retrying`,
         );
         await sleep(runtime, retryDelayMs * (1 + runtime.random()));
-        if (reign.state !== "opening") return;
+        if (ownershipEpoch.state !== "opening") return;
       }
     }
-    opened(reign);
+    opened(ownershipEpoch);
   }
 }

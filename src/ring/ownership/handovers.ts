@@ -36,19 +36,19 @@ export interface HandoversOptions {
   onRelease(): readonly PartitionsHook[];
   /** Whether the store is unresponsive. No handover starts then, because its partition would stay sealed. */
   isStuck(): boolean;
-  successorOf(reign: OwnershipEpoch): Member | undefined;
+  successorOf(ownershipEpoch: OwnershipEpoch): Member | undefined;
   /** Publishes the handovers whose phase is `handing`. */
   publish(): void;
   /** Resumes serving after a handover was cancelled before `onRelease`. */
-  serveOn(reign: OwnershipEpoch): void;
+  serveOn(ownershipEpoch: OwnershipEpoch): void;
   /** Runs `onOwn` again and then resumes serving, after a handover was cancelled once `onRelease` had run. */
-  reopen(reign: OwnershipEpoch): void;
+  reopen(ownershipEpoch: OwnershipEpoch): void;
   /** Re-evaluates the partition's assignment. */
-  review(reign: OwnershipEpoch): void;
+  review(ownershipEpoch: OwnershipEpoch): void;
 }
 
 interface Step {
-  readonly reign: OwnershipEpoch;
+  readonly ownershipEpoch: OwnershipEpoch;
   readonly handover: Handover;
   readonly end: Promise<void>;
 }
@@ -67,44 +67,44 @@ export class Handovers {
    * Cancels a handover that the latest map no longer calls for, or queues one that can begin. {@link start}
    * runs the queue.
    */
-  review(reign: OwnershipEpoch, assignment: Assignment, view: View): void {
+  review(ownershipEpoch: OwnershipEpoch, assignment: Assignment, view: View): void {
     const to = view.successorOf(assignment);
-    const { handover } = reign;
+    const { handover } = ownershipEpoch;
     if (assignment.incoming === "") {
-      reign.failures = 0;
-      reign.movesSinceMs = undefined;
-    } else reign.movesSinceMs ??= this.#options.runtime.monotonicMs();
+      ownershipEpoch.failures = 0;
+      ownershipEpoch.movesSinceMs = undefined;
+    } else ownershipEpoch.movesSinceMs ??= this.#options.runtime.monotonicMs();
     if (handover !== undefined) {
       // This node is still the owner in a newer map, so the change that it sent wasn't applied.
       if (handover.sentOn !== undefined && view.map.epoch > handover.sentOn) handover.sentOn = undefined;
       if (handover.sentOn !== undefined || handover.to.incarnation === to?.incarnation) return;
-      this.#callOff(reign);
+      this.#callOff(ownershipEpoch);
     }
     const begins =
-      reign.state === "active" &&
-      reign.pause === undefined &&
+      ownershipEpoch.state === "active" &&
+      ownershipEpoch.pause === undefined &&
       to !== undefined &&
       // The partition would stay sealed until the replicas to be dropped have left the assignment.
-      view.dropsOf(reign, assignment).length === 0;
-    if (begins) this.#ready.add(reign);
-    else this.#ready.delete(reign);
+      view.dropsOf(ownershipEpoch, assignment).length === 0;
+    if (begins) this.#ready.add(ownershipEpoch);
+    else this.#ready.delete(ownershipEpoch);
   }
 
   /** `handed` is true if ownership ended by a successful handover. */
-  endReign(reign: OwnershipEpoch, handed: boolean): void {
-    this.#ready.delete(reign);
-    reign.pause?.cancel();
-    if (reign.handover !== undefined) this.#count(reign, reign.handover, handed);
-    reign.handover?.ended();
-    reign.handover = undefined;
+  endOwnershipEpoch(ownershipEpoch: OwnershipEpoch, handed: boolean): void {
+    this.#ready.delete(ownershipEpoch);
+    ownershipEpoch.pause?.cancel();
+    if (ownershipEpoch.handover !== undefined) this.#count(ownershipEpoch, ownershipEpoch.handover, handed);
+    ownershipEpoch.handover?.ended();
+    ownershipEpoch.handover = undefined;
   }
 
   /** Used only by the `timeoutIsFailure` mutant: treats an unanswered change as failed. */
-  unanswered(reign: OwnershipEpoch): void {
-    const { handover } = reign;
+  unanswered(ownershipEpoch: OwnershipEpoch): void {
+    const { handover } = ownershipEpoch;
     if (handover?.sentOn === undefined) return;
     handover.sentOn = undefined;
-    this.#fail({ reign, handover, end: Promise.resolve() }, new Error("no answer"));
+    this.#fail({ ownershipEpoch, handover, end: Promise.resolve() }, new Error("no answer"));
   }
 
   /** Starts at the end of the tick, so that handovers which become ready together are batched. */
@@ -137,17 +137,17 @@ export class Handovers {
   #nextBatch(): Step[] {
     let to: Member | undefined;
     const batch: Step[] = [];
-    for (const reign of this.#ready) {
+    for (const ownershipEpoch of this.#ready) {
       if (batch.length >= batchMax) break;
-      const successor = this.#options.successorOf(reign);
-      if (successor === undefined || reign.state !== "active") {
-        this.#ready.delete(reign);
+      const successor = this.#options.successorOf(ownershipEpoch);
+      if (successor === undefined || ownershipEpoch.state !== "active") {
+        this.#ready.delete(ownershipEpoch);
         continue;
       }
       to ??= successor;
       if (successor.incarnation !== to.incarnation) continue;
-      this.#ready.delete(reign);
-      batch.push(begin(reign, to, this.#options.runtime.monotonicMs()));
+      this.#ready.delete(ownershipEpoch);
+      batch.push(begin(ownershipEpoch, to, this.#options.runtime.monotonicMs()));
     }
     return batch;
   }
@@ -155,23 +155,25 @@ export class Handovers {
   async #handOver(steps: readonly Step[]): Promise<void> {
     const { hooks, host, onRelease, publish, runtime } = this.#options;
     const draining = steps.flatMap((step) => {
-      const drained = host?.drain?.(step.reign.partition);
+      const drained = host?.drain?.(step.ownershipEpoch.partition);
       return drained === undefined ? [] : [this.#await(step, drained)];
     });
     if (draining.length > 0) await Promise.all(draining);
     if (this.#stopped) return;
     const batch = steps.filter(isCurrent);
-    for (const { reign } of batch) reign.state = "sealed";
-    await Promise.all(batch.map((step) => host && this.#await(step, host.seal(step.reign.partition))));
+    for (const { ownershipEpoch } of batch) ownershipEpoch.state = "sealed";
+    await Promise.all(
+      batch.map((step) => host && this.#await(step, host.seal(step.ownershipEpoch.partition))),
+    );
 
     const release = onRelease();
     const released = batch.filter(isCurrent);
-    for (const { reign, handover } of released) {
+    for (const { ownershipEpoch, handover } of released) {
       handover.phase = "releasing";
-      if (release.length > 0) reign.hooks = "released";
+      if (release.length > 0) ownershipEpoch.hooks = "released";
     }
     if (released.length > 0 && release.length > 0) {
-      const partitions = released.map(({ reign }) => reign.partition);
+      const partitions = released.map(({ ownershipEpoch }) => ownershipEpoch.partition);
       const ended = hooks.run("onRelease", release, partitions);
       if (!mutants.ownBeforeRelease) await ended;
     }
@@ -208,68 +210,68 @@ export class Handovers {
 
   #fail(step: Step, error: unknown): void {
     const { log, review, runtime } = this.#options;
-    const { reign, handover } = step;
+    const { ownershipEpoch, handover } = step;
     log.warn(
       {
         event: "handover-retry",
-        partition: reign.partition,
+        partition: ownershipEpoch.partition,
         to: handover.to.id,
         phase: handover.phase,
         error: messageOf(error),
       },
-      `handing partition ${reign.partition} over to ${handover.to.id} failed, retrying`,
+      `handing partition ${ownershipEpoch.partition} over to ${handover.to.id} failed, retrying`,
     );
-    const delayMs = backOffMs(runtime, reign.failures);
-    reign.failures++;
-    reign.pause = runtime.after(delayMs, () => {
-      reign.pause = undefined;
-      review(reign);
+    const delayMs = backOffMs(runtime, ownershipEpoch.failures);
+    ownershipEpoch.failures++;
+    ownershipEpoch.pause = runtime.after(delayMs, () => {
+      ownershipEpoch.pause = undefined;
+      review(ownershipEpoch);
     });
-    this.#callOff(reign);
-    review(reign);
+    this.#callOff(ownershipEpoch);
+    review(ownershipEpoch);
   }
 
-  #callOff(reign: OwnershipEpoch): void {
-    const { handover } = reign;
-    if (handover !== undefined) this.#count(reign, handover, false);
-    reign.handover = undefined;
-    if (reign.hooks === "released") this.#options.reopen(reign);
-    else this.#options.serveOn(reign);
+  #callOff(ownershipEpoch: OwnershipEpoch): void {
+    const { handover } = ownershipEpoch;
+    if (handover !== undefined) this.#count(ownershipEpoch, handover, false);
+    ownershipEpoch.handover = undefined;
+    if (ownershipEpoch.hooks === "released") this.#options.reopen(ownershipEpoch);
+    else this.#options.serveOn(ownershipEpoch);
     handover?.ended();
   }
 
-  #count(reign: OwnershipEpoch, { sealedAtMs }: Handover, handed: boolean): void {
+  #count(ownershipEpoch: OwnershipEpoch, { sealedAtMs }: Handover, handed: boolean): void {
     const { counters, runtime } = this.#options;
     const nowMs = runtime.monotonicMs();
     counters.sealed.add(nowMs - sealedAtMs);
     if (!handed) counters.handoffsCalledOff++;
     else {
       counters.handedOver++;
-      counters.handoff.add(nowMs - (reign.movesSinceMs ?? sealedAtMs));
+      counters.handoff.add(nowMs - (ownershipEpoch.movesSinceMs ?? sealedAtMs));
     }
   }
 
   /** Called in the tick in which the handover's map change is sent. */
-  sent(reign: OwnershipEpoch): void {
+  sent(ownershipEpoch: OwnershipEpoch): void {
     if (!mutants.unsealByTimer) return;
     this.#options.runtime.after(plantedUnsealMs, () => {
-      if (reign.state === "sealed" && !this.#stopped) this.#options.serveOn(reign);
+      if (ownershipEpoch.state === "sealed" && !this.#stopped) this.#options.serveOn(ownershipEpoch);
     });
   }
 }
 
-function begin(reign: OwnershipEpoch, to: Member, sealedAtMs: number): Step {
+function begin(ownershipEpoch: OwnershipEpoch, to: Member, sealedAtMs: number): Step {
   let ended = (): void => {};
   const end = new Promise<void>((resolve) => {
     ended = resolve;
   });
   const handover: Handover = { to, sealedAtMs, phase: "sealing", sentOn: undefined, ended };
-  reign.handover = handover;
-  return { reign, handover, end };
+  ownershipEpoch.handover = handover;
+  return { ownershipEpoch, handover, end };
 }
 
-function isCurrent({ reign, handover }: Step): boolean {
-  return reign.handover === handover;
+function isCurrent({ ownershipEpoch, handover }: Step): boolean {
+  return ownershipEpoch.handover === handover;
 }
 
 /** Rejects if `promise` hasn't settled after `delayMs`. */

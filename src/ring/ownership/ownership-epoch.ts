@@ -20,7 +20,7 @@ export type SyncRank = 0 | 1 | 2;
 
 /** The sync of an active partition to a new replica. */
 export interface ReplicaSync {
-  readonly reign: OwnershipEpoch;
+  readonly ownershipEpoch: OwnershipEpoch;
   readonly to: Member;
   /** `"filled"`: the target is up to date and required for every write, but the map doesn't list it yet. */
   state: "waiting" | "running" | "filled" | "pausing" | "ended";
@@ -132,9 +132,11 @@ export class View {
   }
 
   /** The partition's assignment, or undefined if it belongs to a different ownership epoch. */
-  assignmentOf(reign: OwnershipEpoch): Assignment | undefined {
-    const assignment = this.map.assignments[reign.partition];
-    return assignment !== undefined && assignment.owner === this.#self.id && assignment.since === reign.since
+  assignmentOf(ownershipEpoch: OwnershipEpoch): Assignment | undefined {
+    const assignment = this.map.assignments[ownershipEpoch.partition];
+    return assignment !== undefined &&
+      assignment.owner === this.#self.id &&
+      assignment.since === ownershipEpoch.since
       ? assignment
       : undefined;
   }
@@ -143,29 +145,30 @@ export class View {
    * The assignment's replicas. If a new incarnation has taken a replica's id, the old incarnation is
    * returned, because the new one was never synced.
    */
-  replicasOf(reign: OwnershipEpoch, assignment: Assignment): Member[] {
+  replicasOf(ownershipEpoch: OwnershipEpoch, assignment: Assignment): Member[] {
     return assignment.replicas.flatMap((id) => {
-      const known = reign.replicas.find((member) => member.id === id) ?? reign.syncs.get(id)?.to;
+      const known =
+        ownershipEpoch.replicas.find((member) => member.id === id) ?? ownershipEpoch.syncs.get(id)?.to;
       return known ?? this.#members.get(id) ?? [];
     });
   }
 
   /** The replicas to drop from the assignment now, as the map lists them. */
-  dropsOf(reign: OwnershipEpoch, assignment: Assignment): Member[] {
+  dropsOf(ownershipEpoch: OwnershipEpoch, assignment: Assignment): Member[] {
     const named = assignment.replicas.flatMap((id) => this.#members.get(id) ?? []);
     // Holders that are stopped together all stay in the assignment; see `areAllStopping` in
     // `ring/placement/plan.ts`.
     const self = this.#members.get(this.#self.id);
     if (self !== undefined && isStopping(self) && named.every(isStopping)) return [];
-    const replicas = this.replicasOf(reign, assignment);
+    const replicas = this.replicasOf(ownershipEpoch, assignment);
     const gone = named.filter(
       (member) =>
         !this.#isUsable(member) ||
-        this.#health.isBroken(reign.partition, member) ||
+        this.#health.isBroken(ownershipEpoch.partition, member) ||
         !replicas.some(({ incarnation }) => incarnation === member.incarnation),
     );
     if (gone.length > 0) return gone;
-    if (reign.state !== "active" || assignment.incoming !== "") return [];
+    if (ownershipEpoch.state !== "active" || assignment.incoming !== "") return [];
     // Drop a surplus replica only once all wanted replicas are in place.
     if (!assignment.wanted.every((id) => assignment.replicas.includes(id))) return [];
     // And only while this node has its lease: if no replicas are wanted, the previous owner is the only other
@@ -182,10 +185,10 @@ export class View {
   }
 
   /** The members that need a replica sync, the incoming owner first. */
-  missingOf(reign: OwnershipEpoch, assignment: Assignment): Member[] {
-    if (reign.state !== "active") return [];
+  missingOf(ownershipEpoch: OwnershipEpoch, assignment: Assignment): Member[] {
+    if (ownershipEpoch.state !== "active") return [];
     // Leave the remaining syncs to the next owner, unless the handover is failing.
-    if (this.successorOf(assignment) !== undefined && reign.failures === 0) return [];
+    if (this.successorOf(assignment) !== undefined && ownershipEpoch.failures === 0) return [];
     return [...new Set([assignment.incoming, ...assignment.wanted])].flatMap((id) => {
       if (id === this.#self.id || assignment.replicas.includes(id)) return [];
       const member = this.#members.get(id);

@@ -66,7 +66,7 @@ export interface OwnershipOptions {
 export class Ownership {
   readonly counters = new MoveCounters();
   readonly #options: OwnershipOptions;
-  readonly #reigns: (OwnershipEpoch | undefined)[];
+  readonly #ownershipEpochs: (OwnershipEpoch | undefined)[];
   readonly #hooks: Hooks;
   readonly #activations: Activations;
   readonly #syncs: ReplicaSyncs;
@@ -82,7 +82,7 @@ export class Ownership {
     const { counters } = this;
     this.#options = options;
     this.#self = self;
-    this.#reigns = new Array<OwnershipEpoch | undefined>(partitions).fill(undefined);
+    this.#ownershipEpochs = new Array<OwnershipEpoch | undefined>(partitions).fill(undefined);
     this.#view = new View(mapStore.map, self, options);
     this.#hooks = new Hooks(runtime, log);
     this.#changes = new OwnerChanges({
@@ -95,7 +95,7 @@ export class Ownership {
       sent: (map, base) => this.#noteSent(map, base),
       decided: () => {
         if (mutants.timeoutIsFailure)
-          for (const { reign } of this.#current()) this.#handovers.unanswered(reign);
+          for (const { ownershipEpoch } of this.#current()) this.#handovers.unanswered(ownershipEpoch);
         this.check();
       },
     });
@@ -107,7 +107,7 @@ export class Ownership {
       onOwn: () => options.onOwn(),
       waitMs: (assignment) => options.waitMs(assignment),
       view: () => this.#view,
-      opened: (reign) => this.#opened(reign),
+      opened: (ownershipEpoch) => this.#opened(ownershipEpoch),
     });
     this.#syncs = new ReplicaSyncs({ runtime, log, host, counters, synced: () => this.#changes.wake() });
     this.#handovers = new Handovers({
@@ -118,15 +118,15 @@ export class Ownership {
       counters,
       onRelease: () => options.onRelease(),
       isStuck: () => this.#changes.isStuck,
-      successorOf: (reign) => {
-        const assignment = this.#view.assignmentOf(reign);
+      successorOf: (ownershipEpoch) => {
+        const assignment = this.#view.assignmentOf(ownershipEpoch);
         return assignment === undefined ? undefined : this.#view.successorOf(assignment);
       },
       publish: () => this.#changes.wake(),
-      serveOn: (reign) => this.#serveOn(reign),
-      reopen: (reign) => this.#activations.reopen(reign),
-      review: (reign) => {
-        this.#review(reign);
+      serveOn: (ownershipEpoch) => this.#serveOn(ownershipEpoch),
+      reopen: (ownershipEpoch) => this.#activations.reopen(ownershipEpoch),
+      review: (ownershipEpoch) => {
+        this.#review(ownershipEpoch);
         this.#startWork();
       },
     });
@@ -134,7 +134,7 @@ export class Ownership {
 
   /** Whether the partition is active on this node. Leases must be checked separately. */
   isActive(partition: number): boolean {
-    return this.#reigns[partition]?.state === "active";
+    return this.#ownershipEpochs[partition]?.state === "active";
   }
 
   /**
@@ -142,18 +142,20 @@ export class Ownership {
    * to wait.
    */
   holds(partition: number): boolean {
-    return this.#reigns[partition] !== undefined;
+    return this.#ownershipEpochs[partition] !== undefined;
   }
 
   active(): number[] {
-    return this.#reigns.flatMap((reign, partition) => (reign?.state === "active" ? [partition] : []));
+    return this.#ownershipEpochs.flatMap((ownershipEpoch, partition) =>
+      ownershipEpoch?.state === "active" ? [partition] : [],
+    );
   }
 
   /** How many partitions are in each state. */
   states(): OwnedStates {
     const states = { opening: 0, active: 0, sealed: 0 };
-    for (const reign of this.#reigns) {
-      if (reign !== undefined && reign.state !== "over") states[reign.state]++;
+    for (const ownershipEpoch of this.#ownershipEpochs) {
+      if (ownershipEpoch !== undefined && ownershipEpoch.state !== "over") states[ownershipEpoch.state]++;
     }
     return states;
   }
@@ -168,11 +170,13 @@ export class Ownership {
    * enough. Covers the map's replicas and both outcomes of a change that was sent but is still undecided.
    */
   grantors(partition: number): readonly Member[] {
-    const reign = this.#reigns[partition];
-    if (reign?.state !== "active") return [];
-    if (reign.replicas.every(({ id }) => reign.dropsSent.has(id))) return [];
-    const added = [...reign.syncs.values()].filter((sync) => sync.sentOn !== undefined);
-    return added.length === 0 ? reign.replicas : [...reign.replicas, ...added.map((sync) => sync.to)];
+    const ownershipEpoch = this.#ownershipEpochs[partition];
+    if (ownershipEpoch?.state !== "active") return [];
+    if (ownershipEpoch.replicas.every(({ id }) => ownershipEpoch.dropsSent.has(id))) return [];
+    const added = [...ownershipEpoch.syncs.values()].filter((sync) => sync.sentOn !== undefined);
+    return added.length === 0
+      ? ownershipEpoch.replicas
+      : [...ownershipEpoch.replicas, ...added.map((sync) => sync.to)];
   }
 
   /**
@@ -186,14 +190,14 @@ export class Ownership {
     const begun: OwnershipEpoch[] = [];
     map.assignments.forEach((assignment, partition) => {
       const isOwner = isMember && assignment.owner === this.#self.id;
-      const reign = this.#reigns[partition];
+      const ownershipEpoch = this.#ownershipEpochs[partition];
       // A different `since` means that the partition left and came back in maps that this node didn't see.
-      const goesOn = isOwner && reign?.since === assignment.since;
-      if (reign !== undefined && !goesOn) this.#lose(reign, isMember, map);
-      if (goesOn) this.#review(reign!);
+      const goesOn = isOwner && ownershipEpoch?.since === assignment.since;
+      if (ownershipEpoch !== undefined && !goesOn) this.#lose(ownershipEpoch, isMember, map);
+      if (goesOn) this.#review(ownershipEpoch!);
       else if (isOwner && !this.#options.hasLeft()) begun.push(this.#begin(partition, assignment));
     });
-    for (const reign of begun) this.#activations.add(reign);
+    for (const ownershipEpoch of begun) this.#activations.add(ownershipEpoch);
     this.#activations.review();
     this.#startWork();
   }
@@ -201,7 +205,7 @@ export class Ownership {
   /** Re-evaluates all owned partitions. Call it when a member dies, or becomes unreachable or reachable. */
   check(): void {
     if (this.#stopped) return;
-    for (const { reign } of this.#current()) this.#review(reign);
+    for (const { ownershipEpoch } of this.#current()) this.#review(ownershipEpoch);
     this.#activations.review();
     this.#startWork();
   }
@@ -209,7 +213,8 @@ export class Ownership {
   /** Gives up all partitions because this incarnation was declared dead. `self` is the new incarnation. */
   loseAll(self: Member): void {
     this.#self = self;
-    for (const reign of this.#reigns) if (reign !== undefined) this.#lose(reign, false, undefined);
+    for (const ownershipEpoch of this.#ownershipEpochs)
+      if (ownershipEpoch !== undefined) this.#lose(ownershipEpoch, false, undefined);
     this.#view = new View(this.#options.mapStore.map, self, this.#options);
     this.#tellChanged();
   }
@@ -224,46 +229,46 @@ export class Ownership {
     this.#syncs.stop();
     this.#handovers.stop();
     const owned: number[] = [];
-    for (const reign of this.#reigns) {
-      if (reign === undefined) continue;
-      if (reign.hooks === "owned") owned.push(reign.partition);
-      reign.state = "over";
-      this.#handovers.endReign(reign, false);
+    for (const ownershipEpoch of this.#ownershipEpochs) {
+      if (ownershipEpoch === undefined) continue;
+      if (ownershipEpoch.hooks === "owned") owned.push(ownershipEpoch.partition);
+      ownershipEpoch.state = "over";
+      this.#handovers.endOwnershipEpoch(ownershipEpoch, false);
     }
-    this.#reigns.fill(undefined);
+    this.#ownershipEpochs.fill(undefined);
     if (owned.length > 0) void this.#hooks.run("onRelease", this.#options.onRelease(), owned);
     await this.#hooks.idle;
   }
 
-  #current(): { reign: OwnershipEpoch; assignment: Assignment }[] {
-    return this.#reigns.flatMap((reign) => {
-      const assignment = reign === undefined ? undefined : this.#view.assignmentOf(reign);
-      return reign === undefined || assignment === undefined ? [] : [{ reign, assignment }];
+  #current(): { ownershipEpoch: OwnershipEpoch; assignment: Assignment }[] {
+    return this.#ownershipEpochs.flatMap((ownershipEpoch) => {
+      const assignment = ownershipEpoch === undefined ? undefined : this.#view.assignmentOf(ownershipEpoch);
+      return ownershipEpoch === undefined || assignment === undefined ? [] : [{ ownershipEpoch, assignment }];
     });
   }
 
   #begin(partition: number, assignment: Assignment): OwnershipEpoch {
-    const reign = newOwnershipEpoch(partition, assignment.since);
+    const ownershipEpoch = newOwnershipEpoch(partition, assignment.since);
     if (assignment.came === "promotion") this.counters.failovers++;
-    this.#reigns[partition] = reign;
+    this.#ownershipEpochs[partition] = ownershipEpoch;
     this.#options.host?.own(partition, assignment);
-    this.#review(reign);
-    return reign;
+    this.#review(ownershipEpoch);
+    return ownershipEpoch;
   }
 
   /** Reconciles the partition's replicas, syncs and handover with its latest assignment. */
-  #review(reign: OwnershipEpoch): void {
-    const assignment = this.#view.assignmentOf(reign);
+  #review(ownershipEpoch: OwnershipEpoch): void {
+    const assignment = this.#view.assignmentOf(ownershipEpoch);
     if (assignment === undefined) return;
-    if (reign.dropsSentOn < this.#view.map.epoch) reign.dropsSent.clear();
-    if (assignment.term !== reign.term) {
-      reign.replicas = this.#view.replicasOf(reign, assignment);
-      reign.term = assignment.term;
-      reign.timesTold++;
-      this.#options.host?.setReplicas(reign.partition, assignment.term, reign.replicas);
+    if (ownershipEpoch.dropsSentOn < this.#view.map.epoch) ownershipEpoch.dropsSent.clear();
+    if (assignment.term !== ownershipEpoch.term) {
+      ownershipEpoch.replicas = this.#view.replicasOf(ownershipEpoch, assignment);
+      ownershipEpoch.term = assignment.term;
+      ownershipEpoch.timesTold++;
+      this.#options.host?.setReplicas(ownershipEpoch.partition, assignment.term, ownershipEpoch.replicas);
     }
-    this.#handovers.review(reign, assignment, this.#view);
-    this.#syncs.review(reign, assignment, this.#view);
+    this.#handovers.review(ownershipEpoch, assignment, this.#view);
+    this.#syncs.review(ownershipEpoch, assignment, this.#view);
   }
 
   /** Starts the work that the reviews have queued. */
@@ -273,21 +278,21 @@ export class Ownership {
     this.#handovers.start();
   }
 
-  #opened(reign: OwnershipEpoch): void {
-    if (reign.isKeptSealed) this.#serveOn(reign);
+  #opened(ownershipEpoch: OwnershipEpoch): void {
+    if (ownershipEpoch.isKeptSealed) this.#serveOn(ownershipEpoch);
     else {
-      reign.state = "active";
-      this.#options.host?.activate(reign.partition);
+      ownershipEpoch.state = "active";
+      this.#options.host?.activate(ownershipEpoch.partition);
       this.#tellChanged();
     }
-    this.#review(reign);
+    this.#review(ownershipEpoch);
     this.#startWork();
   }
 
-  #serveOn(reign: OwnershipEpoch): void {
-    reign.state = "active";
-    reign.isKeptSealed = false;
-    this.#options.host?.unseal(reign.partition);
+  #serveOn(ownershipEpoch: OwnershipEpoch): void {
+    ownershipEpoch.state = "active";
+    ownershipEpoch.isKeptSealed = false;
+    this.#options.host?.unseal(ownershipEpoch.partition);
     this.#tellChanged();
   }
 
@@ -297,14 +302,14 @@ export class Ownership {
    * even if the partition has moved on since, and the map may rely on this node as a replica. Otherwise the
    * local data is invalid.
    */
-  #lose(reign: OwnershipEpoch, isMember: boolean, map: PartitionMap | undefined): void {
-    const { partition, state } = reign;
-    const handed = isMember && reign.handover?.sentOn !== undefined;
-    reign.state = "over";
-    this.#reigns[partition] = undefined;
-    this.#activations.endReign(reign);
-    this.#handovers.endReign(reign, handed);
-    this.#syncs.endReign(reign, map);
+  #lose(ownershipEpoch: OwnershipEpoch, isMember: boolean, map: PartitionMap | undefined): void {
+    const { partition, state } = ownershipEpoch;
+    const handed = isMember && ownershipEpoch.handover?.sentOn !== undefined;
+    ownershipEpoch.state = "over";
+    this.#ownershipEpochs[partition] = undefined;
+    this.#activations.endOwnershipEpoch(ownershipEpoch);
+    this.#handovers.endOwnershipEpoch(ownershipEpoch, handed);
+    this.#syncs.endOwnershipEpoch(ownershipEpoch, map);
     this.#options.host?.release(partition, handed ? "handed" : isMember ? "taken" : "fenced");
     this.#tellChanged();
     if (!handed) {
@@ -312,7 +317,8 @@ export class Ownership {
         { event: "partition-taken", partition, state },
         `partition ${partition} was taken from this node`,
       );
-      if (reign.hooks === "owned") void this.#hooks.run("onRelease", this.#options.onRelease(), [partition]);
+      if (ownershipEpoch.hooks === "owned")
+        void this.#hooks.run("onRelease", this.#options.onRelease(), [partition]);
     }
   }
 
@@ -329,16 +335,16 @@ export class Ownership {
   #changesOf(map: PartitionMap): Change[] {
     // Never change a map that hasn't been reconciled yet, because it may have ended an ownership epoch.
     if (map !== this.#view.map || !this.#view.isMember) return [];
-    return this.#current().flatMap(({ reign, assignment }) => {
-      const { partition, since, handover } = reign;
+    return this.#current().flatMap(({ ownershipEpoch, assignment }) => {
+      const { partition, since, handover } = ownershipEpoch;
       const changes: Change[] = [];
-      for (const member of this.#view.dropsOf(reign, assignment)) {
+      for (const member of this.#view.dropsOf(ownershipEpoch, assignment)) {
         // Waiting for a process that has ended would only delay the failover.
         const hasEnded = member.dead === "gone" || this.#options.isDead(member);
         if (hasEnded || this.#options.host?.mayDrop?.(partition, member) !== false)
           changes.push({ partition, since, kind: "drop", member });
       }
-      for (const { state, to } of reign.syncs.values())
+      for (const { state, to } of ownershipEpoch.syncs.values())
         if (state === "filled") changes.push({ partition, since, kind: "add", member: to });
       // The handover comes last, regardless of the target's current health: once sent, it must be repeated
       // until its outcome is known.
@@ -349,16 +355,16 @@ export class Ownership {
   }
 
   #noteSent(map: PartitionMap, base: PartitionMap): void {
-    for (const { reign, assignment: was } of this.#current()) {
-      const assignment = map.assignments[reign.partition]!;
+    for (const { ownershipEpoch, assignment: was } of this.#current()) {
+      const assignment = map.assignments[ownershipEpoch.partition]!;
       if (assignment === was) continue;
-      for (const id of was.replicas) if (!namesHolder(assignment, id)) reign.dropsSent.add(id);
-      reign.dropsSentOn = base.epoch;
-      for (const sync of reign.syncs.values())
+      for (const id of was.replicas) if (!namesHolder(assignment, id)) ownershipEpoch.dropsSent.add(id);
+      ownershipEpoch.dropsSentOn = base.epoch;
+      for (const sync of ownershipEpoch.syncs.values())
         if (sync.state === "filled" && assignment.replicas.includes(sync.to.id)) sync.sentOn = base.epoch;
-      if (assignment.owner !== was.owner && reign.handover !== undefined) {
-        reign.handover.sentOn = base.epoch;
-        this.#handovers.sent(reign);
+      if (assignment.owner !== was.owner && ownershipEpoch.handover !== undefined) {
+        ownershipEpoch.handover.sentOn = base.epoch;
+        this.#handovers.sent(ownershipEpoch);
       }
     }
   }

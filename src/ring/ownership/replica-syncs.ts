@@ -22,7 +22,7 @@ export interface ReplicaSyncsOptions {
   readonly host: PartitionHost | undefined;
   readonly counters: MoveCounters;
   /** A sync has completed, so its target should be added to the map as a replica. */
-  synced(reign: OwnershipEpoch): void;
+  synced(ownershipEpoch: OwnershipEpoch): void;
 }
 
 export class ReplicaSyncs {
@@ -40,16 +40,16 @@ export class ReplicaSyncs {
    * Reconciles the partition's syncs with its assignment. {@link start} then runs as many as the concurrency
    * limit allows.
    */
-  review(reign: OwnershipEpoch, assignment: Assignment, view: View): void {
-    for (const sync of [...reign.syncs.values()]) {
+  review(ownershipEpoch: OwnershipEpoch, assignment: Assignment, view: View): void {
+    for (const sync of [...ownershipEpoch.syncs.values()]) {
       // A newer map shows whether the addition was applied.
       if (sync.sentOn !== undefined && view.map.epoch > sync.sentOn) sync.sentOn = undefined;
       if (assignment.replicas.includes(sync.to.id)) this.#end(sync);
       else if (sync.sentOn === undefined && !view.isWanted(assignment, sync.to)) this.#callOff(sync);
     }
     let copies = view.stayingCopies(assignment);
-    for (const to of view.missingOf(reign, assignment)) {
-      const sync = reign.syncs.get(to.id) ?? this.#add(reign, to);
+    for (const to of view.missingOf(ownershipEpoch, assignment)) {
+      const sync = ownershipEpoch.syncs.get(to.id) ?? this.#add(ownershipEpoch, to);
       sync.rank = Math.min(copies++, assignment.incoming === to.id ? 1 : 2) as SyncRank;
       if (sync.state === "waiting") this.#enqueue(sync);
     }
@@ -59,10 +59,11 @@ export class ReplicaSyncs {
    * Ends the partition's syncs along with its ownership epoch. `map` is the map that ended it, if any. A
    * target that may have become a replica keeps its data.
    */
-  endReign(reign: OwnershipEpoch, map: PartitionMap | undefined): void {
-    for (const sync of [...reign.syncs.values()]) {
+  endOwnershipEpoch(ownershipEpoch: OwnershipEpoch, map: PartitionMap | undefined): void {
+    for (const sync of [...ownershipEpoch.syncs.values()]) {
       if (sync.sentOn === undefined) this.#callOff(sync);
-      else if (map !== undefined && !holdsPartition(map, reign.partition, sync.to)) this.#callOff(sync);
+      else if (map !== undefined && !holdsPartition(map, ownershipEpoch.partition, sync.to))
+        this.#callOff(sync);
       else this.#end(sync);
     }
   }
@@ -73,7 +74,7 @@ export class ReplicaSyncs {
       for (const sync of queue) {
         if (this.#running.size >= concurrentSyncsMax) return;
         // The sync of a sealed partition waits until it is active again.
-        if (sync.reign.state !== "active") continue;
+        if (sync.ownershipEpoch.state !== "active") continue;
         queue.delete(sync);
         this.#running.add(sync);
         sync.state = "running";
@@ -88,9 +89,9 @@ export class ReplicaSyncs {
     for (const sync of this.#running) sync.state = "ended";
   }
 
-  #add(reign: OwnershipEpoch, to: Member): ReplicaSync {
+  #add(ownershipEpoch: OwnershipEpoch, to: Member): ReplicaSync {
     const sync: ReplicaSync = {
-      reign,
+      ownershipEpoch,
       to,
       state: "waiting",
       rank: 2,
@@ -98,7 +99,7 @@ export class ReplicaSyncs {
       failures: 0,
       pause: undefined,
     };
-    reign.syncs.set(to.id, sync);
+    ownershipEpoch.syncs.set(to.id, sync);
     return sync;
   }
 
@@ -111,10 +112,10 @@ export class ReplicaSyncs {
 
   async #run(sync: ReplicaSync): Promise<void> {
     const { counters, host, synced, runtime } = this.#options;
-    const { reign, to } = sync;
+    const { ownershipEpoch, to } = sync;
     const fromMs = runtime.monotonicMs();
     try {
-      await host?.syncReplica(reign.partition, to);
+      await host?.syncReplica(ownershipEpoch.partition, to);
     } catch (error) {
       if (!isNoRoom(error)) counters.copiesFailed++;
       if (sync.state === "running") this.#retry(sync, error);
@@ -129,13 +130,13 @@ export class ReplicaSyncs {
     counters.copy.add(runtime.monotonicMs() - fromMs);
     this.#running.delete(sync);
     sync.state = "filled";
-    synced(reign);
+    synced(ownershipEpoch);
     this.start();
   }
 
   #retry(sync: ReplicaSync, error: unknown): void {
     const { log, runtime } = this.#options;
-    const { partition } = sync.reign;
+    const { partition } = sync.ownershipEpoch;
     // The receiver reports a lack of room, once for all partitions.
     if (isNoRoom(error)) sync.failures = Math.min(sync.failures, noRoomRetriesMax);
     else {
@@ -158,13 +159,14 @@ export class ReplicaSyncs {
   #callOff(sync: ReplicaSync): void {
     const { state, to } = sync;
     this.#end(sync);
-    if (state === "running" || state === "filled") this.#options.host?.forget(sync.reign.partition, to);
+    if (state === "running" || state === "filled")
+      this.#options.host?.forget(sync.ownershipEpoch.partition, to);
   }
 
   #end(sync: ReplicaSync): void {
     sync.state = "ended";
     sync.pause?.cancel();
-    sync.reign.syncs.delete(sync.to.id);
+    sync.ownershipEpoch.syncs.delete(sync.to.id);
     for (const queue of this.#waiting) queue.delete(sync);
     this.#running.delete(sync);
   }

@@ -95,7 +95,7 @@ export function putOf(key: Uint8Array, value: Uint8Array, put: Put = {}): Operat
   const { expiry = 0, staleMs = 0, idleMs = 0, plainBytes = 0, flags = 0, tags = [] } = put;
   const [since, number] =
     put.token !== undefined
-      ? [put.token.reign, put.token.id]
+      ? [put.token.ownershipEpoch, put.token.id]
       : typeof put.if === "object" && "lsn" in put.if
         ? [put.if.since, put.if.lsn]
         : [0, 0];
@@ -156,7 +156,7 @@ export const put: Execute = (space, { keys, values, numbers, flags }) => {
     const found = foundResult(value, given & givenFlags, plainBytes);
     const isNothing = (given & Flag.nothing) !== 0;
     const unconditional = { code: Code.put, keys, values, numbers, flags: flags & ~PutFlag.ofToken };
-    const token = { reign: since, id: lsn };
+    const token = { ownershipEpoch: since, id: lsn };
     return land(space, key, { token, tags, found, isNothing, store: () => put(space, unconditional) });
   }
   const condition = flags & conditions;

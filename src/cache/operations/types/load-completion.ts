@@ -13,7 +13,7 @@ import type { Flight, Waiter } from "../../keyspace/single-flight.ts";
  * The right to load a key's value for the whole cluster. Valid only in the ownership epoch that issued it.
  */
 export interface Token {
-  readonly reign: number;
+  readonly ownershipEpoch: number;
   readonly id: number;
 }
 
@@ -64,7 +64,7 @@ export function land(
   key: Key,
   { token, tags, found, isNothing, store }: Completion,
 ): Result {
-  if (token.reign !== space.reign) return mutants.acceptOldToken ? store() : notStored;
+  if (token.ownershipEpoch !== space.ownershipEpoch) return mutants.acceptOldToken ? store() : notStored;
   const { flights } = space;
   const flight = flights.end(token.id);
   if (flight === undefined || flight.name !== nameOf(key)) return notStored;

@@ -64,7 +64,7 @@ export function loadOf(key: Uint8Array, load: Load): Operation {
 
 /** Decodes the result of {@link load}. The bytes are valid only as long as the result's. */
 export function loadedOf(result: Result): Loaded {
-  const [status, reign, id, found, message, cause] = result as readonly [
+  const [status, ownershipEpoch, id, found, message, cause] = result as readonly [
     Status,
     number,
     number,
@@ -74,7 +74,7 @@ export function loadedOf(result: Result): Loaded {
   ];
   return {
     status: status === Status.late ? Status.others : status,
-    token: { reign, id },
+    token: { ownershipEpoch, id },
     isLate: status === Status.late,
     found: foundOf(found),
     message: message === undefined ? "" : message.buffer.toString("utf8"),
@@ -126,11 +126,12 @@ export const load: Execute = (space, { keys, numbers, values, flags }) => {
   const name = nameOf(key);
   // A retry of a call whose reply was lost gets the same token.
   const granted = flights.grantedTo(name, holder, call);
-  if (granted !== undefined) return [Status.granted, space.reign, granted.id, found];
+  if (granted !== undefined) return [Status.granted, space.ownershipEpoch, granted.id, found];
   const flight = flags === forced ? undefined : flights.of(name);
   if (flight !== undefined) {
     const isPatient = waitMs > 0 && (entry === undefined || (flags === 1 && entry.isStale));
-    if (!isPatient) return [flight.isLate ? Status.late : Status.others, space.reign, flight.id, found];
+    if (!isPatient)
+      return [flight.isLate ? Status.late : Status.others, space.ownershipEpoch, flight.id, found];
     if (flights.isFull) return [Status.full, 0, 0, found];
     space.awaited = { what: flight, waitMs };
     return null;
@@ -138,7 +139,9 @@ export const load: Execute = (space, { keys, numbers, values, flags }) => {
   if (flags !== forced && entry !== undefined && flights.isResting(name)) return [Status.others, 0, 0, found];
   if (lifeMs === 0) return [Status.again, 0, 0, found];
   const begun = flights.begin(name, holder, call, lifeMs, space.version - 1);
-  return begun === undefined ? [Status.full, 0, 0, found] : [Status.granted, space.reign, begun.id, found];
+  return begun === undefined
+    ? [Status.full, 0, 0, found]
+    : [Status.granted, space.ownershipEpoch, begun.id, found];
 };
 
 function awaitChange(space: Keyspace, key: Key, waitMs: number): Result {
@@ -176,15 +179,15 @@ export function abandonOf(key: Uint8Array, token: Token, abandonment: Abandonmen
   const { outcome, message = "", cause, restMs = 0 } = abandonment;
   return operation(Code.abandon, [key], {
     flags: Outcome[outcome],
-    numbers: [token.reign, token.id, restMs],
+    numbers: [token.ownershipEpoch, token.id, restMs],
     values: (cause === undefined ? [message] : [message, cause]).map((text) => Buffer.from(text, "utf8")),
   });
 }
 
 /** See {@link abandonOf}. Returns 1 if the token was valid, else 0. */
 export const abandon: Execute = (space, { keys, numbers, values, flags }) => {
-  const [reign, id, restMs] = numbers as readonly [number, number, number];
-  const flight = reign === space.reign ? space.flights.end(id) : undefined;
+  const [ownershipEpoch, id, restMs] = numbers as readonly [number, number, number];
+  const flight = ownershipEpoch === space.ownershipEpoch ? space.flights.end(id) : undefined;
   if (flight === undefined) return 0;
   if (!flight.isVoid) space.flights.failed(nameOf(keys[0]!), restMs);
   const entry = space.peekAny(keys[0]!);
