@@ -19,7 +19,7 @@ import type { Persistence } from "./persistence/persistence.ts";
 import { defaultDiskTimeoutMs, StallGuard } from "./persistence/stall-guard.ts";
 import { type Done, DoneListener } from "./protocol/answers.ts";
 import { ClusterView } from "./reports/cluster-view.ts";
-import { measuresOf, standingOf } from "./reports/measures.ts";
+import { livenessOf, measuresOf } from "./reports/measures.ts";
 import type { NamespaceReport } from "./reports/namespace-report.ts";
 import { servePolls } from "./reports/poll.ts";
 import { type Queue, queuesOf } from "./reports/queues.ts";
@@ -101,7 +101,7 @@ export class CacheNode implements CacheService {
       ...config,
       maps: parts.maps,
       measure: () => measuresOf(ring, parts, runtime),
-      standing: () => standingOf(ring, parts),
+      health: () => livenessOf(ring, parts),
       sampleEveryMs,
     });
     this.#readiness = new Readiness({ ring, runtime, log, timeoutMs: config.readyTimeoutMs });
@@ -250,7 +250,7 @@ export class CacheNode implements CacheService {
       coordinator,
       clients,
       about,
-      ...standingOf(this.ring, this.#parts),
+      ...livenessOf(this.ring, this.#parts),
     });
   }
 

@@ -7,7 +7,7 @@ import type { Runtime, Timer } from "../../base/runtime.ts";
 import { livingMembers, type PartitionMap } from "../../ring/partition-map/partition-map.ts";
 import type { Ring } from "../../ring/ring.ts";
 import type { Log } from "../../telemetry/log.ts";
-import { collectWarnings, type Standing, type StandingAnswer } from "./cluster-warnings.ts";
+import { collectWarnings, type Health, type HealthAnswer } from "./cluster-warnings.ts";
 import { logHappenings } from "./event-lines.ts";
 import { EventLog } from "./event-log.ts";
 import { LocalEvents } from "./local-events.ts";
@@ -47,7 +47,7 @@ export interface ClusterViewOptions {
   readonly backups: number;
   readonly platform: string;
   measure(): Measures;
-  standing(): Standing;
+  health(): Health;
   readonly sampleEveryMs: number | undefined;
   /** The maps that arrived before this view was created. */
   readonly maps: RecentMaps;
@@ -63,7 +63,7 @@ interface SampleRequest {
   readonly standing?: boolean;
 }
 
-interface SampleAnswer extends UsageAnswer, StandingAnswer {
+interface SampleAnswer extends UsageAnswer, HealthAnswer {
   readonly history?: SampleHistory;
   /** The node's local events. */
   readonly events: readonly ClusterEvent[];
@@ -349,13 +349,13 @@ export class ClusterView {
     this.#happened([withoutId(event)], false, Math.min(event.at_ms, this.#options.runtime.wallMs()));
   }
 
-  #answer({ since, history, usage, standing }: SampleRequest): SampleAnswer {
+  #answer({ since, history, usage, standing: health }: SampleRequest): SampleAnswer {
     const latest = this.#sampler.latest();
     return {
       ...(latest !== undefined && { sample: latest }),
       ...(history && { history: this.#sampler.history() }),
       ...(usage === true && { usage: this.#sampler.usage() }),
-      ...(standing === true && { standing: this.#options.standing() }),
+      ...(health === true && { standing: this.#options.health() }),
       ...this.#local.since(since),
     };
   }

@@ -2,11 +2,11 @@ import { expect, test } from "vitest";
 import { mergeWarnings } from "./cluster-warnings.ts";
 
 function merged(byNode: Record<string, string[]>, disconnected = ""): string[] {
-  const standings = Object.entries(byNode).map(
+  const reported = Object.entries(byNode).map(
     ([node, warnings]) =>
       [node, { warnings, coordination: node === disconnected ? "disconnected" : "connected" }] as const,
   );
-  return mergeWarnings(new Map(standings));
+  return mergeWarnings(new Map(reported));
 }
 
 test("a warning is listed once, and it is clear which nodes report it", () => {

@@ -5,13 +5,13 @@ import { nodesOf, poll, type Question } from "./poll.ts";
 import type { NodeSample } from "./report.ts";
 
 /** A node's connection to the coordination store, and its own warnings. */
-export type Standing = Pick<NodeSample, "coordination" | "warnings">;
+export type Health = Pick<NodeSample, "coordination" | "warnings">;
 
-export interface StandingAnswer {
+export interface HealthAnswer {
   /** Up to a second old, and absent while the node starts. */
   readonly sample?: NodeSample;
   /** Current. Absent from releases before 0.4.0. */
-  readonly standing?: Standing;
+  readonly standing?: Health;
 }
 
 /** The maximum number of node IDs in a warning's prefix. */
@@ -19,36 +19,36 @@ const namesMax = 5;
 
 /** Never rejects. A client that doesn't answer is left out, because it holds no data and may just have exited. */
 export async function collectWarnings(ring: Ring, question: Question): Promise<string[]> {
-  const first = await poll<StandingAnswer>(ring, question, nodesOf(ring));
+  const first = await poll<HealthAnswer>(ring, question, nodesOf(ring));
   // Ask late members again, so that a single garbage collection pause doesn't cause a warning.
   const late = livingMembers(ring.map).filter(({ id }) => first.missing.includes(id));
-  const { answers: lateAnswers, missing } = await poll<StandingAnswer>(
+  const { answers: lateAnswers, missing } = await poll<HealthAnswer>(
     ring,
     question,
     late.map(({ id }) => id),
   );
   const answers = [...first.answers, ...lateAnswers];
   const silent = ring.map.members.filter(({ id, dead }) => dead !== "" || missing.includes(id));
-  const standings = answers.map(([node, { standing, sample }]) => [node, standing ?? sample] as const);
+  const reported = answers.map(([node, { standing: health, sample }]) => [node, health ?? sample] as const);
   return [
     ...silent.map(({ id, dead }) => (dead === "" ? `${id} doesn't answer ${ring.nodeId}` : `${id} is down`)),
-    ...mergeWarnings(new Map(standings)),
+    ...mergeWarnings(new Map(reported)),
   ];
 }
 
 /** Lists each warning once. It is prefixed with the nodes that report it, unless all do or it names its only source. */
-export function mergeWarnings(standings: ReadonlyMap<string, Standing | undefined>): string[] {
+export function mergeWarnings(reported: ReadonlyMap<string, Health | undefined>): string[] {
   const sources = new Map<string, string[]>();
-  for (const [node, standing] of [...standings].sort(([a], [b]) => (a < b ? -1 : 1))) {
-    const lost = standing?.coordination === "disconnected" ? ["no connection to the coordination store"] : [];
-    for (const warning of new Set([...lost, ...(standing?.warnings ?? [])])) {
+  for (const [node, health] of [...reported].sort(([a], [b]) => (a < b ? -1 : 1))) {
+    const lost = health?.coordination === "disconnected" ? ["no connection to the coordination store"] : [];
+    for (const warning of new Set([...lost, ...(health?.warnings ?? [])])) {
       if (!sources.has(warning)) sources.set(warning, []);
       sources.get(warning)!.push(node);
     }
   }
   return [...sources].map(([warning, nodes]) => {
     const namesSource = nodes.length === 1 && warning.split(/[\s:,;]+/).includes(nodes[0]!);
-    if (namesSource || nodes.length === standings.size) return warning;
+    if (namesSource || nodes.length === reported.size) return warning;
     const more = nodes.length > namesMax ? ` and ${nodes.length - namesMax} more` : "";
     return `${nodes.slice(0, namesMax).join(", ")}${more}: ${warning}`;
   });

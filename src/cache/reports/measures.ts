@@ -32,12 +32,12 @@ export function measuresOf(ring: Ring, parts: CountedParts, runtime: Runtime): M
     memoryBytes: stores.memory.usedBytes,
     memoryMaxBytes: stores.memory.limitBytes,
     disk: persistence?.read(),
-    ...standingOf(ring, parts),
+    ...livenessOf(ring, parts),
   };
 }
 
 /** The node's connection to the coordination store, and its warnings about persistent problems. */
-export function standingOf(
+export function livenessOf(
   ring: Ring,
   { host, persistence, certificates, fileWarnings }: CountedParts,
 ): { coordination: string; warnings: readonly string[] } {

@@ -94,7 +94,7 @@ export const partitionMetrics: readonly Metric[] = [
   },
 ];
 
-export const standingMetrics: readonly Metric[] = [
+export const livenessMetrics: readonly Metric[] = [
   {
     name: "ringcache_node_info",
     type: "gauge",

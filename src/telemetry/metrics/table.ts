@@ -3,7 +3,7 @@
  * never contain keys or clients, so the number of series is fixed, apart from those per peer and per
  * namespace, which are bounded.
  */
-import { linkMetrics, partitionMetrics, standingMetrics } from "./cluster-metrics.ts";
+import { linkMetrics, livenessMetrics, partitionMetrics } from "./cluster-metrics.ts";
 import { namespaceMetrics, operationMetrics, storageMetrics } from "./data-metrics.ts";
 import { diskMetrics } from "./disk-metrics.ts";
 import type { Metric } from "./metric.ts";
@@ -17,7 +17,7 @@ export const metricTable: Readonly<Record<string, readonly Metric[]>> = {
   "Entries and memory": storageMetrics,
   "Partitions and moves": partitionMetrics,
   Disks: diskMetrics,
-  "Node and cluster": standingMetrics,
+  "Node and cluster": livenessMetrics,
   "Peer links": linkMetrics,
 };
 
