@@ -455,7 +455,7 @@ export class Ring extends RingEmitter {
 
   /** The incarnations of members and clients that are certain to have died or left. */
   departed(): ReadonlySet<string> {
-    return this.#services.membership.sightings.departed(this.map.members);
+    return this.#services.membership.view.departed(this.map.members);
   }
 
   /** Local diagnostics that aren't in the partition map. */

@@ -129,7 +129,7 @@ export class RingServices {
       isClient,
       reach: () => {
         const refusals = this.admission.refusals();
-        const reach = this.membership.sightings.reach.tell(this.#heartbeats.reach());
+        const reach = this.membership.view.reach.tell(this.#heartbeats.reach());
         return refusals.length === 0 ? reach : { ...reach, refusals };
       },
       disk: () => (this.#joinedAs === this.membership.self.incarnation ? undefined : options.offer()),
@@ -165,7 +165,7 @@ export class RingServices {
       beat: options.beat,
     });
     peers.know({
-      find: (id) => this.membership.sightings.get(id)?.record ?? memberOf(mapStore.map, id),
+      find: (id) => this.membership.view.get(id)?.record ?? memberOf(mapStore.map, id),
       isCertified: () => isCertified(mapStore.map, self.id),
     });
     this.#heartbeats = new PeerHeartbeats({
@@ -198,7 +198,7 @@ export class RingServices {
       self: () => this.membership.self,
       map: () => options.mapStore.map,
       client: (id) => {
-        const record = this.membership.sightings.get(id)?.record;
+        const record = this.membership.view.get(id)?.record;
         return record?.role === undefined || record.dead === true ? undefined : memberOfRecord(record);
       },
       contacts: this.#heartbeats,
@@ -276,7 +276,7 @@ export class RingServices {
   mapChanged(map: PartitionMap, previous: PartitionMap): void {
     const { id, incarnation } = this.membership.self;
     if (memberOf(map, id)?.incarnation === incarnation) this.#joinedAs = incarnation;
-    this.membership.sightings.reach.follow(map);
+    this.membership.view.reach.follow(map);
     // Otherwise calls to a hung member would wait until their deadlines, although its partitions have new
     // owners.
     for (const member of newlyDead(map, previous)) this.#options.peers.giveUp(member);

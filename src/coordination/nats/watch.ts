@@ -35,7 +35,7 @@ const deafFromFailures = 6;
  * How often the stream or its last messages must be found missing before they count as lost. A new leader may
  * briefly not know them.
  */
-const goneSightings = 4;
+const lossConfirmations = 4;
 
 /** The state of one `Bucket.watch` call. */
 interface Watcher {
@@ -294,7 +294,7 @@ export class NatsWatch implements StreamUser {
         "A watch couldn't be resumed; retrying.",
       );
     }
-    if (this.#gone >= goneSightings) {
+    if (this.#gone >= lossConfirmations) {
       this.#gone = 0;
       if (isWentBack(error)) this.#stream.wentBack();
       else {

@@ -19,8 +19,8 @@ test("departed clients are purged from memory and from the store after an hour",
   const runtime = new ManualRuntime();
   const store = new MemoryStore(runtime);
   const bucket = await new MemoryCoordination(store).openBucket("members");
-  const sightings = new MembershipView({ runtime, log: silentLog, changed: () => {} });
-  bucket.watch({ change: (change) => sightings.sight(change), lost: () => {} });
+  const view = new MembershipView({ runtime, log: silentLog, changed: () => {} });
+  bucket.watch({ change: (change) => view.sight(change), lost: () => {} });
   const revisions = new Map<string, number>();
   for (const id of ["gone", "lives", "named"]) {
     const value = encodeRecord({ ...clientOf(id), dead: false, role: "client", beat: 1 });
@@ -30,7 +30,7 @@ test("departed clients are purged from memory and from the store after an hour",
   for (const id of ["gone", "named"]) await bucket.remove(id, revisions.get(id)!);
   await runtime.advance(0);
   const mapStore = { map: { ...emptyMap(1), members: [clientOf("named")] } };
-  const options = { log: silentLog, membership: { bucket, sightings }, mapStore };
+  const options = { log: silentLog, membership: { bucket, view }, mapStore };
   const seenAnew = async (): Promise<string[]> => {
     const seen: string[] = [];
     const watch = bucket.watch({ change: ({ key }) => void seen.push(key), lost: () => {} });
@@ -42,13 +42,13 @@ test("departed clients are purged from memory and from the store after an hour",
   expect(await seenAnew()).toEqual(["gone", "lives", "named"]);
   await runtime.advance(hourMs);
   await forgetLeavers(options, false);
-  expect([sightings.get("gone"), await seenAnew()]).toEqual([undefined, ["gone", "lives", "named"]]);
+  expect([view.get("gone"), await seenAnew()]).toEqual([undefined, ["gone", "lives", "named"]]);
   // Another node coordinates, and has seen the removal too.
-  sightings.sight({ key: "gone", value: undefined, revision: 4 });
+  view.sight({ key: "gone", value: undefined, revision: 4 });
   await runtime.advance(hourMs);
   await forgetLeavers(options, true);
   expect(await seenAnew()).toEqual(["lives", "named"]);
-  expect(sightings.clients().map(({ id }) => id)).toEqual(["lives"]);
+  expect(view.clients().map(({ id }) => id)).toEqual(["lives"]);
 });
 
 test("a client can be marked dead even if this node missed its departure and purge", async () => {

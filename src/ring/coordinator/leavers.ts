@@ -16,7 +16,7 @@ const keptMs = 3_600_000;
 
 export interface LeaversOptions {
   readonly log: Log;
-  readonly membership: Pick<Membership, "bucket" | "sightings">;
+  readonly membership: Pick<Membership, "bucket" | "view">;
   readonly mapStore: Pick<MapStore, "map">;
 }
 
@@ -29,7 +29,7 @@ export async function forgetLeavers(
   tidies: boolean,
 ): Promise<void> {
   const isNamed = (id: string): boolean => memberOf(mapStore.map, id) !== undefined;
-  const leavers = membership.sightings.forget(keptMs, isNamed);
+  const leavers = membership.view.forget(keptMs, isNamed);
   if (!tidies) return;
   try {
     for (const { key, revision } of leavers) await membership.bucket.forget(key, revision);

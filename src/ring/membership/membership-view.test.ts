@@ -16,14 +16,14 @@ const b1: Member = {
   dead: "",
 };
 
-let sightings: MembershipView;
+let view: MembershipView;
 let revision: number;
 let changes: number;
 
 beforeEach(() => {
   revision = 0;
   changes = 0;
-  sightings = new MembershipView({
+  view = new MembershipView({
     runtime: new ManualRuntime(),
     log: silentLog,
     changed: () => void changes++,
@@ -33,18 +33,18 @@ beforeEach(() => {
 function see(incarnation: string, isDead = false): void {
   const member = { ...b1, incarnation };
   const record = isDead ? deathOf(member) : { ...member, dead: false, beat: 1 };
-  sightings.sight({ key: "b", value: encodeRecord(record), revision: ++revision });
+  view.sight({ key: "b", value: encodeRecord(record), revision: ++revision });
 }
 
 function seeNothing(): void {
-  sightings.sight({ key: "b", value: undefined, revision: ++revision });
+  view.sight({ key: "b", value: undefined, revision: ++revision });
 }
 
 test("a change of a member's metadata is reported, but a renewal isn't", () => {
   const about = { release: "1", protocols: [2, 3], level: 2 } as const;
   const say = (change: Partial<Member>, beat: number): void => {
     const record = { ...b1, ...change, dead: false, beat };
-    sightings.sight({ key: "b", value: encodeRecord(record), revision: ++revision });
+    view.sight({ key: "b", value: encodeRecord(record), revision: ++revision });
   };
   say({ about }, 1);
   expect(changes).toBe(1);
@@ -58,25 +58,25 @@ test("clients aren't listed as members, and their changes are reported separatel
   let clientChanges = 0;
   const clientsChanged = (): void => void clientChanges++;
   const changed = (): void => void changes++;
-  sightings = new MembershipView({ runtime: new ManualRuntime(), log: silentLog, changed, clientsChanged });
+  view = new MembershipView({ runtime: new ManualRuntime(), log: silentLog, changed, clientsChanged });
   const job = { ...b1, id: "job", incarnation: "j1", dead: false, beat: 1, role: "client" } as const;
   see("b1");
-  sightings.sight({ key: "job", value: encodeRecord(job), revision: ++revision });
-  sightings.sight({ key: "job", value: encodeRecord({ ...job, beat: 2 }), revision: ++revision });
+  view.sight({ key: "job", value: encodeRecord(job), revision: ++revision });
+  view.sight({ key: "job", value: encodeRecord({ ...job, beat: 2 }), revision: ++revision });
   expect([changes, clientChanges]).toEqual([1, 1]);
-  expect([sightings.living(), sightings.reports(), sightings.clients()]).toMatchObject([
+  expect([view.living(), view.reports(), view.clients()]).toMatchObject([
     [{ id: "b" }],
     [{ id: "b" }],
     [{ id: "job" }],
   ]);
-  expect([...sightings.departed([])]).toEqual([]);
-  sightings.sight({ key: "job", value: undefined, revision: ++revision });
-  expect([changes, clientChanges, [...sightings.departed([])]]).toEqual([1, 2, ["j1"]]);
+  expect([...view.departed([])]).toEqual([]);
+  view.sight({ key: "job", value: undefined, revision: ++revision });
+  expect([changes, clientChanges, [...view.departed([])]]).toEqual([1, 2, ["j1"]]);
 });
 
 describe("hasEnded", () => {
-  const isGone = (): boolean => sightings.isGone(b1);
-  const hasEnded = (): boolean => sightings.hasEnded(b1);
+  const isGone = (): boolean => view.isGone(b1);
+  const hasEnded = (): boolean => view.hasEnded(b1);
 
   test("is false for a live incarnation and for one that was never seen", () => {
     expect([isGone(), hasEnded()]).toEqual([false, false]);

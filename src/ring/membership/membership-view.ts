@@ -116,9 +116,9 @@ export class MembershipView {
    * or marks it dead.
    */
   isGone({ id, incarnation }: PeerIdentity): boolean {
-    const sighting = this.#byId.get(id);
-    if (sighting?.record?.incarnation === incarnation) return sighting.record.dead === true;
-    return sighting?.past.includes(incarnation) === true;
+    const observation = this.#byId.get(id);
+    if (observation?.record?.incarnation === incarnation) return observation.record.dead === true;
+    return observation?.past.includes(incarnation) === true;
   }
 
   /**
@@ -127,9 +127,9 @@ export class MembershipView {
    * or the deletion of one, doesn't prove it.
    */
   hasEnded({ id, incarnation }: PeerIdentity): boolean {
-    const sighting = this.#byId.get(id);
-    if (sighting === undefined || !sighting.past.includes(incarnation)) return false;
-    return sighting.record?.incarnation !== incarnation && sighting.markGone !== incarnation;
+    const observation = this.#byId.get(id);
+    if (observation === undefined || !observation.past.includes(incarnation)) return false;
+    return observation.record?.incarnation !== incarnation && observation.markGone !== incarnation;
   }
 
   /**
@@ -137,16 +137,16 @@ export class MembershipView {
    * the watch can lag behind the map. An attempt to declare it dead resolves the doubt.
    */
   seemsGone({ id, incarnation }: PeerIdentity): boolean {
-    const sighting = this.#byId.get(id);
-    if (sighting === undefined || sighting.isSpoilt === true) return false;
-    return sighting.record?.incarnation !== incarnation;
+    const observation = this.#byId.get(id);
+    if (observation === undefined || observation.isSpoilt === true) return false;
+    return observation.record?.incarnation !== incarnation;
   }
 
   /** Records that the incarnation's record has been superseded. */
   followed({ id, incarnation }: PeerIdentity): void {
-    const sighting = this.#byId.get(id);
-    if (sighting === undefined || sighting.record?.incarnation === incarnation) return;
-    this.#byId.set(id, { ...sighting, past: [...sighting.past, incarnation].slice(-pastMax) });
+    const observation = this.#byId.get(id);
+    if (observation === undefined || observation.record?.incarnation === incarnation) return;
+    this.#byId.set(id, { ...observation, past: [...observation.past, incarnation].slice(-pastMax) });
     this.#options.changed();
   }
 
@@ -157,7 +157,7 @@ export class MembershipView {
   lost(): void {
     this.#hasLost = true;
     const seenAtMs = this.#options.runtime.monotonicMs();
-    for (const [id, sighting] of this.#byId) this.#byId.set(id, { ...sighting, revision: 0, seenAtMs });
+    for (const [id, observation] of this.#byId) this.#byId.set(id, { ...observation, revision: 0, seenAtMs });
   }
 
   /**

@@ -73,7 +73,7 @@ export interface MembershipOptions extends MembershipViewOptions, SharingOptions
 
 export class Membership {
   readonly #options: MembershipOptions;
-  readonly sightings: MembershipView;
+  readonly view: MembershipView;
   readonly bucket: Bucket;
   #self: Member;
   #revision = 0;
@@ -102,7 +102,7 @@ export class Membership {
     this.#options = options;
     this.#self = options.self;
     this.bucket = options.bucket;
-    this.sightings = new MembershipView(options);
+    this.view = new MembershipView(options);
   }
 
   get self(): Member {
@@ -125,7 +125,7 @@ export class Membership {
       this.#watch = new SharedWatch({
         ...this.#options,
         self: () => this.#self,
-        change: (change) => this.sightings.sight(change),
+        change: (change) => this.view.sight(change),
         current: resolve,
         lost: () => this.#lost(),
         ended: (error) => {
@@ -217,22 +217,22 @@ export class Membership {
 
   /** The members that aren't known to be dead or gone, in the order in which their ids were first seen. */
   living(): Member[] {
-    return this.sightings.living();
+    return this.view.living();
   }
 
   /** The clients that aren't known to be dead or gone. */
   clients(): Member[] {
-    return this.sightings.clients();
+    return this.view.clients();
   }
 
   /** The longest lease duration of any member seen so far, including departed ones. */
   get longestLeaseMs(): number {
-    return Math.max(this.#options.leaseMs, this.sightings.longestLeaseMs);
+    return Math.max(this.#options.leaseMs, this.view.longestLeaseMs);
   }
 
   /** The reports of the {@link living} members. */
   reports(): MemberReport[] {
-    return this.sightings.reports();
+    return this.view.reports();
   }
 
   /**
@@ -240,7 +240,7 @@ export class Membership {
    * or marks it dead.
    */
   isGone(member: PeerIdentity): boolean {
-    return this.sightings.isGone(member);
+    return this.view.isGone(member);
   }
 
   /**
@@ -248,7 +248,7 @@ export class Membership {
    * once its node rejoins.
    */
   hasEnded(member: PeerIdentity): boolean {
-    return this.sightings.hasEnded(member);
+    return this.view.hasEnded(member);
   }
 
   /**
@@ -256,7 +256,7 @@ export class Membership {
    * resolves the doubt.
    */
   seemsGone(member: PeerIdentity): boolean {
-    return this.sightings.seemsGone(member);
+    return this.view.seemsGone(member);
   }
 
   /**
@@ -272,10 +272,10 @@ export class Membership {
    */
   leaseRanOut(member: PeerIdentity): boolean {
     const nowMs = this.#options.runtime.monotonicMs();
-    const sighting = this.sightings.get(member.id);
-    const waitMs = this.#waitMs(sighting?.record);
+    const observation = this.view.get(member.id);
+    const waitMs = this.#waitMs(observation?.record);
     if (!this.leaseHolds || this.#isLate || nowMs - this.#steadySinceMs < waitMs) return false;
-    return sighting === undefined || nowMs - Math.max(sighting.seenAtMs, this.#steadySinceMs) >= waitMs;
+    return observation === undefined || nowMs - Math.max(observation.seenAtMs, this.#steadySinceMs) >= waitMs;
   }
 
   /**
@@ -286,12 +286,12 @@ export class Membership {
     const { bucket, log } = this.#options;
     if (this.isGone(member)) return true;
     try {
-      const change = await bury(bucket, member, this.sightings.get(member.id));
+      const change = await bury(bucket, member, this.view.get(member.id));
       // On a conflict, read the record directly, because the watch may be delivering renewals late.
       const latest = change ?? (await bucket.get(member.id));
-      if (latest !== undefined) this.sightings.sight(latest);
+      if (latest !== undefined) this.view.sight(latest);
       if (change === undefined) return false;
-      if (!this.isGone(member)) this.sightings.followed(member);
+      if (!this.isGone(member)) this.view.followed(member);
       return this.isGone(member);
     } catch (error) {
       log.warn(
@@ -368,7 +368,7 @@ export class Membership {
   /** The store has lost the records. Every member rewrites its own, and gets a full lease to do so. */
   #lost(): void {
     this.#revision = 0;
-    this.sightings.lost();
+    this.view.lost();
     if (Number.isFinite(this.#steadySinceMs)) this.#steadySinceMs = this.#options.runtime.monotonicMs();
     if (this.#registered && this.#doubt === "none") this.#doubt = "unresolved";
     void this.renew();
@@ -448,7 +448,7 @@ export class Membership {
     if (mutants.timeoutIsFailure) return "others";
     const { bucket, leaseMs } = this.#options;
     const entry = await bucket.get(this.#self.id);
-    const seen = this.sightings.get(this.#self.id);
+    const seen = this.view.get(this.#self.id);
     const readIsNewer = entry !== undefined && entry.revision > (seen?.revision ?? 0);
     const revision = readIsNewer ? entry.revision : (seen?.revision ?? 0);
     if (revision <= this.#revision) {
@@ -457,8 +457,8 @@ export class Membership {
         ? "others"
         : "unknown";
     }
-    if (readIsNewer) this.sightings.sight(entry);
-    const { record, isSpoilt = false } = this.sightings.get(this.#self.id) ?? {};
+    if (readIsNewer) this.view.sight(entry);
+    const { record, isSpoilt = false } = this.view.get(this.#self.id) ?? {};
     // While the lease is valid, the unreadable value can't have replaced a death record.
     const isOurs = isSpoilt ? this.leaseHolds : record?.incarnation === this.#self.incarnation;
     if (!isOurs || record?.dead === true) return "others";

@@ -44,7 +44,7 @@ export interface MapRestorerOptions {
   readonly mapStore: MapStore;
   readonly membership: Pick<
     Membership,
-    "self" | "leaseHolds" | "reports" | "sightings" | "isGone" | "renew" | "isolate"
+    "self" | "leaseHolds" | "reports" | "view" | "isGone" | "renew" | "isolate"
   >;
   /** Whether this node is currently disconnected from the store. */
   isCutOff(): boolean;

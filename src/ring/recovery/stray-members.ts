@@ -19,7 +19,7 @@ export interface StrayMembersOptions {
   readonly leaseMs: number;
   readonly peers: Pick<Peers, "identify">;
   readonly mapStore: MapStore;
-  readonly membership: Pick<Membership, "sightings">;
+  readonly membership: Pick<Membership, "view">;
   /** Whether the member held its lease according to its last answer. */
   holdsLease(member: Member): boolean;
 }
@@ -103,8 +103,8 @@ export class StrayMembers {
     const isHere = ({ id, host, port }: Member): boolean =>
       id === member.id || (host === member.host && port === member.port);
     // Records from before the loss are still known, at revision 0.
-    const { sightings } = membership;
-    if (sightings.living().some((one) => isHere(one) && sightings.get(one.id)!.revision > 0)) return false;
+    const { view } = membership;
+    if (view.living().some((one) => isHere(one) && view.get(one.id)!.revision > 0)) return false;
     // A member that has merely failed to notice the loss can't renew its lease.
     if (found === "alive") return mapStore.isRecalled || holdsLease(member);
     // The process may be a proxy, or a node that waits for this recovery.
